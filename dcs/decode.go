@@ -66,54 +66,6 @@ func decodeConfig(kv KV) events.DynamicConfig {
 	return events.DynamicConfig{Version: kv.Version, Raw: json.RawMessage(kv.Value)}
 }
 
-func decodeStatus(v View) events.Status {
-	kv, ok := v.Get(KeyStatus)
-	if !ok {
-		// Before 2.1 the position stood alone, in a key of its own.
-		old, _ := v.Get(KeyOptime)
-		lsn, _ := ofRaw(old.Value).integer()
-		return events.Status{Optime: toLSN(lsn)}
-	}
-	out := events.Status{Version: kv.Version}
-	doc := ofRaw(kv.Value)
-	if doc.kind == number {
-		lsn, _ := doc.integer()
-		out.Optime = toLSN(lsn)
-		return out
-	}
-	lsn, _ := doc.get("optime").integer()
-	out.Optime = toLSN(lsn)
-	retain := doc.get("retain_slots")
-	if retain.kind == text { // a JSON text inside JSON is accepted as well
-		retain = ofRaw([]byte(retain.text))
-	}
-	if retain.kind == list {
-		for _, item := range retain.items {
-			if item.str() != "" {
-				out.RetainSlots = append(out.RetainSlots, item.str())
-			}
-		}
-		sort.Strings(out.RetainSlots)
-	}
-	out.Final = decodeFinal(doc.get(fieldFinal), out.Optime)
-	return out
-}
-
-// decodeFinal reads where the last leader stopped. Somebody has led since if the position beside it is another.
-func decodeFinal(v value, optime events.LSN) *events.FinalPosition {
-	lsn, _ := v.get("lsn").integer()
-	end, _ := v.get("end").integer()
-	timeline, _ := v.get("timeline").integer()
-	if lsn == 0 || timeline <= 0 || toLSN(end) != optime {
-		return nil
-	}
-	f := &events.FinalPosition{LSN: toLSN(lsn), End: optime, Timeline: events.Timeline(timeline)}
-	for _, item := range v.get("holders").items {
-		f.Holders = append(f.Holders, events.NodeName(item.str()))
-	}
-	return f
-}
-
 func toLSN(n int64) events.LSN {
 	if n < 0 {
 		return 0

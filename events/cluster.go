@@ -2,8 +2,6 @@ package events
 
 import (
 	"encoding/json"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -148,33 +146,6 @@ type DynamicConfig struct {
 // Stored is the key's version, whatever its value; 0: it is absent.
 func (c DynamicConfig) Stored() Revision { return max(c.Version, c.Broken) }
 
-// Status is the "status" key.
-type Status struct {
-	Version     Revision `json:"version,omitempty"`
-	Optime      LSN      `json:"optime,omitempty"` // the holder's last known position
-	RetainSlots []string `json:"retain_slots,omitempty"`
-	// Final is where the last leader's WAL ended; nil: it did not stop in order, or somebody leads.
-	Final *FinalPosition `json:"final,omitempty"`
-}
-
-// FinalPosition is what a leader leaves behind that was stopped in order while nobody had everything.
-type FinalPosition struct {
-	// LSN is from where on there are only checkpoints and the like, with which nobody's row is lost, End where the last one ends.
-	LSN      LSN      `json:"lsn"`
-	End      LSN      `json:"end"`
-	Timeline Timeline `json:"timeline"`
-	// Holders are the members that have everything.
-	Holders []NodeName `json:"holders,omitempty"`
-}
-
-// Sync is the "sync" key. Names compare without case.
-type Sync struct {
-	Version  Revision   `json:"version,omitempty"`
-	Leader   NodeName   `json:"leader,omitempty"`
-	Standbys []NodeName `json:"standbys,omitempty"`
-	Quorum   int        `json:"quorum,omitempty"`
-}
-
 // FailoverRequest is the "failover" key: an operator's wish, addressed to whoever leads.
 type FailoverRequest struct {
 	Version   Revision `json:"version,omitempty"`
@@ -212,38 +183,4 @@ func (h History) Timeline() Timeline {
 		return 1
 	}
 	return h.Lines[len(h.Lines)-1].Timeline + 1
-}
-
-// Upstream is where the member's PostgreSQL listens, from its conn_url
-// (postgres://HOST:PORT/DB, IPv6 in brackets). False when there is none.
-func (m Member) Upstream() (Upstream, bool) {
-	rest, ok := strings.CutPrefix(m.ConnURL, "postgres://")
-	if !ok {
-		rest, ok = strings.CutPrefix(m.ConnURL, "postgresql://")
-	}
-	if !ok {
-		return Upstream{}, false
-	}
-	rest, _, _ = strings.Cut(rest, "/")
-	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
-		rest = rest[at+1:]
-	}
-	host, port := rest, 5432
-	if colon := strings.LastIndexByte(rest, ':'); colon > strings.LastIndexByte(rest, ']') {
-		n, err := strconv.Atoi(rest[colon+1:])
-		if err != nil {
-			return Upstream{}, false
-		}
-		host, port = rest[:colon], n
-	}
-	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-	return Upstream{Name: m.Name, Host: host, Port: port}, host != ""
-}
-
-// Addr is HOST:PORT, as observations of a standby's upstream print it.
-func (u Upstream) Addr() string {
-	if strings.Contains(u.Host, ":") {
-		return "[" + u.Host + "]:" + strconv.Itoa(u.Port)
-	}
-	return u.Host + ":" + strconv.Itoa(u.Port)
 }

@@ -23,6 +23,8 @@ type Settings struct {
 	MaximumLagOnSync    int64         `json:"maximum_lag_on_sync,omitempty"`
 	MaxTimelinesHistory int           `json:"max_timelines_history,omitempty"`
 	MemberSlotsTTL      time.Duration `json:"member_slots_ttl,omitempty"`
+	// Slots outlive a fail-over.
+	Slots []PermanentSlot `json:"slots,omitempty"`
 	// IgnoreSlots are never dropped.
 	IgnoreSlots []SlotMatch `json:"ignore_slots,omitempty"`
 	Pause       bool        `json:"pause,omitempty"`

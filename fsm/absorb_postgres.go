@@ -202,7 +202,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case RevokeLease{}.Kind():
 		e.outcomeRevoke(ev)
 	case SyncSlots{}.Kind():
-		e.outcomeSlots(done)
+		e.outcomeSlots(ev)
 	case Checkpoint{}.Kind():
 		e.Postgres.CheckpointAgain = e.Now.Add(e.Settings.LoopWait)
 		e.order(ObservePostgres{})

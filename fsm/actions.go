@@ -289,14 +289,6 @@ type Rewind struct {
 // Checkpoint makes the first checkpoint on a new timeline.
 type Checkpoint struct{}
 
-// SyncSlots creates missing member slots and drops those in Drop, if inactive. On a standby, too.
-// Stuck are logical slots to drop, on a standby only.
-type SyncSlots struct {
-	Want  []string `json:"want"`
-	Drop  []string `json:"drop,omitempty"`
-	Stuck []string `json:"stuck,omitempty"`
-}
-
 // ExtendFence moves the keeper's deadline. Its outcome matters only when refused.
 type ExtendFence struct {
 	Fence Fence `json:"fence"`

@@ -130,9 +130,9 @@ func (s *State) inheritSlots() {
 }
 
 // outcomeSlots: a member that comes now is not to wait a heartbeat for its slot.
-func (e *effects) outcomeSlots(done bool) {
+func (e *effects) outcomeSlots(ev events.ActionFinished) {
 	again := e.Settings.LoopWait
-	if done {
+	if ev.Class == events.Done {
 		again = min(again, time.Second)
 	}
 	e.Postgres.SlotsAgain = e.Now.Add(again)
@@ -151,7 +151,7 @@ func (s *State) retained() []string {
 
 // slotPositions are the slots' positions for the status key, the holder's own included.
 func (s *State) slotPositions() []SlotPosition {
-	out := []SlotPosition{{Name: SlotName(s.Self), LSN: s.pg().Position}}
+	out := []SlotPosition{{Name: SlotName(s.Self), LSN: s.position()}}
 	for _, have := range s.pg().Slots {
 		if have.RestartLSN != 0 {
 			out = append(out, SlotPosition{Name: have.Name, LSN: have.RestartLSN})

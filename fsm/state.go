@@ -67,6 +67,7 @@ type State struct {
 	Configuration ConfigureWork `json:"configuration,omitzero"`
 	Slots         []SlotSeen    `json:"slots,omitempty"`
 	Stuck         []StuckSlot   `json:"stuck_slots,omitempty"`
+	Permanent     PermanentWork `json:"permanent_slots,omitzero"`
 	Gone          []MemberGone  `json:"gone,omitempty"` // members whose key vanished, while bootstrapping matters (S17)
 
 	// Last is the decision in force, for `regent why` and the REST API.
@@ -360,22 +361,6 @@ type Published struct {
 	Status   bool `json:"status,omitempty"`
 	// Again: a write failed; not before this.
 	Again events.Instant `json:"again,omitempty"`
-}
-
-// SlotSeen is when a member's slot was last of use.
-type SlotSeen struct {
-	Name string         `json:"name"`
-	At   events.Instant `json:"at"`
-}
-
-// StuckSlot is a logical slot on a standby that nobody reads from.
-type StuckSlot struct {
-	Name string `json:"name"`
-	// LSN is where it stands, since At.
-	LSN events.LSN     `json:"lsn,omitempty"`
-	At  events.Instant `json:"at"`
-	// Moved: something advances it all the same.
-	Moved bool `json:"moved,omitempty"`
 }
 
 // MemberGone is when a member's key was first seen missing.

@@ -194,13 +194,7 @@ func (e *effects) keepCluster() {
 	} else if v.Config.Version == 0 && e.Settings.BootstrapConfig != "" {
 		e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
 	}
-	changed := p.Position != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots)
-	if changed && e.Lease.ID != "" && !e.Publish.Status && e.Now >= e.Publish.Again && p.Position != 0 && !e.InFlight(WriteStatus{}) {
-		e.Publish.Status = true
-		e.order(WriteStatus{
-			Optime: p.Position, Lease: e.Lease.ID, Slots: e.slotPositions(), RetainSlots: e.retained(),
-		})
-	}
+	e.keepStatus()
 	if p.Timeline > 1 && v.History.Timeline() != p.Timeline {
 		e.once(WriteHistory{Timeline: p.Timeline, Version: v.History.Version})
 	}

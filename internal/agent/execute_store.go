@@ -93,15 +93,7 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 		err := a.opt.Postgres.Checkpoint(ctx)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.SyncSlots:
-		_, _, err := a.opt.Postgres.SyncSlots(ctx, act.Want, act.Drop)
-		if len(act.Stuck) > 0 {
-			dropped, failed := a.opt.Postgres.DropStuckSlots(ctx, act.Stuck)
-			err = errors.Join(err, failed)
-			if len(dropped) > 0 {
-				a.log.Warn("dropped logical slots that held WAL on this standby for nobody", "slots", dropped)
-			}
-		}
-		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+		a.syncSlots(ctx, o, act)
 	case fsm.OpenTarget, fsm.GrantTarget, fsm.RenewTarget, fsm.CopyTarget, fsm.AcquireTarget:
 		a.executeTarget(ctx, o)
 	default:

@@ -32,8 +32,6 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 	problems = append(problems, adjusted...)
 	pg, more := config.Effective(local, d, 0)
 	problems = append(problems, more...)
-	ignored, more := ignoredSlots(d.IgnoreSlots)
-	problems = append(problems, more...)
 	shared, err := dcs.CompactJSON(local.Bootstrap.DCS)
 	if err != nil {
 		shared = json.RawMessage("{}")
@@ -41,7 +39,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 	set := events.Settings{
 		TTL: timings.TTL, LoopWait: timings.LoopWait, RetryTimeout: timings.RetryTimeout,
 		PrimaryStartTimeout: d.PrimaryStartTimeout, PrimaryStopTimeout: d.PrimaryStopTimeout, MaximumLagOnFailover: d.MaximumLagOnFailover,
-		CheckTimeline: d.CheckTimeline, MaxTimelinesHistory: d.MaxTimelinesHistory, MemberSlotsTTL: d.MemberSlotsTTL, IgnoreSlots: ignored,
+		CheckTimeline: d.CheckTimeline, MaxTimelinesHistory: d.MaxTimelinesHistory, MemberSlotsTTL: d.MemberSlotsTTL,
 		Failsafe: d.FailsafeMode, Sync: d.SynchronousMode == "on", SyncStrict: d.SynchronousModeStrict, MaximumLagOnSync: d.MaximumLagOnSyncnode,
 		// The file's bootstrap.dcs can't tell whether maintenance mode is on.
 		Pause: d.Pause && shares, FencingOff: d.Fencing(local) == config.FencingOff, UseSlots: d.UseSlots, UsePgRewind: pg.Postgres.UsePgRewind,
@@ -53,6 +51,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 		Restores:  slices.ContainsFunc(pg.Postgres.CreateReplicaMethods, func(m config.Method) bool { return m.NoLeader && m.Command != "" }),
 	}
 	server := postgresConfig(local, d, pg)
+	problems = append(problems, translateSlots(d, &set, &server)...)
 	set.ByRole = server.DiffersByRole()
 	return set, server, problems, nil
 }
@@ -68,22 +67,6 @@ func proxyURL(c *config.Config) string {
 // serverURL is what others connect to; it carries no credentials.
 func serverURL(at config.Address, c *config.Config) string {
 	return fmt.Sprintf("postgres://%s/%s", at, cmp.Or(c.Postgres.Database, "postgres"))
-}
-
-// ignoredSlots reads ignore_slots. What can't be understood matches every slot, so that none is dropped
-// that was to stay.
-func ignoredSlots(raw json.RawMessage) ([]events.SlotMatch, []config.Problem) {
-	if len(raw) == 0 {
-		return nil, nil
-	}
-	var out []events.SlotMatch
-	if err := json.Unmarshal(raw, &out); err != nil {
-		return []events.SlotMatch{{}}, []config.Problem{{
-			Path: "ignore_slots", Severity: config.Warning, Message: "can't be understood, so no slot is dropped",
-			Hint: "write a list of mappings with name, type, database or plugin",
-		}}
-	}
-	return out, nil
 }
 
 // postgresConfig is the server's part, in pgmgr's terms.

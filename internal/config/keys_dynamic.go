@@ -1,9 +1,11 @@
 package config
 
+import "slices"
+
 // dynamicKeys are the settings of /config, and of bootstrap.dcs, its first contents.
 // They are the same for every member.
 func dynamicKeys() []key {
-	return []key{
+	return slices.Concat([]key{
 		{path: "ttl", typ: tSeconds, def: "30", limits: atLeast(0.001), doc: "The leader lease: the longest time without a primary after a node's silent death."},
 		{path: "loop_wait", typ: tSeconds, def: "10", limits: atLeast(0.001), doc: "The heartbeat."},
 		{path: "retry_timeout", typ: tSeconds, def: "10", limits: atLeast(0.001), doc: "How long calls to the store and to PostgreSQL are tried."},
@@ -13,21 +15,16 @@ func dynamicKeys() []key {
 		{path: "check_timeline", typ: tBool, def: "false", doc: "A member on an older timeline doesn't become the primary."},
 		{path: "primary_start_timeout", typ: tSeconds, def: "300", limits: atLeast(0), doc: "Time for a crashed primary to come back before another takes over; 0 fails over at once. A primary that runs and answers nothing, and a promotion whose recovery stands still, has as long, and at least ttl and 10 seconds."},
 		{path: "primary_stop_timeout", typ: tSeconds, def: "0", limits: atLeast(0), doc: "Demotion, switchover and the agent's end: time for a primary's fast stop, then as much for an immediate one, then it is killed; the end of its lease may come first. 0: 5 s, or `regent.stop_wait` where it is handed over. Patroni heeds it in synchronous mode only."},
-		{path: "primary_race_backoff", typ: tSeconds, def: "0", limits: atLeast(0), status: notYet, doc: "Standbys would wait while WAL of a dead primary still arrives. A race here compares positions after every stream has ended, so that nothing arrives any more."},
-		{path: "synchronous_mode", typ: tEnum, def: "off", enum: []string{"off", "on", "quorum"}, status: partly, doc: "Commit waits for a standby, and only such a standby takes over."},
-		{path: "synchronous_mode_strict", typ: tBool, def: "false", doc: "No commit without a standby."},
-		{path: "synchronous_node_count", typ: tInt, def: "1", limits: atLeast(1), status: partly, doc: "Number of synchronous standbys: one."},
+	}, syncKeys(), []key{
 		{path: "failsafe_mode", typ: tBool, def: "false", doc: "The primary stays while the store is away and all members answer. Refused with a ttl below 5 s: there is no time to ask them then."},
 		{path: "pause", typ: tBool, def: "false", status: honoured, doc: "Maintenance mode: nothing is started, stopped or failed over automatically."},
 		{path: "standby_cluster", typ: tFree, status: promised, doc: "The whole cluster follows a primary elsewhere."},
-		{path: "slots", typ: tFree, status: promised, doc: "Permanent replication slots, which survive a failover."},
-		{path: "ignore_slots", typ: tFree, doc: "Slots that are never dropped: a list of mappings with `name`, `type`, `database` or `plugin`, all of which must match."},
-		{path: "member_slots_ttl", typ: tSeconds, def: "1800", limits: atLeast(0), status: honoured, doc: "How long WAL is kept for a member that doesn't stream. So long a standby also keeps a logical slot that nobody reads from there, such as one that was made by hand on the former primary; it says so at once, and drops it then, after a minute at least."},
+	}, slotKeys(), []key{
 		{path: "postgresql", typ: tSection, doc: "PostgreSQL's settings, shared by all members."},
 		{path: "postgresql.use_slots", typ: tBool, def: "true", doc: "Physical slots for members."},
 		{path: "regent", typ: tSection, doc: "Settings that Patroni doesn't have and ignores."},
 		{path: "regent.fencing", typ: tEnum, def: "", enum: []string{"keeper", "off"}, doc: "As `regent.fencing` of the file, for all members; it wins over theirs."},
 		{path: "regent.stop_wait", typ: tSeconds, def: "10", limits: atLeast(0), doc: "Hand-over: time for a candidate to flush the old primary's last WAL."},
 		{path: "regent.move", typ: tFree, doc: "What `regent dcs move` notes of a move to another store. An edit of the configuration neither changes nor removes it."},
-	}
+	})
 }

@@ -21,23 +21,7 @@ type promise struct {
 // key's status in keys_*.go to honoured; partly, if some values are still refused.
 func promises() []promise {
 	return []promise{
-		{"synchronous_mode", true, notBool, "commits would not wait for any of several standbys", "set it to on: commits wait for one standby"},
-		{"synchronous_node_count", true, moreThan(1), "commits would wait for one standby only", "set it to 1"},
-		{"standby_cluster", true, followsRemote, "this cluster would become writable beside the one it should follow", "remove the section"},
-		{"slots", true, hasContent, "a logical consumer would lose its slot, and data, in a failover", "remove the section and create slots by hand"},
 		{"citus", false, hasContent, "Citus clusters are out of scope", "remove the section"},
-	}
-}
-
-func notBool(t *tree) bool {
-	_, ok := readBool(t)
-	return !ok
-}
-
-func moreThan(n int) func(*tree) bool {
-	return func(t *tree) bool {
-		v, ok := readInt(t)
-		return ok && v > int64(n)
 	}
 }
 
@@ -51,17 +35,6 @@ func hasContent(t *tree) bool {
 		b, ok := readBool(t)
 		return t.text != "" && (b || !ok)
 	}
-}
-
-// followsRemote: host, port or restore_command make a standby cluster; other keys
-// alone do nothing.
-func followsRemote(t *tree) bool {
-	for _, k := range []string{"host", "port", "restore_command"} {
-		if v := t.get(k); !v.isNull() && hasContent(v) {
-			return true
-		}
-	}
-	return false
 }
 
 // checkPromises reports every promise of t that can't be kept.

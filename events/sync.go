@@ -1,0 +1,9 @@
+package events
+
+// Sync is the "sync" key. Names compare without case.
+type Sync struct {
+	Version  Revision   `json:"version,omitempty"`
+	Leader   NodeName   `json:"leader,omitempty"`
+	Standbys []NodeName `json:"standbys,omitempty"`
+	Quorum   int        `json:"quorum,omitempty"`
+}
