@@ -127,7 +127,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-slow chaos-patroni soak storm walk bench bench-why
+.PHONY: sim chaos chaos-modes chaos-slow chaos-patroni soak storm walk bench bench-why
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, replayed on real clusters and all stores, into docs/reference/failure-table.md
@@ -135,7 +135,11 @@ chaos: build ## the failure table, replayed on real clusters and all stores, int
 	@$(call have,regent-chaos); etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
 	exec bin/regent-chaos live --server etcd3="$$etcd" --server consul="$$consul" \
 		--report docs/reference/failure-table.md --json bin/failure-table.json $(ARGS)
-chaos-slow: build ## the same with the document's settings, ttl 30: hours, into bin/failure-table-slow.md
+chaos-modes: build ## each mode of replication under each fault, into docs/reference/failure-table-modes.md
+	@scripts/setup.sh servers
+	@exec bin/regent-chaos live --modes --server etcd3="$$(scripts/etcd-server.sh)" --server consul="$$(scripts/consul-server.sh)" \
+		--report docs/reference/failure-table-modes.md --json bin/failure-table-modes.json $(ARGS)
+chaos-slow: build ## the failure table with the document's settings, ttl 30: hours, into bin/failure-table-slow.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
 	exec bin/regent-chaos live --slow --server etcd3="$$etcd" --server consul="$$consul" \
@@ -171,6 +175,10 @@ compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, co
 	@$(call have,regent-chaos); \
 	case '$(STORE)' in consul) server=$$(scripts/consul-server.sh);; *) server=$$(scripts/etcd-server.sh);; esac; \
 	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'docs/reference/comparison-$(STORE).md' $(ARGS)
+
+.PHONY: compare-takeover
+compare-takeover: ## a dead and a frozen primary in synchronous mode at ttl 30, into docs/reference/comparison-takeover.md
+	@$(MAKE) compare ARGS='--takeover --report docs/reference/comparison-takeover.md $(ARGS)'
 
 .PHONY: versions
 versions: setup build ## an operator's story on every PostgreSQL from 12 on that can be had, as a table (ARGS="12 17": these)

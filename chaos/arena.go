@@ -179,7 +179,7 @@ func (a *Arena) Try(ctx context.Context, f Fault) (Trial, error) {
 		trouble = fmt.Sprintf("a thawed primary acknowledged %d rows that are gone, in synchronous mode", t.StaleLost)
 	}
 	evidence.Fault, evidence.Trouble, evidence.MayLose = t.Strike.String(), trouble, t.Strike.MayLose
-	t.Verdict = judge.Judge(evidence)
+	t.Verdict = a.judge(evidence)
 	for _, w := range t.Verdict.Windows {
 		t.Window = max(t.Window, w.Length)
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Contestant is a program with its timings.
@@ -31,6 +33,8 @@ type CompareOptions struct {
 	// Runs is how many trials each fault gets, the fast ones three at least; Only takes those whose names contain it.
 	Runs int
 	Only string
+	// Takeover: the faults are those after which synchronous mode need not wait for the lease.
+	Takeover bool
 	// Cluster is the template: its Dir is a folder for the clusters, its Store the section that names the
 	// server, and Patroni is where a contestant needs it.
 	Cluster     sandbox.Options
@@ -74,7 +78,43 @@ type bout struct {
 	sync  bool   // in synchronous mode
 }
 
-func bouts() []bout {
+// TakeoverPatience is how long the writer gives a member to let it in where takeovers are measured. With the usual second an
+// outage would say more of the client than of the cluster.
+const TakeoverPatience = 150 * time.Millisecond
+
+// takeoverBouts keep the primary away until another member has acknowledged writes.
+func takeoverBouts() []bout {
+	away := func(name, goal string, hit func(*Arena, *sandbox.Node, *Strike) (back func() error, err error)) bout {
+		return bout{goal: goal, sync: true, Fault: Fault{Name: name, Strike: func(ctx context.Context, a *Arena, primary *sandbox.Node, s *Strike) error {
+			s.hit(a, primary)
+			s.Watch = 0
+			back, err := hit(a, primary, s)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(ctx, 3*a.Cluster.TTL())
+			defer cancel()
+			return errors.Join(a.Writer.Await(ctx, settled, a.now()), back())
+		}}}
+	}
+	return []bout{
+		away("SIGKILL of the primary's node", "≤ 0.8 s", func(_ *Arena, n *sandbox.Node, _ *Strike) (func() error, error) { return n.PowerOn, n.KillNode() }),
+		away("freeze of the primary's node", "≤ takeover_after + 0.8 s", func(a *Arena, n *sandbox.Node, s *Strike) (func() error, error) {
+			frozen, err := n.Freeze(sandbox.Whole)
+			from := a.now()
+			return func() error {
+				s.Freezes = append(s.Freezes, history.Freeze{Node: n.Name(), From: from, To: a.now()})
+				frozen.Thaw()
+				return nil
+			}, err
+		}),
+	}
+}
+
+func (o CompareOptions) bouts() []bout {
+	if o.Takeover {
+		return takeoverBouts()
+	}
 	past := func(d time.Duration) func(*Arena) time.Duration {
 		return func(a *Arena) time.Duration { return a.Cluster.TTL() + d }
 	}
@@ -138,7 +178,7 @@ func Compare(ctx context.Context, o CompareOptions) ([]Comparison, Traffic, erro
 	if err := judge.SelfTest(); err != nil {
 		return nil, nil, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
-	all := slices.DeleteFunc(bouts(), func(b bout) bool { return !strings.Contains(b.Name, o.Only) })
+	all := slices.DeleteFunc(o.bouts(), func(b bout) bool { return !strings.Contains(b.Name, o.Only) })
 	out := make([]Comparison, len(all))
 	for i, b := range all {
 		out[i] = Comparison{Fault: b.Name, Goal: b.goal, Cells: make([]Cell, len(o.Contestants))}
@@ -233,7 +273,11 @@ func (o CompareOptions) play(contestant int, dir string, sync bool, body func(*A
 	if err := cluster.PowerOn(); err != nil {
 		return err
 	}
-	return body(NewArena(cluster))
+	a := NewArena(cluster)
+	if o.Takeover {
+		a.Writer = workload.NewWriter(workload.WriterConfig{DSN: cluster.DSN(), Nodes: cluster.PortNames(), Origin: a.Origin, PerHost: TakeoverPatience})
+	}
+	return body(a)
 }
 
 // trial strikes once.
@@ -245,7 +289,7 @@ func (o CompareOptions) trial(ctx context.Context, c Contestant, a *Arena, f Fau
 	cell.Outage = append(cell.Outage, t.Verdict.Outage.Length())
 	cell.Lost = max(cell.Lost, len(t.Verdict.Lost)+t.StaleLost)
 	cell.Whole = max(cell.Whole, t.Whole)
-	two := t.Window
+	two := max(t.Window, t.Verdict.Deposed)
 	for _, overlap := range t.Verdict.Overlaps {
 		two = max(two, overlap.Length())
 	}
@@ -263,7 +307,7 @@ func (o CompareOptions) trial(ctx context.Context, c Contestant, a *Arena, f Fau
 // idle counts what the agents ask of the store when nothing happens: nobody writes, and what is
 // published of the start is over.
 func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffic) error {
-	if o.Requests == nil || !strings.Contains("idle", o.Only) {
+	if o.Requests == nil || o.Takeover || !strings.Contains("idle", o.Only) {
 		return nil
 	}
 	return o.play(contestant, fmt.Sprintf("-i%d", contestant), false, func(a *Arena) error {

@@ -26,6 +26,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 	m.Regent = doc.get(fieldRegent).str()
 	if m.Regent != "" {
 		m.HandOff = events.LeaseID(doc.get(fieldHandOff).str())
+		m.Takeover = doc.get(fieldTakeover).truthy()
 		m.Barred, m.Orphan = doc.get(fieldBarred).str(), events.NodeName(doc.get(fieldOrphan).str())
 		m.Move, m.GivenUp = doc.get(fieldMemberMove).str(), doc.get(fieldGivenUp).str()
 		m.StuckSlots = doc.get(fieldStuckSlots).str()

@@ -38,6 +38,8 @@ type MemberData struct {
 	Regent string
 	// HandOff is the lease that the leader key may be moved to (safety rule S15).
 	HandOff events.LeaseID
+	// Takeover: the member takes part in takeovers before the end of a lease (safety rule S32).
+	Takeover bool
 	// Unfit says why the member's last promotion failed, Unfenced why its primary runs
 	// without a fence deadline.
 	Unfit, Unfenced string
@@ -91,6 +93,7 @@ func EncodeMember(m MemberData) []byte {
 	withFlag(v, "pause", m.Pause)
 	withText(v, fieldRegent, m.Regent)
 	withText(v, fieldHandOff, string(m.HandOff))
+	withFlag(v, fieldTakeover, m.Takeover)
 	withText(v, fieldUnfit, m.Unfit)
 	withText(v, fieldUnfenced, m.Unfenced)
 	withText(v, fieldBarred, m.Barred)
@@ -109,6 +112,7 @@ func EncodeMember(m MemberData) []byte {
 const (
 	fieldRegent     = "regent"
 	fieldHandOff    = "regent_lease"
+	fieldTakeover   = "regent_takeover"
 	fieldUnfit      = "regent_unfit"
 	fieldUnfenced   = "regent_unfenced"
 	fieldBarred     = "regent_barred"

@@ -3,6 +3,8 @@ package dcs
 import (
 	"fmt"
 	"strings"
+
+	"github.com/pgregent/regent/events"
 )
 
 // MaxTxnKeys bounds the writes of one transaction, MaxTxnGuards its guards. Taking the
@@ -81,6 +83,24 @@ func ClaimInitialize(by string) Txn {
 		Writes: []Write{
 			Put(KeyInitialize, nil),
 			Put(KeyBootstrap, object().with("by", ofString(by)).bytes()),
+		},
+	}
+}
+
+// Seize is the transaction that takes the leader key before its lease has ended (safety rule S32). sync is what that key is to say,
+// with the version that it replaces; its leader gets the leader key under the lease. While a cluster is moved, or in failsafe
+// mode, a leader may go on although these keys stand still: hence the other two guards.
+func Seize(from events.Leader, lease events.LeaseID, sync events.Sync, config events.Revision) Txn {
+	return Txn{
+		Guards: []Guard{
+			{Key: KeyLeader, Version: from.Version, Lease: from.Lease},
+			{Key: KeySync, Version: sync.Version},
+			{Key: KeyConfig, Version: config, Absent: config == 0},
+			{Key: KeyFailsafe, Absent: true},
+		},
+		Writes: []Write{
+			{Key: KeyLeader, Value: []byte(sync.Leader), Lease: lease},
+			Put(KeySync, EncodeSync(sync.Leader, sync.Quorum, sync.Standbys)),
 		},
 	}
 }

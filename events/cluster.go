@@ -95,6 +95,8 @@ type Member struct {
 	Pause         bool            `json:"pause,omitempty"`
 	// ScheduledRestart is a restart to come, in Patroni's form.
 	ScheduledRestart json.RawMessage `json:"scheduled_restart,omitempty"`
+	// Takeover: the member takes part in takeovers before the end of a lease (S32).
+	Takeover bool `json:"takeover,omitempty"`
 	// Unfit says why the member's last promotion failed; empty: it did not. Others
 	// need not wait for it in a race.
 	Unfit string `json:"unfit,omitempty"`

@@ -37,6 +37,7 @@ const (
 	KindCleanShutdown        Kind = "CleanShutdown"
 	KindWalReceiverEnded     Kind = "WalReceiverEnded"
 	KindSyncLost             Kind = "SyncLost"
+	KindPulseChanged         Kind = "PulseChanged"
 	KindPeerObserved         Kind = "PeerObserved"
 	KindFailsafeAsked        Kind = "FailsafeAsked"
 	KindFailsafeAnswered     Kind = "FailsafeAnswered"
@@ -80,6 +81,7 @@ func Kinds() []Kind {
 		KindCleanShutdown,
 		KindWalReceiverEnded,
 		KindSyncLost,
+		KindPulseChanged,
 		KindPeerObserved,
 		KindFailsafeAsked,
 		KindFailsafeAnswered,
@@ -174,6 +176,9 @@ func (WalReceiverEnded) Kind() Kind { return KindWalReceiverEnded }
 func (SyncLost) Kind() Kind { return KindSyncLost }
 
 // Kind implements Event.
+func (PulseChanged) Kind() Kind { return KindPulseChanged }
+
+// Kind implements Event.
 func (PeerObserved) Kind() Kind { return KindPeerObserved }
 
 // Kind implements Event.
@@ -234,6 +239,7 @@ func (KeeperFound) sealed()          {}
 func (UnexpectedPrimary) sealed()    {}
 func (CleanShutdown) sealed()        {}
 func (WalReceiverEnded) sealed()     {}
+func (PulseChanged) sealed()         {}
 func (SyncLost) sealed()             {}
 func (PeerObserved) sealed()         {}
 func (FailsafeAsked) sealed()        {}
@@ -311,6 +317,8 @@ func Unmarshal(k Kind, b []byte) (Event, error) {
 		return decode[CleanShutdown](b)
 	case KindWalReceiverEnded:
 		return decode[WalReceiverEnded](b)
+	case KindPulseChanged:
+		return decode[PulseChanged](b)
 	case KindSyncLost:
 		return decode[SyncLost](b)
 	case KindPeerObserved:

@@ -235,6 +235,14 @@ type PeerObserved struct {
 	Peer Peer     `json:"peer"`
 }
 
+// PulseChanged: what is heard of another member, its agent's heartbeats or its PostgreSQL, is not what it was.
+type PulseChanged struct {
+	Member NodeName `json:"member"`
+	Pulse  Pulse    `json:"pulse"`
+	// Misses is the leader of whom that member, by its heartbeats, hears nothing.
+	Misses NodeName `json:"misses,omitempty"`
+}
+
 // Peer is what a member says of itself over its REST API.
 type Peer struct {
 	Name      NodeName `json:"name"`
@@ -256,6 +264,8 @@ type Peer struct {
 	Tags     Tags `json:"tags"`
 	// Barred: its host lacks what it needs to lead (a watchdog that is required).
 	Barred bool `json:"barred,omitempty"`
+	// Detached is the version of the sync key under which it has promised to confirm nothing beyond Position (S31); nil: it hasn't.
+	Detached *Revision `json:"detached,omitempty"`
 }
 
 // MayLead reports whether the peer, if it answers, is one to whom the lead may go.

@@ -13,9 +13,16 @@ type Settings struct {
 	PrimaryStopTimeout   time.Duration `json:"primary_stop_timeout,omitempty"`
 	MaximumLagOnFailover int64         `json:"maximum_lag_on_failover"` // bytes
 	CheckTimeline        bool          `json:"check_timeline,omitempty"`
-	// Sync: synchronous mode with one standby. SyncStrict: no commit without one.
+	// Sync: synchronous mode is on. SyncStrict: no commit without a standby.
 	Sync       bool `json:"sync,omitempty"`
 	SyncStrict bool `json:"sync_strict,omitempty"`
+	// SyncCount is how many standbys a commit waits for; 0 means 1. SyncQuorum: any of all that stream.
+	SyncCount  int  `json:"sync_count,omitempty"`
+	SyncQuorum bool `json:"sync_quorum,omitempty"`
+	// TakeoverAfter is how long a leader may be silent in synchronous mode; 0: until its lease ends.
+	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`
+	// RaceBackoff is how long a standby stays out of a race while WAL still comes.
+	RaceBackoff time.Duration `json:"race_backoff,omitempty"`
 	// Failsafe: without the store a primary goes on while all members vouch for it (S12).
 	Failsafe bool `json:"failsafe,omitempty"`
 	// MaximumLagOnSync in bytes: who is further behind the best isn't chosen as the

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,8 +10,9 @@ import (
 // SyncNames is what synchronous_standby_names is to say. The zero value: commits wait
 // for nobody.
 type SyncNames struct {
-	// Names: each commit waits for every one of them.
+	// Names: each commit waits for Any of them, or for every one if that is 0.
 	Names []NodeName `json:"names,omitempty"`
+	Any   int        `json:"any,omitempty"`
 	// Hold: without names, commits wait until there is one (strict mode).
 	Hold bool `json:"hold,omitempty"`
 	// Own: synchronous mode is off, and the setting of the configuration counts.
@@ -32,10 +34,12 @@ func (n SyncNames) Text() string {
 	for i, name := range names {
 		quoted[i] = quoteSyncName(StandbyName(name))
 	}
-	switch len(quoted) {
-	case 0:
+	switch {
+	case len(quoted) == 0:
 		return ""
-	case 1:
+	case n.Any > 0:
+		return "ANY " + strconv.Itoa(n.Any) + " (" + strings.Join(quoted, ",") + ")"
+	case len(quoted) == 1:
 		return quoted[0]
 	default:
 		return strconv.Itoa(len(quoted)) + " (" + strings.Join(quoted, ",") + ")"
@@ -59,23 +63,29 @@ func quoteSyncName(name string) string {
 // and holds says that commits wait for somebody. Where any of several will do, or the
 // text can't be read, nobody can be counted on.
 func ParseSyncNames(text string) (names []NodeName, holds bool) {
+	if n := ReadSyncNames(text); n.Any == 0 {
+		names = n.Names
+	}
+	return names, strings.TrimSpace(text) != ""
+}
+
+// ReadSyncNames is what can be counted on under the setting's value: nobody if the text can't be read, or any standby at
+// all will do. The first two of three are, for certain, any two of them.
+func ReadSyncNames(text string) (out SyncNames) {
 	all, numbered, rest := syncList(text)
-	n, err := strconv.Atoi(numbered)
-	switch {
-	case strings.TrimSpace(text) == "":
-		return nil, false
-	case rest != "" || slices.Contains(all, "*"):
-		return nil, true
-	case err == nil && n == len(all), numbered == "" && len(all) == 1:
-	default:
-		return nil, true
+	n, err := strconv.Atoi(cmp.Or(numbered, "1"))
+	if err != nil || rest != "" || n < 1 || n > len(all) || slices.Contains(all, "*") {
+		return out
 	}
 	for _, name := range all {
 		if name != SyncHolder {
-			names = append(names, MemberOfStandby(name))
+			out.Names = append(out.Names, MemberOfStandby(name))
 		}
 	}
-	return names, true
+	if n < len(all) {
+		out.Any = n
+	}
+	return out
 }
 
 // syncList takes the setting apart: the names, how many of them count ("" if the text

@@ -22,6 +22,7 @@ func absorb(e *effects) {
 		e.order(RefreshView{})
 		e.NextTick = e.Now
 		e.staleRace()
+		e.Takeover.Heard = nil
 	case events.JournalDegraded:
 		e.Journal = ev.Why
 	case events.ShutdownRequested:
@@ -53,6 +54,8 @@ func absorb(e *effects) {
 		e.Revive.TimedOut = e.Phase == Reviving && e.Now >= e.Revive.Deadline
 	case events.PeerObserved:
 		absorbPeer(e, ev)
+	case events.PulseChanged:
+		e.absorbPulse(ev)
 	case events.FailsafeAsked:
 		e.absorbAsked(ev)
 	case events.FailsafeAnswered:
@@ -104,6 +107,9 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Move.Epoch = old.Move.Epoch
 	}
 	s.begunAfter(&old)
+	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
+		s.Vote = Vote{Stage: voteAssumed, Sync: old.Vote.Sync}
+	}
 	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == ev.Boot, old.Vouches())
 	s.Store.ResumedAt = s.Now // nobody knows how long ago it was (S11)
 	if ev.Settings.Pause {
@@ -213,13 +219,9 @@ func (s *State) noteGone() {
 func absorbLease(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.LeaseAcquired:
-		if !e.landed(ev.ID, AcquireLeader{}.Kind()) {
-			return
+		if e.landed(ev.ID, AcquireLeader{}.Kind()) {
+			e.acquired(ev.Revision)
 		}
-		e.gain(ev.Revision)
-		e.confirmed()
-		e.Lease.Leads = true
-		e.once(RefreshView{})
 	case events.LeaseRenewed:
 		absorbRenewal(e, ev)
 	case events.RenewalFailed:
@@ -238,6 +240,14 @@ func absorbLease(e *effects) {
 			// The clock says so to every rule; the event is for the record.
 		}
 	}
+}
+
+// acquired: a write of this member has put the leader key on its lease.
+func (e *effects) acquired(rev events.Revision) {
+	e.gain(rev)
+	e.confirmed()
+	e.Lease.Leads = true
+	e.once(RefreshView{})
 }
 
 // absorbLeaseGone: the store says that the lease does not exist any more.

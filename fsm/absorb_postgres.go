@@ -52,7 +52,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.ReplayedAt = s.Now
 	}
 	if p.Ready {
-		s.Yields = ""
+		s.Yields, s.Takeover.Waits = "", waitsFromTheStart(p.ServerVersion)
 	}
 	if s.Phase == Init && p.Data.Restored && !s.Rejoin.Copied {
 		s.Memory = Memory{} // it was somebody's wish to have this copy, whatever there was before
@@ -74,7 +74,7 @@ func (s *State) observe(p events.PostgresState) {
 		if s.Phase == Following {
 			s.Unfit = Unfit{} // somebody leads; the next time it may go better
 		}
-		if s.Phase == Following && s.Postgres.Lasts {
+		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // which waits while commits do for this standby
 			// The ladder has led where it should; a later break begins at its foot.
 			s.Rejoin = RejoinWork{Leader: s.Rejoin.Leader}
 		}
@@ -184,12 +184,14 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeBootstrap(ev)
 	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
 		e.outcomeRejoin(ev)
-		e.outcomeRace(ev)
+		e.outcomeVote(ev)
 		if ev.Action == (Follow{}).Kind() && done && e.Phase == Following {
 			e.callReloaded()
 		}
-	case ProbePeers{}.Kind():
-		e.outcomeRace(ev)
+	case SeizeLeader{}.Kind():
+		e.outcomeSeize(ev)
+	case RevokeDeposed{}.Kind():
+		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():
 		e.Unfit.Why = ev.Why
 		e.commanded(ev.Class)

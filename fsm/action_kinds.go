@@ -163,6 +163,8 @@ func everyKind() []Action {
 		GrantLease{},
 		RenewLease{},
 		AcquireLeader{},
+		SeizeLeader{},
+		RevokeDeposed{},
 		ReleaseLeader{},
 		HandOver{},
 		AskPosition{},

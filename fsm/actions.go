@@ -204,6 +204,7 @@ type RequestFailover struct {
 // transaction with the leader key being this member's, and "sync" as it was read (S14).
 type WriteSync struct {
 	Standbys []events.NodeName `json:"standbys,omitempty"`
+	Quorum   int               `json:"quorum,omitempty"`
 	Delete   bool              `json:"delete,omitempty"`
 	Version  events.Revision   `json:"version,omitempty"` // 0: sync must be absent
 	Lease    events.LeaseID    `json:"lease"`
@@ -263,7 +264,7 @@ type Promote struct {
 }
 
 // SetSyncNames puts synchronous_standby_names in force on the primary. Done means that
-// each commit beyond the reported position waits for all the names.
+// each commit beyond the reported position waits as the names say.
 type SetSyncNames struct {
 	Sync events.SyncNames `json:"sync"`
 }
@@ -274,6 +275,8 @@ type Follow struct {
 	// Timeline is the one on which its history was judged; if the server is on another by now it is refused:
 	// the upstream before may have been promoted meanwhile. 0: any.
 	Timeline events.Timeline `json:"timeline,omitempty"`
+	// Certain: done means that no walreceiver is left and none can begin, if it takes a restart (S31).
+	Certain bool `json:"certain,omitempty"`
 }
 
 // Judge compares histories with the upstream's (S23).

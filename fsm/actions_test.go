@@ -20,6 +20,7 @@ func allActions() []Action {
 	fence := Fence{Revision: 1, Deadline: 2, Budget: 3, Config: 4}
 	return []Action{
 		RefreshView{}, GrantLease{TTL: 1}, RenewLease{Lease: "l", Timeout: 1}, AcquireLeader{Lease: "l", Sync: 1, Config: 2, Failsafe: 3},
+		SeizeLeader{From: events.Leader{Name: "a", Lease: "k", Version: 1}, Lease: "l", Sync: events.Sync{Version: 2, Leader: "b"}, Config: 3}, RevokeDeposed{Lease: "k"},
 		ReleaseLeader{Lease: "l", Optime: 1}, HandOver{To: "a", ToLease: "m", Lease: "l", Optime: 1},
 		AskPosition{Name: "a", APIURL: "u", At: 1, Timeout: 1}, ProbePeers{Peers: []PeerAddr{{Name: "a", APIURL: "u"}}, Timeout: 1},
 		PublishMember{Member: events.Member{Name: "a"}}, ClaimInitialize{}, ClearInitialize{Version: 1},
@@ -115,7 +116,7 @@ func TestActionsUnderTheLeaseSaySo(t *testing.T) {
 		e.order(a)
 		o := e.out[0]
 		bound := slices.Contains([]string{
-			"start-primary", "promote", "hand-over", "write-status", "write-history", "write-sync", "write-failsafe", "set-sync-names", "extend-fence",
+			"start-primary", "promote", "hand-over", "write-status", "write-history", "write-sync", "write-failsafe", "set-sync-names", "extend-fence", "revoke-deposed",
 		}, a.Kind())
 		if bound != (o.Needs == "mine") || bound != (o.Until == s.beliefEnd()) {
 			t.Errorf("%s: needs %q until %d", a.Kind(), o.Needs, o.Until)

@@ -14,22 +14,27 @@ func syncViolations(before, after *State, d Decision) (out []string) {
 	for _, o := range d.Actions {
 		switch a := o.Action.(type) {
 		case WriteSync:
-			for _, n := range a.Standbys {
-				if before.Phase == Leading && !quorum.Has(before.syncKey().Standbys, n) && !confirmed(after, n) {
-					bad("the sync key is to name %s, which commits are not known to wait for", n)
-				}
+			if c := quorum.OfKey(events.Sync{Standbys: a.Standbys, Quorum: a.Quorum}); before.Phase == Leading && !after.quorum().Bears(c) {
+				bad("the sync key is to name %s, which commits are not known to wait for", c)
 			}
 			if before.Phase != Leading && len(a.Standbys) > 0 && !after.unpromoted() {
 				bad("in phase %s the sync key is to name %v", before.Phase, a.Standbys)
 			}
 		case SetSyncNames:
-			for _, n := range after.syncKey().Standbys {
-				if !quorum.Has(a.Sync.Names, n) {
-					bad("commits are not to wait for %s any more, which the sync key names", n)
-				}
+			next := quorum.OfNames(a.Sync)
+			if key := quorum.OfKey(after.syncKey()); !next.Implies(key) {
+				bad("commits are not to wait for %s any more, which the sync key names", key)
 			}
-			if !after.settled() && len(after.quorum().Waited()) > 0 && dropsAny(after.quorum().Waited(), a.Sync.Names) {
-				bad("commits are not to wait for all of %v any more, which a write under way may name", after.quorum().Waited())
+			if waits := quorum.OfNames(events.ReadSyncNames(after.pg().SyncNames)); !after.settled() && !next.Implies(waits) {
+				bad("commits are not to wait for %s any more, which a write under way may name", waits)
+			}
+		case SeizeLeader:
+			if why := after.takeoverBars(); why != "" || !after.elected() {
+				bad("the leader key is to be taken before its lease ends, without the votes or although %s", why)
+			}
+		case Follow:
+			if l, _ := after.view().Member(after.leader().Name); after.abstains() && a.Upstream != nil && a.Upstream.Name == l.Name && l.IsPrimary() {
+				bad("%s is to be followed against a promise", l.Name)
 			}
 		case Promote:
 			k := after.syncKey()
@@ -37,29 +42,10 @@ func syncViolations(before, after *State, d Decision) (out []string) {
 				bad("PostgreSQL is to be promoted while the sync key lets %v lead", append(k.Standbys, k.Leader))
 			}
 		case AcquireLeader:
-			if after.syncActive() && !after.paused() && !after.inSync(after.Self) && after.wish().Candidate != after.Self && after.Phase != Bootstrapping {
-				bad("the leader key is to be taken, and the sync key doesn't name this member")
+			if after.syncActive() && !after.paused() && !(after.inSync(after.Self) && after.complete()) && after.wish().Candidate != after.Self && after.Phase != Bootstrapping {
+				bad("the leader key is to be taken, and by the sync key this member may lack what was acknowledged")
 			}
 		}
 	}
 	return out
-}
-
-// confirmed: every commit waits for the standby, and it has what was acknowledged before.
-func confirmed(s *State, n events.NodeName) bool {
-	for _, st := range s.pg().Standbys {
-		if quorum.Same(st.Name, n) && st.SyncState == "sync" && quorum.Has(s.quorum().Waited(), n) {
-			return s.Sync.Since != 0 && st.Flushed >= s.Sync.Since
-		}
-	}
-	return false
-}
-
-func dropsAny(was, now []events.NodeName) bool {
-	for _, n := range was {
-		if !quorum.Has(now, n) {
-			return true
-		}
-	}
-	return false
 }

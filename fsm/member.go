@@ -23,6 +23,7 @@ func (s *State) Member() events.Member {
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()
 	}
+	m.Takeover = s.takesPart()
 	m.StuckSlots = s.StuckSlots()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch

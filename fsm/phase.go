@@ -59,6 +59,7 @@ const (
 	HistoryUnsure      Trigger = "history_unsure"
 	NotStreaming       Trigger = "not_streaming"
 	LeaderGone         Trigger = "leader_gone"
+	LeaderDead         Trigger = "leader_dead"
 	HandedOver         Trigger = "handed_over"
 	RaceLost           Trigger = "race_lost"
 	RaceAbandoned      Trigger = "race_abandoned"

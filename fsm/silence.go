@@ -47,10 +47,10 @@ func (s *State) replayPatience() events.Instant {
 }
 
 // complete reports whether nobody can have more that was acknowledged: this member has all that the last
-// leader wrote before it stopped in order, or it was its synchronous standby.
+// leader wrote before it stopped in order, or all that its commits waited for.
 func (s *State) complete() bool {
 	f := s.view().Status.Final
-	return f != nil && s.position() >= f.LSN && s.pg().Timeline >= f.Timeline || s.syncActive() && s.inSync(s.Self)
+	return f != nil && s.position() >= f.LSN && s.pg().Timeline >= f.Timeline || s.syncActive() && s.elected()
 }
 
 // awaits tells whether the peer is waited for because it hasn't said all that it has, and until when.

@@ -60,6 +60,8 @@ type State struct {
 	Unfit    Unfit                   `json:"unfit"`
 	Failsafe FailsafeWork            `json:"failsafe"`
 	Sync     SyncWork                `json:"sync"`
+	Vote     Vote                    `json:"vote,omitzero"`
+	Takeover TakeoverWork            `json:"takeover,omitzero"`
 	Publish  Published               `json:"publish"`
 	Memory   Memory                  `json:"memory"`
 	Calls    CallWork                `json:"calls,omitzero"`
@@ -268,6 +270,8 @@ type RaceWork struct {
 	Orphan   events.NodeName `json:"orphan,omitempty"` // a primary that answered in the last round
 	RetryAt  events.Instant  `json:"retry_at,omitempty"`
 	Deferred bool            `json:"deferred,omitempty"` // a peer of equal rank was given its head start
+	// Sync is the version of the sync key when the peers were asked.
+	Sync events.Revision `json:"sync,omitempty"`
 	// Former is the upstream that was left for the race.
 	Former string `json:"former,omitempty"`
 	// Kept: that one lives, and is followed again until it doesn't.

@@ -38,6 +38,8 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 		e.Chain = 0
 	}
 	absorb(e)
+	e.reviewVote()
+	e.reviewPulses()
 	d := m.decide(e)
 	upkeep(e)
 	e.wake()

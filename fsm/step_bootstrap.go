@@ -99,7 +99,7 @@ func (e *effects) advanceBootstrap() {
 	case bootAcquire:
 		switch {
 		case e.believes() && e.unclaimed():
-			e.writeSync(nil, false)
+			e.writeSync(WriteSync{})
 		case e.believes():
 			e.Boots.Stage = bootStart
 			e.startPrimary()

@@ -161,6 +161,9 @@ func (s *State) cloneable() (bool, string) {
 	if !s.otherLeads() {
 		return false, "nobody leads"
 	}
+	if s.abstains() {
+		return false, "the sync key has to change first: a successor may count on what is here"
+	}
 	if s.cloneSource() == nil {
 		return false, "leader " + string(s.leader().Name) + " isn't ready to be copied from"
 	}
@@ -209,7 +212,7 @@ func (e *effects) beginClone() {
 
 // upstream is whom this member is to follow. Nil: nobody.
 func (s *State) upstream() *events.Upstream {
-	if !s.otherLeads() {
+	if !s.otherLeads() || s.abstains() {
 		return nil
 	}
 	me := events.Member{Name: s.Self, Tags: s.Settings.Tags}
@@ -219,7 +222,7 @@ func (s *State) upstream() *events.Upstream {
 // primary is where the holder's PostgreSQL is; nil while another doesn't lead, or has
 // not said.
 func (s *State) primary() *events.Upstream {
-	if !s.otherLeads() {
+	if !s.otherLeads() || s.abstains() {
 		return nil
 	}
 	return topology.Address(s.view(), s.leader().Name)

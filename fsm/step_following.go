@@ -45,7 +45,7 @@ func followingRules() []rule {
 		do:     func(e *effects) { e.beginRestart() },
 		status: func(*State) string { return "restart initiated" },
 	}}
-	rules = append(rules, upstreamRules()...)
+	rules = append(append(rules, leaderDeadRule()), upstreamRules()...)
 	return append(rules,
 		rule{
 			id: "leader-gone", trigger: LeaderGone,
@@ -61,6 +61,7 @@ func followingRules() []rule {
 			do:     func(e *effects) { e.beginRace() },
 			status: func(*State) string { return "the leader key is free, comparing with the other members" },
 		},
+		voteRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
 			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),
@@ -129,9 +130,9 @@ func upstreamRules() []rule {
 				up := s.upstream()
 				forked, where := s.forked()
 				switch {
-				case forked && s.standbyUp() && !s.Settings.Pause:
+				case forked && s.standbyUp() && !s.Settings.Pause && !s.deserts():
 					return true, where
-				case up == nil || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
+				case up == nil || s.deserts() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
 					return false, "no other upstream is to be followed"
 				case s.unjudged():
 					return true, "whether our history is a part of " + string(s.leader().Name) + "'s is to be found out before it is followed"
@@ -152,7 +153,7 @@ func upstreamRules() []rule {
 			when: func(s *State) (bool, string) {
 				up, alone := s.upstream(), s.Settings.Tags.NoStream && s.otherLeads() && s.pg().ConfiguredUpstream != ""
 				switch {
-				case up == nil && !alone:
+				case up == nil && !alone, s.deserts():
 					return false, "there is no other upstream"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
@@ -187,6 +188,8 @@ func upstreamRules() []rule {
 					return false, "PostgreSQL does not answer"
 				case !known || !m.IsPrimary():
 					return false, "the leader's PostgreSQL is not a primary yet"
+				case s.deserts():
+					return false, "a successor may be needed"
 				case s.Now < s.patienceEnd():
 					return false, "it has not been without a stream for long"
 				default:
@@ -279,6 +282,8 @@ func (s *State) mayRace() (bool, string) {
 		return false, string(s.Pause.Left.Name) + " led last, and its agent may be about to take charge again"
 	case s.Now < s.resumedEnd():
 		return false, "maintenance mode has just ended, and not every member knows it yet"
+	case s.backsOff():
+		return false, "the stream from the last leader goes on, and primary_race_backoff is not over"
 	case s.Lease.ID == "":
 		return false, "no lease yet"
 	case s.Store.DownSince != 0:

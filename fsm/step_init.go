@@ -20,7 +20,10 @@ func initRules() []rule {
 					return true, "the store and PostgreSQL have been observed"
 				}
 			},
-			do: func(e *effects) { e.suspectUpstream() },
+			do: func(e *effects) {
+				e.suspectUpstream()
+				e.assumeVote()
+			},
 		},
 		{
 			// What the keeper has armed, it stops in time. A primary without that and

@@ -48,7 +48,8 @@ func racingRules() []rule {
 		{
 			id: "lost", trigger: RaceLost,
 			when: func(s *State) (bool, string) {
-				return s.otherLeads(), "leader is " + orNone(string(s.leader().Name))
+				dead, _ := s.leaderDead()
+				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(string(s.leader().Name))
 			},
 			do:     func(e *effects) { e.Race = RaceWork{} },
 			status: func(*State) string { return "following new leader after trying and failing to obtain lock" },
@@ -64,6 +65,7 @@ func racingRules() []rule {
 			},
 			do: func(e *effects) { e.Race = RaceWork{} },
 		},
+		voteRule(),
 		{
 			id: "asking", when: func(s *State) (bool, string) {
 				switch {
@@ -75,7 +77,7 @@ func racingRules() []rule {
 					return true, "leaving the old upstream before voting"
 				case s.InFlight(ProbePeers{}):
 					return true, "asking the peers for their positions"
-				case s.InFlight(AcquireLeader{}):
+				case s.InFlight(AcquireLeader{}), s.InFlight(SeizeLeader{}):
 					return true, "taking the leader key"
 				case s.Store.Read < s.Race.Began && s.Race.Stage == raceJudge:
 					return true, "reading the store once more"
@@ -116,6 +118,9 @@ func racingRules() []rule {
 				e.Race.Waits = e.waitsForSilence()
 				e.Race.Orphan = e.alivePrimary()
 				e.Race.Stage, e.Race.RetryAt = raceWait, e.Now.Add(min(max(raceRetry, e.freeFor()/20), time.Second))
+				if lacks, _ := e.lacksVotes(); lacks && e.phaseAge() < raceRetry {
+					e.Race.RetryAt = e.Now.Add(voteRetry)
+				}
 				switch {
 				case e.Race.Waits:
 					e.Race.Ahead = 0
@@ -144,7 +149,11 @@ func racingRules() []rule {
 			id: "take", when: always("nobody who answered is better placed"),
 			do: func(e *effects) {
 				e.Race.Stage = raceAcquire
-				e.acquire()
+				if e.otherLeads() {
+					e.seize()
+				} else {
+					e.acquire()
+				}
 			},
 			status: raceStatus,
 		},
@@ -159,7 +168,11 @@ func (e *effects) beginRace() {
 		former = e.Race.Former
 	}
 	e.Race = RaceWork{Stage: raceDetach, Began: e.Now, Former: former, Ahead: ahead}
-	e.operate(Follow{})
+	if e.called() {
+		e.leaveForVote()
+	} else {
+		e.operate(Follow{})
+	}
 }
 
 // keepOrphan follows a primary again that maintenance mode has left without its agent and without
@@ -177,7 +190,7 @@ func (e *effects) keepOrphan() {
 	case e.Race.Kept:
 		e.Race.RetryAt = e.Now.Add(keptRetry)
 	default:
-		e.Race.Kept = true
+		e.Race.Kept, e.Vote = true, Vote{} // nobody counts votes while it answers, and maintenance mode has promised nothing
 		e.operate(Follow{Upstream: &up})
 	}
 }
@@ -194,6 +207,7 @@ func (e *effects) staleRace() {
 // probe asks everybody, and reads the store linearizably beside it (S17).
 func (e *effects) probe() {
 	e.Race.Stage, e.Race.Peers, e.Race.Began = raceJudge, nil, e.Now
+	e.Race.Sync = e.view().Sync.Version
 	e.refresh()
 	left, timeout := e.Pause.Left, probeTimeout
 	if !e.lasted() && !e.complete() {
@@ -210,18 +224,20 @@ func (e *effects) probe() {
 	if o := e.Store.Ousted; o != nil && o.APIURL != "" && !slices.ContainsFunc(peers, func(p PeerAddr) bool { return p.Name == o.Name }) {
 		peers = append(peers, PeerAddr{Name: o.Name, APIURL: o.APIURL})
 	}
+	if e.otherLeads() { // a takeover doesn't wait for those who are known to be silent
+		peers = slices.DeleteFunc(peers, func(p PeerAddr) bool { return e.Hears(p.Name).Since != 0 || !e.registered(p.Name) })
+	}
 	if e.Race.Source != "" {
 		e.order(ObservePostgres{}) // our own position grows
 	}
 	e.Race.Probe = e.order(ProbePeers{Peers: peers, Timeout: timeout})
 }
 
-// outcomeRace: the detachment or the probe has ended. A failed detachment does not
-// stop the race: the position is what counts, and it was observed with the outcome.
-func (e *effects) outcomeRace(events.ActionFinished) {}
-
 // betterThanMe tells whether this member must leave the key to another, or to nobody.
 func (s *State) betterThanMe() (bool, string) {
+	if lacks, why := s.lacksVotes(); lacks {
+		return true, why
+	}
 	f, mine := s.wish(), s.position()
 	// A failover may cost what the candidate doesn't have: the operator said so. A
 	// switchover promises that nothing is lost, so positions count above its wish.
@@ -240,7 +256,7 @@ func (s *State) betterThanMe() (bool, string) {
 		spares, why := s.sparesFirst(p)
 		unproven, what := s.unproven(p)
 		switch {
-		case !p.Primary && (s.excluded(p.Name) || s.formerLeader(p)):
+		case !p.Primary && (s.excluded(p.Name) || s.formerLeader(p) || s.outvoted(p)):
 			// It can't lead, or what it has beyond ours was never acknowledged.
 		case waits && !(word && f.Candidate == s.Self):
 			return true, until
@@ -357,8 +373,9 @@ func (e *effects) answerWish() {
 }
 
 func raceStatus(s *State) string {
+	lacks, _ := s.lacksVotes()
 	switch {
-	case s.Race.Waits:
+	case s.Race.Waits, lacks && s.Race.Verdict != "" && !slices.ContainsFunc(s.Race.Peers, s.behind):
 		return "not promoting yet: " + s.Race.Verdict
 	case s.Race.Verdict != "":
 		return "following a different leader because i am not the healthiest node"

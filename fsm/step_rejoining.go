@@ -25,7 +25,7 @@ const walGone = "the WAL that this replica needs is gone from the primary"
 func rejoiningRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
-			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader {
+			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader && !(s.deserts() && s.standbyUp() && !s.Rejoin.Reinit) {
 				return false, "no judgement against a former leader is under way"
 			}
 			return true, string(s.Rejoin.Leader) + " doesn't lead any more; comparing with it is left off"
@@ -95,6 +95,8 @@ func rejoiningRules() []rule {
 				return true, "PostgreSQL runs as a standby of " + string(s.Rejoin.Leader)
 			case s.holds():
 				return true, "the leader key is ours, and PostgreSQL runs as a standby"
+			case s.otherLeads() && s.deserts():
+				return true, "a successor may be needed, and PostgreSQL runs as a standby"
 			case s.verdict() == events.VerdictRewind || s.verdict() == events.VerdictClone:
 				return false, "its history has forked off, so no stream lasts"
 			case s.pg().Streaming && !s.unjudged() && (s.Postgres.Lasts || s.Rejoin.Stalls <= maxStalls):

@@ -3,7 +3,6 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -27,6 +26,8 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the store doesn't answer"}
 	case s.Settings.Sync:
 		return q.Next()
+	case s.unrevoked():
+		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
 		return quorum.Step{Write: true, Remove: true, Why: "synchronous mode was switched off: the sync key goes first, the setting after it",
 			Status: "Disabled synchronous replication"}
@@ -61,7 +62,7 @@ func syncRules() []rule {
 			do: func(e *effects) {
 				step := e.nextSyncStep()
 				e.Sync.Said = step.Status
-				e.writeSync(step.Standbys, step.Remove)
+				e.writeSync(WriteSync{Standbys: step.Standbys, Quorum: step.Quorum, Delete: step.Remove})
 			},
 			status: said,
 		},
@@ -100,11 +101,9 @@ func claimRule(due func(*State) bool) rule {
 		},
 		do: func(e *effects) {
 			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
-				e.Sync.Before = slices.DeleteFunc(append([]events.NodeName{k.Leader}, k.Standbys...), func(n events.NodeName) bool {
-					return n == "" || quorum.Same(n, e.Self)
-				})
+				e.Sync.Before, e.Sync.BeforeQuorum = quorum.Passed(k, e.Self).Standbys, k.Quorum
 			}
-			e.writeSync(nil, false)
+			e.writeSync(WriteSync{})
 		},
 		status: func(s *State) string {
 			switch s.Sync.Lost {
@@ -149,7 +148,7 @@ func unclaimRule() rule {
 			if e.Postgres.At <= e.Demote.StageAt {
 				e.order(ObservePostgres{})
 			} else {
-				e.writeSync(e.Sync.Before, false)
+				e.writeSync(WriteSync{Standbys: e.Sync.Before, Quorum: e.Sync.BeforeQuorum})
 			}
 		},
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
@@ -22,8 +23,9 @@ type SyncWork struct {
 	// Lost: the last write was refused, or nobody knows.
 	Lost string `json:"lost,omitempty"`
 	// Before are the others that the key named when it was claimed for a promotion. As long as that has
-	// not happened they have everything.
-	Before []events.NodeName `json:"before,omitempty"`
+	// not happened they have everything, but for BeforeQuorum of them.
+	Before       []events.NodeName `json:"before,omitempty"`
+	BeforeQuorum int               `json:"before_quorum,omitempty"`
 	// Asked is what was last to be put in force, in the server of that PID. Since when it
 	// was: each commit beyond that position waits for the names; 0: not known.
 	Asked events.SyncNames `json:"asked"`
@@ -101,19 +103,20 @@ func (s *State) beforePromotion() *events.SyncNames {
 }
 
 // writeSync begins a write of the key.
-func (e *effects) writeSync(standbys []events.NodeName, remove bool) {
+func (e *effects) writeSync(w WriteSync) {
 	if e.InFlight(WriteSync{}) {
 		return
 	}
 	before := len(e.out)
-	e.once(WriteSync{Standbys: standbys, Delete: remove, Version: e.syncKey().Version, Lease: e.Lease.ID})
+	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID
+	e.once(w)
 	if len(e.out) == before {
 		return // not now
 	}
 	e.Sync.Settled = false
 	e.Sync.Writing = events.Sync{}
-	if !remove {
-		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: standbys}
+	if !w.Delete {
+		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: w.Standbys, Quorum: w.Quorum}
 	}
 }
 
@@ -162,7 +165,10 @@ func (s *State) quorum() *quorum.Situation {
 	q := &quorum.Situation{
 		Self: s.Self, Members: s.view().Members, Standbys: s.pg().Standbys, Position: s.pg().Position, Applied: s.pg().RemoteApply,
 		Key: s.syncKey(), Settled: s.settled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
-		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync,
+		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
+		// A Patroni's vote is no promise (S31), so beside one each commit waits for all who are named.
+		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
+		Silent: s.unheard(s.Now, s.Settings.TakeoverAfter/2), // before they may take over: a broken link costs no leader
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

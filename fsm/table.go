@@ -65,8 +65,10 @@ func Table() []Edge {
 		// Taking over.
 		{LeaderGone, []Phase{Following}, Racing,
 			"The leader key is free, and this member may lead."},
+		{LeaderDead, []Phase{Following}, Racing,
+			"Nobody hears the leader, and its commits wait for this member: its lease need not be waited for."},
 		{RaceLost, []Phase{Racing}, Following,
-			"Another member took the leader key."},
+			"Another member took the leader key, or its holder is alive after all."},
 		{RaceAbandoned, []Phase{Racing}, Following,
 			"This member may not lead now (store unreachable, paused, or no longer eligible)."},
 		{RaceWon, []Phase{Racing}, Promoting,

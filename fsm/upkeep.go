@@ -27,6 +27,7 @@ func upkeep(e *effects) {
 	e.keepFailsafe()
 	e.refuseRestarts()
 	e.keepSyncLeave()
+	e.keepTakeover()
 	e.keepCalls()
 	if e.Phase == Stopping && e.Demote.Stage == demoteDone {
 		return
@@ -217,7 +218,7 @@ func (e *effects) keepLooking() {
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "")
+			e.backsOff() || e.Phase == Leading && e.Shutdown != "")
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0
@@ -226,7 +227,7 @@ func (e *effects) keepLooking() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.syncSeeks() {
+		if e.syncSeeks() || e.backsOff() {
 			most = syncLook
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, e.phaseAge()/8), most))
@@ -284,7 +285,7 @@ func (s *State) deadlines() []SetTimer {
 		{"move", s.Move.RetryAt},
 		{"target", s.Move.renewAt()},
 	}
-	d = append(append(d, s.failsafeDeadlines()...), s.waitDeadlines()...)
+	d = slices.Concat(d, s.failsafeDeadlines(), s.waitDeadlines(), s.takeoverDeadlines())
 	if s.Phase == Starting && s.Rejoin.Stage == rejoinStartAlone {
 		d = append(d, SetTimer{"alone", s.Since.Add(aloneGrace)})
 	}

@@ -114,6 +114,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		}
 		p.upstream, p.armed, p.fresh = nil, a.Fence, false
 		p.start(false)
+		p.firstCommits()
 	case Promote:
 		if p.running && !p.recovery && !past(a.Fence) { // somebody else was faster: it only gets its deadline
 			p.armed, p.rogue = a.Fence, 0
@@ -137,7 +138,9 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if !p.running || a.Timeline != 0 && p.branch.number != a.Timeline {
 			return refused()
 		}
-		p.upstream = a.Upstream
+		if !a.Certain || n.w.without != ruleReceiver {
+			p.upstream = a.Upstream
+		}
 	case Stop:
 		return events.Done, n.stop(a)
 	}
@@ -289,6 +292,11 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 		default:
 			return []events.Event{events.RenewalFailed{ID: o.ID, Class: dcs.ClassOf(err), Why: err.Error()}}
 		}
+	case RevokeDeposed:
+		if n.w.without == ruleRevoke {
+			return end(nil, events.Result{})
+		}
+		return end(n.client.Revoke(ctx, a.Lease), events.Result{})
 	case RevokeLease:
 		return end(n.client.Revoke(ctx, a.Lease), events.Result{Lease: a.Lease})
 	}
@@ -322,6 +330,8 @@ func (n *node) transaction(action Action) dcs.Txn {
 			t.Writes = append(t.Writes, status(a.Optime, nil))
 		}
 		return t
+	case SeizeLeader:
+		return n.seizure(a)
 	case ReleaseLeader:
 		if a.Forgotten {
 			t := one(dcs.Guard{Key: dcs.KeyLeader, Absent: true}, status(a.Optime, a.Final))
@@ -342,7 +352,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 		data := dcs.EncodeMember(dcs.MemberData{
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
-			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move,
+			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
@@ -368,7 +378,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 	case WriteSync:
 		w := dcs.Write{Key: dcs.KeySync, Delete: true}
 		if !a.Delete {
-			w = dcs.Put(dcs.KeySync, dcs.EncodeSync(n.name, 0, a.Standbys))
+			w = dcs.Put(dcs.KeySync, dcs.EncodeSync(n.name, a.Quorum, a.Standbys))
 		}
 		t := one(mine(a.Lease), w)
 		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
@@ -422,14 +432,14 @@ func (n *node) answer(name events.NodeName) events.Peer {
 		if other.name != name || !other.up || other.frozen || n.w.apart(n, other) || p.branch == nil {
 			continue
 		}
-		out = events.Peer{Name: name, Answered: true, Timeline: p.branch.number, Position: p.lsn, Tags: events.Tags{FailoverPriority: 1}}
+		out = events.Peer{Name: name, Answered: true, Timeline: p.branch.number, Position: p.lsn, Tags: events.Tags{FailoverPriority: 1}, Detached: other.s.Detached()}
 		switch {
 		case n.w.busy && n.w.pick(3) == 0: // it had no time for its server
 			out.Position, out.Timeline, out.AtLeast = 0, 0, true
 		case !p.running || !p.ready: // its agent tells what the control file vouches for
 			out.Position, out.AtLeast, out.Yields = p.vouched, p.signal || p.vouched != p.lsn, other.s.Yields
 		case p.replaying():
-			out.Reachable, out.Position, out.AtLeast = true, p.vouched, true
+			out.Reachable, out.Position, out.AtLeast = true, p.vouched, n.w.without != ruleReplayed
 		default:
 			out.Reachable, out.Primary = true, !p.recovery
 		}

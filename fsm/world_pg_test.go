@@ -185,6 +185,9 @@ func (p *server) promote(taken ...events.HistoryLine) {
 	p.recovery, p.signal, p.streaming, p.upstream = false, false, false, nil
 	p.promoted = p.node.w.now
 	p.acked = 0
+	if p.armed.Revision != 0 {
+		p.node.w.reigning = p.branch
+	}
 }
 
 // copyFrom makes the data directory that of another server.
@@ -195,7 +198,7 @@ func (p *server) copyFrom(up *server) {
 
 // observe is what the sensor says.
 func (p *server) observe() events.PostgresState {
-	st := events.PostgresState{ServerVersion: 150000, Data: events.DataDir{Content: events.DataEmpty}}
+	st := events.PostgresState{ServerVersion: p.node.w.version(), Data: events.DataDir{Content: events.DataEmpty}}
 	if !p.data || p.fresh {
 		return st
 	}

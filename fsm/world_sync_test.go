@@ -1,8 +1,11 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,26 +47,36 @@ func (p *server) stalls() bool {
 	return w.now < p.slow
 }
 
-// acknowledge tells clients what is safe by the setting in force: everything, or what all
-// whom commits wait for have flushed. From when there is a sync key, that is a promise.
+// acknowledge tells clients what is safe by the setting in force: everything, or what as many as
+// commits wait for have flushed. From when there is a sync key, that is a promise.
 func (p *server) acknowledge() {
-	upTo := p.lsn
-	for _, name := range p.names.Names {
-		there := events.LSN(0)
-		for _, n := range p.node.w.nodes {
-			if quorum.Same(n.name, name) && n.pg.streamsFrom(p) && n.pg.branch == p.branch {
-				there = n.pg.lsn
-			}
+	flushed := make([]events.LSN, len(p.names.Names))
+	for i, name := range p.names.Names {
+		if n := p.node.w.node(name); n.pg.streamsFrom(p) && n.pg.branch == p.branch {
+			flushed[i] = n.pg.lsn
 		}
-		upTo = min(upTo, there)
 	}
-	if len(p.names.Names) == 0 && p.names.Hold {
-		upTo = 0
+	slices.Sort(flushed)
+	switch {
+	case len(flushed) > 0:
+		p.tell(flushed[len(flushed)-cmp.Or(p.names.Any, len(flushed))])
+	case !p.names.Hold:
+		p.tell(p.lsn)
 	}
-	p.acked = max(p.acked, upTo)
+}
+
+// tell acknowledges all up to there.
+func (p *server) tell(upTo events.LSN) {
 	w := p.node.w
-	if v, ok := w.view(w.nodes[0].watch); ok && p.acked > 0 && v.Sync.Leader != "" && p.rogue == 0 && w.syncOn {
-		w.safe = &written{by: p.node.name, branch: p.branch, lsn: p.acked}
+	if p.acked = max(p.acked, upTo); p.acked == 0 || p.rogue != 0 {
+		return
+	}
+	ack := written{by: p.node.name, branch: p.branch, lsn: p.acked}
+	if successor := (server{branch: w.reigning, lsn: math.MaxUint64}); p.node.deposed() && w.reigning != nil && !successor.has(ack) {
+		w.fail("%s was deposed, and acknowledges what its successor lacks", ack.by)
+	}
+	if w.syncOn && w.keys().Sync.Leader != "" {
+		w.safe = append(slices.DeleteFunc(w.safe, func(x written) bool { return x.branch == p.branch }), ack)
 	}
 }
 
@@ -71,8 +84,10 @@ func (p *server) acknowledge() {
 // all that a client was told is safe.
 func (w *world) judgePromotion(p *server) {
 	w.t.Helper()
-	if w.safe != nil && p.armed.Revision != 0 && !p.has(*w.safe) {
-		w.fail("%s is promoted without what %s acknowledged, up to %d of timeline %d", p.node.name, w.safe.by, w.safe.lsn, w.safe.branch.number)
+	for _, safe := range w.safe {
+		if p.armed.Revision != 0 && !p.has(safe) {
+			w.fail("%s is promoted without what %s acknowledged, up to %d of timeline %d", p.node.name, safe.by, safe.lsn, safe.branch.number)
+		}
 	}
 }
 
@@ -115,13 +130,18 @@ func (w *world) sole(n *node) bool {
 
 // config is the config key's content.
 func (w *world) config(pause bool) string {
-	return fmt.Sprintf(`{"ttl":2,"pause":%v,"synchronous_mode":%v,"synchronous_mode_strict":%v}`, pause, w.syncOn, w.strict)
+	return fmt.Sprintf(`{"ttl":2,"pause":%v,"synchronous_mode":%v,"synchronous_mode_strict":%v,"count":%d,"quorum":%v}`,
+		pause, w.syncOn, w.strict, w.count, w.quorum)
 }
 
-// inSync: the sync key names a standby that streams from the primary.
+// inSync: the sync key is as the mode asks, and all stream from the primary.
 func (w *world) inSync() bool {
-	v, ok := w.view(w.nodes[0].watch)
-	return ok && len(v.Sync.Standbys) == 1 && w.healthy()
+	if !w.healthy() {
+		return false
+	}
+	key, all := quorum.OfKey(w.keys().Sync), len(w.nodes)-1
+	need := min(max(w.count, 1), all)
+	return key.Need == need && len(key.Standbys) == map[bool]int{true: all, false: need}[w.quorum]
 }
 
 // In synchronous mode nothing that was acknowledged is lost, whatever happens but an

@@ -40,9 +40,11 @@ type world struct {
 	log         []string
 	wrote       events.Instant // when a row was last accepted
 	cut         map[[2]int]bool
-	// safe is the last write of which a client was told that it is safe: in synchronous
-	// mode, whoever is promoted has it. Nil: nothing was promised.
-	safe    *written
+	// safe are the last writes, of each timeline, of which a client was told that they are safe: in synchronous
+	// mode, whoever is promoted has them. reigning is the timeline of the last promotion.
+	safe     []written
+	reigning *branch
+	modes
 	syncOn  bool
 	strict  bool
 	decoded map[events.Revision]decoded
@@ -136,6 +138,7 @@ func (w *world) tick() {
 	}
 	for _, n := range w.nodes {
 		n.see()
+		n.listen()
 	}
 	w.after(worldTick, w.tick)
 }
@@ -147,6 +150,7 @@ func (w *world) judge() {
 	for _, n := range w.nodes {
 		switch p := n.pg; {
 		case !p.writable():
+		case n.deposed(): // what it acknowledges is judged
 		case p.waived != nil || n.s.Settings.Pause:
 			// In maintenance mode nothing is promised, and afterwards not before its agent
 			// has heard of the end.
@@ -251,7 +255,8 @@ type node struct {
 	said     map[string]Respond // the answers to what was asked
 	timer    int
 	down     bool // the store has been told to be silent
-	broken   bool // its server can't be promoted
+	hearing
+	broken bool // its server can't be promoted
 }
 
 // patience is how long a rogue may live beside an agent: one that has just started has
@@ -313,7 +318,7 @@ func (n *node) later(d time.Duration, do func()) {
 
 // see brings the newest view of the store to the machine.
 func (n *node) see() {
-	if !n.up || n.frozen || n.offline || n.opened != n.w.generation {
+	if !n.up || n.frozen || n.offline || n.opened != n.w.generation || n.home().Revision() <= n.seen {
 		return
 	}
 	v, ok := n.w.view(n.watch)
@@ -334,6 +339,9 @@ func (n *node) take(ev events.Event) {
 		entry := events.Entry{Seq: n.s.Seq + 1, At: n.w.now, Wall: int64(n.w.now), Event: ev}
 		next, d := n.m.Step(n.s, entry)
 		n.s = next
+		if n.w.without == rulePromise && n.s.Vote.Stage == voteAssumed {
+			n.s.Vote = Vote{}
+		}
 		if n.w.stepped != nil {
 			n.w.stepped(n, before, next, entry, d)
 		}
@@ -376,6 +384,7 @@ func (n *node) configure(v events.ClusterView) {
 	pause := strings.Contains(string(v.Config.Raw), `"pause":true`)
 	n.set.Sync = strings.Contains(string(v.Config.Raw), `"synchronous_mode":true`)
 	n.set.SyncStrict = strings.Contains(string(v.Config.Raw), `"synchronous_mode_strict":true`)
+	n.configureModes(v.Config.Raw)
 	if n.set.Pause && !pause && n.pg.rogue != 0 {
 		n.pg.rogue = n.w.now // its time is counted from here
 	}

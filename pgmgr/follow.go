@@ -58,7 +58,7 @@ func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 			if restart = upstream != nil; restart {
 				return nil
 			}
-			return classed(ErrRefused, "leave the upstream", errors.New("the server needs a restart for it"))
+			return classed(ErrRefused, "leave the upstream", errNeedsRestart)
 		}
 		changed, err := m.WriteConfig(ctx, RoleReplica, upstream)
 		if err != nil {

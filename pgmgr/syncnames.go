@@ -75,7 +75,7 @@ func (h heldNames) lines() string {
 }
 
 // SetSyncNames puts synchronous_standby_names in force on the running primary, and
-// returns a WAL position: each commit beyond it waits for all the names. Without names, or
+// returns a WAL position: each commit beyond it waits as the names say. Without names, or
 // with the user's own setting, it returns when the setting is in force; the position says
 // nothing then.
 //
@@ -97,7 +97,8 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		if recovering {
 			return classed(ErrRefused, "check the role", errors.New("the server is a standby"))
 		}
-		if err := m.loadNames(ctx, conn, RolePrimary, want); err != nil {
+		// Whatever came of the first, commits are not left waiting for nobody's name.
+		if err := errors.Join(m.countNobody(ctx, want), m.loadNames(ctx, conn, RolePrimary, want)); err != nil {
 			return err
 		}
 		if len(want.Names) == 0 {
@@ -118,6 +119,27 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		err = errors.Join(err, m.pushNames(ctx, want))
 	}
 	return at, err
+}
+
+// countNobody comes between two settings of which one has several names. A walsender releases commits by the number that it has
+// read and the names that the others have, and a mixture of two settings can wait for less than either. Nor does anything show which
+// number one goes by. After a moment in which none counts, all that count again have read the new setting.
+//
+// It has a session of its own, which its time-out may cost.
+func (m *Manager) countNobody(ctx context.Context, next events.SyncNames) error {
+	if len(next.Names) == 0 {
+		return nil
+	}
+	return m.withLocal(ctx, "hold commits", func(conn *pgconn.PgConn) error {
+		r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('`+gucSyncNames+`')`)
+		if err != nil {
+			return fmt.Errorf("ask for the setting: %w", err)
+		}
+		if r[0] == "" || len(next.Names) == 1 && len(events.ReadSyncNames(r[0]).Names) <= 1 {
+			return nil
+		}
+		return m.loadNames(ctx, conn, RolePrimary, events.SyncNames{Hold: true})
+	})
 }
 
 // pushNames has the setting read without asking the server anything. Commits that wait for a standby that is

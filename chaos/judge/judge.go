@@ -43,6 +43,8 @@ type Evidence struct {
 	// Mute are the times in which a member's PostgreSQL alone stood still, all of it: nobody could
 	// look at it, and it took no writes.
 	Mute []history.Freeze
+	// Takeovers are those of synchronous mode, before the end of a lease.
+	Takeovers []Takeover
 	// MaxOutage is the longest outage that is allowed; zero: any.
 	MaxOutage time.Duration
 	// MinRate is how often per second each member must have been looked at for the verdict
@@ -138,6 +140,8 @@ type Verdict struct {
 	Overlaps, Doubts []history.Overlap
 	// Two is for how long there certainly were two, or more.
 	Two time.Duration
+	// Deposed is for how long a primary that was taken over from ran on beside its successor, acknowledging nothing.
+	Deposed time.Duration
 	// Windows are overlaps right after a thaw that are within MaxThaw.
 	Windows []Window
 	// Lists and Questions are how many lists were judged, by how many questions.
@@ -216,6 +220,10 @@ func (v *Verdict) judgeRoles(e Evidence) {
 		}
 		if w, ok := e.window(o); ok {
 			v.Windows = append(v.Windows, w)
+			continue
+		}
+		if e.deposed(o) {
+			v.Deposed = max(v.Deposed, o.Length())
 			continue
 		}
 		v.Overlaps = append(v.Overlaps, o)

@@ -43,7 +43,7 @@ func PlantedEvidence() []Planted {
 		change(&e)
 		return Planted{Name: name, Evidence: e, Want: want}
 	}
-	return slices.Concat(plantedFigures(plant), plantedLists(plant), plantedWriters(plant), []Planted{
+	return slices.Concat(plantedFigures(plant), plantedLists(plant), plantedWriters(plant), plantedTakeovers(plant), []Planted{
 		plant("an innocent fail-over", func(*Evidence) {}),
 		plant("two primaries over one millisecond", func(e *Evidence) {
 			e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3001*time.Millisecond, 3002*time.Millisecond

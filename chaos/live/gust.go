@@ -73,12 +73,12 @@ func strains() []strain {
 var members = []string{"primary", "replica", "other"}
 
 // gust writes a script of up to three faults that overlap. The same seed and number write the
-// same, on clusters that have the same.
-func gust(seed, number uint64, store sandbox.StoreKind, synchronous bool, lacks func(Need) error) string {
-	rng := rand.New(rand.NewPCG(seed, number))
+// same, on clusters that have the same. mode is synchronous_mode; empty: off.
+func gust(seed, number uint64, store sandbox.StoreKind, mode string, lacks func(Need) error) string {
+	rng, synchronous := rand.New(rand.NewPCG(seed, number)), mode != ""
 	g := &draft{rng: rng, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
 	if synchronous {
-		g.settings = []string{"synchronous_mode=true"}
+		g.settings = []string{"synchronous_mode=" + mode}
 	}
 	for range 1 + rng.IntN(3) {
 		g.blow(lacks)

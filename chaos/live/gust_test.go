@@ -13,8 +13,8 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 	for _, store := range sandbox.StoreKinds() {
 		var told strings.Builder
 		for n := range uint64(300) {
-			text := gust(7, n, store, n%2 == 0, all)
-			if again := gust(7, n, store, n%2 == 0, all); again != text {
+			text := gust(7, n, store, []string{"true", "", "quorum", ""}[n%4], all)
+			if again := gust(7, n, store, []string{"true", "", "quorum", ""}[n%4], all); again != text {
 				t.Fatalf("gust %d is another one the second time:\n%s\n%s", n, text, again)
 			}
 			if _, err := Parse("gust", text); err != nil {
@@ -45,7 +45,7 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 
 func TestAGustWithoutCablesCutsNone(t *testing.T) {
 	for n := range uint64(200) {
-		text := gust(7, n, sandbox.Etcd3Store, false, func(need Need) error {
+		text := gust(7, n, sandbox.Etcd3Store, "", func(need Need) error {
 			if need == Cables {
 				return errNoHosts
 			}

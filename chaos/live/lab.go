@@ -54,6 +54,8 @@ const (
 	Fast Pace = ""
 	// Slow: those of the document whose table it is.
 	Slow Pace = "slow"
+	// Modes: a lease that outlasts the wait for a takeover. The rows are those of the matrix of modes and faults.
+	Modes Pace = "modes"
 	// Beside: the shortest that Patroni takes.
 	Beside Pace = "beside Patroni"
 )
@@ -65,6 +67,9 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 		return 30 * time.Second, 10 * time.Second, 10 * time.Second
 	case Beside:
 		return besideTTL, besideLoopWait, besideRetryTimeout
+	case Modes:
+		ttl, _, _ = k.Timings()
+		return max(ttl, 10*time.Second), time.Second, 3 * time.Second
 	case Fast:
 	}
 	ttl, loopWait, retryTimeout = k.Timings()

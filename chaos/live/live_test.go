@@ -58,11 +58,27 @@ func TestTheFailureTable(t *testing.T) {
 	}
 }
 
+// TestTheMatrixOfModes replays a takeover in one of the synchronous modes, which take turns. `make chaos-modes` has all cells.
+func TestTheMatrixOfModes(t *testing.T) {
+	rows := []string{"alone-quorum", "frozen-two", "killed-quorum", "alone-strict"}
+	for i, row := range rows {
+		if o := testOptions(t); turns.Mine(t, row, i, len(rows)) {
+			o.Pace, o.Row, o.Stores = Modes, row, []sandbox.StoreKind{sandbox.Etcd3Store}
+			replayAll(t, o, 1)
+		}
+	}
+}
+
 func replayTurn(t *testing.T, turn int) {
 	t.Helper()
 	o := testOptions(t)
 	o.Rotate, o.Rotation, o.Budget = true, turn, 10*time.Minute // four or five, on a machine that isn't slow
 	t.Logf("again by hand: regent-chaos live --ci --rotation %d", o.Rotation)
+	replayAll(t, o, len(o.plan(scripts(t))))
+}
+
+func replayAll(t *testing.T, o Options, want int) {
+	t.Helper()
 	report, err := Run(t.Context(), o)
 	if err != nil {
 		t.Error(err)
@@ -71,7 +87,7 @@ func replayTurn(t *testing.T, turn int) {
 		t.Errorf("%s on %s, %s: %s", r.Script, r.Store, r.Outcome, strings.Join(r.Why, "; "))
 		tails(t, r)
 	}
-	if want := len(o.plan(scripts(t))); len(report.Results) != want {
+	if len(report.Results) != want {
 		t.Errorf("%d results of %d rows", len(report.Results), want)
 	}
 }

@@ -50,6 +50,9 @@ type Result struct {
 	Window  time.Duration `json:"thaw_window,omitempty"`
 	Slept   int           `json:"frozen_primaries,omitempty"`
 	Pressed int           `json:"measured_thaws,omitempty"`
+	// Takeovers were sent before the end of a lease; Deposed is for how long a primary ran on after one, acknowledging nothing.
+	Takeovers int           `json:"takeovers,omitempty"`
+	Deposed   time.Duration `json:"deposed,omitempty"`
 	// Lists were judged, by so many questions; only in synchronous mode.
 	Lists     int `json:"lists,omitempty"`
 	Questions int `json:"questions,omitempty"`
@@ -128,6 +131,7 @@ func (res *Result) take(v judge.Verdict, e judge.Evidence) {
 	}
 	res.Outage, res.Lost, res.Failed, res.Two = v.Outage.Length(), len(v.Lost), e.FailedWrites, v.Two
 	res.Streaming, res.Rate, res.Lists, res.Questions = e.Streaming, v.Rate, v.Lists, v.Questions
+	res.Takeovers, res.Deposed = len(e.Takeovers), v.Deposed
 	for _, w := range v.Windows {
 		res.Window = max(res.Window, w.Length)
 	}
@@ -210,6 +214,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
+			e.Takeovers = append(e.Takeovers, r.lab.arena.Takeover(after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

@@ -128,14 +128,18 @@ func (r *run) settle(ctx context.Context) error {
 			rest = append(rest, n)
 		}
 	}
-	if r.script.Synchronous() {
-		standby, err := r.lab.cluster.AwaitSyncStandby(ctx)
-		if err != nil {
-			return err
+	err = r.await(ctx, func(ctx context.Context) error {
+		names, _ := standbys(ctx, r)
+		if len(names) != r.script.standbys() {
+			return fmt.Errorf("the synchronous standbys are %v", names)
 		}
-		if standby == rest[1] {
+		if slices.Equal(names, []string{rest[1].Name()}) {
 			slices.Reverse(rest)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	r.names = map[string]*sandbox.Node{"primary": primary, "replica": rest[0], "other": rest[1]}
 	if err := r.lab.arena.Writer.Await(ctx, 40, r.now()); err != nil {

@@ -66,7 +66,19 @@ type Step struct {
 }
 
 // Synchronous reports that it wants synchronous mode.
-func (s *Script) Synchronous() bool { return slices.Contains(s.Settings, "synchronous_mode=true") }
+func (s *Script) Synchronous() bool { return s.standbys() > 0 }
+
+// standbys is how many of the two the sync key is to name.
+func (s *Script) standbys() int {
+	switch has := func(setting string) bool { return slices.Contains(s.Settings, setting) }; {
+	case has("synchronous_mode=quorum"), has("synchronous_mode=true") && has("synchronous_node_count=2"):
+		return 2
+	case has("synchronous_mode=true"):
+		return 1
+	default:
+		return 0
+	}
+}
 
 // beyond the document's table: the planned operations are a row of it that has no Chinese name.
 func (s *Script) beyond() bool { return s.Chinese == Text{} && !strings.HasPrefix(s.Row, "12") }

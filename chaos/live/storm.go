@@ -19,8 +19,8 @@ type StormOptions struct {
 	// Options name programs and folders; what chooses rows isn't looked at.
 	Options
 	Store sandbox.StoreKind
-	// Sync: synchronous mode, in which nothing acknowledged may be lost, whatever comes.
-	Sync bool
+	// Sync: synchronous mode, in which nothing acknowledged may be lost, whatever comes. Quorum: the same by a quorum.
+	Sync, Quorum bool
 	// Seed decides the faults. Gust is the first one's number, Gusts how many there are, For how
 	// long they may begin; zero: no limit.
 	Seed        uint64
@@ -33,6 +33,7 @@ type StormResult struct {
 	Seed    uint64            `json:"seed"`
 	Store   sandbox.StoreKind `json:"store"`
 	Sync    bool              `json:"synchronous"`
+	Quorum  bool              `json:"quorum,omitempty"`
 	TTL     time.Duration     `json:"ttl"`
 	Began   time.Time         `json:"began"`
 	Took    time.Duration     `json:"took"`
@@ -48,7 +49,7 @@ const maxUnwatched = 5
 // its limits or the first broken promise. The result is valid whatever the error is, and the
 // error is not about broken promises: they are in the result.
 func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) {
-	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.Sync, Began: time.Now()}
+	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.mode() != "", Quorum: o.Quorum, Began: time.Now()}
 	if err := judge.SelfTest(); err != nil {
 		return result, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
@@ -74,7 +75,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		if err := w.enter(ctx, key); err != nil {
 			return result, err
 		}
-		text := gust(o.Seed, n, o.Store, o.Sync, w.lab.lacks)
+		text := gust(o.Seed, n, o.Store, o.mode(), w.lab.lacks)
 		script, err := Parse(fmt.Sprintf("gust-%d", n), text)
 		if err != nil {
 			return result, fmt.Errorf("a gust is no script: %w", err)
@@ -99,6 +100,18 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 				return result, fmt.Errorf("this machine is too busy to watch: %v", r.Why)
 			}
 		}
+	}
+}
+
+// mode is synchronous_mode; empty: off.
+func (o StormOptions) mode() string {
+	switch {
+	case o.Quorum:
+		return "quorum"
+	case o.Sync:
+		return "true"
+	default:
+		return ""
 	}
 }
 
@@ -131,16 +144,16 @@ func (r StormResult) Text(w io.Writer) {
 	}
 	var outages []time.Duration
 	var streaming, window time.Duration
-	lost, decisions, thaws := 0, 0, 0
+	lost, takeovers, thaws := 0, 0, 0
 	for _, x := range kept {
 		outages = append(outages, x.Outage)
 		streaming, window = max(streaming, x.Streaming), max(window, x.Window)
-		lost, decisions, thaws = lost+x.Lost, decisions+x.Decisions, thaws+x.Pressed
+		lost, takeovers, thaws = lost+x.Lost, takeovers+x.Takeovers, thaws+x.Pressed
 	}
 	slices.Sort(outages)
 	mode := "asynchronous"
 	if r.Sync {
-		mode = "synchronous"
+		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
 	}
 	tell(w, "\n%d gusts in %s on %s, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results), short(r.Took), r.Store,
 		r.TTL, mode, r.Seed, len(kept), having(r.Results, NotRun), having(r.Results, Broken))

@@ -135,6 +135,9 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		return report, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
 	scripts, err := Scripts()
+	if o.Pace == Modes {
+		scripts, err = Matrix()
+	}
 	if err != nil {
 		return report, err
 	}

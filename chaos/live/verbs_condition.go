@@ -320,7 +320,7 @@ func standbys(ctx context.Context, r *run) (names []string, asked int) {
 		if err != nil {
 			continue
 		}
-		if asked++; s.SyncStandby {
+		if asked++; s.SyncStandby || s.QuorumStandby {
 			names = append(names, n.Name())
 		}
 	}

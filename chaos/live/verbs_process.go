@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -50,6 +51,11 @@ func processVerbs() []Verb {
 			Doc: "From now on PostgreSQL never gets up on that node: the process that starts it waits for ever."},
 		{Kinds: on, Form: "make starts of NODE fail", Needs: Launcher, do: launch("fail"), Doc: "From now on PostgreSQL ends at once on that node, with an error."},
 		{Kinds: on, Form: "let NODE start again", Needs: Launcher, do: launch(""), Doc: "Ends the two before. A start that hangs goes on hanging until somebody ends it."},
+		{Kinds: on, Form: "keep all cores busy", Doc: "A program for each, until the story ends.", do: func(_ context.Context, r *run, _ []string) error {
+			end, err := sandbox.KeepBusy(r.over, r.lab.cluster.Dir(), runtime.NumCPU())
+			r.undo = append(r.undo, func() error { end(); return nil })
+			return err
+		}},
 		{Kinds: on, Form: "wait SPAN", Doc: "Lets that time pass.", do: func(ctx context.Context, r *run, a []string) error {
 			span, _ := parseSpan(a[0]) // it was checked when it was read
 			return sandbox.Pause(ctx, span.Of(r.lab.cluster.TTL()))

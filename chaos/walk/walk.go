@@ -79,7 +79,7 @@ type walker struct {
 // Run plays sequences until ctx ends. The error says that some couldn't be played.
 func Run(ctx context.Context, o Options, plan []Stretch) (Report, error) {
 	w := &walker{o: o, began: time.Now(), left: slices.Clone(plan)}
-	end, err := keepBusy(ctx, o.Dir, o.Busy)
+	end, err := sandbox.KeepBusy(ctx, o.Dir, o.Busy)
 	defer end()
 	if err != nil {
 		return w.report, err

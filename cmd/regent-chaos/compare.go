@@ -20,6 +20,7 @@ type compareFlags struct {
 	place
 	storeChoice
 	runs                  int
+	takeover              bool
 	patroni, only, report string
 }
 
@@ -54,6 +55,7 @@ func compareCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
 	cmd.Flags().BoolVar(&f.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
+	cmd.Flags().BoolVar(&f.takeover, "takeover", false, "a dead and a frozen primary in synchronous mode, with ttl 30 and loop_wait 10, instead")
 	cmd.Flags().IntVar(&f.runs, "runs", 3, "trials a fault")
 	cmd.Flags().StringVar(&f.only, "only", "", "only the faults whose name contains this")
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.Etcd3Store), "etcd3 or consul")
@@ -75,7 +77,7 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	o := chaos.CompareOptions{
-		Runs: f.runs, Only: f.only, Out: os.Stdout, Contestants: contestants(kind, programVersion(ctx, patroni)),
+		Runs: f.runs, Only: f.only, Out: os.Stdout, Takeover: f.takeover, Contestants: f.contestants(kind, programVersion(ctx, patroni)),
 		Cluster: sandbox.Options{Dir: filepath.Join(b.Dir, "m"), Bin: b.Bin, PGBin: b.PGBin, Keep: f.keep, Patroni: patroni, Store: store.Section()},
 	}
 	if kind == sandbox.Etcd3Store {
@@ -84,14 +86,7 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 	rows, traffic, err := chaos.Compare(ctx, o)
 	var table bytes.Buffer
 	machine := chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
-	fmt.Fprintf(&table, "# Patroni and Regent beside each other, on %s\n\nWritten by `make compare STORE=%s`. The same is done to three members of each, by the same "+
-		"judge, one after the other.\n\n", f.store, f.store)
-	fmt.Fprintf(&table, "Measured on %s, %d cores, load average %s; %s; one server of %s; trials a fault: %d, and three at least\n"+
-		"where bare PostgreSQL has a figure. Each cell: outage p50 (max) · most rows lost · longest time with two primaries · longest\n"+
-		"time until all streamed again, which is counted from the fault on and is never less than the time for which its consequences\n"+
-		"are waited for, a ttl and a second. Bare PostgreSQL is the outage when two servers without any agent are driven by somebody who\n"+
-		"need not find out, agree or fence: what this machine takes for the same at least.\n\n",
-		machine.CPU, machine.Cores, machine.Load, machine.Postgres, kind.Program(), f.runs)
+	f.head(&table, machine, kind)
 	chaos.ComparisonTable(&table, o.Contestants, rows, traffic)
 	_, printed := fmt.Printf("\n%s", table.String())
 	if f.report != "" {
@@ -100,8 +95,35 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 	return errors.Join(err, printed)
 }
 
-// contestants have the shortest timings that Patroni allows; Regent also the shortest of its own.
-func contestants(kind sandbox.StoreKind, patroni string) []chaos.Contestant {
+// head says how the figures came about.
+func (f *compareFlags) head(table *bytes.Buffer, machine chaos.Machine, kind sandbox.StoreKind) {
+	if f.takeover {
+		fmt.Fprintf(table, "# A successor in synchronous mode: Patroni and Regent\n\nWritten by `make compare-takeover`. Three members, ttl 30, loop_wait 10, "+
+			"`regent.takeover_after` 3. The primary stays away until another member\nhas acknowledged writes; the writer gives each member %s to let it in.\n\n"+
+			"Measured on %s, %d cores, load average %s; %s; one server of %s; trials a fault: %d.\n"+
+			"Each cell: outage p50 (max) · most rows lost · longest time with two servers out of recovery · longest time until all streamed again.\n\n",
+			chaos.TakeoverPatience, machine.CPU, machine.Cores, machine.Load, machine.Postgres, kind.Program(), f.runs)
+		return
+	}
+	fmt.Fprintf(table, "# Patroni and Regent beside each other, on %s\n\nWritten by `make compare STORE=%s`. The same is done to three members of each, by the same "+
+		"judge, one after the other.\n\n", f.store, f.store)
+	fmt.Fprintf(table, "Measured on %s, %d cores, load average %s; %s; one server of %s; trials a fault: %d, and three at least\n"+
+		"where bare PostgreSQL has a figure. Each cell: outage p50 (max) · most rows lost · longest time with two primaries · longest\n"+
+		"time until all streamed again, which is counted from the fault on and is never less than the time for which its consequences\n"+
+		"are waited for, a ttl and a second. Bare PostgreSQL is the outage when two servers without any agent are driven by somebody who\n"+
+		"need not find out, agree or fence: what this machine takes for the same at least.\n\n",
+		machine.CPU, machine.Cores, machine.Load, machine.Postgres, kind.Program(), f.runs)
+}
+
+// contestants have the shortest timings that Patroni allows; Regent also the shortest of its own. Takeovers are compared at the defaults.
+func (f *compareFlags) contestants(kind sandbox.StoreKind, patroni string) []chaos.Contestant {
+	if f.takeover {
+		const ttl, rest = 30 * time.Second, 10 * time.Second
+		return []chaos.Contestant{
+			{Name: "Regent", Program: sandbox.Regent, TTL: ttl, LoopWait: rest, RetryTimeout: rest},
+			{Name: patroni, Program: sandbox.Patroni, TTL: ttl, LoopWait: rest, RetryTimeout: rest},
+		}
+	}
 	const loopWait, retryTimeout, ttl = time.Second, 3 * time.Second, 20 * time.Second
 	out := []chaos.Contestant{
 		{Name: "Regent, ttl 20", Program: sandbox.Regent, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout},

@@ -26,7 +26,7 @@ type liveFlags struct {
 	place
 	stores, servers []string
 	row, fencing    string
-	ci, slow        bool
+	ci, slow, modes bool
 	patroni         string
 	rotation        int
 	budget          time.Duration
@@ -68,6 +68,7 @@ func liveCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.ci, "ci", false, "every third row, each on one store, in a rotation that touches all of both")
 	cmd.Flags().StringVar(&f.row, "row", "", "only this row, by its number or its script's name")
 	cmd.Flags().BoolVar(&f.slow, "slow", false, "with ttl 30, loop_wait 10 and retry_timeout 10 on every store")
+	cmd.Flags().BoolVar(&f.modes, "modes", false, "the matrix of modes of replication and faults instead, with a ttl of 10 s at least")
 	cmd.Flags().StringVar(&f.again, "again", "", "only the rows that failed in the run whose --json wrote this `file`; the others are taken over")
 	cmd.Flags().StringVar(&f.patroni, "beside", "", "on etcd, by Regent and by Patroni, which is this `program`, with Patroni's shortest timings")
 	cmd.Flags().IntVar(&f.rotation, "rotation", int(time.Now().Unix()/86400), "which rotation (default: the day's)")
@@ -196,6 +197,8 @@ func (f *liveFlags) pace() live.Pace {
 	switch {
 	case f.patroni != "":
 		return live.Beside
+	case f.modes:
+		return live.Modes
 	case f.slow:
 		return live.Slow
 	default:

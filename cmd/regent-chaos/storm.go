@@ -21,11 +21,11 @@ import (
 
 type stormFlags struct {
 	liveFlags
-	store       string
-	sync        bool
-	seed        uint64
-	gust, gusts uint64
-	minutes     float64
+	store        string
+	sync, quorum bool
+	seed         uint64
+	gust, gusts  uint64
+	minutes      float64
 }
 
 func stormCommand() *cobra.Command {
@@ -49,6 +49,8 @@ func stormCommand() *cobra.Command {
 	liveFlagsOf(cmd, &f.liveFlags)
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.RaftStore), "raft, etcd3 or consul")
 	cmd.Flags().BoolVar(&f.sync, "sync", false, "in synchronous mode: no acknowledged row may be lost, whatever comes")
+	cmd.Flags().BoolVar(&f.quorum, "quorum", false, "the same in quorum mode")
+	cmd.Flags().BoolVar(&f.modes, "long-lease", false, "with a ttl of 10 s at least, so that silent primaries are taken over from before it ends")
 	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "which gusts (default: random, and printed)")
 	cmd.Flags().Uint64Var(&f.gust, "gust", 1, "the first gust's number")
 	cmd.Flags().Uint64Var(&f.gusts, "gusts", 0, "end after so many gusts")
@@ -58,7 +60,7 @@ func stormCommand() *cobra.Command {
 
 func (f *stormFlags) storm(ctx context.Context, b *sandbox.Base, kinds []sandbox.StoreKind, named map[string]string) error {
 	o := live.StormOptions{
-		Options: f.options(b, kinds, named), Store: kinds[0], Sync: f.sync, Seed: f.seed, Gust: f.gust, Gusts: f.gusts,
+		Options: f.options(b, kinds, named), Store: kinds[0], Sync: f.sync, Quorum: f.quorum, Seed: f.seed, Gust: f.gust, Gusts: f.gusts,
 		For: time.Duration(f.minutes * float64(time.Minute)),
 	}
 	_, _ = fmt.Printf("Storm on %s, seed %d\n", f.store, f.seed)
@@ -80,6 +82,12 @@ func (f *stormFlags) repeat(gust uint64) string {
 	words := []string{"regent-chaos storm --store", f.store}
 	if f.sync {
 		words = append(words, "--sync")
+	}
+	if f.quorum {
+		words = append(words, "--quorum")
+	}
+	if f.modes {
+		words = append(words, "--long-lease")
 	}
 	for _, s := range f.servers {
 		words = append(words, "--server", s)

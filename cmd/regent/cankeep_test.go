@@ -28,9 +28,10 @@ func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 		`{"ttl":30,"owner":"x"}`:         "",
 		`{"failsafe_mode":true}`:         "",
 		`{"failsafe_mode":true,"ttl":4}`: "needs a ttl of at least 5s",
-		`{"standby_cluster":{"host":"elsewhere"}}`: "standby_cluster",
+		`{"synchronous_mode":true,"synchronous_node_count":2}`: "",
+		`{"synchronous_mode":"quorum"}`:                        "old is Patroni 3.0.2",
 	} {
-		var v events.ClusterView
+		v := events.ClusterView{Members: []events.Member{{Name: "new", Version: "4.0.1"}, {Name: "old", Version: "3.0.2"}}}
 		if shared != "" {
 			v.Config = events.DynamicConfig{Version: 3, Raw: json.RawMessage(shared)}
 		}

@@ -21,13 +21,13 @@ func TestBootstrapDCSBindsNewClustersOnly(t *testing.T) {
 		}
 		return c
 	}
-	dead := load("bootstrap: {dcs: {ttl: 25, standby_cluster: {host: h9}}}\n")
+	dead := load("bootstrap: {dcs: {ttl: 25, synchronous_mode: some}}\n")
 	answers := func(there bool, err error) func(context.Context, *config.Config) (bool, error) {
 		return func(context.Context, *config.Config) (bool, error) { return there, err }
 	}
 	silent := answers(false, errors.New("nobody answers"))
 
-	if _, _, err := settled(dead, answers(false, nil)); err == nil || !strings.Contains(err.Error(), "bootstrap.dcs.standby_cluster") {
+	if _, _, err := settled(dead, answers(false, nil)); err == nil || !strings.Contains(err.Error(), "bootstrap.dcs.synchronous_mode") {
 		t.Errorf("a new cluster: %v", err)
 	}
 	c, problems, err := settled(dead, answers(true, nil))

@@ -187,6 +187,13 @@ func (c *Cluster) notifyLocked() {
 	c.changed = make(chan struct{})
 }
 
+// Revision is that of the latest change: who has seen it need not read.
+func (c *Cluster) Revision() events.Revision {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.revision
+}
+
 func (c *Cluster) viewLocked() dcs.View {
 	now := c.now()
 	v := dcs.View{Revision: c.revision, At: now}

@@ -2,27 +2,27 @@ package quorum
 
 import (
 	"fmt"
+	"math/bits"
 	"testing"
 
 	"github.com/pgregent/regent/events"
 )
 
-// The model is a primary p with two standbys, in every state that it can come to by writing, streaming, losing a
-// connection, and the holder's steps, whose writes may land later than it knows. In each state the holder may crash.
+// The model is a primary p with its standbys, in every state that it can come to by writing, streaming and the holder's steps. Before
+// each step any standbys may be connected, and any mode and count be asked for. Writes of the key may land later than the holder knows,
+// and a change of the setting may break off. In each state the holder may crash.
 
-const (
-	members = 2
-	depth   = 3 // positions of WAL
-)
+var names = []events.NodeName{"a", "b", "c"}
 
-var names = [members]events.NodeName{"a", "b"}
+// size is how many standbys there are, and how many positions of WAL.
+type size struct{ standbys, depth int }
 
-type set [members]bool
+type set uint8
 
 func (s set) list() (out []events.NodeName) {
-	for i, in := range s {
-		if in {
-			out = append(out, names[i])
+	for i, n := range names {
+		if s&(1<<i) != 0 {
+			out = append(out, n)
 		}
 	}
 	return out
@@ -30,149 +30,207 @@ func (s set) list() (out []events.NodeName) {
 
 func setOf(list []events.NodeName) (s set) {
 	for i, n := range names {
-		s[i] = Has(list, n)
+		if Has(list, n) {
+			s |= 1 << i
+		}
+	}
+	return s
+}
+
+// key is the sync key, setting synchronous_standby_names.
+type (
+	key struct {
+		of     set
+		quorum int
+	}
+	setting struct {
+		of   set
+		any  int
+		hold bool
+	}
+)
+
+func (k key) sync() events.Sync {
+	return events.Sync{Leader: "p", Standbys: k.of.list(), Quorum: k.quorum}
+}
+
+// known is what the holder knows, but for what is asked of it.
+type known struct {
+	key   key
+	waits setting
+	// proven: it knows since when the setting is in force; whole are those that have flushed up to there.
+	proven  bool
+	whole   set
+	settled bool
+}
+
+// wish is what may be otherwise at each step.
+type wish struct {
+	streams     set
+	count       int
+	any, strict bool
+}
+
+func (z size) wishes() (out []wish) {
+	for streams := range set(1 << z.standbys) {
+		for count := 1; count <= z.standbys; count++ {
+			out = append(out, wish{streams, count, false, false}, wish{streams, count, true, false})
+		}
+	}
+	return append(out, wish{count: 1, strict: true})
+}
+
+func (k known) situation(x wish) *Situation {
+	inForce := events.SyncNames{Names: k.waits.of.list(), Any: k.waits.any, Hold: k.waits.hold}
+	s := &Situation{Self: "p", Settled: k.settled, Key: k.key.sync(), InForce: inForce.Text(), Asked: inForce, Count: x.count, Any: x.any, Strict: x.strict}
+	if k.proven {
+		s.Since = 2
+	}
+	for _, n := range x.streams.list() {
+		st := events.StandbyState{Name: n, State: "streaming", SyncState: "async", Flushed: 1}
+		if Has(inForce.Names, n) {
+			st.SyncState = "sync"
+		}
+		if Has(k.whole.list(), n) {
+			st.Flushed = 2
+		}
+		s.Members, s.Standbys = append(s.Members, events.Member{Name: n, State: "running"}), append(s.Standbys, st)
 	}
 	return s
 }
 
 type world struct {
-	wal, acked int
-	flushed    [members]int
-	streams    set
-	key, waits set // the sync key, and synchronous_standby_names
-	// since is the position at which waits came into force, plus one; 0: the holder doesn't know.
-	since int
-	// late is a write of the key that may land still; settled: the holder knows of none.
-	late    set
+	known
+	wal, acked, since int
+	flushed           [3]int
+	// late is a write of the key that may land still, if pending.
+	late    key
 	pending bool
-	settled bool
 }
 
-// acknowledge lets clients know of what all those have that commits wait for.
-func (w world) acknowledge() world {
-	has := w.wal
-	for i, waits := range w.waits {
-		if waits {
-			has = min(has, w.flushed[i])
+// having are the standbys that have flushed up to there.
+func (w world) having(at int) (s set) {
+	for i, f := range w.flushed {
+		if f >= at {
+			s |= 1 << i
 		}
-	}
-	w.acked = max(w.acked, has)
-	return w
-}
-
-func (w world) situation() *Situation {
-	s := &Situation{
-		Self: "p", Members: []events.Member{{Name: "p", State: "running"}}, Position: events.LSN(w.wal + 1), Settled: w.settled,
-		Key: events.Sync{Leader: "p", Standbys: w.key.list()}, InForce: events.SyncNames{Names: w.waits.list()}.Text(),
-		Asked: events.SyncNames{Names: w.waits.list()}, Since: events.LSN(w.since),
-	}
-	for i, n := range names {
-		s.Members = append(s.Members, events.Member{Name: n, State: "running"})
-		if !w.streams[i] {
-			continue
-		}
-		state := "async"
-		if w.waits[i] {
-			state = "sync"
-		}
-		s.Standbys = append(s.Standbys, events.StandbyState{Name: n, State: "streaming", SyncState: state, Flushed: events.LSN(w.flushed[i] + 1)})
 	}
 	return s
 }
 
-// take are the worlds that a step of the holder may lead to: a write may have landed, land later, or never.
-func (w world) take(step Step) []world {
-	switch {
-	case step.Set != nil:
-		w.waits, w.since = setOf(step.Set.Names), w.wal+1
-		return []world{w}
-	case step.Write:
-		done, later := w, w
-		done.key, done.settled, done.pending, done.late = setOf(step.Standbys), true, false, set{}
-		later.settled, later.pending, later.late = false, true, setOf(step.Standbys)
-		return []world{done, later}
-	default:
-		return nil
+// move is a step without its words.
+type move struct {
+	write, set bool
+	key        key
+	setting    setting
+}
+
+func moveOf(step Step) move {
+	if n := step.Set; n != nil {
+		return move{set: true, setting: setting{setOf(n.Names), n.Any, n.Hold && len(n.Names) == 0}}
 	}
+	return move{write: step.Write, key: key{setOf(step.Standbys), step.Quorum}}
+}
+
+// take are the worlds that a step may lead to, first the one in which all went well.
+func (w world) take(m move) []world {
+	done, unsure := w, w
+	switch {
+	case m.set:
+		done.waits, done.proven, done.since = m.setting, true, w.wal
+		unsure.waits, unsure.proven, unsure.since = setting{hold: true}, false, 0
+	case m.write:
+		done.key, done.settled, done.pending, done.late = m.key, true, false, key{}
+		unsure.settled, unsure.pending, unsure.late = false, true, m.key
+	}
+	return []world{done, unsure}
 }
 
 // happens are the worlds that come of what the holder has no part in.
-func (w world) happens() (out []world) {
-	if w.wal < depth {
-		n := w
-		n.wal++
-		out = append(out, n)
-	}
-	if w.pending {
-		n := w
-		n.key, n.pending, n.late = w.late, false, set{}
-		out = append(out, n)
-	}
-	for i := range names {
-		n := w
-		n.streams[i] = !w.streams[i]
-		out = append(out, n)
-		if w.streams[i] && w.flushed[i] < w.wal {
-			n = w
-			n.flushed[i]++
+func (w world) happens(z size) (out []world) {
+	with := func(possible bool, change func(*world)) {
+		if n := w; possible {
+			change(&n)
 			out = append(out, n)
 		}
 	}
-	return append(out, w.acknowledge())
+	need := w.waits.any
+	if need == 0 {
+		need = bits.OnesCount8(uint8(w.waits.of))
+	}
+	with(w.wal < z.depth, func(n *world) { n.wal++ })
+	with(w.acked < w.wal && !w.waits.hold && bits.OnesCount8(uint8(w.having(w.acked+1)&w.waits.of)) >= need, func(n *world) { n.acked++ })
+	with(w.pending, func(n *world) { n.key, n.pending, n.late = w.late, false, key{} })
+	with(true, func(n *world) { n.proven, n.since, n.settled = false, 0, false }) // its agent is restarted
+	for i := range z.standbys {
+		with(w.flushed[i] < w.wal, func(n *world) { n.flushed[i]++ })
+	}
+	return out
 }
 
-// lost says what would be lost if the holder crashed now; empty: nothing.
+// lost says what would be lost if the holder crashed now, and the standbys that lack something elected one of themselves.
 func (w world) lost() string {
-	for i, may := range w.key {
-		if may && w.flushed[i] < w.acked {
-			return fmt.Sprintf("%s may lead and lacks what was acknowledged: %+v", names[i], w)
-		}
+	if lacking := (^w.having(w.acked)).list(); Elects(w.key.sync(), lacking) {
+		return fmt.Sprintf("one of %s may lead and lacks what was acknowledged: %+v", lacking, w)
 	}
 	return ""
 }
 
-// explore visits all worlds and returns the first loss.
-func explore(next func(*Situation) Step) (visited map[world]bool, lost string) {
-	start := world{settled: true}
-	visited = map[world]bool{start: true}
-	for queue := []world{start}; len(queue) > 0; queue = queue[1:] {
+// explore visits all worlds and returns what the holder can know in them, and the first loss.
+func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool, worlds int, lost string) {
+	moves = map[known]map[move]bool{}
+	visited := map[world]bool{{}: true}
+	for queue := []world{{}}; len(queue) > 0 && lost == ""; queue = queue[1:] {
 		w := queue[0]
-		if lost = w.lost(); lost != "" {
-			return visited, lost
+		if moves[w.known] == nil {
+			moves[w.known] = map[move]bool{}
+			for _, x := range z.wishes() {
+				moves[w.known][moveOf(next(w.situation(x)))] = true
+			}
 		}
-		for _, n := range append(w.happens(), w.take(next(w.situation()))...) {
-			if !visited[n] {
+		after := w.happens(z)
+		for m := range moves[w.known] {
+			after = append(after, w.take(m)...)
+		}
+		for _, n := range after {
+			if n.whole = n.having(n.since) & n.waits.of; !visited[n] {
 				visited[n] = true
 				queue = append(queue, n)
 			}
 		}
+		lost = w.lost()
 	}
-	return visited, ""
+	return moves, len(visited), lost
 }
 
 func TestWhoeverMayLeadHasAllThatWasAcknowledgedAfterACrashAtAnyStep(t *testing.T) {
-	visited, lost := explore((*Situation).Next)
-	if lost != "" {
-		t.Fatal(lost)
-	}
-	confirmed := 0
-	for w := range visited {
-		if w.key != (set{}) {
-			confirmed++
+	for z, keys := range map[size]int{{2, 3}: 5, {3, 2}: 13} {
+		moves, worlds, lost := explore(z, (*Situation).Next)
+		if lost != "" {
+			t.Fatal(lost)
 		}
-	}
-	if confirmed < 1000 {
-		t.Errorf("only %d of %d worlds have a standby that may lead", confirmed, len(visited))
+		seen := map[key]bool{}
+		for k := range moves {
+			seen[k.key] = true
+		}
+		if t.Logf("%+v: %d worlds", z, worlds); len(seen) != keys {
+			t.Errorf("%+v: %d of %d possible keys are reached", z, len(seen), keys)
+		}
 	}
 }
 
 // Each rule of the order has a world that loses something without it.
 func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 	for name, wrong := range map[string]func(*Situation) Step{
-		"the setting changes before the key": func(s *Situation) Step {
-			picked, none := s.Pick()
-			if step, due := s.assign(picked, none); due && step.Set != nil {
+		"the setting is relaxed before the key": func(s *Situation) Step {
+			if step, due := s.assign(s.Pick()); due && step.Set != nil {
 				return step
+			}
+			return s.Next()
+		},
+		"a voter leaves the key before the setting": func(s *Situation) Step {
+			if want, _ := s.Pick(); s.Key.Quorum > 0 && len(want.Names) == 1 {
+				return Step{Write: true, Standbys: want.Names}
 			}
 			return s.Next()
 		},
@@ -180,32 +238,39 @@ func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 			s.Settled = true
 			return s.Next()
 		},
-		"a standby enters the key as soon as it is waited for": func(s *Situation) Step {
-			if s.Since != 0 {
-				s.Since = 1
-			}
+		"the key claims more as soon as the setting does": func(s *Situation) Step {
+			s.Since = min(s.Since, 1)
 			return s.Next()
 		},
 	} {
-		if _, lost := explore(wrong); lost == "" {
+		if _, _, lost := explore(size{2, 2}, wrong); lost == "" {
 			t.Errorf("%s: nothing is ever lost", name)
 		}
 	}
 }
 
-func TestAStandbyMayLeadInTheEnd(t *testing.T) {
-	visited, _ := explore((*Situation).Next)
-	for from := range visited {
-		w := from
-		w.streams = set{true, true}
-		for range 12 {
-			w.flushed = [members]int{w.wal, w.wal}
-			if after := w.take(w.situation().Next()); len(after) > 0 {
-				w = after[0]
+// From every state a few steps lead to what is asked for, and none follows. On the way a key gets a quorum in quorum mode only.
+func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
+	z := size{3, 1}
+	moves, _, _ := explore(z, (*Situation).Next)
+	for from := range moves {
+		for _, x := range z.wishes() {
+			w := world{known: from}
+			for steps := 0; ; steps++ {
+				w.whole = x.streams
+				m := moveOf(w.situation(x).Next())
+				if m == (move{}) {
+					break
+				}
+				if steps == 5 || !x.any && w.key.quorum == 0 && m.key.quorum > 0 {
+					t.Fatalf("from %+v to %+v: step %d is %+v", from, x, steps, m)
+				}
+				w = w.take(m)[0]
 			}
-		}
-		if len(w.key.list()) != 1 || w.waits != w.key {
-			t.Fatalf("from %+v it comes to %+v only", from, w)
+			there := len(x.streams.list())
+			if c := OfKey(w.key.sync()); c.Need != min(x.count, there) || w.key.of != w.waits.of || x.any && w.key.of != x.streams {
+				t.Fatalf("from %+v to %+v it comes to %+v only", from, x, w.known)
+			}
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Next is the holder's next step towards the standby that is to be waited for. One step at a time is under way.
+// Next is the holder's next step towards the standbys that are to be waited for. One step at a time is under way.
 func (s *Situation) Next() Step {
 	switch k := s.Key; {
 	case k.Leader == "":
@@ -17,78 +17,109 @@ func (s *Situation) Next() Step {
 		return Step{Write: true, Why: fmt.Sprintf("the sync key says that %s leads", k.Leader),
 			Status: fmt.Sprintf("Inconsistent state of /sync key detected, leader = %s doesn't match %s, updating synchronous replication key", k.Leader, s.Self)}
 	}
-	picked, none := s.Pick()
-	if step, due := s.shrink(picked, none); due {
+	want, none := s.Pick()
+	if step, due := s.weaken(want, none); due {
 		return step
 	}
-	if step, due := s.assign(picked, none); due {
+	if step, due := s.assign(want, none); due {
 		return step
 	}
-	return s.grow(picked, none)
+	return s.strengthen(OfNames(want), none)
 }
 
-// shrink: who is not to be waited for, or isn't, leaves the key before anything else.
-func (s *Situation) shrink(picked []events.NodeName, none string) (Step, bool) {
-	waited, before := s.Waited(), s.Key.Standbys
-	stays := func(n events.NodeName) bool { return Has(picked, n) && Has(waited, n) }
-	keep := slices.DeleteFunc(slices.Clone(before), func(n events.NodeName) bool { return !stays(n) })
-	if len(keep) == len(before) {
-		return Step{}, false
+// write is the step that has the key make a claim. status is Patroni's line outside of quorum mode.
+func (s *Situation) write(c Claim, why, status string) Step {
+	if s.Any {
+		status = fmt.Sprintf("Setting leader to %s, quorum to %d of %d (%s)", s.Self, c.quorum(), len(c.Standbys), Join(c.Standbys, ", "))
 	}
-	gone := slices.DeleteFunc(slices.Clone(before), stays)
-	step := Step{Write: true, Standbys: keep,
-		Status: fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(before), list(keep))}
-	switch {
-	case none != "":
-		step.Why = "nobody can be the synchronous standby: " + none
-	case !Has(picked, gone[0]):
-		step.Why = fmt.Sprintf("%s takes the place of %s", Join(picked, ","), Join(gone, ","))
-	default:
-		step.Why = fmt.Sprintf("commits don't wait for %s, as the sync key says (synchronous_standby_names is %q)", gone[0], s.InForce)
-		step.Status = fmt.Sprintf("Inconsistent state between synchronous_standby_names = %s and /sync = %s key detected, updating synchronous replication key...",
-			list(waited), list(before))
-	}
-	return step, true
+	return Step{Write: true, Standbys: c.Standbys, Quorum: c.quorum(), Why: why, Status: status}
 }
 
-// assign: what commits wait for is put in force. Who is not waited for any more must have left the key for certain.
-func (s *Situation) assign(picked []events.NodeName, none string) (Step, bool) {
-	want := events.SyncNames{Names: picked, Hold: s.Strict}
-	inForce := s.InForce == want.Text()
-	dropped := slices.ContainsFunc(s.Waited(), func(n events.NodeName) bool { return !Has(picked, n) })
-	known := len(picked) == 0 || Has(s.Key.Standbys, picked[0]) || s.Since != 0 && Has(s.Asked.Names, picked[0])
-	switch {
-	case inForce && known:
+// weaken: before anything else the key claims no more than is true under the setting in force, and under the next one.
+func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
+	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(events.ReadSyncNames(s.InForce))
+	if !waits.Implies(key) {
+		return s.write(inBoth(key, waits),
+			fmt.Sprintf("commits don't wait for %s, as the sync key says (synchronous_standby_names is %q)", key, s.InForce),
+			fmt.Sprintf("Inconsistent state between synchronous_standby_names = %s and /sync = %s key detected, updating synchronous replication key...",
+				list(waits.Standbys), list(key.Standbys))), true
+	}
+	if want.Implies(key) && (key.Need > 0 || len(key.Standbys) == 0) {
 		return Step{}, false
-	case dropped && !s.Settled:
-		return Step{Write: true, Standbys: s.Key.Standbys, Why: "an earlier write of the sync key may still be on its way; it is made void first"}, true
+	}
+	// Outside of quorum mode the key gets no quorum: members that don't know of one would lead without votes.
+	keep := inBoth(key, want)
+	if s.Any || key.quorum() > 0 {
+		keep = overBoth(key, want)
+	}
+	why := fmt.Sprintf("%s takes the place of %s", want, key)
+	if none != "" {
+		why = "nobody can be the synchronous standby: " + none
+	}
+	return s.write(keep, why, fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(key.Standbys), list(keep.Standbys))), true
+}
+
+// inBoth claims those standbys that have every commit by either claim.
+func inBoth(a, b Claim) Claim {
+	if a.quorum() > 0 || b.quorum() > 0 {
+		return Claim{}
+	}
+	both, _ := among(a.Standbys, b.Standbys)
+	return Claim{both, len(both)}
+}
+
+// overBoth is a claim that follows from either: about those who stay if that says anything, else about all.
+func overBoth(key, want Claim) Claim {
+	_, leaving := among(key.Standbys, want.Standbys)
+	for _, standbys := range [][]events.NodeName{want.Standbys, slices.Concat(want.Standbys, leaving)} {
+		if need := min(key.on(standbys), want.Need); need > 0 {
+			return Claim{standbys, need}
+		}
+	}
+	return Claim{}
+}
+
+// assign: what commits wait for is put in force, when no write of a stronger claim can land any more.
+func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
+	want, inForce := OfNames(names), s.InForce == names.Text()
+	switch {
+	case inForce && (s.proven() || OfKey(s.Key).Implies(want)):
+		return Step{}, false
+	case !inForce && s.InForce != "" && !s.Settled:
+		return Step{Write: true, Standbys: s.Key.Standbys, Quorum: s.Key.Quorum, Why: "an earlier write of the sync key may still be on its way; it is made void first"}, true
 	case s.Paused != "":
 		return Step{Why: s.Paused}, true
 	}
-	step := Step{Set: &want, Why: "commits are to wait for " + Join(picked, ","),
-		Status: "Assigning synchronous standby status to " + list(picked)}
+	step := Step{Set: &names, Why: fmt.Sprint("commits are to wait for ", want), Status: "Assigning synchronous standby status to " + list(want.Standbys)}
+	if s.Any {
+		step.Status = fmt.Sprintf("Setting synchronous replication to %d of %d (%s)", want.Need, len(want.Standbys), Join(want.Standbys, ", "))
+	}
 	switch {
-	case len(picked) > 0 && inForce:
-		step.Why = fmt.Sprintf("since when commits wait for %s is to be found out", picked[0])
-	case len(picked) == 0 && s.Strict:
+	case inForce:
+		step.Why = fmt.Sprintf("since when commits wait for %s is to be found out", want)
+	case want.Need == 0 && s.Strict:
 		step.Why, step.Status = "strict mode: commits wait until there is a standby: "+none, "No standbys available!"
-	case len(picked) == 0:
+	case want.Need == 0:
 		step.Why = "commits wait for nobody: " + none
 	}
 	return step, true
 }
 
-// grow: the standby that commits wait for may lead once it has everything.
-func (s *Situation) grow(picked []events.NodeName, none string) Step {
-	if len(picked) == 0 {
+// strengthen: the standbys that commits wait for may lead once they have what was acknowledged before.
+func (s *Situation) strengthen(want Claim, none string) Step {
+	key := OfKey(s.Key)
+	switch {
+	case want.Need == 0:
 		return Step{Why: "no standby is synchronous, and nobody else may lead: " + none}
+	case key.same(want):
+		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", want)}
 	}
-	if Has(s.Key.Standbys, picked[0]) {
-		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", picked[0])}
+	whole, lacking := s.whole(want.Standbys)
+	for _, c := range []Claim{want, {whole, len(whole)}} { // else those that have come so far
+		if c.Need > 0 && !key.same(c) && want.Implies(c) && s.Bears(c) {
+			return s.write(c, fmt.Sprintf("%s has everything, and each commit waits for it: it may lead", c),
+				"Synchronous standby status assigned to "+list(c.Standbys))
+		}
 	}
-	if ok, why := s.Confirmed(picked[0]); !ok {
-		return Step{Why: why}
-	}
-	return Step{Write: true, Standbys: picked, Why: fmt.Sprintf("%s has everything, and each commit waits for it: it may lead", picked[0]),
-		Status: "Synchronous standby status assigned to " + list(picked)}
+	return Step{Why: lacking}
 }

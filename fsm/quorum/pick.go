@@ -20,8 +20,9 @@ type candidate struct {
 	at    events.LSN // what commits wait for: flushed, or replayed as well
 }
 
-// Pick chooses the standby that commits are to wait for; nobody: why.
-func (s *Situation) Pick() (picked []events.NodeName, why string) {
+// Pick chooses what commits are to wait for: fewer standbys than are asked for if there are no more. Nobody: why.
+func (s *Situation) Pick() (picked events.SyncNames, why string) {
+	picked.Hold = s.Strict
 	able, not := s.candidates()
 	most := s.Position
 	if len(able) > 1 {
@@ -39,9 +40,20 @@ func (s *Situation) Pick() (picked []events.NodeName, why string) {
 		if not == nil {
 			not = []string{"there is no other member"}
 		}
-		return nil, strings.Join(not, ", ")
+		return picked, strings.Join(not, ", ")
 	}
-	return []events.NodeName{slices.MinFunc(able, preferred).name}, ""
+	slices.SortFunc(able, preferred)
+	count := min(max(s.Count, 1), len(able))
+	for i, c := range able {
+		if i < count || s.Any && !c.tags.NoFailover {
+			picked.Names = append(picked.Names, c.name)
+		}
+	}
+	slices.Sort(picked.Names)
+	if s.Any {
+		picked.Any = count
+	}
+	return picked, ""
 }
 
 // preferred orders candidates, the best first. Whoever is chosen stays so: a change costs a moment without a successor.
@@ -55,7 +67,7 @@ func preferred(a, b candidate) int {
 
 // candidates are the members that can be waited for, and why the others can't.
 func (s *Situation) candidates() (able []candidate, not []string) {
-	waited := s.Waited()
+	waited := events.ReadSyncNames(s.InForce).Names
 	for _, m := range s.Members {
 		i := slices.IndexFunc(s.Standbys, func(st events.StandbyState) bool {
 			return Same(st.Name, m.Name) && st.State == "streaming" && st.Flushed != 0
@@ -66,6 +78,10 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, string(m.Name)+" does not stream from us")
 		case m.State != "running":
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
+		case Has(s.Silent, m.Name):
+			not = append(not, "nothing is heard of "+string(m.Name))
+		case s.Any && m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name): // votes compare positions on one timeline
+			not = append(not, string(m.Name)+" has not come to our timeline yet")
 		case m.Tags.NoSync:
 			not = append(not, string(m.Name)+" is tagged nosync")
 		default:

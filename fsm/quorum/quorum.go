@@ -2,10 +2,10 @@
 // change: the sync key, which names who may lead, and synchronous_standby_names. It is pure, so that every small case
 // can be tried.
 //
-// The sync key names those who may lead without losing what was acknowledged: its writer and, once it is confirmed, a
-// standby that every commit waits for. So at every instant the standbys in the key are among those that commits wait
-// for. A standby leaves the key first, and the server's setting after that; it enters the setting first, and the key
-// when it has everything that was acknowledged without it. A crash between the steps leaves a key that names fewer.
+// The key makes a claim: its leader has every commit that was acknowledged, and no more than Quorum of its standbys lack one.
+// The claim is true at every instant (S30). It is made weaker before commits wait for less. It is made stronger only when the
+// setting that bears it out is proven to be in force, and enough standbys have what was acknowledged before. A crash between two steps
+// leaves a key that claims less than it could.
 package quorum
 
 import (
@@ -34,6 +34,13 @@ type Situation struct {
 	// Asked is what was last put in force. Each commit beyond Since waits for it; 0: since when isn't known.
 	Asked events.SyncNames
 	Since events.LSN
+	// Count is how many standbys a commit is to wait for; Any: whichever of all that stream answer first.
+	Count int
+	Any   bool
+	// Timeline is the primary's.
+	Timeline events.Timeline
+	// Silent are members of which nothing is heard, though PostgreSQL may go on listing their connections.
+	Silent []events.NodeName
 	// Strict: commits wait for ever rather than for nobody.
 	Strict bool
 	// MaxLag is how far a standby may be behind to be chosen, in bytes; 0: any distance.
@@ -46,6 +53,7 @@ type Situation struct {
 type Step struct {
 	Write    bool
 	Standbys []events.NodeName // to be in the key
+	Quorum   int               // of them may lack a commit
 	Remove   bool              // the key is to go
 	Set      *events.SyncNames
 	Why      string
@@ -78,22 +86,31 @@ func list(names []events.NodeName) string {
 	return "['" + Join(names, "', '") + "']"
 }
 
-// Waited are the standbys that commits wait for, as far as the setting in force says.
-func (s *Situation) Waited() []events.NodeName {
-	names, _ := events.ParseSyncNames(s.InForce)
-	return names
+// among are those of the names that the list has, beside those that it hasn't.
+func among(names, list []events.NodeName) (in, beside []events.NodeName) {
+	for _, n := range names {
+		if Has(list, n) {
+			in = append(in, n)
+		} else {
+			beside = append(beside, n)
+		}
+	}
+	return in, beside
 }
 
-// Confirmed reports whether the standby has all that was acknowledged, and every commit waits for it.
-func (s *Situation) Confirmed(n events.NodeName) (bool, string) {
-	if s.Since == 0 || !Has(s.Asked.Names, n) {
+// proven: each commit beyond Since waits as the setting in force says.
+func (s *Situation) proven() bool { return s.Since != 0 && s.Asked.Text() == s.InForce }
+
+// confirmed reports whether commits wait for the standby, and it has all that was acknowledged before they did.
+func (s *Situation) confirmed(n events.NodeName) (bool, string) {
+	if !s.proven() || !Has(s.Asked.Names, n) {
 		return false, fmt.Sprintf("since when commits wait for %s is not known", n)
 	}
 	for _, st := range s.Standbys {
 		if !Same(st.Name, n) {
 			continue
 		}
-		if st.SyncState == "sync" && st.Flushed >= s.Since {
+		if (st.SyncState == "sync" || st.SyncState == "quorum") && st.Flushed >= s.Since {
 			return true, ""
 		}
 		return false, fmt.Sprintf("%s is %s and has flushed %s, of %s", n, cmp.Or(st.SyncState, "none"), st.Flushed, s.Since)

@@ -21,7 +21,7 @@ func TestAMemberAsideHeedsMaintenanceMode(t *testing.T) {
 	a := New(Options{
 		Name: "pg01", Log: slog.New(slog.DiscardHandler), Journal: j, Snapshots: &SnapshotSource{},
 		Settings: func([]byte, bool) (events.Settings, pgmgr.Config, error) {
-			return events.Settings{}, pgmgr.Config{}, errors.New("slots is not implemented")
+			return events.Settings{}, pgmgr.Config{}, errors.New("synchronous_mode is no mode")
 		},
 	})
 	a.timer = time.NewTimer(time.Hour)
@@ -30,9 +30,9 @@ func TestAMemberAsideHeedsMaintenanceMode(t *testing.T) {
 		config string
 		paused bool
 	}{
-		{`{"slots":{"a":{}},"pause":true}`, true},
-		{`{"slots":`, true},
-		{`{"slots":{"a":{}}}`, false},
+		{`{"synchronous_mode":"some","pause":true}`, true},
+		{`{"ttl":`, true},
+		{`{"synchronous_mode":"some"}`, false},
 	} {
 		a.applyConfig(t.Context(), events.DynamicConfig{Version: events.Revision(i + 1), Raw: json.RawMessage(step.config)})
 		if set := a.state.Settings; set.Pause != step.paused || !set.Tags.NoFailover || set.TTL != 30*time.Second {

@@ -85,6 +85,9 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		r.Position = at
 		return err
 	case fsm.Follow:
+		if act.Certain {
+			return pg.Detach(ctx)
+		}
 		if st, err := pg.Observe(ctx); act.Timeline != 0 && err == nil && st.Ready && st.Timeline != act.Timeline {
 			return fmt.Errorf("follow %s: %w: the server is on timeline %d, and its history was judged on %d", act.Upstream.Name,
 				pgmgr.ErrRefused, st.Timeline, act.Timeline)

@@ -76,6 +76,9 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 	case fsm.RevokeLease:
 		err := a.opt.Store.Revoke(ctx, act.Lease)
 		a.finished(o, dcs.ClassOf(err), err, events.Result{Lease: act.Lease})
+	case fsm.RevokeDeposed:
+		err := a.opt.Store.Revoke(ctx, act.Lease)
+		a.finished(o, dcs.ClassOf(err), err, events.Result{})
 	case fsm.WriteHistory:
 		a.writeHistory(ctx, o, act)
 	case fsm.ProbePeers:
@@ -262,6 +265,8 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	switch act := action.(type) {
 	case fsm.ReleaseLeader:
 		return a.release(act), nil
+	case fsm.SeizeLeader:
+		return dcs.Seize(act.From, act.Lease, act.Sync, act.Config), nil
 	case fsm.HandOver:
 		mine := dcs.ValueIs(dcs.KeyLeader, self)
 		mine.Lease = act.Lease
@@ -343,7 +348,7 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	mine.Lease = act.Lease
 	w := dcs.Write{Key: dcs.KeySync, Delete: true}
 	if !act.Delete {
-		w = dcs.Put(dcs.KeySync, dcs.EncodeSync(a.opt.Name, 0, act.Standbys))
+		w = dcs.Put(dcs.KeySync, dcs.EncodeSync(a.opt.Name, act.Quorum, act.Standbys))
 	}
 	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
 }
@@ -371,7 +376,7 @@ func memberData(m events.Member) dcs.MemberData {
 		ConnURL: m.ConnURL, ProxyURL: m.ProxyURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version,
 		CheckpointPending: m.CheckpointPending, Tags: dcs.PublishedTags(m.Tags.Raw), PendingRestart: m.PendingRestart,
 		XLogLocation: m.XLogLocation, ReceiveLSN: m.ReceiveLSN, ReplayLSN: m.ReplayLSN, ReplicationState: m.ReplicationState, Timeline: m.Timeline, Pause: m.Pause,
-		Regent: m.Regent, HandOff: m.HandOff, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit, Unfenced: m.Unfenced,
+		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit, Unfenced: m.Unfenced,
 		Move: m.Move, GivenUp: m.GivenUp, Stranded: m.Stranded, StuckSlots: m.StuckSlots, Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}
 }

@@ -27,7 +27,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer stop()
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
-		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal,
+		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
 	}

@@ -27,12 +27,13 @@ type peerStatus struct {
 	// Regent is what Patroni members don't say: how far the WAL of a server goes that
 	// is down, at least or exactly, and whether one that runs has replayed all that it has.
 	Regent struct {
-		DownAt    events.LSN      `json:"down_at"`
-		Timeline  events.Timeline `json:"down_timeline"`
-		Exact     bool            `json:"down_exact"`
-		Yields    string          `json:"yields"`
-		Replaying bool            `json:"replaying"`
-		Calling   bool            `json:"calling"` // a callback runs
+		DownAt    events.LSN       `json:"down_at"`
+		Timeline  events.Timeline  `json:"down_timeline"`
+		Exact     bool             `json:"down_exact"`
+		Yields    string           `json:"yields"`
+		Replaying bool             `json:"replaying"`
+		Detached  *events.Revision `json:"detached"`
+		Calling   bool             `json:"calling"` // a callback runs
 	} `json:"regent"`
 }
 
@@ -64,7 +65,7 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 		p.AtLeast, p.Yields = !st.Regent.Exact, st.Regent.Yields
 		return p
 	}
-	p.Reachable, p.AtLeast = true, st.Regent.Replaying
+	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
 	p.Position = max(st.XLog.Received, st.XLog.Replayed)
 	if st.XLog.Location != nil {
 		p.Primary, p.Position = true, *st.XLog.Location

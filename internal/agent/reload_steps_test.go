@@ -90,10 +90,15 @@ func (w *pair) machine() []step {
 			go1(func(s events.Settings) bool {
 				return s.MaximumLagOnFailover == 3<<20 && s.MaxTimelinesHistory == 9 && s.CheckTimeline && len(s.IgnoreSlots) == 1 && s.Failsafe
 			})},
-		{map[string]any{"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 1, "maximum_lag_on_syncnode": 5000000}, func() string {
+		{map[string]any{"regent.takeover_after": 8, "primary_race_backoff": 4},
+			go1(func(s events.Settings) bool {
+				return s.TakeoverAfter == 8*time.Second && s.RaceBackoff == 4*time.Second
+			})},
+		{map[string]any{"regent.takeover": "lease"}, go1(func(s events.Settings) bool { return s.TakeoverAfter == 0 })},
+		{map[string]any{"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2, "maximum_lag_on_syncnode": 5000000}, func() string {
 			_, body := w.replica.get("/patroni")
 			s := w.settings(w.primary)
-			if !strings.Contains(body, `"sync_standby": true`) || !s.SyncStrict || s.MaximumLagOnSync != 5000000 {
+			if !strings.Contains(body, `"sync_standby": true`) || !s.SyncStrict || s.SyncCount != 2 || s.MaximumLagOnSync != 5000000 {
 				return fmt.Sprintf("%+v; %s", s, body)
 			}
 			return ""

@@ -40,9 +40,10 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 		TTL: timings.TTL, LoopWait: timings.LoopWait, RetryTimeout: timings.RetryTimeout,
 		PrimaryStartTimeout: d.PrimaryStartTimeout, PrimaryStopTimeout: d.PrimaryStopTimeout, MaximumLagOnFailover: d.MaximumLagOnFailover,
 		CheckTimeline: d.CheckTimeline, MaxTimelinesHistory: d.MaxTimelinesHistory, MemberSlotsTTL: d.MemberSlotsTTL,
-		Failsafe: d.FailsafeMode, Sync: d.SynchronousMode == "on", SyncStrict: d.SynchronousModeStrict, MaximumLagOnSync: d.MaximumLagOnSyncnode,
+		Failsafe: d.FailsafeMode, Sync: d.SynchronousMode != "off", SyncStrict: d.SynchronousModeStrict, MaximumLagOnSync: d.MaximumLagOnSyncnode,
 		// The file's bootstrap.dcs can't tell whether maintenance mode is on.
 		Pause: d.Pause && shares, FencingOff: d.Fencing(local) == config.FencingOff, UseSlots: d.UseSlots, UsePgRewind: pg.Postgres.UsePgRewind,
+		SyncCount: d.SynchronousNodeCount, SyncQuorum: d.SynchronousMode == "quorum", TakeoverAfter: d.TakeoverAfter, RaceBackoff: d.PrimaryRaceBackoff,
 		// Where pg_rewind isn't used it can't fail, and its failure allows nothing.
 		RemoveDataDir: pg.Postgres.RemoveDataDirectoryOnDiverged || pg.Postgres.UsePgRewind && pg.Postgres.RemoveDataDirectoryOnRewindFailure,
 		StopWait:      d.StopWait, MayBootstrap: local.Bootstrap.Present, Tags: local.Tags,
@@ -92,7 +93,7 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		Parameters: params, PgHBA: p.PgHBA, PgIdent: p.PgIdent, BootstrapHBA: local.Bootstrap.PgHBA,
 		CustomConf: p.CustomConf, RecoveryConf: p.RecoveryConf,
 		InitDB: options(local.Bootstrap.InitDB), Basebackup: options(p.Basebackup), RewindOptions: options(p.RewindOptions), PgPassFile: p.PgPass,
-		Sync: d.SynchronousMode == "on", SyncStrict: d.SynchronousModeStrict,
+		Sync: d.SynchronousMode != "off", SyncStrict: d.SynchronousModeStrict,
 		UseSlots: d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
 		Bootstrap: pgmgr.Method(local.Bootstrap.Method), PostBootstrap: local.Bootstrap.PostBootstrap,
 		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop,

@@ -129,10 +129,12 @@ func TestTranslateReadsTheDocument(t *testing.T) {
 	if err != nil || !set.Sync || !set.SyncStrict || set.MaximumLagOnSync != 7 || !pg.Sync || !pg.SyncStrict {
 		t.Errorf("synchronous mode: %+v, %v", set, err)
 	}
-	for _, refused := range []string{`{"synchronous_mode":"quorum"}`, `{"synchronous_mode":true,"synchronous_node_count":2}`} {
-		if _, _, _, err := Translate(local, []byte(refused), true); err == nil {
-			t.Errorf("%s is accepted", refused)
-		}
+	set, pg, _, err = Translate(local, []byte(`{"synchronous_mode":"Quorum","synchronous_node_count":2}`), true)
+	if err != nil || !set.Sync || !set.SyncQuorum || set.SyncCount != 2 || set.TakeoverAfter != 3*time.Second || !pg.Sync {
+		t.Errorf("quorum mode: %+v, %v", set, err)
+	}
+	if _, _, _, err := Translate(local, []byte(`{"synchronous_mode":"qourum"}`), true); err == nil {
+		t.Error("a misspelt mode is taken for off")
 	}
 	if _, _, _, err := Translate(local, []byte(`{"ttl":`), true); err == nil {
 		t.Error("half a mapping is a configuration")

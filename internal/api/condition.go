@@ -166,9 +166,9 @@ func (c *condition) seeCluster() {
 // leads: the member holds the leader lease, by its own clock, now.
 //
 // A bootstrapper takes the lock before its server exists; clients are to be sent to it
-// only after the roles are there.
+// only after the roles are there. One that is cut off may have a successor already.
 func (c *condition) leads() bool {
-	return c.state.Leads(c.now) && c.state.Phase != fsm.Bootstrapping
+	return c.state.Leads(c.now) && c.state.Phase != fsm.Bootstrapping && !c.state.CutOff(c.now)
 }
 
 // unlocked: nobody holds the leader lease, as far as is known.

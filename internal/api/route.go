@@ -36,6 +36,7 @@ var telling = map[string]handler{
 	"GET readiness": (*Server).readiness,
 	"GET failsafe":  (*Server).failsafe,
 	"GET metrics":   (*Server).metrics,
+	"GET pulse":     (*Server).pulse,
 	"GET why":       (*Server).why,
 	"GET events":    (*Server).events,
 }

@@ -91,6 +91,8 @@ type Server struct {
 	ended     bool // Run has closed the listener
 	// reading and following bound the clients that read the journal.
 	reading, following chan struct{}
+	// listening bounds those that take heartbeats.
+	listening chan struct{}
 }
 
 // serving is what the settings in force come to.
@@ -110,7 +112,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		opt: o, log: o.Log, agent: o.Agent, mono: mono.Now, wall: time.Now, born: mono.Now(),
 		conns:   newConnections(o.MaxConnections),
-		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers),
+		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers), listening: make(chan struct{}, maxListeners),
 	}
 	s.looks = newLooks(o.Agent.Observe, func() events.Instant { return s.mono() })
 	next, err := s.prepare(o.Settings)

@@ -151,6 +151,9 @@ func (s *Server) describeSelf(c *condition) object {
 	if st.Postgres.State.Replaying {
 		o.flag("replaying", true)
 	}
+	if at := st.Detached(); at != nil && c.live {
+		o.unsigned("detached", uint64(*at))
+	}
 	if st.Calling() {
 		o.flag("calling", true)
 	}

@@ -27,6 +27,8 @@ type Dynamic struct {
 	SynchronousMode       string
 	SynchronousModeStrict bool
 	SynchronousNodeCount  int
+	// TakeoverAfter is regent.takeover_after, or 0 with regent.takeover: lease.
+	TakeoverAfter time.Duration
 
 	FailsafeMode bool
 	Pause        bool
@@ -86,7 +88,7 @@ func Introduced(before, after json.RawMessage) []Problem {
 	return found
 }
 
-// checkDynamic runs the table, the promises and the rules of parameters over a
+// checkDynamic runs the table and the rules of modes, slots and parameters over a
 // normalized shared configuration.
 func checkDynamic(t *tree, prefix string) []Problem {
 	c := checker{index: dynamicIndex, prefix: prefix, skip: func(path string) bool {
@@ -94,7 +96,7 @@ func checkDynamic(t *tree, prefix string) []Problem {
 		return ok && strings.Contains(localOnly, " "+name+" ") // told by checkSharedPostgresql
 	}}
 	c.section("", t)
-	problems := append(c.problems, checkPromises(t, prefix, true)...)
+	problems := append(c.problems, checkSyncMode(t, prefix)...)
 	problems = append(problems, checkFailsafe(t, prefix)...)
 	problems = append(problems, checkSlots(t, prefix)...)
 	if pg := t.get("postgresql"); pg != nil && pg.kind == kindMap {
@@ -143,6 +145,7 @@ func decodeDynamic(t *tree) Dynamic {
 		SynchronousMode:       r.word("synchronous_mode"),
 		SynchronousModeStrict: r.boolean("synchronous_mode_strict"),
 		SynchronousNodeCount:  int(min(r.number("synchronous_node_count"), math.MaxInt32)),
+		TakeoverAfter:         r.takeoverAfter(),
 		FailsafeMode:          r.boolean("failsafe_mode"),
 		Pause:                 r.boolean("pause"),
 		StandbyCluster:        r.raw("standby_cluster"),

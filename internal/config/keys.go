@@ -78,10 +78,8 @@ const (
 	// moot: known, and has no meaning here (settings of Patroni's Python machinery).
 	// Silent, because nothing an operator expects is missing.
 	moot
-	// promised: see promises.go; allowed only at values that promise nothing.
+	// promised: allowed only at values that promise nothing.
 	promised
-	// partly: it works, and what of it doesn't is refused; see promises.go.
-	partly
 )
 
 // String is the status in the reference.
@@ -93,8 +91,6 @@ func (s status) String() string {
 		return "no meaning here"
 	case promised:
 		return "refused unless off"
-	case partly:
-		return "in part, else refused"
 	case honoured:
 		return "yes"
 	default:

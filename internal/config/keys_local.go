@@ -15,7 +15,7 @@ func globalKeys() []key {
 		{path: "namespace", typ: tString, def: "/service", env: "NAMESPACE", restart: true, doc: "Where in the store the clusters live. Doubled and outer slashes don't matter."},
 		{path: "thread_pool_size", typ: tInt, env: "THREAD_POOL_SIZE", status: moot, doc: "Threads of Patroni's runtime."},
 		{path: "thread_stack_size", typ: tSize, env: "THREAD_STACK_SIZE", status: moot, doc: "Threads of Patroni's runtime."},
-		{path: "citus", typ: tFree, status: promised, restart: true, doc: "Citus clusters."},
+		{path: "citus", typ: tFree, status: promised, restart: true, doc: "Citus clusters are out of scope."},
 		{path: "log", typ: tSection, doc: "What is logged, and where."},
 		{path: "restapi", typ: tSection, doc: "The HTTP server for health checks and operators."},
 		{path: "ctl", typ: tSection, doc: "How the operator's tool calls that server."},

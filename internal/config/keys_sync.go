@@ -1,11 +1,38 @@
 package config
 
+import (
+	"strings"
+	"time"
+)
+
 // syncKeys are the shared settings about whom commits wait for, and when a standby takes over.
 func syncKeys() []key {
 	return []key{
-		{path: "primary_race_backoff", typ: tSeconds, def: "0", limits: atLeast(0), status: notYet, doc: "Standbys would wait while WAL of a dead primary still arrives. A race here compares positions after every stream has ended, so that nothing arrives any more."},
-		{path: "synchronous_mode", typ: tEnum, def: "off", enum: []string{"off", "on", "quorum"}, status: partly, doc: "Commit waits for a standby, and only such a standby takes over."},
+		{path: "primary_race_backoff", typ: tSeconds, def: "0", limits: atLeast(0), doc: "When the leader key is free, standbys wait up to this long while WAL still arrives. A stream that has ended isn't waited for."},
+		{path: "synchronous_mode", typ: tEnum, def: "off", enum: []string{"off", "on", "quorum"}, doc: "Commits wait for standbys, and only one that has them all takes over. `on`: for chosen ones; `quorum`: for whichever answer first."},
 		{path: "synchronous_mode_strict", typ: tBool, def: "false", doc: "No commit without a standby."},
-		{path: "synchronous_node_count", typ: tInt, def: "1", limits: atLeast(1), status: partly, doc: "Number of synchronous standbys: one."},
+		{path: "synchronous_node_count", typ: tInt, def: "1", limits: atLeast(1), doc: "How many standbys a commit waits for; fewer while there are fewer."},
 	}
+}
+
+// checkSyncMode refuses a mode that is misspelt. Its default would do without the protection that was asked for.
+func checkSyncMode(t *tree, prefix string) []Problem {
+	mode := t.at("synchronous_mode")
+	if mode.isNull() {
+		return nil
+	}
+	if _, ok := readBool(mode); ok || strings.EqualFold(mode.text, "quorum") {
+		return nil
+	}
+	p := problemAt(mode.pos, Error, prefix+"synchronous_mode", "is no mode: commits would wait for no standby", "set it to on, quorum or off")
+	p.Value = mode.display()
+	return []Problem{p}
+}
+
+// takeoverAfter is 0 where the lease is to be waited for.
+func (r reader) takeoverAfter() time.Duration {
+	if r.word("regent.takeover") == "lease" {
+		return 0
+	}
+	return r.seconds("regent.takeover_after")
 }

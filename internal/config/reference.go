@@ -42,15 +42,6 @@ at start; **refused unless off**: it promises safety that this release can't giv
 		fmt.Fprintf(&b, "| `%s` | `%s` | %s |\n", c.name, c.def, c.wants)
 	}
 	b.WriteString("| `wal_keep_size` | `128MB` | at least 16MB; `wal_keep_segments` means the same in segments of 16MB |\n")
-	b.WriteString("\n## Settings that are refused\n\n")
-	b.WriteString("| Setting | Why | Instead |\n|---|---|---|\n")
-	for _, p := range promises() {
-		name := p.path
-		if p.shared {
-			name = "`/config`: " + name
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", name, p.why, p.hint)
-	}
 	return b.String()
 }
 

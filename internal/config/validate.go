@@ -33,7 +33,7 @@ func Validate(c *Config, s Support) []Problem {
 	v.lost, v.told = local.lost, len(v.problems)
 	v.append(local.problems...)
 	v.required()
-	v.append(checkPromises(c.root, "", false)...)
+	v.append(checkCitus(c.root)...)
 	if dcs := c.root.at("bootstrap.dcs"); dcs != nil && dcs.kind == kindMap {
 		v.append(checkDynamic(normalizeDynamic(dcs), "bootstrap.dcs.")...)
 		v.timings()

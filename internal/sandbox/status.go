@@ -22,8 +22,9 @@ type Status struct {
 	Role     string `json:"role"`
 	Timeline int    `json:"timeline"`
 	Pause    bool   `json:"pause"`
-	// SyncStandby: commits wait for it.
-	SyncStandby bool `json:"sync_standby"`
+	// SyncStandby: commits wait for it. QuorumStandby: for it or others.
+	QuorumStandby bool `json:"quorum_standby"`
+	SyncStandby   bool `json:"sync_standby"`
 }
 
 // Status asks the node's agent.

@@ -81,7 +81,7 @@ func joined(s *fsm.State) bool {
 	if s.Postgres.State.Running && s.Postgres.State.Ready {
 		return s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Settings.Pause
 	}
-	return s.Last.Event == events.KindTick && !s.Last.Fired() && s.Op == nil
+	return s.Last.Event == events.KindTick && !s.Last.Fired() && s.Op == nil && s.Phase != fsm.Bootstrapping
 }
 
 func (s *Service) send(assignments ...string) {

@@ -164,6 +164,8 @@ func postgresSentence(e events.Event) string {
 		return fmt.Sprintf("PostgreSQL has written its last checkpoint, which ends at %s", e.End)
 	case events.WalReceiverEnded:
 		return "streaming ended from " + orNowhere(e.Upstream)
+	case events.PulseChanged:
+		return pulseSentence(e)
 	case events.SyncLost:
 		return fmt.Sprintf("lost the %s standby %s", e.Mode, e.Standby)
 	default:
@@ -254,5 +256,20 @@ func short(d time.Duration) string {
 		return d.Round(100 * time.Millisecond).String()
 	default:
 		return d.Round(time.Millisecond).String()
+	}
+}
+
+func pulseSentence(e events.PulseChanged) string {
+	switch {
+	case e.Pulse == events.PulseGone:
+		return fmt.Sprintf("%s's agent and PostgreSQL refuse connections", e.Member)
+	case e.Pulse == events.PulseSilent:
+		return fmt.Sprintf("nothing is heard of %s", e.Member)
+	case e.Pulse == events.PulseServes:
+		return fmt.Sprintf("%s's agent sends no heartbeats, and its PostgreSQL answers", e.Member)
+	case e.Misses != "":
+		return fmt.Sprintf("%s says that it hears nothing of %s", e.Member, e.Misses)
+	default:
+		return fmt.Sprintf("%s sends heartbeats", e.Member)
 	}
 }

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ type WriterConfig struct {
 	// Patience is how long an insert may take before the writer takes the server for dead and its
 	// outcome for unknown; 1 s when zero.
 	Patience time.Duration
+	// PerHost is how long a connection to one member may take before the next is tried; what the DSN says when zero.
+	PerHost time.Duration
 }
 
 // Table is a writer's, unless it has another.
@@ -115,6 +118,7 @@ func (w *Writer) connect(ctx context.Context) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect the writer: %w", err)
 	}
+	set.ConnectTimeout = cmp.Or(w.cfg.PerHost, set.ConnectTimeout)
 	if w.cfg.Dial != nil {
 		set.DialFunc = w.cfg.Dial
 	}

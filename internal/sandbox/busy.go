@@ -1,4 +1,4 @@
-package walk
+package sandbox
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 // longestBusy bounds the processor time of a program that keeps a core busy, should nobody end it.
 const longestBusy = 2 * time.Hour
 
-// keepBusy runs so many programs that do nothing but keep the cores busy, until ctx ends. They work
-// in the walk's folder, whose sweeper would find them too.
-func keepBusy(ctx context.Context, dir string, programs int) (end func(), err error) {
+// KeepBusy runs so many programs that do nothing but keep the cores busy, until ctx ends. They work
+// in that folder, whose sweeper would find them too.
+func KeepBusy(ctx context.Context, dir string, programs int) (end func(), err error) {
 	ctx, stop := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	end = func() {

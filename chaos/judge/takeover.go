@@ -1,0 +1,45 @@
+package judge
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/internal/sandbox/history"
+)
+
+// Takeover is the leader key being taken From a member At a time. That may stay out of recovery Until its lease
+// would have ended, but nothing that it is sent once another is a primary may be acknowledged.
+type Takeover struct {
+	From      string
+	At, Until time.Duration
+}
+
+// deposed tells whether an overlap is such a time.
+func (e Evidence) deposed(o history.Overlap) bool {
+	for _, t := range e.Takeovers {
+		if o.From < t.At || o.To > t.Until || o.A.Node != t.From && o.B.Node != t.From {
+			continue
+		}
+		late := func(a history.Ack) bool { return a.Node == t.From && a.Sent >= o.From && a.Sent <= o.To }
+		return !slices.ContainsFunc(e.Writes.Acks, late) &&
+			!slices.ContainsFunc(e.Others, func(w Testimony) bool { return slices.ContainsFunc(w.Writes.Acks, late) })
+	}
+	return false
+}
+
+// plantedTakeovers let a be seen as a primary for a second beside b.
+func plantedTakeovers(plant func(string, func(*Evidence), ...Kind) Planted) []Planted {
+	runsOn := func(e *Evidence, from string, until time.Duration) {
+		e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 4*time.Second, 4001*time.Millisecond
+		e.Takeovers = []Takeover{{From: from, At: 2900 * time.Millisecond, Until: until}}
+	}
+	return []Planted{
+		plant("a deposed primary that runs on", func(e *Evidence) { runsOn(e, "a", 5*time.Second) }),
+		plant("a deposed primary that outlives its lease", func(e *Evidence) { runsOn(e, "a", 3500*time.Millisecond) }, TwoPrimaries),
+		plant("a second primary, and another member deposed", func(e *Evidence) { runsOn(e, "c", 5*time.Second) }, TwoPrimaries),
+		plant("a deposed primary that acknowledges", func(e *Evidence) {
+			runsOn(e, "a", 5*time.Second)
+			e.Writes.Acks[slices.IndexFunc(e.Writes.Acks, func(a history.Ack) bool { return a.Sent > 3500*time.Millisecond })].Node = "a"
+		}, TwoPrimaries),
+	}
+}

@@ -1,0 +1,96 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// Who hears whom decides when a takeover is tried. Whether that is safe never depends on it.
+
+// Heard is another member's pulse, and Since when nothing has come from it; 0: something does.
+type Heard struct {
+	Last  events.PulseChanged `json:"last"`
+	Since events.Instant      `json:"since,omitempty"`
+}
+
+// Listens are the members whose pulse is wanted: all by whom the sync key names, the leader's by the others.
+func (s *State) Listens() (out []PeerAddr) {
+	if !s.Settings.Sync || s.Settings.TakeoverAfter == 0 {
+		return nil
+	}
+	for _, m := range s.view().Members {
+		if up, ok := m.Upstream(); ok && m.Name != s.Self && m.Takeover && (s.inSync(s.Self) || m.Name == s.leader().Name) {
+			out = append(out, PeerAddr{Name: m.Name, APIURL: m.APIURL, Postgres: &up})
+		}
+	}
+	return out
+}
+
+// Hears is what the machine knows of a member's pulse; the zero value: nothing.
+func (s *State) Hears(n events.NodeName) Heard {
+	for _, h := range s.Takeover.Heard {
+		if h.Last.Member == n {
+			return h
+		}
+	}
+	return Heard{}
+}
+
+// Misses is the leader, if nothing is heard of it; this member's heartbeats say so.
+func (s *State) Misses() events.NodeName {
+	if l := s.leader().Name; s.Hears(l).Since != 0 {
+		return l
+	}
+	return ""
+}
+
+// absorbPulse counts a silence from what the sensor vouches for, not from the last heartbeat: it may be this member that stood still.
+func (s *State) absorbPulse(ev events.PulseChanged) {
+	h := Heard{Last: ev, Since: s.Hears(ev.Member).Since}
+	switch {
+	case ev.Pulse != events.PulseSilent && ev.Pulse != events.PulseGone:
+		h.Since = 0
+	case h.Since != 0:
+	case ev.Pulse == events.PulseSilent:
+		h.Since = s.Now.Add(-events.PulseLate)
+	default:
+		h.Since = s.Now
+	}
+	others := slices.DeleteFunc(slices.Clone(s.Takeover.Heard), func(x Heard) bool { return x.Last.Member == ev.Member })
+	s.Takeover.Heard = append(others, h)
+}
+
+// reviewPulses forgets those that nobody keeps up to date.
+func (s *State) reviewPulses() {
+	if len(s.Takeover.Heard) == 0 {
+		return
+	}
+	wanted := s.Listens()
+	var kept []Heard
+	for _, h := range s.Takeover.Heard {
+		if slices.ContainsFunc(wanted, func(p PeerAddr) bool { return p.Name == h.Last.Member }) {
+			kept = append(kept, h)
+		}
+	}
+	s.Takeover.Heard = kept
+}
+
+// unheard are the members of which nothing has been heard for that long.
+func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeName) {
+	for _, h := range s.Takeover.Heard {
+		if h.Since != 0 && now.Sub(h.Since) >= d {
+			out = append(out, h.Last.Member)
+		}
+	}
+	return out
+}
+
+// CutOff reports that this leader may have been replaced without knowing: standbys that can do so have been silent for as long as
+// that takes, and the store has not taken them out of the sync key. Its commits wait, and clients belong elsewhere.
+func (s *State) CutOff(now events.Instant) bool {
+	silent := s.unheard(now, s.Settings.TakeoverAfter)
+	return len(silent) > 0 && s.holds() && s.takeoverBars() == "" && quorum.Elects(s.syncKey(), silent)
+}

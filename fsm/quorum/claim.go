@@ -1,0 +1,79 @@
+package quorum
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Claim says that each commit is on at least Need of the standbys. Key and setting are both read as one.
+type Claim struct {
+	Standbys []events.NodeName
+	Need     int
+}
+
+// OfKey is what the sync key claims.
+func OfKey(k events.Sync) Claim { return Claim{k.Standbys, max(len(k.Standbys)-k.Quorum, 0)} }
+
+// OfNames is what holds of commits that are acknowledged under the setting.
+func OfNames(n events.SyncNames) Claim { return Claim{n.Names, cmp.Or(n.Any, len(n.Names))} }
+
+// Implies reports whether the other claim is true whenever this one is.
+func (c Claim) Implies(other Claim) bool { return c.on(other.Standbys) >= other.Need }
+
+// on is how many of these standbys have a commit for certain.
+func (c Claim) on(standbys []events.NodeName) int {
+	_, beside := among(c.Standbys, standbys)
+	return max(c.Need-len(beside), 0)
+}
+
+// quorum is how many of the standbys may lack a commit.
+func (c Claim) quorum() int { return len(c.Standbys) - c.Need }
+
+func (c Claim) same(other Claim) bool {
+	return len(c.Standbys) == len(other.Standbys) && c.Implies(other) && other.Implies(c)
+}
+
+// String is for sentences.
+func (c Claim) String() string {
+	if c.quorum() == 0 {
+		return Join(c.Standbys, ",")
+	}
+	return fmt.Sprintf("any %d of %s", c.Need, Join(c.Standbys, ","))
+}
+
+// Passed is the key with another leader, who has everything and has acknowledged nothing yet. It claims as much as before: the
+// former leader, who has everything too, stands among the standbys.
+func Passed(k events.Sync, to events.NodeName) events.Sync {
+	_, others := among(append([]events.NodeName{k.Leader}, k.Standbys...), []events.NodeName{to, ""})
+	return events.Sync{Leader: to, Standbys: others, Quorum: k.Quorum}
+}
+
+// Elects reports whether a member has all that was acknowledged if it has all that these members have ever confirmed.
+func Elects(k events.Sync, members []events.NodeName) bool {
+	votes, _ := among(k.Standbys, members)
+	return Has(members, k.Leader) || len(votes) > k.Quorum
+}
+
+// Bears reports whether the key may make the claim now.
+func (s *Situation) Bears(c Claim) bool {
+	key := OfKey(s.Key)
+	if key.Implies(c) {
+		return true
+	}
+	whole, _ := s.whole(c.Standbys)
+	return s.proven() && OfNames(s.Asked).Implies(c) && len(whole) >= c.Need
+}
+
+// whole are those of the standbys that have all that was acknowledged before the setting came into force, and why another isn't.
+func (s *Situation) whole(standbys []events.NodeName) (out []events.NodeName, why string) {
+	for _, n := range standbys {
+		if ok, not := s.confirmed(n); ok || s.Key.Quorum == 0 && Has(s.Key.Standbys, n) {
+			out = append(out, n)
+		} else {
+			why = not
+		}
+	}
+	return out, why
+}

@@ -1,0 +1,163 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// Where commits wait for any of several standbys, none of them knows by itself that it has everything. It does when it is ahead of, or
+// level with, more of them than may lack a commit. A position counts as such a vote only together with a promise: that the standby
+// confirms nothing more to the leader, who may be alive, for as long as the sync key stays as it is (S31).
+
+// Vote is this member's promise. No time ends it, only another version of the sync key: a successor writes that before it is
+// promoted, and a leader that lives does because the standby has left.
+type Vote struct {
+	Stage VoteStage       `json:"stage,omitempty"`
+	Sync  events.Revision `json:"sync,omitempty"`
+	// By is the action that detaches; Again holds back the next one after it failed.
+	By    events.ActionID `json:"by,omitzero"`
+	Again events.Instant  `json:"again,omitempty"`
+}
+
+// VoteStage is how far a promise is; empty: there is none.
+type VoteStage string
+
+const (
+	voteAssumed VoteStage = "assumed" // a former run of the agent may have given one
+	voteLeaving VoteStage = "leaving" // the standby is being detached
+	voteGiven   VoteStage = "given"   // it is detached, and says so
+)
+
+// voteRetry is when the others are asked again at the beginning of a race: they are detaching too.
+const voteRetry = 25 * time.Millisecond
+
+// abstains: this member follows no leader, and keeps its data.
+func (s *State) abstains() bool { return s.Vote.Stage != "" }
+
+// Detached is the version of the sync key under which this member's position is a vote; nil: it is none.
+func (s *State) Detached() *events.Revision {
+	if s.Vote.Stage != voteGiven {
+		return nil
+	}
+	return new(s.Vote.Sync)
+}
+
+// voter: a successor may need this member's vote.
+func (s *State) voter() bool {
+	k := s.view().Sync
+	return k.Quorum > 0 && quorum.Has(k.Standbys, s.Self)
+}
+
+// assumeVote begins a run. So a promise needs no place on disk but the upstream that is missing in PostgreSQL's files.
+func (s *State) assumeVote() {
+	if s.voter() {
+		s.Vote = Vote{Stage: voteAssumed, Sync: s.view().Sync.Version}
+	}
+}
+
+// reviewVote ends a promise that is over, or was never given.
+func (s *State) reviewVote() {
+	if !s.abstains() || s.Store.Read == 0 {
+		return
+	}
+	leader, _ := s.view().Member(s.leader().Name)
+	up, known := leader.Upstream()
+	if s.Vote.Sync != s.view().Sync.Version || s.Vote.Stage == voteAssumed && known && s.pg().ConfiguredUpstream == up.Addr() {
+		s.Vote = Vote{}
+	}
+}
+
+// called reports whether a successor is looked for who needs this member's promise.
+func (s *State) called() bool {
+	if dead, _ := s.leaderDead(); dead {
+		may, _ := s.mayRace()
+		return may || s.voter()
+	}
+	// A primary may go on without the key, rightly, and needs its standbys then.
+	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Now < s.Failsafe.Promise.Until || s.moveBars() != "" || s.backsOff() || s.Race.Kept
+	return s.Settings.Sync && s.voter() && s.unlocked() && s.Store.DownSince == 0 && !serves
+}
+
+// voteRule detaches the standby for a promise, also one that may not lead itself.
+func voteRule() rule {
+	return rule{
+		id: "vote", when: func(s *State) (bool, string) {
+			switch v := s.Vote; {
+			case v.Stage == voteGiven:
+				return false, "the promise is given"
+			case v.Stage != voteLeaving && !s.called():
+				return false, "nobody needs a promise"
+			case s.busy() || !s.standbyUp() || s.Now < v.Again:
+				return false, "PostgreSQL can't be detached now"
+			default:
+				return true, fmt.Sprintf("nothing more is confirmed to %s until the sync key changes, so that a successor can count on our position", s.view().Sync.Leader)
+			}
+		},
+		do: func(e *effects) {
+			e.Race.Source = ""
+			e.leaveForVote()
+		},
+		status: raceStatus,
+	}
+}
+
+func (e *effects) leaveForVote() {
+	e.operate(Follow{Certain: true})
+	e.Vote = Vote{Stage: voteLeaving, Sync: e.view().Sync.Version, By: e.Op.ID}
+}
+
+// outcomeVote: a change of the upstream has ended.
+func (e *effects) outcomeVote(ev events.ActionFinished) {
+	switch {
+	case e.Vote.Stage != voteLeaving || ev.ID != e.Vote.By:
+	case ev.Class == events.Done:
+		e.Vote.Stage = voteGiven
+	default:
+		e.Vote.Again = e.Now.Add(raceRetry)
+	}
+}
+
+// elected reports whether this member has all that was acknowledged, by the sync key and the answers of the race.
+func (s *State) elected() bool {
+	k := s.view().Sync
+	if k.Quorum == 0 || quorum.Same(k.Leader, s.Self) {
+		return s.inSync(s.Self)
+	}
+	return s.inSync(s.Self) && quorum.Elects(k, s.votes())
+}
+
+// votes are the members that have confirmed nothing that this one lacks, and will not.
+func (s *State) votes() (out []events.NodeName) {
+	k, timeline := s.view().Sync, s.pg().Timeline
+	if s.Vote.Stage != voteGiven || s.Postgres.Wrote && timeline > max(s.view().History.Timeline(), 1) {
+		return nil // a timeline of its own making compares with nobody's
+	}
+	for _, p := range s.Race.Peers {
+		m, known := s.peer(p.Name)
+		// The key's leader is a standby by this answer. A Patroni promises nothing, and is believed as Patronis believe each other.
+		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && s.Race.Sync == k.Version || known && m.Regent == ""
+		if binds && p.Reachable && !p.Primary && !p.AtLeast && p.Timeline == timeline && p.Position <= s.position() {
+			out = append(out, p.Name)
+		}
+	}
+	return append(out, s.Self)
+}
+
+// lacksVotes tells whether a quorum keeps this member from leading. An operator's failover to it does not ask, once the lease is over.
+func (s *State) lacksVotes() (bool, string) {
+	k, f := s.view().Sync, s.wish()
+	if !s.syncActive() || k.Quorum == 0 || s.elected() || s.unlocked() && (s.complete() || f.Candidate == s.Self && f.Leader == "") {
+		return false, ""
+	}
+	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and have no more than this member; known of: %s. "+
+		"It waits for them or for %s; a failover to a member by name ends the wait, and may lose acknowledged commits",
+		quorum.OfKey(k), k.Quorum+1, orNone(quorum.Join(s.votes(), ",")), k.Leader)
+}
+
+// outvoted: the peer is on a timeline for which it gets no votes.
+func (s *State) outvoted(p events.Peer) bool {
+	return s.syncActive() && s.view().Sync.Quorum > 0 && p.Timeline != s.pg().Timeline && s.complete()
+}

@@ -1,0 +1,48 @@
+package api
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// maxListeners bounds the clients of GET /pulse, who keep their places.
+const maxListeners = 64
+
+// pulse answers GET /pulse with this agent's heartbeats, a line of JSON each, until the client goes.
+func (s *Server) pulse(context.Context, *request) *reply {
+	select {
+	case s.listening <- struct{}{}:
+	default:
+		return inText(http.StatusServiceUnavailable, "too many clients listen already")
+	}
+	return &reply{code: http.StatusOK, kind: "application/x-ndjson", stream: func(ctx context.Context, conn net.Conn) {
+		defer func() { <-s.listening }()
+		for ctx.Err() == nil && conn.SetWriteDeadline(time.Now().Add(writeWithin)) == nil {
+			misses := s.agent.Snapshot().Misses()
+			var o object
+			o.text("name", string(s.opt.Name))
+			o.textOrNull("misses", string(misses))
+			if _, err := conn.Write(append(o.bytes(), '\n')); err != nil {
+				return
+			}
+			s.awaitBeat(ctx, misses)
+		}
+	}}
+}
+
+// awaitBeat returns when the next heartbeat is due, or there is something else to say: a successor waits for that.
+func (s *Server) awaitBeat(ctx context.Context, said events.NodeName) {
+	ctx, cancel := context.WithTimeout(ctx, events.PulseEvery)
+	defer cancel()
+	for changed := s.agent.Changed(); s.agent.Snapshot().Misses() == said; changed = s.agent.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

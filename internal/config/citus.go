@@ -1,0 +1,22 @@
+package config
+
+func hasContent(t *tree) bool {
+	switch t.kind {
+	case kindMap:
+		return len(t.keys) > 0
+	case kindList:
+		return len(t.list) > 0
+	default:
+		b, ok := readBool(t)
+		return t.text != "" && (b || !ok)
+	}
+}
+
+// checkCitus refuses a section that asks for anything: going on without it would leave an operator relying on what isn't there.
+func checkCitus(t *tree) []Problem {
+	v := t.at("citus")
+	if v.isNull() || !hasContent(v) {
+		return nil
+	}
+	return []Problem{problemAt(v.pos, Error, "citus", "is not implemented in this release: Citus clusters are out of scope", "remove the section")}
+}
