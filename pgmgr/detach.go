@@ -15,36 +15,34 @@ import (
 // Follow sees neither a walreceiver that still connects, nor one that the startup process is about to ask for by the setting that it
 // read before. So that process is told to read it, and must be seen afterwards at a wait from which it asks for none before it has.
 func (m *Manager) Detach(ctx context.Context) error {
-	const op = "detach"
-	if err := m.Follow(ctx, nil); errors.Is(err, errNeedsRestart) {
+	err := m.follow(ctx, nil, awaitNoStream)
+	if errors.Is(err, errNeedsRestart) {
 		return m.restartFollowing(ctx, nil)
-	} else if err != nil && !errors.Is(err, ErrUnknown) { // else a walreceiver lingers
+	}
+	return err
+}
+
+func awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ string) error {
+	startup, err := startupProcess(ctx, conn)
+	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
-	defer cancel()
-	return m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
-		startup, err := startupProcess(ctx, conn)
-		if err != nil {
-			return err
-		}
-		for wake(startup); ; {
-			r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
+	for wake(startup); ; {
+		r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
 				pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup')
 				FROM pg_catalog.pg_stat_activity`)
-			if err != nil {
-				return fmt.Errorf("look for the walreceiver: %w", err)
-			}
-			if receiver := atoi(r[2]); receiver > 0 {
-				_ = syscall.Kill(receiver, syscall.SIGTERM) // a replay that is paused or behind keeps it; gone: as wanted
-			} else if r[0] == "" && (atoi(r[1]) < 130000 || restsWithoutStream(r[3])) { // 12 has had the setting since its start
-				return nil
-			}
-			if err := pause(ctx, reloadPoll); err != nil {
-				return classed(ErrUnknown, "await the end of the stream", fmt.Errorf("walreceiver %q, the startup process waits for %q: %w", r[2], r[3], err))
-			}
+		if err != nil {
+			return fmt.Errorf("look for the walreceiver: %w", err)
 		}
-	})
+		if receiver := atoi(r[2]); receiver > 0 {
+			_ = syscall.Kill(receiver, syscall.SIGTERM) // a replay that is paused or behind keeps it; gone: as wanted
+		} else if r[0] == "" && (atoi(r[1]) < 130000 || restsWithoutStream(r[3])) { // 12 has had the setting since its start
+			return nil
+		}
+		if err := pause(ctx, reloadPoll); err != nil {
+			return classed(ErrUnknown, "await the end of the stream", fmt.Errorf("walreceiver %q, the startup process waits for %q: %w", r[2], r[3], err))
+		}
+	}
 }
 
 var errNeedsRestart = errors.New("the server needs a restart for it")

@@ -28,6 +28,11 @@ const (
 // PostgreSQL 12 reads the setting at its start only, so it is restarted for another upstream, as is a server that was
 // started with other configuration files. ErrRefused: the server is a primary, or one of those two is to be detached.
 func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
+	return m.follow(ctx, upstream, awaitUpstream)
+}
+
+// follow is Follow with what waits until the server has taken that primary_conninfo up.
+func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
 	const op = "follow"
 	ks, err := m.pm.Status(ctx)
 	if err != nil {
@@ -69,7 +74,7 @@ func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 				return err
 			}
 		}
-		return awaitUpstream(ctx, conn, want["primary_conninfo"])
+		return await(ctx, conn, want["primary_conninfo"])
 	})
 	if err == nil && restart {
 		return m.restartFollowing(whole, upstream)

@@ -222,3 +222,36 @@ func TestAnyNameCanBeWaitedFor(t *testing.T) {
 		return fmt.Errorf("standbys: %+v", a.observe().Standbys)
 	})
 }
+
+// Nothing in pg_stat_replication tells ANY 1 from ANY 2, so it takes a commit to see which is in force.
+func TestCommitsWaitForAsManyAsAreNamed(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary().synced(false)
+	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
+	b.awaitStreaming(a)
+	c.awaitStreaming(a)
+	set := func(count int) {
+		t.Helper()
+		a.eventually("the names are in force", func() error {
+			_, err := a.SetSyncNames(a.ctx(), events.SyncNames{Names: []events.NodeName{"b", "c"}, Any: count})
+			return err
+		})
+	}
+	set(1)
+	c.must("detach", c.Detach(c.ctx()))
+	a.sql("CREATE TABLE t (n int)")
+	set(2)
+	acknowledged := make(chan error, 1)
+	go func() {
+		_, err := a.trySQL("INSERT INTO t VALUES (1)")
+		acknowledged <- err
+	}()
+	a.eventually("the commit is on b, and waits", func() error {
+		if n, _ := b.trySQL("SELECT count(*) FROM t"); n != "1" || a.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") != "1" {
+			return errors.New("not both")
+		}
+		return nil
+	})
+	set(1)
+	a.must("the commit that waited", <-acknowledged)
+}

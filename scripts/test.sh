@@ -226,6 +226,7 @@ main() {
 	for name in "${sections[@]}"; do
 		run_section "$name"
 		case "$name,${failed[*]}" in setup,setup | build,build) break ;; esac
+		if [[ $name == build ]]; then export REGENT_TEST_PROGRAMS=$PWD/bin; fi
 	done
 	printf '\n'
 	if ((${#failed[@]} > 0)); then

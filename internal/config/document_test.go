@@ -298,8 +298,8 @@ func TestMeaninglessValuesAreRefused(t *testing.T) {
 
 // TestWhatWasWrongBeforeHoldsNoChangeUp: maintenance mode, for example.
 func TestWhatWasWrongBeforeHoldsNoChangeUp(t *testing.T) {
-	const before = `{"slots":{"s":{"type":"physical"}},"tll":3}`
-	if found := Introduced([]byte(before), []byte(`{"slots":{"s":{"type":"physical"}},"tll":3,"pause":true}`)); len(found) > 0 {
+	const before = `{"failsafe_mode":true,"ttl":4,"tll":3}`
+	if found := Introduced([]byte(before), []byte(`{"failsafe_mode":true,"ttl":4,"tll":3,"pause":true}`)); len(found) > 0 {
 		t.Errorf("a pause is held up: %v", found)
 	}
 	if found := Introduced(nil, []byte(before)); Errors(found) == nil || len(found) != 2 {

@@ -2,7 +2,7 @@ package interop
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -10,10 +10,9 @@ import (
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// A Regent neither takes over nor starts in a cluster whose Patronis keep a promise that it can't:
-// it stands aside while that is in force, and an agent that comes then says why it doesn't, and
-// touches nothing.
-func TestPromiseThatOnlyPatroniKeeps(t *testing.T) {
+// Patroni 3 takes quorum mode for off. Beside one a Regent refuses to switch it on, says so when somebody else has, and an agent that
+// comes then says why it doesn't start.
+func TestQuorumModeIsRefusedBesideAnOldPatroni(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
@@ -21,44 +20,28 @@ func TestPromiseThatOnlyPatroniKeeps(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	c, patroni, regent := duo(t, ctx)
-	set := func(value string, wanted func(map[string]string) error) {
+	const reason = "n1 is Patroni 3.0.2, which takes that for off"
+	if err := regent.PatchConfig(ctx, `{"synchronous_mode":"quorum"}`); err == nil || !strings.Contains(err.Error(), reason) {
+		t.Errorf("PATCH /config: %v", err)
+	}
+	if _, err := c.Patronictl(ctx, patroni, edit("-s", "synchronous_mode=quorum")...); err != nil {
+		t.Fatal(err)
+	}
+	logs := func(text string) {
 		t.Helper()
-		_, err := c.Patronictl(ctx, patroni, edit("-s", "slots"+value)...)
-		if err == nil {
-			_, err = c.AwaitKeys(ctx, wanted)
-		}
-		if err != nil {
-			t.Fatal(err)
+		for !strings.Contains(regent.Tail(1000), text) {
+			if !wait(ctx) {
+				t.Fatalf("the agent doesn't say %q", text)
+			}
 		}
 	}
-	set(".keep.type=physical", has("members/n2", `"nofailover":true`, `"nosync":true`))
-	out, err := c.Patronictl(ctx, patroni, "switchover", "demo", "--leader", "n1", "--candidate", "n2", "--force")
-	if leader, _ := c.AwaitPrimary(ctx); leader != patroni {
-		t.Errorf("%s leads after a switchover to a member that stands aside: %v %s", leader.Name(), err, out)
-	}
-	set("=null", hasNot("members/n2", "nofailover"))
-
-	if err := c.maintenance(ctx, c.Patronictl, patroni, true); err != nil {
+	logs("acknowledged writes may be lost")
+	if err := errors.Join(regent.StopAgent(ctx), regent.PowerOn()); err != nil {
 		t.Fatal(err)
 	}
-	pid, _ := patroni.PostmasterPID()
-	if err := patroni.StopAgent(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Patronictl(ctx, regent, edit("-s", "slots.keep.type=physical")...); err != nil {
-		t.Fatal(err)
-	}
-	patroni.RunAs(r)
-	if err := patroni.PowerOn(); err != nil {
-		t.Fatal(err)
-	}
-	for !strings.Contains(patroni.Tail(1000), "slots is not implemented") {
-		if !wait(ctx) {
-			t.Fatal("the agent doesn't say why it doesn't start")
-		}
-	}
-	if now, ok := patroni.PostmasterPID(); !ok || now != pid {
-		t.Error(fmt.Errorf("postmaster %d became %d by an agent that doesn't start", pid, now))
+	logs(": synchronous_mode is quorum, and " + reason)
+	if _, runs := regent.PostmasterPID(); runs {
+		t.Error("an agent that doesn't start has started PostgreSQL")
 	}
 }
 

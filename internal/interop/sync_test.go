@@ -242,3 +242,42 @@ func (w syncStory) off(t tool) {
 		return err
 	})
 }
+
+// With two synchronous standbys each program names both, and takes over from the other. Nobody does before the lease has ended.
+func TestTwoSynchronousStandbysInAMixedCluster(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("real clusters are left out of -short")
+	}
+	for i, members := range [][]sandbox.Program{{p, r, r}, {r, p, p}} {
+		layout := "etcd3 " + lettersOf(members) + " two sync"
+		if !full() && !turns.Mine(t, layout, 2*i, 4) {
+			continue
+		}
+		t.Run(lettersOf(members), func(t *testing.T) {
+			t.Parallel()
+			c, ctx := newStory(t, "etcd3", members)
+			w := &story{Cluster: c, t: t, ctx: ctx, layout: layout}
+			w.bootstrap()
+			old := w.leader()
+			w.act("two synchronous standbys", func() error {
+				if err := old.PatchConfig(ctx, `{"synchronous_mode":true,"synchronous_node_count":2}`); err != nil {
+					return err
+				}
+				_, err := c.AwaitKeys(ctx, has("sync", `"sync_standby":"n2,n3"`))
+				return err
+			})
+			load := c.Load(ctx)
+			if err := errors.Join(load.Await(ctx, 100, load.Now()), old.KillNode()); err != nil {
+				t.Fatal(err)
+			}
+			killed := load.Now()
+			if err := load.Await(ctx, 100, killed); err != nil || load.Now()-killed < c.TTL()/2 {
+				t.Errorf("writes are acknowledged again after %s: %v", load.Now()-killed, err)
+			}
+			if figures, err := load.End(ctx); err != nil || figures.Lost != 0 {
+				t.Errorf("%s: %v", figures, err)
+			}
+		})
+	}
+}

@@ -23,6 +23,9 @@ import (
 // tests, and tells the second run of the test binary that it is the second.
 const rootEnv = "REGENT_TEST_DIR"
 
+// builtEnv names a folder that has this tree's programs already, so that they aren't linked again for each package.
+const builtEnv = "REGENT_TEST_PROGRAMS"
+
 // Main runs the tests of a package and exits with their code. build names main
 // packages relative to the module's root ("./cmd/regent-keeper"); tests find the
 // results with Binary. It never returns.
@@ -120,6 +123,14 @@ func makeRoot(who procs.Account) (string, error) {
 // buildAll builds the named main packages into bin. It runs before privileges are
 // dropped, because the other user has no Go cache and may not even read the clone.
 func buildAll(bin string, build []string) error {
+	if built := os.Getenv(builtEnv); built != "" {
+		build = slices.Clone(build)
+		for i, path := range build {
+			if !filepath.IsAbs(path) {
+				build[i] = filepath.Join(built, filepath.Base(path))
+			}
+		}
+	}
 	for _, path := range build {
 		if !filepath.IsAbs(path) {
 			continue
