@@ -30,6 +30,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.Move, m.GivenUp = doc.get(fieldMemberMove).str(), doc.get(fieldGivenUp).str()
 		m.StuckSlots = doc.get(fieldStuckSlots).str()
 		m.Stranded = doc.get(fieldStranded).str()
+		m.StandbyCluster = doc.get(fieldCluster).str() == "standby"
 		m.Unfit, m.Unfenced = doc.get(fieldUnfit).str(), doc.get(fieldUnfenced).str()
 	}
 	if lsn, ok := doc.get("xlog_location").integer(); ok {

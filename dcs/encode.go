@@ -51,6 +51,8 @@ type MemberData struct {
 	StuckSlots string
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
 	Stranded string
+	// StandbyCluster: the member knows the cluster as one.
+	StandbyCluster bool
 	// Move is the epoch of the move whose target the member has reached.
 	Move string
 	// Extra fields follow in the order given.
@@ -98,6 +100,9 @@ func EncodeMember(m MemberData) []byte {
 	withText(v, fieldGivenUp, m.GivenUp)
 	withText(v, fieldStuckSlots, m.StuckSlots)
 	withText(v, fieldStranded, m.Stranded)
+	if m.StandbyCluster {
+		withText(v, fieldCluster, "standby")
+	}
 	withText(v, fieldMemberMove, m.Move)
 	for _, f := range m.Extra {
 		withRaw(v, f.Name, f.Value)
@@ -116,6 +121,7 @@ const (
 	fieldGivenUp    = "regent_given_up"
 	fieldStuckSlots = "regent_stuck_slots"
 	fieldStranded   = "regent_stranded"
+	fieldCluster    = "regent_cluster"
 )
 
 func withText(v *value, key, s string) {

@@ -112,6 +112,8 @@ type Member struct {
 	StuckSlots string `json:"stuck_slots,omitempty"`
 	// Stranded is why a replica doesn't stream, when waiting doesn't help; empty: it does, or may.
 	Stranded string `json:"stranded,omitempty"`
+	// StandbyCluster: the member knows the cluster as one. It tells those who missed that, should the store forget it.
+	StandbyCluster bool `json:"standby_cluster,omitempty"`
 	// Move is the epoch of the move between stores for which this member has reached
 	// the target; empty: none.
 	Move string `json:"move,omitempty"`

@@ -43,6 +43,12 @@ type Settings struct {
 	StopWait time.Duration `json:"stop_wait"`
 	// Restores: a way to make a replica is configured that needs no member to copy from.
 	Restores bool `json:"restores,omitempty"`
+	// Standby is nil in a cluster that has a primary of its own.
+	Standby *StandbyCluster `json:"standby,omitempty"`
+	// StandbyData: PostgreSQL's files were written for a standby cluster. It counts at the agent's start.
+	StandbyData bool `json:"standby_data,omitempty"`
+	// Archive: a standby here has a restore_command.
+	Archive bool `json:"archive,omitempty"`
 	// MayBootstrap: the file has a bootstrap section.
 	MayBootstrap bool `json:"may_bootstrap,omitempty"`
 	Tags         Tags `json:"tags"`

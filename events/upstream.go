@@ -10,6 +10,11 @@ type Upstream struct {
 	Name NodeName `json:"name"`
 	Host string   `json:"host"`
 	Port int      `json:"port"`
+	// More are further servers, as HOST:PORT with commas; the primary among them all is meant.
+	More string `json:"more,omitempty"`
+	// Remote: it is outside of the cluster. Recovering: it may be a standby for good, and is compared with as it is.
+	Remote     bool `json:"remote,omitempty"`
+	Recovering bool `json:"recovering,omitempty"`
 }
 
 // Upstream is where the member's PostgreSQL listens, from its conn_url
@@ -40,6 +45,9 @@ func (m Member) Upstream() (Upstream, bool) {
 
 // Addr is HOST:PORT, as observations of a standby's upstream print it.
 func (u Upstream) Addr() string {
+	if u.More != "" {
+		return Upstream{Host: u.Host, Port: u.Port}.Addr() + "," + u.More
+	}
 	if strings.Contains(u.Host, ":") {
 		return "[" + u.Host + "]:" + strconv.Itoa(u.Port)
 	}

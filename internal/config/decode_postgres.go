@@ -49,6 +49,7 @@ func decodePostgres(t *tree) Postgres {
 	p.RewindOptions, _ = splitOptions(options, refusedRewind)
 	p.KrbSrvName = str(t.get("krbsrvname"), "")
 	p.Primary, p.Replica = decodeRole(t, "primary"), decodeRole(t, "replica")
+	p.StandbyLeader = decodeRole(t, "standby_leader")
 	for _, program := range localIndex.children("postgresql.bin_name") {
 		if name := r.text("bin_name." + program); name != program {
 			if p.BinName == nil {

@@ -97,6 +97,7 @@ func checkDynamic(t *tree, prefix string) []Problem {
 	problems := append(c.problems, checkPromises(t, prefix, true)...)
 	problems = append(problems, checkFailsafe(t, prefix)...)
 	problems = append(problems, checkSlots(t, prefix)...)
+	problems = append(problems, checkStandby(t, prefix)...)
 	if pg := t.get("postgresql"); pg != nil && pg.kind == kindMap {
 		problems = append(problems, checkSharedPostgresql(pg, prefix+"postgresql")...)
 	}

@@ -16,6 +16,8 @@ type Settings struct {
 	// order in which Patroni gives them, so that neither ALTER SYSTEM nor an included
 	// file can change them. All members agree on them through /config.
 	CommandLine []Param
+	// Standby is nil in a cluster that has a primary of its own.
+	Standby *Standby
 }
 
 // localOnly are the keys of the postgresql section that /config can't set.
@@ -62,7 +64,9 @@ func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem
 	}, m.commandLine()...)
 	m.keepWAL()
 	s.Postgres.Parameters, s.Postgres.RecoveryConf = m.file, m.recovery
-	return s, m.problems
+	standby, more := decodeStandby(d.root, merged)
+	s.Standby = standby
+	return s, append(m.problems, more...)
 }
 
 // checkSharedPostgresql tells what of a shared postgresql section has no effect.
@@ -85,7 +89,7 @@ func checkSharedPostgresql(pg *tree, prefix string) []Problem {
 // would keep the other's.
 func checkRoles(pg *tree, prefix string) []Problem {
 	var problems []Problem
-	for _, role := range [][2]string{{"primary", "replica"}, {"replica", "primary"}} {
+	for _, role := range [][2]string{{"primary", "replica"}, {"replica", "primary"}, {"standby_leader", "replica"}} {
 		m := newParameterMerge(prefix+".parameters_"+role[0], 0)
 		m.add(pg.get("parameters_"+role[0]), false)
 		problems = append(problems, m.problems...)

@@ -18,8 +18,7 @@ func dynamicKeys() []key {
 	}, syncKeys(), []key{
 		{path: "failsafe_mode", typ: tBool, def: "false", doc: "The primary stays while the store is away and all members answer. Refused with a ttl below 5 s: there is no time to ask them then."},
 		{path: "pause", typ: tBool, def: "false", status: honoured, doc: "Maintenance mode: nothing is started, stopped or failed over automatically."},
-		{path: "standby_cluster", typ: tFree, status: promised, doc: "The whole cluster follows a primary elsewhere."},
-	}, slotKeys(), []key{
+	}, standbyKeys(), slotKeys(), []key{
 		{path: "postgresql", typ: tSection, doc: "PostgreSQL's settings, shared by all members."},
 		{path: "postgresql.use_slots", typ: tBool, def: "true", doc: "Physical slots for members."},
 		{path: "regent", typ: tSection, doc: "Settings that Patroni doesn't have and ignores."},

@@ -24,14 +24,11 @@ func postgresqlKeys() []key {
 		{path: "postgresql.before_stop", typ: tString, doc: "Script run before PostgreSQL is stopped."},
 		{path: "postgresql.parameters_primary", typ: tSettings, doc: "Settings of the primary only, merged over `parameters`. What needs a restart shows as pending after a change of role."},
 		{path: "postgresql.parameters_replica", typ: tSettings, doc: "The same for replicas."},
-		{path: "postgresql.parameters_standby_leader", typ: tSettings, status: moot, doc: "Only a `standby_cluster` has such a leader."},
+		{path: "postgresql.parameters_standby_leader", typ: tSettings, doc: "The same for the leader of a `standby_cluster`."},
 	}
 	for _, file := range []string{"pg_hba", "pg_ident"} {
 		for _, role := range []string{"primary", "replica", "standby_leader"} {
 			k := key{path: "postgresql." + file + "_" + role, typ: tLines, doc: "Replaces " + file + " for that role."}
-			if role == "standby_leader" {
-				k.status, k.doc = moot, "Only a `standby_cluster` has such a leader."
-			}
 			rows = append(rows, k)
 		}
 	}

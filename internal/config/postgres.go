@@ -51,8 +51,8 @@ type Postgres struct {
 	RewindOptions []Option
 	// KrbSrvName is the service's name in Kerberos tickets, for all roles.
 	KrbSrvName string
-	// Primary and Replica are what counts in that role only.
-	Primary, Replica RoleSettings
+	// Primary, Replica and StandbyLeader are what counts in that role only.
+	Primary, Replica, StandbyLeader RoleSettings
 	// Callbacks maps on_start, on_stop, on_restart, on_reload, on_role_change to a
 	// command line.
 	Callbacks              map[string]string

@@ -1,12 +1,145 @@
 package config
 
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Standby is the section standby_cluster, as it holds for one member.
+type Standby struct {
+	// Remote has no host where WAL comes from an archive alone.
+	Remote events.Upstream
+	Slot   string
+	// Recovery are settings of PostgreSQL for all members.
+	Recovery map[string]string
+	// Methods make the first copy; there is at least one.
+	Methods []Method
+}
+
+func standbyKeys() []key {
+	return []key{
+		{path: "standby_cluster", typ: tSection, doc: "The whole cluster follows a primary elsewhere, the remote. `host`, `port` or `restore_command` turns that on."},
+		{path: "standby_cluster.host", typ: tString, fatal: true, doc: "The remote's host, or several with commas: the one that takes writes is followed."},
+		{path: "standby_cluster.port", typ: tScalar, def: "5432", fatal: true, doc: "Its port, or one for each host with commas."},
+		{path: "standby_cluster.primary_slot_name", typ: tString, fatal: true, doc: "The slot to stream through. The remote has to have it."},
+		{path: "standby_cluster.restore_command", typ: tString, fatal: true, doc: "Fetches the remote's WAL from an archive, on every member."},
+		{path: "standby_cluster.archive_cleanup_command", typ: tString, fatal: true, doc: "PostgreSQL's setting, on every member."},
+		{path: "standby_cluster.recovery_min_apply_delay", typ: tScalar, fatal: true, doc: "How long every member holds commits back: milliseconds, or a number with a unit."},
+		{path: "standby_cluster.create_replica_methods", typ: tStrings, def: "basebackup", doc: "Ways to the first copy, tried in order; their sections are below `postgresql`."},
+	}
+}
+
 // followsRemote: host, port or restore_command make a standby cluster; other keys
 // alone do nothing.
-func followsRemote(t *tree) bool {
-	for _, k := range []string{"host", "port", "restore_command"} {
-		if v := t.get(k); !v.isNull() && hasContent(v) {
-			return true
+func followsRemote(shared *tree) bool {
+	return shared != nil && events.SaysStandby(appendJSON(nil, shared))
+}
+
+// decodeStandby is nil for a cluster with a primary of its own. pg is the member's merged section postgresql.
+func decodeStandby(shared, pg *tree) (*Standby, []Problem) {
+	if !followsRemote(shared) {
+		return nil, nil
+	}
+	t := shared.get("standby_cluster")
+	s := &Standby{Slot: scalarText(t.get("primary_slot_name")), Recovery: map[string]string{}}
+	s.Remote, _ = readRemote(t, "") // checkStandby has told
+	for _, name := range []string{"restore_command", "archive_cleanup_command", "recovery_min_apply_delay"} {
+		if v := scalarText(t.get(name)); v != "" {
+			s.Recovery[name] = v
 		}
 	}
-	return false
+	pg = pg.clone()
+	pg.remove("create_replica_methods")
+	var problems []Problem
+	if list := t.get("create_replica_methods"); !list.isNull() {
+		pg.set("create_replica_methods", list.pos, list)
+		for _, name := range stringsOf(list) {
+			if name != builtinCopy && pg.get(name).isNull() {
+				problems = append(problems, problemAt(list.pos, Warning, "standby_cluster.create_replica_methods",
+					"names "+name+", which has no section and is left out", "write `"+name+":` with `command:` below postgresql"))
+			}
+		}
+	}
+	s.Methods = decodeCopyMethods(pg)
+	return s, problems
+}
+
+func scalarText(t *tree) string {
+	if !t.isScalar() {
+		return ""
+	}
+	return settingText(t)
+}
+
+var (
+	remoteHost = regexp.MustCompile(`^([\pL\pN_.-]+|/[^\n:]*)$`)
+	remoteSlot = regexp.MustCompile(`^[a-z0-9_]{0,63}$`)
+	applyDelay = regexp.MustCompile(`^(\d+(?:\.\d+)?) *(|us|ms|s|min|h|d)$`)
+)
+
+func standbyError(section *tree, prefix, name, message, hint string) []Problem {
+	p := problemAt(section.get(name).position(), Error, prefix+"standby_cluster."+name, message, hint)
+	p.Value = section.get(name).display()
+	return []Problem{p}
+}
+
+// readRemote pairs hosts with ports, as libpq does.
+func readRemote(t *tree, prefix string) (events.Upstream, []Problem) {
+	up := events.Upstream{Name: events.RemoteName, Remote: true, Recovering: true}
+	host, port := scalarText(t.get("host")), scalarText(t.get("port"))
+	if host == "" && port == "" {
+		return up, nil
+	}
+	hosts, ports := strings.Split(cmp.Or(host, "localhost"), ","), strings.Split(cmp.Or(port, "5432"), ",")
+	if len(ports) != 1 && len(ports) != len(hosts) {
+		return up, standbyError(t, prefix, "port", fmt.Sprintf("names %d ports, and host names %d", len(ports), len(hosts)), "write one port, or one for each host")
+	}
+	for i, h := range hosts {
+		h = strings.Trim(strings.TrimSpace(h), "[]")
+		if _, err := netip.ParseAddr(h); err != nil && !remoteHost.MatchString(h) {
+			return up, standbyError(t, prefix, "host", "is not of the form host[,host...]", "write names or addresses alone; ports belong in `port`")
+		}
+		n, err := strconv.ParseUint(strings.TrimSpace(ports[i%len(ports)]), 10, 16)
+		if err != nil || n == 0 {
+			return up, standbyError(t, prefix, "port", "is not a port", "write a number between 1 and 65535")
+		}
+		up = up.Or(h, int(n))
+	}
+	return up, nil
+}
+
+// checkStandby refuses what PostgreSQL would not start with, and warns of a section that leaves the cluster writable.
+func checkStandby(shared *tree, prefix string) []Problem {
+	t := shared.get("standby_cluster")
+	if t == nil || t.kind != kindMap || len(t.keys) == 0 {
+		return nil
+	}
+	if !followsRemote(shared) {
+		return []Problem{problemAt(t.pos, Warning, prefix+"standby_cluster", "has no host, port or restore_command, so this cluster takes writes",
+			"name what it is to follow, or remove the section")}
+	}
+	_, problems := readRemote(t, prefix)
+	if !remoteSlot.MatchString(scalarText(t.get("primary_slot_name"))) {
+		problems = append(problems, standbyError(t, prefix, "primary_slot_name", "is not a slot's name", "use up to 63 of a-z, 0-9 and _")...)
+	}
+	if delay := scalarText(t.get("recovery_min_apply_delay")); delay != "" && !isApplyDelay(delay) {
+		problems = append(problems, standbyError(t, prefix, "recovery_min_apply_delay", "is not a time of at most 24 days",
+			"write milliseconds, or a number with ms, s, min, h, d")...)
+	}
+	return problems
+}
+
+func isApplyDelay(text string) bool {
+	m := applyDelay.FindStringSubmatch(text)
+	if m == nil {
+		return false
+	}
+	n, err := strconv.ParseFloat(m[1], 64)
+	return err == nil && n*map[string]float64{"us": 1e-3, "": 1, "ms": 1, "s": 1e3, "min": 6e4, "h": 36e5, "d": 864e5}[m[2]] <= 1<<31-1
 }
