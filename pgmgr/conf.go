@@ -50,7 +50,7 @@ func (m *Manager) writeConfig(ctx context.Context, role Role, upstream *events.U
 func (m *Manager) writeFiles(ctx context.Context, role Role, upstream *events.Upstream, held heldNames, signal bool) (changed bool, err error) {
 	const op = "write configuration"
 	given, _ := m.counts()
-	all := m.config()
+	all := m.configFor(upstream)
 	cfg := all.of(role)
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
@@ -183,6 +183,7 @@ func (c Config) recovery(version int, role Role, up *events.Upstream) map[string
 			out["primary_slot_name"] = events.SlotName(events.NodeName(c.Name))
 		}
 	}
+	c.standbyRecovery(out, up)
 	return out
 }
 
@@ -206,7 +207,7 @@ func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	if c.Parameters["wal_sender_timeout"] == "" {
 		info = info.add("options", "-c wal_sender_timeout="+silence+" -c tcp_user_timeout="+silence)
 	}
-	return info.String()
+	return c.toRemote(info, up).String()
 }
 
 // writePassFile writes the password file of primary_conninfo.
@@ -214,7 +215,11 @@ func (c Config) writePassFile(up events.Upstream) error {
 	if c.Replication.Password == "" {
 		return nil
 	}
-	_, err := writeFile(c.pgPassFile(), []byte(passLines(up, c.Replication)), 0o600)
+	var content []byte
+	for _, one := range up.Each() {
+		content = append(content, passLines(one, c.Replication)...)
+	}
+	_, err := writeFile(c.pgPassFile(), content, 0o600)
 	return err
 }
 

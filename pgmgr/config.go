@@ -53,6 +53,8 @@ type Config struct {
 
 	// Primary and Replica are what a server has in that role only.
 	Primary, Replica Own
+	// Standby is nil in a cluster that has a primary of its own.
+	Standby *StandbyCluster
 
 	// Parameters are the merged server parameters, values as PostgreSQL spells them.
 	// Those of the command line (CommandLineGUCs) must come from the store only.

@@ -2,7 +2,6 @@ package pgmgr
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -103,13 +102,7 @@ func upstreamOf(s string) *events.Upstream {
 	if err != nil || kv["host"] == "" {
 		return nil
 	}
-	port := 5432
-	if text := kv["port"]; text != "" {
-		if port, err = strconv.Atoi(text); err != nil {
-			return nil
-		}
-	}
-	return &events.Upstream{Host: kv["host"], Port: port}
+	return serversOf(kv)
 }
 
 // quoteGUC quotes a value for postgresql.conf: quotes and backslashes are doubled,

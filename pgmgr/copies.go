@@ -13,9 +13,9 @@ import (
 // copying is what a way to make a replica has to know.
 type copying struct {
 	upstream    events.Upstream // nobody: only what needs none is tried
-	systemID    events.SystemID
-	tablespaces []string // where the copy's will be
-	wal         string   // the folder outside for the WAL, or ""
+	systemID    events.SystemID // empty: any
+	tablespaces []string        // where the copy's will be
+	wal         string          // the folder outside for the WAL, or ""
 }
 
 // copyAnyhow tries the configured ways in their order.
@@ -55,7 +55,7 @@ func (m *Manager) copyBy(ctx context.Context, cfg Config, method Method, c copyi
 	m.forgetControl()
 	if err == nil {
 		control, unread := m.Control(ctx)
-		if unread != nil || control.SystemID != c.systemID {
+		if unread != nil || c.systemID != "" && control.SystemID != c.systemID {
 			err = classed(ErrUnavailable, "check the copy", errors.Join(unread,
 				fmt.Errorf("system identifier is %q, and the cluster's is %s", control.SystemID, c.systemID)))
 		}

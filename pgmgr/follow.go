@@ -52,7 +52,7 @@ func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 		if r[0] != "t" {
 			return classed(ErrRefused, "change the upstream", errors.New("the server is a primary"))
 		}
-		want := m.config().of(RoleReplica).recovery(version, RoleReplica, upstream)
+		want := m.configFor(upstream).of(RoleReplica).recovery(version, RoleReplica, upstream)
 		same := r[2] == want["primary_conninfo"] && r[3] == want["primary_slot_name"]
 		if (version < 130000 || r[4] == "t") && !same {
 			if restart = upstream != nil; restart {

@@ -47,7 +47,7 @@ type upstreamPosition struct {
 // VerdictFollow: all our WAL is the upstream's too; streaming will do. Otherwise we
 // have WAL that the upstream doesn't have, or timelines that would keep recovery
 // from following, and the verdict is how that can be healed: VerdictRewind or
-// VerdictClone. VerdictWait: the upstream is itself in recovery, or a rewind is due
+// VerdictClone. VerdictWait: the upstream is in recovery and not said to be Recovering, or a rewind is due
 // and its first checkpoint on its timeline isn't there yet.
 //
 // Judge against the primary, also when another replica will be followed.
@@ -55,6 +55,10 @@ type upstreamPosition struct {
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
 	if k, ok := m.marked(); ok && k.Verb != verbRecover {
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.describe()}, nil
+	}
+	upstream, err := m.oneOf(ctx, upstream)
+	if err != nil {
+		return events.Divergence{}, err
 	}
 	d, local, up, err := m.compare(ctx, upstream)
 	if err != nil || d.Verdict != "" {
@@ -84,7 +88,11 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 			local.control.SystemID, up.systemID, upstream.Name))
 	}
 	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.timeline}
-	if up.recovering {
+	if upstream.Recovering && m.config().trails(up, local) {
+		d.Verdict, d.Why = events.VerdictFollow, fmt.Sprintf("%s is a standby that has yet to get what we have", upstream.Name)
+		return d, local, up, nil
+	}
+	if up.recovering && !upstream.Recovering {
 		d.Verdict, d.Why = events.VerdictWait, fmt.Sprintf("%s is still in recovery", upstream.Name)
 		return d, local, up, nil
 	}
@@ -223,7 +231,7 @@ func (m *Manager) remedy(ctx context.Context, d events.Divergence, local localPo
 	if err != nil {
 		return d, classed(ErrUnavailable, "judge divergence", err)
 	}
-	if tl != up.timeline {
+	if tl != up.timeline && (!up.recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
 		d.Verdict, d.Why = events.VerdictWait, d.Why+fmt.Sprintf("; %s hasn't had its first checkpoint on timeline %d", upstream.Name, up.timeline)
 		return d, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -60,6 +61,8 @@ type Manager struct {
 
 	// secluded: an operator's method is at work, and a server that runs in the data directory is its.
 	secluded bool
+
+	standbyLeader atomic.Bool
 
 	// monitor is owned by Observe and has its own lock.
 	monitor monitor

@@ -32,6 +32,10 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
 	}
+	upstream, err := m.oneOf(ctx, upstream)
+	if err != nil {
+		return err
+	}
 	d, err := m.Judge(ctx, upstream)
 	if err != nil {
 		return err

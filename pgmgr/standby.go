@@ -1,0 +1,226 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/pgregent/regent/events"
+)
+
+// StandbyCluster is what a member has whose cluster follows a primary elsewhere.
+type StandbyCluster struct {
+	Remote events.Upstream
+	// Slot is the remote's, which is never made here; empty: none is used.
+	Slot string
+	// Leader takes the place of Config.Replica on the standby leader.
+	Leader Own
+	// Copies make the first copy, as Config.Copies make the others.
+	Copies []Method
+}
+
+const (
+	// gucStandby marks the configuration of a standby cluster's members, for when store and journal are both lost.
+	gucStandby = "regent.standby_cluster"
+	// remoteApp goes before the member's name at the remote. That may have a member of the same name, and would take
+	// this one's word for its synchronous standby's.
+	remoteApp = "standby_leader:"
+)
+
+// SetStandbyLeader says whether the configuration is written for that role from now on.
+func (m *Manager) SetStandbyLeader(leads bool) { m.standbyLeader.Store(leads) }
+
+// configFor is the configuration in force for a server with that upstream.
+func (m *Manager) configFor(up *events.Upstream) Config {
+	c := m.config()
+	if c.Standby != nil && (m.standbyLeader.Load() || c.isRemote(up)) {
+		c.Replica = c.Standby.Leader
+	}
+	return c
+}
+
+// isRemote goes by the address too: files that Patroni wrote have nothing else.
+func (c Config) isRemote(up *events.Upstream) bool {
+	return up != nil && (up.Remote || c.Standby != nil && up.Addr() == c.Standby.Remote.Addr())
+}
+
+// ReadsArchive reports whether a standby has a restore_command.
+func (c Config) ReadsArchive() bool {
+	return c.of(RoleReplica).recovery(0, RoleReplica, nil)["restore_command"] != ""
+}
+
+// WrittenForStandbyCluster reports whether the configuration files that are there say so.
+func (c Config) WrittenForStandbyCluster() bool {
+	mark, _ := c.written(gucStandby) // files that can't be read start no server
+	return mark == "on"
+}
+
+// standbyRecovery changes the settings for recovery into those of a standby cluster.
+func (c Config) standbyRecovery(settings map[string]string, up *events.Upstream) {
+	slot := ""
+	if c.Standby != nil {
+		settings[gucStandby], slot = "on", c.Standby.Slot
+	}
+	if c.isRemote(up) {
+		settings["primary_slot_name"] = slot
+	}
+}
+
+// toRemote makes a walreceiver's connection string one for the remote, if that is where it leads. Among several hosts
+// libpq finds the primary by itself, also while no agent runs.
+func (c Config) toRemote(info conninfo, up events.Upstream) conninfo {
+	var hosts, ports []string
+	for _, one := range up.Each() {
+		hosts, ports = append(hosts, one.Host), append(ports, strconv.Itoa(one.Port))
+	}
+	for i, s := range info {
+		switch {
+		case s.name == "host":
+			info[i].value = strings.Join(hosts, ",")
+		case s.name == "port":
+			info[i].value = strings.Join(ports, ",")
+		case s.name == "application_name" && c.isRemote(&up):
+			info[i].value = remoteApp + s.value
+		}
+	}
+	if len(hosts) > 1 {
+		info = info.add("target_session_attrs", "read-write")
+	}
+	return info
+}
+
+// serversOf reads the hosts of a connection string with their ports; nil: they can't be read.
+func serversOf(kv map[string]string) *events.Upstream {
+	up := events.Upstream{Remote: strings.HasPrefix(kv["application_name"], remoteApp)}
+	ports := strings.Split(kv["port"], ",")
+	for i, host := range strings.Split(kv["host"], ",") {
+		port, err := strconv.Atoi(orDefault(ports[i%len(ports)], "5432"))
+		if err != nil {
+			return nil
+		}
+		up = up.Or(host, port)
+	}
+	return &up
+}
+
+// RemoteServer is one of the remote's servers, as it answered.
+type RemoteServer struct {
+	At       events.Upstream
+	System   events.SystemID
+	Primary  bool
+	Timeline events.Timeline
+	Position events.LSN
+}
+
+// AskRemote asks all of the remote's servers at once, and returns those that answered. The error tells of the others.
+func (m *Manager) AskRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
+	each := remote.Each()
+	found, errs := make([]RemoteServer, len(each)), make([]error, len(each))
+	var asked sync.WaitGroup
+	for i, at := range each {
+		asked.Go(func() {
+			var up upstreamPosition
+			if up, errs[i] = m.upstreamPosition(ctx, at); errs[i] == nil {
+				found[i] = RemoteServer{At: at, System: up.systemID, Primary: !up.recovering, Timeline: up.timeline, Position: up.lsn}
+			}
+		})
+	}
+	asked.Wait()
+	found = slices.DeleteFunc(found, func(s RemoteServer) bool { return s.System == "" })
+	if err := errors.Join(errs...); err != nil {
+		return found, classed(ErrUnavailable, "ask the remote", &unconnected{err})
+	}
+	return found, nil
+}
+
+// oneOf is the server that a verb deals with: of several, the primary on the newest timeline.
+func (m *Manager) oneOf(ctx context.Context, up events.Upstream) (events.Upstream, error) {
+	if up.More == "" {
+		return up, nil
+	}
+	found, err := m.AskRemote(ctx, up)
+	if len(found) == 0 {
+		return up, err
+	}
+	var best RemoteServer
+	for _, s := range found {
+		if s.Primary && s.Timeline > best.Timeline {
+			best = s
+		}
+	}
+	if !best.Primary {
+		return up, classed(ErrUnavailable, "ask the remote", fmt.Errorf("none of %s answers as a primary", up.Addr()))
+	}
+	return best.At, nil
+}
+
+// trails reports whether the upstream is a standby that has yet to get some of our history, and has nothing else. A
+// primary that lacks what we have never gets it; a standby may.
+func (c Config) trails(up upstreamPosition, local localPosition) bool {
+	if !up.recovering || up.timeline > local.timeline {
+		return false
+	}
+	own, _, err := c.localLineage(local.timeline)
+	if err != nil || !sameSwitches(own.before(up.timeline), up.lineage) {
+		return false
+	}
+	if up.timeline == local.timeline { // a stopped primary's position is where its last record begins
+		return up.lsn < local.lsn || up.lsn == local.lsn && local.writable
+	}
+	fork, ok := own.forkOf(up.timeline)
+	return ok && up.lsn <= fork
+}
+
+// Seed fills an empty data directory from the remote, by the standby cluster's methods. If the remote has no address
+// or doesn't answer, those are tried that need no server. cluster is whose data it has to be; empty: anybody's.
+func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
+	const op = "copy the remote"
+	cfg := m.config()
+	if err := m.mustBeDown(ctx, op); err != nil {
+		return err
+	}
+	empty, err := m.IsDataDirEmpty()
+	switch k, marked := m.marked(); {
+	case err != nil:
+		return err
+	case cfg.Standby == nil:
+		return classed(ErrRefused, op, errors.New("this is no standby cluster"))
+	case !empty && !(marked && k.disposable()):
+		return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+	}
+	cfg.Copies = cfg.Standby.Copies
+	c, err := m.remoteCopying(ctx, cfg, remote)
+	switch {
+	case err != nil && !slices.ContainsFunc(cfg.Copies, func(way Method) bool { return way.NoLeader }):
+		return orClassed(ErrUnavailable, op, err)
+	case err != nil:
+		m.log.Info("only methods that need no server are tried", "reason", err)
+		c = copying{systemID: cluster}
+	case cluster != "" && c.systemID != cluster:
+		return classed(ErrBroken, op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
+	}
+	if c.wal, err = m.walOutside(empty); err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	return m.fill(ctx, cfg, c)
+}
+
+func (m *Manager) remoteCopying(ctx context.Context, cfg Config, remote events.Upstream) (c copying, err error) {
+	if remote.Host == "" {
+		return c, errors.New("standby_cluster names no host, so the copy takes a method with no_leader")
+	}
+	if c.upstream, err = m.oneOf(ctx, remote); err != nil {
+		return c, err
+	}
+	id, err := m.identifyUpstream(ctx, cfg, c.upstream)
+	if err != nil {
+		return c, err
+	}
+	c.systemID = id.systemID
+	c.tablespaces, err = m.roomForTablespaces(ctx, cfg, c.upstream)
+	return c, err
+}
