@@ -4,15 +4,14 @@ package topology
 
 import "github.com/pgregent/regent/events"
 
-// Follows is whom a member is to stream from: the member of its replicatefrom tag while that one runs, else the leader.
+// Follows is whom a member is to stream from: the member of its replicatefrom tag unless that is Bypassed, else the leader.
 // Empty: nobody.
 func Follows(v events.ClusterView, m events.Member, leader events.NodeName) events.NodeName {
 	if m.Tags.NoStream || m.Name == leader {
 		return ""
 	}
-	from, ok := v.Member(m.Tags.ReplicateFrom)
-	if _, told := from.Upstream(); ok && told && from.Name != m.Name && (from.Name == leader || from.State == "running") {
-		return from.Name
+	if from := m.Tags.ReplicateFrom; from != "" && Bypassed(v, m, leader) == "" {
+		return from
 	}
 	return leader
 }
@@ -20,7 +19,7 @@ func Follows(v events.ClusterView, m events.Member, leader events.NodeName) even
 // Feeds reports whether the member is to stream from self. One that names self does so whatever the store says of
 // self's state, which may be old.
 func Feeds(v events.ClusterView, self events.NodeName, m events.Member, leader events.NodeName) bool {
-	if _, known := v.Member(self); known && m.Tags.ReplicateFrom == self && m.Name != self && !m.Tags.NoStream {
+	if _, known := v.Member(self); known && m.Tags.ReplicateFrom == self && m.Name != leader && !m.Tags.NoStream && ring(v, m, leader) == nil {
 		return true
 	}
 	return self != "" && Follows(v, m, leader) == self
@@ -49,7 +48,7 @@ func Source(v events.ClusterView, self events.NodeName, fromLeader bool) *events
 			return at
 		}
 	}
-	if m, ok := v.Member(v.Leader.Name); !ok || !m.IsPrimary() || m.State != "running" {
+	if m, ok := v.Member(v.Leader.Name); !ok || !m.IsPrimary() && m.Role != events.RoleStandbyLeader || m.State != "running" {
 		return nil
 	}
 	return Address(v, v.Leader.Name)
