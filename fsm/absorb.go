@@ -104,6 +104,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Move.Epoch = old.Move.Epoch
 	}
 	s.begunAfter(&old)
+	s.StandbyData = ev.Settings.StandbyData
 	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == ev.Boot, old.Vouches())
 	s.Store.ResumedAt = s.Now // nobody knows how long ago it was (S11)
 	if ev.Settings.Pause {

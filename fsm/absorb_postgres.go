@@ -67,6 +67,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.StreamEnd = s.Now
 	}
 	s.weighStream(was)
+	s.seeRelay()
 	if p.Running && p.Streaming {
 		if s.fromLeader() {
 			s.Postgres.Judged = s.Store.LeaderSince

@@ -239,5 +239,6 @@ func mustHold(applies func(s *State) bool) []rule {
 				return "demoted self because DCS is not accessible and I was a leader"
 			},
 		},
+		standByRule(applies),
 	}
 }

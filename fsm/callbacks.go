@@ -63,10 +63,10 @@ func (e *effects) keepCalls() {
 	case !e.Postgres.Known || e.Phase == Init || e.Phase == Bootstrapping:
 	case w.PID != 0 && e.gone():
 		e.callStopped()
-	case !p.Running || !p.Ready || e.Demote.Shut || p.PID == w.PID && w.Role == servedRole(p):
+	case !p.Running || !p.Ready || e.Demote.Shut || p.PID == w.PID && w.Role == e.toldRole():
 	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // a rogue, about to be stopped
 	default:
-		e.callServing(servedRole(p))
+		e.callServing(e.toldRole())
 	}
 }
 
@@ -120,7 +120,7 @@ func (e *effects) callServing(role string) {
 
 // callReloaded tells that PostgreSQL has read its configuration anew.
 func (e *effects) callReloaded() {
-	if e.Calls.PID != 0 && e.Calls.PID == e.pg().PID && e.Calls.Role == servedRole(e.pg()) {
+	if e.Calls.PID != 0 && e.Calls.PID == e.pg().PID && e.Calls.Role == e.toldRole() {
 		e.call(OnReload, e.Calls.Role)
 	}
 }

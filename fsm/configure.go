@@ -10,6 +10,8 @@ import (
 // takes its turn among the operations, and gives way to any of them: they bring it as well, or can do without it.
 type Configure struct {
 	Number int `json:"number"`
+	// StandbyLeader: it is the configuration for that role, from now on.
+	StandbyLeader bool `json:"standby_leader,omitempty"`
 }
 
 // Kind implements Action.
@@ -26,6 +28,8 @@ type ConfigureWork struct {
 	// PID is the server that has the configuration for its Role; 0: none is known to.
 	PID  int    `json:"pid,omitempty"`
 	Role string `json:"role,omitempty"`
+	// StandbyLeader is what the last action said of that.
+	StandbyLeader bool `json:"standby_leader,omitempty"`
 	// Unusable is why this member can't keep what is shared, and so stands aside.
 	Unusable string `json:"unusable,omitempty"`
 }
@@ -94,12 +98,12 @@ func (w *ConfigureWork) misfits(p events.PostgresState) bool {
 // too: it may be what mends that. One that is down gets it with its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
-	turned := w.misfits(e.pg()) && e.Settings.ByRole
-	if w.Ready == w.Done && !turned || !e.pg().Running || e.busy() || e.Now < w.Again || e.InFlight(Configure{}) || e.Phase == Stopping {
+	turned := w.misfits(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader() || w.Failed != ""
+	if w.Ready == w.Done && !turned || !e.pg().Running || e.busy() || e.Now < w.Again || e.InFlight(Configure{}) || e.Phase == Stopping || e.keepsRecovery() {
 		return
 	}
-	w.Sent = w.Ready
-	e.order(Configure{Number: w.Ready})
+	w.Sent, w.StandbyLeader = w.Ready, e.standbyLeader()
+	e.order(Configure{Number: w.Ready, StandbyLeader: w.StandbyLeader})
 }
 
 // outcomeConfigure: doing it again changes nothing that is right, so whatever isn't certain is done again.

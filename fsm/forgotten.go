@@ -80,7 +80,7 @@ func (s *State) unproven(p events.Peer) (bool, string) {
 // stray: the same where not even the server's name is known: a standby that lives on an archive, or one whose folder of
 // the agent was lost after the agent had detached it.
 func (s *State) stray() (bool, string) {
-	if s.Pause.Origin != originStray || s.view().Initialize.Version != 0 || s.Memory.System.Valid() {
+	if s.Pause.Origin != originStray || s.standby() || s.view().Initialize.Version != 0 || s.Memory.System.Valid() {
 		return false, ""
 	}
 	return true, "the store knows no cluster, and the data here is a standby's of a server that its files don't name; " +

@@ -45,6 +45,8 @@ func about(p Phase) string {
 		return "The lease is held, the keeper is armed, and PostgreSQL is leaving recovery."
 	case Leading:
 		return "The lease is held and PostgreSQL accepts writes."
+	case Relaying:
+		return "The standby leader: the lease is held, and PostgreSQL follows a primary outside of the cluster."
 	case Reviving:
 		return "The lease is held, PostgreSQL crashed, and it is restarted in place within primary_start_timeout."
 	case Demoting:

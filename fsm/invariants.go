@@ -21,6 +21,9 @@ func Violations(before, after State, d Decision) []string {
 		if o.Action.traits().lease == makesWritable && !after.believes() {
 			bad("%s is ordered without a belief in the lease", o.Action.Kind())
 		}
+		if why := after.readOnly(); why != "" && o.Action.traits().lease == makesWritable {
+			bad("%s is ordered although %s", o.Action.Kind(), why)
+		}
 		switch o.Action.(type) {
 		case StartPrimary, Promote:
 			if after.Postgres.Known && after.pg().Data.SystemID.Valid() && after.view().Initialize.SystemID.Valid() &&

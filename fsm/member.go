@@ -17,7 +17,7 @@ func (s *State) Member() events.Member {
 	m := events.Member{
 		Name: s.Self, ConnURL: s.connURL(), ProxyURL: s.Settings.ProxyURL, APIURL: s.Settings.APIURL,
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
-		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(), Tags: s.syncTags(),
+		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(), Tags: s.routed(s.syncTags()),
 		Unfenced: s.Unfenced(), Barred: p.Watchdog, Orphan: s.Race.Orphan, ScheduledRestart: s.ScheduledRestart(),
 	}
 	if g := p.Data.GivenUp; g != nil {
@@ -36,11 +36,12 @@ func (s *State) Member() events.Member {
 			m.ReceiveLSN, m.ReplayLSN = p.Received, p.Replayed
 		}
 	}
+	m.Stranded, m.StandbyCluster = s.relayTrouble(), s.Memory.Kind == kindStandby
 	if s.stranded() {
 		m.Stranded = walGone
 	}
-	if p.InRecovery && p.Streaming && p.Outgrown == "" && !s.stranded() {
-		m.ReplicationState = "streaming"
+	if m.Stranded == "" || !p.Streaming {
+		m.ReplicationState = s.ReplicationState()
 	}
 	m.CheckpointPending = s.primaryUp() && p.CheckpointTimeline < p.Timeline
 	return m
@@ -89,6 +90,8 @@ func (s *State) Role() string {
 		return "demoted"
 	case p.Running && p.Ready && !p.InRecovery:
 		return "primary"
+	case s.standbyLeader():
+		return events.RoleStandbyLeader
 	case s.Phase == Leading || s.Phase == Reviving || (s.Phase == Restarting && s.Restart.Primary):
 		return "primary"
 	default:

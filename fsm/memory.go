@@ -39,6 +39,8 @@ type Memory struct {
 	Config json.RawMessage `json:"config,omitempty"`
 	Sync   events.Sync     `json:"sync"`
 	System events.SystemID `json:"system,omitempty"`
+	// Kind says whether it is a standby cluster, by the last word on that; empty: there was none.
+	Kind string `json:"kind,omitempty"`
 }
 
 // maxDeparted bounds whom is asked beside those that the store knew last.
@@ -55,6 +57,7 @@ func (s *State) remember(v events.ClusterView) {
 	case m.Returned == 0:
 		m.Returned, m.Older = v.Revision, v.Config.Version
 	}
+	m.rememberKind(v.Config)
 	if m.Returned != 0 && v.Leader.Locked() && max(v.Leader.Version, v.Status.Version) <= m.Returned {
 		return // it led when the copy was made
 	}

@@ -16,6 +16,7 @@ const (
 	Racing        Phase = "racing"        // no holder; comparing with the peers
 	Promoting     Phase = "promoting"     // lease held; leaving recovery
 	Leading       Phase = "leading"       // lease held; accepting writes
+	Relaying      Phase = "relaying"      // lease held in a standby cluster; following the remote
 	Reviving      Phase = "reviving"      // lease held; PostgreSQL down, restarting in place
 	Demoting      Phase = "demoting"      // stopping PostgreSQL and giving the lease away
 	Restarting    Phase = "restarting"    // an operator's restart, role kept
@@ -27,7 +28,7 @@ const (
 func Phases() []Phase {
 	return []Phase{
 		Init, Joining, Bootstrapping, Cloning, Starting, Following, Rejoining, Racing,
-		Promoting, Leading, Reviving, Demoting, Restarting, Stopping, Stopped,
+		Promoting, Leading, Relaying, Reviving, Demoting, Restarting, Stopping, Stopped,
 	}
 }
 
@@ -84,4 +85,9 @@ const (
 	ForeignCluster     Trigger = "foreign_cluster"
 	ShutdownAsked      Trigger = "shutdown_asked"
 	ShutDown           Trigger = "shut_down"
+
+	ClusterDemoted      Trigger = "cluster_demoted"
+	StandbyLeaderChosen Trigger = "standby_leader_chosen"
+	RelayEnded          Trigger = "relay_ended"
+	RelayFailed         Trigger = "relay_failed"
 )

@@ -13,6 +13,8 @@ type rule struct {
 	id string
 	// trigger that the rule chooses; empty: the phase is kept.
 	trigger Trigger
+	// only, if set, says whether the rule is asked at all; one that isn't is no rejected alternative either.
+	only func(s *State) bool
 	// when says whether the rule applies, and why (or why not) in a few words.
 	when func(s *State) (bool, string)
 	// do emits the actions and changes the work in progress, after the edge was fired.
@@ -103,6 +105,8 @@ func phaseRules(p Phase) []rule {
 		return promotingRules()
 	case Leading:
 		return leadingRules()
+	case Relaying:
+		return relayingRules()
 	case Reviving:
 		return revivingRules()
 	case Demoting:

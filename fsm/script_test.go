@@ -328,7 +328,7 @@ func (e *env) simple(d *datadriven.TestData, a args) {
 	case "pause", "resume":
 		e.step(events.PauseChanged{Paused: d.Cmd == "pause", Revision: events.Revision(a.num("rev"))})
 	case "config":
-		e.step(events.ConfigChanged{Settings: a.settings(e.s.Self), Server: int(a.num("server"))})
+		e.step(events.ConfigChanged{Settings: a.allSettings(e.s.Self), Server: int(a.num("server"))})
 	case "journal-degraded":
 		e.step(events.JournalDegraded{Why: a["why"]})
 	case "time-jumped":
@@ -358,7 +358,7 @@ func (e *env) start(a args) {
 	if a.has("boot") {
 		boot = a["boot"]
 	}
-	e.step(events.AgentStarted{Node: self, Scope: "demo", Version: "test", Boot: boot, Settings: a.settings(self), Run: a["run"], Arrived: a["arrived"]})
+	e.step(events.AgentStarted{Node: self, Scope: "demo", Version: "test", Boot: boot, Settings: a.allSettings(self), Run: a["run"], Arrived: a["arrived"]})
 }
 
 // replica is a standby of pg01 that has been streaming for a while; its lease is L-NAME.
@@ -405,7 +405,7 @@ func (e *env) quietly(do func()) {
 }
 
 func (e *env) cluster(a args) {
-	ev := events.ClusterObserved{View: e.view(a)}
+	ev := events.ClusterObserved{View: a.ofKind(e.view(a))}
 	if !a.has("read") {
 		e.step(ev)
 		return

@@ -166,10 +166,10 @@ func (s *State) racesBlind() bool {
 	})
 }
 
-// waitDeadlines are the ends of the waits of this file, of a leader's stay, and of the time in which others may lead
-// a cluster that the store has forgotten.
+// waitDeadlines are the ends of the waits of this file, of a leader's stay, of a standby leader's pauses, and of the time
+// in which others may lead a cluster that the store has forgotten.
 func (s *State) waitDeadlines() []SetTimer {
-	var d []SetTimer
+	d := []SetTimer{{"remote", s.Relay.JudgeAt}, {"relay", s.Relay.RetryAt}}
 	if s.Phase == Leading && s.Shutdown != "" {
 		d = append(d, SetTimer{"stay", s.stayEnd()})
 	}

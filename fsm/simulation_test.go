@@ -229,7 +229,7 @@ func (w *world) maintenance(on bool) {
 		return // the config key has more to say
 	}
 	w.note("maintenance mode: %v", on)
-	raw := w.config(on)
+	raw := w.withKind(w.config(on))
 	operator := w.store.Client("operator")
 	defer func() { _ = operator.Close() }()
 	_, err := operator.Commit(context.Background(), dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(raw))}})

@@ -38,6 +38,8 @@ type State struct {
 	ShutdownAt events.Instant `json:"shutdown_at,omitempty"`
 	Requests   []Request      `json:"requests,omitempty"`
 	Journal    string         `json:"journal,omitempty"` // why the journal is degraded
+	// StandbyData: when the agent started, PostgreSQL's files were those of a standby cluster.
+	StandbyData bool `json:"standby_data,omitempty"`
 	// Yields is why this member let others lead although its server may have more than they: that
 	// isn't about to come back. Empty: it may be.
 	Yields string `json:"yields,omitempty"`
@@ -55,6 +57,8 @@ type State struct {
 	Rejoin   RejoinWork    `json:"rejoin"`
 	Revive   ReviveWork    `json:"revive"`
 	Restart  RestartWork   `json:"restart"`
+	Relay    RelayWork     `json:"relay,omitzero"`
+	Detour   Detour        `json:"detour,omitzero"`
 	// Schedule is a restart to come; nil: none.
 	Schedule *events.RestartSchedule `json:"schedule,omitempty"`
 	Unfit    Unfit                   `json:"unfit"`
@@ -283,6 +287,10 @@ type DemoteWork struct {
 	HandOff bool           `json:"hand_off,omitempty"` // try to give the lease to a candidate
 	// Offer: the same after a stop that had a reason of its own, if the lease outlives it.
 	Offer bool `json:"offer,omitempty"`
+	// Keep: the leader key stays here, for the standby leader that this member becomes.
+	Keep bool `json:"keep,omitempty"`
+	// Relayed is what a standby leader was last seen to have. Its heir needs that much; the rest is the remote's to send.
+	Relayed events.LSN `json:"relayed,omitempty"`
 	// Shut: the server has written its last checkpoint; its last processes may live.
 	Shut  bool            `json:"shut,omitempty"`
 	To    events.NodeName `json:"to,omitempty"`    // the candidate asked for, or chosen

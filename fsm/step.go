@@ -38,6 +38,8 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 		e.Chain = 0
 	}
 	absorb(e)
+	e.noteKind()
+	e.endDetour()
 	d := m.decide(e)
 	upkeep(e)
 	e.wake()
@@ -51,6 +53,9 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 func (m *Machine) decide(e *effects) Decision {
 	d := Decision{Seq: e.Seq, At: e.Now, Event: e.entry.Event.Kind(), From: e.Phase, To: e.Phase}
 	for _, r := range phaseRules(e.Phase) {
+		if r.only != nil && !r.only(e.State) {
+			continue
+		}
 		ok, text := r.when(e.State)
 		if !ok {
 			d.Reason.Rejected = append(d.Reason.Rejected, Rejected{Rule: r.id, Why: text})

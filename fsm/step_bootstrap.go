@@ -74,7 +74,7 @@ func resumeRule() rule {
 			switch {
 			case i.Version == 0 || i.SystemID != "" || i.By != s.Self || s.Boots.Stage == bootDone:
 				return false, "no bootstrap of ours was interrupted"
-			case s.pg().Data.Content != events.DataCluster || s.pg().Data.Standby || s.otherLeads():
+			case s.pg().Data.Content != events.DataCluster || s.pg().Data.Standby || s.otherLeads() || s.ReadOnly():
 				return false, "there is nothing of it to go on with"
 			case s.pg().Running && !(s.primaryUp() && s.believes()):
 				return false, "PostgreSQL runs, and not as the primary that it should be"
@@ -98,6 +98,8 @@ func (e *effects) advanceBootstrap() {
 	switch e.Boots.Stage {
 	case bootAcquire:
 		switch {
+		case e.ReadOnly():
+			e.Boots.Why = e.readOnly()
 		case e.believes() && e.unclaimed():
 			e.writeSync(nil, false)
 		case e.believes():

@@ -54,7 +54,7 @@ func cloningRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Rejoin.Stage = rejoinStart
-				e.operate(StartStandby{Upstream: e.upstream()})
+				e.operate(StartStandby{Upstream: e.firstUpstream()})
 			},
 			status: func(*State) string { return "replica has been created using basebackup" },
 		},
@@ -212,7 +212,7 @@ func (s *State) upstream() *events.Upstream {
 	if !s.otherLeads() {
 		return nil
 	}
-	me := events.Member{Name: s.Self, Tags: s.Settings.Tags}
+	me := events.Member{Name: s.Self, Tags: s.routed(s.Settings.Tags)}
 	return topology.Address(s.view(), topology.Follows(s.view(), me, s.leader().Name))
 }
 
@@ -234,6 +234,8 @@ func source(s *State) string {
 	switch s.Rejoin.Source {
 	case "":
 		return "(without leader)"
+	case events.RemoteName:
+		return "from the remote"
 	case s.Rejoin.Leader:
 		return fmt.Sprintf("from leader '%s'", s.Rejoin.Source)
 	default:
@@ -242,12 +244,18 @@ func source(s *State) string {
 }
 
 func leaderStatus(s *State) string {
+	if s.Phase == Relaying {
+		return fmt.Sprintf("no action. I am (%s), the standby leader with the lock", s.Self)
+	}
 	return fmt.Sprintf("no action. I am (%s), the leader with the lock", s.Self)
 }
 
 func secondaryStatus(s *State) string {
 	if s.Store.DownSince != 0 {
 		return "DCS is not accessible"
+	}
+	if s.standby() && s.otherLeads() {
+		return fmt.Sprintf("no action. I am (%s), a secondary, and following a standby leader (%s)", s.Self, s.leader().Name)
 	}
 	if l := s.leader().Name; l != "" && l != s.Self {
 		return fmt.Sprintf("no action. I am (%s), a secondary, and following a leader (%s)", s.Self, l)

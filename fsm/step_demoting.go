@@ -15,6 +15,9 @@ const offerWait = 300 * time.Millisecond
 // beginDemotion starts giving up the leadership: PostgreSQL first (S1), the key after.
 func (e *effects) beginDemotion(w DemoteWork) {
 	w.Standbys = e.pg().Standbys
+	if w.HandOff && e.standbyLeader() {
+		w.Relayed = e.position()
+	}
 	if w.Mode == "kill" {
 		e.Yields = w.Why
 	}
@@ -74,7 +77,7 @@ func (e *effects) beginStop(code int, text string) {
 		e.Demote = DemoteWork{Stage: demoteDone, StageAt: e.Now, Why: "maintenance mode is on", Leave: true, Exit: code, ExitText: text}
 		return
 	}
-	w := DemoteWork{Why: "the agent is ending", Mode: "fast", HandOff: e.holds() && e.primaryUp(), Exit: code, ExitText: text}
+	w := DemoteWork{Why: "the agent is ending", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code, ExitText: text}
 	e.beginDemotion(w)
 	if claim != 0 && !e.view().Initialize.SystemID.Valid() && empty(e.State) {
 		e.order(ClearInitialize{Version: claim})
@@ -85,9 +88,10 @@ func (e *effects) beginStop(code int, text string) {
 // of the shutdown checkpoint, zero if the stop wasn't clean.
 func (e *effects) afterStop(end, checkpoint events.LSN) {
 	d := &e.Demote
+	end = max(end, d.Relayed)
 	d.StageAt, d.End, d.Checkpoint = e.Now, end, checkpoint
 	switch {
-	case !e.holds():
+	case !e.holds(), d.Keep && e.Phase == Demoting:
 		d.Stage = demoteDone
 	case end != 0 && d.HandOff:
 		d.Stage, d.Until = demoteAsk, e.Now.Add(e.Settings.StopWait)
@@ -170,6 +174,9 @@ func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 		if e.Phase == Restarting {
 			e.Restart.Stage = map[bool]RestartStage{true: restartStart, false: restartStopFailed}[done]
 		}
+		if e.Phase == Relaying {
+			e.outcomeRelay(ev)
+		}
 		e.Rejoin.Why = ev.Why
 	}
 }
@@ -201,7 +208,12 @@ func (e *effects) released(ev events.ActionFinished) {
 func demotingRules() []rule {
 	return append(append([]rule{shutdownRule()}, giveUpRules()...), rule{
 		id: "demoted", trigger: Demoted,
-		when: always("PostgreSQL is down, and the lease is given up"),
+		when: func(s *State) (bool, string) {
+			if s.Demote.Keep && s.holds() {
+				return true, "PostgreSQL is down, and the leader key is kept"
+			}
+			return true, "PostgreSQL is down, and the lease is given up"
+		},
 		do: func(e *effects) {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
 			e.Sync.Before = nil

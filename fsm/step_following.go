@@ -14,7 +14,7 @@ const patience = 2 * time.Second
 
 // followingRules: a standby, doing well until an edge says otherwise.
 func followingRules() []rule {
-	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), claimRule(needed), {
+	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(), claimRule(needed), {
 		id: "handed-over", trigger: HandedOver,
 		when: func(s *State) (bool, string) {
 			if !s.believes() {
@@ -76,7 +76,7 @@ func followingRules() []rule {
 				if !s.pg().Streaming {
 					return true, "not streaming, configured upstream: " + orNone(s.pg().ConfiguredUpstream)
 				}
-				return true, "streaming from " + orNone(s.pg().Upstream)
+				return true, "streaming from " + orNone(s.pg().Upstream) + s.bypassed()
 			},
 			status: func(s *State) string {
 				if s.stranded() {
@@ -88,7 +88,10 @@ func followingRules() []rule {
 				if barred, _ := s.syncBars(); s.unlocked() && barred {
 					return "following a different leader because i am not the healthiest node"
 				}
-				return secondaryStatus(s)
+				if s.unlocked() && s.kindUnknown() {
+					return "not promoting: " + s.readOnly()
+				}
+				return secondaryStatus(s) + s.bypassed()
 			},
 		},
 	)
@@ -185,7 +188,7 @@ func upstreamRules() []rule {
 					return false, "it streams"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
-				case !known || !m.IsPrimary():
+				case !known || !s.serves(m):
 					return false, "the leader's PostgreSQL is not a primary yet"
 				case s.Now < s.patienceEnd():
 					return false, "it has not been without a stream for long"
@@ -202,6 +205,9 @@ func upstreamRules() []rule {
 // A walreceiver gets what lies before the fork, ends, and is started again: that looks like a stream
 // most of the time, and leads nowhere. A judgement against this leadership overrules it.
 func (s *State) forked() (bool, string) {
+	if s.ReadOnly() {
+		return s.leftBehind()
+	}
 	if !s.otherLeads() || s.Postgres.Compared != 0 && s.Postgres.Compared == s.Store.LeaderSince {
 		return false, ""
 	}
@@ -271,6 +277,8 @@ func (s *State) mayRace() (bool, string) {
 		return false, whyBack
 	case barred:
 		return false, whyBarred
+	case s.kindUnknown():
+		return false, s.readOnly()
 	case s.moveBars() != "":
 		return false, s.moveBars()
 	case s.failsafeBars() != "":
@@ -287,7 +295,7 @@ func (s *State) mayRace() (bool, string) {
 		return false, "PostgreSQL does not answer in recovery"
 	case s.replaying():
 		return false, "PostgreSQL is replaying the WAL that it has"
-	case !s.view().Initialize.SystemID.Valid() && s.view().Initialize.Version != 0:
+	case !s.view().Initialize.SystemID.Valid() && s.view().Initialize.Version != 0 && !s.seeded():
 		return false, "the cluster is still being created"
 	case s.Shutdown != "":
 		return false, "the agent is ending"

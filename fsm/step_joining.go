@@ -108,6 +108,7 @@ func joiningEmptyRules() []rule {
 			do:     func(e *effects) { e.beginClone() },
 			status: cloneStatus,
 		},
+		shareRule(), seedRule(),
 		{
 			id: "restore", trigger: CloneNeeded,
 			when:   func(s *State) (bool, string) { return s.restorable() },
@@ -167,6 +168,8 @@ func claimable(s *State) (bool, string) {
 		return false, "the store knows no cluster, and this member remembers one: who has its data may lead first"
 	case !s.Settings.MayBootstrap:
 		return false, "the configuration has no bootstrap section"
+	case s.kindUnknown():
+		return false, s.readOnly()
 	case s.standsAside() != "":
 		return false, s.standsAside()
 	case s.Lease.ID == "":
@@ -310,6 +313,7 @@ func joiningRunningRules() []rule {
 // joiningStoppedRules: data, and no server.
 func joiningStoppedRules() []rule {
 	return []rule{
+		relayRule(),
 		{
 			id: "revive", trigger: ReviveNeeded,
 			when: func(s *State) (bool, string) {

@@ -81,7 +81,7 @@ func resumedRule() rule {
 // another cluster's data. The others are in the middle of something.
 func restful(p Phase) bool {
 	switch p {
-	case Joining, Starting, Following, Rejoining, Racing, Leading:
+	case Joining, Starting, Following, Rejoining, Racing, Leading, Relaying:
 		return true
 	default:
 		return false

@@ -30,7 +30,7 @@ const (
 // nobody is better. Rank orders who starts first; the guarded write decides (S14, S16).
 func racingRules() []rule {
 	return []rule{
-		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), claimRule(needed),
+		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(), claimRule(needed),
 		{
 			id: "won", trigger: RaceWon,
 			when: func(s *State) (bool, string) {
@@ -278,7 +278,7 @@ func (s *State) betterThanMe() (bool, string) {
 	if s.tooFarBehind(s.Self, mine) {
 		return true, fmt.Sprintf("My wal position exceeds maximum replication lag (%d bytes behind)", int64(s.view().Status.Optime)-int64(mine))
 	}
-	if known := s.view().History.Timeline(); s.Settings.CheckTimeline && s.pg().Timeline != 0 && s.pg().Timeline < known {
+	if known := s.view().History.Timeline(); s.Settings.CheckTimeline && !s.standby() && s.pg().Timeline != 0 && s.pg().Timeline < known {
 		return true, fmt.Sprintf("My timeline %d is behind last known cluster timeline %d", s.pg().Timeline, known)
 	}
 	return false, "nobody who answered is ahead"
@@ -286,7 +286,8 @@ func (s *State) betterThanMe() (bool, string) {
 
 // lagging: a member at that position misses more than maximum_lag_on_failover allows.
 func (s *State) lagging(at events.LSN) bool {
-	return int64(s.view().Status.Optime)-int64(at) > s.Settings.MaximumLagOnFailover
+	// In a standby cluster nothing is lost by that: the remote sends it again.
+	return !s.standby() && int64(s.view().Status.Optime)-int64(at) > s.Settings.MaximumLagOnFailover
 }
 
 // tooFarBehind: the lag keeps the member from leading. Whom the sync key names has all that was

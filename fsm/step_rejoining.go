@@ -23,7 +23,7 @@ const walGone = "the WAL that this replica needs is gone from the primary"
 // to the holder's history: judge by ancestry (S23), then follow, rewind, or clone;
 // what was followed must stream, or the next rung is taken.
 func rejoiningRules() []rule {
-	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
+	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
 			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader {
 				return false, "no judgement against a former leader is under way"
@@ -109,7 +109,7 @@ func rejoiningRules() []rule {
 		},
 		do: func(e *effects) {
 			if up := e.upstream(); e.Rejoin.Stage != rejoinStart && up != nil && e.pg().ConfiguredUpstream == up.Addr() {
-				e.Rejoin.Stalls++ // it follows already, and doesn't stream
+				e.stalled(up.Name) // it follows already, and doesn't stream
 			}
 			e.Rejoin.Stage, e.Rejoin.Verdict, e.Rejoin.Starts = "", nil, 0
 		},
@@ -118,7 +118,7 @@ func rejoiningRules() []rule {
 		id: "confirm", when: func(s *State) (bool, string) { return s.unsure() },
 		do:     func(e *effects) { e.lookAgain() },
 		status: func(*State) string { return "starting as a secondary" },
-	}, resumeRule(), {
+	}, resumeRule(), seedRule(), {
 		id: "start-alone", trigger: StandbyStartNeeded,
 		when: func(s *State) (bool, string) {
 			switch {
@@ -154,7 +154,7 @@ func rejoiningRules() []rule {
 	}, {
 		id: "wait-for-primary", when: func(s *State) (bool, string) {
 			m, ok := s.view().Member(s.leader().Name)
-			if ok && m.IsPrimary() && s.primary() != nil {
+			if ok && s.serves(m) && s.primary() != nil {
 				return false, string(m.Name) + " is a primary"
 			}
 			if s.leader().Name == "" {
@@ -288,7 +288,7 @@ func ladderRules() []rule {
 			do: func(e *effects) {
 				e.Rejoin.Stage = rejoinRewind
 				e.Rejoin.Rewinds++
-				e.operate(Rewind{Upstream: *e.primary()})
+				e.operate(Rewind{Upstream: e.rewindSource()})
 			},
 			status: func(s *State) string { return "running pg_rewind from " + string(s.leader().Name) },
 		},
@@ -346,11 +346,16 @@ func (e *effects) judge() {
 	}
 	e.Rejoin.Stage, e.Rejoin.Leader, e.Rejoin.Verdict = rejoinJudge, e.leader().Name, nil
 	e.Rejoin.Since = e.Store.LeaderSince
+	up.Recovering = e.ReadOnly()
 	e.operate(Judge{Upstream: *up})
 }
 
 // outcomeRejoin takes in the end of a rung.
 func (e *effects) outcomeRejoin(ev events.ActionFinished) {
+	if e.Phase == Relaying {
+		e.outcomeRelay(ev)
+		return
+	}
 	done := ev.Class == events.Done
 	if !done {
 		e.Rejoin.Why = ev.Why
@@ -359,7 +364,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Judge{}.Kind():
 		if done {
 			e.Rejoin.Unanswered, e.Rejoin.JudgeAfter = 0, 0
-			e.Rejoin.Verdict = ev.Result.Divergence
+			e.Rejoin.Verdict = e.weighVerdict(ev.Result.Divergence)
 			e.Rejoin.Gone = e.Rejoin.Verdict != nil && e.Rejoin.Verdict.Gone
 			switch e.verdict() {
 			case events.VerdictWait:

@@ -24,7 +24,9 @@ func (s *State) restartAsked() (bool, string) {
 }
 
 // restartable: without the lease a primary could not be started again (S3).
-func (s *State) restartable() bool { return !s.primaryUp() || s.believes() && !s.foreign() }
+func (s *State) restartable() bool {
+	return !s.primaryUp() || s.believes() && !s.foreign() && !s.ReadOnly()
+}
 
 // beginRestart stops PostgreSQL, checkpoint first.
 func (e *effects) beginRestart() {
@@ -78,6 +80,8 @@ func restartingRules() []rule {
 				e.Restart.Stage = restartStarted
 				if e.Restart.Primary {
 					e.startPrimary()
+				} else if e.standbyLeader() {
+					e.operate(StartStandby{Upstream: e.relayUpstream()})
 				} else if up := e.upstream(); !e.unjudged() {
 					e.operate(StartStandby{Upstream: up})
 				} else {

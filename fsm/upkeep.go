@@ -41,6 +41,7 @@ func upkeep(e *effects) {
 	if e.Phase == Following && e.otherLeads() && e.standbyUp() {
 		e.keepSlots()
 	}
+	e.keepRelay()
 	e.noteAbsence()
 	e.keepLooking()
 }
@@ -58,11 +59,13 @@ func (e *effects) refuseRestarts() {
 		case r.Kind != "restart" || r.ID == e.Restart.ID:
 		case e.Phase == Restarting:
 			e.settle(r.ID, false, "restart already in progress")
+		case e.Phase == Leading && e.ReadOnly():
+			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary: "+e.readOnly())
 		case e.Phase == Leading && !e.restartable():
 			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary without the leader key")
 		case e.Phase == Rejoining && e.pg().Running && e.Now < r.At.Add(rejoinedWithin):
 			// It ran on while the leader was restarted, say, and follows again in a moment.
-		case e.Phase != Leading && e.Phase != Following:
+		case e.Phase != Leading && e.Phase != Following && e.Phase != Relaying:
 			e.settle(r.ID, false, fmt.Sprintf("PostgreSQL can't be restarted while the member is %s", e.Phase))
 		}
 	}
@@ -97,7 +100,7 @@ func (s *State) remembered() bool {
 		return true
 	}
 	m, ok := s.view().Member(s.Self)
-	return s.primaryUp() && (s.Settings.Pause || ok && m.Regent == "")
+	return (s.primaryUp() || s.standby() && s.standbyUp()) && (s.Settings.Pause || ok && m.Regent == "")
 }
 
 // all are the leases that the leader key may hang on.
@@ -217,7 +220,7 @@ func (e *effects) keepLooking() {
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "")
+			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks())
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0

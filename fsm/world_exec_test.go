@@ -169,17 +169,20 @@ func (n *node) learn(o Ordered) (events.Class, events.Result) {
 		from = a.Upstream
 	}
 	p := n.pg
-	for _, other := range n.w.nodes {
+	for _, other := range n.w.servers() {
 		up := other.pg
 		if other.name != from.Name || n.w.apart(n, other) || !up.running || !up.ready || other.frozen {
 			continue
 		}
 		if o.Action.Kind() == (Judge{}).Kind() {
 			d := events.Divergence{Verdict: events.VerdictRewind, Why: "forked off"}
+			if from.Recovering {
+				d.LocalTimeline, d.UpstreamTimeline = p.observe().CheckpointTimeline, up.branch.number
+			}
 			switch {
-			case up.recovery:
+			case up.recovery && !from.Recovering:
 				d.Verdict = events.VerdictWait
-			case p.contained(up):
+			case p.contained(up), up.recovery && up.contained(p):
 				d.Verdict = events.VerdictFollow
 			}
 			return events.Done, events.Result{Divergence: &d}
@@ -342,7 +345,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 		data := dcs.EncodeMember(dcs.MemberData{
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
-			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move,
+			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, ReplicationState: m.ReplicationState, StandbyCluster: m.StandbyCluster,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:

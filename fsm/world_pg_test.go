@@ -121,7 +121,7 @@ func (p *server) flow() {
 	if p.upstream == nil {
 		return
 	}
-	for _, n := range w.nodes {
+	for _, n := range w.servers() {
 		up := n.pg
 		if n.name == p.upstream.Name && !w.apart(n, p.node) && up.running && up.ready && !n.frozen && p.branch != up.branch &&
 			p.branch.number == up.branch.number {

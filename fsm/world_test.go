@@ -46,6 +46,8 @@ type world struct {
 	syncOn  bool
 	strict  bool
 	decoded map[events.Revision]decoded
+	// far is nil in a world without a remote.
+	far *farSide
 	// stepped, if set, sees every step of every machine.
 	stepped func(n *node, before, after State, entry events.Entry, d Decision)
 }
@@ -275,6 +277,7 @@ func (n *node) start() {
 	n.run++
 	n.awake = n.w.now
 	n.set.Pause, n.set.ConfigVersion, n.recalled = false, 0, false // what the file says
+	n.takeKind(nil)
 	n.w.note("%s agent starts", n.name)
 	n.take(events.AgentStarted{Node: n.name, Scope: "demo", Version: "test", Boot: fmt.Sprint("boot", n.boots), Settings: n.set,
 		Run: fmt.Sprint(n.name, "-", n.run), Arrived: n.arrived, KeeperBase: n.base})
@@ -380,6 +383,7 @@ func (n *node) configure(v events.ClusterView) {
 		n.pg.rogue = n.w.now // its time is counted from here
 	}
 	n.set.ConfigVersion, n.set.Pause = v.Config.Version, pause
+	n.takeKind(v.Config.Raw)
 	n.take(events.ConfigChanged{Settings: n.set})
 }
 

@@ -113,7 +113,7 @@ func checkProgram(ctx context.Context, path, file string) (version string, err e
 
 // upgradable says why this is not the moment, empty if it is.
 func upgradable(s *fsm.State) string {
-	steady := []fsm.Phase{fsm.Init, fsm.Joining, fsm.Following, fsm.Leading, fsm.Rejoining, fsm.Reviving}
+	steady := []fsm.Phase{fsm.Init, fsm.Joining, fsm.Following, fsm.Leading, fsm.Rejoining, fsm.Reviving, fsm.Relaying}
 	switch {
 	case s.Shutdown != "":
 		return "the agent is stopping"

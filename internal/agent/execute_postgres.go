@@ -53,6 +53,9 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 				return fmt.Errorf("copy a member: %w: %w", pgmgr.ErrRefused, err)
 			}
 		}
+		if act.From.Remote {
+			return pg.Seed(ctx, act.From, act.Cluster)
+		}
 		if act.From.Name == "" {
 			return pg.Restore(ctx, act.Cluster)
 		}
@@ -118,6 +121,7 @@ func (a *Agent) primary() *events.Upstream {
 	if !ok {
 		return nil
 	}
+	at.Recovering = m.Role == events.RoleStandbyLeader
 	return &at
 }
 

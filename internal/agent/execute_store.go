@@ -372,7 +372,7 @@ func memberData(m events.Member) dcs.MemberData {
 		CheckpointPending: m.CheckpointPending, Tags: dcs.PublishedTags(m.Tags.Raw), PendingRestart: m.PendingRestart,
 		XLogLocation: m.XLogLocation, ReceiveLSN: m.ReceiveLSN, ReplayLSN: m.ReplayLSN, ReplicationState: m.ReplicationState, Timeline: m.Timeline, Pause: m.Pause,
 		Regent: m.Regent, HandOff: m.HandOff, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit, Unfenced: m.Unfenced,
-		Move: m.Move, GivenUp: m.GivenUp, Stranded: m.Stranded, StuckSlots: m.StuckSlots, Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
+		Move: m.Move, GivenUp: m.GivenUp, Stranded: m.Stranded, StandbyCluster: m.StandbyCluster, StuckSlots: m.StuckSlots, Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}
 }
 

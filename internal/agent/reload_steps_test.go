@@ -32,6 +32,8 @@ func untouched() []string {
 		"log.deduplicate_heartbeat_logs", // TestARepeatedHeartbeatIsLeftOutOnRequest
 		// What pg_rewind is told: pgmgr, whose whole configuration is replaced at once.
 		"postgresql.rewind", "postgresql.bin_name.pg_rewind", "postgresql.authentication.rewind",
+		// They take a second cluster: TestAStandbyClusterOnAnArchive and TestLifeOfAStandbyCluster in internal/ctl/livetest.
+		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
 		"postgresql.pg_ctl_timeout",
 		"postgresql.listen", // TestAChangedPortCountsAfterTheRestart
 	}

@@ -52,6 +52,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 	}
 	server := postgresConfig(local, d, pg)
 	problems = append(problems, translateSlots(d, &set, &server)...)
+	translateStandby(pg, &set, &server)
 	set.ByRole = server.DiffersByRole()
 	return set, server, problems, nil
 }

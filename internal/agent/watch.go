@@ -150,6 +150,8 @@ const configureLimit = 5 * time.Second
 func (a *Agent) configure(ctx context.Context, o fsm.Ordered) {
 	ctx, cancel := context.WithTimeout(ctx, configureLimit)
 	defer cancel()
+	act, _ := o.Action.(fsm.Configure)
+	a.opt.Postgres.SetStandbyLeader(act.StandbyLeader)
 	changed, err := a.opt.Postgres.Configure(ctx)
 	if changed {
 		a.log.Info("Reloading PostgreSQL configuration.")

@@ -38,7 +38,7 @@ func atWork(s *fsm.State) (events.NodeName, bool) {
 	switch {
 	case !pg.Running || !pg.Ready:
 		return "", false
-	case s.Phase == fsm.Leading && !pg.InRecovery && s.Leads(s.Now):
+	case s.Phase == fsm.Leading && !pg.InRecovery && s.Leads(s.Now), s.Phase == fsm.Relaying:
 		return s.Self, true
 	case s.Phase == fsm.Following && pg.Streaming && s.Store.Known && leader.Locked() && leader.Name != s.Self:
 		// What it publishes of itself comes sooner than the end of a stream that carries nothing.

@@ -79,7 +79,7 @@ func (s *Service) Stepped(st *fsm.State) {
 // other must not be kept waiting for what only the next ones bring.
 func joined(s *fsm.State) bool {
 	if s.Postgres.State.Running && s.Postgres.State.Ready {
-		return s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Settings.Pause
+		return s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Phase == fsm.Relaying && s.Postgres.State.Ready || s.Settings.Pause
 	}
 	return s.Last.Event == events.KindTick && !s.Last.Fired() && s.Op == nil
 }

@@ -1,0 +1,267 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A standby cluster has no primary: its leader follows a server elsewhere, the remote (ADR 0029). Two certainties are
+// kept apart. Any sign of a standby cluster is enough to make nothing writable (readOnly). To follow the remote, and be
+// rewound to it, the settings have to name it, and the shared configuration must not be known to say otherwise
+// (standby): the file's bootstrap.dcs still names the remote years after a promotion.
+
+// The values of Memory.Kind.
+const (
+	kindOwn     = "own"
+	kindStandby = "standby"
+)
+
+// rememberKind takes the config key's word, unless an older copy of the store has brought that back.
+func (m *Memory) rememberKind(c events.DynamicConfig) {
+	switch {
+	case c.Version == 0 || c.Version == m.Older:
+	case events.SaysStandby(c.Raw):
+		m.Kind = kindStandby
+	default:
+		m.Kind = kindOwn
+	}
+}
+
+// noteKind takes the data directory's word where there is no other, and forgets a cluster of which nothing is left.
+func (s *State) noteKind() {
+	v, d := s.view(), s.pg().Data
+	switch {
+	case s.Memory.Kind == "" && s.StandbyData && s.Postgres.Known && !empty(s) && !d.Restored:
+		s.Memory.Kind = kindStandby
+	case empty(s) && s.Store.Read != 0 && v.Initialize.Version == 0 && v.Config.Stored() == 0:
+		s.Memory.Kind, s.StandbyData = "", false
+	}
+	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.standby() {
+		s.Pause.Left = nil // that the data follows a primary without an agent is no reason not to lead here
+	}
+}
+
+// standby reports whether this is a standby cluster, and what it follows is known.
+func (s *State) standby() bool { return s.Settings.Standby != nil && s.Memory.Kind != kindOwn }
+
+// readOnly says why nothing may be promoted or started writable; empty: it may.
+func (s *State) readOnly() string {
+	switch c := s.view().Config; {
+	case s.standby():
+		return "this is a standby cluster"
+	case s.Memory.Kind == kindStandby:
+		return "this is a standby cluster as far as is known, and no usable shared configuration says what it follows"
+	case s.Settings.Standby != nil && s.Settings.ConfigVersion != 0:
+		return "the settings in force are those of a standby cluster"
+	case c.Broken != 0 && s.Memory.Kind == "" && s.Memory.Config == nil:
+		return "the shared configuration can't be read, and may be that of a standby cluster"
+	case c.Version == 0 || c.Version == s.Memory.Older:
+		return s.hearsay()
+	default:
+		return ""
+	}
+}
+
+// hearsay: the store has lost the config key, and this member may have missed a demotion. One on an older timeline than
+// ours has missed the promotion after that.
+func (s *State) hearsay() string {
+	for _, m := range s.view().Members {
+		if m.StandbyCluster && m.Name != s.Self && (m.Timeline == 0 || m.Timeline >= s.pg().Timeline) {
+			return "the store has lost the shared configuration, and " + string(m.Name) + " knows this as a standby cluster"
+		}
+	}
+	return ""
+}
+
+// ReadOnly reports whether this member makes nothing writable, because its cluster is a standby cluster, or may be.
+func (s *State) ReadOnly() bool { return s.readOnly() != "" }
+
+// kindUnknown: this member could lead neither as a primary nor as a standby leader.
+func (s *State) kindUnknown() bool { return s.ReadOnly() && !s.standby() }
+
+// remote is what a standby leader streams from; nil: nothing.
+func (s *State) remote() *events.Upstream {
+	if !s.standby() || s.Settings.Standby.Remote.Host == "" {
+		return nil
+	}
+	up := s.Settings.Standby.Remote
+	return &up
+}
+
+// standbyLeader reports whether that is this member's role. It stays so until a promotion has ended.
+func (s *State) standbyLeader() bool {
+	named := s.holds() || s.Phase == Joining && s.claimed()
+	return named && !s.primaryUp() && (s.ReadOnly() || s.Calls.Role == events.RoleStandbyLeader && s.standbyUp())
+}
+
+// keepsRecovery: the settings don't name the remote, and the server goes on with its files that do. So a promotion
+// still reads the remote's archive to its end.
+func (s *State) keepsRecovery() bool {
+	return !s.standby() && s.standbyUp() && (s.Memory.Kind == kindStandby || s.standbyLeader())
+}
+
+// toldRole is the role of the server that answers, as scripts are told it.
+func (s *State) toldRole() string {
+	if s.standbyLeader() {
+		return events.RoleStandbyLeader
+	}
+	return servedRole(s.pg())
+}
+
+// ReplicationState is where a standby has its WAL from, in Patroni's words; empty: nowhere, or it replays none.
+func (s *State) ReplicationState() string {
+	switch p := s.pg(); {
+	case !p.InRecovery || p.Outgrown != "":
+		return ""
+	case p.Streaming:
+		return "streaming"
+	case s.Settings.Archive && p.Ready:
+		return "in archive recovery"
+	default:
+		return ""
+	}
+}
+
+// serves reports whether the leader's PostgreSQL is what it is going to be, so that histories can be compared with it.
+func (s *State) serves(leader events.Member) bool {
+	return leader.IsPrimary() || s.ReadOnly() && leader.Role == events.RoleStandbyLeader
+}
+
+// rewindSource is a primary where there is one: pg_rewind takes no standby before PostgreSQL 14, and before 16 only
+// one that has had a restartpoint on its timeline.
+func (s *State) rewindSource() events.Upstream {
+	up := *s.primary()
+	up.Recovering = s.ReadOnly()
+	return *cmp.Or(s.remote(), &up)
+}
+
+// leftBehind is forked where no history key tells: the standby leader is on a later timeline, and replay stands still.
+func (s *State) leftBehind() (bool, string) {
+	m, _ := s.view().Member(s.leader().Name)
+	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(patience, s.Settings.LoopWait))
+	if !s.otherLeads() || !s.serves(m) || !s.standbyUp() || s.Settings.Tags.NoStream || m.Timeline <= s.pg().Timeline || s.Now < due {
+		return false, ""
+	}
+	return true, fmt.Sprintf("%s is on timeline %d, and replay stands still on %d", m.Name, m.Timeline, s.pg().Timeline)
+}
+
+// weighVerdict is a replica's verdict against a standby leader, whose history isn't the last word: one that doesn't
+// stream may be the one that has to be rewound, and that it has nothing new to send is no fault of the replica's.
+func (e *effects) weighVerdict(d *events.Divergence) *events.Divergence {
+	if d == nil || !e.ReadOnly() {
+		return d
+	}
+	e.Relay.ComparedAt = e.Now
+	m, _ := e.view().Member(e.leader().Name)
+	if m.XLogLocation <= e.position() || d.UpstreamTimeline < d.LocalTimeline {
+		e.Rejoin.Stalls = min(e.Rejoin.Stalls, maxStalls)
+	}
+	if d.Verdict == events.VerdictFollow || e.remote() == nil || m.Regent == "" || m.Tags.NoStream || m.ReplicationState == "streaming" {
+		return d
+	}
+	e.Rejoin.JudgeAfter = e.Now.Add(e.Settings.LoopWait)
+	return &events.Divergence{Verdict: events.VerdictWait, Why: d.Why + "; nothing is given up while " + string(m.Name) + " doesn't stream from the remote"}
+}
+
+// standByRule ends whatever is writable or about to be, and keeps the leader key. The stop is a clean one, so a standby
+// cluster that streams from here gets everything.
+func standByRule(applies func(*State) bool) rule {
+	return rule{
+		id: "stand-by", trigger: ClusterDemoted, only: (*State).ReadOnly,
+		when: func(s *State) (bool, string) {
+			serves := s.Phase == Leading && s.pg().Running && !s.standbyUp()
+			switch {
+			case !applies(s):
+				return false, "nothing is to be writable here"
+			case serves && s.Settings.Pause:
+				return false, "maintenance mode is on"
+			case serves && !s.standby() && s.Memory.Kind != kindStandby:
+				return false, "a primary that runs isn't stopped on a doubt"
+			default:
+				return true, s.readOnly()
+			}
+		},
+		do: func(e *effects) {
+			e.beginDemotion(DemoteWork{Why: e.readOnly(), Mode: "fast", HandOff: e.primaryUp(), Keep: true})
+		},
+		status: func(*State) string { return "demoting to a standby cluster" },
+	}
+}
+
+// relayRule stands before every rule that would make the holder's server writable.
+func relayRule() rule {
+	return rule{
+		id: "relay", trigger: StandbyLeaderChosen, only: (*State).ReadOnly,
+		when: func(s *State) (bool, string) {
+			return told(s.holds(), "the leader key is ours, and "+s.readOnly(), "the leader key is not ours")
+		},
+		do: func(e *effects) {
+			if e.view().Failover.Leader != e.Self || e.Race.Stage != "" {
+				e.answerWish()
+			}
+			if e.doing(Judge{}) {
+				e.abandon()
+			}
+			e.Race, e.Rejoin, e.Revive, e.Relay, e.Unfit = RaceWork{}, RejoinWork{}, ReviveWork{}, RelayWork{}, Unfit{}
+			e.Failsafe.Promise, e.Postgres.Led = FailsafePromise{}, 0
+		},
+		status: func(*State) string { return "promoted self to a standby leader by acquiring session lock" },
+	}
+}
+
+// shareRule writes the shared configuration before there is any data that could be taken for a cluster of its own.
+func shareRule() rule {
+	return rule{
+		id: "share-standby", only: (*State).standby,
+		when: func(s *State) (bool, string) {
+			return told(s.mayCreate() && s.view().Config.Stored() == 0, "the store is told first that this is a standby cluster", "there is no configuration to share")
+		},
+		do:     func(e *effects) { e.once(WriteConfig{JSON: e.Settings.BootstrapConfig}) },
+		status: seedStatus,
+	}
+}
+
+func (s *State) mayCreate() bool { return empty(s) && s.Boots.Stage == bootClaim && s.Boots.Claim != 0 }
+
+func seedStatus(*State) string { return "trying to bootstrap a new standby leader" }
+
+// seedRule copies the remote: for a new standby cluster, or one in which nobody has data any more.
+func seedRule() rule {
+	return rule{
+		id: "seed", trigger: CloneNeeded, only: (*State).standby,
+		when: func(s *State) (bool, string) {
+			switch {
+			case s.mayCreate():
+				return true, "the right to create the cluster is ours, and it is to be a copy of the remote"
+			case !empty(s) || !s.unlocked() || !s.view().Initialize.SystemID.Valid() || s.Settings.Pause || s.standsAside() != "":
+				return false, "there is data, a leader or no cluster, or this member may not lead"
+			case s.freeFor() < s.comebackWait():
+				return false, "somebody else may lead soon"
+			default:
+				return true, "no data here, and nobody leads: the remote is copied"
+			}
+		},
+		do: func(e *effects) {
+			e.Boots = BootstrapWork{} // after a failure the claim is cleared, and anybody may try
+			e.Rejoin.Stage, e.Rejoin.Leader, e.Rejoin.Source = rejoinClone, "", events.RemoteName
+			e.Rejoin.Clones++
+			e.operate(Clone{From: e.Settings.Standby.Remote, Cluster: e.view().Initialize.SystemID})
+		},
+		status: seedStatus,
+	}
+}
+
+// seeded: the cluster isn't recorded yet, and the data that it begins with is this member's.
+func (s *State) seeded() bool {
+	return s.view().Initialize.By == s.Self && (s.standby() || !s.pg().Data.WasPrimary() && !s.Postgres.Wrote)
+}
+
+// firstUpstream is whom a new copy is started with. One of the remote may need its WAL to become consistent.
+func (s *State) firstUpstream() *events.Upstream {
+	if s.Rejoin.Source == events.RemoteName && !s.Settings.Tags.NoStream {
+		return s.remote()
+	}
+	return s.upstream()
+}

@@ -1,0 +1,305 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// RelayWork is how far a standby leader is with the remote.
+type RelayWork struct {
+	// Of is the address that was judged last; Verdict what came of it, empty if nothing did, and Why its words.
+	Of      string         `json:"of,omitempty"`
+	Verdict events.Verdict `json:"verdict,omitempty"`
+	Why     string         `json:"why,omitempty"`
+	// Sound: the stream has not broken since a judgement found nothing wrong. A stream alone proves nothing: after
+	// a fork the walreceiver comes and goes.
+	Sound bool `json:"sound,omitempty"`
+	// Gone: the remote has removed the WAL that is needed next.
+	Gone bool `json:"gone,omitempty"`
+	// Judgements since the stream was sound; Rewinds that were refused against the remote's Timeline; Starts that failed in a row.
+	Judgements int             `json:"judgements,omitempty"`
+	Timeline   events.Timeline `json:"timeline,omitempty"`
+	Rewinds    int             `json:"rewinds,omitempty"`
+	Starts     int             `json:"starts,omitempty"`
+	// JudgeAt holds back the next judgement, RetryAt the next other operation after one that Failed.
+	JudgeAt events.Instant `json:"judge_at,omitempty"`
+	RetryAt events.Instant `json:"retry_at,omitempty"`
+	Failed  string         `json:"failed,omitempty"`
+	// ComparedAt is when this member, as a replica, was last judged against a standby leader.
+	ComparedAt events.Instant `json:"compared_at,omitempty"`
+}
+
+// relayingRules: the leader of a standby cluster. Nothing is writable, so nothing is stopped for want of the lease.
+func relayingRules() []rule {
+	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
+		id: "over", trigger: RelayEnded,
+		when: func(s *State) (bool, string) {
+			if !s.holds() {
+				return true, "the leader key is not ours any more"
+			}
+			return told(!s.ReadOnly(), "this is no standby cluster any more", s.readOnly())
+		},
+		do: func(e *effects) {
+			if e.doing(Judge{}) {
+				e.abandon() // a remote that is dead may be silent for long
+			}
+			e.Relay = RelayWork{}
+		},
+	}, {
+		id: "unable", trigger: RelayFailed, when: (*State).cannotRelay,
+		do: func(e *effects) {
+			_, why := e.cannotRelay()
+			e.beginDemotion(DemoteWork{Why: why, Mode: "kill"})
+		},
+		status: func(*State) string { return "removed leader lock because postgres is not running" },
+	}, keyMissingRule(), {
+		id: "busy", when: func(s *State) (bool, string) {
+			return told(s.unseen() && !s.doing(Judge{}), "an operation is under way, or what it left has not been seen", "PostgreSQL is not being changed")
+		},
+		status: relayStatus,
+	}, switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), {
+		id: "restart", trigger: RestartAccepted, when: (*State).restartAsked,
+		do:     func(e *effects) { e.beginRestart() },
+		status: func(*State) string { return "restart initiated" },
+	}}
+	return append(append(rules, remoteRules()...), rule{
+		id: "relaying", when: func(s *State) (bool, string) {
+			switch trouble := s.relayTrouble(); {
+			case trouble != "":
+				return true, trouble
+			case s.pg().Streaming:
+				return true, "the standby leader, streaming from " + s.pg().Upstream
+			case s.relaySource() == nil:
+				return true, "the standby leader, with WAL from the archive alone"
+			default:
+				return true, "the standby leader, not streaming from " + s.relaySource().Addr()
+			}
+		},
+		status: relayStatus,
+	})
+}
+
+// remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not,
+// and its data is never replaced by a new copy: it may be the last one.
+func remoteRules() []rule {
+	free := func(s *State) bool { return !s.busy() && s.Now >= s.Relay.RetryAt }
+	return []rule{{
+		id: "rewind", when: func(s *State) (bool, string) {
+			return told(free(s) && s.relayRewinds(), "our history forked off the remote's: "+s.Relay.Why, "no rewind is due")
+		},
+		do: func(e *effects) {
+			if e.pg().Running {
+				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+			} else {
+				e.operate(Rewind{Upstream: *e.relaySource()})
+			}
+		},
+		status: relayStatus,
+	}, {
+		id: "follow", when: func(s *State) (bool, string) {
+			want := ""
+			if up := s.relayUpstream(); up != nil {
+				want = up.Addr()
+			}
+			has := s.pg().ConfiguredUpstream
+			return told(free(s) && s.standby() && s.standbyUp() && has != want, "upstream should be "+orNone(want)+", is "+orNone(has), "no other upstream is due")
+		},
+		do:     func(e *effects) { e.operate(Follow{Upstream: e.relayUpstream()}) },
+		status: relayStatus,
+	}, {
+		id: "judge", when: func(s *State) (bool, string) {
+			up, w := s.relaySource(), s.Relay
+			due := up != nil && !s.busy() && (w.Of != up.Addr() || !w.Sound && s.Now >= w.JudgeAt)
+			return told(due, "comparing our history with the remote's", "no comparison is due")
+		},
+		do: func(e *effects) {
+			up := e.relaySource()
+			if e.Relay.Of != up.Addr() {
+				e.Relay = RelayWork{Of: up.Addr()}
+			}
+			e.operate(Judge{Upstream: *up})
+		},
+		status: relayStatus,
+	}, {
+		id: "start", when: func(s *State) (bool, string) {
+			return told(free(s) && !s.pg().Running, "PostgreSQL is down", "no start is due")
+		},
+		do: func(e *effects) {
+			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && e.remoteVerdict() != events.VerdictFollow
+			e.Relay.Starts++
+			e.operate(StartStandby{Upstream: e.relayUpstream()})
+		},
+		status: relayStatus,
+	}}
+}
+
+// relaySource is the remote, if this member is to stream from it.
+func (s *State) relaySource() *events.Upstream {
+	if s.Settings.Tags.NoStream {
+		return nil
+	}
+	return s.remote()
+}
+
+// remoteVerdict is the last one, if it was about today's remote.
+func (s *State) remoteVerdict() events.Verdict {
+	if up := s.relaySource(); up == nil || up.Addr() != s.Relay.Of {
+		return ""
+	}
+	return s.Relay.Verdict
+}
+
+// relayUpstream is the remote once it has been judged (ADR 0015), and while it stays what the server is pointed at.
+func (s *State) relayUpstream() *events.Upstream {
+	up, p := s.relaySource(), s.pg()
+	if up != nil && (s.remoteVerdict() == events.VerdictFollow || !s.Postgres.Wrote && (p.ConfiguredUpstream == up.Addr() || p.Data.Upstream == up.Addr())) {
+		return up
+	}
+	return nil
+}
+
+func (s *State) relayRewinds() bool {
+	return s.remoteVerdict() == events.VerdictRewind && s.Settings.UsePgRewind && s.Relay.Rewinds < maxRewinds && !s.Settings.Pause
+}
+
+// cannotRelay: the leader key is better given up.
+func (s *State) cannotRelay() (bool, string) {
+	down := !s.pg().Running && !s.unseen()
+	switch {
+	case down && s.pg().Data.Content != events.DataCluster:
+		return true, "there is no data to start PostgreSQL from"
+	case down && s.Settings.Pause && !s.finishing():
+		return true, "maintenance mode is on, and PostgreSQL is down: it is not started"
+	case s.Settings.Pause || len(s.candidates(nil)) == 0:
+		return false, "maintenance mode is on, or no replica can take over"
+	case down && s.Relay.Starts >= reviveTries:
+		return true, fmt.Sprintf("PostgreSQL was started %d times and doesn't stay up, and a replica can take over", s.Relay.Starts)
+	case s.Postgres.Silent != 0 && s.pg().Running && s.Now.Sub(s.Postgres.Silent) >= s.hungPatience():
+		return true, "PostgreSQL has answered nothing for longer than primary_start_timeout, and a replica can take over"
+	default:
+		return false, "PostgreSQL runs, or may yet"
+	}
+}
+
+// relayTrouble says what keeps the standby leader from following; empty: nothing that is known.
+func (s *State) relayTrouble() string {
+	switch v, w := s.remoteVerdict(), s.Relay; {
+	case s.Phase != Relaying:
+		return ""
+	case s.kindUnknown():
+		return s.readOnly()
+	case !s.pg().Running && w.Failed != "":
+		return "PostgreSQL is down: " + w.Failed
+	case s.relaySource() == nil || s.relayRewinds():
+		return ""
+	case v == events.VerdictRewind || v == events.VerdictClone:
+		return "our history forked off the remote's, and can't be rewound now: " + w.Why
+	case s.Postgres.Lasts:
+		return ""
+	case v == events.VerdictFollow && w.Gone && !s.Settings.Archive:
+		return "the WAL that this cluster needs is gone from the remote"
+	case v != events.VerdictFollow && w.Why != "" && !s.pg().Streaming:
+		return "the remote can't be followed now: " + w.Why
+	default:
+		return ""
+	}
+}
+
+func relayStatus(s *State) string {
+	switch trouble := s.relayTrouble(); {
+	case s.relayRewinds():
+		return "running pg_rewind from the remote"
+	case trouble != "":
+		return trouble
+	case !s.pg().Ready:
+		return silentStatus("starting as a standby leader because i had the session lock")(s)
+	case s.Store.DownSince != 0:
+		return "DCS is not accessible"
+	default:
+		return leaderStatus(s)
+	}
+}
+
+// outcomeRelay takes in the end of a standby leader's operation.
+func (e *effects) outcomeRelay(ev events.ActionFinished) {
+	w, done := &e.Relay, ev.Class == events.Done
+	switch ev.Action {
+	case Judge{}.Kind():
+		e.judgedRemote(ev)
+		return
+	case Rewind{}.Kind():
+		// Whatever pg_rewind says, the histories are compared again (S23). One that a silent remote broke off isn't counted.
+		w.Verdict, w.Why, w.JudgeAt = "", ev.Why, 0
+		if done || ev.Class == events.Refused {
+			w.Rewinds++
+		}
+	}
+	if w.Failed = ev.Why; done {
+		w.Failed = ""
+	} else {
+		w.RetryAt = e.Now.Add(e.backoff(max(w.Starts, min(w.Judgements, 4))))
+	}
+}
+
+func (e *effects) judgedRemote(ev events.ActionFinished) {
+	w, d := &e.Relay, ev.Result.Divergence
+	w.Judgements++
+	w.JudgeAt = e.Now.Add(min(e.backoff(w.Judgements), max(e.Settings.LoopWait, patience)))
+	if ev.Class != events.Done || d == nil {
+		w.Verdict, w.Why = "", ev.Why
+		return
+	}
+	if d.UpstreamTimeline != w.Timeline {
+		w.Timeline, w.Rewinds = d.UpstreamTimeline, 0
+	}
+	w.Verdict, w.Why, w.Gone = d.Verdict, d.Why, d.Gone
+	if d.Verdict == events.VerdictFollow {
+		e.Postgres.Wrote = false
+		if w.Sound = e.pg().Streaming && e.pg().Upstream == w.Of && !d.Gone; w.Sound {
+			w.Judgements, w.Rewinds = 0, 0
+		}
+	}
+}
+
+// seeRelay takes in what an observation means for a standby leader.
+func (s *State) seeRelay() {
+	if !s.pg().Streaming {
+		s.Relay.Sound = false
+	}
+	if s.standbyUp() && s.Now.Sub(s.Postgres.UpAt) >= patience {
+		s.Relay.Starts = 0
+	}
+}
+
+// keepRelay maintains the holder's keys in a standby cluster. Timelines are the remote's, so there is no history to write.
+func (e *effects) keepRelay() {
+	if e.Phase != Relaying || !e.believes() || !e.standbyUp() {
+		return
+	}
+	v, config := e.view(), e.Recall(e.view())
+	if config == nil && v.Config.Stored() == 0 {
+		config = []byte(e.Settings.BootstrapConfig)
+	}
+	if events.SaysStandby(config) { // any other would promote the cluster
+		e.once(WriteConfig{JSON: string(config), Version: v.Config.Version})
+	}
+	if id := e.pg().Data.SystemID; !v.Initialize.SystemID.Valid() && id.Valid() && v.Config.Version != 0 {
+		e.once(WriteInitialize{SystemID: id, Version: v.Initialize.Version})
+	}
+	if f := v.Failover; f.Pending() && f.Version == e.Store.Answered {
+		e.once(ClearFailover{Version: f.Version})
+	}
+	if e.standby() && e.syncKey().Leader != "" { // after a promotion it would name members that lack what came since
+		e.writeSync(nil, true)
+	}
+	e.keepStatus()
+	e.keepFailsafeKey()
+	e.keepSlots()
+}
+
+// relaySeeks: a stream is about to begin, and is to be published before the next heartbeat.
+func (s *State) relaySeeks() bool {
+	return s.Phase == Relaying && s.remoteVerdict() == events.VerdictFollow && !s.pg().Streaming
+}

@@ -1,0 +1,26 @@
+package agent
+
+import (
+	"maps"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// translateStandby adds what a standby cluster has, and turns synchronous mode off there: nothing commits.
+func translateStandby(s config.Settings, set *events.Settings, server *pgmgr.Config) {
+	if c := s.Standby; c != nil {
+		set.Standby = &events.StandbyCluster{Remote: c.Remote}
+		set.Sync, set.SyncStrict, server.Sync, server.SyncStrict = false, false, false, false
+		server.Standby = &pgmgr.StandbyCluster{Remote: c.Remote, Slot: c.Slot, Leader: pgmgr.Own(s.Postgres.StandbyLeader)}
+		for _, method := range c.Methods {
+			server.Standby.Copies = append(server.Standby.Copies, pgmgr.Method(method))
+		}
+		recovery := map[string]string{}
+		maps.Copy(recovery, server.RecoveryConf)
+		maps.Copy(recovery, c.Recovery)
+		server.RecoveryConf = recovery
+	}
+	set.Archive, set.StandbyData = server.ReadsArchive(), server.WrittenForStandbyCluster()
+}
