@@ -441,7 +441,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter) (*api.Server, erro
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat,
 		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: api.SettingsOf(d.local.REST), Log: d.log,
-		Journal: d.journal, Quiet: a.Quiet,
+		Journal: d.journal, Quiet: a.Quiet, AskRemote: d.pg.AskRemote,
 		Ask: func(ctx context.Context, id string, ev events.Event) (bool, string, error) {
 			ans, err := a.Ask(ctx, id, ev)
 			return ans.OK, ans.Text, err

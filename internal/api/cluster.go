@@ -215,6 +215,10 @@ func (s *Server) patchConfig(ctx context.Context, r *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
+	return s.mergeConfig(ctx, body)
+}
+
+func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	v, refusal := s.read(ctx)
 	if refusal != nil {
 		return refusal

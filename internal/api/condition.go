@@ -41,18 +41,16 @@ type mode struct {
 // modeOf reads a dynamic configuration. What can't be read is off.
 func modeOf(raw json.RawMessage) mode {
 	var c struct {
-		Pause           any            `json:"pause"`
-		SynchronousMode any            `json:"synchronous_mode"`
-		StandbyCluster  map[string]any `json:"standby_cluster"`
+		Pause           any `json:"pause"`
+		SynchronousMode any `json:"synchronous_mode"`
 	}
 	_ = json.Unmarshal(raw, &c) // a field of another kind leaves the others readable
 	m := mode{paused: isOn(c.Pause), sync: isOn(c.SynchronousMode)}
 	if word, ok := c.SynchronousMode.(string); ok {
 		m.quorum = strings.EqualFold(word, "quorum")
 	}
-	for _, key := range []string{"host", "port", "restore_command"} {
-		v := c.StandbyCluster[key]
-		m.standby = m.standby || (v != nil && v != "")
+	if m.standby = events.SaysStandby(raw); m.standby {
+		m.sync, m.quorum = false, false
 	}
 	return m
 }
@@ -160,6 +158,7 @@ func (c *condition) seeCluster() {
 		c.view = st.View
 	}
 	c.mode = modeOf(c.view.Config.Raw)
+	c.mode.standby = c.mode.standby || c.state.Phase == fsm.Relaying
 	c.mode.paused = c.state.Settings.Pause
 }
 

@@ -153,7 +153,7 @@ func (c *condition) passesByLease(k check) bool {
 	case checkStandbyLeader:
 		return c.leads() && c.mode.standby && (c.role == "replica" || c.role == "standby_leader")
 	case checkPrimary:
-		return c.leads() && !c.mode.standby
+		return c.leads() && !c.mode.standby && (!c.state.ReadOnly() || c.role == "primary")
 	default:
 		return c.leads()
 	}
@@ -173,7 +173,7 @@ func (c *condition) servesReads(r *request) bool {
 	if p.Outgrown != "" {
 		return false // what it shows grows older until it is restarted
 	}
-	if want, ok := r.param("replication_state"); ok && want != replicationState(p) {
+	if want, ok := r.param("replication_state"); ok && want != c.state.ReplicationState() {
 		return false
 	}
 	text, ok := r.param("lag")
@@ -249,7 +249,7 @@ func (s *Server) readiness(ctx context.Context, r *request) *reply {
 // readyToRead: a replica that streams, and is close to the primary.
 func (c *condition) readyToRead(r *request) bool {
 	p := c.state.Postgres.State
-	if c.word != "running" || replicationState(p) != "streaming" || !c.known && !c.state.FailsafeActive(c.now) {
+	if c.word != "running" || c.state.ReplicationState() != "streaming" || !c.known && !c.state.FailsafeActive(c.now) {
 		return false
 	}
 	limit := c.state.Settings.MaximumLagOnFailover

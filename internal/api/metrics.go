@@ -74,9 +74,9 @@ func (s *Server) measureServer(p *metrics.Page, c *condition) {
 	gauge("xlog_replayed_timestamp", "Current timestamp of the replayed Postgres transaction log, 0 if null.", replayedAt)
 	gauge("xlog_paused", "Value is 1 if the Postgres xlog is paused, 0 otherwise.", metrics.Flag(recovering && pg.ReplayPaused))
 	if c.live {
-		gauge("postgres_streaming", "Value is 1 if Postgres is streaming, 0 otherwise.", metrics.Flag(replicationState(pg) == "streaming"))
+		gauge("postgres_streaming", "Value is 1 if Postgres is streaming, 0 otherwise.", metrics.Flag(c.state.ReplicationState() == "streaming"))
 		gauge("postgres_in_archive_recovery", "Value is 1 if Postgres is replicating from archive, 0 otherwise.",
-			metrics.Flag(replicationState(pg) == "in archive recovery"))
+			metrics.Flag(c.state.ReplicationState() == "in archive recovery"))
 	}
 }
 

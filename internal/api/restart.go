@@ -56,7 +56,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	case c.state.Startable(): // maintenance mode keeps it down, and the machine starts it
 	case !c.live:
 		return failed("postgres is still starting")
-	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following:
+	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
 		// The machine would keep the request until it can act on it, long after the
 		// operator was told that nothing happened.
 		return failed("restart failed")

@@ -24,6 +24,9 @@ var changing = map[string]handler{
 	"POST reinitialize": (*Server).reinitialize,
 	"POST failsafe":     (*Server).vouch,
 	"POST dcs-target":   (*Server).target,
+
+	"POST promote-cluster": (*Server).promoteCluster,
+	"POST demote-cluster":  (*Server).demoteCluster,
 }
 
 // telling are those that only tell something.

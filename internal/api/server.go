@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/metrics"
 	"github.com/pgregent/regent/internal/mono"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Agent is what the API reads of the agent it belongs to.
@@ -51,6 +52,8 @@ type Options struct {
 	// Target tells of the store that the cluster is to be moved to, as this member's file
 	// names it; key is what the digest is keyed with. Nil: there are no moves.
 	Target func(ctx context.Context, key string) TargetReport
+	// AskRemote asks the servers that a standby cluster follows; the error tells of those that didn't answer.
+	AskRemote func(ctx context.Context, remote events.Upstream) ([]pgmgr.RemoteServer, error)
 	// CheckConfig refuses a change of the dynamic configuration that promises what this
 	// release can't keep; nil takes everything, as Patroni does. current is empty when there
 	// is none yet. Its error is for the operator.

@@ -88,7 +88,7 @@ func (s *Server) describeServer(o *object, c *condition) {
 		o.flag("quorum_standby", c.mode.quorum)
 	}
 	o.unsigned("timeline", uint64(p.Timeline))
-	if word := replicationState(p); word != "" {
+	if word := c.state.ReplicationState(); word != "" {
 		o.text("replication_state", word)
 	}
 	if len(p.Standbys) > 0 {
@@ -98,14 +98,6 @@ func (s *Server) describeServer(o *object, c *condition) {
 		}
 		o.list("replication", rows)
 	}
-}
-
-// replicationState is "" for a primary, and for a standby that doesn't stream, or replays nothing of it.
-func replicationState(p events.PostgresState) string {
-	if p.InRecovery && p.Streaming && p.Outgrown == "" {
-		return "streaming"
-	}
-	return ""
 }
 
 func describeStandby(row events.StandbyState) []byte {

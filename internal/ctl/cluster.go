@@ -74,7 +74,7 @@ func (c cluster) quorumMode() bool {
 }
 
 func (c cluster) synchronous() bool {
-	return c.quorumMode() || isOn(c.config.Get("synchronous_mode"))
+	return (c.quorumMode() || isOn(c.config.Get("synchronous_mode"))) && !c.standbyCluster()
 }
 
 // isOn reads a flag as configurations spell it.

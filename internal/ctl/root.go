@@ -20,7 +20,7 @@ func (a *App) Root() *cobra.Command {
 	root.SetUsageTemplate(usageTemplate)
 	a.Target(root)
 	root.AddCommand(
-		a.list(), a.topology(), a.switchover(), a.failover(), a.endLease(), a.pause(), a.resume(),
+		a.list(), a.topology(), a.switchover(), a.failover(), a.endLease(), a.pause(), a.resume(), a.demoteCluster(), a.promoteCluster(),
 		a.restart(), a.reload(), a.reinit(), a.flush(), a.history(), a.showConfig(), a.editConfig(), a.dsn(), a.version(),
 		a.journalGroup(), a.why(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
 	)

@@ -1,0 +1,123 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+)
+
+// A cluster changes its kind by the section standby_cluster alone, and the members do the rest. These requests are
+// that change with the checks before it which PATCH /config doesn't make.
+
+// catchUpWithin is how long a promotion waits for WAL that the remote has: a walreceiver tries every five seconds.
+const catchUpWithin = 12 * time.Second
+
+// demoteCluster answers POST /demote-cluster. The body is the section.
+func (s *Server) demoteCluster(ctx context.Context, r *request) *reply {
+	_, section, refusal := r.mapping(false)
+	if refusal != nil {
+		return refusal
+	}
+	patch := fmt.Appendf(nil, `{"standby_cluster":%s}`, section)
+	if !events.SaysStandby(patch) {
+		return inText(http.StatusBadRequest, "At least host, port or restore_command should be specified")
+	}
+	if _, refusal := s.mayTurn(ctx, true); refusal != nil {
+		return refusal
+	}
+	return s.turn(ctx, patch, "demotion started")
+}
+
+// promoteCluster answers POST /promote-cluster.
+func (s *Server) promoteCluster(ctx context.Context, r *request) *reply {
+	_, body, refusal := r.mapping(true)
+	if refusal != nil {
+		return refusal
+	}
+	var asked struct {
+		IgnoreRemote bool `json:"ignore_remote"`
+	}
+	if len(body) > 0 && json.Unmarshal(body, &asked) != nil {
+		return inText(http.StatusBadRequest, "ignore_remote should be true or false")
+	}
+	leader, refusal := s.mayTurn(ctx, false)
+	if refusal != nil {
+		return refusal
+	}
+	if leader != s.opt.Name {
+		return inText(http.StatusPreconditionFailed, "Ask the standby leader, "+string(leader))
+	}
+	text := "promotion started"
+	if c := s.agent.Snapshot().Settings.Standby; c != nil && c.Remote.Host != "" && !asked.IgnoreRemote {
+		objection, silent := s.askRemote(ctx, c.Remote)
+		if objection != "" {
+			return inText(http.StatusConflict, objection)
+		}
+		if silent != nil {
+			text += "; make sure that what didn't answer takes no writes: " + silent.Error()
+		}
+	}
+	return s.turn(ctx, []byte(`{"standby_cluster":null}`), text)
+}
+
+// mayTurn checks that the cluster can become a standby cluster, or cease to be one, and returns its leader.
+func (s *Server) mayTurn(ctx context.Context, standby bool) (events.NodeName, *reply) {
+	read, refusal := s.read(ctx)
+	if refusal != nil {
+		return "", refusal
+	}
+	v := dcs.Decode(read)
+	switch m := modeOf(v.Config.Raw); {
+	case !v.Leader.Locked():
+		return "", inText(http.StatusPreconditionFailed, "Cluster has no leader")
+	case m.standby == standby:
+		return "", inText(http.StatusPreconditionFailed, "Cluster is already in the required state")
+	case m.paused:
+		return "", inText(http.StatusPreconditionFailed, "Cluster is in maintenance mode")
+	}
+	return v.Leader.Name, nil
+}
+
+func (s *Server) turn(ctx context.Context, patch []byte, text string) *reply {
+	if answer := s.mergeConfig(ctx, patch); answer.code != http.StatusOK {
+		return answer
+	}
+	return inText(http.StatusAccepted, text)
+}
+
+// askRemote finds what speaks against a promotion: the remote takes writes, or has WAL that doesn't arrive. Silence
+// doesn't, since a standby cluster is there for the day on which the remote is gone.
+func (s *Server) askRemote(ctx context.Context, remote events.Upstream) (objection string, silent error) {
+	servers, silent := s.opt.AskRemote(ctx, remote)
+	var end events.LSN
+	var at string
+	ours := s.agent.Snapshot().Postgres.State
+	for _, one := range servers {
+		switch {
+		case one.System != ours.Data.SystemID:
+		case one.Primary:
+			return one.At.Addr() + " is still a primary: demote its cluster first", nil
+		case one.Position > end && one.Timeline >= ours.Timeline:
+			end, at = one.Position, one.At.Addr()
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	for {
+		p := s.look(ctx).state.Postgres.State
+		has := max(p.Received, p.Replayed)
+		if has >= end {
+			return "", silent
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Sprintf("%s has WAL up to %s, and the standby leader up to %s: make it the only host of standby_cluster to get the rest", at, end, has), nil
+		}
+	}
+}

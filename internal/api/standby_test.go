@@ -1,0 +1,38 @@
+package api
+
+import (
+	"context"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
+	bubble(t, func(w *world) {
+		post := func(path, body string, code int, text string) {
+			w.t.Helper()
+			wantReply(w.t, w.do(w.t.Context(), "POST", path, body), code, text)
+		}
+		w.put("leader " + string(w.opt.Name))
+		post("/promote-cluster", "{}", 412, "Cluster is already in the required state")
+		post("/demote-cluster", `{"primary_slot_name":"a"}`, 400, "At least host, port or restore_command should be specified")
+		post("/demote-cluster", `{"host":"far"}`, 202, "demotion started")
+
+		far := pgmgr.RemoteServer{At: events.Upstream{Host: "far", Port: 5432}, Primary: true, Position: 9}
+		w.server.opt.AskRemote = func(context.Context, events.Upstream) ([]pgmgr.RemoteServer, error) {
+			return []pgmgr.RemoteServer{far}, nil
+		}
+		w.agent.change(func(s *fsm.State) {
+			w.agent.server = events.PostgresState{Running: true, Ready: true, InRecovery: true, Received: 8}
+			s.Settings.Standby, s.Postgres.State = &events.StandbyCluster{Remote: far.At}, w.agent.server
+		})
+		post("/promote-cluster", "{}", 409, "far:5432 is still a primary: demote its cluster first")
+		far.Primary = false
+		post("/promote-cluster", "{}", 409, "far:5432 has WAL up to 0/9, and the standby leader up to 0/8: make it the only host of standby_cluster to get the rest")
+		far.Position = 8
+		post("/promote-cluster", "{}", 202, "promotion started")
+		wantReply(w.t, w.do(w.t.Context(), "GET", "/config", ""), 200, `{"ttl": 30}`)
+	})
+}

@@ -1,0 +1,166 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events"
+)
+
+// turning is a cluster's demotion to a standby cluster, or its promotion.
+type turning struct {
+	verb, noun string
+	// body is the request's; for a demotion it is the section standby_cluster.
+	body    map[string]any
+	force   bool
+	seconds int
+}
+
+func (t *turning) demotes() bool { return t.verb == "demote" }
+
+func (a *App) demoteCluster() *cobra.Command {
+	t := &turning{verb: "demote", noun: "demotion", body: map[string]any{}}
+	cmd := a.turnCommand(t, "Demote cluster to a standby cluster",
+		"Make this a standby cluster: the primary is stopped cleanly, and comes back as the standby leader, which follows the remote.")
+	f := cmd.Flags()
+	given := map[string]*string{
+		"host":              f.String("host", "", "the remote's `HOST`, or several with commas"),
+		"port":              f.String("port", "", "its `PORT`, or one for each host"),
+		"restore_command":   f.String("restore-command", "", "the `COMMAND` that fetches the remote's WAL from an archive"),
+		"primary_slot_name": f.String("primary-slot-name", "", "the remote's `SLOT` to stream through"),
+	}
+	cmd.RunE = a.on(func(ctx context.Context, s *session) error {
+		if *given["host"]+*given["port"]+*given["restore_command"] == "" {
+			return fail("At least --host, --port or --restore-command should be specified")
+		}
+		for key, value := range given {
+			if *value != "" {
+				t.body[key] = *value
+			}
+		}
+		if port, err := strconv.Atoi(*given["port"]); err == nil {
+			t.body["port"] = port
+		}
+		return s.turn(ctx, t)
+	})
+	return cmd
+}
+
+func (a *App) promoteCluster() *cobra.Command {
+	t := &turning{verb: "promote", noun: "promotion"}
+	cmd := a.turnCommand(t, "Promote cluster, make it run standalone",
+		"Promote the standby leader. It is refused while the remote answers as a primary, or has WAL that this cluster lacks.")
+	ignore := cmd.Flags().Bool("ignore-remote", false, "promote whatever the remote is and has")
+	cmd.RunE = a.on(func(ctx context.Context, s *session) error {
+		t.body = map[string]any{"ignore_remote": *ignore}
+		return s.turn(ctx, t)
+	})
+	return cmd
+}
+
+func (a *App) turnCommand(t *turning, short, long string) *cobra.Command {
+	cmd := &cobra.Command{Use: t.verb + "-cluster [OPTIONS] [CLUSTER_NAME]", Short: short, Long: long, Args: atMostOne}
+	cmd.Flags().BoolVar(&t.force, "force", false, "don't ask")
+	cmd.Flags().IntVar(&t.seconds, "timeout", 300, "how many `SECONDS` to wait for the leader's new role")
+	a.Target(cmd)
+	return cmd
+}
+
+// turn asks, requests, and waits until the leader runs in its new role.
+func (s *session) turn(ctx context.Context, t *turning) error {
+	c, err := s.view(ctx)
+	if err != nil {
+		return err
+	}
+	leader, ok := c.member(c.Leader.Name)
+	switch {
+	case !ok:
+		return fail("Cluster has no leader, %s is not possible", t.noun)
+	case c.standbyCluster() == t.demotes():
+		return fail("Cluster is already in the required state")
+	case c.paused():
+		return fail("Cluster is in maintenance mode, %s is not possible", t.noun)
+	}
+	s.app.printf("Current cluster topology\n%s", s.members(c, looking{}))
+	if !t.force {
+		sure, err := s.app.confirm(ctx, "Are you sure you want to "+t.verb+" "+s.name+" cluster?")
+		if err != nil {
+			return err
+		}
+		if !sure {
+			return fail("Aborted cluster %s", t.noun)
+		}
+	}
+	if err := s.requestTurn(ctx, leader, t); err != nil {
+		return err
+	}
+	return s.awaitTurn(ctx, t)
+}
+
+// requestTurn asks the leader. A Patroni knows no such request, and is given the change of the configuration.
+func (s *session) requestTurn(ctx context.Context, leader member, t *turning) error {
+	caller, err := s.app.env.Dial(s.cfg.Ctl)
+	if err != nil {
+		return err
+	}
+	method, path, body := http.MethodPost, t.verb+"-cluster", t.body
+	if leader.Regent == "" {
+		method, path, body = http.MethodPatch, "config", map[string]any{"standby_cluster": t.body}
+		if !t.demotes() {
+			body["standby_cluster"] = nil
+			s.app.env.Log.Warn("The standby leader is a Patroni, which doesn't check that the remote takes no writes")
+		}
+	}
+	raw, err := json.Marshal(body)
+	if err != nil {
+		return fmt.Errorf("%s the cluster: %w", t.verb, err)
+	}
+	r := s.call(ctx, caller, leader, method, path, raw, time.Minute)
+	switch {
+	case r.status == 0:
+		return fail("%s did not answer, and the %s may have begun: %s", leader.Name, t.noun, r.text)
+	case r.status != http.StatusOK && r.status != http.StatusAccepted:
+		return fail("Failed to %s %s cluster: /%s %s status code=%d, (%s)", t.verb, s.name, path, method, r.status, r.text)
+	}
+	if _, warning, ok := strings.Cut(r.text, "; "); ok && r.status == http.StatusAccepted {
+		s.app.env.Log.Warn(warning)
+	}
+	return nil
+}
+
+func (s *session) awaitTurn(ctx context.Context, t *turning) error {
+	const every = 50 * time.Millisecond // writers wait for the command that comes next
+	said := ""
+	for waited := time.Duration(0); ; waited += every {
+		c, err := s.view(ctx)
+		if err != nil {
+			return fmt.Errorf("the %s has begun, and can't be watched: %w", t.noun, err)
+		}
+		m, _ := c.member(c.Leader.Name)
+		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader || !t.demotes() && m.IsPrimary()) {
+			s.app.printf("%s cluster is successfully %sd\n%s", s.name, t.verb, s.members(c, looking{}))
+			return nil
+		}
+		now := "cluster is unlocked"
+		if c.Leader.Locked() {
+			now = "leader role: " + m.Role + ", leader state: " + m.State
+		}
+		if now != said {
+			s.app.println(now)
+			said = now
+		}
+		if waited.Seconds() >= float64(t.seconds) {
+			return fail("The %s has not ended after %d seconds, and goes on; `regent why` on the leader says what it waits for", t.noun, t.seconds)
+		}
+		if err := wait(ctx, every); err != nil {
+			return err
+		}
+	}
+}
