@@ -76,6 +76,7 @@ func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
 			w.expect("a synchronous standby", w.inSync)
 		}
 		old := w.primary()
+		w.perform(nil, "b")
 		w.turn(true)
 		w.expect("a demotion", func() bool { return old.s.Phase == Relaying })
 		far.pg.copyFrom(old.pg)
@@ -160,17 +161,20 @@ func TestAStandbyClusterSurvives(t *testing.T) {
 // The files of a demoted cluster say nothing of a remote. It stays a standby cluster when the store loses that word, with
 // or without the members' journals, and follows again at the latest when somebody has written it anew.
 func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
-	for _, seed := range chosenSeeds(12) {
+	for _, seed := range chosenSeeds(15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := standbyWorld(t, seed, 3, true)
 			w.run(time.Second, nil)
-			operator := w.store.Client("vandal")
+			operator := w.store.Client("operator")
 			defer func() { _ = operator.Close() }()
-			loss, restart := seed%4, seed/4%3
-			if loss < 2 {
-				w.perform(nil, []string{"f", "n"}[loss])
+			loss, restart := seed%5, seed/5%3
+			if loss == 2 {
+				restart %= 2 // without a journal an older copy can't be told from a promotion
+			}
+			if loss < 3 {
+				w.perform(nil, []string{"f", "n", "o"}[loss])
 			} else {
-				write := []dcs.Write{{Key: dcs.KeyConfig, Delete: true}, dcs.Put(dcs.KeyConfig, []byte("{{"))}[loss-2]
+				write := []dcs.Write{{Key: dcs.KeyConfig, Delete: true}, dcs.Put(dcs.KeyConfig, []byte("{{"))}[loss-3]
 				if _, err := operator.Commit(context.Background(), dcs.Txn{Writes: []dcs.Write{write}}); err != nil {
 					t.Fatal(err)
 				}
@@ -183,7 +187,7 @@ func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
 			}
 			w.run(15*time.Second, nil)
 			w.calm = true
-			if restart == 2 || restart == 1 && loss >= 2 {
+			if restart == 2 || restart == 1 && loss >= 3 {
 				w.turn(true)
 			}
 			w.expect("a standby cluster", w.relayed)

@@ -27,6 +27,9 @@ type Options struct {
 	Members []sandbox.Program
 	// TTL, LoopWait and RetryTimeout; Patroni's least ones by default: 20, 1 and 3 s.
 	TTL, LoopWait, RetryTimeout time.Duration
+	// Twin and Shared are those of sandbox.Options.
+	Twin   *sandbox.Cluster
+	Shared string
 }
 
 // Cluster is one scope with members of both programs. It belongs to one test, which ends it.
@@ -68,7 +71,7 @@ func Start(tb testing.TB, o Options) *Cluster {
 	c.Cluster, err = sandbox.New(sandbox.Options{
 		Dir: filepath.Join(pgtest.SocketDir(tb), "c"), Bin: bin, PGBin: pgtest.BinDir(tb),
 		Former:  former(tb, bin, o.Members),
-		Patroni: program, Nodes: len(o.Members), Store: section,
+		Patroni: program, Nodes: len(o.Members), Store: section, Twin: o.Twin, Shared: o.Shared,
 		TTL: o.TTL, LoopWait: o.LoopWait, RetryTimeout: o.RetryTimeout,
 	})
 	if err != nil {

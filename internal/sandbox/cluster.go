@@ -47,6 +47,10 @@ type Options struct {
 	TTL, LoopWait, RetryTimeout time.Duration
 	// Sync: synchronous mode is on from the start.
 	Sync bool
+	// Twin, when set, is a cluster whose passwords this one has too, so that one can follow the other.
+	Twin *Cluster
+	// Shared is one more line of bootstrap.dcs.
+	Shared string
 	// RestartAfter is how long after its end an agent is started again; 1 s by default.
 	RestartAfter time.Duration
 	// Keep leaves the folder in place at the end.
@@ -97,6 +101,9 @@ func New(o Options) (*Cluster, error) {
 	}
 	o.Dir = real // as the kernel names working directories
 	c := &Cluster{opt: o, secret: strings.ToLower(rand.Text())}
+	if o.Twin != nil {
+		c.secret = o.Twin.secret
+	}
 	c.closing, c.close = context.WithCancel(context.Background())
 	if err := c.lay(); err != nil {
 		return nil, errors.Join(fmt.Errorf("lay out the cluster: %w", err), c.Close())
