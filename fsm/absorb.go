@@ -110,6 +110,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
 		s.Vote = Vote{Stage: voteAssumed, Sync: old.Vote.Sync}
 	}
+	s.StandbyData = ev.Settings.StandbyData
 	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == ev.Boot, old.Vouches())
 	s.Store.ResumedAt = s.Now // nobody knows how long ago it was (S11)
 	if ev.Settings.Pause {
