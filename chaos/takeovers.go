@@ -22,7 +22,7 @@ func (a *Arena) Takeover(after fsm.State, d fsm.Decision) (out []judge.Takeover)
 
 // judge reads the journals for takeovers only where one could explain something: replaying them takes long.
 func (a *Arena) judge(e judge.Evidence) judge.Verdict {
-	if v := judge.Judge(e); !v.Has(judge.TwoPrimaries) || !a.Cluster.Synchronous() {
+	if v := judge.Judge(e); !v.Has(judge.TwoPrimaries) && !v.Has(judge.NotLinear) || !a.Cluster.Synchronous() {
 		return v
 	}
 	for _, n := range a.Cluster.Nodes() {

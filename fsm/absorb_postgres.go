@@ -18,7 +18,10 @@ func absorbPostgres(e *effects) {
 		absorbDown(e, ev)
 	case events.CleanShutdown:
 		e.cleanShutdown(ev)
-	case events.UnexpectedPrimary, events.WalReceiverEnded, events.SyncLost:
+	case events.UnexpectedPrimary:
+		e.Postgres.Wrote, e.Postgres.Judged = true, 0 // it may be stopped before the next look
+		e.order(ObservePostgres{})
+	case events.WalReceiverEnded, events.SyncLost:
 		// Edges that say "look now": the whole observation that follows decides.
 		e.order(ObservePostgres{})
 	}

@@ -128,6 +128,18 @@ func upstreamRules() []rule {
 			status: secondaryStatus,
 		},
 		{
+			id: "promoted-meanwhile", only: func(s *State) bool {
+				return s.Postgres.Wrote && s.Postgres.Judged == 0 && !s.Settings.Pause && !s.ReadOnly()
+			},
+			when: func(s *State) (bool, string) {
+				p := s.pg()
+				return told(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
+					"this server was a primary, and what its upstream may send would be written over that history", "no upstream is to be left")
+			},
+			do:     func(e *effects) { e.operate(Follow{Certain: true}) },
+			status: secondaryStatus,
+		},
+		{
 			id: "history-unsure", trigger: HistoryUnsure,
 			when: func(s *State) (bool, string) {
 				up := s.upstream()
@@ -225,7 +237,7 @@ func (s *State) forked() (bool, string) {
 // unjudged: following the leader without a comparison could write its WAL over ours.
 // Two promotions that didn't know of each other give their timelines the same number,
 // so a number is proof only while the leader's is the higher one, or while it is still
-// a standby of ours.
+// a standby of ours and this server has streamed since its start: before that it may have been promoted unseen.
 func (s *State) unjudged() bool {
 	forked, _ := s.forked()
 	switch {
@@ -236,7 +248,7 @@ func (s *State) unjudged() bool {
 	}
 	m, _ := s.view().Member(s.leader().Name)
 	ours := s.pg().Timeline
-	return s.Postgres.Wrote || ours > m.Timeline || ours == m.Timeline && m.IsPrimary()
+	return s.Postgres.Wrote || ours > m.Timeline || ours == m.Timeline && (m.IsPrimary() || s.Postgres.StreamEnd == 0)
 }
 
 // fromLeader reports whether the leader streams to this member, and was never followed

@@ -335,6 +335,7 @@ func joiningStoppedRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Rejoin.Stage = rejoinStartAlone
+				e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && !e.pg().Data.Standby
 				e.operate(StartStandby{})
 			},
 			status: func(*State) string { return "starting as a secondary" },

@@ -292,7 +292,7 @@ func (e *effects) keepRelay() {
 		e.once(ClearFailover{Version: f.Version})
 	}
 	if e.standby() && e.syncKey().Leader != "" { // after a promotion it would name members that lack what came since
-		e.writeSync(nil, true)
+		e.writeSync(WriteSync{Delete: true})
 	}
 	e.keepStatus()
 	e.keepFailsafeKey()

@@ -73,11 +73,11 @@ func (e *effects) refuseRestarts() {
 }
 
 // heartbeat is what each loop_wait brings: a look at PostgreSQL, and one at the
-// store while nothing is known of it.
+// store until it has answered a read: no lease is asked for before.
 func (e *effects) heartbeat() {
 	e.NextTick = e.Now.Add(e.Settings.LoopWait)
 	e.order(ObservePostgres{})
-	if !e.Store.Known || e.Settings.Pause && e.Pause.Revision == 0 {
+	if e.Store.Read == 0 || e.Settings.Pause && e.Pause.Revision == 0 {
 		e.refresh()
 	}
 	e.Publish.Position, e.Publish.Status = false, false // once a heartbeat, when they changed

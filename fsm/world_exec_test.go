@@ -117,7 +117,8 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		p.firstCommits()
 	case Promote:
 		if p.running && !p.recovery && !past(a.Fence) { // somebody else was faster: it only gets its deadline
-			p.armed, p.rogue = a.Fence, 0
+			p.armed, p.rogue, n.w.reigning = a.Fence, 0, p.branch
+			n.w.judgePromotion(p)
 			return events.Done, events.Result{}
 		}
 		if !p.running || !p.recovery || past(a.Fence) || n.broken || p.outgrown() {

@@ -188,7 +188,7 @@ func (w *world) weather() {
 	}
 	w.peace()
 	if !w.heals() || !w.run(time.Minute, w.inSync) {
-		w.fail("the sync key is not as the mode asks within a minute of peace")
+		w.fail("the sync key is not as the mode asks within a minute of peace: %+v", w.keys().Sync)
 	}
 }
 

@@ -280,7 +280,7 @@ func (n *node) start() {
 	}
 	n.up, n.seen, n.lane, n.busy, n.down, n.opened, n.replaced = true, 0, nil, false, false, n.w.generation, false
 	n.run++
-	n.awake = n.w.now
+	n.awake, n.aborted = n.w.now, events.ActionID{}                // with a lost journal ids begin anew
 	n.set.Pause, n.set.ConfigVersion, n.recalled = false, 0, false // what the file says
 	n.takeKind(nil)
 	n.w.note("%s agent starts", n.name)

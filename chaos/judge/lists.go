@@ -28,7 +28,8 @@ const orderTimeout = 20 * time.Second
 // An append whose outcome is unknown is taken out of every answer. PostgreSQL lets others see a
 // transaction whose wait for a standby was cut short, and a failover may undo it; its client
 // was never told that it happened. Replicas may answer with the past, each connection never
-// going back in it. A primary that was frozen past its lease may answer from the past for MaxThaw.
+// going back in it. A primary that was frozen past its lease may answer from the past for MaxThaw,
+// one that was taken over from until its lease would have ended.
 func (v *Verdict) judgeLists(e Evidence) {
 	byKey := map[int64][]history.ListOp{}
 	for _, op := range e.Lists {
@@ -36,7 +37,7 @@ func (v *Verdict) judgeLists(e Evidence) {
 	}
 	v.Lists, v.Questions = len(byKey), len(e.Lists)
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
-		l := list{key: key, freezes: e.Freezes}
+		l := list{key: key, freezes: e.Freezes, takeovers: e.Takeovers}
 		for _, x := range l.judge(byKey[key]) {
 			v.violate(x.Kind, "%s (%s)", x.Text, e.Fault)
 		}
@@ -45,8 +46,9 @@ func (v *Verdict) judgeLists(e Evidence) {
 
 // list is the history of one list.
 type list struct {
-	key     int64
-	freezes []history.Freeze
+	key       int64
+	freezes   []history.Freeze
+	takeovers []Takeover
 	// attempted are all values that somebody tried to append; true: acknowledged.
 	attempted map[int64]bool
 }
@@ -71,7 +73,7 @@ func (l *list) judge(ops []history.ListOp) (found []Violation) {
 		switch {
 		case op.Replica:
 			replicas = append(replicas, op)
-		case op.Append == 0 && l.thawing(op):
+		case op.Append == 0 && (l.thawing(op) || l.deposed(op)):
 		default:
 			primaries = append(primaries, op)
 			if len(op.Values) > len(longest) {

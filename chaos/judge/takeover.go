@@ -27,13 +27,28 @@ func (e Evidence) deposed(o history.Overlap) bool {
 	return false
 }
 
+// deposed: the answer of a member in such a time.
+func (l *list) deposed(op history.ListOp) bool {
+	return slices.ContainsFunc(l.takeovers, func(t Takeover) bool { return t.From == op.Node && op.Answered >= t.At && op.Sent <= t.Until })
+}
+
 // plantedTakeovers let a be seen as a primary for a second beside b.
 func plantedTakeovers(plant func(string, func(*Evidence), ...Kind) Planted) []Planted {
 	runsOn := func(e *Evidence, from string, until time.Duration) {
 		e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 4*time.Second, 4001*time.Millisecond
 		e.Takeovers = []Takeover{{From: from, At: 2900 * time.Millisecond, Until: until}}
 	}
+	readsAt := func(at int) func(*Evidence) {
+		return func(e *Evidence) {
+			runsOn(e, "a", 5*time.Second)
+			l := listsStory()
+			l.read(5, "a", false, at, 1, 2, 3)
+			e.Lists = l.ops
+		}
+	}
 	return []Planted{
+		plant("a deposed primary that answers from the past", readsAt(4500)),
+		plant("the same after its lease", readsAt(5500), NotLinear),
 		plant("a deposed primary that runs on", func(e *Evidence) { runsOn(e, "a", 5*time.Second) }),
 		plant("a deposed primary that outlives its lease", func(e *Evidence) { runsOn(e, "a", 3500*time.Millisecond) }, TwoPrimaries),
 		plant("a second primary, and another member deposed", func(e *Evidence) { runsOn(e, "c", 5*time.Second) }, TwoPrimaries),

@@ -452,7 +452,9 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter) (*api.Server, erro
 			}
 		},
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget,
-		CheckConfig: func(current, next []byte) error { return canChange(current, next, a.Snapshot().Store.View.Members) },
+		CheckConfig: func(current, next []byte) error {
+			return errors.Join(config.Errors(config.Introduced(current, next)), config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))
+		},
 	})
 }
 

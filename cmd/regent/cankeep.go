@@ -24,15 +24,7 @@ func (d *daemon) canKeep(v events.ClusterView) error {
 	if _, _, _, err := agent.Translate(d.local, v.Config.Raw, false); err != nil {
 		return fmt.Errorf("the cluster's shared configuration (regent show-config): %w", err)
 	}
-	return agent.KeptByAll(v.Config.Raw, v.Members, d.local.Name)
-}
-
-// canChange refuses a change of the shared configuration for what it brings, not for what was wrong before.
-func canChange(current, next []byte, members []events.Member) error {
-	if err := config.Errors(config.Introduced(current, next)); err != nil || agent.KeptByAll(current, members, "") != nil {
-		return err
-	}
-	return agent.KeptByAll(next, members, "")
+	return config.KeptByAll(v.Config.Raw, v.Members, d.local.Name)
 }
 
 // nameFits refuses a new member whose name PostgreSQL can't tell from another's. One that was here

@@ -80,7 +80,7 @@ func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 	switch raw := a.state.Recall(v); {
 	case raw == nil && v.Config.Version != 0 && a.config.news(v):
 		a.config.recalled = nil
-		if err := KeptByAll(v.Config.Raw, v.Members, a.opt.Name); err != nil {
+		if err := config.KeptByAll(v.Config.Raw, v.Members, a.opt.Name); err != nil {
 			a.log.Error("acknowledged writes may be lost in a fail-over", "err", err)
 		}
 		a.applyConfig(ctx, v.Config)

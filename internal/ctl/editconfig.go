@@ -81,6 +81,9 @@ func (s *session) edit(ctx context.Context, o editing) error {
 	if err := config.Errors(problems); err != nil {
 		return s.keep(text, err)
 	}
+	if err := config.ChangeKeptByAll(c.Config.Raw, raw, c.Members); err != nil {
+		return s.keep(text, err)
+	}
 	for _, line := range config.StartLines(problems) {
 		s.app.env.Log.Warn(line)
 	}

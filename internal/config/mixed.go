@@ -1,16 +1,15 @@
-package agent
+package config
 
 import (
 	"fmt"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/config"
 )
 
 // KeptByAll reports a member beside self that would break what the shared configuration promises: Patroni before 4.0 takes quorum mode
 // for off.
 func KeptByAll(shared []byte, members []events.Member, self events.NodeName) error {
-	if d, _ := config.ParseDynamic(shared); d.SynchronousMode != "quorum" {
+	if d, _ := ParseDynamic(shared); d.SynchronousMode != "quorum" {
 		return nil
 	}
 	for _, m := range members {
@@ -21,4 +20,12 @@ func KeptByAll(shared []byte, members []events.Member, self events.NodeName) err
 		}
 	}
 	return nil
+}
+
+// ChangeKeptByAll is the same for what a change brings, not for what was wrong before.
+func ChangeKeptByAll(before, after []byte, members []events.Member) error {
+	if KeptByAll(before, members, "") != nil {
+		return nil
+	}
+	return KeptByAll(after, members, "")
 }
