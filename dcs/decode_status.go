@@ -35,7 +35,22 @@ func decodeStatus(v View) events.Status {
 		}
 		sort.Strings(out.RetainSlots)
 	}
+	out.Slots = decodeSlots(doc.get("slots"))
 	out.Final = decodeFinal(doc.get(fieldFinal), out.Optime)
+	return out
+}
+
+// decodeSlots leaves out what is no position.
+func decodeSlots(v value) (out []events.SlotAt) {
+	if v.kind == text {
+		v = ofRaw([]byte(v.text))
+	}
+	for i, name := range v.keys {
+		if lsn, _ := v.items[i].integer(); toLSN(lsn) != 0 {
+			out = append(out, events.SlotAt{Name: name, LSN: toLSN(lsn)})
+		}
+	}
+	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
 	return out
 }
 

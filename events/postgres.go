@@ -72,6 +72,10 @@ type PostgresState struct {
 	PendingRestart bool           `json:"pending_restart,omitempty"`
 	// PendingReason is what the restart would change, in Patroni's form.
 	PendingReason json.RawMessage `json:"pending_reason,omitempty"`
+	// SlotCopies are the logical slots that this standby has fetched, and gets with its next start.
+	SlotCopies []string `json:"slot_copies,omitempty"`
+	// SyncsSlots: sync_replication_slots is on (since 17).
+	SyncsSlots bool `json:"syncs_slots,omitempty"`
 	// ClientBackends counts sessions of clients, ours excluded.
 	ClientBackends int `json:"client_backends,omitempty"`
 	// Watchdog is why the kernel's watchdog, which is required (watchdog.mode), doesn't

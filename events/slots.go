@@ -1,5 +1,11 @@
 package events
 
+// The types of slots.
+const (
+	SlotPhysical = "physical"
+	SlotLogical  = "logical"
+)
+
 // SlotState is a replication slot.
 type SlotState struct {
 	Name       string `json:"name"`
@@ -13,6 +19,24 @@ type SlotState struct {
 	Plugin   string `json:"plugin,omitempty"`
 	// Synced: PostgreSQL itself keeps it like the primary's slot of that name (since 17).
 	Synced bool `json:"synced,omitempty"`
+	// Failover: standbys that synchronize slots themselves are to have it (since 17).
+	Failover bool `json:"failover,omitempty"`
+	// Confirmed is up to where the consumer of a logical slot has everything; 0 while the slot is being made.
+	Confirmed LSN `json:"confirmed,omitempty"`
+	// HoldsRows: it has an xmin or a catalog_xmin, so that vacuum leaves rows for it.
+	HoldsRows bool `json:"holds_rows,omitempty"`
+}
+
+// Position is where the slot's reader goes on, as the status key tells it; 0: nowhere.
+func (s SlotState) Position() LSN {
+	switch {
+	case s.Lost:
+		return 0
+	case s.Type == SlotLogical:
+		return s.Confirmed
+	default:
+		return s.RestartLSN
+	}
 }
 
 // SlotMatch names slots by their properties. An empty one matches any.
@@ -32,4 +56,15 @@ func (m SlotMatch) Matches(s SlotState) bool {
 // PermanentSlot is an entry of the setting "slots": one that outlives a fail-over.
 type PermanentSlot struct {
 	Name string `json:"name"`
+	// Database and Plugin of a logical one; a physical one has neither.
+	Database string `json:"database,omitempty"`
+	Plugin   string `json:"plugin,omitempty"`
+}
+
+// Logical reports whether it is for logical decoding.
+func (p PermanentSlot) Logical() bool { return p.Plugin != "" }
+
+// Fits reports whether a slot is what the entry asks for.
+func (p PermanentSlot) Fits(s SlotState) bool {
+	return s.Name == p.Name && s.Database == p.Database && s.Plugin == p.Plugin
 }

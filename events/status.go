@@ -7,6 +7,24 @@ type Status struct {
 	RetainSlots []string `json:"retain_slots,omitempty"`
 	// Final is where the last leader's WAL ended; nil: it did not stop in order, or somebody leads.
 	Final *FinalPosition `json:"final,omitempty"`
+	// Slots are the positions of the writer's slots, sorted by name. They outlast its leadership.
+	Slots []SlotAt `json:"slots,omitempty"`
+}
+
+// SlotAt is a slot's position: confirmed_flush_lsn of a logical one, restart_lsn of a physical one.
+type SlotAt struct {
+	Name string `json:"name"`
+	LSN  LSN    `json:"lsn"`
+}
+
+// Slot is the position of a slot; 0: none is told.
+func (s Status) Slot(name string) LSN {
+	for _, at := range s.Slots {
+		if at.Name == name {
+			return at.LSN
+		}
+	}
+	return 0
 }
 
 // FinalPosition is what a leader leaves behind that was stopped in order while nobody had everything.
