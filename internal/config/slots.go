@@ -1,13 +1,130 @@
 package config
 
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
 // slotKeys are the shared settings about replication slots.
 func slotKeys() []key {
 	return []key{
-		{path: "slots", typ: tFree, status: promised, doc: "Permanent replication slots, which survive a failover."},
+		{path: "slots", typ: tFree, doc: "Replication slots that survive a failover, by name: `type` (`physical` or `logical`), `database` and `plugin` of a logical one, `cluster_type` (`primary` or `standby`) of one that only such a cluster has."},
 		{path: "ignore_slots", typ: tFree, doc: "Slots that are never dropped: a list of mappings with `name`, `type`, `database` or `plugin`, all of which must match."},
-		{path: "member_slots_ttl", typ: tSeconds, def: "1800", limits: atLeast(0), status: honoured, doc: "How long WAL is kept for a member that doesn't stream. So long a standby also keeps a logical slot that nobody reads from there, such as one that was made by hand on the former primary; it says so at once, and drops it then, after a minute at least."},
+		{path: "member_slots_ttl", typ: tSeconds, def: "1800", limits: atLeast(0), status: honoured, doc: "How long WAL is kept for a member that doesn't stream; with 0 only its upstream has a slot for it. So long a standby also keeps a logical slot that nobody reads from there, such as one that was made by hand on the former primary; it says so at once, and drops it then, after a minute at least."},
 	}
 }
 
-// checkSlots reports what is wrong with the permanent slots.
-func checkSlots(*tree, string) []Problem { return nil }
+var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
+
+// PermanentSlots are those that a cluster of this kind keeps, sorted by name. Unclear matches the slots whose
+// entries can't be understood: a slip of the pen must not cost a consumer its slot.
+func (d Dynamic) PermanentSlots() (slots []events.PermanentSlot, unclear []events.SlotMatch) {
+	all := d.root.get("slots")
+	if all.isNull() || !d.UseSlots {
+		return nil, nil
+	}
+	if all.kind != kindMap && hasContent(all) {
+		return nil, []events.SlotMatch{{}}
+	}
+	cluster := "primary"
+	if followsRemote(d.root.get("standby_cluster")) {
+		cluster = "standby"
+	}
+	for _, e := range all.keys {
+		switch slot, only, wrong := readSlot(e, ""); {
+		case wrong == nil && (only == "" || only == cluster):
+			slots = append(slots, slot)
+		case wrong != nil && e.key != "":
+			unclear = append(unclear, events.SlotMatch{Name: e.key})
+		}
+	}
+	slices.SortFunc(slots, func(a, b events.PermanentSlot) int { return strings.Compare(a.Name, b.Name) })
+	return slots, unclear
+}
+
+// readSlot reads an entry of slots, and the only kind of cluster that has it; empty: both.
+func readSlot(e entry, path string) (slot events.PermanentSlot, only string, wrong *Problem) {
+	refuse := func(at pos, field, message, hint string) (events.PermanentSlot, string, *Problem) {
+		p := problemAt(at, Warning, path+field, message+", so the slot isn't kept", hint)
+		p.kind = unwritable
+		return events.PermanentSlot{}, "", &p
+	}
+	if !slotName.MatchString(e.key) {
+		return refuse(e.pos, "", "is no name that PostgreSQL takes", "use up to 63 lower-case letters, digits and underscores")
+	}
+	if !e.val.isNull() && e.val.kind != kindMap && hasContent(e.val) {
+		return refuse(e.pos, "", "is "+e.val.kind.String()+" and no mapping", "write type: physical, or type: logical with database and plugin")
+	}
+	said := map[string]string{}
+	for _, field := range slotFields() {
+		switch v := e.val.get(field); {
+		case v.isNull():
+		case !v.isScalar():
+			return refuse(v.position(), "."+field, "is "+v.kind.String(), "write one word")
+		default:
+			said[field] = v.pyString()
+		}
+	}
+	slot, only = events.PermanentSlot{Name: e.key, Database: said["database"], Plugin: said["plugin"]}, said["cluster_type"]
+	switch typ := said["type"]; {
+	case only != "" && only != "primary" && only != "standby":
+		return refuse(e.val.keyPos("cluster_type"), ".cluster_type", "is neither primary nor standby", "leave it out for a slot that both kinds of cluster have")
+	case typ == events.SlotPhysical, typ == "" && slot.Database+slot.Plugin == "":
+		return events.PermanentSlot{Name: e.key}, only, nil
+	case typ != "" && typ != events.SlotLogical:
+		return refuse(e.val.keyPos("type"), ".type", "is neither physical nor logical", "write one of the two")
+	case slot.Database == "" || slot.Plugin == "":
+		return refuse(e.pos, "", "is logical and lacks database or plugin", "name both, such as database: shop and plugin: pgoutput")
+	case only == "standby":
+		return refuse(e.val.keyPos("cluster_type"), ".cluster_type", "names a standby cluster, which has no logical slots", "leave it out")
+	}
+	return slot, "primary", nil
+}
+
+func slotFields() []string { return []string{"type", "database", "plugin", "cluster_type"} }
+
+// checkSlots reports what is wrong with the permanent slots. Patroni runs with such entries, so they keep
+// no member from starting; they are refused where somebody writes them.
+func checkSlots(t *tree, prefix string) (problems []Problem) {
+	all := t.get("slots")
+	if all.isNull() || !hasContent(all) {
+		return nil
+	}
+	if all.kind != kindMap {
+		p := problemAt(all.position(), Warning, prefix+"slots", "is "+all.kind.String()+" and no mapping, so no slot is kept or dropped",
+			"write each slot's name, and below it type, database and plugin")
+		p.kind = unwritable
+		return []Problem{p}
+	}
+	if !decodeDynamic(t).UseSlots {
+		p := problemAt(t.keyPos("slots"), Warning, prefix+"slots", "are dropped while postgresql.use_slots is false", "set that to true, or remove the slots")
+		p.kind = unwritable
+		problems = append(problems, p)
+	}
+	level := t.at("postgresql.parameters.wal_level")
+	for _, e := range all.keys {
+		path := prefix + "slots." + e.key
+		slot, _, wrong := readSlot(e, path)
+		if wrong != nil {
+			problems = append(problems, *wrong)
+			continue
+		}
+		if slot.Logical() && (level.isNull() || !strings.EqualFold(level.text, "logical")) {
+			problems = append(problems, problemAt(e.pos, Warning, path, "can't be made unless wal_level is logical",
+				"set postgresql.parameters.wal_level to logical, and restart the members"))
+		}
+		if e.val.isNull() {
+			continue
+		}
+		for _, field := range e.val.keys {
+			if !slices.Contains(slotFields(), field.key) || !slot.Logical() && (field.key == "database" || field.key == "plugin") {
+				problems = append(problems, problemAt(field.pos, Warning, path+"."+field.key, "means nothing for this slot",
+					"a slot has type and cluster_type, a logical one also database and plugin"))
+			}
+		}
+	}
+	return problems
+}
