@@ -64,7 +64,8 @@ func routineFact(ev events.Event) bool {
 // routineAction: the kinds of actions by which a member at rest stays what it is.
 func routineAction(kind string) bool {
 	switch kind {
-	case SetTimer{}.Kind(), ObservePostgres{}.Kind(), RenewLease{}.Kind(), ExtendFence{}.Kind(), PublishMember{}.Kind(), WriteStatus{}.Kind():
+	case SetTimer{}.Kind(), ObservePostgres{}.Kind(), RenewLease{}.Kind(), ExtendFence{}.Kind(), PublishMember{}.Kind(), WriteStatus{}.Kind(),
+		SyncSlots{}.Kind():
 		return true
 	default:
 		return false
@@ -72,7 +73,12 @@ func routineAction(kind string) bool {
 }
 
 func routineActions(ordered []Ordered) bool {
-	return !slices.ContainsFunc(ordered, func(o Ordered) bool { return !routineAction(o.Action.Kind()) })
+	return !slices.ContainsFunc(ordered, func(o Ordered) bool {
+		if slots, ok := o.Action.(SyncSlots); ok {
+			return len(slots.Advance) == 0
+		}
+		return !routineAction(o.Action.Kind())
+	})
 }
 
 // unusual are the actions in flight that are no routine.
@@ -103,7 +109,9 @@ func varies(path []string) bool {
 		"postgres.state.client_backends", "postgres.state.standbys.*.flushed", "postgres.state.standbys.*.replayed", "postgres.state.slots.*.restart_lsn",
 		"postgres.state.data.checkpoint_lsn", "postgres.state.data.min_recovery_lsn",
 		"publish.member.xlog_location", "publish.member.receive_lsn", "publish.member.replay_lsn",
-		"publish.position", "publish.status", "slots.*.at",
+		"publish.position", "publish.status", "slots.*.at", "slots.*.lsn",
+		"store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed", "postgres.slots_again",
+		"permanent_slots.advance.id.seq", "permanent_slots.advance.id.index", "permanent_slots.advance.again",
 		"last.seq", "last.at", "last.event", "last.reason.text", "last.reason.rejected.*.why":
 		return true
 	default:

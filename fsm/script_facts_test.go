@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -29,7 +28,7 @@ func (a args) settings(self events.NodeName) events.Settings {
 			ReplicateFrom: events.NodeName(a["replicatefrom"]), NoStream: a.has("nostream"),
 		},
 		ConnURL: "postgres://" + string(self) + ":5432/postgres", APIURL: "http://" + string(self) + ":8008/patroni",
-		BootstrapConfig: `{"ttl":2}`, IgnoreSlots: a.ignored(), Callbacks: a.list("callbacks"), ByRole: a.has("by_role"),
+		BootstrapConfig: `{"ttl":2}`, IgnoreSlots: a.ignored(), Slots: a.permanent(), Callbacks: a.list("callbacks"), ByRole: a.has("by_role"),
 	}
 }
 
@@ -106,22 +105,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 	default:
 		e.t.Fatalf("%s: unknown postgres %q", d.Pos, what)
 	}
-	for kind, active := range map[string]bool{"slots": true, "idle": false} {
-		for _, n := range a.list(kind) {
-			n, synced := strings.CutSuffix(n, ":synced")
-			n, stands := strings.CutSuffix(n, ":stands") // where it was, while the WAL goes on
-			name, logical := strings.CutSuffix(n, ":logical")
-			slot := events.SlotState{Name: name, Type: map[bool]string{true: "logical", false: "physical"}[logical], Active: active, RestartLSN: lsn, Synced: synced}
-			if stands {
-				slot.RestartLSN = 100
-			}
-			p.Slots = append(p.Slots, slot)
-		}
-	}
-	for _, n := range a.list("lost") {
-		p.Slots = append(p.Slots, events.SlotState{Name: n, Type: "physical", Lost: true})
-	}
-	slices.SortFunc(p.Slots, func(a, b events.SlotState) int { return strings.Compare(a.Name, b.Name) })
+	p.Slots, p.SlotCopies, p.SyncsSlots = a.slots(lsn), a.list("fetched"), a.has("syncs_slots")
 	return p
 }
 
@@ -178,6 +162,7 @@ func (e *env) view(a args) events.ClusterView {
 	}
 	sort.Slice(v.Members, func(i, j int) bool { return v.Members[i].Name < v.Members[j].Name })
 	v.Status = events.Status{Version: map[bool]events.Revision{false: 1}[a.has("fresh")], Optime: events.LSN(a.num("optime")), RetainSlots: a.list("retained")}
+	a.positions(&v)
 	if at, names, ok := strings.Cut(a["sync"], "/"); at != "" {
 		v.Sync.Version = events.Revision(args{"v": at}.num("v"))
 		leader, standbys, _ := strings.Cut(names, "/")
@@ -261,7 +246,11 @@ func member(spec string, a args) events.Member {
 			m.Barred = "there is no /dev/watchdog"
 		case "unfit":
 			m.Unfit = "exit status 1"
-		case "stopped", "starting":
+		case "nostream":
+			m.Tags.NoStream = true
+		case "pending":
+			m.PendingRestart = true
+		case "stopped", "starting", "stopping":
 			m.State = k
 		case "copying":
 			m.State = "creating replica"

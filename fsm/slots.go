@@ -12,58 +12,184 @@ import (
 // SlotName is the replication slot that a member of that name streams through.
 func SlotName(n events.NodeName) string { return events.SlotName(n) }
 
-// keepSlots keeps a slot for each member that streams from here, and that of a member that
-// vanished for member_slots_ttl, so that it finds its WAL when it comes back. Other members'
-// slots are left from a time when they did stream from here, and are dropped: nothing advances
-// them, so they keep WAL until the disk is full. So does the slot of a member that is there and
-// can't stream: it is made anew each time that it was idle for as long, and keeps later WAL then.
-// Physical slots without a member's name aren't touched. Without use_slots those that are remembered end.
+// keepSlots brings the local server's slots in line. Those that are neither a member's nor were ever permanent
+// aren't touched, but for logical ones that are stuck on a standby.
 func (e *effects) keepSlots() {
-	var fed, others []string
-	for _, m := range e.view().Members {
-		switch {
-		case m.Name == e.Self:
-		case e.feeds(m):
-			fed = append(fed, SlotName(m.Name))
+	w := &e.Permanent
+	w.Notes = nil
+	members := e.memberSlots()
+	e.seePermanent()
+	plan := slotPlan{keep: SyncSlots{Want: []string{}, Stuck: e.stuckSlots()}}
+	e.planMembers(&plan, members)
+	e.planPermanent(&plan, members)
+	e.planCopies(&plan)
+	keep, logical := plan.keep, plan.logical
+	e.slotJob(&w.Keep, keep, plan.missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
+	e.slotJob(&w.Advance, SyncSlots{Advance: plan.advance}, len(plan.advance) > 0)
+	if e.slotJob(&w.Logical, logical, len(logical.Create)+len(logical.Fetch) > 0 || logical.Check != "") {
+		w.Checked = logical.Check
+	}
+	e.wakeSlots(e.copyTurn())
+}
+
+// slotPlan is what is to be done, by the kind of work.
+type slotPlan struct {
+	keep, logical SyncSlots
+	missing       bool // one of keep.Want
+	advance       map[string][]events.SlotAt
+}
+
+func (p *slotPlan) move(have events.SlotState, to events.LSN) {
+	if p.advance == nil {
+		p.advance = map[string][]events.SlotAt{}
+	}
+	p.advance[have.Database] = append(p.advance[have.Database], events.SlotAt{Name: have.Name, LSN: to})
+}
+
+// slotJob orders work that is needed when its time has come, and reports whether it did.
+func (e *effects) slotJob(j *SlotJob, a SyncSlots, needed bool) bool {
+	if !needed {
+		j.Failed = ""
+		return false
+	}
+	if j.Failed != "" {
+		e.noteSlot(SlotFailed, "", j.Failed)
+	}
+	e.wakeSlots(j.Again)
+	if e.Now < j.Again || slices.ContainsFunc(e.Flight, func(f Flight) bool { return f.ID == j.ID }) {
+		return false
+	}
+	j.ID, j.Notable = e.order(a), len(a.Advance) == 0
+	return true
+}
+
+// wakeSlots has the machine stepped at that time, or earlier.
+func (s *State) wakeSlots(at events.Instant) {
+	if next := &s.Postgres.SlotsAgain; at > s.Now && (*next <= s.Now || at < *next) {
+		*next = at
+	}
+}
+
+func (s *State) noteSlot(kind SlotNews, slot, why string) {
+	s.Permanent.Notes = append(slices.Clone(s.Permanent.Notes), SlotNote{Kind: kind, Slot: slot, Why: why})
+}
+
+// memberSlots are the other members' slots by what they are here: fed ones are to be streamed through, spare ones keep
+// WAL for the day on which they are, and the unwanted are left from another time.
+type memberSlots struct{ fed, spare, unwanted []string }
+
+func (s *State) memberSlots() (out memberSlots) {
+	spares := s.Settings.MemberSlotsTTL > 0 && (s.holds() || !s.Settings.Tags.NoFailover)
+	for _, m := range s.view().Members {
+		switch name := SlotName(m.Name); {
+		case m.Name == s.Self:
+		case s.feeds(m):
+			out.fed = append(out.fed, name)
+		case spares && !m.Tags.NoStream:
+			out.spare = append(out.spare, name)
 		default:
-			others = append(others, SlotName(m.Name))
+			out.unwanted = append(out.unwanted, name)
 		}
 	}
+	for _, name := range s.view().Status.RetainSlots {
+		if spares && !s.holds() && name != SlotName(s.Self) && !out.wants(name) && !slices.Contains(out.unwanted, name) {
+			out.spare = append(out.spare, name)
+		}
+	}
+	return out
+}
+
+func (m memberSlots) wants(name string) bool {
+	return slices.Contains(m.fed, name) || slices.Contains(m.spare, name)
+}
+
+// planMembers keeps the members' slots, and that of one that vanished for member_slots_ttl, so that it finds its WAL
+// when it comes back. The slot of a member that is there and gets nowhere would keep WAL until the disk is full: it is made
+// anew each time that it stood still for as long, and keeps later WAL then. Without use_slots those that are remembered end.
+func (e *effects) planMembers(plan *slotPlan, members memberSlots) {
 	if e.Settings.UseSlots {
-		e.seeSlots(fed, slices.Concat(others, e.view().Status.RetainSlots))
+		e.seeSlots(members)
 	}
 	over := func(s SlotSeen) bool {
-		if !e.Settings.UseSlots {
-			return true
-		}
 		keep := e.Settings.MemberSlotsTTL
-		if slices.Contains(fed, s.Name) {
+		if members.wants(s.Name) {
 			keep = max(keep, time.Minute) // time enough to connect
 		}
-		return slices.Contains(others, s.Name) || e.Now.Sub(s.At) > keep
+		return !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name) || e.Now.Sub(s.At) > keep
 	}
-	// One whose time is over is remembered until it is seen to be gone. A standby makes none for
-	// a member that isn't there.
+	// One whose time is over is remembered until it is seen to be gone.
 	e.Slots = slices.DeleteFunc(slices.Clone(e.Slots), func(s SlotSeen) bool {
-		return e.slot(s.Name) == nil && (over(s) || !e.holds() && !slices.Contains(fed, s.Name))
+		return !s.Permanent && e.slot(s.Name) == nil && (over(s) || !e.holds() && !members.wants(s.Name))
 	})
-	var missing bool
-	sync := SyncSlots{Want: make([]string, 0, len(e.Slots)), Stuck: e.stuckSlots()}
 	for _, s := range e.Slots {
-		have := e.slot(s.Name)
-		// A slot that was given up keeps no WAL: it is made anew, once it is gone.
-		lost := have != nil && have.Lost && !have.Active && !e.Settings.Pause
-		switch {
-		case !over(s) && !lost:
-			sync.Want = append(sync.Want, s.Name)
-			missing = missing || have == nil
-		case have.Type == "physical" && !have.Active && !e.Settings.Pause && !e.ignores(*have):
-			sync.Drop = append(sync.Drop, s.Name)
+		switch have := e.slot(s.Name); {
+		case s.Permanent:
+		case !over(s):
+			e.planPhysical(plan, s.Name, members, e.readerAt(s.Name))
+		case have.Type == events.SlotPhysical:
+			e.planDrop(plan, *have)
 		}
 	}
-	if (missing || len(sync.Drop)+len(sync.Stuck) > 0) && e.Now >= e.Postgres.SlotsAgain {
-		e.once(sync)
+}
+
+// planPhysical keeps a physical slot. One whose reader streams from another member follows that reader's position.
+func (e *effects) planPhysical(plan *slotPlan, name string, members memberSlots, reader events.LSN) {
+	have := e.slot(name)
+	spare := slices.Contains(members.spare, name) || !e.holds() && !slices.Contains(members.fed, name)
+	if have != nil && have.Type == events.SlotPhysical {
+		// Only a reader moves an xmin, which a standby's feedback would hold up on the primary for ever.
+		useless := have.Lost || spare && (have.HoldsRows || have.RestartLSN == 0)
+		if have.Lost {
+			e.noteSlot(SlotLost, name, "")
+		}
+		if useless && e.planDrop(plan, *have) {
+			return // it is made anew once it is gone
+		}
+		if to := min(reader, e.releasable()); spare && !have.Active && have.Position() != 0 && laterSegment(to, have.RestartLSN) {
+			plan.move(*have, to)
+		}
 	}
+	plan.keep.Want = append(plan.keep.Want, name)
+	plan.missing = plan.missing || have == nil
+}
+
+// laterSegment reports whether a may lie in a later file of the WAL than b; the smallest have a megabyte. A physical slot
+// frees nothing by a shorter way, which would cost a connection each heartbeat.
+func laterSegment(a, b events.LSN) bool { return a>>20 > b>>20 }
+
+// planDrop drops a slot if that is allowed now, and reports whether it is.
+func (e *effects) planDrop(plan *slotPlan, have events.SlotState) bool {
+	switch {
+	case have.Active || e.Settings.Pause || e.ignores(have) || have.Synced && e.pg().InRecovery:
+		return false
+	case have.Type == events.SlotPhysical:
+		plan.keep.Drop = append(plan.keep.Drop, have.Name)
+	case e.pg().InRecovery:
+		plan.keep.Discard = append(plan.keep.Discard, have.Name)
+	default:
+		plan.keep.Remove = append(plan.keep.Remove, have.Name)
+	}
+	return true
+}
+
+// readerAt is where the reader of a physical slot is; 0: nobody says. The leader goes by the member's own word, and so
+// does everybody under a Patroni before 4, which publishes no member's slot.
+func (s *State) readerAt(slot string) events.LSN {
+	if at := s.leaderSlot(slot); at != 0 || !s.holds() && !s.statusIsLeaders() {
+		return at
+	}
+	m, _ := s.slotMember(slot)
+	return m.XLogLocation
+}
+
+// slotMember is the member whose slot has that name.
+func (s *State) slotMember(slot string) (events.Member, bool) {
+	for _, m := range s.view().Members {
+		if SlotName(m.Name) == slot {
+			return m, true
+		}
+	}
+	return events.Member{}, false
 }
 
 // feeds reports whether a member is to stream from this one.
@@ -87,17 +213,24 @@ func (s *State) slot(name string) *events.SlotState {
 }
 
 // seeSlots notes which slots are of use now, and which others there are that are members'.
-func (e *effects) seeSlots(fed, others []string) {
+func (e *effects) seeSlots(members memberSlots) {
 	seen := slices.Clone(e.Slots)
-	for _, name := range slices.Concat(fed, others) {
+	for _, name := range slices.Concat(members.fed, members.spare, members.unwanted, e.view().Status.RetainSlots) {
 		known := slices.ContainsFunc(seen, func(s SlotSeen) bool { return s.Name == name })
-		if !known && (slices.Contains(fed, name) || e.slot(name) != nil && name != SlotName(e.Self)) {
+		if !known && (members.wants(name) || e.slot(name) != nil && name != SlotName(e.Self)) {
 			seen = append(seen, SlotSeen{Name: name, At: e.Now})
 		}
 	}
 	for i, s := range seen {
+		if s.Permanent {
+			continue
+		}
 		have := e.slot(s.Name)
-		used := have != nil && have.Active || slices.Contains(fed, s.Name) && (have == nil || e.comes(s.Name))
+		used := have != nil && have.Active || members.wants(s.Name) && (have == nil || e.comes(s.Name))
+		if have != nil && slices.Contains(members.spare, s.Name) {
+			used = used || have.RestartLSN != s.LSN || !laterSegment(e.releasable(), have.RestartLSN)
+			seen[i].LSN = have.RestartLSN
+		}
 		if used || e.Settings.Pause { // who is stopped in maintenance mode comes back after it
 			seen[i].At = e.Now
 		}
@@ -120,43 +253,40 @@ func (s *State) inheritSlots() {
 	if !s.Settings.UseSlots {
 		return
 	}
+	s.inheritCopies()
+	s.Permanent.Keep.Again, s.Permanent.Logical.Again = 0, 0
 	names := s.view().Status.RetainSlots
-	s.Slots = slices.DeleteFunc(slices.Clone(s.Slots), func(have SlotSeen) bool { return slices.Contains(names, have.Name) })
+	s.Slots = slices.DeleteFunc(slices.Clone(s.Slots), func(have SlotSeen) bool { return !have.Permanent && slices.Contains(names, have.Name) })
 	for _, name := range names {
-		if name != SlotName(s.Self) {
+		if name != SlotName(s.Self) && !s.seenSlot(name).Permanent {
 			s.Slots = append(s.Slots, SlotSeen{Name: name, At: s.Now})
 		}
 	}
 }
 
-// outcomeSlots: a member that comes now is not to wait a heartbeat for its slot.
+// seenSlot is what is remembered of a slot; zero: nothing.
+func (s *State) seenSlot(name string) SlotSeen {
+	if i := slices.IndexFunc(s.Slots, func(seen SlotSeen) bool { return seen.Name == name }); i >= 0 {
+		return s.Slots[i]
+	}
+	return SlotSeen{}
+}
+
+// outcomeSlots: what came of it is seen before more is done, whatever the outcome says. A member that comes
+// now is not to wait a heartbeat for its slot.
 func (e *effects) outcomeSlots(ev events.ActionFinished) {
-	again := e.Settings.LoopWait
-	if ev.Class == events.Done {
+	w, again := &e.Permanent, e.Settings.LoopWait
+	job := &w.Keep
+	switch ev.ID {
+	case w.Advance.ID:
+		job = &w.Advance
+	case w.Logical.ID:
+		job = &w.Logical
+		e.copyChecked(ev.Result.Position)
+	}
+	if ev.Class == events.Done && (job != &w.Logical || ev.Result.Position != 0) {
 		again = min(again, time.Second)
 	}
-	e.Postgres.SlotsAgain = e.Now.Add(again)
+	*job = SlotJob{Again: e.Now.Add(again), Failed: ev.Why}
 	e.order(ObservePostgres{})
-}
-
-// retained are the slots that the holder keeps, as published in the status key.
-func (s *State) retained() []string {
-	out := []string{SlotName(s.Self)}
-	for _, seen := range s.Slots {
-		out = append(out, seen.Name)
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
-}
-
-// slotPositions are the slots' positions for the status key, the holder's own included.
-func (s *State) slotPositions() []SlotPosition {
-	out := []SlotPosition{{Name: SlotName(s.Self), LSN: s.position()}}
-	for _, have := range s.pg().Slots {
-		if have.RestartLSN != 0 {
-			out = append(out, SlotPosition{Name: have.Name, LSN: have.RestartLSN})
-		}
-	}
-	slices.SortFunc(out, func(a, b SlotPosition) int { return strings.Compare(a.Name, b.Name) })
-	return out
 }

@@ -2,13 +2,74 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// PermanentWork is how far the work on permanent slots is.
-type PermanentWork struct{}
+// PermanentWork is how far the work on slots is.
+type PermanentWork struct {
+	// Three kinds of work go on side by side, so that no member waits for its slot behind something slow: Keep makes
+	// physical slots and drops, Advance advances, and Logical waits for transactions or for the primary.
+	Keep    SlotJob `json:"keep,omitzero"`
+	Advance SlotJob `json:"advance,omitzero"`
+	Logical SlotJob `json:"logical,omitzero"`
+	// Copies are those that this standby is to have, as found under the leadership Under (its LeaderSince).
+	Copies []SlotCopy     `json:"copies,omitempty"`
+	Under  events.Instant `json:"under,omitempty"`
+	// Checked is the copy that was last asked about.
+	Checked string `json:"checked,omitempty"`
+	// Fetched is since when copies wait for a restart, Calm since when no other member is in one; 0: that isn't so.
+	Fetched events.Instant `json:"fetched,omitempty"`
+	Calm    events.Instant `json:"calm,omitempty"`
+	// Restarts for copies since all were last found safe; there is no other one before RestartAfter.
+	Restarts     int            `json:"restarts,omitempty"`
+	RestartAfter events.Instant `json:"restart_after,omitempty"`
+	// Notes are what an operator is to know now. The agent says each one when it appears.
+	Notes []SlotNote `json:"notes,omitempty"`
+}
 
-// SlotSeen is when a member's slot was last of use.
+// SlotJob is one kind of work on slots, of which one action is under way at most.
+type SlotJob struct {
+	ID events.ActionID `json:"id,omitzero"`
+	// Notable: the action under way is no routine, so that its outcome is journaled too.
+	Notable bool           `json:"notable,omitempty"`
+	Again   events.Instant `json:"again,omitempty"`
+	Failed  string         `json:"failed,omitempty"`
+}
+
+// SlotCopy is a permanent logical slot that a standby is to have, Since when it hasn't been Safe.
+type SlotCopy struct {
+	Name  string         `json:"name"`
+	Since events.Instant `json:"since"`
+	// From is the position from which on the primary keeps the catalog's rows for the copy; 0: it isn't known to.
+	From events.LSN `json:"from,omitempty"`
+	Safe bool       `json:"safe,omitempty"`
+}
+
+// SlotNote is something to be said of a slot.
+type SlotNote struct {
+	Kind SlotNews `json:"kind"`
+	Slot string   `json:"slot,omitempty"`
+	Why  string   `json:"why,omitempty"`
+}
+
+// SlotNews is what a note is about.
+type SlotNews string
+
+// The news.
+const (
+	SlotAnew   SlotNews = "anew"   // its reader misses something
+	SlotAhead  SlotNews = "ahead"  // its consumer has read WAL that the new leader lacks
+	SlotLost   SlotNews = "lost"   // a member's slot or a copy was given up by PostgreSQL
+	SlotUnsafe SlotNews = "unsafe" // the copy can't be relied on
+	SlotSafe   SlotNews = "safe"
+	SlotFailed SlotNews = "failed"
+)
+
+// SlotSeen is a slot that the agent is in charge of, also after its restart: a member's, which was last of
+// use At, or a Permanent one.
 type SlotSeen struct {
 	Name string         `json:"name"`
 	At   events.Instant `json:"at"`
+	// LSN is where it was last known to be. Of a permanent one 0 means that no member is known to have had it.
+	LSN       events.LSN `json:"lsn,omitempty"`
+	Permanent bool       `json:"permanent,omitempty"`
 }
 
 // StuckSlot is a logical slot on a standby that nobody reads from.
@@ -21,10 +82,25 @@ type StuckSlot struct {
 	Moved bool `json:"moved,omitempty"`
 }
 
-// SyncSlots creates missing member slots and drops those in Drop, if inactive. On a standby, too.
-// Stuck are logical slots to drop, on a standby only.
+// SyncSlots is work on the local server's slots. None that is in use is touched, and all of it may be done twice.
 type SyncSlots struct {
-	Want  []string `json:"want"`
-	Drop  []string `json:"drop,omitempty"`
-	Stuck []string `json:"stuck,omitempty"`
+	// Want are physical slots to make where they are missing, Drop physical ones to drop.
+	Want []string `json:"want,omitzero"`
+	Drop []string `json:"drop,omitempty"`
+	// Stuck and Discard are logical slots to drop on a standby only, Remove on a primary only.
+	Stuck   []string `json:"stuck,omitempty"`
+	Discard []string `json:"discard,omitempty"`
+	Remove  []string `json:"remove,omitempty"`
+	// Advance comes alone. The slots are listed by their database, physical ones under the empty name.
+	Advance map[string][]events.SlotAt `json:"advance,omitempty"`
+	// Create are logical slots to make on a primary, Fetch those to copy From the primary for the next start.
+	Create []events.PermanentSlot `json:"create,omitempty"`
+	Fetch  []events.PermanentSlot `json:"fetch,omitempty"`
+	From   *events.Upstream       `json:"from,omitempty"`
+	// Native: PostgreSQL synchronizes slots itself. They are created for that, and such ones aren't fetched.
+	Native bool `json:"native,omitempty"`
+	// Check is a copy for which the primary is to keep the catalog's rows, by its physical slot Through. The
+	// outcome's Position is from where on it does; 0: it doesn't.
+	Check   string `json:"check,omitempty"`
+	Through string `json:"through,omitempty"`
 }

@@ -16,8 +16,8 @@ import (
 func (e *effects) stuckSlots() (over []string) {
 	var stuck []StuckSlot
 	for _, have := range e.pg().Slots {
-		holds := have.Type == "logical" && have.RestartLSN != 0 && !have.Active && !have.Synced
-		if !e.pg().InRecovery || !holds || e.ignores(have) {
+		holds := have.Type == events.SlotLogical && have.RestartLSN != 0 && !have.Active && !have.Synced
+		if !e.pg().InRecovery || !holds || e.ignores(have) || e.tended(have.Name) {
 			continue
 		}
 		now := StuckSlot{Name: have.Name, LSN: have.RestartLSN, At: e.Now}
@@ -35,6 +35,11 @@ func (e *effects) stuckSlots() (over []string) {
 	}
 	e.Stuck = stuck
 	return over
+}
+
+// tended reports whether a logical slot is a permanent one, unless the leader has none that it could follow.
+func (s *State) tended(name string) bool {
+	return s.seenSlot(name).Permanent && (!s.statusIsLeaders() || s.leaderSlot(name) != 0 || !named(s.permanent(), name))
 }
 
 // ignores reports whether ignore_slots names a slot.

@@ -9,7 +9,7 @@ import (
 // can't promote it; earlier ones shut down. Each start of a standby takes the values that the WAL asks for.
 
 // outgrownRule restarts a standby whose replay stands still for that, before anything is made of it. A pause that a person
-// made stays.
+// made stays. It also restarts one for the logical slots that it has fetched.
 func outgrownRule() rule {
 	return rule{
 		id: "outgrown", trigger: ParametersOutgrown,
@@ -24,13 +24,18 @@ func outgrownRule() rule {
 				return true, text
 			}
 		},
-		do:     func(e *effects) { e.beginRestart() },
+		do: func(e *effects) {
+			e.countCopyRestart()
+			e.beginRestart()
+		},
 		status: func(*State) string { return "restart initiated" },
 	}
 }
 
 func (s *State) outgrown() (bool, string) {
 	switch why := s.pg().Outgrown; {
+	case why == "" && s.standbyUp() && len(s.pg().SlotCopies) > 0:
+		return s.copyRestart()
 	case why == "" || !s.standbyUp():
 		return false, "replay isn't held up by parameters"
 	case s.Settings.Pause && !s.believes(): // else somebody wants it to lead

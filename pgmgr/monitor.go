@@ -71,6 +71,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.current_setting('` + gucSyncNames + `') AS sync_names,
   pg_catalog.current_setting('` + gucSyncHeld + `', true) AS sync_held,
   pg_catalog.current_setting('synchronous_commit') AS sync_commit,
+  pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
   (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
      FROM pg_catalog.pg_stat_replication ORDER BY application_name, pid) s) AS standbys,
@@ -106,6 +107,7 @@ type monitorRow struct {
 	SyncNames          string          `json:"sync_names"`
 	SyncHeld           *string         `json:"sync_held"`
 	SyncCommit         string          `json:"sync_commit"`
+	SyncsSlots         *string         `json:"syncs_slots"`
 	Receiver           *struct {
 		Status      string           `json:"status"`
 		ReceivedTLI *events.Timeline `json:"received_tli"`
@@ -122,14 +124,18 @@ type monitorRow struct {
 		SyncPriority *int    `json:"sync_priority"`
 	} `json:"standbys"`
 	Slots []struct {
-		Name       string  `json:"slot_name"`
-		Type       string  `json:"slot_type"`
-		Active     bool    `json:"active"`
-		RestartLSN lsnText `json:"restart_lsn"`
-		Database   *string `json:"database"`
-		Plugin     *string `json:"plugin"`
-		Synced     bool    `json:"synced"`
-		WALStatus  *string `json:"wal_status"` // since PostgreSQL 13, hence the whole row
+		Name        string  `json:"slot_name"`
+		Type        string  `json:"slot_type"`
+		Active      bool    `json:"active"`
+		RestartLSN  lsnText `json:"restart_lsn"`
+		Database    *string `json:"database"`
+		Plugin      *string `json:"plugin"`
+		Synced      bool    `json:"synced"`
+		Failover    bool    `json:"failover"`
+		Confirmed   lsnText `json:"confirmed_flush_lsn"`
+		Xmin        *string `json:"xmin"`
+		CatalogXmin *string `json:"catalog_xmin"`
+		WALStatus   *string `json:"wal_status"` // since PostgreSQL 13, hence the whole row
 	} `json:"slots"`
 	LoadedAt       string `json:"loaded_at"`
 	PendingRestart *bool  `json:"pending_restart"`

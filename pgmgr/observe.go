@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -86,9 +87,11 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	for _, s := range r.Slots {
 		st.Slots = append(st.Slots, events.SlotState{
 			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: deref(s.WALStatus) == "lost",
-			Database: deref(s.Database), Plugin: deref(s.Plugin), Synced: s.Synced,
+			Database: deref(s.Database), Plugin: deref(s.Plugin), Synced: s.Synced, Failover: s.Failover,
+			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
 		})
 	}
+	st.SyncsSlots = deref(r.SyncsSlots) == "on"
 	if !r.Recovering {
 		st.Position = events.LSN(r.Flushed)
 		st.Timeline = parseTimelineHex(deref(r.TimelineHex))
@@ -102,6 +105,9 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
 		pending = pending.and(low)
 		st.Outgrown, st.PendingRestart, st.PendingReason = low.words(), true, pending.document()
+	}
+	if st.SlotCopies = cfg.fetchedSlots(); len(st.SlotCopies) > 0 {
+		st.PendingRestart, st.PendingReason = true, pending.and(changes{"slots": {New: strings.Join(st.SlotCopies, ",")}}).document()
 	}
 	st.ConfiguredUpstream = hostPort(r.Conninfo)
 	if r.Receiver != nil {

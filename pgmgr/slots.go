@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
 )
 
-// SyncSlots brings the physical slots of other members in line, on a replica too:
+// SyncSlots brings physical slots in line, on a replica too:
 // those of want that are missing are created, reserving WAL from now on, and those
 // of drop are dropped if they are physical, inactive and not wanted. Slots named in
 // neither list are never touched.
@@ -55,15 +59,17 @@ func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, 
 // slotSynced reads a column of pg_replication_slots r that there is since PostgreSQL 17.
 const slotSynced = `COALESCE((pg_catalog.to_jsonb(r)->>'synced')::pg_catalog.bool, false)`
 
-// DropStuckSlots drops logical slots on a standby, where nobody advances them. It touches none on a
-// primary, none in use and none that PostgreSQL itself synchronizes. It goes on after the failure of
-// one slot; the error joins them all.
-func (m *Manager) DropStuckSlots(ctx context.Context, names []string) (dropped []string, err error) {
+// DropLogicalSlots drops logical slots, and copies of them that wait for a start. It touches none on a server that
+// has changed its role since that was decided, none in use and none that PostgreSQL itself synchronizes. It goes on after
+// the failure of one slot; the error joins them all.
+func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby bool) (dropped []string, err error) {
 	err = m.withLocal(ctx, "drop logical slots", func(conn *pgconn.PgConn) error {
 		var errs []error
 		for _, name := range names {
+			errs = append(errs, os.RemoveAll(m.config().fetchedPath(name)))
 			gone, err := column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots r
-				WHERE slot_name = $1 AND slot_type = 'logical' AND NOT active AND pg_catalog.pg_is_in_recovery() AND NOT `+slotSynced, name)
+				WHERE slot_name = $1 AND slot_type = 'logical' AND NOT active AND pg_catalog.pg_is_in_recovery() = $2
+				AND NOT ($2 AND `+slotSynced+`)`, name, strconv.FormatBool(standby))
 			switch {
 			case err != nil && sqlCode(err) != codeObjectInUse && sqlCode(err) != codeUndefinedObject:
 				errs = append(errs, fmt.Errorf("drop slot %s: %w", name, err))
@@ -74,4 +80,62 @@ func (m *Manager) DropStuckSlots(ctx context.Context, names []string) (dropped [
 		return errors.Join(errs...)
 	})
 	return dropped, err
+}
+
+// withDatabase is withLocal in the database of a logical slot; empty: the usual one.
+func (m *Manager) withDatabase(ctx context.Context, op, database string, f func(*pgconn.PgConn) error) error {
+	cfg := m.config()
+	s := cfg.local(appVerb)
+	s.database = orDefault(database, s.database)
+	conn, err := cfg.connectLocal(ctx, s)
+	if err != nil {
+		return orClassed(ErrUnavailable, op, err)
+	}
+	defer hangUp(conn)
+	if err = f(conn); ctx.Err() != nil || isConnLost(err) {
+		return orClassed(ErrUnknown, op, err)
+	}
+	return orClassed(ErrUnavailable, op, err)
+}
+
+// CreateLogicalSlot makes the slot on a primary, unless there is one of that name. It returns when the
+// transactions that were writing have ended, however long that takes. With failover, which needs PostgreSQL 17, standbys
+// that synchronize slots themselves take it.
+func (m *Manager) CreateLogicalSlot(ctx context.Context, slot events.PermanentSlot, failover bool) error {
+	options := ""
+	if failover {
+		options = ", failover => true"
+	}
+	return m.withDatabase(ctx, "create slot "+slot.Name, slot.Database, func(conn *pgconn.PgConn) error {
+		_, err := column(ctx, conn, `SELECT pg_catalog.pg_create_logical_replication_slot($1, $2`+options+`)
+			WHERE NOT pg_catalog.pg_is_in_recovery()`, slot.Name, slot.Plugin)
+		if sqlCode(err) == codeDuplicateObject {
+			return nil
+		}
+		return err
+	})
+}
+
+// AdvanceSlots moves slots of one database forward, physical ones if that is empty. It leaves those that are in use, gone or
+// further already, and logical ones on a primary, which are their consumers' to move. A copy whose WAL turns out to be
+// missing is dropped: PostgreSQL doesn't always show it as lost, and it would keep all later WAL.
+func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events.SlotAt) error {
+	return m.withDatabase(ctx, "advance slots", database, func(conn *pgconn.PgConn) error {
+		var errs []error
+		for _, at := range to {
+			_, err := column(ctx, conn, `SELECT pg_catalog.pg_replication_slot_advance(slot_name, $2) FROM pg_catalog.pg_replication_slots
+				WHERE slot_name = $1 AND NOT active AND COALESCE(confirmed_flush_lsn, restart_lsn) < $2
+				AND (slot_type = 'physical' OR pg_catalog.pg_is_in_recovery())`, at.Name, at.LSN.String())
+			code := sqlCode(err)
+			if err == nil || code == codeObjectInUse || code == codeUndefinedObject {
+				continue
+			}
+			errs = append(errs, fmt.Errorf("slot %s: %w", at.Name, err))
+			if code == codeUndefinedFile {
+				_, err = m.DropLogicalSlots(ctx, []string{at.Name}, true)
+				errs = append(errs, err)
+			}
+		}
+		return errors.Join(errs...)
+	})
 }

@@ -131,7 +131,7 @@ func TestStuckLogicalSlotsAreDroppedOnAStandbyOnly(t *testing.T) {
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.startReplica(a).awaitStreaming(a)
 	a.sql("SELECT pg_create_logical_replication_slot('cdc', 'test_decoding'); SELECT pg_create_physical_replication_slot('backup', true)")
-	if dropped, err := a.DropStuckSlots(a.ctx(), []string{"cdc", "backup"}); err != nil || len(dropped) != 0 {
+	if dropped, err := a.DropLogicalSlots(a.ctx(), []string{"cdc", "backup"}, true); err != nil || len(dropped) != 0 {
 		t.Fatalf("dropped %v on a primary, %v", dropped, err)
 	}
 	a.stop()
@@ -142,7 +142,7 @@ func TestStuckLogicalSlotsAreDroppedOnAStandbyOnly(t *testing.T) {
 		have[1].Database != "postgres" || have[1].Synced || have[1].RestartLSN == 0 {
 		t.Errorf("slots of the former primary: %+v", have)
 	}
-	dropped, err := a.DropStuckSlots(a.ctx(), []string{"absent", "cdc", "backup"})
+	dropped, err := a.DropLogicalSlots(a.ctx(), []string{"absent", "cdc", "backup"}, true)
 	if err != nil || !slices.Equal(dropped, []string{"cdc"}) {
 		t.Errorf("dropped %v, %v", dropped, err)
 	}

@@ -152,6 +152,9 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		return none, err
 	}
 	params, _ := cfg.serverParameters(version)
+	if o.Standby && control.WasStandby() {
+		m.installSlots(control, params)
+	}
 	args, raised := cfg.commandLine(params, control, o.Standby)
 	if len(raised) > 0 {
 		m.log.Warn("parameters of the control file are higher than configured, a restart is pending", "raised", string(raised.document()))

@@ -203,9 +203,9 @@ func TestSwitchoverByRequest(t *testing.T) {
 		return streaming(s) && s.Postgres.State.Timeline == 2
 	})
 	to.await("feed both", func(s *fsm.State) bool { return len(s.Postgres.State.Slots) == 2 })
-	primary.await("drop what would keep WAL for ever", func(s *fsm.State) bool {
+	primary.await("keep the others' slots, and the one whose consumer may come back", func(s *fsm.State) bool {
 		have := s.Postgres.State.Slots
-		return len(have) == 1 && have[0].Name == "cdc" // its consumer finds it for a while, if the leadership comes back
+		return len(have) == 3 && have[0].Name == "cdc"
 	})
 	to.await("hear of the slot that nobody reads from", func(s *fsm.State) bool {
 		m, _ := s.Store.View.Member(primary.name)
@@ -231,11 +231,11 @@ func TestReplicaFollowsTheReplicaThatItNames(t *testing.T) {
 	only := func(slot string) func(*fsm.State) bool {
 		return func(s *fsm.State) bool {
 			have := s.Postgres.State.Slots
-			return len(have) == 1 && have[0].Name == slot && have[0].Active
+			return len(have) == 2 && have[0].Active == (have[0].Name == slot) && have[1].Active == (have[1].Name == slot)
 		}
 	}
-	middle.await("have a slot for n3", only("n3"))
-	primary.await("have a slot for n2 only", only("n2"))
+	middle.await("feed n3 only", only("n3"))
+	primary.await("feed n2 only", only("n2"))
 	w.allReplay()
 }
 

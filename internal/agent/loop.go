@@ -25,6 +25,7 @@ const jumpLimit = 500 * time.Millisecond
 func (a *Agent) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	a.relayFeedback()
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
 		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal,
@@ -173,6 +174,9 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 		a.state = next
 		a.publish()
 		a.tell(before, d)
+		if a.state.Settings.ConfigVersion != 0 && before.RelaysFeedback() != a.state.RelaysFeedback() {
+			a.Reload()
+		}
 		for _, o := range d.Actions {
 			a.carryOut(ctx, o)
 		}
@@ -206,10 +210,7 @@ func (a *Agent) tell(before fsm.State, d fsm.Decision) {
 		a.log.Log(ctx, level, d.Status, "phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq)
 	}
 	a.said = d.Status
-	if stuck := a.state.StuckSlots(); stuck != "" && stuck != before.StuckSlots() {
-		a.log.Warn("logical slots hold WAL on this standby, and nobody advances them: they are dropped after member_slots_ttl, "+
-			"unless ignore_slots names them", "slots", stuck, "member_slots_ttl", a.state.Settings.MemberSlotsTTL)
-	}
+	a.tellSlots(&before)
 }
 
 // carryOut starts an action. It never blocks: what takes time runs beside the loop.

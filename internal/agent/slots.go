@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
@@ -11,22 +14,116 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
+// syncSlots goes on after the failure of one part.
 func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots) {
-	_, _, err := a.opt.Postgres.SyncSlots(ctx, act.Want, act.Drop)
-	if len(act.Stuck) > 0 {
-		dropped, failed := a.opt.Postgres.DropStuckSlots(ctx, act.Stuck)
-		err = errors.Join(err, failed)
+	pg := a.opt.Postgres
+	var errs []error
+	if len(act.Want)+len(act.Drop) > 0 {
+		_, dropped, err := pg.SyncSlots(ctx, act.Want, act.Drop)
+		errs = append(errs, err)
 		if len(dropped) > 0 {
-			a.log.Warn("dropped logical slots that held WAL on this standby for nobody", "slots", dropped)
+			a.log.Info("dropped physical slots", "slots", dropped)
 		}
 	}
-	a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+	drop := func(names []string, standby bool) []string {
+		if len(names) == 0 {
+			return nil
+		}
+		dropped, err := pg.DropLogicalSlots(ctx, names, standby)
+		errs = append(errs, err)
+		return dropped
+	}
+	if dropped := drop(act.Stuck, true); len(dropped) > 0 {
+		a.log.Warn("dropped logical slots that held WAL on this standby for nobody", "slots", dropped)
+	}
+	if dropped := append(drop(act.Discard, true), drop(act.Remove, false)...); len(dropped) > 0 {
+		a.log.Info("dropped logical slots", "slots", dropped)
+	}
+	for _, database := range slices.Sorted(maps.Keys(act.Advance)) {
+		errs = append(errs, pg.AdvanceSlots(ctx, database, act.Advance[database]))
+	}
+	for _, slot := range act.Create {
+		errs = append(errs, pg.CreateLogicalSlot(ctx, slot, act.Native))
+	}
+	for _, slot := range act.Fetch {
+		errs = append(errs, pg.FetchSlot(ctx, *act.From, slot, act.Native))
+	}
+	var result events.Result
+	if act.Check != "" {
+		from, err := pg.CopyProtectedFrom(ctx, *act.From, act.Check, act.Through)
+		result.Position, errs = from, append(errs, err)
+	}
+	err := errors.Join(errs...)
+	a.finished(o, pgmgr.ClassOf(err), err, result)
+}
+
+// tellSlots logs what is new about slots. It comes before the step's actions, so no slot is made anew unsaid.
+func (a *Agent) tellSlots(before *fsm.State) {
+	if stuck := a.state.StuckSlots(); stuck != "" && stuck != before.StuckSlots() {
+		a.log.Warn("logical slots hold WAL on this standby, and nobody advances them: they are dropped after member_slots_ttl, "+
+			"unless ignore_slots names them", "slots", stuck, "member_slots_ttl", a.state.Settings.MemberSlotsTTL)
+	}
+	for _, n := range a.state.Permanent.Notes {
+		if slices.Contains(before.Permanent.Notes, n) {
+			continue
+		}
+		switch n.Kind {
+		case fsm.SlotAnew:
+			a.log.Error("a permanent slot has to be made anew: its reader misses what it had not read, and must begin afresh", "slot", n.Slot, "reason", n.Why)
+		case fsm.SlotAhead:
+			a.log.Error("a consumer has read changes that were lost with the former primary: it must go on from the slot's position, not from its own",
+				"slot", n.Slot, "reason", n.Why)
+		case fsm.SlotLost:
+			a.log.Warn("PostgreSQL has given up a slot on this member; it is replaced", "slot", n.Slot)
+		case fsm.SlotUnsafe:
+			a.log.Warn("a logical slot may not survive a failover to this member", "slot", n.Slot, "reason", n.Why)
+		case fsm.SlotSafe:
+			a.log.Info("a logical slot is safe to be used after a failover to this member", "slot", n.Slot)
+		case fsm.SlotFailed:
+			a.log.Warn("replication slots can't be kept as they should be", "err", n.Why)
+		}
+	}
 }
 
 // translateSlots adds what the shared configuration says of slots.
-func translateSlots(d config.Dynamic, set *events.Settings, _ *pgmgr.Config) (problems []config.Problem) {
-	set.IgnoreSlots, problems = ignoredSlots(d.IgnoreSlots)
+func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config) []config.Problem {
+	ignored, problems := ignoredSlots(d.IgnoreSlots)
+	slots, unclear := d.PermanentSlots()
+	set.Slots, set.IgnoreSlots = slots, append(ignored, unclear...)
+	if slices.ContainsFunc(slots, events.PermanentSlot.Logical) && !set.Tags.NoFailover && !set.Tags.NoStream {
+		forceFeedback(server)
+	}
 	return problems
+}
+
+// forceFeedback has the primary keep the catalog's rows that copies of logical slots need. A primary ignores the
+// parameter, and so needs no other configuration than it had as a standby.
+func forceFeedback(server *pgmgr.Config) {
+	const feedback = "hot_standby_feedback"
+	without := func(all map[string]string) map[string]string {
+		rest := map[string]string{}
+		for name, value := range all {
+			if !strings.EqualFold(name, feedback) {
+				rest[name] = value
+			}
+		}
+		return rest
+	}
+	server.Parameters, server.Replica.Parameters = without(server.Parameters), without(server.Replica.Parameters)
+	server.Parameters[feedback] = "on"
+}
+
+// relayFeedback adds to the settings what no file can tell, since it depends on who streams through this member. Only
+// the loop may ask for them afterwards.
+func (a *Agent) relayFeedback() {
+	read := a.opt.Settings
+	a.opt.Settings = func(shared []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
+		set, server, err := read(shared, patroni)
+		if err == nil && a.state.RelaysFeedback() {
+			forceFeedback(&server)
+		}
+		return set, server, err
+	}
 }
 
 // ignoredSlots reads ignore_slots. What can't be understood matches every slot, so that none is dropped

@@ -1,0 +1,330 @@
+package pgmgr
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+)
+
+const (
+	slotsDir     = "pg_replslot"
+	snapshotsDir = "pg_logical/snapshots"
+	// fetchedDir holds copies until the next start. PostgreSQL removes what ends in .tmp there when it starts, and rewinds
+	// and base backups leave it out, so that no copy outlives the history that it was checked against.
+	fetchedDir = slotsDir + "/regent.tmp"
+	// askSlotTimeout bounds a question to the primary, with the wait for its WAL.
+	askSlotTimeout = 15 * time.Second
+)
+
+func (c Config) fetchedPath(slot string) string { return filepath.Join(c.DataDir, fetchedDir, slot) }
+
+// fetchedSlots names the copies that are complete: their state is written last.
+func (c Config) fetchedSlots() (names []string) {
+	entries, _ := os.ReadDir(c.dataPath(fetchedDir)) // as a rule there is none
+	for _, e := range entries {
+		if fileSize(filepath.Join(c.fetchedPath(e.Name()), "state")) > 0 {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// slotFile is pg_replslot/NAME/state, PostgreSQL's ReplicationSlotOnDisk.
+type slotFile []byte
+
+// Places in a slotFile. Up to restart_lsn they are the same in all versions; the last two are those since 17.
+const (
+	slotChecksumAt    = 4
+	slotSummedFrom    = 8
+	slotPersistencyAt = 84
+	slotRestartAt     = 96
+	slotPluginAt      = 129
+	slotSyncedAt      = slotPluginAt + 64
+)
+
+func (f slotFile) sum() uint32 {
+	return crc32.Checksum(f[slotSummedFrom:], crc32.MakeTable(crc32.Castagnoli))
+}
+
+// check: PostgreSQL doesn't start with a damaged one.
+func (f slotFile) check() error {
+	switch {
+	case len(f) < slotRestartAt+8 || binary.NativeEndian.Uint32(f[slotChecksumAt:]) != f.sum():
+		return errors.New("its file is damaged")
+	case binary.NativeEndian.Uint32(f[slotPersistencyAt:]) != 0 || f.restart() == 0:
+		return errors.New("it is unfinished, or was given up")
+	}
+	return nil
+}
+
+func (f slotFile) restart() events.LSN {
+	return events.LSN(binary.NativeEndian.Uint64(f[slotRestartAt:]))
+}
+
+// unsync takes away the mark that a promoted server keeps on what it had synchronized: with it no standby may advance the slot.
+func (f slotFile) unsync(plugin string) error {
+	if len(f) <= slotSyncedAt || !bytes.HasPrefix(f[slotPluginAt:], []byte(plugin+"\x00")) || f[slotSyncedAt] != 1 {
+		return errors.New("it was synchronized by PostgreSQL, and its file has an unknown form")
+	}
+	f[slotSyncedAt] = 0
+	binary.NativeEndian.PutUint32(f[slotChecksumAt:], f.sum())
+	return nil
+}
+
+// primarySlot is a logical slot as read from the primary.
+type primarySlot struct {
+	state slotFile
+	// confirmed is at least what the file says.
+	confirmed events.LSN
+	timeline  events.Timeline
+	failover  bool
+	// snapshot is what decoding begins with, if the primary has one. Without it decoding would wait for the
+	// transactions that ran at restart_lsn to end, and silently leave out all that commit meanwhile.
+	snapshot     []byte
+	snapshotName string
+}
+
+// FetchSlot reads a logical slot from the primary, as the user of rewinds, and lays it ready for the next start of this
+// standby. It does so only when the standby has all WAL from where the slot begins to where its consumer is: a slot that
+// is ahead would leave out the first changes after a promotion. With native, one that PostgreSQL synchronizes is left to it.
+func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, native bool) error {
+	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
+		o, err := readSlot(ctx, there, slot)
+		if err != nil || native && o.failover {
+			return err
+		}
+		if err := awaitReceived(ctx, here, o.confirmed, o.timeline); err != nil {
+			return err
+		}
+		cfg := m.config()
+		control, err := m.Control(ctx)
+		if err != nil {
+			return err
+		}
+		params, _ := cfg.serverParameters(cfg.dataVersion() * 10000)
+		if err := cfg.takesSlot(slot.Name, o.state, control, params); err != nil {
+			return err
+		}
+		dir := cfg.fetchedPath(slot.Name)
+		// Not MkdirAll: a data directory that is being removed must not come back.
+		if err := os.Mkdir(filepath.Dir(dir), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+			return err
+		}
+		if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
+			return err
+		}
+		if o.snapshot != nil {
+			if _, err := writeFile(filepath.Join(dir, o.snapshotName), o.snapshot, 0o600); err != nil {
+				return err
+			}
+		}
+		_, err = writeFile(filepath.Join(dir, "state"), o.state, 0o600)
+		return err
+	})
+}
+
+// withPrimary runs f with a session on this standby and one on the primary, for a limited time.
+func (m *Manager) withPrimary(ctx context.Context, op string, primary events.Upstream, f func(ctx context.Context, here, there *pgconn.PgConn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, askSlotTimeout)
+	defer cancel()
+	cfg := m.config()
+	there, err := cfg.upstreamSession(primary, cfg.rewindCredentials(), false).connect(ctx)
+	if err != nil {
+		return orClassed(ErrUnavailable, op, fmt.Errorf("connect to %s as the user of rewinds (postgresql.authentication.rewind, else the superuser): %w", primary.Name, err))
+	}
+	defer hangUp(there)
+	return m.withLocal(ctx, op, func(here *pgconn.PgConn) error { return f(ctx, here, there) })
+}
+
+func readRemote(ctx context.Context, conn *pgconn.PgConn, path string) ([]byte, error) {
+	r, err := row(ctx, conn, "SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file($1), 'hex')", path)
+	if err != nil {
+		return nil, fmt.Errorf("read the primary's %s: %w", path, err)
+	}
+	return hex.DecodeString(r[0])
+}
+
+func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlot) (o primarySlot, err error) {
+	if o.state, err = readRemote(ctx, conn, slotsDir+"/"+slot.Name+"/state"); err != nil {
+		return o, err
+	}
+	if err := o.state.check(); err != nil {
+		return o, err
+	}
+	snapshots, err := column(ctx, conn, "SELECT pg_catalog.pg_ls_dir($1, false, false)", snapshotsDir)
+	if err != nil {
+		return o, fmt.Errorf("list the primary's snapshots: %w", err)
+	}
+	r, err := row(ctx, conn, `SELECT confirmed_flush_lsn, restart_lsn, pg_catalog.to_jsonb(r)->>'failover', `+slotSynced+`,
+		pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 1, 8) FROM pg_catalog.pg_replication_slots r
+		WHERE slot_name = $1 AND database = $2 AND plugin = $3 AND pg_catalog.to_jsonb(r)->>'wal_status' IS DISTINCT FROM 'lost'`,
+		slot.Name, slot.Database, slot.Plugin)
+	switch {
+	case errors.Is(err, errNoRow):
+		return o, errors.New("the primary's slot has another database or plugin, or was given up")
+	case err != nil:
+		return o, err
+	}
+	if now, _ := events.ParseLSN(r[1]); now != o.state.restart() { // a checkpoint may have removed its snapshot
+		return o, errors.New("it moved on while it was read")
+	}
+	o.failover, o.timeline = r[2] == "true", parseTimelineHex(r[4])
+	if o.confirmed, err = events.ParseLSN(r[0]); err != nil {
+		return o, err
+	}
+	first := o.confirmed + 1
+	for _, name := range snapshots {
+		at, err := events.ParseLSN(strings.Replace(strings.TrimSuffix(name, ".snap"), "-", "/", 1))
+		if err == nil && at >= o.state.restart() && at < first {
+			first, o.snapshotName = at, name
+		}
+	}
+	if o.snapshotName != "" {
+		o.snapshot, err = readRemote(ctx, conn, snapshotsDir+"/"+o.snapshotName)
+	}
+	if err == nil && r[3] == "t" {
+		err = o.state.unsync(slot.Plugin)
+	}
+	return o, err
+}
+
+// awaitReceived returns when the standby has flushed that timeline's WAL up to the position.
+func awaitReceived(ctx context.Context, conn *pgconn.PgConn, to events.LSN, tl events.Timeline) error {
+	for {
+		r, err := row(ctx, conn, `SELECT GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn()) >= $1
+			FROM pg_catalog.pg_stat_get_wal_receiver() WHERE status = 'streaming' AND received_tli = $2`, to.String(), fmt.Sprint(uint32(tl)))
+		switch {
+		case errors.Is(err, errNoRow):
+			return errors.New("this member doesn't stream the primary's timeline")
+		case err == nil && r[0] == "t":
+			return nil
+		case pause(ctx, 20*time.Millisecond) != nil:
+			return errors.New("its consumer is ahead of this member")
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// takesSlot says why a server with those parameters wouldn't start with the slot, or couldn't decode from it.
+func (c Config) takesSlot(name string, state slotFile, control ControlData, params map[string]string) error {
+	if err := state.check(); err != nil {
+		return err
+	}
+	if !strings.EqualFold(params["wal_level"], "logical") {
+		return errors.New("wal_level isn't logical")
+	}
+	slots, err := os.ReadDir(c.dataPath(slotsDir))
+	if err != nil {
+		return err
+	}
+	room := atoi(params["max_replication_slots"])
+	for _, s := range slots {
+		if s.Name() != name && !strings.HasSuffix(s.Name(), ".tmp") {
+			room--
+		}
+	}
+	if room < 1 {
+		return errors.New("max_replication_slots leaves no room for it")
+	}
+	files, err := os.ReadDir(c.dataPath("pg_wal"))
+	if err != nil {
+		return err
+	}
+	segments := map[string]bool{} // of whatever timeline
+	for _, f := range files {
+		if len(f.Name()) == 24 {
+			segments[f.Name()[8:]] = true
+		}
+	}
+	size := events.LSN(control.WALSegmentSize)
+	for at := state.restart() - state.restart()%size; at <= control.CheckpointLSN; at += size {
+		if !segments[fmt.Sprintf("%08X%08X", uint32(at>>32), uint32(at)/uint32(size))] {
+			return errors.New("it needs older WAL than this member has, until its consumer has read on")
+		}
+	}
+	return nil
+}
+
+// installSlots gives a standby that is down the copies that it fetched. None is worth a start that fails.
+func (m *Manager) installSlots(control ControlData, params map[string]string) {
+	cfg := m.config()
+	for _, name := range cfg.fetchedSlots() {
+		if err := cfg.installSlot(name, control, params); err != nil {
+			m.log.Warn("the copy of a logical slot can't be used", "slot", name, "err", err)
+			continue
+		}
+		m.log.Info("a logical slot was copied from the primary", "slot", name)
+	}
+}
+
+func (c Config) installSlot(name string, control ControlData, params map[string]string) error {
+	from, to := c.fetchedPath(name), filepath.Join(c.DataDir, slotsDir, name)
+	state, err := os.ReadFile(filepath.Join(from, "state"))
+	if err != nil {
+		return err
+	}
+	if err := c.takesSlot(name, state, control, params); err != nil { // the last restartpoint may have removed WAL
+		return err
+	}
+	files, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		if strings.HasSuffix(f.Name(), ".snap") {
+			err = errors.Join(err, os.Rename(filepath.Join(from, f.Name()), filepath.Join(c.DataDir, snapshotsDir, f.Name())))
+		}
+	}
+	if err = errors.Join(err, syncDir(c.dataPath(snapshotsDir))); err != nil {
+		return err
+	}
+	if exists(to) { // in one step as well: PostgreSQL doesn't start with a slot's folder that lacks its state
+		from, to = filepath.Join(from, "state"), filepath.Join(to, "state")
+	}
+	return errors.Join(os.Rename(from, to), syncDir(filepath.Dir(to)))
+}
+
+// CopyProtectedFrom returns the position from which on this standby's copy of a logical slot finds all rows of the catalog
+// that it needs; 0: the standby's feedback has not arrived at the primary's physical slot through. Until it did, only the
+// primary's own slot kept rows, for what its consumer had yet to confirm.
+func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream, slot, through string) (from events.LSN, err error) {
+	err = m.withPrimary(ctx, "check the copy of slot "+slot, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
+		const xmin = "SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL"
+		kept, err := column(ctx, there, xmin, through)
+		if err != nil || len(kept) == 0 {
+			return err
+		}
+		needed, err := column(ctx, here, xmin, slot)
+		if err != nil || len(needed) == 0 || xidBefore(needed[0], kept[0]) {
+			return err
+		}
+		at, err := column(ctx, there, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots
+			WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL AND NOT pg_catalog.pg_is_in_recovery()`, slot)
+		if err == nil && len(at) > 0 {
+			from, err = events.ParseLSN(at[0])
+		}
+		return err
+	})
+	return from, err
+}
+
+// xidBefore compares transaction ids as PostgreSQL prints them; they go round.
+func xidBefore(a, b string) bool {
+	x, _ := strconv.ParseUint(a, 10, 32)
+	y, _ := strconv.ParseUint(b, 10, 32)
+	return int32(uint32(x)-uint32(y)) < 0
+}

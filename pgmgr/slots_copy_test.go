@@ -1,0 +1,125 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+var cdc = events.PermanentSlot{Name: "cdc", Database: "postgres", Plugin: "test_decoding"}
+
+const readCDC = "SELECT count(*) FROM pg_logical_slot_get_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"
+
+// decodingPair is a primary with the slot cdc, and its standby.
+func decodingPair(t *testing.T) (a, b *node) {
+	a, b = newNode(t, "a"), emptyNode(t, "b")
+	for _, n := range []*node{a, b} {
+		n.param("wal_level", "logical")
+		n.param("hot_standby_feedback", "on")
+		n.param("wal_receiver_status_interval", "1s")
+	}
+	cfg := b.config()
+	cfg.UseSlots = true
+	b.must("use slots", b.Reconfigure(cfg))
+	a.startPrimary().sqlSlots(b)
+	a.sql("CREATE TABLE changes (n int)")
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	b.startReplica(a).awaitStreaming(a)
+	for range 2 {
+		a.must("create the slot", a.CreateLogicalSlot(a.ctx(), cdc, false))
+	}
+	return a, b
+}
+
+// The slot's restart_lsn lies where a transaction was running, so that decoding can't begin there without the primary's snapshot.
+func TestACopyDecodesAllThatTheConsumerHasNotConfirmed(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	open, err := a.session()
+	a.must("connect", err)
+	defer hangUp(open)
+	for range 3 {
+		a.must("begin", open.Exec(a.ctx(), "COMMIT; BEGIN; INSERT INTO changes VALUES (1)").Close())
+		a.sql("CHECKPOINT")
+		a.sql(readCDC)
+	}
+	a.sql("INSERT INTO changes VALUES (2)")
+	for range 2 {
+		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+	}
+	if st := b.observe(); len(st.SlotCopies) != 1 || !st.PendingRestart || len(st.Slots) != 0 {
+		t.Fatalf("the copy doesn't wait for a restart: %+v", st)
+	}
+	if from, err := b.CopyProtectedFrom(b.ctx(), a.upstream(), "cdc", "b"); from != 0 || err != nil {
+		t.Errorf("protected from %s before it is there: %v", from, err)
+	}
+	b.stop()
+	b.startReplica(a)
+	b.eventually("the primary keeps rows for the copy", func() error {
+		if from, err := b.CopyProtectedFrom(b.ctx(), a.upstream(), "cdc", "b"); from == 0 {
+			return fmt.Errorf("it doesn't: %v", err)
+		}
+		return nil
+	})
+	a.must("commit", open.Exec(a.ctx(), "COMMIT").Close())
+	b.awaitReplayed(a)
+	b.promote()
+	// What was decided for the standby comes late.
+	b.must("advance", b.AdvanceSlots(b.ctx(), "postgres", []events.SlotAt{{Name: "cdc", LSN: b.observe().Position}}))
+	_, err = b.DropLogicalSlots(b.ctx(), []string{"cdc"}, true)
+	b.must("drop", err)
+	if got := b.sql("SELECT string_agg(right(data, 1), '') FROM pg_logical_slot_get_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"); !strings.HasSuffix(got, "21") {
+		t.Errorf("the consumer gets the rows %q, and had yet to get 2 and 1", got)
+	}
+}
+
+func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	refused := func(err error, why string) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%v, want %q", err, why)
+		}
+	}
+	other := cdc
+	other.Plugin = "pgoutput"
+	refused(b.FetchSlot(b.ctx(), a.upstream(), other, false), "another database or plugin")
+
+	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+	path := filepath.Join(b.config().fetchedPath("cdc"), "state")
+	state, err := os.ReadFile(path)
+	b.must("read", err)
+	control, err := b.Control(b.ctx())
+	b.must("control", err)
+	takes := func(level, slots string) error {
+		return b.config().takesSlot("cdc", state, control, map[string]string{"wal_level": level, "max_replication_slots": slots})
+	}
+	b.sqlSlots(a)
+	refused(takes("replica", "10"), "wal_level")
+	refused(takes("logical", "1"), "no room")
+	b.must("the last place", takes("logical", "2"))
+	control.CheckpointLSN += 1 << 32
+	refused(takes("logical", "2"), "older WAL")
+
+	state[slotRestartAt]++
+	b.must("damage", os.WriteFile(path, state, 0o600))
+	b.stop()
+	b.must("start", b.Start(b.ctx(), StartOptions{Standby: true}))
+	b.wantSlots("a")
+	refused(b.FetchSlot(b.ctx(), a.upstream(), cdc, false), "doesn't stream")
+	if left := b.observe().SlotCopies; len(left) > 0 {
+		t.Errorf("%v would have the standby restarted again", left)
+	}
+}
+
+func TestTransactionIDsGoRound(t *testing.T) {
+	t.Parallel()
+	if !xidBefore("4294967290", "5") || xidBefore("5", "4294967290") || xidBefore("5", "5") || !xidBefore("5", "6") {
+		t.Error("they are compared as plain numbers")
+	}
+}
