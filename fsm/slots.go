@@ -23,6 +23,7 @@ func (e *effects) keepSlots() {
 	e.planMembers(&plan, members)
 	e.planPermanent(&plan, members)
 	e.planCopies(&plan)
+	e.noteAhead()
 	keep, logical := plan.keep, plan.logical
 	e.slotJob(&w.Keep, keep, plan.missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
 	e.slotJob(&w.Advance, SyncSlots{Advance: plan.advance}, len(plan.advance) > 0)

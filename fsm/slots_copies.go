@@ -167,19 +167,33 @@ func (s *State) copyChecked(from events.LSN) {
 
 // inheritCopies says what consumers have to expect of a standby that takes over.
 func (s *State) inheritCopies() {
+	s.Permanent.Inherited = nil
 	if !s.standbyUp() {
 		return
 	}
 	for _, p := range s.copied() {
-		if at := max(s.lastKnown(p.Name), s.seenSlot(p.Name).LSN); at > s.position() {
-			s.noteSlot(SlotAhead, p.Name, fmt.Sprintf("it had confirmed %s, and this member's WAL ends at %s", at, s.position()))
-		}
+		s.Permanent.Inherited = append(s.Permanent.Inherited, events.SlotAt{Name: p.Name, LSN: max(s.lastKnown(p.Name), s.seenSlot(p.Name).LSN)})
 	}
 	for _, c := range s.Permanent.Copies {
 		if !c.Safe && s.slot(c.Name) != nil {
 			s.noteSlot(SlotUnsafe, c.Name, "it takes over before the copy was found safe: decoding what the consumer has already may fail")
 		}
 	}
+}
+
+// noteAhead names the consumers that had read beyond where this leader took over. Only the history tells where that
+// was: the last look at the standby may have been a heartbeat old.
+func (s *State) noteAhead() {
+	h := s.view().History
+	if !s.primaryUp() || len(h.Lines) == 0 || h.Timeline() != s.pg().Timeline {
+		return
+	}
+	for _, at := range s.Permanent.Inherited {
+		if fork := h.Lines[len(h.Lines)-1].LSN; at.LSN > fork {
+			s.noteSlot(SlotAhead, at.Name, fmt.Sprintf("it had confirmed %s, and this member took over at %s", at.LSN, fork))
+		}
+	}
+	s.Permanent.Inherited = nil
 }
 
 // seeCalm keeps the times that standbys take their turns by.

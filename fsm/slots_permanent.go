@@ -105,7 +105,10 @@ func (e *effects) seePermanent() {
 				seen[i].Permanent = false
 			}
 		case i >= 0:
-			seen[i] = SlotSeen{Name: p.Name, At: e.Now, LSN: e.lastKnown(p.Name), Permanent: true}
+			seen[i].LSN, seen[i].Permanent = e.lastKnown(p.Name), true
+			if e.holds() || e.view().Status.Slot(p.Name) != 0 {
+				seen[i].At = e.Now
+			}
 		case wanted || e.slot(p.Name) != nil:
 			seen = append(seen, SlotSeen{Name: p.Name, At: e.Now, LSN: e.lastKnown(p.Name), Permanent: true})
 		}
@@ -123,6 +126,9 @@ func (e *effects) planPermanent(plan *slotPlan, members memberSlots) {
 	for _, s := range e.Slots {
 		if have := e.slot(s.Name); s.Permanent && have != nil && !named(wanted, s.Name) {
 			e.planDrop(plan, *have)
+			if have.Synced && e.pg().InRecovery && !e.pg().SyncsSlots {
+				e.noteSlot(SlotFailed, s.Name, "the slot "+s.Name+" keeps WAL here, and only PostgreSQL may drop it: turn sync_replication_slots on again")
+			}
 		}
 	}
 	for _, p := range wanted {

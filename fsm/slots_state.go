@@ -20,6 +20,8 @@ type PermanentWork struct {
 	// Restarts for copies since all were last found safe; there is no other one before RestartAfter.
 	Restarts     int            `json:"restarts,omitempty"`
 	RestartAfter events.Instant `json:"restart_after,omitempty"`
+	// Inherited is where consumers were under the predecessor, until that has been compared with the fork.
+	Inherited []events.SlotAt `json:"inherited,omitempty"`
 	// Notes are what an operator is to know now. The agent says each one when it appears.
 	Notes []SlotNote `json:"notes,omitempty"`
 }
@@ -63,7 +65,7 @@ const (
 )
 
 // SlotSeen is a slot that the agent is in charge of, also after its restart: a member's, which was last of
-// use At, or a Permanent one.
+// use At, or a Permanent one, which a leader last had then.
 type SlotSeen struct {
 	Name string         `json:"name"`
 	At   events.Instant `json:"at"`

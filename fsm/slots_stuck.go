@@ -37,9 +37,10 @@ func (e *effects) stuckSlots() (over []string) {
 	return over
 }
 
-// tended reports whether a logical slot is a permanent one, unless the leader has none that it could follow.
+// tended reports whether a logical slot is a permanent one, unless leaders have long told of none that it could follow.
 func (s *State) tended(name string) bool {
-	return s.seenSlot(name).Permanent && (!s.statusIsLeaders() || s.leaderSlot(name) != 0 || !named(s.permanent(), name))
+	seen := s.seenSlot(name)
+	return seen.Permanent && (s.leaderSlot(name) != 0 || s.Now.Sub(seen.At) < copyGrace)
 }
 
 // ignores reports whether ignore_slots names a slot.

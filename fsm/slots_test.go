@@ -30,6 +30,7 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 		copied  = standby + "idle=(pg01,pg03,cdc:logical) "
 		// As Patroni 3.0 leaves it, without positions.
 		takesOver = "; cluster rev=20 leader=pg02/L-pg02 members=(pg02,pg03); renewed leader"
+		forksAt   = "; done promote postgres=primary tl=2 lsn=3000 idle=cdc:logical:900; cluster rev=22 leader=pg02/L-pg02@20 members=(pg02,pg03) history=2 fork="
 	)
 	for script, want := range map[string][]SlotNews{
 		leader:                       nil,
@@ -45,7 +46,8 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 		copied + "positions=cdc:900; done sync-slots lsn=901":                                      nil,
 		copied + "positions=cdc:900; done sync-slots; advance 62s renewing":                        {SlotUnsafe},
 		copied + "positions=cdc:900" + takesOver:                                                   {SlotUnsafe},
-		copied + "positions=cdc:2000; done sync-slots lsn=900" + takesOver:                         {SlotSafe, SlotAhead},
+		copied + "positions=cdc:2000" + takesOver + forksAt + "1999":                               {SlotAhead},
+		copied + "positions=cdc:2000" + takesOver + forksAt + "2000":                               nil,
 	} {
 		var got []SlotNews
 		for _, n := range played(t, script).s.Permanent.Notes {
