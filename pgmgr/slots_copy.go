@@ -103,6 +103,9 @@ type primarySlot struct {
 func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, native bool) error {
 	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		o, err := readSlot(ctx, there, slot)
+		for try := 0; try < 3 && errors.Is(err, errSlotMoved); try++ {
+			o, err = readSlot(ctx, there, slot)
+		}
 		if err != nil || native && o.failover {
 			return err
 		}
@@ -157,6 +160,8 @@ func readRemote(ctx context.Context, conn *pgconn.PgConn, path string) ([]byte, 
 	return hex.DecodeString(r[0])
 }
 
+var errSlotMoved = errors.New("it moved on while it was read")
+
 func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlot) (o primarySlot, err error) {
 	if o.state, err = readRemote(ctx, conn, slotsDir+"/"+slot.Name+"/state"); err != nil {
 		return o, err
@@ -179,7 +184,7 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 		return o, err
 	}
 	if now, _ := events.ParseLSN(r[1]); now != o.state.restart() { // a checkpoint may have removed its snapshot
-		return o, errors.New("it moved on while it was read")
+		return o, errSlotMoved
 	}
 	o.failover, o.timeline = r[2] == "true", parseTimelineHex(r[4])
 	if o.confirmed, err = events.ParseLSN(r[0]); err != nil {

@@ -123,3 +123,36 @@ func TestTransactionIDsGoRound(t *testing.T) {
 		t.Error("they are compared as plain numbers")
 	}
 }
+
+// Since PostgreSQL 17 a promoted standby's slots may be marked as synchronized, and no standby may advance such a one.
+func TestACopyOfACopyCanBeAdvanced(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	if a.observe().ServerVersion >= 170000 {
+		a.sql("SELECT pg_drop_replication_slot('cdc')")
+		a.must("create", a.CreateLogicalSlot(a.ctx(), cdc, true))
+		b.eventually("PostgreSQL synchronizes the slot", func() error {
+			a.sql("CHECKPOINT")
+			a.sql(readCDC)
+			if _, err := b.trySQL("SELECT pg_sync_replication_slots()"); len(b.observe().Slots) == 0 {
+				return fmt.Errorf("it isn't there: %v", err)
+			}
+			return nil
+		})
+	} else {
+		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+		b.stop()
+		b.startReplica(a).awaitStreaming(a)
+	}
+	a.stop()
+	b.promote()
+	a.startReplica(b).awaitStreaming(b)
+	a.eventually("fetch", func() error { return a.FetchSlot(a.ctx(), b.upstream(), cdc, false) })
+	a.stop()
+	a.startReplica(b).awaitReplayed(b)
+	to := a.observe().Replayed
+	a.must("advance", a.AdvanceSlots(a.ctx(), "postgres", []events.SlotAt{{Name: "absent", LSN: to}, {Name: "cdc", LSN: to}}))
+	if got := a.observe().Slots[1]; got.Synced || got.Confirmed != to {
+		t.Errorf("%+v, want it at %s", got, to)
+	}
+}

@@ -90,10 +90,23 @@ func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config
 	ignored, problems := ignoredSlots(d.IgnoreSlots)
 	slots, unclear := d.PermanentSlots()
 	set.Slots, set.IgnoreSlots = slots, append(ignored, unclear...)
-	if slices.ContainsFunc(slots, events.PermanentSlot.Logical) && !set.Tags.NoFailover && !set.Tags.NoStream {
+	if slices.ContainsFunc(slots, events.PermanentSlot.Logical) && !set.Tags.NoFailover && !set.Tags.NoStream || syncsSlots(server) {
 		forceFeedback(server)
 	}
 	return problems
+}
+
+// syncsSlots reports whether PostgreSQL is to synchronize slots itself. Without feedback it doesn't, and never drops
+// those that it has, which nobody else may: they would keep WAL for ever after they were taken out of slots.
+func syncsSlots(server *pgmgr.Config) (on bool) {
+	for _, all := range []map[string]string{server.Parameters, server.Replica.Parameters} {
+		for name, value := range all {
+			if strings.EqualFold(name, "sync_replication_slots") {
+				on = slices.Contains([]string{"on", "true", "yes", "1"}, strings.ToLower(value))
+			}
+		}
+	}
+	return on
 }
 
 // forceFeedback has the primary keep the catalog's rows that copies of logical slots need. A primary ignores the
