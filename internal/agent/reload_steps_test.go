@@ -102,6 +102,10 @@ func (w *pair) machine() []step {
 			return w.primary.has("select count(*) from pg_replication_slots", "0")
 		}},
 		{map[string]any{"postgresql.use_slots": true}, func() string { return w.primary.has("select count(*) from pg_replication_slots", "1") }},
+		{map[string]any{"slots": map[string]any{"backup": map[string]any{"type": "physical"}}}, func() string {
+			return w.primary.has("select count(*) from pg_replication_slots", "2")
+		}},
+		{map[string]any{"slots": nil}, func() string { return w.primary.has("select count(*) from pg_replication_slots", "1") }},
 		{map[string]any{"regent.fencing": "off"}, func() string { return w.shows("/patroni", `"fencing": "off"`) }},
 		{map[string]any{"regent.fencing": nil, "pause": true}, func() string { return w.shows("/patroni", `"pause": true`, `"fencing": "paused"`) }},
 		{map[string]any{"pause": false}, func() string { return w.shows("/patroni", `"fencing": "armed"`) }},
