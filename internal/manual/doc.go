@@ -9,8 +9,17 @@
 //	```yaml at pg1:/path   a file, as it is to lie there; several places may be named
 //	```text                what the command before it says; … stands for anything, numbers and widths may differ
 //
-// Comments do what readers are told in words: <!-- unplug pg3 --> is a power cut, <!-- again install on pg3 --> does the steps
-// of that page for all machines on this one; a number after the page's name means so many of them.
+// Readers don't see these words, so the text has to name machine and path too. Comments do what readers are told in words:
+//
+//	<!-- unplug pg3 -->                  a power cut; the next pg3 is a new machine
+//	<!-- again install on pg3 -->        that page's three steps for all members, on this one; "install 2": the first two
+//	<!-- catch-up connect on pg3 -->     what this tour has done of these pages on all members, on this one
+//	<!-- download consul on pg1 -->      the program of scripts/consul-server.sh, in root's home; also etcd, and "postgres 19"
 //
 // YAML that is to lie nowhere is a part of a member's file, and is taken by `regent config validate` in its place.
+//
+// A new page needs a line in tours, such as "install PAGE"; PAGE#HEADING is the part of a page up to the next heading. One
+// tour or long test is played a day. To play one now:
+//
+//	go test ./internal/manual -v -run Followed -follow "install PAGE" [-show] [-mend] [-bare FOLDER]
 package manual

@@ -8,25 +8,14 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/pgregent/regent/internal/turns"
 )
 
 const demoEnds = " 0 lost, never two primaries"
 
-// turn tells whether a test that takes minutes has its day.
-func turn(t *testing.T, part, parts int) bool {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes minutes")
-	}
-	return turns.Mine(t, t.Name(), part, parts)
-}
-
 // here runs a script of root's on this machine, in the checkout.
 func here(t *testing.T, script string, environ ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", "set -euo pipefail\n"+script)
 	cmd.Dir, cmd.Env = "../..", append(os.Environ(), environ...)
@@ -39,7 +28,7 @@ func here(t *testing.T, script string, environ ...string) string {
 
 // Who has Go and a clone, and no checkout, installs the programs by `go install`.
 func TestGoInstall(t *testing.T) {
-	if !turn(t, 0, 4) {
+	if !turn(t, t.Name()) {
 		return
 	}
 	folder := t.TempDir()
@@ -61,7 +50,7 @@ cd /tmp && "$GOBIN/regent" demo --exit`, "FOLDER="+folder, "GOMODCACHE="+strings
 
 // The container file makes an image that runs. Its base is made by debootstrap, for there is no registry of images here.
 func TestContainerFile(t *testing.T) {
-	if !turn(t, 2, 4) {
+	if !turn(t, t.Name()) {
 		return
 	}
 	if os.Geteuid() != 0 {

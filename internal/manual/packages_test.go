@@ -26,7 +26,7 @@ systemctl enable --now regent
 
 // The packages do what people expect of packages.
 func TestPackages(t *testing.T) {
-	if !turn(t, 0, 2) {
+	if !turn(t, t.Name()) {
 		return
 	}
 	n := newNetwork(t)
@@ -74,7 +74,7 @@ systemctl is-active regent || true`)
 		}
 		n.say("app", "mkdir rpm; cd rpm; rpm2cpio /tmp/regent.rpm | cpio -id --quiet; dpkg-deb -x ../regent_*.deb ../deb; diff <(find . -type f | sort) <(cd ../deb; find . -type f | sort)")
 		n.say("app", "cp rpm/usr/bin/* /usr/local/bin/")
-		if said := n.say("app", "cd /tmp; runuser -u postgres -- regent demo --exit 2>&1"); !strings.Contains(said, demoEnds) {
+		if said := n.say("app", "cd /tmp; runuser -u postgres -- regent demo --exit 2>&1"); !strings.Contains(said, demoEnds) || !asShown(said, blocksIn(t, readme)[0].says) {
 			t.Error(said)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -12,6 +13,7 @@ import (
 // block is a fenced block of a page.
 type block struct {
 	page string
+	part string // the heading above it, as links name it
 	line int
 	lang string
 	on   []string // machines that a script is for
@@ -19,12 +21,29 @@ type block struct {
 	till bool
 	text string
 	says string // what is shown below a script
-	// do is what a comment asks for: again or unplug.
+	// do is what a comment asks for: see the package's documentation.
 	do   string
 	args []string
 }
 
 func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
+
+// in tells whether the block stands in a place: PAGE, or PAGE#HEADING.
+func (b block) in(place string) bool { return place == b.page || place == b.page+"#"+b.part }
+
+// asks tells whether there is something to do.
+func (b block) asks() bool { return len(b.on) > 0 || len(b.at) > 0 || b.do != "" }
+
+// blocksIn are the blocks of a place.
+func blocksIn(t *testing.T, place string) []block {
+	t.Helper()
+	page, _, _ := strings.Cut(place, "#")
+	found := slices.DeleteFunc(manualPages(t)[page], func(b block) bool { return !b.in(place) })
+	if len(found) == 0 {
+		t.Fatalf("the manual has no %s, or nothing to do there", place)
+	}
+	return found
+}
 
 const readme = "the project's README"
 
@@ -53,19 +72,21 @@ func manualPages(t *testing.T) map[string][]block {
 var (
 	fence  = regexp.MustCompile("^( *)```(.*)$")
 	remark = regexp.MustCompile(`<!-- (.*?) -->`)
+	signs  = regexp.MustCompile(`^#+ |[^\pL\pN _-]`) // what a link leaves out of a heading
 )
 
 func blocks(t *testing.T, page, text string) []block {
 	t.Helper()
 	var out []block
 	var open *block
-	indent := ""
+	indent, part := "", ""
 	for i, line := range strings.Split(text, "\n") {
 		m := fence.FindStringSubmatch(line)
 		switch {
 		case m != nil && open == nil:
 			indent = m[1]
 			open = parseFence(t, page, i+1, m[2])
+			open.part = part
 		case m != nil:
 			if last := len(out) - 1; open.lang == "text" && last >= 0 && out[last].lang == "sh" && out[last].says == "" {
 				out[last].says = open.text
@@ -75,10 +96,12 @@ func blocks(t *testing.T, page, text string) []block {
 			open = nil
 		case open != nil:
 			open.text += strings.TrimPrefix(line, indent) + "\n"
+		case strings.HasPrefix(line, "#"):
+			part = strings.ReplaceAll(signs.ReplaceAllString(strings.ToLower(line), ""), " ", "-")
 		default:
 			for _, m := range remark.FindAllStringSubmatch(line, -1) {
 				words := strings.Fields(m[1])
-				out = append(out, block{page: page, line: i + 1, do: words[0], args: words[1:]})
+				out = append(out, block{page: page, part: part, line: i + 1, do: words[0], args: words[1:]})
 			}
 		}
 	}

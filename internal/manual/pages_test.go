@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -13,6 +14,9 @@ import (
 // What a page asks for is done by some test, and what is only shown can't be taken for something to do.
 func TestEverythingIsFollowed(t *testing.T) {
 	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni zh")
+	for _, place := range followed {
+		blocksIn(t, place) // a heading that was changed shows today, not on its tour's day
+	}
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -28,14 +32,21 @@ func TestEverythingIsFollowed(t *testing.T) {
 				}
 				continue
 			}
-			todo := len(b.on) > 0 || len(b.at) > 0 || b.do != ""
 			switch {
-			case todo && !slices.Contains(followed, name):
-				t.Errorf("%s: no test follows this page", b)
-			case !todo && b.lang != "text" && b.lang != "yaml":
+			case b.asks() && !slices.ContainsFunc(followed, b.in):
+				t.Errorf("%s: no tour comes by %s#%s", b, b.page, b.part)
+			case !b.asks() && b.lang != "text" && b.lang != "yaml":
 				t.Errorf("%s: a %s is shown, and no test does what it says", b, b.lang)
 			}
 		}
+	}
+}
+
+// The manual can be read in an evening.
+func TestTheManualIsShort(t *testing.T) {
+	size, err := strconv.Atoi(strings.TrimSpace(here(t, "cat docs/*.md docs/examples/* | wc -c")))
+	if err != nil || size >= 100_000 {
+		t.Errorf("the manual has %d bytes, and is to stay under 100 KB: %v", size, err)
 	}
 }
 
@@ -71,7 +82,10 @@ func TestShownSettingsAreValid(t *testing.T) {
 				continue
 			}
 			shown++
-			text := regexp.MustCompile(`(?ms)^raft:.*?\n\n`).ReplaceAllString(member, "") + b.text // each names a store
+			text := member + b.text
+			if regexp.MustCompile(`(?m)^(raft|etcd3|consul):`).MatchString(b.text) {
+				text = regexp.MustCompile(`(?ms)^raft:.*?\n\n`).ReplaceAllString(member, "") + b.text
+			}
 			file := filepath.Join(folder, "patroni.yml")
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 				t.Fatal(err)

@@ -1,13 +1,20 @@
 package manual
 
 import (
-	"slices"
-	"strings"
 	"testing"
 )
 
-// patronis sets up a member of Debian's Patroni on etcd, as its users have it.
+// patronis sets up a member of Debian's Patroni on Debian's etcd, as its users have it.
 const patronis = `address=$(hostname -I | cut -d ' ' -f 1)
+cat > /etc/default/etcd <<EOF
+ETCD_NAME=$(hostname)
+ETCD_LISTEN_PEER_URLS=http://$address:2380
+ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$address:2380
+ETCD_LISTEN_CLIENT_URLS=http://$address:2379
+ETCD_ADVERTISE_CLIENT_URLS=http://$address:2379
+ETCD_INITIAL_CLUSTER=pg1=http://10.0.0.11:2380,pg2=http://10.0.0.12:2380,pg3=http://10.0.0.13:2380
+EOF
+systemctl start --no-block etcd
 mkdir -p /etc/patroni
 cat > /etc/patroni/config.yml <<EOF
 scope: shop
@@ -47,7 +54,7 @@ systemctl enable patroni
 
 // A cluster of Patroni becomes one of Regent as the manual says: no PostgreSQL is restarted.
 func TestTheWayFromPatroni(t *testing.T) {
-	if !turn(t, 1, 2) {
+	if !turn(t, t.Name()) {
 		return
 	}
 	n := newNetwork(t)
@@ -58,9 +65,6 @@ func TestTheWayFromPatroni(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pages := manualPages(t)
-	etcd := slices.IndexFunc(pages["stores"], func(b block) bool { return strings.Contains(b.text, "/etc/default/etcd") })
-	must(pages["stores"][etcd])
 	must(block{on: all, text: patronis})
 	must(block{on: all[:1], text: "systemctl start patroni"})
 	must(block{on: all[:1], till: true, text: "curl -sf http://pg1:8008/primary > /dev/null"})

@@ -7,8 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,8 +23,8 @@ type network struct {
 	ctx  context.Context
 	site *machines.Site
 	all  map[string]*machines.Machine
-	deb  string // Regent's package
-	next string // the folder of a PostgreSQL that is newer than the one that is installed
+	deb  string  // Regent's package
+	done []block // what has been played
 }
 
 // addresses are those that the manual uses.
@@ -45,7 +47,7 @@ func newNetwork(t *testing.T) *network {
 	if err != nil {
 		t.Fatal(err)
 	}
-	site, err := machines.New(t.Context(), t.TempDir(), root)
+	site, err := machines.New(t.Context(), t.TempDir(), system(t), root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +56,7 @@ func newNetwork(t *testing.T) *network {
 			t.Error(err)
 		}
 	})
-	return &network{T: t, ctx: t.Context(), site: site, all: map[string]*machines.Machine{}, deb: packages(t, "deb"), next: nextPostgres(t)}
+	return &network{T: t, ctx: t.Context(), site: site, all: map[string]*machines.Machine{}, deb: packages(t, "deb")}
 }
 
 // machine is the machine of that name, which is booted when it is first needed.
@@ -72,54 +74,73 @@ func (n *network) machine(name string) *machines.Machine {
 		n.Fatal(err)
 	}
 	n.all[name] = m
-	err = m.Copy(n.ctx, n.deb, "/root/"+filepath.Base(n.deb))
-	if _, failed := m.Run(n.ctx, "ln -s "+n.next+" /usr/lib/postgresql/"); err != nil || failed != nil {
-		n.Fatal(err, failed)
+	if err := m.Copy(n.ctx, n.deb, "/root/"+filepath.Base(n.deb)); err != nil {
+		n.Fatal(err)
 	}
 	return m
 }
 
-// nextPostgres gets the programs of PostgreSQL 19, as they lie on a machine where its package is installed.
-func nextPostgres(t *testing.T) string {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "../../scripts/postgres-server.sh", "19").Output()
+// download gives a machine, which reaches nobody, what readers get from its makers: the one that the other tests use.
+func (n *network) download(what string, m *machines.Machine) error {
+	program, version, _ := strings.Cut(what, " ")
+	out, err := exec.CommandContext(n.ctx, "../../scripts/"+program+"-server.sh", strings.Fields(version)...).Output()
 	if err != nil {
-		t.Fatalf("get PostgreSQL 19: %v", err)
+		return fmt.Errorf("get %s: %w", what, err)
 	}
-	return filepath.Dir(strings.TrimSpace(string(out)))
+	path := strings.TrimSpace(string(out))
+	if program == "postgres" { // where its package would put it
+		_, err := m.Run(n.ctx, "ln -s "+filepath.Dir(path)+" /usr/lib/postgresql/")
+		return err
+	}
+	return m.Copy(n.ctx, path, "/root/"+program)
 }
 
-// packages builds the packages of the programs that are tested, and returns the one of that format.
+// built is the folder of the packages, once a test has wanted them.
+var built string
+
+func TestMain(m *testing.M) {
+	m.Run()
+	_ = os.RemoveAll(built) // `make test` tells of what stays
+}
+
+var build = sync.OnceValue(func() (err error) {
+	if built, err = os.MkdirTemp("", "packages"); err != nil {
+		return err
+	}
+	if out, err := exec.Command("../../scripts/packages.sh", "0.1.0-test", built).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	return nil
+})
+
+// packages builds the packages of the programs that are tested, once, and returns the one of that format.
 func packages(t *testing.T, format string) string {
 	t.Helper()
-	folder := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "../../scripts/packages.sh", "0.1.0-test", folder).CombinedOutput(); err != nil {
-		t.Fatalf("build the packages: %v\n%s", err, out)
+	if err := build(); err != nil {
+		t.Fatalf("build the packages: %v", err)
 	}
-	files, err := filepath.Glob(filepath.Join(folder, "*."+format))
+	files, err := filepath.Glob(filepath.Join(built, "*."+format))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("packages: %v %v", files, err)
 	}
 	return files[0]
 }
 
-// play does what a page asks for, in its order.
-func (n *network) play(name string) {
+// play does what a page, or a part of it, asks for, in its order.
+func (n *network) play(place string) {
 	n.Helper()
-	page := manualPages(n.T)[name]
-	if len(page) == 0 {
-		n.Fatalf("there is no page %s, or nothing to do on it", name)
-	}
+	page := blocksIn(n.T, place)
 	for i := 0; i < len(page); i++ {
 		begun := time.Now()
 		err := n.do(page[i])
 		switch {
 		case err == nil:
 			n.Logf("%s: %.1f s", page[i], time.Since(begun).Seconds())
+			n.done = append(n.done, page[i])
 		case *mend:
 			fmt.Printf("%s: %v\n", page[i], err) // now, not when the test ends
-			n.awaitChange(name)
-			page = manualPages(n.T)[name]
+			n.awaitChange(page[i].page)
+			page = blocksIn(n.T, place)
 			i--
 		default:
 			n.Fatalf("%s: %v", page[i], err)
@@ -161,7 +182,19 @@ func (n *network) do(b block) error {
 // follow does what a comment asks for, where readers are sent to another page or told of a disaster.
 func (n *network) follow(b block) error {
 	n.Helper()
+	what, on, _ := strings.Cut(strings.Join(b.args, " "), " on ")
 	switch b.do {
+	case "download":
+		for _, name := range strings.Fields(on) {
+			if err := n.download(what, n.machine(name)); err != nil {
+				return err
+			}
+		}
+		return nil
+	case "catch-up":
+		return n.repeat(slices.DeleteFunc(slices.Clone(n.done), func(step block) bool {
+			return len(step.on) != 3 || !slices.ContainsFunc(strings.Fields(what), step.in)
+		}), on)
 	case "unplug":
 		for _, name := range b.args {
 			if err := n.machine(name).Unplug(); err != nil {
@@ -171,46 +204,60 @@ func (n *network) follow(b block) error {
 		}
 		return nil
 	case "again": // again PAGE on MACHINE…, or again PAGE NUMBER on MACHINE… for its first steps
-		page, on, _ := strings.Cut(strings.Join(b.args, " "), " on ")
-		page, some, _ := strings.Cut(page, " ")
+		page, some, _ := strings.Cut(what, " ")
 		steps := 3
 		if some != "" {
 			steps, _ = strconv.Atoi(some)
 		}
-		for _, step := range manualPages(n.T)[page][:steps] {
-			if len(step.on) != 3 {
-				return fmt.Errorf("%s isn't a step for all machines", step)
-			}
-			step.on = strings.Fields(on)
-			if err := n.run(step); err != nil {
-				return err
-			}
-		}
-		return nil
+		return n.repeat(blocksIn(n.T, page)[:steps], on)
 	default:
 		return fmt.Errorf("what does %q mean?", b.do)
 	}
+}
+
+// repeat does steps that are for all members on other machines.
+func (n *network) repeat(steps []block, on string) error {
+	n.Helper()
+	for _, step := range steps {
+		if len(step.on) != 3 {
+			return fmt.Errorf("%s isn't a step for all machines", step)
+		}
+		step.on = strings.Fields(on)
+		if err := n.run(step); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (n *network) run(b block) error {
 	n.Helper()
 	for _, name := range b.on {
 		m := n.machine(name)
-		ctx, cancel := context.WithTimeout(n.ctx, time.Minute)
-		said, err := m.Run(ctx, b.text)
-		for err = b.judge(said, err); err != nil && b.till && ctx.Err() == nil; err = b.judge(said, err) {
-			select {
-			case <-ctx.Done():
-			case <-time.After(300 * time.Millisecond):
-			}
-			said, err = m.Run(ctx, b.text)
-		}
-		cancel()
+		said, err := n.try(m, b)
 		if err != nil {
 			return fmt.Errorf("on %s: %w\n%s\nsaid:\n%s\n%s", name, err, b.text, said, n.explain(m))
 		}
 	}
 	return nil
+}
+
+// try runs a script, and for a minute again and again if the block allows that. The last try has its time to end, so
+// that it says what is wrong.
+func (n *network) try(m *machines.Machine, b block) (string, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Minute)
+	defer cancel()
+	tick := time.NewTicker(500 * time.Millisecond)
+	defer tick.Stop()
+	for begun := time.Now(); ; <-tick.C {
+		said, err := m.Run(ctx, b.text)
+		if *show {
+			fmt.Printf("%s on %s (error: %v):\n%s", b, m.Name, err, said)
+		}
+		if err = b.judge(said, err); err == nil || !b.till || time.Since(begun) > time.Minute {
+			return said, err
+		}
+	}
 }
 
 func (b block) judge(said string, err error) error {
@@ -222,7 +269,7 @@ func (b block) judge(said string, err error) error {
 
 // explain is what the machine's agent has said last.
 func (n *network) explain(m *machines.Machine) string {
-	said, err := m.Run(context.WithoutCancel(n.ctx), "journalctl --no-pager -n 40 -o cat -u regent -u patroni -u etcd; tail -n 20 /var/lib/postgresql/*/*.regent/postgresql.log 2>/dev/null || true")
+	said, err := m.Run(context.WithoutCancel(n.ctx), "journalctl --no-pager -n 40 -o cat -u regent -u patroni -u etcd -u consul -u backup-shop; tail -n 20 /var/lib/postgresql/*/*.regent/postgresql.log 2>/dev/null || true")
 	return fmt.Sprintf("the agent of %s: %v\n%s", m.Name, err, said)
 }
 

@@ -1,14 +1,14 @@
 #!/bin/sh
-# Boots a machine: what is installed here, read-only, below changes of its own; then systemd as process 1.
+# Boots a machine: what is installed below SYSTEM, read-only, below changes of its own; then systemd as process 1.
 # It runs in namespaces that were made for it.
 #
-# usage: boot.sh FOLDER NAME ADDRESS HIDDEN…
+# usage: boot.sh SYSTEM FOLDER NAME ADDRESS HIDDEN…
 set -e
-folder=$1 name=$2 address=$3
-shift 3
+system=$1 folder=$2 name=$3 address=$4
+shift 4
 
 mkdir -p "$folder/changes" "$folder/work" "$folder/root"
-mount -t overlay overlay -o "lowerdir=/,upperdir=$folder/changes,workdir=$folder/work" "$folder/root"
+mount -t overlay overlay -o "lowerdir=$system,upperdir=$folder/changes,workdir=$folder/work" "$folder/root"
 cd "$folder/root"
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -25,12 +25,13 @@ ln -s /proc/self/fd dev/fd
 ln -s /proc/self/fd/0 dev/stdin
 ln -s /proc/self/fd/1 dev/stdout
 ln -s /proc/self/fd/2 dev/stderr
-# Without lists of packages apt is content with what is installed; there is nobody to ask.
+# Without lists of packages apt is content with what is installed; there is nobody to ask but a repository on its own disk.
+find etc/apt -path 'etc/apt/sources.list*' -type f ! -name own.list -delete
 for place in dev/shm run tmp var/lib/apt/lists; do mount -t tmpfs -o mode=1777 tmpfs "$place"; done
 chmod 755 run
 mkdir -p "${folder%/*}/share" srv/backup # what all machines of a site have in common, as by NFS
 mount --bind "${folder%/*}/share" srv/backup
-chown postgres:postgres srv/backup
+chmod 777 srv/backup # for PostgreSQL's user, who may not exist yet
 for place; do
 	if [ -d ".$place" ]; then mount -t tmpfs tmpfs ".$place"; fi # what lies in /tmp can't be seen anyway
 done
@@ -39,7 +40,7 @@ done
 # have enabled, and no cluster that Debian has made.
 rm -f etc/systemd/system/*.wants/*.service
 for unit in haproxy etcd patroni pgbouncer consul; do rm -f "etc/systemd/system/$unit.service"; done
-rm -rf etc/postgresql/*/main var/lib/postgresql/*/main etc/machine-id usr/sbin/policy-rc.d
+rm -rf etc/postgresql/*/main var/lib/postgresql/*/main var/lib/etcd etc/machine-id usr/sbin/policy-rc.d
 rm -f var/lib/man-db/auto-update # an index of all manual pages takes longer than the rest of an installation
 : >etc/machine-id
 echo "$name" >etc/hostname

@@ -29,6 +29,7 @@ var boot string
 // at the same time.
 type Site struct {
 	dir    string
+	system string
 	hidden []string
 	groups string // where cgroups are made
 	wire   *process
@@ -71,9 +72,9 @@ func unified() (string, error) {
 	return "", errors.New("machines of their own: no cgroup2 is mounted here")
 }
 
-// New makes a network in which dir, an empty folder, is where machines keep their changes. They don't see what is below
-// the hidden folders. The caller closes it.
-func New(ctx context.Context, dir string, hidden ...string) (*Site, error) {
+// New makes a network in which dir, an empty folder, is where machines keep their changes. They boot what is installed below
+// system, which is / for this machine's own, and don't see what is below the hidden folders. The caller closes it.
+func New(ctx context.Context, dir, system string, hidden ...string) (*Site, error) {
 	if err := Refused(); err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func New(ctx context.Context, dir string, hidden ...string) (*Site, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Site{dir: dir, hidden: hidden, groups: groups, wire: wire}
+	s := &Site{dir: dir, system: system, hidden: hidden, groups: groups, wire: wire}
 	if err := wait(ctx, 10*time.Second, func() error {
 		if !strings.Contains(wire.said(), "up") {
 			return fmt.Errorf("the network isn't up: %s", wire.said())
@@ -113,7 +114,7 @@ func (s *Site) Add(ctx context.Context, name, address string) (*Machine, error) 
 	}
 	s.own = append(s.own, m)
 	args := append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.group,
-		"unshare", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--fork", "--kill-child", "sh", script, folder, name, address}, s.hidden...)
+		"unshare", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--fork", "--kill-child", "sh", script, s.system, folder, name, address}, s.hidden...)
 	var err error
 	if m.held, err = hold(exec.Command("sh", args...)); err != nil { //nolint:gosec // our own script
 		return nil, fmt.Errorf("boot %s: %w", name, err)

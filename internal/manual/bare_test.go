@@ -1,0 +1,28 @@
+package manual
+
+import (
+	"flag"
+	"testing"
+)
+
+var bare = flag.String("bare", "", "machines boot a bare Debian 12, which is made in this folder (an absolute path) unless it is there, and stays")
+
+// system is the folder that machines boot from. As a rule it is this machine's root, where all is installed already: that
+// is quick, and hides a package that a page forgets, and what a package asks or starts when it is installed. A bare system
+// shows those. It has the manual's packages in a repository on its own disk.
+func system(t *testing.T) string {
+	t.Helper()
+	if *bare == "" {
+		return "/"
+	}
+	here(t, `test ! -e "$BARE/etc/apt/sources.list.d/own.list" || exit 0
+mkdir "$BARE"
+unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,apt-utils bookworm "$BARE"
+cp -r /etc/apt "$BARE/etc/" # where packages are had from here
+chroot "$BARE" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
+apt-get update
+apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages postgresql haproxy pgbouncer pgbackrest curl iproute2 iputils-arping
+apt-ftparchive packages . >Packages
+echo "deb [trusted=yes] file:/srv/packages ./" >/etc/apt/sources.list.d/own.list'`, "BARE="+*bare)
+	return *bare
+}
