@@ -37,11 +37,11 @@ scripts:
 
 overrides:
   deb:
-    depends: [adduser]
+    depends: [adduser, procps] # the units reload by /bin/kill
     recommends: [postgresql]
     suggests: [iproute2, iputils-arping]
   rpm:
-    depends: [shadow-utils]
+    depends: [shadow-utils, util-linux]
     recommends: [postgresql-server]
 
 deb:
