@@ -14,6 +14,7 @@ ETCD_LISTEN_CLIENT_URLS=http://$address:2379
 ETCD_ADVERTISE_CLIENT_URLS=http://$address:2379
 ETCD_INITIAL_CLUSTER=pg1=http://10.0.0.11:2380,pg2=http://10.0.0.12:2380,pg3=http://10.0.0.13:2380
 EOF
+install -d -o etcd -g etcd /var/lib/etcd
 systemctl start --no-block etcd
 mkdir -p /etc/patroni
 cat > /etc/patroni/config.yml <<EOF
