@@ -108,7 +108,7 @@ func Table() []Edge {
 		{RestartAccepted, []Phase{Leading, Following, Relaying}, Restarting,
 			"An operator asked for a restart of PostgreSQL."},
 		{ParametersOutgrown, []Phase{Following, Racing, Promoting, Relaying}, Restarting,
-			"The primary's parameters were raised beyond this standby's, whose replay stands still until PostgreSQL is restarted."},
+			"The standby needs a restart: the primary's parameters were raised beyond its own, or it has fetched copies of logical slots."},
 		{Restarted, []Phase{Restarting}, Leading,
 			"The restarted primary is up, under the lease it never gave up."},
 		{ReinitAccepted, []Phase{Joining, Starting, Following}, Rejoining,

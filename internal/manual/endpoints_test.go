@@ -60,6 +60,12 @@ var endpoints = []endpoint{
 	{route: "GET failsafe", does: "The members that a primary asks when the store is away, with their addresses.", answers: []answer{{200, "the members"}, {502, "failsafe mode is off"}}},
 	{route: "POST failsafe", does: "A primary without the store asks this member not to lead. For agents.", body: []field{{"name", "string", "the primary"}, {"conn_url", "string", "its PostgreSQL"}, {"api_url", "string", "its REST API"}},
 		answers: []answer{{200, "promised"}, {500, "refused"}, {502, "failsafe mode is off"}}},
+	{route: "GET pulse", does: "Heartbeats, four lines of JSON a second: this member's `name`, and the leader that it `misses`. For agents.",
+		answers: []answer{{200, "the stream"}, {503, "too many listen"}}},
+	{route: "POST demote-cluster", does: "Make this a standby cluster.", body: []field{{"…", "object", "the section `standby_cluster`"}},
+		answers: []answer{{202, "begun"}, {400, "it names nothing to follow"}, {412, "no leader, maintenance mode, or it is one already"}, {422, "a value can't be used"}}},
+	{route: "POST promote-cluster", does: "Promote the standby leader, which is the member to ask.", body: []field{{"ignore_remote", "boolean", "whatever the remote is and has"}},
+		answers: []answer{{202, "begun"}, {409, "the remote is a primary, or has more WAL"}, {412, "this is no standby leader, or maintenance mode is on"}}},
 	{route: "POST dcs-target", does: "Which store this member's file names as the target of a move. For `regent dcs move`.", body: []field{{"key", "string", "with which the answer is keyed"}},
 		answers: []answer{{200, "the target"}, {400, "no key"}}},
 }
