@@ -28,7 +28,7 @@ func TestComparisonTable(t *testing.T) {
 // Each fault is known by its name, which --only takes.
 func TestComparedFaultsAreNamed(t *testing.T) {
 	seen := map[string]bool{}
-	for _, f := range bouts() {
+	for _, f := range (CompareOptions{}).bouts() {
 		if f.Name == "" || seen[f.Name] || !f.MayLose {
 			t.Errorf("fault %q: without a name, named twice, or judged", f.Name)
 		}

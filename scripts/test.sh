@@ -15,7 +15,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly P=${P:-2}
 # Tests of real clusters wait most of the time, for a lease to end or a server to start, and watch the clock.
-readonly LIVE=${LIVE:-2}
+readonly LIVE=${LIVE:-3}
 # The section unit has nothing that race and live haven't.
 readonly all_sections=(setup build lint architecture generated race live versions)
 started=$SECONDS
@@ -160,8 +160,9 @@ section_race() {
 	wait "$long" || code=1
 	return "$code"
 }
-# Those that take longest begin first, so that none is left alone at the end.
-readonly LONG=(./internal/interop ./chaos/live ./internal/manual ./internal/sandbox/hosts ./internal/stores ./pgmgr ./chaos/walk ./dcs/consul ./chaos ./internal/ctl/livetest ./internal/demo ./pgmgr/keeper ./dcs/etcd3)
+# Those that take longest begin first, so that none is left alone at the end. Beside the failure table, whose judge needs a
+# processor, come those that wait most.
+readonly LONG=(./internal/interop ./chaos/live ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/stores ./internal/sandbox/hosts ./internal/manual ./chaos/walk ./internal/ctl/livetest ./pgmgr ./chaos ./internal/clients ./internal/demo ./fsm)
 section_live() {
 	local -a packages
 	mapfile -t packages < <(go list "${LONG[@]}"; go list ./... | grep -vxF "$(go list "${RACED[@]}" "${LONG[@]}")")

@@ -50,7 +50,7 @@ func TestBootstrapDCSBindsNewClustersOnly(t *testing.T) {
 		t.Errorf("no store, and data: %v", err)
 	}
 	// Other mistakes forbid the start of any, and where there is none nobody is asked.
-	if _, _, err := settled(load("citus: {group: 0}\nbootstrap: {dcs: {slots: {a: {type: physical}}}}\n"), answers(true, nil)); err == nil {
+	if _, _, err := settled(load("citus: {group: 0}\nbootstrap: {dcs: {synchronous_mode: some}}\n"), answers(true, nil)); err == nil {
 		t.Error("an agent started with `citus:`")
 	}
 	asked := func(context.Context, *config.Config) (bool, error) { t.Error("the store was asked"); return false, nil }
