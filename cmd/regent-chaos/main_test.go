@@ -25,7 +25,7 @@ func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {
 	cmd := exec.Command(pgtest.Binary(t, "regent-chaos"), "soak", "--minutes", "5", "--only", "change of /config")
 	cmd.Env = append(os.Environ(), "TMPDIR="+work)
 	cmd.WaitDelay = 10 * time.Second
-	out := &untilText{text: "lost 0", seen: make(chan struct{})}
+	out := &untilCounted{seen: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -68,18 +68,17 @@ func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {
 	}
 }
 
-// untilText collects output and announces a text. It is written by one goroutine, and read
+// untilCounted collects output and announces that a strike has counted, which shows when the next is told. It is written by one goroutine, and read
 // after that has ended.
-type untilText struct {
-	text string
+type untilCounted struct {
 	seen chan struct{}
 	all  []byte
 	said bool
 }
 
-func (u *untilText) Write(p []byte) (int, error) {
+func (u *untilCounted) Write(p []byte) (int, error) {
 	u.all = append(u.all, p...)
-	if !u.said && strings.Contains(string(u.all), u.text) {
+	if text := string(u.all); !u.said && strings.Count(text, "lost 0")-strings.Count(text, "doesn't count") > 1 {
 		u.said = true
 		close(u.seen)
 	}

@@ -30,7 +30,7 @@ func (d Dynamic) PermanentSlots() (slots []events.PermanentSlot, unclear []event
 		return nil, []events.SlotMatch{{}}
 	}
 	cluster := "primary"
-	if followsRemote(d.root.get("standby_cluster")) {
+	if followsRemote(d.root) {
 		cluster = "standby"
 	}
 	for _, e := range all.keys {
