@@ -22,7 +22,7 @@ func absorb(e *effects) {
 		e.order(RefreshView{})
 		e.NextTick = e.Now
 		e.staleRace()
-		e.Takeover.Heard = nil
+		e.stalePulses()
 	case events.JournalDegraded:
 		e.Journal = ev.Why
 	case events.ShutdownRequested:

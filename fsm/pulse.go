@@ -14,6 +14,8 @@ import (
 type Heard struct {
 	Last  events.PulseChanged `json:"last"`
 	Since events.Instant      `json:"since,omitempty"`
+	// Once: it has been heard. Else it may stream well from behind a firewall.
+	Once bool `json:"once,omitempty"`
 }
 
 // Listens are the members whose pulse is wanted: all by whom the sync key names, the leader's by the others.
@@ -49,10 +51,11 @@ func (s *State) Misses() events.NodeName {
 
 // absorbPulse counts a silence from what the sensor vouches for, not from the last heartbeat: it may be this member that stood still.
 func (s *State) absorbPulse(ev events.PulseChanged) {
-	h := Heard{Last: ev, Since: s.Hears(ev.Member).Since}
+	h := s.Hears(ev.Member)
+	h.Last = ev
 	switch {
 	case ev.Pulse != events.PulseSilent && ev.Pulse != events.PulseGone:
-		h.Since = 0
+		h.Since, h.Once = 0, true
 	case h.Since != 0:
 	case ev.Pulse == events.PulseSilent:
 		h.Since = s.Now.Add(-events.PulseLate)
@@ -86,6 +89,19 @@ func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeN
 		}
 	}
 	return out
+}
+
+// fallenSilent are the standbys that a leader lets go, before they may take over: a broken link is to cost no leader.
+func (s *State) fallenSilent() []events.NodeName {
+	return slices.DeleteFunc(s.unheard(s.Now, s.Settings.TakeoverAfter/2), func(n events.NodeName) bool { return !s.Hears(n).Once })
+}
+
+// stalePulses: after a freeze nobody has been silent for any time.
+func (s *State) stalePulses() {
+	s.Takeover.Heard = slices.Clone(s.Takeover.Heard)
+	for i, h := range s.Takeover.Heard {
+		s.Takeover.Heard[i] = Heard{Last: events.PulseChanged{Member: h.Last.Member}, Once: h.Once}
+	}
 }
 
 // CutOff reports that this leader may have been replaced without knowing: standbys that can do so have been silent for as long as

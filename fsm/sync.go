@@ -168,7 +168,7 @@ func (s *State) quorum() *quorum.Situation {
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
 		// A Patroni's vote is no promise (S31), so beside one each commit waits for all who are named.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
-		Silent: s.unheard(s.Now, s.Settings.TakeoverAfter/2), // before they may take over: a broken link costs no leader
+		Silent: s.fallenSilent(),
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

@@ -65,7 +65,8 @@ func (s *State) reviewVote() {
 	}
 	leader, _ := s.view().Member(s.leader().Name)
 	up, known := leader.Upstream()
-	if s.Vote.Sync != s.view().Sync.Version || s.Vote.Stage == voteAssumed && known && s.pg().ConfiguredUpstream == up.Addr() {
+	off := !s.Settings.Sync && s.view().Sync.Leader == "" // a key that the store had forgotten gets no version then
+	if off || s.Vote.Sync != s.view().Sync.Version || s.Vote.Stage == voteAssumed && known && s.pg().ConfiguredUpstream == up.Addr() {
 		s.Vote = Vote{}
 	}
 }

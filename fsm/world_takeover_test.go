@@ -290,3 +290,17 @@ func TestARaceBacksOffWhileWALArrives(t *testing.T) {
 		w.fail("a stream that has ended is waited for")
 	}
 }
+
+func TestAStandbyBehindAFirewallIsWaitedFor(t *testing.T) {
+	w := syncWorld(t, 1, 2, modes{}, "30s", 3*time.Second)
+	leader := w.primary()
+	w.nodes[1-leader.index].slandered = true
+	if !w.run(2*time.Second, func() bool { return !w.inSync() }) {
+		w.fail("a standby that has fallen silent isn't let go")
+	}
+	leader.kill()
+	leader.start()
+	if w.run(10*time.Second, nil); !w.inSync() {
+		w.fail("commits don't wait for a standby that streams, and was never heard")
+	}
+}

@@ -130,7 +130,7 @@ has_haproxy() { command -v haproxy >/dev/null; }
 has_pgbouncer() { command -v pgbouncer >/dev/null; }
 
 # has_system: what machines of their own are booted with and asked by.
-has_system() { [[ -x /lib/systemd/systemd ]] && command -v curl >/dev/null && command -v nsenter >/dev/null; }
+has_system() { [[ -x /lib/systemd/systemd ]] && command -v curl >/dev/null && command -v nsenter >/dev/null && [[ -x /bin/kill ]]; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null; }
 
@@ -147,7 +147,7 @@ readonly servers=(
 	'has_pgbouncer|pgbouncer|PgBouncer, which the manual puts before a cluster'
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
-	'has_system|systemd curl util-linux|systemd, curl or nsenter, for machines on which the manual is followed'
+	'has_system|systemd curl util-linux procps|systemd, curl, nsenter or kill, for machines on which the manual is followed'
 	'has_rpm2cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which a package is looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )

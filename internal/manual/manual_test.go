@@ -26,6 +26,7 @@ var tours = []string{
 	"install disaster",
 	"install stores#install-etcd stores#move-a-running-cluster-to-another-store",
 	"stores#two-machines-and-a-witness",
+	"install synchronous slots",
 }
 
 // long are the other tests that take as long as a tour.

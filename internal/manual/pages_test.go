@@ -42,11 +42,13 @@ func TestEverythingIsFollowed(t *testing.T) {
 	}
 }
 
-// The manual can be read in an evening.
+// The manual can be read in an evening, and so can the developers' pages.
 func TestTheManualIsShort(t *testing.T) {
-	size, err := strconv.Atoi(strings.TrimSpace(here(t, "cat docs/*.md docs/examples/* | wc -c")))
-	if err != nil || size >= 100_000 {
-		t.Errorf("the manual has %d bytes, and is to stay under 100 KB: %v", size, err)
+	for _, files := range []string{"docs/*.md docs/examples/*", "$(grep -rL '^<!-- Generated' docs/dev)"} {
+		size, err := strconv.Atoi(strings.TrimSpace(here(t, "cat "+files+" | wc -c")))
+		if err != nil || size >= 100_000 {
+			t.Errorf("%s have %d bytes, and are to stay under 100 KB: %v", files, size, err)
+		}
 	}
 }
 
