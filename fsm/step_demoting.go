@@ -167,7 +167,7 @@ func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 	case HandOver{}.Kind():
 		e.outcomeMove(ev)
 	case ReleaseLeader{}.Kind():
-		if done {
+		if done || ev.Class == events.Refused { // by an attempt whose answer was lost, perhaps
 			e.released(ev)
 		}
 	case Stop{}.Kind():

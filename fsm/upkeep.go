@@ -233,7 +233,7 @@ func (e *effects) keepLooking() {
 		if e.syncSeeks() || e.backsOff() {
 			most = syncLook
 		}
-		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, e.phaseAge()/8), most))
+		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))
 	}
 }
 

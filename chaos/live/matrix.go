@@ -33,7 +33,7 @@ var matrixFaults = []matrixFault{
 	{"killed", "the primary's node is killed", "do kill node of primary; " + replaced + "do start agent of primary; " + rejoins + early + mayLose},
 	{"frozen", "the primary's node is frozen, and thawed", "do freeze node of primary; " + replaced + "do thaw node of primary; " + rejoins + early + mayLose},
 	{"no-store", "the primary is cut off from the store", "do cut primary from store; " + replaced + "do heal primary; " + rejoins + "expect timeline has grown"},
-	{"no-standbys", "the primary is cut off from its standbys", "do cut primary from peers; " +
+	{"no-standbys", "the primary is cut off from its standbys (which are the embedded store: see the next)", "stores etcd3 consul; do cut primary from peers; " +
 		"strict: expect no write is acknowledged for 4s; async one two quorum: do wait 4s; " +
 		"async one two quorum: wait for writes are acknowledged within 5s; do heal primary; " + stays},
 	{"alone", "the primary is cut off from both", "do cut primary from everything; " + replaced + "wait for primary answers 503 at /primary within 2s; do heal primary; " +
@@ -79,7 +79,7 @@ func (r Report) markdownModes(w io.Writer) error {
 		"Each fault in each mode, on three members, judged like the rows of [the failure table](failure-table.md). "+
 		"`regent-chaos live --modes --row killed-quorum --store etcd3` replays one.\n\n")
 	r.markdownMethod(w)
-	tell(w, "The outage is the longest time for which writes were blocked; the writer gives a silent host a second before it tries the next. "+
+	tell(w, "The outage is the longest time for which writes were blocked; the writer gives a silent host 2 s before it tries the next. "+
 		"A cell that isn't marked **broken** or **not run** was kept. A primary that ran on after a takeover acknowledged nothing.\n\n")
 	for _, mode := range matrixModes[1:] {
 		tell(w, "* %s: `%s`\n", mode[0], mode[1])

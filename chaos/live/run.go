@@ -227,6 +227,7 @@ func (r *run) play(ctx context.Context) {
 func (r *run) startLists() {
 	c, a := r.lab.cluster, r.lab.arena
 	r.lists = workload.NewLists(workload.ListsConfig{DSN: c.DSN(), Nodes: c.PortNames(), Members: c.Targets(), Origin: a.Origin})
+	_ = r.look(r.over, r.lists.Prepare)           // else Run goes on trying
 	r.work.Go(func() { _ = r.lists.Run(r.over) }) // it ends with the story, and has no other error
 }
 

@@ -80,7 +80,8 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
 		case Has(s.Silent, m.Name):
 			not = append(not, "nothing is heard of "+string(m.Name))
-		case s.Any && m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name): // votes compare positions on one timeline
+		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):
+			// One that went on beyond the fork streams for moments too, and confirms positions of another history.
 			not = append(not, string(m.Name)+" has not come to our timeline yet")
 		case m.Tags.NoSync:
 			not = append(not, string(m.Name)+" is tagged nosync")

@@ -19,7 +19,7 @@ func TestWhomCommitsWaitFor(t *testing.T) {
 		"nofailover":              {func(s *Situation) { s.Members[0].Tags.NoFailover = true }, "2 (b,c)", "ANY 2 (b,c)"},
 		"nofailover, and needed":  {func(s *Situation) { s.Members[0].Tags.NoFailover, s.Silent = true, names[2:] }, "2 (a,b)", "ANY 2 (a,b)"},
 		"maximum_lag_on_syncnode": {func(s *Situation) { s.MaxLag = 5 }, "a", "ANY 1 (a)"},
-		"another timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "2 (a,b)", "ANY 2 (b,c)"},
+		"another timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "2 (b,c)", "ANY 2 (b,c)"},
 		"nobody":                  {func(s *Situation) { s.Silent = names }, "", ""},
 		"nobody, strict":          {func(s *Situation) { s.Silent, s.Strict = names, true }, events.SyncHolder, events.SyncHolder},
 	} {

@@ -68,7 +68,7 @@ func (l *Lists) keyAt(at time.Duration) int64 {
 // Run makes the table as soon as there is a primary, and works until ctx ends. It returns nil
 // when ctx ended it.
 func (l *Lists) Run(ctx context.Context) error {
-	for l.prepare(ctx) != nil && pause(ctx, retryPause) {
+	for l.Prepare(ctx) != nil && pause(ctx, retryPause) {
 	}
 	var clients sync.WaitGroup
 	for i := range listWriters {
@@ -117,8 +117,8 @@ func (l *Lists) connect(ctx context.Context, dsn string) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// prepare makes the table.
-func (l *Lists) prepare(ctx context.Context) error {
+// Prepare makes the table.
+func (l *Lists) Prepare(ctx context.Context) error {
 	conn, err := l.connect(ctx, l.cfg.DSN)
 	if err != nil {
 		return err
