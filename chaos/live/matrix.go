@@ -80,7 +80,8 @@ func (r Report) markdownModes(w io.Writer) error {
 		"`regent-chaos live --modes --row killed-quorum --store etcd3` replays one.\n\n")
 	r.markdownMethod(w)
 	tell(w, "The outage is the longest time for which writes were blocked; the writer gives a silent host 2 s before it tries the next. "+
-		"A cell that isn't marked **broken** or **not run** was kept. A primary that ran on after a takeover acknowledged nothing.\n\n")
+		"A cell that isn't marked **broken** or **not run** was kept. A primary that ran on after a takeover acknowledged nothing; "+
+		"the writer isn't cut off from it, and stays there if it comes first among its hosts.\n\n")
 	for _, mode := range matrixModes[1:] {
 		tell(w, "* %s: `%s`\n", mode[0], mode[1])
 	}
