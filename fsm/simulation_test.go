@@ -68,13 +68,18 @@ func (w *world) heals() bool {
 var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds (make sim)")
 
 // chosenSeeds are that many, or as many as the flag says.
-func chosenSeeds(seeds int) []int {
+func chosenSeeds(seeds int, rare ...int) []int {
 	if *seedsAsked > 0 {
 		seeds = *seedsAsked
 	}
 	out := make([]int, seeds)
 	for i := range out {
 		out[i] = i
+	}
+	for _, seed := range rare { // worlds with what few others have
+		if seed >= seeds {
+			out = append(out, seed)
+		}
 	}
 	return out
 }

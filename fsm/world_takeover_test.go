@@ -193,7 +193,7 @@ func (w *world) weather() {
 }
 
 func TestNothingAcknowledgedIsLostWithAQuorum(t *testing.T) {
-	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()], 985) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 20000+seed, 3+seed%2, modes{count: 1 + seed%4/3, quorum: true}, "2s", 0)
 			w.strict = seed%5 == 4
