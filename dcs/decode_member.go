@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"sort"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -30,6 +31,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.Barred, m.Orphan = doc.get(fieldBarred).str(), events.NodeName(doc.get(fieldOrphan).str())
 		m.Move, m.GivenUp = doc.get(fieldMemberMove).str(), doc.get(fieldGivenUp).str()
 		m.StuckSlots = doc.get(fieldStuckSlots).str()
+		m.Outage, _ = time.ParseDuration(doc.get(fieldOutage).str()) // unreadable: none
 		m.Stranded = doc.get(fieldStranded).str()
 		m.StandbyCluster = doc.get(fieldCluster).str() == "standby"
 		m.Unfit, m.Unfenced = doc.get(fieldUnfit).str(), doc.get(fieldUnfenced).str()

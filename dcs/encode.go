@@ -5,6 +5,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -49,6 +50,8 @@ type MemberData struct {
 	Orphan events.NodeName
 	// GivenUp is what the member lost by rejoining.
 	GivenUp string
+	// Outage is what clients saw when the member took over.
+	Outage time.Duration
 	// StuckSlots are logical slots that hold WAL on a standby for nobody.
 	StuckSlots string
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
@@ -102,6 +105,9 @@ func EncodeMember(m MemberData) []byte {
 	withText(v, fieldOrphan, string(m.Orphan))
 	withText(v, fieldGivenUp, m.GivenUp)
 	withText(v, fieldStuckSlots, m.StuckSlots)
+	if m.Outage > 0 {
+		withText(v, fieldOutage, m.Outage.String())
+	}
 	withText(v, fieldStranded, m.Stranded)
 	if m.StandbyCluster {
 		withText(v, fieldCluster, "standby")
@@ -124,6 +130,7 @@ const (
 	fieldOrphan     = "regent_orphan"
 	fieldGivenUp    = "regent_given_up"
 	fieldStuckSlots = "regent_stuck_slots"
+	fieldOutage     = "regent_outage"
 	fieldStranded   = "regent_stranded"
 	fieldCluster    = "regent_cluster"
 )

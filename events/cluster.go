@@ -110,6 +110,8 @@ type Member struct {
 	Unfenced string `json:"unfenced,omitempty"`
 	// GivenUp is what the member lost by rejoining, in a sentence; empty: nothing that its agent knows of.
 	GivenUp string `json:"given_up,omitempty"`
+	// Outage is what clients saw when this member took over from another one; 0: it hasn't, or doesn't know yet.
+	Outage time.Duration `json:"outage,omitempty"`
 	// StuckSlots are the logical slots that hold WAL on this standby for nobody, separated by commas.
 	StuckSlots string `json:"stuck_slots,omitempty"`
 	// Stranded is why a replica doesn't stream, when waiting doesn't help; empty: it does, or may.

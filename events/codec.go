@@ -46,6 +46,7 @@ const (
 	KindRestartRequested     Kind = "RestartRequested"
 	KindRestartWithdrawn     Kind = "RestartWithdrawn"
 	KindLeaderRequestRefused Kind = "LeaderRequestRefused"
+	KindOutageMeasured       Kind = "OutageMeasured"
 	KindReinitRequested      Kind = "ReinitRequested"
 	KindPauseChanged         Kind = "PauseChanged"
 	KindConfigChanged        Kind = "ConfigChanged"
@@ -90,6 +91,7 @@ func Kinds() []Kind {
 		KindRestartRequested,
 		KindRestartWithdrawn,
 		KindLeaderRequestRefused,
+		KindOutageMeasured,
 		KindReinitRequested,
 		KindPauseChanged,
 		KindConfigChanged,
@@ -203,6 +205,9 @@ func (RestartWithdrawn) Kind() Kind { return KindRestartWithdrawn }
 func (LeaderRequestRefused) Kind() Kind { return KindLeaderRequestRefused }
 
 // Kind implements Event.
+func (OutageMeasured) Kind() Kind { return KindOutageMeasured }
+
+// Kind implements Event.
 func (ReinitRequested) Kind() Kind { return KindReinitRequested }
 
 // Kind implements Event.
@@ -249,6 +254,7 @@ func (FailoverRequested) sealed()    {}
 func (RestartRequested) sealed()     {}
 func (RestartWithdrawn) sealed()     {}
 func (LeaderRequestRefused) sealed() {}
+func (OutageMeasured) sealed()       {}
 func (ReinitRequested) sealed()      {}
 func (PauseChanged) sealed()         {}
 func (ConfigChanged) sealed()        {}
@@ -351,6 +357,8 @@ func unmarshalRequest(k Kind, b []byte) (Event, error) {
 		return decode[RestartWithdrawn](b)
 	case KindLeaderRequestRefused:
 		return decode[LeaderRequestRefused](b)
+	case KindOutageMeasured:
+		return decode[OutageMeasured](b)
 	case KindReinitRequested:
 		return decode[ReinitRequested](b)
 	default:

@@ -92,3 +92,15 @@ const (
 	// Unknown: it may have taken effect. Observe before anything else.
 	Unknown Class = "unknown"
 )
+
+// Size writes a number of bytes for people, in PostgreSQL's units.
+func Size(n int64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	size, units := float64(n)/1024, []string{"kB", "MB", "GB", "TB"}
+	for ; size >= 1024 && len(units) > 1; units = units[1:] {
+		size /= 1024
+	}
+	return fmt.Sprintf("%.1f %s", size, units[0])
+}

@@ -63,6 +63,8 @@ func absorb(e *effects) {
 	case events.SwitchoverRequested, events.FailoverRequested, events.RestartRequested,
 		events.RestartWithdrawn, events.ReinitRequested:
 		absorbRequest(e)
+	case events.OutageMeasured:
+		e.absorbOutage(ev)
 	case events.LeaderRequestRefused: // it is in the journal, which is all
 	case events.PauseChanged:
 		set := e.Settings

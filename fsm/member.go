@@ -24,7 +24,7 @@ func (s *State) Member() events.Member {
 		m.GivenUp = g.String()
 	}
 	m.Takeover = s.takesPart()
-	m.StuckSlots = s.StuckSlots()
+	m.StuckSlots, m.Outage = s.StuckSlots(), s.Holder.Outage
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
 	}
@@ -97,5 +97,12 @@ func (s *State) Role() string {
 		return "primary"
 	default:
 		return "replica"
+	}
+}
+
+// absorbOutage keeps the figure for the member's key, by which all members tell the same.
+func (s *State) absorbOutage(ev events.OutageMeasured) {
+	if s.holds() && ev.From != s.Self {
+		s.Holder.Outage = ev.Length()
 	}
 }

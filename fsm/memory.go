@@ -116,8 +116,8 @@ func (m Memory) begun(sameBoot, sameStore bool) Memory {
 	return m
 }
 
-// peers are whom a race asks: those that the store knows, and those that it has forgotten.
-func (s *State) peers() []events.Member {
+// Peers are whom a race asks: those that the store knows, and those that it has forgotten.
+func (s *State) Peers() []events.Member {
 	var out []events.Member
 	for _, list := range [][]events.Member{s.view().Members, s.Memory.Members, s.Memory.Departed} {
 		for _, m := range list {
@@ -132,7 +132,7 @@ func (s *State) peers() []events.Member {
 
 // peer is one of them, by its name.
 func (s *State) peer(n events.NodeName) (events.Member, bool) {
-	for _, m := range s.peers() {
+	for _, m := range s.Peers() {
 		if m.Name == n {
 			return m, true
 		}

@@ -172,6 +172,8 @@ type Lease struct {
 type Holder struct {
 	Revision events.Revision `json:"revision,omitempty"`
 	Since    events.Instant  `json:"since,omitempty"`
+	// Outage is what clients saw of the change to this leader.
+	Outage time.Duration `json:"outage,omitempty"`
 	// Lost tells why the leadership ended last.
 	Lost events.LossCause `json:"lost,omitempty"`
 }

@@ -22,7 +22,7 @@ func stayRule() rule {
 			}
 			if e.Race.Probe.Zero() || !e.InFlight(ProbePeers{}) && !e.returning() && e.Now >= e.Race.RetryAt {
 				e.Race.Peers, e.Race.RetryAt = nil, e.Now.Add(raceRetry)
-				e.Race.Probe = e.order(ProbePeers{Peers: addresses(e.peers()), Timeout: probeTimeout})
+				e.Race.Probe = e.order(ProbePeers{Peers: addresses(e.Peers()), Timeout: probeTimeout})
 			}
 		},
 		status: func(s *State) string {
@@ -46,7 +46,7 @@ func (s *State) stays() (bool, string) {
 		return false, "nobody asked the agent to end"
 	case s.Settings.Pause || !s.primaryUp() || !s.believes():
 		return false, "there is no primary to hand over from"
-	case len(s.peers()) == 0:
+	case len(s.Peers()) == 0:
 		return false, "there is no other member"
 	case s.Now >= s.stayEnd():
 		return false, "nobody came back within stop_wait"

@@ -213,7 +213,7 @@ func (e *effects) probe() {
 	if !e.lasted() && !e.complete() {
 		timeout = patientProbe // it will not lead without an answer, or a longer wait
 	}
-	peers := slices.DeleteFunc(addresses(e.peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
+	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
 		addr := PeerAddr{Name: left.Name, APIURL: left.APIURL}
 		if up, ok := left.Upstream(); ok {

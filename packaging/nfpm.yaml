@@ -22,6 +22,7 @@ contents:
   - {src: docs/examples/regent.service, dst: /usr/lib/systemd/system/regent.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-witness.service, dst: /usr/lib/systemd/system/regent-witness.service, file_info: {mode: 0644}}
   - {src: docs/examples, dst: /usr/share/doc/regent/examples, type: tree}
+  - {src: packaging/monitoring, dst: /usr/share/regent/monitoring, type: tree}
   - {src: docs/*.md, dst: /usr/share/doc/regent/}
   - {src: docs/reference, dst: /usr/share/doc/regent/reference, type: tree}
   - {src: LICENSE, dst: /usr/share/doc/regent/copyright, file_info: {mode: 0644}}

@@ -149,7 +149,10 @@ func (m *Manager) basebackup(ctx context.Context, cfg Config, up events.Upstream
 		args = append(args, "--waldir="+wal)
 	}
 	args = append(args, "--label="+label)
-	_, err = m.run(ctx, tool{name: "pg_basebackup", args: args, env: login.env, writes: true})
+	if !slices.Contains(args, "--no-estimate-size") {
+		args = append(args, "--progress")
+	}
+	_, err = m.run(ctx, tool{name: "pg_basebackup", args: args, env: login.env, writes: true, reports: "clone"})
 	return err
 }
 

@@ -105,7 +105,9 @@ func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error 
 func (m *Manager) copyByMethod(ctx context.Context, cfg Config, method Method, c copying) error {
 	defer m.seclude()()
 	var login toolLogin
+	var size int64
 	if c.upstream.Name != "" {
+		size = cfg.sizeAt(ctx, c.upstream)
 		var err error
 		if login, err = m.toolLogin(ctx, verbClone, c.upstream, cfg.Replication); err != nil {
 			return err
@@ -116,5 +118,6 @@ func (m *Manager) copyByMethod(ctx context.Context, cfg Config, method Method, c
 	if !method.NoParams {
 		args = append(args[:len(args):len(args)], "--scope="+cfg.Scope, "--role=replica", "--datadir="+cfg.DataDir, "--connstring="+login.conninfo)
 	}
+	defer m.weigh(ctx, size)()
 	return m.runMethod(ctx, method, args, login.env)
 }

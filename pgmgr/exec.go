@@ -41,6 +41,8 @@ type tool struct {
 	writes bool
 	// commands: it runs commands of the operator's, which may outlive it. They are found by the method's lock.
 	commands bool
+	// reports is what its progress is called; empty: it tells none.
+	reports string
 	// log is told what it prints as well; nil: nobody.
 	log io.Writer
 }
@@ -58,6 +60,10 @@ func (m *Manager) run(ctx context.Context, t tool) (string, error) {
 	cmd.Stdin, cmd.Stdout = t.stdin, io.Writer(out)
 	if t.log != nil {
 		cmd.Stdout = io.MultiWriter(out, t.log)
+	}
+	if t.reports != "" {
+		defer m.gauge.begin(t.reports)()
+		cmd.Stdout = &reports{gauge: &m.gauge, rest: cmd.Stdout}
 	}
 	cmd.Stderr = cmd.Stdout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}

@@ -68,6 +68,7 @@ type Manager struct {
 	monitor monitor
 	control controlCache
 	version versionCache
+	gauge   gauge
 }
 
 // New returns a Manager. It touches neither disk nor network, except that it

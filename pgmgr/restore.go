@@ -29,7 +29,9 @@ func (m *Manager) fillByMethod(ctx context.Context, cfg Config) (recovery map[st
 	if !method.NoParams {
 		args = []string{"--scope=" + cfg.Scope, "--datadir=" + cfg.DataDir}
 	}
-	if err := m.runMethod(ctx, method, append(args, method.Args...), nil); err != nil {
+	end := m.weigh(ctx, 0)
+	err = m.runMethod(ctx, method, append(args, method.Args...), nil)
+	if end(); err != nil {
 		return nil, err
 	}
 	m.forgetControl()

@@ -113,6 +113,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool) error {
 	if err := m.mark(verbRewind); err != nil {
 		return err
 	}
+	rewind.args, rewind.reports = append(rewind.args, "--progress"), op
 	_, err = m.run(ctx, rewind)
 	m.forgetControl()
 	switch {

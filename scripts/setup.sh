@@ -134,6 +134,10 @@ has_system() { [[ -x /lib/systemd/systemd ]] && command -v curl >/dev/null && co
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null; }
 
+has_browser() { command -v chromium >/dev/null && command -v chromedriver >/dev/null; }
+
+has_prometheus() { command -v prometheus >/dev/null && command -v promtool >/dev/null; }
+
 has_rpm2cpio() { command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 
 # has_address_tools: ip and arping, by which docs/examples/vip.sh moves an address.
@@ -148,6 +152,8 @@ readonly servers=(
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
 	'has_system|systemd curl util-linux procps|systemd, curl, nsenter or kill, for machines on which the manual is followed'
+	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
+	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
 	'has_rpm2cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which a package is looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )

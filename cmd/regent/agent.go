@@ -23,6 +23,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent"
 	"github.com/pgregent/regent/internal/api"
+	"github.com/pgregent/regent/internal/chronicle"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl"
 	"github.com/pgregent/regent/internal/logging"
@@ -374,14 +375,14 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		d.log.Warn("the service manager isn't told how the agent is doing", "err", err)
 	}
 	service := systemd.NewService(notifier, d.log)
-	meter := metrics.New(version, d.journal)
+	meter, book := metrics.New(version, d.journal), chronicle.Open(d.journal.Dir())
 	twin := &twinCheck{name: d.local.Name, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client, upgrade: d.upgrade, fits: d.canKeep}
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat, Settings: d.settings,
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log,
 		Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, service}, Beat: service.Beat, BeatEvery: service.Every(),
+		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(),
 	})
 	asked, err := twin.early(ctx, signals)
 	if err != nil {
@@ -391,7 +392,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		d.log.Info("the agent was asked to end before it began; nothing was touched")
 		return a, nil
 	}
-	server, err := d.listen(a, meter)
+	server, err := d.listen(a, meter, book)
 	if err != nil {
 		return a, err
 	}
@@ -427,21 +428,23 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 // listeners hear of each step of the loop.
 type listeners struct {
 	meter   *metrics.Meter
+	book    *chronicle.Book
 	service *systemd.Service
 }
 
 // Stepped implements agent.Meter.
 func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 	l.meter.Stepped(s, took)
+	l.book.Stepped(s)
 	l.service.Stepped(s)
 }
 
 // listen makes the REST API.
-func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter) (*api.Server, error) {
+func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Book) (*api.Server, error) {
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat,
 		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: api.SettingsOf(d.local.REST), Log: d.log,
-		Journal: d.journal, Quiet: a.Quiet, AskRemote: d.pg.AskRemote,
+		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, AskRemote: d.pg.AskRemote,
 		Ask: func(ctx context.Context, id string, ev events.Event) (bool, string, error) {
 			ans, err := a.Ask(ctx, id, ev)
 			return ans.OK, ans.Text, err

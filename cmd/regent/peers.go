@@ -26,7 +26,7 @@ func newPeers(c config.Ctl, log *slog.Logger) *peers {
 	p := &peers{}
 	p.shown.Store(own)
 	p.Client = &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, // members close after each reply
+		DisableKeepAlives: true, // a refused connection tells at once that a member is gone
 		// Members' certificates are not verified between agents, as in Patroni: what
 		// is asked is public, and what decides is the store.
 		TLSClientConfig: &tls.Config{

@@ -100,6 +100,7 @@ type Agent struct {
 	callbacks callbacks
 	exit      *fsm.Exit
 	said      string // last status logged
+	signs     lifeSigns
 	config    configWatch
 	reload    atomic.Bool // the local configuration changed
 	// due is when what the loop is at had arrived; owned by the loop.

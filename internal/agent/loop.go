@@ -180,6 +180,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 		for _, o := range d.Actions {
 			a.carryOut(ctx, o)
 		}
+		a.measureOutage(ctx)
 		if !d.Fired() {
 			break
 		}

@@ -150,9 +150,12 @@ func (a *access) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 	return secured, nil
 }
 
-// check refuses a request that changes something, or returns nil: first by address,
+// check refuses a request that changes something, or returns nil: first by the page that sends it, by address,
 // then by certificate, then by credentials.
 func (a *access) check(ctx context.Context, r *request, members []events.Member) *reply {
+	if a.foreign(r, members) {
+		return inText(http.StatusForbidden, "a page of another site may change nothing here")
+	}
 	if a.limits(r) && !a.allowed(ctx, r.conn.RemoteAddr(), members) {
 		return inText(http.StatusForbidden, "Access is denied")
 	}
@@ -175,6 +178,28 @@ func (a *access) check(ctx context.Context, r *request, members []events.Member)
 		return unauthorized("not authenticated")
 	}
 	return nil
+}
+
+// foreign reports whether a browser sends the request for a page that isn't this server's, nor one that the operator has named in
+// Access-Control-Allow-Origin. Where nothing proves who asks, the server must also be called by a name that no stranger can point here.
+func (a *access) foreign(r *request, members []events.Member) bool {
+	origin := r.header.Get("Origin")
+	if slices.ContainsFunc(a.headers, func(h config.Header) bool {
+		return strings.EqualFold(h.Name, "Access-Control-Allow-Origin") && (h.Value == origin || h.Value == "*")
+	}) {
+		return false
+	}
+	if http.NewCrossOriginProtection().Check(&http.Request{Method: r.method, Host: r.host, Header: r.header, URL: &url.URL{}}) != nil {
+		return true
+	}
+	name := (&url.URL{Host: r.host}).Hostname()
+	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" || origin == "" || a.authOn || a.tls != nil {
+		return false
+	}
+	return !slices.ContainsFunc(members, func(m events.Member) bool {
+		u, err := url.Parse(m.APIURL)
+		return err == nil && strings.EqualFold(u.Hostname(), name)
+	})
 }
 
 func unauthorized(text string) *reply {

@@ -1,9 +1,11 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -55,6 +57,23 @@ func modeOf(raw json.RawMessage) mode {
 	return m
 }
 
+// modes remembers the last configuration that was read.
+type modes struct{ last atomic.Pointer[modeRead] }
+
+type modeRead struct {
+	raw  json.RawMessage
+	mode mode
+}
+
+func (m *modes) of(raw json.RawMessage) mode {
+	last := m.last.Load()
+	if last == nil || !bytes.Equal(last.raw, raw) {
+		last = &modeRead{raw, modeOf(raw)}
+		m.last.Store(last)
+	}
+	return last.mode
+}
+
 func isOn(v any) bool {
 	switch x := v.(type) {
 	case bool:
@@ -74,7 +93,7 @@ func isOn(v any) bool {
 func (s *Server) glance() condition {
 	c := condition{state: *s.agent.Snapshot(), now: s.mono()}
 	c.word, c.role = c.state.PostgresState(), c.state.Role()
-	c.seeCluster()
+	c.seeCluster(&s.modes)
 	return c
 }
 
@@ -151,13 +170,13 @@ func (c *condition) liveRole() string {
 
 // seeCluster takes the view, unless the store has been silent for a whole ttl: what
 // it said then is nobody's word any more.
-func (c *condition) seeCluster() {
+func (c *condition) seeCluster(known *modes) {
 	st := c.state.Store
 	silent := st.DownSince != 0 && c.now.Sub(st.DownSince) > c.state.Settings.TTL
 	if c.known = st.Known && !silent; c.known {
 		c.view = st.View
 	}
-	c.mode = modeOf(c.view.Config.Raw)
+	c.mode = known.of(c.view.Config.Raw)
 	c.mode.standby = c.mode.standby || c.state.Phase == fsm.Relaying
 	c.mode.paused = c.state.Settings.Pause
 }
@@ -189,7 +208,12 @@ func matchesSync(sync events.Sync, name events.NodeName) bool {
 }
 
 // tags are the member's tags as published.
-func (c *condition) tags() json.RawMessage { return dcs.PublishedTags(c.state.Settings.Tags.Raw) }
+func (c *condition) tags() json.RawMessage {
+	if len(c.state.Settings.Tags.Raw) == 0 {
+		return nil
+	}
+	return dcs.PublishedTags(c.state.Settings.Tags.Raw)
+}
 
 // lastSeen is when the store last answered; 0 if never.
 func (c *condition) lastSeen(wall time.Time) int64 {

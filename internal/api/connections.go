@@ -103,13 +103,17 @@ func (cs *connections) busy(c *connection) bool {
 	return !cs.stopping
 }
 
-// listen notes that the client has yet to send the rest of its request: until busy, it is as silent
-// as one that never began.
-func (cs *connections) listen(c *connection) {
+// listen notes that the client has yet to send the rest of its request, or the next one: until busy, it is as silent
+// as one that never began. False: the server is stopping.
+func (cs *connections) listen(c *connection) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	c.asked, c.since = false, time.Now()
+	return !cs.stopping
 }
+
+// crowded: no connection is kept. Clients that ask without a pause are never silent, and would hold their places for ever.
+func (cs *connections) crowded() bool { return 4*len(cs.places) > 3*cap(cs.places) }
 
 // leave ends the connection and frees its place.
 func (cs *connections) leave(c *connection) {

@@ -9,12 +9,12 @@
 //	                                                    ├─ the store, read linearizably
 //	                                                    └─ requests to the machine
 //
-// It answers HTTP/1.0 and closes, because that is what the clients of this API
-// know; package net/http's server can't be brought to these bytes, so the few lines
+// It answers HTTP/1.0 and closes unless a client wants the connection kept, because that is what the
+// clients of this API know; package net/http's server can't be brought to these bytes, so the few lines
 // that write them are here. Reading requests is left to net/http.
 //
 // Guarantees: a PostgreSQL that hangs delays an answer by a quarter of a second at
-// most; a client that is slow, or many of them, can't keep others out for long;
+// most, but for the health checks that find it out; a client that is slow, or many of them, can't keep others out for long;
 // what depends on the lease is computed when the answer is written, from the
 // holder's own arithmetic (safety rule S6), so it turns by itself when the lease
 // runs out; nothing that changes the cluster is reported as done, or as not done,

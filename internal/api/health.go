@@ -83,6 +83,11 @@ func (s *Server) healthStatus(ctx context.Context, r *request) *reply {
 // must not wait for PostgreSQL. It is asked, once for all who wait, where that knowledge doesn't do.
 func (s *Server) examine(ctx context.Context, r *request) (condition, bool) {
 	k := checkOf(r.path)
+	if k != checkNothing && k != checkLeader && s.looks.hangs(ctx, &s.agent.Snapshot().Postgres) {
+		c := s.glance()
+		c.unknownIfRunning()
+		return c, false
+	}
 	c := s.recall()
 	ok := c.passes(k, r)
 	byLease := k.byLease() && !c.goesByRole()

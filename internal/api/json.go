@@ -18,16 +18,19 @@ type object struct{ b []byte }
 // raw adds a value that is encoded already.
 func (o *object) raw(key string, value []byte) {
 	if o.b == nil {
-		o.b = []byte{'{'}
+		o.b = append(make([]byte, 0, 256), '{')
 	} else {
 		o.b = append(o.b, ", "...)
 	}
-	o.b = append(o.b, quote(key)...)
+	o.b = appendQuoted(o.b, key)
 	o.b = append(o.b, ": "...)
 	o.b = append(o.b, value...)
 }
 
-func (o *object) text(key, value string) { o.raw(key, quote(value)) }
+func (o *object) text(key, value string) {
+	o.raw(key, nil)
+	o.b = appendQuoted(o.b, value)
+}
 
 // textOrNull adds null for an empty value.
 func (o *object) textOrNull(key, value string) {
@@ -66,6 +69,16 @@ func (o *object) bytes() []byte {
 
 func listOf(values [][]byte) []byte {
 	return append(append([]byte{'['}, bytes.Join(values, []byte(", "))...), ']')
+}
+
+// appendQuoted is quote, without its cost for what needs no escapes.
+func appendQuoted(b []byte, s string) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return append(b, quote(s)...)
+		}
+	}
+	return append(append(append(b, '"'), s...), '"')
 }
 
 // quote encodes a string.

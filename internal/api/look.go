@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 )
 
 const (
@@ -14,6 +15,10 @@ const (
 	lookPatience = 250 * time.Millisecond
 	// lookLimit ends an observation that hangs, whoever waits for it.
 	lookLimit = 5 * time.Second
+	// answerCounts is how long an answer of PostgreSQL is good for health checks; halfway the next one is asked for.
+	answerCounts = time.Second
+	// hangsAfter tells a server that hangs from one that is busy.
+	hangsAfter = 2 * time.Second
 )
 
 // looks are the live observations of PostgreSQL. One is made at a time, however many
@@ -27,6 +32,11 @@ type looks struct {
 
 	mu   sync.Mutex
 	next *look // not begun; nil while nobody waits
+	// answered is when the server last said anything, a refusal too; hung: it has let a check wait in vain since.
+	answered events.Instant
+	hung     bool
+	// answer is closed and replaced whenever it does.
+	answer chan struct{}
 }
 
 type look struct {
@@ -37,7 +47,7 @@ type look struct {
 }
 
 func newLooks(observe func(context.Context) (events.PostgresState, error), now func() events.Instant) *looks {
-	return &looks{observe: observe, now: now, asked: make(chan struct{}, 1)}
+	return &looks{observe: observe, now: now, asked: make(chan struct{}, 1), answer: make(chan struct{})}
 }
 
 // run makes the observations.
@@ -62,12 +72,47 @@ func (l *looks) run(ctx context.Context) {
 		// Without its keeper's word, what the server itself answered still counts.
 		this.state, this.ok = st, err == nil || st.Ready
 		close(this.done)
+		if now := l.now(); st.Ready || err == nil && now.Sub(this.began) < hangsAfter {
+			l.mu.Lock()
+			close(l.answer)
+			l.answered, l.hung, l.answer = now, false, make(chan struct{})
+			l.mu.Unlock()
+		}
 	}
 }
 
-// fresh returns an observation that began after the call, or nil when there is none
-// before ctx ends.
-func (l *looks) fresh(ctx context.Context) *look {
+// hangs reports whether the server runs and says nothing. However many ask, it costs the server two or three questions a second, and
+// none while nobody does; only who finds no recent answer waits for one.
+func (l *looks) hangs(ctx context.Context, seen *fsm.Postgres) bool {
+	l.mu.Lock()
+	if seen.State.Ready && seen.At > l.answered {
+		l.answered, l.hung = seen.At, false
+	}
+	age, hung, answer := l.now().Sub(l.answered), l.hung, l.answer
+	l.mu.Unlock()
+	if !seen.State.Running || age < answerCounts/2 {
+		return false
+	}
+	l.ask()
+	if age < answerCounts || hung {
+		return hung
+	}
+	patience := time.NewTimer(hangsAfter)
+	defer patience.Stop()
+	select {
+	case <-answer:
+		return false
+	case <-ctx.Done():
+	case <-patience.C:
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hung = l.answer == answer
+	return l.hung
+}
+
+// ask returns the observation that begins next.
+func (l *looks) ask() *look {
 	l.mu.Lock()
 	if l.next == nil {
 		l.next = &look{done: make(chan struct{})}
@@ -78,6 +123,13 @@ func (l *looks) fresh(ctx context.Context) *look {
 	case l.asked <- struct{}{}:
 	default:
 	}
+	return mine
+}
+
+// fresh returns an observation that began after the call, or nil when there is none
+// before ctx ends.
+func (l *looks) fresh(ctx context.Context) *look {
+	mine := l.ask()
 	select {
 	case <-mine.done:
 		if mine.ok {

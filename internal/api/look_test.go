@@ -142,33 +142,46 @@ func TestLookThatAnOperationEndedUnderIsRepeated(t *testing.T) {
 	})
 }
 
-// TestHealthChecksCostPostgresNothing: they are answered by the machine's last look, at once, however
-// many come and whatever the server does; until that look is older than it may be.
-func TestHealthChecksCostPostgresNothing(t *testing.T) {
-	bubble(t, func(w *world) {
-		defer w.agent.hang()()
-		s := replicaState()
-		s.Store = w.agent.Snapshot().Store
-		began := time.Now()
-		ask := func(path string, want int) {
-			if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
-				w.t.Errorf("%s: %d %s", path, out.code, out.body)
+// A flood of health checks waits for nothing and costs PostgreSQL little; a busy server passes them, and one that hangs doesn't.
+func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
+	for path, s := range map[string]fsm.State{"/primary": leaderState(), "/health": leaderState(), "/replica": replicaState()} {
+		bubble(t, func(w *world) {
+			began := time.Now()
+			w.server.mono = func() events.Instant { return nowMono.Add(time.Since(began)) }
+			s.Store = w.agent.Snapshot().Store
+			w.agent.change(func(old *fsm.State) { *old = s })
+			w.agent.server = s.Postgres.State
+			ask := func(want int, wait time.Duration) {
+				w.t.Helper()
+				asked := time.Now()
+				if out := w.do(w.t.Context(), "GET", path, ""); out.code != want || time.Since(asked) != wait {
+					w.t.Fatalf("%s: %d after %s, want %d after %s", path, out.code, time.Since(asked), want, wait)
+				}
+				synctest.Wait()
 			}
-		}
-		s.Postgres.At = nowMono.Add(-s.Settings.LoopWait - staleAfter)
-		w.agent.change(func(old *fsm.State) { *old = s })
-		for range 200 {
-			ask("/replica", 200)
-			ask("/health", 200)
-			ask("/read-only", 200)
-		}
-		if took := time.Since(began); took != 0 || w.agent.observed != 0 {
-			w.t.Errorf("took %v and %d looks", took, w.agent.observed)
-		}
-		w.agent.change(func(s *fsm.State) { s.Postgres.At-- })
-		ask("/replica", 503)
-		ask("/health", 503)
-	})
+			for range 200 {
+				time.Sleep(10 * time.Millisecond) // of the bubble's clock, like those below
+				ask(200, 0)
+			}
+			if w.agent.observed != 4 {
+				w.t.Errorf("%d looks in two seconds", w.agent.observed)
+			}
+			w.agent.observe = func(context.Context) (events.PostgresState, error) {
+				time.Sleep(hangsAfter - 1)
+				return s.Postgres.State, nil
+			}
+			time.Sleep(answerCounts)
+			ask(200, hangsAfter-1)
+
+			release := w.agent.hang()
+			time.Sleep(answerCounts)
+			ask(503, hangsAfter)
+			ask(503, 0)
+			release()
+			synctest.Wait()
+			ask(200, 0)
+		})
+	}
 }
 
 // TestOldPositionIsNoLag: the leader's position is newer than the last heartbeat's of the replica,

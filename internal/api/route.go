@@ -41,6 +41,8 @@ var telling = map[string]handler{
 	"GET metrics":   (*Server).metrics,
 	"GET pulse":     (*Server).pulse,
 	"GET why":       (*Server).why,
+	"GET chronicle": (*Server).chronicle,
+	"GET ui":        (*Server).ui,
 	"GET events":    (*Server).events,
 }
 

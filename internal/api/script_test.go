@@ -132,6 +132,9 @@ func (w *world) playMember(d *datadriven.TestData) string {
 	w.agent.mu.Unlock()
 	if hang {
 		w.unhang = w.agent.hang()
+		w.server.looks.mu.Lock()
+		w.server.looks.answered = s.Postgres.At // the clock stands still
+		w.server.looks.mu.Unlock()
 	}
 	w.agent.change(func(old *fsm.State) { *old = s })
 	return ""

@@ -17,8 +17,10 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/chronicle"
 	"github.com/pgregent/regent/internal/metrics"
 	"github.com/pgregent/regent/internal/mono"
+	"github.com/pgregent/regent/internal/web"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -61,6 +63,10 @@ type Options struct {
 	Store       dcs.Store
 	// Journal is what GET /why and GET /events read; nil: they have nothing to tell.
 	Journal *journal.Journal
+	// Book is that journal's.
+	Book *chronicle.Book
+	// Progress tells how far something is that takes long; nil: nothing does.
+	Progress func() *pgmgr.Progress
 	// Quiet tells of the quiet stretch that isn't in the journal yet, and when it was
 	// last confirmed; nil: there never is one.
 	Quiet func() (under fsm.Stretch, last time.Time)
@@ -87,6 +93,7 @@ type Server struct {
 	born  events.Instant
 	looks *looks
 	conns *connections
+	modes modes
 	// serving is replaced as a whole by Reload.
 	serving atomic.Pointer[serving]
 	// reloading serialises Reload, and guards ended.
@@ -96,6 +103,9 @@ type Server struct {
 	reading, following chan struct{}
 	// listening bounds those that take heartbeats.
 	listening chan struct{}
+	// watching bounds those that wait for the page.
+	watching chan struct{}
+	drawn    drawings
 }
 
 // serving is what the settings in force come to.
@@ -112,10 +122,14 @@ func New(o Options) (*Server, error) {
 	if o.MaxConnections <= 0 {
 		o.MaxConnections = 512
 	}
+	if o.Progress == nil {
+		o.Progress = func() *pgmgr.Progress { return nil }
+	}
 	s := &Server{
 		opt: o, log: o.Log, agent: o.Agent, mono: mono.Now, wall: time.Now, born: mono.Now(),
 		conns:   newConnections(o.MaxConnections),
 		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers), listening: make(chan struct{}, maxListeners),
+		watching: make(chan struct{}, o.MaxConnections/8+1), drawn: drawings{last: map[web.Window]drawing{}},
 	}
 	s.looks = newLooks(o.Agent.Observe, func() events.Instant { return s.mono() })
 	next, err := s.prepare(o.Settings)
@@ -301,8 +315,7 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 			s.send(c.conn, access, page(http.StatusInternalServerError))
 		}
 	}()
-	began := time.Now()
-	if err := c.conn.SetDeadline(began.Add(headWithin)); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(headWithin)); err != nil {
 		return
 	}
 	conn, err := access.secure(ctx, c.conn)
@@ -310,33 +323,57 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 		s.log.Debug("a client of the rest api was turned away", "client", c.conn.RemoteAddr().String(), "err", err)
 		return
 	}
-	r, err := readRequest(conn)
+	for in := requestsOf(conn); ; {
+		idle := s.exchange(ctx, c, access, in)
+		if idle == 0 {
+			return
+		}
+		// Who was let in by certificates that a reload has replaced connects again.
+		if !s.conns.listen(c) || !in.another(idle) || s.serving.Load().access != access && (access.tls != nil || s.serving.Load().access.tls != nil) {
+			hangUp(conn, false)
+			return
+		}
+		access = s.serving.Load().access
+	}
+}
+
+// exchange answers one request, and says how long the next one is waited for; 0: it has hung up.
+func (s *Server) exchange(ctx context.Context, c *connection, access *access, in *requests) time.Duration {
+	began := time.Now()
+	r, err := in.next()
 	var out *reply
 	switch {
 	case err == nil:
 		if !s.conns.busy(c) {
-			return // the server is stopping
+			return 0 // the server is stopping
 		}
 		r.listen, r.heard = func() { s.conns.listen(c) }, func() bool { return s.conns.busy(c) }
 		out = s.answer(ctx, access, r)
+		out.kept = r.idle > 0 && out.stream == nil && !out.isPage && !s.conns.crowded()
 	case errors.Is(err, errHead):
 		out = page(http.StatusRequestHeaderFieldsTooLarge)
 	case wasSilence(err):
-		return
+		return 0
 	default:
 		out = page(http.StatusBadRequest)
 	}
-	s.send(conn, access, out)
+	sent := s.send(in.conn, access, out)
 	if out.stream != nil {
-		out.stream(ctx, conn)
+		out.stream(ctx, in.conn)
 	}
-	hangUp(conn, r.unread())
-	s.logRequest(c, r, out, time.Since(began))
+	if s.log.Enabled(ctx, slog.LevelDebug) {
+		s.logRequest(c, r, out, time.Since(began))
+	}
+	if sent && out.kept {
+		return r.idle
+	}
+	hangUp(in.conn, r.unread())
+	return 0
 }
 
-func (s *Server) send(conn net.Conn, access *access, out *reply) {
+func (s *Server) send(conn net.Conn, access *access, out *reply) bool {
 	if err := conn.SetWriteDeadline(time.Now().Add(writeWithin)); err != nil {
-		return
+		return false
 	}
 	name := "Regent/" + s.opt.Version
 	if access.nameOnly {
@@ -344,7 +381,9 @@ func (s *Server) send(conn net.Conn, access *access, out *reply) {
 	}
 	if _, err := conn.Write(out.encode(name, s.wall(), access.headers)); err != nil {
 		s.log.Debug("a client of the rest api did not take its answer", "err", err)
+		return false
 	}
+	return true
 }
 
 func (s *Server) logRequest(c *connection, r *request, out *reply, took time.Duration) {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -148,6 +149,10 @@ func (s *Server) describeSelf(c *condition) object {
 	}
 	if st.Calling() {
 		o.flag("calling", true)
+	}
+	if p := s.opt.Progress(); p != nil {
+		raw, _ := json.Marshal(p) // words and numbers
+		o.stored("progress", raw)
 	}
 	o.text("fencing", s.fencing(st))
 	if since := st.Store.DownSince; since != 0 {

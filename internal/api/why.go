@@ -26,19 +26,11 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 			return inText(http.StatusBadRequest, "at must be a time like 2026-11-23T03:22:35Z, or seconds since 1970")
 		}
 	}
-	if s.opt.Journal == nil {
-		return inText(http.StatusServiceUnavailable, "this member keeps no journal")
+	done, refusal := s.turnAtJournal(ctx)
+	if refusal != nil {
+		return refusal
 	}
-	turn := time.NewTimer(readWithin)
-	defer turn.Stop()
-	select {
-	case s.reading <- struct{}{}:
-		defer func() { <-s.reading }()
-	case <-turn.C:
-		return inText(http.StatusServiceUnavailable, "too many ask")
-	case <-ctx.Done():
-		return page(http.StatusServiceUnavailable)
-	}
+	defer done()
 	ask := story.Ask
 	if !asked {
 		ask = story.AskNow
@@ -51,6 +43,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	state := s.agent.Snapshot()
 	switch under, last := s.quiet(); {
 	case !asked:
+		answer.Brief = story.BriefOf(state)
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The moment lies in a stretch that is still going on.
@@ -63,6 +56,22 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		return page(http.StatusInternalServerError)
 	}
 	return inJSON(http.StatusOK, body)
+}
+
+func (s *Server) turnAtJournal(ctx context.Context) (done func(), refusal *reply) {
+	if s.opt.Journal == nil {
+		return nil, inText(http.StatusServiceUnavailable, "this member keeps no journal")
+	}
+	turn := time.NewTimer(readWithin)
+	defer turn.Stop()
+	select {
+	case s.reading <- struct{}{}:
+		return func() { <-s.reading }, nil
+	case <-turn.C:
+		return nil, inText(http.StatusServiceUnavailable, "too many ask")
+	case <-ctx.Done():
+		return nil, page(http.StatusServiceUnavailable)
+	}
 }
 
 func readTime(text string) (time.Time, bool) {

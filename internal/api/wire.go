@@ -30,6 +30,9 @@ const (
 	// lingerWithin is how long a client that still sends may go on doing so, so that
 	// it reads the reply instead of a reset connection.
 	lingerWithin = 500 * time.Millisecond
+	// idleWithin is how long a connection waits for another request; againWithin, one whose client may wait for its end instead.
+	idleWithin  = 2 * time.Minute
+	againWithin = 250 * time.Millisecond
 )
 
 // request is one request as far as it has been read: the body comes later, if its
@@ -48,6 +51,9 @@ type request struct {
 	body    io.Reader
 	conn    net.Conn
 	line    string // for the log
+	host    string // as the client calls this server
+	// idle is how long the connection is kept for another request; 0: it is closed.
+	idle time.Duration
 	// listen and heard say that the client is waited for, and that it has said all. heard is false
 	// when the server is stopping.
 	listen func()
@@ -56,12 +62,54 @@ type request struct {
 
 var errHead = fmt.Errorf("the request's head is longer than %d bytes", maxHead)
 
-// readRequest reads a request's head.
-func readRequest(conn net.Conn) (*request, error) {
-	noted := &notingReader{from: conn}
-	limited := &io.LimitedReader{R: noted, N: maxHead}
-	buffered := bufio.NewReader(limited)
-	in, err := http.ReadRequest(buffered)
+// requests are those of one connection.
+type requests struct {
+	conn     net.Conn
+	noted    notingReader
+	limited  io.LimitedReader
+	buffered *bufio.Reader
+	count    int
+}
+
+func requestsOf(conn net.Conn) *requests {
+	q := &requests{conn: conn, noted: notingReader{from: conn}}
+	q.limited.R = &q.noted
+	q.buffered = bufio.NewReader(&q.limited)
+	return q
+}
+
+// another waits for the next request to begin.
+func (q *requests) another(within time.Duration) bool {
+	q.limited.N = maxHead
+	if q.conn.SetReadDeadline(time.Now().Add(within)) != nil {
+		return false
+	}
+	_, err := q.buffered.Peek(1)
+	return err == nil && q.conn.SetReadDeadline(time.Now().Add(headWithin)) == nil
+}
+
+// idleAfter says whether a connection is kept. Patroni closes each, and clients have come to count on it: a request written by hand
+// is read up to the end of the connection, and Python's http.client, which asks for "identity", fails on a kept one that has ended since.
+func (q *requests) idleAfter(in *http.Request) time.Duration {
+	reads := in.Method == http.MethodGet || in.Method == http.MethodHead || in.Method == http.MethodOptions
+	switch encoding := in.Header.Get("Accept-Encoding"); {
+	case in.Close || !reads || in.ContentLength != 0:
+		return 0
+	case q.count > 1 || strings.EqualFold(in.Header.Get("Connection"), "keep-alive") || strings.Contains(encoding, "gzip"):
+		return idleWithin
+	case in.Host != "" && encoding == "":
+		return againWithin
+	default:
+		return 0
+	}
+}
+
+// next reads a request's head.
+func (q *requests) next() (*request, error) {
+	noted, limited := &q.noted, &q.limited
+	limited.N = maxHead
+	q.count++
+	in, err := http.ReadRequest(q.buffered)
 	switch {
 	case err != nil && limited.N <= 0:
 		return nil, errHead
@@ -78,9 +126,9 @@ func readRequest(conn net.Conn) (*request, error) {
 	}
 	query, _ := url.ParseQuery(rawQuery) // what can't be read is left out
 	r := &request{
-		method: in.Method, path: path, query: query, header: in.Header, length: -1, conn: conn,
+		method: in.Method, path: path, query: query, header: in.Header, length: -1, conn: q.conn, host: in.Host, idle: q.idleAfter(in),
 		streams: len(in.TransferEncoding) > 0, body: in.Body,
-		line: fmt.Sprintf("%s %s %s", in.Method, in.RequestURI, in.Proto),
+		line: in.Method + " " + in.RequestURI + " " + in.Proto,
 	}
 	if in.Header.Get("Content-Length") != "" && !r.streams {
 		r.length = in.ContentLength
@@ -165,6 +213,7 @@ type reply struct {
 	headers [][2]string
 	body    []byte
 	isPage  bool
+	kept    bool // the connection stays open
 	// stream, if set, goes on writing to the client after the body, until it returns.
 	stream func(ctx context.Context, conn net.Conn)
 }
@@ -250,7 +299,10 @@ func (r *reply) encode(server string, now time.Time, extra []config.Header) []by
 	if reason == "" {
 		reason = http.StatusText(r.code)
 	}
-	b := fmt.Appendf(nil, "HTTP/1.0 %d %s\r\n", r.code, reason)
+	b := fmt.Appendf(make([]byte, 0, 256+len(r.body)), "HTTP/1.0 %d %s\r\n", r.code, reason)
+	if r.kept {
+		b = fmt.Appendf(b, "Connection: keep-alive\r\nContent-Length: %d\r\n", len(r.body))
+	}
 	if r.kind == "" {
 		return append(b, "\r\n"...)
 	}

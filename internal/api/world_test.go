@@ -259,7 +259,7 @@ func converse(t *testing.T, conn net.Conn, raw string) string {
 // send is say with a well-formed request; it returns status line and body.
 func (w *world) send(method, path, body string, headers ...string) (status, text string) {
 	w.t.Helper()
-	raw := method + " " + path + " HTTP/1.1\r\nHost: x\r\n"
+	raw := method + " " + path + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
 	if body != "" {
 		raw += fmt.Sprintf("Content-Length: %d\r\n", len(body))
 	}

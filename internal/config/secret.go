@@ -65,6 +65,33 @@ func (c *Config) Shown() json.RawMessage {
 	return appendJSON(nil, hideSecrets("", c.root))
 }
 
+// Secrets are the values that Shown hides.
+func (c *Config) Secrets() []string { return differing(c.root, hideSecrets("", c.root)) }
+
+// differing are the scalars of a tree that aren't in its shown copy, which may be nil.
+func differing(t, shown *tree) (out []string) {
+	if t.isNull() {
+		return nil
+	}
+	if shown == nil {
+		shown = &tree{}
+	}
+	if t.isScalar() && t.text != shown.text {
+		return []string{t.text}
+	}
+	for i, item := range t.list {
+		var other *tree
+		if i < len(shown.list) {
+			other = shown.list[i]
+		}
+		out = append(out, differing(item, other)...)
+	}
+	for _, e := range t.keys {
+		out = append(out, differing(e.val, shown.get(e.key))...)
+	}
+	return out
+}
+
 func hideSecrets(path string, t *tree) *tree {
 	switch {
 	case t.isScalar():

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"strings"
 	"time"
@@ -131,12 +132,31 @@ func (a *App) tell(ctx context.Context, dir string, o telling) error {
 			*t.into = at
 		}
 	}
-	out := lastLines{app: a, max: o.last}
+	// The last lines are looked for in ever more segments. The first that a part tells may lack what came before it.
+	for older := 0; ; older = 4*older + 1 {
+		places, err := journal.Newest(dir, older)
+		zone := a.env.Now().Location()
+		chapters, whole := story.ReadPlaces(places, zone), err != nil || o.last <= 0 || len(places) <= older
+		if whole {
+			chapters = story.Read(dir, zone)
+		}
+		out := lastLines{app: a, max: o.last}
+		if err := o.lines(ctx, chapters, since, until, &out); err != nil {
+			return fmt.Errorf("read journal %s: %w", dir, err)
+		}
+		if whole || out.count > o.last+1 {
+			out.end()
+			return nil
+		}
+	}
+}
+
+func (o telling) lines(ctx context.Context, chapters iter.Seq2[story.Chapter, error], since, until time.Time, out *lastLines) error {
 	var digest story.Digest
-	for c, err := range story.Read(dir, a.env.Now().Location()) {
+	for c, err := range chapters {
 		switch {
 		case err != nil:
-			return fmt.Errorf("read journal %s: %w", dir, err)
+			return err
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case c.Note == "" && (c.Wall.Before(since) || !until.IsZero() && c.From.After(until)):
@@ -156,15 +176,15 @@ func (a *App) tell(ctx context.Context, dir string, o telling) error {
 	if o.format != "json" && !o.all {
 		out.addIdle(digest.End())
 	}
-	out.end()
 	return nil
 }
 
 // lastLines prints lines at once, or keeps the last ones until the end.
 type lastLines struct {
-	app  *App
-	max  int // 0: all
-	kept []string
+	app   *App
+	max   int // 0: all
+	kept  []string
+	count int
 }
 
 func (l *lastLines) add(line string) {
@@ -173,6 +193,7 @@ func (l *lastLines) add(line string) {
 		return
 	}
 	l.kept = append(l.kept, line)
+	l.count++
 	if len(l.kept) > 2*l.max {
 		l.kept = append([]string(nil), l.kept[len(l.kept)-l.max:]...)
 	}

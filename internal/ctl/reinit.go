@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/ctl/pyfmt"
 )
 
@@ -82,7 +83,7 @@ func (s *session) reinitOne(ctx context.Context, caller Caller, m member, force,
 // awaitReinit waits until all members run on their copies. One that neither runs nor copies has failed, and tries again:
 // it is asked why.
 func (s *session) awaitReinit(ctx context.Context, caller Caller, open []member) error {
-	shown, told := "", map[string]string{}
+	shown, told, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
 	for len(open) > 0 {
 		if names := joinNames(open); names != shown {
 			s.app.println("Waiting for reinitialize to complete on: " + names)
@@ -98,6 +99,7 @@ func (s *session) awaitReinit(ctx context.Context, caller Caller, open []member)
 			state := doc.Get("state").Str()
 			if r.status == 0 || err != nil || state != "running" {
 				rest = append(rest, m)
+				s.app.showProgress(m.Name, r.text, progress)
 				why := doc.Get("regent").Get("reason").Str()
 				failed := state == "stopped" || state == "crashed" || strings.Contains(why, "failed attempt")
 				if failed && told[string(m.Name)] != why {

@@ -47,7 +47,7 @@ func NewCaller(c config.Ctl) (Caller, error) {
 				TLSClientConfig:     secure,
 				DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
 				TLSHandshakeTimeout: connectTimeout,
-				DisableKeepAlives:   true, // members close after each reply
+				DisableKeepAlives:   true, // only a new connection tells whether a request has left
 			},
 			// A member doesn't redirect; whoever answers with one isn't a member.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -22,7 +22,7 @@ func (a *App) Root() *cobra.Command {
 	root.AddCommand(
 		a.list(), a.topology(), a.switchover(), a.failover(), a.endLease(), a.pause(), a.resume(), a.demoteCluster(), a.promoteCluster(),
 		a.restart(), a.reload(), a.reinit(), a.flush(), a.history(), a.showConfig(), a.editConfig(), a.dsn(), a.version(),
-		a.journalGroup(), a.why(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
+		a.journalGroup(), a.why(), a.incident(), a.supportBundle(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
 	)
 	return root
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/story"
 )
@@ -27,7 +28,8 @@ func (a *App) why() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "why [OPTIONS]",
 		Short: "Explain an agent's decision, now or at a time",
-		Long: "Explain the decision that was in force: the phase, the rule and its reason, the fact that led to it, what was\n" +
+		Long: "Say in three lines what a member does, why, and what you have to do.\n" +
+			"Below them stands the decision that was in force: the phase, the rule and its reason, the fact that led to it, what was\n" +
 			"considered and rejected, and the changes of phase before. Without --member it is about the agent of the\n" +
 			"configuration file: asked itself when it runs, and read from its journal otherwise, or when --dir names that.",
 		Args: none,
@@ -73,6 +75,13 @@ func (a *App) explain(ctx context.Context, o asking) error {
 	answer, err := ask(path, when)
 	if err != nil {
 		return fmt.Errorf("read journal %s: %w", path, err)
+	}
+	if o.at == "" && !o.given() && answer.Phase != fsm.Stopped {
+		answer.Brief = story.Brief{
+			What: "The agent doesn't answer. What follows is the end of its journal.",
+			Why:  "it doesn't run, or hangs, or can't be reached at restapi.connect_address",
+			Do:   "Start it: a primary without its agent is stopped when its lease ends. `regent list` says who leads.",
+		}
 	}
 	a.printf("%s", answer.Text(when.Location()))
 	return nil

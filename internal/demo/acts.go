@@ -116,6 +116,8 @@ func (d *demo) breathe(ctx context.Context) {
 func (d *demo) client(ctx context.Context) error {
 	d.step("a client that knows all three hosts finds the primary by itself; so can you:")
 	d.block("psql '" + d.cluster.DSN() + "'")
+	d.step("each agent has a web page on which you can watch what follows; this one outlives the first act:")
+	d.block(d.page(ctx))
 	ctx, cancel := context.WithTimeout(ctx, sceneLimit)
 	defer cancel()
 	if err := d.writer.Await(ctx, 200, 0); err != nil {
@@ -124,6 +126,13 @@ func (d *demo) client(ctx context.Context) error {
 	last := d.writer.Last()
 	d.step("it inserts a row every 5 ms from now on (%d so far, at %s)", d.writer.Acked(), last.Node)
 	return nil
+}
+
+// page is that of the member that is the last to lead.
+func (d *demo) page(ctx context.Context) string {
+	primary, _ := d.cluster.AwaitPrimary(ctx) // without one any will do
+	others := slices.DeleteFunc(slices.Clone(d.cluster.Nodes()), func(n *sandbox.Node) bool { return n == primary })
+	return others[len(others)-1].RESTURL() + "/ui?last=15m"
 }
 
 // nodeDies is the power cut at the primary.
@@ -338,7 +347,8 @@ func (d *demo) invite() {
 	regent := filepath.Join(d.base.Bin, "regent") + " -c " + d.cluster.Nodes()[0].ConfigFile()
 	d.print("\nThe cluster stays up, and the client goes on writing. Try:\n\n")
 	for _, line := range []string{
-		regent + " list", regent + " switchover", regent + " why", regent + " journal show",
+		regent + " list", regent + " switchover", regent + " why", regent + " incident",
+		d.cluster.Nodes()[0].RESTURL() + "/ui in a browser",
 		"psql '" + d.cluster.DSN() + "'", "kill -9 one of its processes (each node's folder is below " + d.cluster.Dir() + ")",
 	} {
 		d.print("  %s\n", line)

@@ -345,7 +345,7 @@ func TestRegentWritesPatronisBytes(t *testing.T) {
 }
 
 // newer are the fields that Patroni 3.0.2 didn't have, and those that are Regent's own.
-var newer = regexp.MustCompile(`,"(?:replay_lsn|receive_lsn)":\d+|,"(?:replication_state|regent|regent_lease|regent_unfenced)":"[^"]*"` +
+var newer = regexp.MustCompile(`,"(?:replay_lsn|receive_lsn)":\d+|,"(?:replication_state|regent|regent_lease|regent_outage|regent_unfenced)":"[^"]*"` +
 	`|,"(?:pending_restart_reason|slots)":\{[^}]*\}+|,"retain_slots":\[[^]]*\]|,"regent_takeover":true`)
 
 // schedule are the fields of a scheduled restart, whose order is that of the request in Patroni.

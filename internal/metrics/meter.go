@@ -81,7 +81,7 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p.Add(Gauge, "regent_last_failover_outage_seconds",
-		"Time without a primary at its last change, as this member saw it, 0 if it has seen none since it started.", Seconds(m.outage.last))
+		"From the last write on the former primary to the first on this one; without writers, the time in which none was possible. 0 if no change is known.", Seconds(m.outage.last))
 	p.Add(Counter, "regent_primary_changes_total", "Changes of primary that this member saw since it started.", Whole(m.outage.changes))
 	const decisions = "regent_decision_seconds"
 	p.Family(histogram, decisions, "Time from a fact's arrival until it was journaled, decided upon and acted upon.")

@@ -15,9 +15,8 @@ type outage struct {
 	changes uint64
 }
 
-// see takes in a state. A gap begins with this member's last sight of the old primary, so a
-// primary that vanishes without a word counts from the moment at which that was noticed
-// (its lease gone), not from its death, which nobody here knows.
+// see takes in a state. The new primary measures the outage, and publishes it. Until then, and where that is a Patroni, it is the
+// time between this member's last sight of one and its first of the other.
 func (o *outage) see(s *fsm.State) {
 	primary, ok := atWork(s)
 	if !ok {
@@ -26,6 +25,9 @@ func (o *outage) see(s *fsm.State) {
 	if o.primary != "" && o.primary != primary {
 		o.last = s.Now.Sub(o.at)
 		o.changes++
+	}
+	if m, _ := s.Store.View.Member(primary); m.Outage > 0 {
+		o.last = m.Outage
 	}
 	o.primary, o.at = primary, s.Now
 }

@@ -16,6 +16,9 @@ func (a Answer) Text(zone *time.Location) string {
 		fmt.Fprintf(&w.b, "The journal has nothing from before %s.\n", w.time(a.At))
 		return w.b.String()
 	}
+	if b := a.Brief; b.What != "" {
+		fmt.Fprintf(&w.b, "What: %s\nWhy:  %s\nDo:   %s\n\n", oneLine(b.What), oneLine(b.Why), oneLine(b.Do))
+	}
 	w.heading(a)
 	if a.Hole != "" {
 		fmt.Fprintf(&w.b, "The journal has a hole after this (%s): later decisions may be missing.\n", oneLine(a.Hole))

@@ -166,6 +166,8 @@ func postgresSentence(e events.Event) string {
 		return "streaming ended from " + orNowhere(e.Upstream)
 	case events.PulseChanged:
 		return pulseSentence(e)
+	case events.OutageMeasured:
+		return "takes writes after an outage of " + short(e.Length())
 	case events.SyncLost:
 		return fmt.Sprintf("lost the %s standby %s", e.Mode, e.Standby)
 	default:

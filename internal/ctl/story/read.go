@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,6 +88,30 @@ func (c Chapter) Agrees() bool {
 // a chapter with a Note; an error is one of the file system. Times are told in zone.
 func Read(dir string, zone *time.Location) iter.Seq2[Chapter, error] {
 	return readEntries(journal.Read(dir), zone)
+}
+
+// ReadPlaces is Read of some segments, which are given newest first.
+func ReadPlaces(places []journal.Place, zone *time.Location) iter.Seq2[Chapter, error] {
+	return readEntries(func(yield func(journal.Entry, error) bool) {
+		for _, p := range slices.Backward(places) {
+			for e, err := range p.Read() {
+				if !yield(e, err) {
+					return
+				}
+			}
+		}
+	}, zone)
+}
+
+// Skim reads one segment and recomputes nothing, which is quick.
+func Skim(p journal.Place) iter.Seq2[Chapter, error] {
+	return readEntries(func(yield func(journal.Entry, error) bool) {
+		for e, err := range p.Read() {
+			if e.Kind != journal.KindSnapshot && !yield(e, err) {
+				return
+			}
+		}
+	}, time.UTC)
 }
 
 // readEntries makes chapters of records.
@@ -253,4 +278,15 @@ func (r *reader) decided(rec journal.Record) {
 		r.pending.Journaled = &d
 	}
 	r.flush()
+}
+
+// LastState is the latest state that the journal in dir tells; false: none, or there is no journal that can be read.
+func LastState(dir string) (last fsm.State, ok bool) {
+	places, _ := journal.Newest(dir, 1) // with an error there are none
+	for c := range ReadPlaces(places, time.UTC) {
+		if c.Known {
+			last, ok = c.State, true
+		}
+	}
+	return last, ok
 }

@@ -22,6 +22,8 @@ type Answer struct {
 	Now bool      `json:"now,omitempty"`
 	// Known is false when the journal begins later; then nothing else is set.
 	Known bool `json:"known"`
+	// Brief is the situation in short; empty where the state can't be recomputed.
+	Brief Brief `json:"brief,omitzero"`
 	// Seq and Time of the last fact that was taken in.
 	Seq  uint64    `json:"seq,omitempty"`
 	Time time.Time `json:"time,omitzero"`
@@ -264,6 +266,9 @@ func (s *search) conclude() {
 	a.Known, a.Seq, a.Time, a.Hole = true, c.Seq, c.Wall, s.hole
 	if c.Known {
 		a.Member = c.State.Self
+		if c.Agrees() {
+			a.Brief = BriefOf(&c.State)
+		}
 		if g := c.State.Postgres.State.Data.GivenUp; g != nil {
 			a.GivenUp = g.String()
 		}

@@ -1,0 +1,165 @@
+package ctl
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events/journal"
+	"github.com/pgregent/regent/internal/ctl/scrub"
+	"github.com/pgregent/regent/internal/logging"
+)
+
+func (a *App) supportBundle() *cobra.Command {
+	var q inquiry
+	var output string
+	cmd := &cobra.Command{
+		Use:   "support-bundle [OPTIONS]",
+		Short: "Collect what a developer needs, without secrets",
+		Long: "Pack the incident report, the store's keys and each member's state, reasons and metrics, and of this machine the settings, the\n" +
+			"journal and the ends of the agent's and the keeper's log files. Run it where the trouble was. Passwords, tokens and your own\n" +
+			"commands are replaced by ***; names, addresses and paths stay. PostgreSQL's log may hold your data, and is left out.",
+		Example: "  regent support-bundle --since 2h",
+		Args:    none,
+	}
+	cmd.Flags().StringVar(&q.since, "since", "24h", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
+	cmd.Flags().StringVarP(&output, "output", "o", "", "write to this new `FILE`; by default regent-support-TIME.tar.gz")
+	a.Target(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
+		since, err := parseTime(q.since, a.env.Now())
+		if err != nil {
+			return err
+		}
+		w, err := a.witnesses(ctx, "")
+		if err != nil {
+			return err
+		}
+		var b bundle
+		if b.collect(ctx, w, q, since); ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if output == "" {
+			output = "regent-support-" + a.env.Now().Format("20060102-150405") + ".tar.gz"
+		}
+		if err := b.write(output, a.env.Now()); err != nil {
+			return fail("%s can't be written: %v", output, reasonOf(err))
+		}
+		a.printf("%sThe bundle is in %s. Look through it before you pass it on.\n", b.clean.Text(b.missing), output)
+		return nil
+	})
+	return cmd
+}
+
+// bundle is files that have been cleaned. What can't be had is no error: it is made when things are broken.
+type bundle struct {
+	clean    scrub.Scrubber
+	names    []string
+	contents [][]byte
+	missing  string
+}
+
+func (b *bundle) add(name string, content []byte, err error) {
+	b.addClean(name, b.clean.Document(content), err)
+}
+
+func (b *bundle) addClean(name string, content []byte, err error) {
+	if err != nil {
+		b.missing += fmt.Sprintf("Without %s: %v\n", name, err)
+		return
+	}
+	b.names, b.contents = append(b.names, name), append(b.contents, content)
+}
+
+// collect begins with the settings: the secrets in them are looked for in all that follows.
+func (b *bundle) collect(ctx context.Context, w *witnesses, q inquiry, since time.Time) {
+	b.clean.Learn(w.cfg.Secrets()...)
+	b.add("config.json", w.cfg.Shown(), nil)
+	view, err := json.Marshal(w.view)
+	b.add("store.json", view, errors.Join(w.noView, err))
+	records, err := b.records(w.cfg.Regent.JournalDir, since)
+	b.addClean("journal.jsonl", records, err)
+	for _, m := range w.members {
+		for _, name := range []string{"patroni.json", "why.json", "metrics.txt"} {
+			answer, err := w.get(ctx, m, strings.TrimSuffix(name, filepath.Ext(name)), "")
+			if b.add("members/"+url.PathEscape(string(m.Name))+"-"+name, answer, err); err != nil {
+				break
+			}
+		}
+	}
+	report, err := w.report(ctx, q)
+	b.add("incident.md", []byte(report.Markdown()), err)
+	for _, log := range [][2]string{{w.cfg.Regent.RunDir, "keeper.log"}, {w.cfg.Log.Dir, logging.FileName}} {
+		if log[0] != "" {
+			end, err := endOf(filepath.Join(log[0], log[1]))
+			b.add(log[1], end, err)
+		}
+	}
+	kernel, _ := os.ReadFile("/proc/version") // not everywhere
+	b.add("about.txt", fmt.Appendf(nil, "regent %s, %s, %s, %d processors\n%s%s", w.app.env.Version, runtime.Version(), runtime.GOARCH, runtime.NumCPU(), kernel, b.missing), nil)
+}
+
+// records are the journal's from the snapshot before a time on, one a line. Its files hold the shared configuration as it is.
+func (b *bundle) records(dir string, since time.Time) (out []byte, err error) {
+	places, err := journal.Find(dir, since.UnixNano(), 0)
+	if err != nil || len(places) == 0 {
+		return nil, errors.Join(errors.New("this machine has none"), err)
+	}
+	for e, unread := range journal.ReadFrom(dir, places[0].Seq+1) {
+		line, err := json.Marshal(map[string]any{"seq": e.Seq, "epoch": e.Epoch, "at": e.At, "wall": e.Wall, "kind": e.Kind, "payload": e.Payload})
+		if err = errors.Join(unread, err); err != nil {
+			b.addClean("a part of the journal", nil, err)
+			continue
+		}
+		out = append(out, b.clean.Document(line)...)
+	}
+	return out, nil
+}
+
+// endOf is the whole lines in a file's last megabytes.
+func endOf(path string) ([]byte, error) {
+	const most = 2 << 20
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	_, shorter := f.Seek(-most, io.SeekEnd)
+	end, err := io.ReadAll(io.LimitReader(f, most))
+	if shorter == nil {
+		end = end[slices.Index(end, '\n')+1:]
+	}
+	return end[:bytes.LastIndexByte(end, '\n')+1], err
+}
+
+func (b *bundle) write(path string, now time.Time) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	zipped := gzip.NewWriter(f)
+	packed := tar.NewWriter(zipped)
+	for i := 0; i < len(b.names) && err == nil; i++ {
+		err = packed.WriteHeader(&tar.Header{Name: "regent-support/" + b.names[i], Mode: 0o600, Size: int64(len(b.contents[i])), ModTime: now.Truncate(time.Second)})
+		if err == nil {
+			_, err = packed.Write(b.contents[i])
+		}
+	}
+	if err = errors.Join(err, packed.Close(), zipped.Close(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}

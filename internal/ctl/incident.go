@@ -1,0 +1,194 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/chronicle"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/story"
+	"github.com/pgregent/regent/internal/web"
+)
+
+// inquiry is what is asked of a cluster's past.
+type inquiry struct {
+	since, until string
+	dirs         []string
+}
+
+func (a *App) incident() *cobra.Command {
+	var q inquiry
+	var format, output string
+	cmd := &cobra.Command{
+		Use:   "incident [OPTIONS] [CLUSTER_NAME]",
+		Short: "Report what happened in the cluster, and what it cost",
+		Long: "Report from all members' journals: each outage from the last write to the first, its cause, what was given up and where that\n" +
+			"still is, and all decisions with their reasons. Members are asked over their REST API; without the store, those that this\n" +
+			"machine's journal knows. For one whose agent is down, give a copy of its journal by --dir. Times are by each member's clock.",
+		Example: "  regent incident --since 03:00\n  regent incident --since 12h --until 11h -o night.html",
+		Args:    atMostOne,
+	}
+	f := cmd.Flags()
+	f.StringVar(&q.since, "since", "24h", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
+	f.StringVar(&q.until, "until", "", "up to this `TIME`; by default now")
+	f.StringArrayVar(&q.dirs, "dir", nil, "a journal's `FOLDER` to read as well; may be repeated")
+	f.VarP(choice{&format, []string{"markdown", "html"}, "FORMAT"}, "format", "f", "markdown, or html: one file with a picture of who was what when; by default what the output's name says")
+	f.StringVarP(&output, "output", "o", "", "write to this `FILE`")
+	a.Target(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		w, err := a.witnesses(ctx, strings.Join(args, ""))
+		if err != nil {
+			return err
+		}
+		report, err := w.report(ctx, q)
+		if err != nil {
+			return err
+		}
+		text := []byte(printableLines(report.Markdown()))
+		if format == "html" || format == "" && strings.HasPrefix(strings.ToLower(filepath.Ext(output)), ".htm") {
+			if text, err = report.HTML(); err != nil {
+				return err
+			}
+		}
+		if output == "" {
+			a.printf("%s", text)
+			return nil
+		}
+		if err := os.WriteFile(output, text, 0o644); err != nil {
+			return fail("%s can't be written: %v", output, reasonOf(err))
+		}
+		a.printf("%s The report is in %s\n", report.Summary(), output)
+		return nil
+	})
+	return cmd
+}
+
+func printableLines(text string) string {
+	lines := strings.Split(text, "\n")
+	for i := range lines {
+		lines[i] = printable(lines[i])
+	}
+	return strings.Join(lines, "\n")
+}
+
+// witnesses are those who can tell of a cluster, found with or without its store.
+type witnesses struct {
+	app     *App
+	cfg     *config.Config
+	scope   string
+	caller  Caller
+	members []events.Member
+	// journal is the folder of this machine's member; empty: it has none of this cluster.
+	journal string
+	view    events.ClusterView
+	// noView is why the store told nothing.
+	noView error
+}
+
+func (a *App) witnesses(ctx context.Context, scope string) (*witnesses, error) {
+	c, err := a.load()
+	if err != nil {
+		return nil, err
+	}
+	w := &witnesses{app: a, cfg: c, scope: cmp.Or(scope, c.Scope, "the cluster")}
+	if w.caller, err = a.env.Dial(c.Ctl); err != nil {
+		return nil, err
+	}
+	s, err := a.open(ctx, scope)
+	if w.noView = err; err == nil {
+		defer s.close()
+		found, err := s.look(ctx)
+		w.view, w.members, w.noView = found.ClusterView, slices.Clone(found.Members), err
+	}
+	if last, ok := story.LastState(c.Regent.JournalDir); ok && last.Scope == w.scope {
+		w.journal = c.Regent.JournalDir
+		for _, m := range append(last.Peers(), last.Member()) {
+			if _, known := w.view.Member(m.Name); !known {
+				w.members = append(w.members, m)
+			}
+		}
+	}
+	return w, nil
+}
+
+// get asks a member for a document; what it answers counts whatever the status.
+func (w *witnesses) get(ctx context.Context, m events.Member, path, query string) ([]byte, error) {
+	target, err := endpoint(m.APIURL, path)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, shortPatience)
+	defer cancel()
+	_, answer, err := w.caller.Call(ctx, http.MethodGet, target+query, nil)
+	return answer, err
+}
+
+func (w *witnesses) report(ctx context.Context, q inquiry) (web.Report, error) {
+	now := w.app.env.Now()
+	since, err := parseTime(q.since, now)
+	if err != nil {
+		return web.Report{}, err
+	}
+	until, err := parseTime(cmp.Or(q.until, "0s"), now)
+	if err != nil {
+		return web.Report{}, err
+	}
+	if until = until.In(now.Location()); until.After(now) {
+		until = now
+	}
+	if !since.Before(until) {
+		return web.Report{}, fail("--since must be before --until, and in the past")
+	}
+	accounts := w.ask(ctx, since, until)
+	for _, dir := range slices.DeleteFunc(append(q.dirs, w.journal), func(dir string) bool { return dir == "" }) {
+		last, ok := story.LastState(dir)
+		if !ok {
+			return web.Report{}, fail("%s holds no journal that can be read", dir)
+		}
+		if slices.ContainsFunc(accounts, func(a chronicle.Account) bool { return a.Member == last.Self && a.Silent == "" }) {
+			continue
+		}
+		read, err := chronicle.Open(dir).Account(since, until, nil)
+		if err != nil {
+			return web.Report{}, err
+		}
+		read.Member = last.Self
+		accounts = append(slices.DeleteFunc(accounts, func(a chronicle.Account) bool { return a.Member == last.Self }), read)
+	}
+	h := chronicle.Merge(since, until, accounts)
+	if !slices.ContainsFunc(accounts, func(a chronicle.Account) bool { return a.Silent == "" }) {
+		return web.Report{}, cmp.Or(ctx.Err(), w.noView, fail("No member of %s tells what happened. %s", w.scope, strings.Join(h.Doubts(), " ")))
+	}
+	return web.ReportOf(w.scope, h), ctx.Err()
+}
+
+func (w *witnesses) ask(ctx context.Context, since, until time.Time) []chronicle.Account {
+	query := fmt.Sprintf("?since=%s&until=%s", since.UTC().Format(time.RFC3339Nano), until.UTC().Format(time.RFC3339Nano))
+	accounts := make([]chronicle.Account, len(w.members))
+	var asking sync.WaitGroup
+	for i, m := range w.members {
+		asking.Go(func() {
+			asked := w.app.env.Now()
+			answer, err := w.get(ctx, m, "chronicle", query)
+			if err == nil {
+				accounts[i], err = chronicle.Decode(m.Name, answer, asked, w.app.env.Now())
+			}
+			if err != nil {
+				accounts[i] = chronicle.Account{Member: m.Name, Silent: chronicle.Silence(err)}
+			}
+		})
+	}
+	asking.Wait()
+	return accounts
+}

@@ -1,0 +1,81 @@
+const byId = (id) => document.getElementById(id);
+const dialog = document.querySelector("dialog");
+const form = dialog.querySelector("form");
+
+// refresh replaces the parts that have changed. The focus stays, and so does a part from which somebody is copying.
+async function refresh() {
+  const answer = await fetch(location.pathname + location.search, { signal: AbortSignal.timeout(5000) });
+  if (!answer.ok) throw new Error(answer.statusText);
+  const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+  const focus = document.activeElement.id;
+  const selection = getSelection();
+  for (const part of document.querySelectorAll("[data-live]")) {
+    const next = fresh.getElementById(part.id);
+    const copied = part.closest(".columns") && !selection.isCollapsed && selection.containsNode(part, true);
+    if (!copied && next.innerHTML !== part.innerHTML) part.replaceChildren(...next.childNodes);
+  }
+  if (focus) byId(focus)?.focus({ preventScroll: true });
+  document.title = fresh.title;
+}
+
+async function follow() {
+  if (!document.hidden) {
+    byId("lost").hidden = await refresh().then(() => true, () => false);
+    if (!byId("lost").hidden) document.title = "No answer";
+  }
+  setTimeout(follow, 700);
+}
+setTimeout(follow, 700);
+
+// send tells what came of a button's request. The credentials are used once, and the browser is kept from remembering them.
+async function send({ request, leader, candidate, pause }) {
+  const [method, path] = request.split(" ");
+  const headers = { "Content-Type": "application/json" };
+  if (form.user) {
+    const login = new TextEncoder().encode(`${form.user.value}:${form.password.value}`);
+    headers.Authorization = `Basic ${btoa(String.fromCharCode(...login))}`;
+    form.password.value = "";
+  }
+  const body = JSON.stringify({ leader, candidate, pause: pause && JSON.parse(pause) });
+  try {
+    const url = location.pathname.replace(/ui\/*$/, path);
+    const answer = await fetch(url, { method, headers, body, credentials: form.dataset.certificate ? "same-origin" : "omit" });
+    const text = await answer.text();
+    if (answer.status === 401) return { text: "Wrong user or password. Nothing was done.", again: true };
+    if (answer.ok) return { text: pause ? "Done." : `Done: ${text}` };
+    return { text: `It answers ${answer.status}: ${text.startsWith("<!") ? answer.statusText : text}` };
+  } catch {
+    return { text: "No answer. It may have been done all the same: look before you try again." };
+  }
+}
+
+function show(text, open) {
+  byId("result").textContent = text;
+  byId("confirm").disabled = !open;
+  byId("close").textContent = open ? "Cancel" : "Close";
+}
+
+// asked is the button as it was when it was pressed: what is confirmed is what was read, whatever has changed since.
+let asked;
+
+byId("actions").addEventListener("click", ({ target }) => {
+  if (!target.dataset.request) return;
+  asked = { ...target.dataset };
+  byId("question").textContent = `${target.textContent}?`;
+  byId("means").textContent = asked.means;
+  form.reset();
+  show("", true);
+  dialog.showModal();
+});
+
+form.addEventListener("submit", async (event) => {
+  event.preventDefault();
+  const mine = asked;
+  show("Under way…", false);
+  const { text, again } = await send(mine);
+  if (mine !== asked) return;
+  show(text, again);
+  ((again && form.password) || byId("close")).focus();
+});
+
+byId("close").addEventListener("click", () => dialog.close());

@@ -1,0 +1,80 @@
+package web
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/internal/chronicle"
+)
+
+// Report is what happened in a cluster, to be kept and passed on.
+type Report struct {
+	past
+	Scope string
+}
+
+// ReportOf a history.
+func ReportOf(scope string, h chronicle.History) Report { return Report{pastOf(h), scope} }
+
+// HTML is one file that needs no other.
+func (r Report) HTML() ([]byte, error) { return render("report.html", r) }
+
+// Period is the time that it covers.
+func (r Report) Period() string {
+	return r.Since.In(r.Until.Location()).Format(time.DateTime) + " to " + r.Until.Format(time.DateTime+" MST")
+}
+
+// Summary is the whole in a line.
+func (r Report) Summary() string {
+	var total time.Duration
+	for _, o := range r.Outages {
+		total += o.Length()
+	}
+	text := fmt.Sprintf("%d outages, %s in all.", len(r.Outages), length(total))
+	switch len(r.Outages) {
+	case 0:
+		text = "No outage is recorded."
+	case 1:
+		text = "One outage of " + length(total) + "."
+	}
+	if slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost }) {
+		text += " WAL was given up."
+	}
+	switch n := len(r.Reigns); {
+	case n == 0:
+		return text
+	case r.Reigns[n-1].Leader == "":
+		return text + " At the end nobody led."
+	default:
+		return fmt.Sprintf("%s At the end %s led.", text, r.Reigns[n-1].Leader)
+	}
+}
+
+// Markdown is the same for a terminal or a ticket.
+func (r Report) Markdown() string {
+	var b strings.Builder
+	plain := strings.NewReplacer("|", `\|`, "<", `\<`, "\n", " ").Replace
+	fmt.Fprintf(&b, "# What happened in %s\n\n%s\n\n**%s**\n", r.Scope, r.Period(), r.Summary())
+	for _, doubt := range r.Doubts() {
+		fmt.Fprintf(&b, "\n%s\n", plain(doubt))
+	}
+	for _, o := range r.Outages {
+		fmt.Fprintf(&b, "\n## %s: %s\n\n* **Outage**: %s, %s (%s to %s)\n* **Cause**: %s\n* **Given up**: %s\n",
+			r.Clock(o.Began), o, length(o.Length()), o.Basis, r.Exact(o.Began), r.Exact(o.Ended), plain(o.Cause), plain(o.Loss))
+	}
+	heading := "\n## Now\n\n"
+	for _, a := range r.Accounts {
+		if now := a.Present; now != nil {
+			fmt.Fprintf(&b, "%s* %s To do: %s\n", heading, now.Brief.What, now.Brief.Do)
+			heading = ""
+		}
+	}
+	heading = "\n## Timeline\n\n| Time | Member | What | Why |\n|---|---|---|---|\n"
+	for _, e := range r.Entries {
+		fmt.Fprintf(&b, "%s| %s | %s | %s | %s |\n", heading, r.Exact(e.Time), e.Member, plain(e.What), plain(e.Why))
+		heading = ""
+	}
+	return b.String()
+}

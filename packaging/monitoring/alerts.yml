@@ -1,0 +1,87 @@
+# Alerts for Prometheus: name this file in rule_files, and scrape the agents in a job of their own, each 15 s.
+# Those on patroni_* work for members that are Patronis too.
+groups:
+  - name: regent
+    rules:
+      - alert: RegentNoPrimary
+        expr: sum by (scope) ((patroni_primary or patroni_master) + patroni_standby_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }} has no primary"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnoprimary
+      - alert: RegentTwoPrimaries
+        expr: sum by (scope) ((patroni_primary or patroni_master) * patroni_postgres_running) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }} has more than one primary"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regenttwoprimaries
+      - alert: RegentPostgresDown
+        expr: patroni_postgres_running == 0 unless patroni_postgres_state == 4
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "PostgreSQL on {{ $labels.instance }} doesn't answer"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpostgresdown
+      - alert: RegentAgentSilent
+        expr: up == 0 and on (job) last_over_time(patroni_version[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The agent on {{ $labels.instance }} doesn't answer"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentagentsilent
+      - alert: RegentStoreSilent
+        expr: timestamp(patroni_dcs_last_seen) - patroni_dcs_last_seen > 30
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The store doesn't answer {{ $labels.instance }}"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentstoresilent
+      - alert: RegentNotStreaming
+        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica {{ $labels.instance }} doesn't stream"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnotstreaming
+      - alert: RegentLagging
+        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right (patroni_xlog_replayed_location > 0) > 2 ^ 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica {{ $labels.instance }} is over 1 GB behind"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentlagging
+      - alert: RegentPrimaryChanged
+        expr: max by (scope) (patroni_postgres_timeline) > max by (scope) (max_over_time(patroni_postgres_timeline[1d] offset 10m) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }} has a new primary"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentprimarychanged
+      - alert: RegentPaused
+        expr: max by (scope) (patroni_is_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }} is in maintenance mode, and does not fail over"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpaused
+      - alert: RegentRestartDue
+        expr: patroni_pending_restart == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Settings of {{ $labels.instance }} wait for a restart"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentrestartdue
+      - alert: RegentJournalDegraded
+        expr: regent_journal_degraded == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The journal of {{ $labels.instance }} can't be written"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentjournaldegraded
+      - alert: RegentDefect
+        expr: increase(regent_defects_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent on {{ $labels.instance }} has met a defect of its own"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentdefect

@@ -1,0 +1,163 @@
+package pgmgr
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Progress is how far a verb is that takes long.
+type Progress struct {
+	// What is under way: clone, rewind, restore.
+	What string `json:"what"`
+	Done int64  `json:"done_bytes"`
+	// Total is an estimate. Without one, Percent and Left are 0 as well.
+	Total   int64 `json:"total_bytes,omitempty"`
+	Percent int   `json:"percent,omitempty"`
+	Rate    int64 `json:"bytes_per_second"`
+	Left    int64 `json:"seconds_left,omitempty"`
+}
+
+// Measured is the progress of work that has come so far in that time. It isn't at 100% while it goes on.
+func Measured(what string, done, total int64, took time.Duration) Progress {
+	p := Progress{What: what, Done: done, Rate: int64(float64(done) / max(took, time.Second).Seconds())}
+	if total > 0 {
+		p.Total = max(total, done)
+		p.Percent = int(min(100*done/p.Total, 99))
+		if p.Rate > 0 {
+			p.Left = (p.Total - done + p.Rate - 1) / p.Rate
+		}
+	}
+	return p
+}
+
+// String says it in a few words.
+func (p Progress) String() string {
+	switch {
+	case p.Done == 0:
+		return p.What + ": nothing copied yet"
+	case p.Total == 0:
+		return fmt.Sprintf("%s: %s, %s/s", p.What, events.Size(p.Done), events.Size(p.Rate))
+	default:
+		return fmt.Sprintf("%s: %d%% of %s, %s/s, %s left", p.What, p.Percent, events.Size(p.Total), events.Size(p.Rate), time.Duration(p.Left)*time.Second)
+	}
+}
+
+// gauge is where the verb at work notes its progress.
+type gauge struct {
+	mu          sync.Mutex
+	what        string // empty: none is
+	done, total int64
+	began       time.Time
+}
+
+// Progress tells of the verb at work; nil: none takes long.
+func (m *Manager) Progress() *Progress {
+	g := &m.gauge
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.what == "" {
+		return nil
+	}
+	return new(Measured(g.what, g.done, g.total, time.Since(g.began)))
+}
+
+func (g *gauge) begin(what string) (end func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.what, g.done, g.total, g.began = what, 0, 0, time.Now()
+	return func() { g.begin("") }
+}
+
+func (g *gauge) set(done, total int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if done == 0 {
+		g.began = time.Now() // the wait for a checkpoint says nothing of the rate
+	}
+	g.done, g.total = done, total
+}
+
+// reports takes the lines of --progress out of what pg_basebackup and pg_rewind print.
+type reports struct {
+	gauge *gauge
+	rest  io.Writer
+	line  []byte
+}
+
+var report = regexp.MustCompile(`^\s*(\d+)/(\d+) kB \(`)
+
+// Write implements io.Writer.
+func (r *reports) Write(p []byte) (int, error) {
+	r.line = append(r.line, p...)
+	for {
+		end := bytes.IndexAny(r.line, "\r\n") + 1
+		if end == 0 {
+			return len(p), nil
+		}
+		if kB := report.FindSubmatch(r.line[:end]); kB != nil {
+			r.gauge.set(int64(atoi(string(kB[1])))<<10, int64(atoi(string(kB[2])))<<10)
+		} else if _, err := r.rest.Write(r.line[:end]); err != nil {
+			return 0, err
+		}
+		r.line = r.line[end:]
+	}
+}
+
+// weigh follows an operator's method, which reports nothing, by how the data directory grows. It takes a twentieth of the time at most.
+func (m *Manager) weigh(ctx context.Context, total int64) (end func()) {
+	ctx, stop := context.WithCancel(ctx)
+	over := m.gauge.begin("restore")
+	var work sync.WaitGroup
+	work.Go(func() {
+		dir, before := m.config().DataDir, int64(-1)
+		for rest := time.Duration(0); pause(ctx, rest) == nil; {
+			began, size := time.Now(), int64(0)
+			for _, root := range append(tablespacesOf(dir), dir) {
+				size += sizeOf(ctx, root)
+			}
+			if before < 0 {
+				before = size // what a method goes on with is no work of its own
+			}
+			m.gauge.set(max(size-before, 0), total-before)
+			rest = max(time.Second, 20*time.Since(began))
+		}
+	})
+	return func() { stop(); work.Wait(); over() }
+}
+
+func sizeOf(ctx context.Context, root string) (size int64) {
+	_ = filepath.WalkDir(root+"/", func(_ string, entry fs.DirEntry, err error) error { // files come and go meanwhile
+		if err == nil && entry.Type().IsRegular() {
+			if info, err := entry.Info(); err == nil {
+				size += info.Size()
+			}
+		}
+		return ctx.Err()
+	})
+	return size
+}
+
+// sizeAt is how large a copy of a member will be; 0: it doesn't tell.
+func (c Config) sizeAt(ctx context.Context, up events.Upstream) int64 {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	conn, err := c.upstreamSession(up, c.Superuser, false).connect(ctx)
+	if err != nil {
+		return 0
+	}
+	defer hangUp(conn)
+	size, err := row(ctx, conn, "SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database")
+	if err != nil {
+		return 0
+	}
+	return int64(atoi(size[0]))
+}

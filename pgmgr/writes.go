@@ -1,0 +1,38 @@
+package pgmgr
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// Writes tells of a server that has just become a primary when the last commit was made that it replayed, and when the first write of its
+// own ends: after its wait for synchronous standbys, and to within 10 ms or 2%. That is waited for until ctx ends, and only if the last
+// commit was made after since. What isn't known is zero, also beside an error.
+func (m *Manager) Writes(ctx context.Context, since time.Time) (last, first time.Time, err error) {
+	const ask = `SELECT pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot()),
+		(pg_catalog.date_part('epoch', pg_catalog.pg_last_xact_replay_timestamp()) * 1000)::pg_catalog.int8`
+	err = m.withLocal(ctx, "await the first write", func(conn *pgconn.PgConn) error {
+		before, err := row(ctx, conn, ask)
+		if err != nil || before[1] == "" {
+			return err
+		}
+		last = time.UnixMilli(int64(atoi(before[1])))
+		for began := time.Now(); last.After(since); {
+			if err := pause(ctx, max(10*time.Millisecond, time.Since(began)/50)); err != nil {
+				return err
+			}
+			now, err := row(ctx, conn, ask)
+			if err != nil {
+				return err
+			}
+			if now[0] != before[0] {
+				first = time.Now()
+				break
+			}
+		}
+		return nil
+	})
+	return last, first, err
+}
