@@ -2,6 +2,7 @@ package chronicle
 
 import (
 	"encoding/json"
+	"regexp"
 	"strings"
 	"time"
 
@@ -21,6 +22,8 @@ type digest struct {
 	broken, anew bool
 	// ends: it reaches to the journal's end.
 	ends bool
+	// view is the newest that this run of the agent has had; no Time: none.
+	view Sighting
 	// told are failures and waits since the last turn, which repeat themselves.
 	told map[string]bool
 }
@@ -58,7 +61,7 @@ func digestOf(p journal.Place) (*digest, error) {
 func (d *digest) take(c story.Chapter) {
 	started, restarts := c.Event.(events.AgentStarted)
 	if restarts {
-		d.member = started.Node
+		d.member, d.view = started.Node, Sighting{}
 	}
 	if restarts || c.Note != "" {
 		d.broken, d.anew = true, d.anew || len(d.spans) == 0
@@ -76,12 +79,29 @@ func (d *digest) take(c story.Chapter) {
 		return
 	}
 	d.spend(c.Wall, j.To)
+	// An agent that starts has its own old copy of the store first.
+	if n := len(d.sightings); j.To != fsm.Init && !d.view.Time.IsZero() && (n == 0 || d.sightings[n-1].Leader != d.view.Leader) {
+		d.sightings = append(d.sightings, d.view)
+	}
 	if j.From != j.To && !restarts {
 		clear(d.told)
-		d.add(c, Entry{What: story.Doing(j.To), Why: j.Text, Phase: j.To})
+		d.add(c, Entry{What: story.Doing(j.To), Why: reasonOf(j), Phase: j.To})
 	} else if what := decisions[j.Rule]; what != "" && c.Quiet == nil && (j.Rule == "leading/sync-key" || d.first(j.Rule)) {
 		d.add(c, Entry{What: what, Why: j.Text})
 	}
+}
+
+// stage is a reason that only names how far some work is.
+var stage = regexp.MustCompile(`^[a-z ]+: [a-z-]+$`)
+
+// reasonOf a turn is the rule's, or the table's where that says more.
+func reasonOf(j *fsm.Derived) string {
+	for _, e := range fsm.Table() {
+		if e.Trigger == j.Trigger && e.To == j.To && stage.MatchString(j.Text) {
+			return e.Why
+		}
+	}
+	return j.Text
 }
 
 // decisions are those that matter although the phase stays.
@@ -150,9 +170,10 @@ func clip(text string) string {
 	return text
 }
 
+// see passes over a view that another one has overtaken. One that is still older after some seconds is of a restored store.
 func (d *digest) see(at time.Time, v events.ClusterView) {
-	if n := len(d.sightings); n == 0 || d.sightings[n-1].Leader != v.Leader.Name {
-		d.sightings = append(d.sightings, Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision})
+	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
+		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
 	}
 }
 

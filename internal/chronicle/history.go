@@ -117,11 +117,15 @@ func (h *History) findOutages() {
 		}
 	}
 	for i, r := range h.Reigns[:max(len(h.Reigns)-1, 0)] {
-		o := Outage{Began: r.To, Ended: h.Until, From: r.Leader, Basis: "at least: so long nobody held the leader key"}
+		o := Outage{Began: r.To, Ended: h.Until, From: r.Leader, Basis: "in which nobody held the leader key; no primary has measured the writes"}
 		if next := slices.IndexFunc(h.Reigns[i+1:], func(r Reign) bool { return r.Leader != "" }); next >= 0 {
 			o.Ended, o.To = h.Reigns[i+1+next].From, h.Reigns[i+1+next].Leader
 		}
-		if r.Leader != "" && !slices.ContainsFunc(h.Outages, func(m Outage) bool {
+		// In maintenance mode, and where a store forgets its keys, a primary goes on without one.
+		wentOn := (o.To == o.From || o.To == "") && slices.ContainsFunc(h.Account(o.From).Spans, func(s Span) bool {
+			return s.Phase == fsm.Leading && s.From.Before(o.Began) && s.To.After(o.Began) && s.To.After(o.Ended.Add(-skew))
+		})
+		if r.Leader != "" && !wentOn && !slices.ContainsFunc(h.Outages, func(m Outage) bool {
 			return m.Began.Before(o.Ended) && m.Ended.After(o.Began) || m.From == o.From && m.To == o.To && m.Ended.Sub(o.Ended).Abs() < skew
 		}) {
 			h.Outages = append(h.Outages, o)

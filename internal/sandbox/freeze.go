@@ -94,19 +94,11 @@ func (f *Frozen) Thaw() {
 }
 
 func (n *Node) pidsOf(part Part) ([]int, error) {
-	one := map[Part]func() (int, bool){Agent: n.AgentPID, Keeper: n.KeeperPID, Postmaster: n.PostmasterPID}[part]
-	if one == nil {
-		var pids []int
-		for _, p := range n.processes() {
-			pids = append(pids, p.pid)
-		}
-		return pids, nil
-	}
-	pid, running := one()
-	if !running {
+	pids := n.Find(part)
+	if len(pids) == 0 && part != Whole {
 		return nil, fmt.Errorf("freeze the %s of %s: it isn't running", part, n.name)
 	}
-	return []int{pid}, nil
+	return pids, nil
 }
 
 // standsStill reports that a process was stopped, or is gone.

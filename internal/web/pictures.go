@@ -76,6 +76,11 @@ func (p past) bar(from, to time.Time, class, word, title string) bar {
 func (p past) Lanes() []lane {
 	lanes := []lane{{Name: "writes"}}
 	for _, r := range p.Reigns {
+		for _, o := range p.Outages {
+			if !o.Began.After(r.From) && o.Ended.After(r.From) && o.Ended.Before(r.To) {
+				r.From = o.Ended
+			}
+		}
 		if name := string(r.Leader); name != "" {
 			lanes[0].Bars = append(lanes[0].Bars, p.bar(r.From, r.To, "primary", name, name+" leads"))
 		}

@@ -46,7 +46,7 @@ groups:
           summary: "The replica {{ $labels.instance }} doesn't stream"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnotstreaming
       - alert: RegentLagging
-        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right (patroni_xlog_replayed_location > 0) > 2 ^ 30
+        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right () (patroni_xlog_replayed_location > 0) > 2 ^ 30
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -104,13 +104,13 @@ func memberTrouble(s *fsm.State) (why, do string) {
 		return pg.Why, "Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload`."
 	case rule == "unresponsive":
 		return pg.Why, "PostgreSQL hangs: look at the machine's disks and memory."
-	case rule == "pause-after-failure" || rule == "judge-later" || rule == "again":
+	case rule == "pause-after-failure" || rule == "again":
 		return "", "Mend what the reason names; PostgreSQL's log says more. It is tried again by itself."
 	case me.Stranded != "":
 		return me.Stranded, "Bring back what it needs, or have it copied anew: " + reinit + "."
 	case s.Phase == fsm.Leading && pg.SyncNames != "" && len(pg.Standbys) == 0:
 		return "commits wait for a standby, and none is connected", "Bring a standby back, or switch synchronous_mode_strict off."
-	case s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" && !s.Settings.Pause:
+	case rule == "judge-later", s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" && !s.Settings.Pause:
 		return "", "If the leader is dead, wait: another one takes over when its lease ends. Else look at the network to it, and at PostgreSQL's log here."
 	case me.Barred != "":
 		return me.Barred, "Mend the watchdog: until then this member can't become the primary."

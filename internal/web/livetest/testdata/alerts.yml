@@ -1,0 +1,91 @@
+# For promtool: a sample a minute; no alert fires at the first moment, and just this one at the second.
+rule_files: [../../../../packaging/monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_primary{job="j",scope="s",instance="a"}', values: 1x9 0x20}
+      - {series: 'patroni_standby_leader{job="j",scope="s",instance="a"}', values: 0x30}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentNoPrimary"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_master{job="j",scope="s",instance="a"}', values: 0x30}
+      - {series: 'patroni_standby_leader{job="j",scope="s",instance="a"}', values: 1x9 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentNoPrimary"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_primary{job="j",scope="s",instance="a"}', values: 1x30}
+      - {series: 'patroni_primary{job="j",scope="s",instance="b"}', values: 1x30}
+      - {series: 'patroni_postgres_running{job="j",scope="s",instance="a"}', values: 1x30}
+      - {series: 'patroni_postgres_running{job="j",scope="s",instance="b"}', values: 0x1 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m}
+      - {expr: *firing, eval_time: 3m, exp_samples: [{labels: '{alertname="RegentTwoPrimaries"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_postgres_running{job="j",scope="s",instance="a"}', values: 0x30}
+      - {series: 'patroni_postgres_state{job="j",scope="s",instance="a"}', values: 4x9 14x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="RegentPostgresDown"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="j",scope="s",instance="a"}', values: 1x9 0x20}
+      - {series: 'patroni_version{job="j",scope="s",instance="a"}', values: 1x9 stale}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentAgentSilent"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_dcs_last_seen{job="j",scope="s",instance="a"}', values: 0+60x9 540x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentStoreSilent"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_replica{job="j",scope="s",instance="a"}', values: 1x30}
+      - {series: 'patroni_postgres_streaming{job="j",scope="s",instance="a"}', values: 1x9 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentNotStreaming"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_xlog_location{job="j",scope="s",instance="a"}', values: 1+200000000x30}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="a"}', values: 0x30}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="b"}', values: 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 15m}
+      - {expr: *firing, eval_time: 16m, exp_samples: [{labels: '{alertname="RegentLagging"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_postgres_timeline{job="j",scope="s",instance="a"}', values: 1 1 0 1x16 2x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m}
+      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentPrimaryChanged"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_is_paused{job="j",scope="s",instance="a"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 59m}
+      - {expr: *firing, eval_time: 60m, exp_samples: [{labels: '{alertname="RegentPaused"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_pending_restart{job="j",scope="s",instance="a"}', values: 1x1440}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1439m}
+      - {expr: *firing, eval_time: 1440m, exp_samples: [{labels: '{alertname="RegentRestartDue"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_journal_degraded{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentJournalDegraded"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_defects_total{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentDefect"}', value: 1}]}

@@ -1,0 +1,45 @@
+package web
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/chronicle"
+	"github.com/pgregent/regent/internal/ctl/story"
+)
+
+func TestEachPhaseHasItsPlaceAndItsWords(t *testing.T) {
+	for _, phase := range fsm.Phases() {
+		if !slices.Contains(layout, phase) || story.Doing(phase) == "is "+string(phase) {
+			t.Error(phase)
+		}
+	}
+}
+
+func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
+	const odd = "`<img src=x>`"
+	for want, change := range map[string]func(*fsm.State, *chronicle.Account){
+		"b is the primary, and all is well.":     func(*fsm.State, *chronicle.Account) {},
+		"b is the primary, in maintenance mode.": func(s *fsm.State, _ *chronicle.Account) { s.Settings.Pause = true },
+		"Nobody leads.":                          func(s *fsm.State, _ *chronicle.Account) { s.Store.View.Leader.Name = "" },
+		"a doesn&#39;t know who leads.":          func(s *fsm.State, _ *chronicle.Account) { s.Store.DownSince = 1 },
+		"The leader b doesn&#39;t answer.":       func(_ *fsm.State, b *chronicle.Account) { b.Silent = odd },
+		"b is the primary. b is crashed.":        func(s *fsm.State, _ *chronicle.Account) { s.Store.View.Members[1].State = "crashed" },
+	} {
+		s := &fsm.State{Self: "a", Scope: odd, Store: fsm.StoreState{Known: true, View: events.ClusterView{
+			Leader: events.Leader{Name: "b"}, Members: []events.Member{{Name: "a"}, {Name: "b", State: "running"}},
+		}}}
+		now := time.Now()
+		a := chronicle.Account{Member: "a", Present: &chronicle.Present{Phase: fsm.Following, Brief: story.Brief{Do: odd}}, Entries: []chronicle.Entry{{Time: now, Why: odd}}}
+		patroni := chronicle.Account{Member: "b", Silent: chronicle.ErrNone.Error()}
+		change(s, &patroni)
+		html, err := Page{State: s}.HTML(chronicle.Merge(now.Add(-time.Hour), now, []chronicle.Account{a, patroni}))
+		if _, body, _ := strings.Cut(string(html), "<main>"); err != nil || !strings.Contains(body, want) || strings.Contains(string(html), "<img") {
+			t.Errorf("%s: %v\n%.600s", want, err, body)
+		}
+	}
+}
