@@ -44,6 +44,7 @@ const (
 	KindSwitchoverRequested  Kind = "SwitchoverRequested"
 	KindFailoverRequested    Kind = "FailoverRequested"
 	KindRestartRequested     Kind = "RestartRequested"
+	KindRemovalRequested     Kind = "RemovalRequested"
 	KindRestartWithdrawn     Kind = "RestartWithdrawn"
 	KindLeaderRequestRefused Kind = "LeaderRequestRefused"
 	KindReinitRequested      Kind = "ReinitRequested"
@@ -89,6 +90,7 @@ func Kinds() []Kind {
 		KindFailoverRequested,
 		KindRestartRequested,
 		KindRestartWithdrawn,
+		KindRemovalRequested,
 		KindLeaderRequestRefused,
 		KindReinitRequested,
 		KindPauseChanged,
@@ -200,6 +202,9 @@ func (RestartRequested) Kind() Kind { return KindRestartRequested }
 func (RestartWithdrawn) Kind() Kind { return KindRestartWithdrawn }
 
 // Kind implements Event.
+func (RemovalRequested) Kind() Kind { return KindRemovalRequested }
+
+// Kind implements Event.
 func (LeaderRequestRefused) Kind() Kind { return KindLeaderRequestRefused }
 
 // Kind implements Event.
@@ -247,6 +252,7 @@ func (FailsafeAnswered) sealed()     {}
 func (SwitchoverRequested) sealed()  {}
 func (FailoverRequested) sealed()    {}
 func (RestartRequested) sealed()     {}
+func (RemovalRequested) sealed()     {}
 func (RestartWithdrawn) sealed()     {}
 func (LeaderRequestRefused) sealed() {}
 func (ReinitRequested) sealed()      {}
@@ -347,6 +353,8 @@ func unmarshalRequest(k Kind, b []byte) (Event, error) {
 		return decode[FailoverRequested](b)
 	case KindRestartRequested:
 		return decode[RestartRequested](b)
+	case KindRemovalRequested:
+		return decode[RemovalRequested](b)
 	case KindRestartWithdrawn:
 		return decode[RestartWithdrawn](b)
 	case KindLeaderRequestRefused:

@@ -17,7 +17,7 @@ func all() []Event {
 		ClusterObserved{}, DCSUnavailable{}, DCSRestored{}, DCSReplaced{}, LeaseAcquired{}, LeaseRenewed{}, RenewalFailed{}, LeaseLost{},
 		PostgresObserved{}, PostgresUp{}, PostgresDown{}, PrimaryStartTimeout{}, FenceBegun{}, KeeperLost{}, KeeperFound{},
 		UnexpectedPrimary{}, CleanShutdown{}, WalReceiverEnded{}, SyncLost{}, PulseChanged{}, PeerObserved{}, FailsafeAsked{}, FailsafeAnswered{},
-		SwitchoverRequested{}, FailoverRequested{}, RestartRequested{}, RestartWithdrawn{}, LeaderRequestRefused{}, ReinitRequested{}, PauseChanged{}, ConfigChanged{},
+		SwitchoverRequested{}, FailoverRequested{}, RestartRequested{}, RestartWithdrawn{}, RemovalRequested{}, LeaderRequestRefused{}, ReinitRequested{}, PauseChanged{}, ConfigChanged{},
 		ActionFinished{},
 	}
 }

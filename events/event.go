@@ -342,6 +342,12 @@ type RestartSchedule struct {
 	StartedAt string `json:"started_at,omitempty"`
 }
 
+// RemovalRequested: an operator says that another member is gone for good.
+type RemovalRequested struct {
+	ID     string   `json:"id"`
+	Member NodeName `json:"member"`
+}
+
 // RestartWithdrawn: an operator doesn't want the scheduled restart any more.
 type RestartWithdrawn struct {
 	ID string `json:"id"`

@@ -61,7 +61,7 @@ func absorb(e *effects) {
 	case events.FailsafeAnswered:
 		e.absorbAnswer(ev)
 	case events.SwitchoverRequested, events.FailoverRequested, events.RestartRequested,
-		events.RestartWithdrawn, events.ReinitRequested:
+		events.RestartWithdrawn, events.ReinitRequested, events.RemovalRequested:
 		absorbRequest(e)
 	case events.LeaderRequestRefused: // it is in the journal, which is all
 	case events.PauseChanged:
@@ -347,6 +347,9 @@ func absorbRequest(e *effects) {
 		return
 	case events.ReinitRequested:
 		e.absorbReinit(ev)
+		return
+	case events.RemovalRequested:
+		e.absorbRemoval(ev)
 		return
 	}
 	e.Requests = append(slices.Clone(e.Requests), r)

@@ -65,7 +65,7 @@ func samples(s *State) []events.Event {
 		events.FailsafeAsked{ID: "x8", From: "pg01", TTL: s.Settings.TTL},
 		events.FailsafeAnswered{ID: s.Failsafe.Round.ID, Member: "pg02", Accepted: true}, events.FailsafeAnswered{ID: s.Failsafe.Round.ID, Member: "pg03", Why: "sample"},
 		events.KeeperFound{PID: 4242, Waived: events.WaivedPause, WaivedAt: 1}, events.RestartWithdrawn{ID: "x5"},
-		events.LeaderRequestRefused{From: "pg01", Why: "sample"},
+		events.LeaderRequestRefused{From: "pg01", Why: "sample"}, events.RemovalRequested{ID: "x9", Member: "pg09"},
 	}
 	out = append(out, sampleViews(s)...)
 	out = append(out, sampleObservations(s)...)

@@ -321,6 +321,8 @@ func (e *env) simple(d *datadriven.TestData, a args) {
 			id = a["id"]
 		}
 		e.step(events.RestartRequested{ID: id, Timeout: a.dur("timeout", 0), Schedule: e.schedule(a)})
+	case "remove":
+		e.step(events.RemovalRequested{ID: "m1", Member: name("member")})
 	case "withdraw":
 		e.step(events.RestartWithdrawn{ID: "w1"})
 	case "reinit":

@@ -115,6 +115,8 @@ func (e *effects) planMembers(plan *slotPlan, members memberSlots) {
 		keep := e.Settings.MemberSlotsTTL
 		if members.wants(s.Name) {
 			keep = max(keep, time.Minute) // time enough to connect
+		} else if s.Removed {
+			return true
 		}
 		return !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name) || e.Now.Sub(s.At) > keep
 	}
@@ -225,6 +227,10 @@ func (e *effects) seeSlots(members memberSlots) {
 	for i, s := range seen {
 		if s.Permanent {
 			continue
+		}
+		if s.Removed {
+			_, back := e.slotMember(s.Name)
+			seen[i].Removed = !back
 		}
 		have := e.slot(s.Name)
 		used := have != nil && have.Active || members.wants(s.Name) && (have == nil || e.comes(s.Name))

@@ -72,6 +72,8 @@ type SlotSeen struct {
 	// LSN is where it was last known to be. Of a permanent one 0 means that no member is known to have had it.
 	LSN       events.LSN `json:"lsn,omitempty"`
 	Permanent bool       `json:"permanent,omitempty"`
+	// Removed: its member is gone for good, so that member_slots_ttl isn't waited for.
+	Removed bool `json:"removed,omitempty"`
 }
 
 // StuckSlot is a logical slot on a standby that nobody reads from.

@@ -139,6 +139,8 @@ has_rpm2cpio() { command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 # has_address_tools: ip and arping, by which docs/examples/vip.sh moves an address.
 has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; }
 
+has_shells() { command -v tmux >/dev/null && command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
+
 # What only the tests need: how to see that it is here, Debian 12's packages, and what it is.
 readonly servers=(
 	'has_etcd34|etcd-server|etcd 3.4 (another one: REGENT_ETCD_34)'
@@ -148,6 +150,7 @@ readonly servers=(
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
 	'has_system|systemd curl util-linux procps|systemd, curl, nsenter or kill, for machines on which the manual is followed'
+	'has_shells|tmux zsh fish bash-completion|tmux, zsh, fish or bash-completion, in which prompts and completion are tried'
 	'has_rpm2cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which a package is looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )

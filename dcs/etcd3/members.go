@@ -50,12 +50,7 @@ func (s *Store) keepMembers() {
 func (s *Store) refreshMembers() bool {
 	ctx, cancel := context.WithTimeout(s.life, membersMax)
 	defer cancel()
-	r, _, err := round(ctx, s, func(ctx context.Context, e *endpoint) (*pb.MemberListResponse, error) {
-		return ask(ctx, s, e, func(ctx context.Context) (*pb.MemberListResponse, error) {
-			r, err := e.client.MemberList(ctx, clientv3.WithSerializable())
-			return (*pb.MemberListResponse)(r), err
-		})
-	})
+	r, err := s.memberList(ctx)
 	if err != nil {
 		return false
 	}
@@ -74,4 +69,14 @@ func (s *Store) refreshMembers() bool {
 		s.log.Warn("a server of etcd's member list can't be used", "err", err)
 	}
 	return true
+}
+
+func (s *Store) memberList(ctx context.Context) (*pb.MemberListResponse, error) {
+	r, _, err := round(ctx, s, func(ctx context.Context, e *endpoint) (*pb.MemberListResponse, error) {
+		return ask(ctx, s, e, func(ctx context.Context) (*pb.MemberListResponse, error) {
+			r, err := e.client.MemberList(ctx, clientv3.WithSerializable())
+			return (*pb.MemberListResponse)(r), err
+		})
+	})
+	return r, err
 }

@@ -141,7 +141,7 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 func (s *Server) describeLag(o *object, published map[string]json.RawMessage, optime events.LSN) {
 	position := func(key string) (events.LSN, bool) {
 		n, err := strconv.ParseUint(string(published[key]), 10, 64)
-		return events.LSN(n), err == nil
+		return events.LSN(n), err == nil && n != 0
 	}
 	behind := func(at events.LSN) int64 { return max(int64(optime)-int64(at), 0) }
 	if !s.old() {

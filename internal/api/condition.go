@@ -127,6 +127,10 @@ func (c *condition) goLive() {
 	c.live = c.state.Postgres.State.Ready && (c.word == "running" || c.word == "starting" || c.word == "restarting")
 	if c.live {
 		c.role = c.liveRole()
+		// The leader has come at least as far as its stream, and publishes that only once a heartbeat.
+		if p := c.state.Postgres.State; p.Streaming {
+			c.view.Status.Optime = max(c.view.Status.Optime, p.Received)
+		}
 	}
 }
 

@@ -169,7 +169,7 @@ func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 		switch f.key {
 		case "force":
 			ev.Force = truthy(f.value)
-		case "from_leader":
+		case "from_leader", "from-leader":
 			ev.FromLeader = truthy(f.value)
 		}
 	}
@@ -277,10 +277,12 @@ func checkOlder(text string, c *condition) (version int, ok bool, refusal *reply
 	return version, c.state.Postgres.State.ServerVersion < version, nil
 }
 
-// readTimeout reads seconds, as a number or as text.
+// readTimeout reads seconds, as a number or as text, which may have one of PostgreSQL's units.
 func readTimeout(value json.RawMessage) (time.Duration, *reply) {
-	number := strings.TrimSpace(strings.TrimSuffix(plainText(value), "s"))
-	n, err := strconv.ParseFloat(number, 64)
+	text := strings.TrimSpace(plainText(value))
+	end := strings.LastIndexAny(text, "0123456789.") + 1
+	n, err := strconv.ParseFloat(text[:end], 64)
+	n *= map[string]float64{"us": 1e-6, "ms": 1e-3, "": 1, "s": 1, "min": 60, "h": 3600, "d": 86400}[strings.TrimSpace(text[end:])]
 	if err != nil || n <= 0 || n > 1e9 {
 		return 0, inText(http.StatusBadRequest, "Timeout should be a positive number of seconds")
 	}

@@ -23,8 +23,12 @@ var changing = map[string]handler{
 	"POST reload":       (*Server).reload,
 	"POST reinitialize": (*Server).reinitialize,
 	"POST failsafe":     (*Server).vouch,
+	"POST sigterm":      (*Server).sigterm,
+	"POST citus":        (*Server).citus,
+	"POST mpp":          (*Server).citus,
 	"POST dcs-target":   (*Server).target,
 
+	"POST remove-member":   (*Server).removeMember,
 	"POST promote-cluster": (*Server).promoteCluster,
 	"POST demote-cluster":  (*Server).demoteCluster,
 }

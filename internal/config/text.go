@@ -11,9 +11,9 @@ import (
 	"unicode/utf8"
 )
 
-// plainText returns a file's text in UTF-8 and with line feeds, whatever editor saved it.
+// PlainText returns a file's text in UTF-8 and with line feeds, whatever editor saved it.
 // A text in another encoding stays as it is, for encodingProblem to name.
-func plainText(text []byte) []byte {
+func PlainText(text []byte) []byte {
 	var order binary.ByteOrder
 	switch {
 	case bytes.HasPrefix(text, []byte{0xff, 0xfe}), len(text) > 1 && text[0] != 0 && text[1] == 0:

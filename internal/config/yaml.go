@@ -15,7 +15,7 @@ const maxValues = 200_000
 // parseYAML reads one YAML 1.1 document. An empty document gives a null tree. The
 // tree is nil when the text can't be read; then the problems hold the one Error why.
 func parseYAML(source string, text []byte) (*tree, []Problem) {
-	text = plainText(text)
+	text = PlainText(text)
 	doc, err := decodeDocument(text)
 	if err != nil {
 		return nil, []Problem{syntaxProblem(source, text, err)}

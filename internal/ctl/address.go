@@ -42,7 +42,9 @@ func (at StoreAddress) outside(c *config.Config) (StoreAddress, error) {
 // the embedded store, which holds one cluster.
 func (at StoreAddress) parse(raw string, c *config.Config, scope string) (StoreAddress, error) {
 	scheme, rest, ok := strings.Cut(raw, "://")
-	if !ok {
+	if host, _, _ := strings.Cut(raw, "/"); !ok && strings.HasSuffix(host, ":8500") {
+		scheme, rest = "consul", raw
+	} else if !ok {
 		return at, fail("The store's address %s has no scheme: write raft://HOST:PORT, etcd3://HOST:PORT or consul://HOST:PORT", raw)
 	}
 	switch scheme {
@@ -57,6 +59,10 @@ func (at StoreAddress) parse(raw string, c *config.Config, scope string) (StoreA
 	addrs := strings.Split(rest, ",")
 	for i, addr := range addrs {
 		addrs[i] = strings.TrimSpace(addr)
+		usual := map[string]string{"etcd3": ":2379", "consul": ":8500"}[scheme]
+		if !strings.Contains(addrs[i], ":") || strings.HasSuffix(addrs[i], "]") {
+			addrs[i] += usual
+		}
 		host, port, err := net.SplitHostPort(addrs[i])
 		if err != nil || host == "" || port == "" {
 			return at, fail("The store's address %s holds %q, which is not HOST:PORT", raw, addr)

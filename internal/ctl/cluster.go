@@ -16,6 +16,7 @@ type cluster struct {
 	name    string
 	members []member
 	config  pyfmt.Value
+	stored  dcs.View
 }
 
 // member is a member with the parts of its key that only people read.
@@ -27,7 +28,7 @@ type member struct {
 }
 
 func readCluster(name string, v dcs.View) cluster {
-	c := cluster{ClusterView: dcs.Decode(v), name: name}
+	c := cluster{ClusterView: dcs.Decode(v), name: name, stored: v}
 	if config, err := pyfmt.Parse(c.Config.Raw); err == nil {
 		c.config = config
 	}

@@ -9,8 +9,8 @@
 //
 // Names, prompts, tables, channels and exit codes are those of Patroni's patronictl,
 // because scripts answer its prompts and read its tables. Prompts, tables and results
-// go to stdout, errors and warnings to stderr; 0 is success (a refused request too),
-// 1 an error, 2 wrong usage.
+// go to stdout, errors and warnings to stderr; 0 is success, 1 an error, 2 wrong usage.
+// A refused request is an error for regent, and none under the name patronictl.
 //
 // The package owns no stream, no clock and no signal: it takes them in an Env, so that
 // every command can be tested without a process.

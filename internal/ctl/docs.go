@@ -71,6 +71,7 @@ func Reference(root *cobra.Command) string {
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n```\n%s\n```\n\n%s", c.CommandPath(), c.UseLine(), paragraph(c))
 		writeOptions(&b, "", "", c)
+		writeExamples(&b, c)
 	})
 	return b.String()
 }
@@ -89,6 +90,7 @@ func ManPage(root *cobra.Command) string {
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n%s", c.UseLine(), paragraph(c))
 		writeOptions(&b, "", "", c)
+		writeExamples(&b, c)
 	})
 	b.WriteString(strings.Replace(conventions, "## Conventions", "# CONVENTIONS", 1))
 	return b.String()
@@ -98,8 +100,10 @@ const conventions = `
 ## Conventions
 
 The options ` + "`-c`, `-d` and `-k`" + ` may stand before or after the command, and options and arguments in any order.
-Tables, prompts and results go to stdout, errors and warnings to stderr. The exit code is 0 for success, also when a member
-refused a request other than a restart; 1 for an error, an interrupted prompt, or a restart that failed; 2 for wrong usage.
+Tables, prompts and results go to stdout, errors and warnings to stderr. The exit code is 0 for success; 1 for an error, an
+interrupted prompt, a request that a member refused or whose result is unknown, SQL that failed, and a cluster or member that doesn't
+exist; 2 for wrong usage. Called as patronictl the program has Patroni's codes: 0 also after a refused request, after failed SQL, and
+for a look at a cluster that doesn't exist.
 
 Without ` + "`-c`" + ` the file named by ` + "`PATRONICTL_CONFIG_FILE`" + ` is read, else ` + "`~/.config/patroni/patronictl.yaml`" + `, else
 ` + "`/etc/regent/patroni.yml`" + `. ` + "`PATRONI_*`" + ` variables win over the file. Without a cluster's name the file's ` + "`scope`" + ` is meant.
@@ -145,4 +149,10 @@ func writeOptions(b *strings.Builder, heading, level string, c *cobra.Command) {
 		b.WriteString("\n" + level + " " + heading + "\n")
 	}
 	b.WriteString("\n```\n" + flags.FlagUsages() + "```\n")
+}
+
+func writeExamples(b *strings.Builder, c *cobra.Command) {
+	if c.HasExample() {
+		b.WriteString("\nExamples:\n\n```\n" + c.Example + "\n```\n")
+	}
 }

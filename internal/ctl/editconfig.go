@@ -67,6 +67,7 @@ func (s *session) edit(ctx context.Context, o editing) error {
 	}
 	if (o.apply == "-" || o.replace == "-") && !o.force {
 		s.app.println("Use --force option to apply changes")
+		s.app.noteFailure()
 		return nil
 	}
 	raw, err := dcs.CompactJSON([]byte(next.JSON()))

@@ -79,10 +79,16 @@ func (s *session) endLease(ctx context.Context, name string, force bool) error {
 
 // mustBeSilent refuses while anything of the leader can be reached. That nothing can proves little.
 func (s *session) mustBeSilent(ctx context.Context, c cluster) error {
-	m, ok := c.member(c.Leader.Name)
-	if !ok {
-		return nil
+	m, _ := c.member(c.Leader.Name)
+	what, err := s.reachable(ctx, m)
+	if what != "" {
+		return fail("The %s of %s can be reached, so it isn't dead. Use switchover, or stop it first", what, m.Name)
 	}
+	return err
+}
+
+// reachable names a part of the member that takes connections; empty: none does.
+func (s *session) reachable(ctx context.Context, m member) (string, error) {
 	targets := map[string]string{}
 	if at, ok := m.Upstream(); ok {
 		targets["PostgreSQL"] = net.JoinHostPort(at.Host, strconv.Itoa(at.Port))
@@ -95,11 +101,11 @@ func (s *session) mustBeSilent(ctx context.Context, c cluster) error {
 		err := s.app.env.Connect(within, targets[what])
 		cancel()
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return "", ctx.Err()
 		}
 		if err == nil {
-			return fail("The %s of %s can be reached, so it isn't dead. Use switchover, or stop it first", what, m.Name)
+			return what, nil
 		}
 	}
-	return nil
+	return "", nil
 }

@@ -76,11 +76,14 @@ type App struct {
 	env    Env
 	target target
 	in     *lines
+	failed bool // see noteFailure
 }
 
 // New makes the commands for an environment.
 func New(env Env) *App {
-	return &App{env: env, in: &lines{from: env.In}}
+	a := &App{env: env}
+	a.in = &lines{from: env.In, unended: a.asPatronictl()}
+	return a
 }
 
 // printf writes to stdout. What can't be written there can't be told anywhere better.

@@ -72,6 +72,8 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 	var wrong *usageError
 	var exit *ExitError
 	switch {
+	case err == nil && a.failed && !a.asPatronictl():
+		return exitError
 	case err == nil:
 		return exitOK
 	case errors.As(err, &wrong):
@@ -95,10 +97,12 @@ func (a *App) errorf(format string, args ...any) {
 	_, _ = fmt.Fprintf(a.env.Err, format, args...)
 }
 
-// prepare makes a command and those below it complain the way of patronictl.
+// prepare makes a command and those below it complain the way of patronictl, and completes their help.
 func (a *App) prepare(cmd *cobra.Command) {
 	cmd.SilenceErrors, cmd.SilenceUsage, cmd.DisableFlagsInUseLine = true, true, true
 	cmd.SetFlagErrorFunc(flagError)
+	a.teachShells(cmd)
+	giveExamples(cmd)
 	if judge := cmd.Args; judge != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			err := judge(cmd, args)

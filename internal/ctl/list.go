@@ -61,10 +61,6 @@ func watchFlags(cmd *cobra.Command, o *looking) {
 
 // show prints the clusters once, or again and again.
 func (a *App) show(ctx context.Context, names []string, o looking) error {
-	pause := time.Duration(o.every * float64(time.Second))
-	if pause <= 0 && o.watch {
-		pause = 2 * time.Second
-	}
 	if len(names) == 0 {
 		c, err := a.load()
 		if err != nil {
@@ -75,6 +71,7 @@ func (a *App) show(ctx context.Context, names []string, o looking) error {
 		}
 		if c.Scope == "" {
 			a.env.Log.Warn("Listing members: No cluster names were provided")
+			a.noteFailure()
 			return nil
 		}
 		names = []string{""}
@@ -88,8 +85,8 @@ func (a *App) show(ctx context.Context, names []string, o looking) error {
 		defer s.close()
 		sessions = append(sessions, s)
 	}
-	for {
-		if pause > 0 && a.env.Terminal {
+	return a.repeat(ctx, o, func() error {
+		if o.pause() > 0 && a.env.Terminal {
 			a.printf("\x1b[2J\x1b[1;1H")
 		}
 		if o.timestamp {
@@ -102,10 +99,29 @@ func (a *App) show(ctx context.Context, names []string, o looking) error {
 			}
 			a.printf("%s", s.members(c, o))
 		}
-		if pause <= 0 {
-			return nil
+		return nil
+	})
+}
+
+// pause is the time between two looks; 0 or less: there is only one.
+func (o looking) pause() time.Duration {
+	if o.every <= 0 && o.watch {
+		return 2 * time.Second
+	}
+	return time.Duration(o.every * float64(time.Second))
+}
+
+// repeat looks once, or until it is interrupted. Who watches may be waiting for the cluster to appear.
+func (a *App) repeat(ctx context.Context, o looking, look func() error) error {
+	if o.pause() <= 0 {
+		return look()
+	}
+	a.target.mustExist = false
+	for {
+		if err := look(); err != nil {
+			return err
 		}
-		if err := wait(ctx, pause); err != nil {
+		if err := wait(ctx, o.pause()); err != nil {
 			return errAborted
 		}
 	}
@@ -125,6 +141,10 @@ func wait(ctx context.Context, d time.Duration) error {
 // members prints a cluster in the format asked for.
 func (s *session) members(c cluster, o looking) string {
 	cols := columnsOf(c, o.extended, s.legacy)
+	group := s.app.target.group
+	if group != "" && o.format != "" && o.format != "pretty" {
+		cols = slices.Insert(cols, 0, column{name: "Group", cell: func(cluster, member) pyfmt.Value { return pyfmt.Decimal(string(group)) }})
+	}
 	switch o.format {
 	case "json":
 		return records(c, cols).JSON() + "\n"
@@ -133,7 +153,7 @@ func (s *session) members(c cluster, o looking) string {
 	case "tsv":
 		return tsv(c, cols)
 	}
-	t := table{title: title(c, s.legacy)}
+	t := table{title: title(c, group, s.legacy)}
 	for _, col := range cols {
 		t.header, t.right = append(t.header, col.tableHead()), append(t.right, col.right)
 	}
@@ -157,16 +177,20 @@ func (s *session) members(c cluster, o looking) string {
 }
 
 // title is the upper rule's text. 3.0.4 had no system identifier in it.
-func title(c cluster, legacy bool) string {
+func title(c cluster, group citusGroup, legacy bool) string {
+	id := string(c.Initialize.SystemID)
+	if c.Initialize.Version == 0 {
+		id = "uninitialized"
+	} else if id == "" {
+		id = "initializing"
+	}
 	switch {
+	case group != "":
+		return "Citus cluster: " + c.name + " (group: " + string(group) + ", " + id + ")"
 	case legacy:
 		return "Cluster: " + c.name
-	case c.Initialize.Version == 0:
-		return "Cluster: " + c.name + " (uninitialized)"
-	case c.Initialize.SystemID == "":
-		return "Cluster: " + c.name + " (initializing)"
 	default:
-		return "Cluster: " + c.name + " (" + string(c.Initialize.SystemID) + ")"
+		return "Cluster: " + c.name + " (" + id + ")"
 	}
 }
 

@@ -104,6 +104,7 @@ func (s *session) move(ctx context.Context, m move) error {
 	}
 	done, err := s.request(ctx, c, m)
 	if err != nil || !done {
+		s.app.noteFailure()
 		return err
 	}
 	if c, err = s.view(ctx); err != nil {
@@ -276,6 +277,7 @@ func (s *session) request(ctx context.Context, c cluster, m move) (bool, error) 
 		// The request left, and may be under way. Asking for it once more by the
 		// store's key could move the leadership a second time.
 		s.app.printf("%s result unknown, details: %v\n", m.title(), err)
+		s.app.noteFailure()
 		return true, nil
 	case status == http.StatusOK || status == http.StatusAccepted:
 		s.app.println(s.app.timestamp() + " " + printable(string(reply)))

@@ -71,6 +71,7 @@ func (s *session) maintain(ctx context.Context, on, wait bool) error {
 			continue
 		case r.status != http.StatusOK:
 			s.app.printf("Failed: %s cluster management status code=%d, (%s)\n", word, r.status, r.text)
+			s.app.noteFailure()
 			return nil
 		case wait:
 			return s.awaitMaintenance(ctx, c, on, word, done)
@@ -103,6 +104,7 @@ func (s *session) awaitMaintenance(ctx context.Context, before cluster, on bool,
 		if waited >= patience {
 			seconds := strconv.FormatFloat(before.loopWait().Seconds(), 'f', -1, 64)
 			s.app.printf("%s members didn't recognized %s state after %s seconds\n", strings.Join(open, ", "), word, seconds)
+			s.app.noteFailure()
 			return nil
 		}
 		if err := wait(ctx, 100*time.Millisecond); err != nil {

@@ -15,6 +15,8 @@ import (
 // follows may be for the next command of a script.
 type lines struct {
 	from io.Reader
+	// unended: the last line counts without its end, as scripts of patronictl have it.
+	unended bool
 }
 
 // next returns one line without its end. It ends with errAborted when the input ends
@@ -32,6 +34,8 @@ func (l *lines) next(ctx context.Context) (string, error) {
 			return strings.TrimSuffix(string(line), "\r"), nil
 		case n == 1:
 			line = append(line, one[0])
+		case errors.Is(err, io.EOF) && l.unended && len(line) > 0:
+			return string(line), nil
 		case err != nil:
 			// Half a line that nobody ended is no answer.
 			return "", errAborted
@@ -72,6 +76,15 @@ func (a *App) ask(ctx context.Context, text, def string) (string, error) {
 		return def, nil
 	}
 	return answer, nil
+}
+
+// demand prompts for a line until one isn't empty.
+func (a *App) demand(ctx context.Context, text string) (answer string, err error) {
+	for answer == "" && err == nil {
+		a.printf("%s: ", text)
+		answer, err = a.in.next(ctx)
+	}
+	return answer, err
 }
 
 // confirm asks a question until the answer is yes or no; empty means no.

@@ -56,7 +56,9 @@ func (s *session) reinit(ctx context.Context, sel selection, fromLeader, wait bo
 // reinitOne asks one member, and asks the operator whether what it is busy with is to be
 // cancelled.
 func (s *session) reinitOne(ctx context.Context, caller Caller, m member, force, fromLeader bool) (bool, error) {
+	failed := s.app.failed
 	for again := force; ; again = true {
+		s.app.failed = failed // only the last try counts
 		body := pyfmt.Object()
 		body.Set("force", pyfmt.Bool(again))
 		if fromLeader {

@@ -36,22 +36,27 @@ type restCaller struct {
 // NewCaller prepares calls with the settings of the ctl section: user and password,
 // authority, client certificate.
 func NewCaller(c config.Ctl) (Caller, error) {
+	client, err := newClient(c)
+	if err != nil {
+		return nil, err
+	}
+	return &restCaller{auth: c.Auth, client: client}, nil
+}
+
+func newClient(c config.Ctl) (*http.Client, error) {
 	secure, err := tlsConfig(c)
 	if err != nil {
 		return nil, err
 	}
-	return &restCaller{
-		auth: c.Auth,
-		client: &http.Client{
-			Transport: &http.Transport{
-				TLSClientConfig:     secure,
-				DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-				TLSHandshakeTimeout: connectTimeout,
-				DisableKeepAlives:   true, // members close after each reply
-			},
-			// A member doesn't redirect; whoever answers with one isn't a member.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	return &http.Client{
+		Transport: &http.Transport{
+			TLSClientConfig:     secure,
+			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			TLSHandshakeTimeout: connectTimeout,
+			DisableKeepAlives:   true, // members close after each reply
 		},
+		// A member doesn't redirect; whoever answers with one isn't a member.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }
 

@@ -107,7 +107,6 @@ func (s *session) restart(ctx context.Context, o restarting) error {
 
 // restartEach asks one after the other. anew takes back what a member has scheduled before.
 func (s *session) restartEach(ctx context.Context, caller Caller, ms []member, body []byte, patience time.Duration, anew bool) error {
-	failed := false
 	for i, m := range ms {
 		if anew && m.scheduledRestart() != "" {
 			s.tell(s.call(ctx, caller, m, http.MethodDelete, "restart", nil, shortPatience), m.Name, "flush scheduled restart")
@@ -123,21 +122,16 @@ func (s *session) restartEach(ctx context.Context, caller Caller, ms []member, b
 			s.app.printf("Success: restart scheduled on member %s\n", m.Name)
 		case http.StatusConflict:
 			s.app.printf("Failed: another restart is already scheduled on member %s\n", m.Name)
-			failed = true
+			s.app.noteFailure()
 		default:
-			// That a member doesn't meet the conditions is what they are for.
 			taken := s.tell(memberReply{r.status, r.text}, m.Name, "restart")
-			failed = failed || !taken && !strings.Contains(r.text, "conditions are not satisfied")
 			if left := ms[i+1:]; !taken && strings.Contains(r.text, "restart failed") && len(left) > 0 {
 				// A shared setting may be the reason, and the leader would not come back either.
 				s.app.printf("Not restarted: %s, because the PostgreSQL of %s didn't come back: see its log, or name the others alone\n",
 					joinNames(left), m.Name)
-				return &ExitError{Code: exitError}
+				return nil
 			}
 		}
-	}
-	if failed {
-		return &ExitError{Code: exitError} // told above
 	}
 	return nil
 }
@@ -349,6 +343,7 @@ func (s *session) flushSwitchover(ctx context.Context) error {
 			return nil
 		case http.StatusNotFound:
 			s.app.println("Failed: " + r.text)
+			s.app.noteFailure()
 			return nil
 		default:
 			s.app.env.Log.Warn("Failing to flush the switchover through member " + string(m.Name) + ": " + r.text)

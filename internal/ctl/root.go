@@ -24,6 +24,8 @@ func (a *App) Root() *cobra.Command {
 		a.restart(), a.reload(), a.reinit(), a.flush(), a.history(), a.showConfig(), a.editConfig(), a.dsn(), a.version(),
 		a.journalGroup(), a.why(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
 	)
+	root.AddCommand(a.query(), a.remove(), a.doctor())
+	a.inherit(root)
 	return root
 }
 
@@ -33,5 +35,8 @@ Commands:{{range .Commands}}{{if .IsAvailableCommand}}
   {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
 
 Options:
-{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}{{end}}
+{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}{{end}}{{if .HasExample}}
+
+Examples:
+{{.Example}}{{end}}
 `

@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,6 +33,8 @@ type world struct {
 	calls  []string
 	fault  error // of the next Open
 	editor [][2]string
+	// program is the name by which commands are called; empty: regent.
+	program string
 }
 
 // answer is what one member says to one request, and what happens in the store.
@@ -52,6 +55,8 @@ type answer struct {
 //	              STATUS; an indented KEY VALUE below is what the store then holds
 //	partition     cuts the client off the store, or mends it
 //	regent        runs a command; lines that begin with "< " are the operator's answers
+//	patronictl    the same under that name
+//	keys          lists the store's keys
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		w := &world{t: t, dir: t.TempDir()}
@@ -86,8 +91,11 @@ func (w *world) directive(t *testing.T, d *datadriven.TestData) string {
 		w.expect(d.Input)
 	case "partition":
 		w.store.Cut("ctl", d.Input != "mend")
-	case "regent":
+	case "regent", "patronictl":
+		w.program = d.Cmd
 		return w.command(d.Input)
+	case "keys":
+		return w.keys() + "\n"
 	default:
 		d.Fatalf(t, "unknown directive %s", d.Cmd)
 	}
@@ -137,6 +145,18 @@ func (w *world) writeAs(name, text string) {
 	if err := os.WriteFile(filepath.Join(w.dir, name), []byte(text), 0o600); err != nil {
 		w.t.Fatal(err)
 	}
+}
+
+func (w *world) keys() string {
+	v, err := w.seen.View(w.t.Context(), dcs.Linearizable)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	var names []string
+	for _, kv := range v.KVs {
+		names = append(names, kv.Key)
+	}
+	return fmt.Sprint(names)
 }
 
 // set puts or deletes a key.
@@ -213,7 +233,7 @@ func noon() time.Time { return time.Date(2026, 11, 22, 22, 8, 2, 476254321, zone
 // env is the world for one command.
 func (w *world) env(in io.Reader, out, errs io.Writer) Env {
 	return Env{
-		Program: "regent", Version: "0.1.0", In: in, Out: out, Err: errs,
+		Program: cmp.Or(w.program, "regent"), Version: "0.1.0", In: in, Out: out, Err: errs,
 		Environ: []string{"PATRONICTL_CONFIG_FILE=" + w.file()},
 		Home:    w.dir, Now: noon, Log: NewLogger(errs, noon),
 		Open: func(context.Context, StoreAddress) (dcs.Store, error) {

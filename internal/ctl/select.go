@@ -37,10 +37,10 @@ func (s *session) choose(ctx context.Context, c cluster, sel selection) ([]membe
 			able = append(able, m)
 		}
 	}
-	if !sel.force || sel.role != "" {
-		if len(sel.names) == 0 && len(able) == 0 {
-			return nil, fail("%s cluster doesn't have any members", s.name)
-		}
+	if len(sel.names) == 0 && len(able) == 0 {
+		return nil, fail("%s cluster doesn't have any members", s.name)
+	}
+	if !sel.force || sel.role != "" || s.app.asPatronictl() {
 		s.app.printf("%s", s.members(c, looking{}))
 	}
 	names := sel.names
@@ -145,6 +145,9 @@ func (s *session) call(ctx context.Context, caller Caller, m member, method, pat
 func (s *session) tell(r memberReply, name events.NodeName, action string) bool {
 	if r.status == 0 || r.status >= http.StatusBadRequest {
 		s.app.printf("Failed: %s for member %s, status code=%d, (%s)\n", action, name, r.status, r.text)
+		if !strings.Contains(r.text, "conditions are not satisfied") { // which is what conditions are for
+			s.app.noteFailure()
+		}
 		return false
 	}
 	s.app.printf("Success: %s for member %s\n", action, name)

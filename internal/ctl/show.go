@@ -38,30 +38,36 @@ func (a *App) history() *cobra.Command {
 func historyHead() []string { return []string{"TL", "LSN", "Reason", "Timestamp", "New Leader"} }
 
 func historyText(lines []events.HistoryLine, format string) string {
-	head := historyHead()
-	t := table{header: head, right: []bool{true, true, false, false, false}}
-	var rows []pyfmt.Value
+	var rows [][]pyfmt.Value
 	for _, l := range lines {
-		cells := []pyfmt.Value{
+		rows = append(rows, []pyfmt.Value{
 			pyfmt.Uint(uint64(l.Timeline)), pyfmt.Uint(uint64(l.LSN)), pyfmt.String(l.Reason),
 			pyfmt.String(l.Timestamp), pyfmt.String(string(l.NewLeader)),
-		}
+		})
+	}
+	return grid(table{header: historyHead(), right: []bool{true, true, false, false, false}}, rows, format, "\t")
+}
+
+// grid prints rows below the header of t, in one of the formats.
+func grid(t table, rows [][]pyfmt.Value, format, delimiter string) string {
+	var objects []pyfmt.Value
+	for _, cells := range rows {
 		row, object := make([]string, len(cells)), pyfmt.Object()
 		for i, cell := range cells {
-			row[i] = cellText(cell)
-			object.Set(head[i], cell)
+			row[i] = cell.Printed()
+			object.Set(t.header[i], cell)
 		}
-		t.rows, rows = append(t.rows, row), append(rows, object)
+		t.rows, objects = append(t.rows, row), append(objects, object)
 	}
 	switch format {
 	case "json":
-		return pyfmt.List(rows...).JSON() + "\n"
+		return pyfmt.List(objects...).JSON() + "\n"
 	case "yaml", "yml":
-		return pyfmt.List(rows...).YAML() + "\n"
+		return pyfmt.List(objects...).YAML() + "\n"
 	case "tsv":
 		var b strings.Builder
-		for _, row := range append([][]string{head}, t.rows...) {
-			b.WriteString(strings.Join(row, "\t") + "\n")
+		for _, row := range append([][]string{t.header}, t.rows...) {
+			b.WriteString(strings.Join(row, delimiter) + "\n")
 		}
 		return b.String()
 	}
@@ -107,11 +113,9 @@ func (a *App) dsn() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, m := range c.members {
-				if m.host != "" && (name != "" && string(m.Name) == name || name == "" && c.plays(m, role)) {
-					a.printf("host=%s port=%d\n", m.host, m.port)
-					return nil
-				}
+			if m, ok := c.suitable(name, role); ok {
+				a.printf("host=%s port=%d\n", m.host, m.port)
+				return nil
 			}
 			return fail("Can not find a suitable member")
 		}),
@@ -120,6 +124,16 @@ func (a *App) dsn() *cobra.Command {
 	cmd.Flags().StringVarP(&name, "member", "m", "", "the member of this `NAME`")
 	a.Target(cmd)
 	return cmd
+}
+
+// suitable is the member to connect to: that of the name if there is one, else the first with the role.
+func (c cluster) suitable(name, role string) (member, bool) {
+	for _, m := range c.members {
+		if m.host != "" && (name != "" && string(m.Name) == name || name == "" && c.plays(m, role)) {
+			return m, true
+		}
+	}
+	return member{}, false
 }
 
 // plays tells whether a member has a role; no role means the leader.
@@ -147,7 +161,7 @@ func (a *App) version() *cobra.Command {
 			"behaviour they have, Regent's own, and PostgreSQL's.",
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			own := a.env.Version
-			if a.env.Program == "patronictl" {
+			if a.asPatronictl() {
 				own = fsm.PatroniVersion // scripts compare it
 			}
 			a.println(a.env.Program + " version " + own)
@@ -175,6 +189,11 @@ func (s *session) versions(ctx context.Context, only []string) error {
 	if err != nil {
 		return err
 	}
+	for _, name := range only {
+		if _, ok := c.member(events.NodeName(name)); !ok && !s.app.asPatronictl() {
+			return fail("%s is not a member of cluster", name)
+		}
+	}
 	s.app.println("")
 	for _, m := range c.members {
 		if len(only) > 0 && !contains(only, string(m.Name)) {
@@ -183,6 +202,7 @@ func (s *session) versions(ctx context.Context, only []string) error {
 		text, err := askVersion(ctx, caller, m)
 		if err != nil {
 			text = fmt.Sprintf("failed to get version: %v", err)
+			s.app.noteFailure()
 		}
 		s.app.printf("%s: %s\n", m.Name, text)
 		if ctx.Err() != nil {

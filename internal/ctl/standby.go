@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/ctl/pyfmt"
 )
 
 // turning is a cluster's demotion to a standby cluster, or its promotion.
@@ -152,7 +153,11 @@ func (s *session) awaitTurn(ctx context.Context, t *turning) error {
 		if c.Leader.Locked() {
 			now = "leader role: " + m.Role + ", leader state: " + m.State
 		}
-		if now != said {
+		switch {
+		case s.app.asPatronictl() && waited%time.Second == 0:
+			s.app.printf("%s cluster is unlocked: %s, leader role: %s, leader state: %s\n",
+				s.app.env.Now().Format(time.DateTime), pyfmt.Bool(!c.Leader.Locked()).Printed(), m.Role, m.State)
+		case !s.app.asPatronictl() && now != said:
 			s.app.println(now)
 			said = now
 		}

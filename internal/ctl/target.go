@@ -23,6 +23,9 @@ type target struct {
 	file     string
 	dcs      string
 	insecure bool
+	group    citusGroup
+	// mustExist: a cluster of which the store has no key is an error.
+	mustExist bool
 }
 
 // The environment's variables for the options.
@@ -181,7 +184,7 @@ func (a *App) open(ctx context.Context, cluster string) (*session, error) {
 	if cluster == "" {
 		cluster = c.Scope
 	}
-	at, err := a.storeAddress(c, cluster)
+	at, err := a.storeAddress(c, a.target.group.below(cluster))
 	if err != nil {
 		return nil, err
 	}
@@ -207,6 +210,9 @@ func (s *session) view(ctx context.Context) (cluster, error) {
 	v, err := s.store.View(ctx, dcs.Linearizable)
 	if err != nil {
 		return cluster{}, fmt.Errorf("read cluster %s: %w", s.name, err)
+	}
+	if err := s.found(v); err != nil {
+		return cluster{}, err
 	}
 	c := readCluster(s.name, v)
 	if c.Move.Is(events.MoveTarget) && !s.stays && !s.follow(ctx, &c) {

@@ -167,7 +167,7 @@ func (l *live) maintenance(on bool) {
 	if on {
 		verb, done = "pause", "Success: cluster management is paused"
 	}
-	if out := l.regent("request sent", verb, "--wait"); !strings.Contains(out, done) && !strings.Contains(out, "didn't recognized") {
+	if out, err := l.typed(l.primary, "", verb, "--wait"); (err != nil || !strings.Contains(out, done)) && !strings.Contains(out, "didn't recognized") {
 		l.t.Fatalf("%s says no %q: %s", verb, done, out)
 	}
 	for _, n := range l.c.Nodes() {

@@ -226,6 +226,8 @@ func requestSentence(e events.Event) string {
 		return "restart requested"
 	case events.LeaderRequestRefused:
 		return "turned down a request for another leader: " + e.Why
+	case events.RemovalRequested:
+		return "removal of member " + string(e.Member) + " requested"
 	case events.RestartWithdrawn:
 		return "scheduled restart withdrawn"
 	case events.ReinitRequested:

@@ -1,0 +1,73 @@
+package etcd3
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pgregent/regent/dcs"
+)
+
+// Servers implements dcs.Surveyor. Those behind proxies are listed, and not asked.
+func (s *Store) Servers(ctx context.Context) ([]dcs.Server, error) {
+	ctx, cancel, err := s.bound(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer cancel()
+	list, err := s.memberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list etcd's servers: %w", err)
+	}
+	out := make([]dcs.Server, len(list.Members))
+	var asked sync.WaitGroup
+	for i, m := range list.Members {
+		asked.Go(func() { out[i] = s.survey(ctx, m) })
+	}
+	asked.Wait()
+	return out, nil
+}
+
+func (s *Store) survey(ctx context.Context, m *pb.Member) dcs.Server {
+	server := dcs.Server{Name: m.Name, Voter: !m.IsLearner}
+	if len(m.PeerURLs) > 0 {
+		_, server.Addr, _ = strings.Cut(m.PeerURLs[0], "://")
+	}
+	if s.cfg.Fixed {
+		server.Unasked = "it is reached through a proxy"
+		return server
+	}
+	server.Down = "it was added, and has never run"
+	for _, url := range m.ClientURLs {
+		status, err := s.statusAt(ctx, url)
+		switch {
+		case err != nil:
+			server.Down = err.Error()
+		case status.Header.GetMemberId() != m.ID:
+			server.Down = "another server answers at " + url
+		default:
+			server.Down = strings.Join(status.Errors, "; ")
+			if endsLeasesEarly(status.Version) {
+				server.Flaw = "version " + status.Version + " may end leases too early when its disk hangs"
+			}
+			return server
+		}
+	}
+	return server
+}
+
+func (s *Store) statusAt(ctx context.Context, url string) (*pb.StatusResponse, error) {
+	e, err := newEndpoint(url, s.cfg.TLS)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = e.client.Close() }() // it was only read
+	ctx, cancel := context.WithTimeout(ctx, membersMax)
+	defer cancel()
+	return ask(ctx, s, e, func(ctx context.Context) (*pb.StatusResponse, error) {
+		return pb.NewMaintenanceClient(e.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+	})
+}

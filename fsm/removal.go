@@ -1,0 +1,57 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+)
+
+// absorbRemoval lets go of a member that is gone for good: races ask it no more, and its slot's time is over. Without a
+// leader it is refused, since that member may be the one to wait for (S26).
+func (e *effects) absorbRemoval(ev events.RemovalRequested) {
+	slot := SlotName(ev.Member)
+	_, listed := e.slotMember(slot)
+	refusal := ""
+	switch have := e.slot(slot); {
+	case listed || slot == SlotName(e.Self) || slot == SlotName(e.leader().Name):
+		refusal = string(ev.Member) + " has a key in the store"
+	case !e.leader().Locked():
+		refusal = "the cluster has no leader"
+	case e.Settings.Pause:
+		refusal = "no slot is dropped in maintenance mode"
+	case have != nil && have.Active:
+		refusal = "slot " + slot + " is in use"
+	}
+	e.order(Respond{ID: ev.ID, OK: refusal == "", Text: refusal})
+	if refusal != "" {
+		return
+	}
+	e.Memory.Departed = slices.DeleteFunc(slices.Clone(e.Memory.Departed), func(m events.Member) bool { return m.Name == ev.Member })
+	e.Slots = slices.Clone(e.Slots)
+	for i, seen := range e.Slots {
+		if seen.Name == slot && !seen.Permanent {
+			e.Slots[i].Removed = true
+		}
+	}
+}
+
+// Remains is what one member has of another.
+type Remains struct {
+	// Remembered: a race would ask it.
+	Remembered bool
+	// Slot: one is kept for it, here or by this leader's word on the standbys, and would end with its removal.
+	Slot bool
+	// Foreign: there is a slot of its name that stays, a permanent or ignored one, or one that never was a member's.
+	Foreign bool
+}
+
+// RemainsOf tells what is left here of the member of that name.
+func (s *State) RemainsOf(name events.NodeName) (r Remains) {
+	slot := SlotName(name)
+	seen, have := s.seenSlot(slot), s.slot(slot)
+	ours := seen.Name != "" && !seen.Permanent
+	_, r.Remembered = s.peer(name)
+	r.Foreign = have != nil && (!ours || s.ignores(*have) || have.Type != events.SlotPhysical)
+	r.Slot = !r.Foreign && (ours || s.holds() && slices.Contains(s.view().Status.RetainSlots, slot))
+	return r
+}

@@ -1,0 +1,75 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+)
+
+// removeMember answers POST /remove-member when this member keeps nothing for the named one any more.
+func (s *Server) removeMember(ctx context.Context, r *request) *reply {
+	raw, refusal := r.read(false)
+	if refusal != nil {
+		return refusal
+	}
+	var asked struct {
+		Name  events.NodeName `json:"name"`
+		Check bool            `json:"check"`
+	}
+	if json.Unmarshal(raw, &asked) != nil || asked.Name == "" {
+		return page(http.StatusBadRequest)
+	}
+	name, slot := asked.Name, "slot "+events.SlotName(asked.Name)
+	had := s.agent.Snapshot().RemainsOf(name)
+	switch {
+	case !had.Remembered && !had.Slot:
+		return inText(http.StatusNotFound, "nothing is kept for "+string(name))
+	case asked.Check:
+		return inText(http.StatusOK, string(name)+" is known")
+	}
+	id, err := requestID("remove-member")
+	if err != nil {
+		return page(http.StatusInternalServerError)
+	}
+	s.log.Info("received a request to remove a member", "member", string(name), "client", r.conn.RemoteAddr().String())
+	// The deletion of its key may be on its way here. If the key stays, the machine refuses.
+	s.comesTo(ctx, s.storePatience(), func(st *fsm.State) bool { _, listed := st.Store.View.Member(name); return !listed })
+	asking, cancel := context.WithTimeout(ctx, s.storePatience())
+	defer cancel()
+	ok, text, err := s.opt.Ask(asking, id, events.RemovalRequested{ID: id, Member: name})
+	patience := min(2*s.agent.Snapshot().Settings.LoopWait+10*time.Second, time.Minute)
+	switch {
+	case err != nil:
+		return inText(http.StatusServiceUnavailable, "the agent did not answer")
+	case !ok:
+		return inText(http.StatusConflict, text)
+	case had.Foreign:
+		return inText(http.StatusOK, slot+" stays: `slots` or `ignore_slots` names it, or it was made by hand")
+	case !had.Slot:
+		return inText(http.StatusOK, "there is no "+slot)
+	case !s.comesTo(ctx, patience, func(st *fsm.State) bool { return !st.RemainsOf(name).Slot }):
+		return inText(http.StatusServiceUnavailable, slot+" is not dropped yet: PostgreSQL is down here, or the leader keeps its own")
+	}
+	return inText(http.StatusOK, slot+" is dropped")
+}
+
+// comesTo reports whether the machine's state is as wanted within that time.
+func (s *Server) comesTo(ctx context.Context, within time.Duration, wanted func(*fsm.State) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	for {
+		changed := s.agent.Changed()
+		if wanted(s.agent.Snapshot()) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}

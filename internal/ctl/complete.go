@@ -1,0 +1,77 @@
+package ctl
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// completionPatience is how long a shell may stand still for the members' names.
+const completionPatience = 2 * time.Second
+
+// teachShells says what may follow a command, by its usage line and its options.
+func (a *App) teachShells(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		var offer cobra.CompletionFunc
+		if c, ok := f.Value.(choice); ok {
+			offer = cobra.FixedCompletions(c.words, cobra.ShellCompDirectiveNoFileComp)
+		} else if slices.Contains([]string{"member", "candidate", "leader", "primary"}, f.Name) {
+			offer = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+				return a.offerMembers(cmd.Context(), args, f.Name), cobra.ShellCompDirectiveNoFileComp
+			}
+		}
+		if offer != nil {
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // one that the command has itself stays
+		}
+	})
+	if cmd.ValidArgsFunction != nil || !strings.Contains(cmd.Use, "CLUSTER_NAME") {
+		return
+	}
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (words []string, _ cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			if c, err := a.load(); err == nil && c.Scope != "" {
+				words = []string{c.Scope}
+			}
+		} else if strings.Contains(cmd.Use, "MEMBER_NAMES") {
+			words = a.offerMembers(cmd.Context(), args, "member")
+			if _, last, ok := strings.Cut(cmd.Use, "{"); ok {
+				words = append(words, strings.Split(strings.TrimSuffix(last, "}"), "|")...)
+			}
+		}
+		return words, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// offerMembers names those that fit an option and aren't named yet; nobody if the store doesn't answer. Shells evaluate what
+// they are offered, so names with unusual characters are left out.
+func (a *App) offerMembers(ctx context.Context, args []string, option string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, completionPatience)
+	defer cancel()
+	scope := ""
+	if len(args) > 0 {
+		scope, args = args[0], args[1:]
+	}
+	s, err := a.open(ctx, scope)
+	if err != nil {
+		return nil
+	}
+	defer s.close()
+	c, err := s.view(ctx)
+	if err != nil {
+		return nil
+	}
+	for _, m := range c.members {
+		name, fits := string(m.Name), option == "member" || m.Name == c.Leader.Name
+		if option == "candidate" {
+			fits = !fits && !m.Tags.NoFailover
+		}
+		if fits && !slices.Contains(args, name) && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,97 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/doctor"
+)
+
+const doctorHelp = `Look at this node and its cluster for what will hurt at the next failure, and say what to do about each finding. It changes
+nothing, and works while agent or store are down. Run it on every member, as root or as PostgreSQL's user.
+
+* configuration: the member's file and the shared settings
+* permissions: folders and files that the agent can't use; secrets that everybody can read
+* programs: PostgreSQL's and the keeper; their versions against the data, the running server and the other members
+* members: a leader; agents that answer; replicas that stream and are close enough to take over
+* parameters: those that defeat each other, differ between members, wait for a restart, or would prevent one
+* socket: PostgreSQL's, inside the data directory
+* slots: lost ones; those that pin more WAL than max_wal_size, or hold vacuum back
+* archiving: off, failing, or ten minutes late
+* store: the time of a read against what ttl allows; each of its servers
+* clock: the members' against this host's; a time service
+* tls: certificates in this host's files and of all agents that end in 30 days (critical: 7; short-lived ones later)
+* watchdog: whether the device can be used; it is not opened
+* fencing: what stops a primary whose lease ends
+* disks: less than 15 % left (critical: 5 %), inodes, read-only or in memory
+* layout: which losses of machines, told apart by their addresses, the cluster survives as it is now
+
+The exit code is a monitoring plugin's: 0 with notes at most, 1 with a warning, 2 when something is critical. The JSON has cluster,
+member, status, and findings with check, level, finding and advice.`
+
+func (a *App) doctor() *cobra.Command {
+	format := "pretty"
+	var skip []string
+	cmd := &cobra.Command{
+		Use:   "doctor [OPTIONS]",
+		Short: "Find what is wrong with this node and its cluster",
+		Long:  doctorHelp,
+		Args: func(cmd *cobra.Command, args []string) error {
+			for _, name := range skip {
+				if !contains(doctor.Checks(), name) {
+					return usage(cmd, "Invalid value for '--skip': '%s' is not one of %s.", name, strings.Join(doctor.Checks(), ", "))
+				}
+			}
+			return none(cmd, args)
+		},
+		RunE: a.run(func(ctx context.Context, _ []string) error {
+			report := a.diagnose(ctx, skip)
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if format == "pretty" {
+				a.printf("%s", printable(report.String()))
+			} else if err := json.NewEncoder(a.env.Out).Encode(report); err != nil {
+				return fmt.Errorf("print the report: %w", err)
+			}
+			return &ExitError{Code: report.ExitCode()}
+		}),
+	}
+	cmd.Flags().VarP(choice{&format, []string{"pretty", "json"}, "FORMAT"}, "format", "f", "output format: pretty or json")
+	cmd.Flags().StringSliceVar(&skip, "skip", nil, "`CHECKS` to leave out, with commas")
+	_ = cmd.RegisterFlagCompletionFunc("skip", cobra.FixedCompletions(doctor.Checks(), cobra.ShellCompDirectiveNoFileComp)) // defined above
+	a.Target(cmd)
+	return cmd
+}
+
+func (a *App) diagnose(ctx context.Context, skip []string) doctor.Report {
+	c, err := a.load()
+	if err != nil {
+		return doctor.Unreadable(err)
+	}
+	if _, err := a.storeAddress(c, c.Scope); err != nil {
+		return doctor.Unreadable(err)
+	}
+	p := doctor.Patient{Config: c, Path: a.variable("PATH")}
+	if p.Client, err = newClient(c.Ctl); err != nil {
+		return doctor.Unreadable(err)
+	}
+	p.Executable, _ = os.Executable() // without it the keeper is looked for in PATH
+	if c.Postgres.DataDir != "" {
+		p.Problems = config.Validate(c, Support())
+	}
+	opening, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	s, err := a.open(opening, "")
+	if p.StoreErr = err; err == nil {
+		defer s.close()
+		p.Store = s.store
+	}
+	return doctor.Examine(ctx, p, skip)
+}

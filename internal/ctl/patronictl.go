@@ -1,0 +1,78 @@
+package ctl
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/dcs"
+)
+
+// asPatronictl: the program was called by that name, by a script that counts on Patroni's exit codes.
+func (a *App) asPatronictl() bool { return a.env.Program == "patronictl" }
+
+// noteFailure records a failure that has been printed, and after which patronictl ends with 0. The command goes on; regent ends with 1.
+func (a *App) noteFailure() { a.failed = true }
+
+// inherit gives the commands that patronictl has what they share: the option --group, and that their cluster must exist.
+func (a *App) inherit(root *cobra.Command) {
+	grouped := strings.Fields("dsn edit-config failover flush history list pause query reinit reload remove restart resume show-config switchover topology version")
+	for _, cmd := range root.Commands() {
+		if slices.Contains(grouped, cmd.Name()) {
+			cmd.Flags().Var(&a.target.group, "group", "the group `N` of a Citus cluster that Patroni runs")
+		} else if !slices.Contains([]string{"demote-cluster", "promote-cluster"}, cmd.Name()) {
+			continue
+		}
+		cmd.PreRun = func(*cobra.Command, []string) { a.target.mustExist = !a.asPatronictl() }
+	}
+}
+
+// citusGroup is a group's number; empty: none is named. Each group is a cluster of its own, a level below the scope.
+type citusGroup string
+
+func (g *citusGroup) String() string { return string(*g) }
+
+func (g *citusGroup) Type() string { return "integer" }
+
+func (g *citusGroup) Set(text string) error {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err == nil {
+		*g = citusGroup(strconv.FormatUint(n, 10))
+	}
+	return err
+}
+
+// below is the path of the group's keys in the namespace.
+func (g citusGroup) below(scope string) string {
+	if g == "" || scope == "" {
+		return scope
+	}
+	return scope + "/" + string(g)
+}
+
+// nested names the clusters whose keys lie below those of the view: groups of Citus, or a namespace was taken for a scope.
+func nested(v dcs.View) (names []string) {
+	for _, kv := range v.KVs {
+		if name, ok := strings.CutSuffix(kv.Key, "/"+dcs.KeyInitialize); ok && !strings.HasPrefix(kv.Key, dcs.KeyMembers) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// found refuses a view in which there is no cluster to work on.
+func (s *session) found(v dcs.View) error {
+	t := s.app.target
+	_, own := v.Get(dcs.KeyInitialize)
+	switch groups := nested(v); {
+	case len(groups) > 0 && !own:
+		return fail("For Citus clusters the --group must me specified: %s has %s", s.name, printable(strings.Join(groups, ", ")))
+	case len(v.KVs) > 0 || !t.mustExist:
+		return nil
+	case t.group != "":
+		return fail("Cluster %s has no group %s: only Citus clusters have groups", s.name, t.group)
+	}
+	return fail("Cluster %s does not exist in this store: check its name and namespace, and that one of its agents has run", s.name)
+}

@@ -1,0 +1,213 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/sqlrun"
+)
+
+// querying is what to ask of which member's PostgreSQL, and as whom.
+type querying struct {
+	looking
+	sql, file, delimiter     string
+	role, member             string
+	user, password, database string
+	askPassword              bool
+}
+
+func (a *App) query() *cobra.Command {
+	o := querying{looking: looking{format: "tsv"}}
+	cmd := &cobra.Command{
+		Use:   "query [OPTIONS] [CLUSTER_NAME]",
+		Short: "Query a Patroni PostgreSQL member",
+		Long: "Run SQL on the leader, or on another member, and print the last statement's result. Several statements are one transaction.\n" +
+			"Without -U, PGUSER and PGSERVICE, regent logs in as the superuser of the configuration file; otherwise, and as patronictl,\n" +
+			"libpq's variables and ~/.pgpass count. The -c and -d that name file and store stand before the word query.",
+		Args: atMostOne,
+		RunE: a.on(func(ctx context.Context, s *session) error {
+			if err := a.completeQuery(ctx, &o); err != nil {
+				return err
+			}
+			return a.repeat(ctx, o.looking, func() error { return s.query(ctx, o) })
+		}),
+	}
+	f := cmd.Flags()
+	f.StringVarP(&o.sql, "command", "c", "", "the `SQL` to run")
+	f.StringVarP(&o.file, "file", "f", "", "`FILE` with the SQL to run; - for stdin")
+	f.Var(choice{&o.format, formats(), "FORMAT"}, "format", "output format: pretty, tsv, json or yaml")
+	f.StringVar(&o.delimiter, "delimiter", "\t", "`TEXT` between the columns of tsv")
+	f.VarP(choice{&o.role, roles(), "ROLE"}, "role", "r", "the first member with this role: "+strings.Join(roles()[:6], ", "))
+	f.StringVarP(&o.member, "member", "m", "", "the member of this `NAME`")
+	f.StringVarP(&o.user, "username", "U", "", "log in as this `USER`")
+	f.BoolVar(&o.askPassword, "password", false, "ask for the password")
+	f.StringVarP(&o.database, "dbname", "d", "", "the `DATABASE` to connect to")
+	watchFlags(cmd, &o.looking)
+	return cmd
+}
+
+func (a *App) completeQuery(ctx context.Context, o *querying) (err error) {
+	switch {
+	case o.role != "" && o.member != "":
+		return fail("--role and --member are mutually exclusive options")
+	case o.file != "" && o.sql != "":
+		return fail("--file and --command are mutually exclusive options")
+	case o.file == "" && o.sql == "":
+		return fail("You need to specify either --command or --file")
+	}
+	if o.askPassword {
+		asked := false
+		if o.password, asked, err = a.askSecret(ctx, "Password:"); !asked && err == nil {
+			o.password, err = a.in.next(ctx)
+		}
+	}
+	if err == nil && o.file != "" {
+		o.sql, err = a.readSQL(o.file)
+	}
+	return err
+}
+
+// readSQL takes a file as editors save it, and guesses no encoding: a wrong guess would be written to the database.
+func (a *App) readSQL(file string) (string, error) {
+	var raw []byte
+	var err error
+	if file == "-" {
+		raw, err = io.ReadAll(a.env.In)
+	} else {
+		raw, err = os.ReadFile(file)
+	}
+	if err != nil {
+		return "", &ExitError{Code: exitUsage, Err: fail("Invalid value for '--file' / '-f': %v", err)}
+	}
+	text := string(config.PlainText(raw))
+	for i, line := range strings.Split(text, "\n") {
+		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
+			return "", fail("%s:%d is not UTF-8 text: save the file as UTF-8. Nothing was run", file, i+1)
+		}
+	}
+	if strings.TrimSpace(text) == "" {
+		return "", fail("%s is empty", file)
+	}
+	return text, nil
+}
+
+// query runs the SQL once. What goes wrong with it is a row, so that a watch outlives a fail-over.
+func (s *session) query(ctx context.Context, o querying) error {
+	c, err := s.look(ctx)
+	if err != nil {
+		return err
+	}
+	result, err := s.runSQL(ctx, c, o)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		s.app.queryFailed(o, err)
+	case result.Columns != nil:
+		s.app.printf("%s", o.text(result))
+	case s.app.asPatronictl():
+		s.app.queryFailed(o, errors.New("no results to fetch"))
+	case result.Copied != nil:
+		s.app.printf("%s", result.Copied)
+	case o.tabular():
+		s.app.println(result.Tag)
+	default:
+		s.app.printf("%s", o.text(result))
+	}
+	return nil
+}
+
+func (s *session) runSQL(ctx context.Context, c cluster, o querying) (sqlrun.Result, error) {
+	m, ok := c.suitable(o.member, o.role)
+	if !ok {
+		return sqlrun.Result{}, s.noConnection(o)
+	}
+	conn, err := sqlrun.Open(ctx, s.login(m, o), func(text string) {
+		if !s.app.asPatronictl() {
+			s.app.errorf("%s\n", printable(text))
+		}
+	})
+	if err != nil {
+		return sqlrun.Result{}, err
+	}
+	defer conn.Close()
+	if !slices.Contains([]string{"", "any", "leader"}, o.role) { // the store's word may be a moment old
+		r, err := conn.Run(ctx, "SELECT 1 WHERE pg_catalog.pg_is_in_recovery()")
+		if err != nil {
+			return r, err
+		}
+		if (len(r.Rows) == 0) != (o.role == "primary" || o.role == "master") {
+			return r, s.noConnection(o)
+		}
+	}
+	return conn.Run(ctx, o.sql)
+}
+
+func (s *session) noConnection(o querying) error {
+	switch {
+	case o.member != "":
+		return fail("No connection to member %s is available", o.member)
+	case s.legacy:
+		return fail("No connection to role=%s is available", cmp.Or(o.role, "leader"))
+	case o.role != "":
+		return fail("No connection to role '%s' is available", o.role)
+	}
+	return fail("No connection is available")
+}
+
+// login is libpq's parameters for a member. A script that calls patronictl never gets more rights than it had.
+func (s *session) login(m member, o querying) map[string]string {
+	params := map[string]string{"host": m.host, "port": strconv.Itoa(m.port), "user": o.user, "password": o.password, "dbname": o.database}
+	env, who := s.app.variable, s.cfg.Postgres.Superuser
+	if s.app.asPatronictl() || o.user+env("PGUSER")+env("PGSERVICE") != "" || s.name != s.cfg.Scope || who.Username == "" {
+		return params
+	}
+	params["user"], params["password"] = who.Username, cmp.Or(o.password, who.Password.Reveal())
+	params["dbname"] = cmp.Or(o.database, env("PGDATABASE"), s.cfg.Postgres.Database, "postgres")
+	params["sslmode"], params["sslrootcert"], params["channel_binding"] = who.SSLMode, who.SSLRootCert, who.ChannelBinding
+	params["sslcert"], params["sslkey"], params["sslpassword"] = who.SSLCert, who.SSLKey, who.SSLPassword.Reveal()
+	return params
+}
+
+// queryFailed prints patronictl's row, which has only the code of an error; the server's words go to stderr.
+func (a *App) queryFailed(o querying, err error) {
+	a.noteFailure()
+	words := printable(strings.Join(strings.Fields(err.Error()), " "))
+	row := "ERROR, SQLSTATE: " + words
+	var server *pgconn.PgError
+	switch {
+	case errors.As(err, new(failure)):
+		row = words
+	case errors.As(err, &server) && !errors.As(err, new(*pgconn.ConnectError)):
+		row = "ERROR, SQLSTATE: " + server.Code
+		if sql := []rune(o.sql); o.file != "" && server.Position > 0 {
+			before := string(sql[:min(int(server.Position)-1, len(sql))])
+			words = o.file + ":" + strconv.Itoa(strings.Count(before, "\n")+1) + ": " + words
+		}
+		words = strings.TrimSpace(words + "\n" + printable(strings.TrimSpace(server.Detail+"\n"+server.Hint)))
+	}
+	if o.tabular() {
+		a.println(a.env.Now().Format(time.DateTime) + o.delimiter + row)
+	}
+	if !o.tabular() || !a.asPatronictl() {
+		a.errorf("%s\n", words)
+	}
+}
+
+func (o querying) tabular() bool { return o.format == "tsv" || o.format == "pretty" }
+
+func (o querying) text(r sqlrun.Result) string {
+	return grid(table{header: r.Columns, right: make([]bool, len(r.Columns))}, r.Rows, o.format, o.delimiter)
+}

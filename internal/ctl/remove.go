@@ -1,0 +1,159 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+)
+
+func (a *App) remove() *cobra.Command {
+	format, name, force := "pretty", "", false
+	cmd := &cobra.Command{
+		Use:   "remove [OPTIONS] CLUSTER_NAME",
+		Short: "Remove cluster from DCS, or one member from its cluster",
+		Long: "Delete a cluster's keys from the store, after three questions that no option skips. PostgreSQL's data is not touched.\n" +
+			"Stop the agents first: one that runs, or is started on its old data, writes the cluster back. While a Regent member leads,\n" +
+			"its leader key and the members' keys are left to end with their leases, so that no second primary can appear.\n\n" +
+			"With --member, take out a member that is gone for good: its vote in the embedded store, its key, and its replication slot\n" +
+			"on all others, which frees the WAL kept for it. CLUSTER_NAME may then be left out. It is refused while that member leads,\n" +
+			"answers or streams, while nobody leads, and in maintenance mode. If it is interrupted, repeat it.",
+	}
+	f := cmd.Flags()
+	f.VarP(choice{&format, formats(), "FORMAT"}, "format", "f", "output format of the members: pretty, tsv, json or yaml")
+	f.StringVarP(&name, "member", "m", "", "remove only the member of this `NAME`")
+	f.BoolVar(&force, "force", false, "with --member: ask nothing")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case f.Changed("member") && name == "": // a script's empty variable must not mean the whole cluster
+			return usage(cmd, "Option '--member' requires an argument.")
+		case name != "":
+			return atMostOne(cmd, args)
+		case force:
+			return usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is not removed unasked.")
+		case len(args) == 1 && strings.Trim(args[0], "/.") == "":
+			return usage(cmd, "Invalid value for 'CLUSTER_NAME': '%s' names no cluster.", args[0])
+		}
+		return exactlyOne("CLUSTER_NAME")(cmd, args)
+	}
+	cmd.RunE = a.on(func(ctx context.Context, s *session) error {
+		if name != "" {
+			return s.removeMember(ctx, events.NodeName(name), force)
+		}
+		return s.removeCluster(ctx, format)
+	})
+	a.Target(cmd)
+	return cmd
+}
+
+func (s *session) removeCluster(ctx context.Context, format string) error {
+	s.stays = true // who names a store that the cluster has left doesn't mean it in its new one
+	shown, err := s.view(ctx)
+	if err != nil {
+		return err
+	}
+	if err := removable(shown); err != nil {
+		return err
+	}
+	s.app.printf("%s", s.members(shown, looking{format: format}))
+	if err := s.confirmRemoval(ctx, shown); err != nil {
+		return err
+	}
+	c, err := s.view(ctx) // questions may stand for long
+	if err != nil {
+		return err
+	}
+	if c.Leader.Locked() && c.Leader.Name != shown.Leader.Name {
+		return fail("%s has become the leader meanwhile. Nothing was removed", c.Leader.Name)
+	}
+	if err := removable(c); err != nil {
+		return err
+	}
+	return s.deleteKeys(ctx, c)
+}
+
+func removable(c cluster) error {
+	if others := nested(c.stored); len(others) > 0 {
+		return fail("Other clusters have their keys below those of %s: %s. Remove them first", c.name, printable(strings.Join(others, ", ")))
+	}
+	if c.Move.Is(events.MoveTarget) {
+		return fail("Cluster %s has been moved to %s. What is left here keeps a member with an old file from leading, and stays", c.name, c.Move.To)
+	}
+	if c.Move.Is(events.MoveBoth) || c.Move.Is(events.MoveIncoming) {
+		return fail("Cluster %s is being moved to another store. Let that end, or take it back by `regent dcs move --abort`", c.name)
+	}
+	return nil
+}
+
+// confirmRemoval asks in patronictl's words, which scripts wait for.
+func (s *session) confirmRemoval(ctx context.Context, c cluster) error {
+	const aware = "Yes I am aware"
+	for _, q := range []struct{ prompt, answer, otherwise string }{
+		{"Please confirm the cluster name to remove", s.name, "Cluster names specified do not match"},
+		{fmt.Sprintf("You are about to remove all information in DCS for %s, please type: %q", s.name, aware), aware, fmt.Sprintf("You did not exactly type %q", aware)},
+		{"This cluster currently is healthy. Please specify the leader name to continue", string(c.Leader.Name), "You did not specify the current leader of the cluster"},
+	} {
+		if q.answer == "" {
+			continue
+		}
+		typed, err := s.app.demand(ctx, q.prompt)
+		if err != nil {
+			return err
+		}
+		if typed != q.answer {
+			return failure(q.otherwise)
+		}
+	}
+	return nil
+}
+
+// deleteKeys takes several transactions. The first makes the store one that has forgotten, under which members go by the
+// settings that they remember (S29); were the configuration missing alone, they would go by the defaults.
+func (s *session) deleteKeys(ctx context.Context, c cluster) error {
+	holder, published := c.member(c.Leader.Name)
+	believed := c.Leader.Lease != "" && (holder.Regent != "" || !published)
+	keys := []string{dcs.KeyInitialize, dcs.KeyConfig, dcs.KeySync}
+	for _, kv := range c.stored.KVs {
+		if !slices.Contains(keys, kv.Key) && kv.Key != dcs.KeyLeader && !(believed && kv.Lease != "") {
+			keys = append(keys, kv.Key)
+		}
+	}
+	if !believed {
+		keys = append(keys, dcs.KeyLeader)
+	}
+	for part := range slices.Chunk(keys, dcs.MaxTxnKeys) {
+		txn := dcs.Txn{Guards: []dcs.Guard{sameLeader(c)}}
+		for _, key := range part {
+			txn.Writes = append(txn.Writes, dcs.Write{Key: key, Delete: true})
+		}
+		if err := s.commitRemoval(ctx, txn); err != nil {
+			return fail("Cluster %s may be removed in part: %v. Repeat the command", s.name, err)
+		}
+	}
+	if believed {
+		s.app.env.Log.Warn("The leader key of " + string(c.Leader.Name) + " and the members' keys end with their leases. Agents that run write the cluster back: stop them first")
+	}
+	return nil
+}
+
+// sameLeader holds while the leader key says what it said in that view.
+func sameLeader(c cluster) dcs.Guard {
+	kv, there := c.stored.Get(dcs.KeyLeader)
+	return dcs.Guard{Key: dcs.KeyLeader, Absent: !there, Version: kv.Version}
+}
+
+func (s *session) commitRemoval(ctx context.Context, txn dcs.Txn) error {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	_, err := s.store.Commit(ctx, txn)
+	if errors.Is(err, dcs.ErrRefused) {
+		return errors.New("the cluster has changed meanwhile")
+	}
+	return err
+}

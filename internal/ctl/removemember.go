@@ -1,0 +1,205 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/embedded"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/ctl/pyfmt"
+)
+
+// remains are what a cluster has of a member that is gone.
+type remains struct {
+	name    events.NodeName
+	cluster cluster
+	seat    *embedded.Server // in the embedded store; nil: none
+	// others are the members to tell, the leader first: standbys keep a slot for as long as it does.
+	others []member
+}
+
+func (s *session) removeMember(ctx context.Context, name events.NodeName, force bool) error {
+	caller, err := s.app.env.Dial(s.cfg.Ctl)
+	if err != nil {
+		return err
+	}
+	r, err := s.remainsOf(ctx, caller, name)
+	if err != nil {
+		return err
+	}
+	s.app.printf("To be removed of %s:\n", name)
+	if r.seat != nil {
+		s.app.printf("  its place in the store, at %s\n", r.seat.Addr)
+	}
+	if _, listed := r.cluster.member(name); listed {
+		s.app.println("  its key")
+	}
+	s.app.printf("  its slot and the WAL kept for it, on %s\n", joinNames(r.others))
+	if !force {
+		sure, err := s.app.confirm(ctx, "Is "+string(name)+" gone for good? To come back it may need a new copy of the data")
+		if err != nil {
+			return err
+		}
+		if !sure {
+			return fail("Aborted remove")
+		}
+		if r, err = s.remainsOf(ctx, caller, name); err != nil { // a question may stand for long
+			return err
+		}
+	}
+	if err := s.removeFromStore(ctx, r); err != nil {
+		return err
+	}
+	if err := s.removeSlots(ctx, caller, r); err != nil {
+		return err
+	}
+	s.app.printf("Success: %s is removed from cluster %s\n", name, s.name)
+	return nil
+}
+
+// remainsOf changes nothing, and refuses a member that isn't known or shows signs of life.
+func (s *session) remainsOf(ctx context.Context, caller Caller, name events.NodeName) (r remains, err error) {
+	c, err := s.view(ctx)
+	if err != nil {
+		return r, err
+	}
+	switch _, led := c.member(c.Leader.Name); {
+	case c.Leader.Name == name:
+		return r, fail("%s is the leader. Switch over first; if it is dead, wait until another one leads", name)
+	case !led:
+		return r, fail("This cluster has no leader, and %s may have what the others lack. Fail over first", name)
+	case c.paused():
+		return r, fail("Cluster is in maintenance mode, in which no slot is dropped. Resume first")
+	}
+	r = remains{name: name, cluster: c, others: slices.DeleteFunc(c.leaderFirst(), func(m member) bool { return m.Name == name })}
+	m, listed := c.member(name)
+	if what, err := s.reachable(ctx, m); err != nil {
+		return r, err
+	} else if what != "" {
+		return r, fail("The %s of %s can be reached. Stop it first: systemctl disable --now regent", what, name)
+	}
+	if r.seat, err = s.seatOf(ctx, name); err != nil {
+		return r, err
+	}
+	known := listed || r.seat != nil || slices.Contains(c.Status.RetainSlots, events.SlotName(name))
+	for _, other := range r.others {
+		if events.SlotName(other.Name) == events.SlotName(name) {
+			return r, fail("%s is not a member of cluster %s, but %s is", name, s.name, other.Name)
+		}
+		knows, err := s.knows(ctx, caller, other, name)
+		if err != nil {
+			return r, err
+		}
+		known = known || knows
+	}
+	if !known {
+		return r, fail("%s is not a member of cluster %s, and nothing is left of one of that name", name, s.name)
+	}
+	return r, nil
+}
+
+func (s *session) seatOf(ctx context.Context, name events.NodeName) (*embedded.Server, error) {
+	raft, ok := s.store.(raftMembers)
+	if !ok {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	all, err := raft.Members(ctx)
+	i := slices.IndexFunc(all, func(m embedded.Member) bool { return m.Name == string(name) })
+	switch {
+	case i < 0:
+		return nil, err
+	case all[i].Status != nil:
+		return nil, fail("%s answers at %s. Stop it first; `regent raft member remove` takes the vote of one that runs", name, all[i].Addr)
+	}
+	return &all[i].Server, nil
+}
+
+// knows asks a member whether it has anything of the one that is gone, and would let go of it.
+func (s *session) knows(ctx context.Context, caller Caller, m member, name events.NodeName) (bool, error) {
+	r := s.call(ctx, caller, m, http.MethodGet, "patroni", nil, shortPatience)
+	var doc struct {
+		Replication []struct {
+			Name events.NodeName `json:"application_name"`
+		}
+	}
+	if json.Unmarshal([]byte(r.text), &doc) != nil {
+		return false, fail("%s can't be asked (%s). Nothing was changed; if it is gone too, wait until `regent list` lacks it", m.Name, r.text)
+	}
+	for _, standby := range doc.Replication {
+		if events.SlotName(standby.Name) == events.SlotName(name) {
+			return false, fail("%s still streams from %s. Stop its PostgreSQL; the connection of a dead machine ends within wal_sender_timeout", name, m.Name)
+		}
+	}
+	r = s.askRemoval(ctx, caller, m, name, true)
+	if r.status != http.StatusOK && r.status != http.StatusNotFound && r.status != http.StatusNotImplemented {
+		return false, fail("%s refuses, status code=%d, (%s). Nothing was changed", m.Name, r.status, r.text)
+	}
+	return r.status == http.StatusOK, nil
+}
+
+func (s *session) askRemoval(ctx context.Context, caller Caller, m member, name events.NodeName, check bool) memberReply {
+	body := pyfmt.Object()
+	body.Set("name", pyfmt.String(string(name)))
+	body.Set("check", pyfmt.Bool(check))
+	return s.call(ctx, caller, m, http.MethodPost, "remove-member", []byte(body.JSON()), 2*time.Minute)
+}
+
+// removeFromStore begins with the vote, which the store may refuse to do without.
+func (s *session) removeFromStore(ctx context.Context, r remains) error {
+	if raft, ok := s.store.(raftMembers); ok && r.seat != nil {
+		within, cancel := context.WithTimeout(ctx, changeTimeout)
+		defer cancel()
+		if _, err := raft.RemoveMember(within, r.seat.ID, false); err != nil {
+			return raftFailure(err)
+		}
+		s.app.printf("%s has no place in the store any more; `regent doctor` says what the rest survives\n", r.name)
+	}
+	key := dcs.MemberKey(r.name)
+	kv, listed := r.cluster.stored.Get(key)
+	if !listed {
+		return nil
+	}
+	err := s.commitRemoval(ctx, dcs.Txn{
+		Guards: []dcs.Guard{sameLeader(r.cluster), {Key: key, Version: kv.Version}},
+		Writes: []dcs.Write{{Key: key, Delete: true}},
+	})
+	if err != nil {
+		now, unread := s.view(ctx) // its lease may have ended, or only the answer was lost
+		if _, there := now.member(r.name); there || unread != nil {
+			return fail("The key of %s may still be there: %v. Repeat the command", r.name, err)
+		}
+	}
+	s.app.println("Its key is deleted")
+	return nil
+}
+
+func (s *session) removeSlots(ctx context.Context, caller Caller, r remains) error {
+	var left []member
+	for _, m := range r.others {
+		leads := m.Name == r.cluster.Leader.Name
+		switch reply := s.askRemoval(ctx, caller, m, r.name, false); {
+		case reply.status == http.StatusOK, reply.status == http.StatusNotFound:
+			s.app.printf("%s: %s\n", m.Name, reply.text)
+		case reply.status == http.StatusNotImplemented && leads:
+			s.app.printf("The leader %s runs Patroni or an older Regent: the slots are dropped within member_slots_ttl, there and then on the standbys\n", m.Name)
+			return nil
+		case reply.status == http.StatusNotImplemented:
+			s.app.printf("%s runs Patroni or an older Regent, and drops the slot within member_slots_ttl\n", m.Name)
+		case leads:
+			return fail("The slot of %s may be left on all members: %s: %s. Repeat the command", r.name, m.Name, reply.text)
+		default:
+			s.tell(reply, m.Name, "drop slot")
+			left = append(left, m)
+		}
+	}
+	if len(left) > 0 {
+		return fail("The slot of %s may be left on %s. Repeat the command", r.name, joinNames(left))
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+// Package sqlrun runs an operator's SQL on one server, and gives the values as patronictl prints them. It never sends a
+// statement twice.
+package sqlrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/pgregent/regent/internal/ctl/pyfmt"
+)
+
+// patience bounds a login, a cancellation and a farewell. Statements take as long as they do.
+const patience = 5 * time.Second
+
+// Conn is a session. Who opens it closes it.
+type Conn struct{ pg *pgconn.PgConn }
+
+// Open logs in by libpq's parameters; its variables and files fill in those that are empty or missing.
+func Open(ctx context.Context, params map[string]string, notice func(text string)) (*Conn, error) {
+	var info strings.Builder
+	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`)
+	for _, key := range slices.Sorted(maps.Keys(params)) {
+		if params[key] != "" && key != "password" && key != "sslpassword" { // the parser's errors quote the string
+			fmt.Fprintf(&info, "%s='%s' ", key, quote.Replace(params[key]))
+		}
+	}
+	cfg, err := pgconn.ParseConfigWithOptions(info.String(), pgconn.ParseConfigOptions{
+		GetSSLPassword: func(context.Context) string { return params["sslpassword"] },
+	})
+	if err != nil {
+		return nil, err
+	}
+	if params["password"] != "" {
+		cfg.Password = params["password"]
+	}
+	if cfg.RuntimeParams["application_name"] == "" {
+		cfg.RuntimeParams["application_name"] = "Patroni ctl"
+	}
+	cfg.RuntimeParams["client_encoding"] = "UTF8"
+	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notice(n.Severity + ": " + n.Message) }
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	pg, err := pgconn.ConnectConfig(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return &Conn{pg}, nil
+}
+
+// Close ends the session.
+func (c *Conn) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	_ = c.pg.Close(ctx) // the socket is closed either way
+	<-c.pg.CleanupDone()
+}
+
+// Result is that of the last statement.
+type Result struct {
+	// Columns is nil for a statement that returns no rows by its nature.
+	Columns []string
+	Rows    [][]pyfmt.Value
+	// Tag is the server's word for what was done, such as INSERT 0 1.
+	Tag string
+	// Copied is what COPY … TO STDOUT has sent.
+	Copied []byte
+}
+
+// Run sends the statements as one message, so that they are one transaction unless they say otherwise. When ctx ends they
+// are cancelled. It reads the messages itself, since pgconn's Exec would wait for ever after COPY … FROM STDIN.
+func (c *Conn) Run(ctx context.Context, sql string) (last Result, failed error) {
+	var next Result
+	var oids []uint32
+	types := pgtype.NewMap()
+	err := c.send(&pgproto3.Query{String: sql})
+	for err == nil {
+		var msg pgproto3.BackendMessage
+		msg, err = c.pg.ReceiveMessage(ctx)
+		switch m := msg.(type) {
+		case *pgproto3.RowDescription:
+			next.Columns, oids = []string{}, nil
+			for _, f := range m.Fields {
+				next.Columns, oids = append(next.Columns, string(f.Name)), append(oids, f.DataTypeOID)
+			}
+		case *pgproto3.DataRow:
+			row := make([]pyfmt.Value, len(oids))
+			for i, text := range m.Values[:min(len(m.Values), len(oids))] {
+				if text != nil {
+					row[i] = value(types, oids[i], string(text))
+				}
+			}
+			next.Rows = append(next.Rows, row)
+		case *pgproto3.CopyData:
+			next.Copied = append(next.Copied, m.Data...)
+		case *pgproto3.CopyInResponse:
+			err = c.send(&pgproto3.CopyFail{Message: "this command sends no data: use psql"})
+		case *pgproto3.CommandComplete:
+			next.Tag = string(m.CommandTag)
+			last, next = next, Result{}
+		case *pgproto3.ErrorResponse:
+			failed = pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.ReadyForQuery:
+			if failed == nil && m.TxStatus != 'I' {
+				failed = errors.New("the transaction was left open, and is rolled back: end it with COMMIT")
+			}
+			return last, failed
+		}
+	}
+	if ctx.Err() != nil {
+		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+		defer cancel()
+		err = errors.Join(err, c.pg.CancelRequest(within))
+	}
+	return Result{}, fmt.Errorf("the session has ended, and the statement may have been carried out: %w", err)
+}
+
+func (c *Conn) send(msg pgproto3.FrontendMessage) error {
+	c.pg.Frontend().Send(msg)
+	return c.pg.Frontend().Flush()
+}

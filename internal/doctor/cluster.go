@@ -1,0 +1,181 @@
+package doctor
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+)
+
+// clusterKnown says so if it isn't.
+func (e *exam) clusterKnown() bool {
+	if e.StoreErr != nil {
+		e.say(Warning, "not checked for the cluster: the store can't be read").then("see the check store")
+	}
+	return e.StoreErr == nil
+}
+
+func (e *exam) membership() string {
+	for _, m := range e.members {
+		if m.agentErr != nil {
+			e.say(Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
+				then("`systemctl status regent` there; members need each other's REST API to choose a leader")
+		}
+		if m.serverErr != nil && m.local {
+			e.say(Warning, "PostgreSQL here can't be asked: %v", m.serverErr).then("if it runs, run this as %s; if not, `regent why` says why", e.host.user.name)
+		} else if m.serverErr != nil {
+			e.say(Note, "PostgreSQL on %s can't be asked from here: %v", m.Name, m.serverErr).then("run `regent doctor` there too")
+		}
+	}
+	if !e.clusterKnown() {
+		return ""
+	}
+	if !e.view.Leader.Locked() {
+		e.say(Critical, "nobody leads cluster %s", e.Config.Scope).then("`regent why` on a member says what it waits for")
+	}
+	for _, m := range e.members {
+		_, listed := e.view.Member(m.Name)
+		switch why := e.unwell(m.Member); {
+		case !listed:
+			e.say(Critical, "%s has no key in the store", m.Name).then("start its agent; `journalctl -u regent` says what it waits for")
+		case why != "" && m.Name == e.view.Leader.Name:
+			e.say(Critical, "the leader %s %s", m.Name, why).then("regent why --member %s", m.Name)
+		case why != "":
+			e.say(Warning, "%s %s", m.Name, why).then("regent why --member %s", m.Name)
+		}
+	}
+	for _, slot := range e.view.Status.RetainSlots {
+		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) {
+			e.say(Warning, "the member with the slot %s is away, and WAL is kept for it", slot).
+				then("start it; if it is gone for good: regent remove --member NAME")
+		}
+	}
+	return string(e.view.Leader.Name) + " leads, and all others follow"
+}
+
+// unwell says what keeps a member from doing its part; empty: nothing.
+func (f *facts) unwell(m events.Member) string {
+	behind := int64(f.view.Status.Optime) - int64(m.XLogLocation)
+	if sent, ok := f.behind(m.Name); ok {
+		behind = sent
+	}
+	switch {
+	case m.State != "running":
+		return "is " + m.State
+	case m.Name == f.view.Leader.Name:
+		return ""
+	case m.Stranded != "":
+		return "doesn't replicate: " + m.Stranded
+	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream: // older Patronis don't tell
+		return "doesn't stream"
+	case behind > f.shared.MaximumLagOnFailover && !m.Tags.NoFailover:
+		return "is " + size(behind) + " behind, more than maximum_lag_on_failover"
+	}
+	return ""
+}
+
+// behind compares as a race would: what the member has now, with what the leader has published. Its key may be a heartbeat old.
+func (f *facts) behind(name events.NodeName) (int64, bool) {
+	for _, m := range f.members {
+		if at := max(m.agent.XLog.Received, m.agent.XLog.Replayed); m.Name == name && at > 0 {
+			return int64(f.view.Status.Optime) - at, true
+		}
+	}
+	return 0, false
+}
+
+func (e *exam) storeHealth() string {
+	try := events.Belief(e.timings.TTL) / 8 // of a renewal, by safety rule S7
+	took := e.latency.Round(10 * time.Microsecond)
+	const faster = "give the store faster disks or a shorter way, or raise ttl"
+	switch {
+	case e.StoreErr != nil:
+		e.say(Critical, "the store can't be read: %v", e.StoreErr).then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
+	case e.view.Move.Is(events.MoveTarget):
+		e.say(Critical, "the cluster has been moved to another store, %s", e.view.Move.To).then("name that one in the file")
+	case e.latency > try:
+		e.say(Critical, "a read takes %s, and a renewal of the lease is given up after %s", took, try).then(faster)
+	case e.latency > try/4:
+		e.say(Warning, "a read takes %s, and a renewal of the lease is given up after %s", took, try).then(faster)
+	default:
+		e.say(OK, "a read takes %s; %d of its %d voters are known to work", took,
+			count(e.servers, func(s dcs.Server) bool { return s.Voter && s.Down+s.Unasked == "" }), e.voters())
+	}
+	if e.serversErr != nil && e.StoreErr == nil {
+		e.say(Warning, "its servers are not known: %v", e.serversErr).then("look at them with the store's own tools")
+	}
+	gone, mend := "replace it as the store's manual says", "upgrade it (docs/stores.md)"
+	if e.Config.Store == "raft" {
+		gone, mend = "regent remove --member NAME", "move raft.data_dir to a faster disk"
+	}
+	for _, s := range e.servers {
+		switch {
+		case s.Down != "":
+			e.say(Warning, "its server %s at %s doesn't work: %s", s.Name, s.Addr, s.Down).then("start or mend it; if it is gone for good: %s", gone)
+		case s.Flaw != "":
+			e.say(Warning, "its server %s: %s", s.Name, s.Flaw).then("%s", mend)
+		case s.Unasked != "":
+			e.say(Note, "its server %s was not checked: %s", s.Name, s.Unasked).then("look at it with the store's own tools")
+		}
+	}
+	if n := e.voters(); n > 0 && n%2 == 0 {
+		e.say(Note, "%d voters survive no more losses than %d", n, n-1).then("add one, a witness for example (docs/stores.md)")
+	}
+	return ""
+}
+
+func (f *facts) voters() int { return count(f.servers, func(s dcs.Server) bool { return s.Voter }) }
+
+func count[T any](all []T, counts func(T) bool) (n int) {
+	for _, one := range all {
+		if counts(one) {
+			n++
+		}
+	}
+	return n
+}
+
+func (e *exam) clock() string {
+	const advice = "run chrony or systemd-timesyncd on every host: leases don't depend on it, but schedules, certificates and restores to a moment do"
+	for _, m := range e.members {
+		switch skew := m.agent.skew.Round(time.Second); {
+		case m.local:
+		case m.agentErr != nil:
+			e.say(Note, "not compared with that of %s, whose agent can't be asked", m.Name).then("see the check members")
+		case skew > 0:
+			e.say(Warning, "the clock of %s is %s ahead of this host's", m.Name, skew).then(advice)
+		case skew < 0:
+			e.say(Warning, "the clock of %s is %s behind this host's", m.Name, -skew).then(advice)
+		}
+	}
+	if e.host.unsynchronized {
+		e.say(Note, "no time service keeps this host's clock").then(advice)
+	}
+	e.clusterKnown()
+	return "the members' clocks are within two seconds of this host's"
+}
+
+func (e *exam) fencing() string {
+	if e.clusterKnown() && e.shared.Pause {
+		e.say(Warning, "maintenance mode is on: nobody fails over, and no primary is fenced").then("regent resume")
+	}
+	for _, m := range e.members {
+		switch word := m.agent.Regent.Fencing; {
+		case word == "off" || m.local && e.shared.Fencing(e.Config) == config.FencingOff:
+			e.say(Critical, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
+				then("remove regent.fencing from its file and from the shared settings")
+		case m.agentErr != nil:
+			e.say(Note, "not checked on %s, whose agent can't be asked", m.Name).then("see the check members")
+		case word == "":
+			e.say(Warning, "%s runs Patroni: if that dies while it leads, only a watchdog stops its PostgreSQL", m.Name).then("move it to Regent (docs/from-patroni.md)")
+		case word == "lost":
+			e.say(Critical, "the agent of %s has no keeper", m.Name).then("`journalctl -u regent` there says why regent-keeper doesn't start")
+		case word == "adopted":
+			e.say(Note, "PostgreSQL on %s wasn't started by its keeper: it outlives agent and keeper if both are killed", m.Name).
+				then("when it suits: regent restart %s %s", e.Config.Scope, m.Name)
+		}
+	}
+	return "a keeper stops the primary before its lease ends, also without the agent"
+}

@@ -1,0 +1,113 @@
+package doctor
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+type folder struct{ what, path string }
+
+// folders are where this node writes.
+func (f *facts) folders() (out []folder) {
+	c := f.Config
+	if f.isMember() {
+		out = []folder{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir}, {"journal", c.Regent.JournalDir}}
+		spaces, _ := os.ReadDir(f.inData("pg_tblspc")) // there is no data yet, or the check of permissions tells
+		for _, s := range spaces {
+			out = append(out, folder{"tablespace " + s.Name(), resolved(f.inData("pg_tblspc/" + s.Name()))})
+		}
+	}
+	if c.Store == "raft" && c.Raft.DataDir != "" {
+		out = append(out, folder{"store", c.Raft.DataDir})
+	}
+	return out
+}
+
+// disk is a file system that holds some of the folders.
+type disk struct {
+	holds              []string
+	path               string
+	device             uint64
+	err                error
+	free, total        int64 // bytes
+	freeFiles, files   uint64
+	readOnly, volatile bool
+}
+
+func (d disk) String() string {
+	return "the disk of " + d.path + " (" + strings.Join(d.holds, ", ") + ")"
+}
+
+func (f *facts) measureDisks() (out []disk) {
+	for _, dir := range f.folders() {
+		d := measure(dir.path)
+		i := slices.IndexFunc(out, func(known disk) bool { return d.err == nil && known.device == d.device })
+		if i < 0 {
+			i, out = len(out), append(out, d)
+		}
+		out[i].holds = append(out[i].holds, dir.what)
+	}
+	return out
+}
+
+// measure looks at where a folder is, or would be made.
+func measure(path string) disk {
+	var st unix.Stat_t
+	var sys unix.Statfs_t
+	err := unix.Stat(path, &st)
+	if above := filepath.Dir(path); errors.Is(err, fs.ErrNotExist) && above != path {
+		return measure(above)
+	}
+	if err == nil {
+		err = unix.Statfs(path, &sys)
+	}
+	return disk{
+		path: path, device: st.Dev, err: err, free: int64(sys.Bavail) * int64(sys.Frsize), total: int64(sys.Blocks) * int64(sys.Frsize),
+		freeFiles: sys.Ffree, files: sys.Files, readOnly: sys.Flags&unix.ST_RDONLY != 0, volatile: sys.Type == unix.TMPFS_MAGIC,
+	}
+}
+
+func (h host) diskOf(what string) (disk, bool) {
+	for _, d := range h.disks {
+		if slices.Contains(d.holds, what) {
+			return d, d.err == nil
+		}
+	}
+	return disk{}, false
+}
+
+func (e *exam) disks() string {
+	const room = "make room, or enlarge it; never delete files in pg_wal: see the checks slots and archiving"
+	for _, d := range e.host.disks {
+		switch wal := e.own().number("max_wal_size") << 20; {
+		case d.err != nil:
+			e.say(Warning, "%s can't be looked at: %v", d, d.err).then("run this as root, or as PostgreSQL's user")
+		case d.readOnly:
+			e.say(Critical, "%s is mounted read-only", d).then("look for its errors in `dmesg`")
+		case d.free < d.total/20:
+			e.say(Critical, "%s has only %s of %s left", d, size(d.free), size(d.total)).then(room)
+		case d.freeFiles < d.files/20:
+			e.say(Critical, "%s has only %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
+		case d.free < d.total*15/100:
+			e.say(Warning, "%s has only %s of %s left", d, size(d.free), size(d.total)).then(room)
+		case slices.Contains(d.holds, "WAL") && d.total < wal:
+			e.say(Warning, "%s is smaller than max_wal_size, %s", d, size(wal)).then("lower max_wal_size, or enlarge it")
+		case d.volatile:
+			e.say(Warning, "%s is memory, and empty after a reboot", d).then("move that to a real disk")
+		default:
+			e.say(OK, "%s has %s of %s left", d, size(d.free), size(d.total))
+		}
+	}
+	for _, m := range e.members {
+		if why := m.agent.Regent.Journal; why != "" {
+			e.say(Warning, "%s can't write its journal: %s", m.Name, why).then("make room in regent.journal.dir there")
+		}
+	}
+	return "the file names no folder on this host"
+}

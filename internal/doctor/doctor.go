@@ -1,0 +1,158 @@
+// Package doctor looks at one node and its cluster for what will hurt at the next failure, and says what to do about it.
+//
+// It gathers what the store, the agents and their servers say, each within a bound and side by side; then the checks judge
+// that and this host's files. It changes nothing, and needs no agent. What could not be seen is a finding, never a pass.
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Level is how bad a finding is.
+type Level int
+
+// The levels.
+const (
+	// OK: looked at, and in order.
+	OK Level = iota
+	// Note: a choice whose price is to be known, or a check that doesn't apply from here.
+	Note
+	// Warning: it will hurt at a failure or in time, or it could not be looked at.
+	Warning
+	// Critical: it hurts now, or data is at stake.
+	Critical
+)
+
+func (l Level) String() string { return [...]string{"ok", "note", "warning", "critical"}[l] }
+
+// MarshalText gives the level's word.
+func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
+
+// Finding is one thing that a check has to say. All but those that are OK have advice.
+type Finding struct {
+	Check  string `json:"check"`
+	Level  Level  `json:"level"`
+	Text   string `json:"finding"`
+	Advice string `json:"advice,omitempty"`
+}
+
+// Report is all findings, the worst first.
+type Report struct {
+	Cluster  string    `json:"cluster"`
+	Member   string    `json:"member,omitempty"`
+	Status   Level     `json:"status"`
+	Findings []Finding `json:"findings"`
+}
+
+// ExitCode is that of a monitoring plugin: 0, 1 for warnings, 2 for what is critical.
+func (r Report) ExitCode() int { return int(max(r.Status-Note, 0)) }
+
+// String is the report for people. Its first line is the verdict, which monitoring shows.
+func (r Report) String() string {
+	var b strings.Builder
+	count := map[Level]int{}
+	for _, f := range r.Findings {
+		count[f.Level]++
+		fmt.Fprintf(&b, "%-9s%-14s%s\n", f.Level, f.Check, f.Text)
+		if f.Advice != "" {
+			fmt.Fprintf(&b, "%23s-> %s\n", "", f.Advice)
+		}
+	}
+	return fmt.Sprintf("%s: cluster %s, seen from %s: %d critical, %d warning, %d note\n\n%s", strings.ToUpper(r.Status.String()),
+		cmp.Or(r.Cluster, "?"), cmp.Or(r.Member, "outside"), count[Critical], count[Warning], count[Note], &b)
+}
+
+// check adds what it finds to the exam, and returns what there is to say if that is nothing.
+type check struct {
+	name string
+	run  func(*exam) string
+	// local: it takes a member's file, on that member's host.
+	local bool
+}
+
+var checks = []check{
+	{"configuration", (*exam).configuration, false},
+	{"permissions", (*exam).permissions, true},
+	{"programs", (*exam).programs, true},
+	{"members", (*exam).membership, false},
+	{"parameters", (*exam).parameters, false},
+	{"socket", (*exam).socket, true},
+	{"slots", (*exam).slots, false},
+	{"archiving", (*exam).archiving, false},
+	{"store", (*exam).storeHealth, false},
+	{"clock", (*exam).clock, false},
+	{"tls", (*exam).certificates, false},
+	{"watchdog", (*exam).watchdog, true},
+	{"fencing", (*exam).fencing, false},
+	{"disks", (*exam).disks, false},
+	{"layout", (*exam).layout, false},
+}
+
+// Checks names them all.
+func Checks() (names []string) {
+	for _, c := range checks {
+		names = append(names, c.name)
+	}
+	return names
+}
+
+// Examine runs all checks but those to skip.
+func Examine(ctx context.Context, p Patient, skip []string) Report { return gather(ctx, p).judge(skip) }
+
+// Unreadable is the report of a node whose configuration can't be loaded.
+func Unreadable(err error) Report {
+	return Report{Status: Critical, Findings: []Finding{{"configuration", Critical, oneLine(err.Error()), "mend the member's file, or name it by -c"}}}
+}
+
+// exam is the facts, and what the check under way has found in them.
+type exam struct {
+	*facts
+	found []Finding
+}
+
+func (f *facts) judge(skip []string) Report {
+	r := Report{Cluster: f.Config.Scope, Member: string(f.Config.Name), Findings: []Finding{}}
+	for _, c := range checks {
+		e := exam{facts: f}
+		if slices.Contains(skip, c.name) {
+			continue
+		}
+		if c.local && !f.isMember() {
+			e.say(Note, "not checked: the file names no PostgreSQL of this host").then("run `regent doctor` on each member")
+		} else if fine := c.run(&e); len(e.found) == 0 {
+			e.say(OK, "%s", fine)
+		}
+		for _, found := range e.found {
+			found.Check = c.name
+			if !slices.Contains(r.Findings, found) {
+				r.Findings = append(r.Findings, found)
+			}
+			if found.Level > Note {
+				r.Status = max(r.Status, found.Level)
+			}
+		}
+	}
+	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(b.Level, a.Level) })
+	return r
+}
+
+// say adds a finding, which is good for then until the next one is added.
+func (e *exam) say(l Level, format string, args ...any) *Finding {
+	e.found = append(e.found, Finding{Level: l, Text: oneLine(fmt.Sprintf(format, args...))})
+	return &e.found[len(e.found)-1]
+}
+
+func (f *Finding) then(format string, args ...any) { f.Advice = oneLine(fmt.Sprintf(format, args...)) }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+func size(bytes int64) string {
+	if bytes < 1<<30 {
+		return fmt.Sprintf("%d MB", bytes>>20)
+	}
+	return fmt.Sprintf("%.1f GB", float64(bytes)/(1<<30))
+}

@@ -1,0 +1,233 @@
+package doctor
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+)
+
+// ward is a healthy cluster of three machines, seen from its leader pg1, whose files are real.
+type ward struct {
+	*facts
+	t   *testing.T
+	dir string
+}
+
+func (w ward) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w ward) write(name, text string, mode os.FileMode) string {
+	path := filepath.Join(w.dir, name)
+	w.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), mode), os.Chmod(path, mode)))
+	return path
+}
+
+func newWard(t *testing.T) ward {
+	w := ward{facts: &facts{now: time.Now(), latency: time.Millisecond}, t: t, dir: t.TempDir()}
+	w.write("data/PG_VERSION", "15\n", 0o600)
+	w.Executable = w.write("regent-keeper", "", 0o700)
+	var err error
+	w.Config, err = config.Load(w.write("patroni.yml", fmt.Sprintf("scope: shop\nname: pg1\nraft: {self_addr: '10.0.0.1:2222'}\n"+
+		"postgresql: {data_dir: %q}\nwatchdog: {driver: testing, device: %q}\n", w.dir+"/data", w.write("watchdog", "", 0o600)), 0o600), nil)
+	w.must(err)
+	w.view.Leader.Name, w.view.Sync.Standbys = "pg1", []events.NodeName{"pg2"}
+	w.view.Config.Raw = []byte(`{"synchronous_mode":true,"postgresql":{"use_pg_rewind":true}}`)
+	for i := range 3 {
+		w.join(i + 1)
+	}
+	w.derive()
+	for i, m := range w.members {
+		m.agent.Regent.Fencing = "ready"
+		m.server = serverReport{Standby: i > 0, Settings: map[string]string{
+			"server_version": "15.4 (Debian)", "max_wal_senders": "10", "max_replication_slots": "10", "max_wal_size": "1024",
+			"archive_mode": "on", "archive_command": "push %p", "autovacuum_freeze_max_age": "200000000", "data_checksums": "off",
+		}}
+	}
+	w.host = host{
+		user: account{name: "postgres", id: uint32(os.Geteuid())}, installed: "15.4",
+		disks: []disk{{holds: []string{"WAL"}, free: 50 << 30, total: 100 << 30}},
+	}
+	return w
+}
+
+func (w ward) join(n int) {
+	name, host := fmt.Sprint("pg", n), fmt.Sprint("10.0.0.", n)
+	w.servers = append(w.servers, dcs.Server{Name: name, Addr: host + ":2222", Voter: true})
+	w.view.Members = append(w.view.Members, events.Member{
+		Name: events.NodeName(name), ConnURL: "postgres://" + host + ":5432/postgres", State: "running", ReplicationState: "streaming", Regent: "1",
+	})
+}
+
+func (w ward) server() *serverReport { return &w.members[0].server }
+
+func set(member int, name, value string) func(ward) {
+	return func(w ward) { w.members[member].server.Settings[name] = value }
+}
+
+func withSlot(s slot) func(ward) { return func(w ward) { w.server().Slots = []slot{s} } }
+
+func validFor(from, to time.Duration) func(ward) {
+	return func(w ward) {
+		public, key, err := ed25519.GenerateKey(nil)
+		w.must(err)
+		c := &x509.Certificate{NotBefore: w.now.Add(from), NotAfter: w.now.Add(to)}
+		der, err := x509.CreateCertificate(rand.Reader, c, c, public, key)
+		w.must(err)
+		w.Config.REST.CertFile = w.write("rest.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), 0o600)
+	}
+}
+
+// clockOff has pg2 answer over TLS with a clock that is wrong by so much.
+func clockOff(by time.Duration) func(ward) {
+	return func(w ward) {
+		s := httptest.NewTLSServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+			out.Header().Set("Date", time.Now().Add(by).UTC().Format(http.TimeFormat))
+			fmt.Fprint(out, "{}")
+		}))
+		defer s.Close()
+		w.members[1].agent, w.members[1].agentErr = askAgent(w.t.Context(), s.Client(), s.URL)
+	}
+}
+
+// onEtcd puts the store's only server on a machine of that name.
+func (w ward) onEtcd(host string) {
+	w.Config.Store, w.servers = "etcd3", []dcs.Server{{Name: "e1", Addr: host + ":2380", Voter: true}}
+}
+
+var errSilent = errors.New("no answer")
+
+var troubles = []struct {
+	check string
+	level Level
+	words string
+	harm  func(ward)
+}{
+	{"configuration", Warning, "ttl 1s is below 2s", func(w ward) { w.view.Config.Raw = []byte(`{"ttl":1}`); w.derive() }},
+	{"permissions", Critical, "has mode 0777", func(w ward) {
+		w.must(os.Chmod(w.dir+"/data", 0o777))
+		w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true})
+	}},
+	{"permissions", Critical, "postgres may not write in", func(w ward) { w.host.user.id++ }},
+	{"permissions", Warning, "may read the secrets", func(w ward) { w.Config.REST.KeyFile = "/etc/passwd" }}, // public wherever tests run
+	{"programs", Critical, "lacks postgres, initdb", func(w ward) { w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true}) }},
+	{"programs", Critical, "data is of PostgreSQL 15, the programs are 17.1", func(w ward) { w.host.installed = "17.1" }},
+	{"programs", Warning, "15.4 runs, and 15.5 is installed", func(w ward) { w.host.installed = "15.5" }},
+	{"programs", Critical, "regent-keeper is neither", func(w ward) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
+	{"members", Critical, "nobody leads", func(w ward) { w.view.Leader.Name = "" }},
+	{"members", Critical, "agent of pg2 can't be asked", func(w ward) { w.members[1].agentErr = errSilent }},
+	{"members", Warning, "pg2 doesn't stream", func(w ward) { w.members[1].ReplicationState = "" }},
+	{"members", Warning, "pg2 is 8 MB behind", func(w ward) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
+	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
+	{"parameters", Critical, "fsync is off", set(0, "fsync", "off")},
+	{"parameters", Warning, "neither wal_log_hints nor checksums", set(0, "wal_log_hints", "off")},
+	{"parameters", Warning, "max_wal_senders is 3", set(0, "max_wal_senders", "3")},
+	{"parameters", Warning, "max_replication_slots is 2", set(0, "max_replication_slots", "2")},
+	{"parameters", Warning, "a fail-over changes it", set(2, "shared_preload_libraries", "pg_cron")},
+	{"parameters", Warning, "1h0m0s late", set(2, "recovery_min_apply_delay", "3600000")},
+	{"socket", Warning, "inside the data directory (.)", set(0, "unix_socket_directories", "/tmp, .")},
+	{"socket", Warning, "link/sockets", func(w ward) {
+		w.must(os.Symlink("data", w.dir+"/link"))
+		w.postgres.Parameters["unix_socket_directories"] = w.dir + "/link/sockets"
+	}},
+	{"socket", OK, "none", set(0, "unix_socket_directories", "..,../data2,@abstract")},
+	{"slots", Warning, "pins 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
+	{"slots", Critical, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 60 << 30})},
+	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
+	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
+	{"slots", Note, "not checked on pg1", func(w ward) { w.members[0].serverErr = errSilent }},
+	{"archiving", Critical, "fails on pg1", func(w ward) { w.server().Failing, w.server().Waiting = "0001", 3 }},
+	{"archiving", Warning, "for 1h0m0s", func(w ward) { w.server().Oldest = 3600 }},
+	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
+	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
+	{"store", Critical, "can't be read", func(w ward) { w.StoreErr = errSilent }},
+	{"store", Warning, "a read takes 1s", func(w ward) { w.latency = time.Second }},
+	{"store", Critical, "a read takes 4s", func(w ward) { w.latency = 4 * time.Second }},
+	{"store", Warning, "pg3 at 10.0.0.3:2222 doesn't work", func(w ward) { w.servers[2].Down = "silent" }},
+	{"clock", Warning, "ahead of", clockOff(time.Hour)},
+	{"clock", Warning, "behind", clockOff(-time.Hour)},
+	{"clock", OK, "within", clockOff(0)},
+	{"tls", Warning, "rest.crt ends at", validFor(-300*day, 20*day)},
+	{"tls", Critical, "rest.crt ends at", validFor(-300*day, 2*day)},
+	{"tls", Critical, "rest.crt ended at", validFor(-300*day, -day)},
+	{"tls", Critical, "not valid before", validFor(day, 300*day)},
+	{"tls", OK, "the first certificate ends", validFor(-day, day)},
+	{"tls", Critical, "agent of pg2 serves ended", func(w ward) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
+	{"watchdog", Note, "there is no", func(w ward) { w.Config.Watchdog.Device += "9" }},
+	{"watchdog", Critical, "this member can't lead", func(w ward) { w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0 }},
+	{"watchdog", Critical, "pg2 can't lead", func(w ward) { w.members[1].agent.WatchdogFailed = true }},
+	{"fencing", Critical, "off on pg2", func(w ward) { w.members[1].agent.Regent.Fencing = "off" }},
+	{"fencing", Warning, "runs Patroni", func(w ward) { w.members[1].agent.Regent.Fencing = "" }},
+	{"fencing", Warning, "maintenance", func(w ward) { w.shared.Pause = true }},
+	{"disks", Warning, "only 10.0 GB", func(w ward) { w.host.disks[0].free = 10 << 30 }},
+	{"disks", Critical, "only 1.0 GB", func(w ward) { w.host.disks[0].free = 1 << 30 }},
+	{"disks", Critical, "inodes", func(w ward) { w.host.disks[0].files = 1000 }},
+	{"layout", Note, "any one of 3 machines, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(ward) {}},
+	{"layout", Warning, "10.0.0.2 (pg2): the store is left with 1 of 3", func(w ward) { w.servers[2].Down = "silent" }},
+	{"layout", Warning, "(pg1): no member is left", func(w ward) { w.view.Members[1].Tags.NoFailover, w.view.Members[2].State = true, "stopped" }},
+	{"layout", Warning, "(pg2): commits wait", func(w ward) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
+	{"layout", Note, "known to have every commit", func(w ward) { w.join(4); w.join(5) }},
+	{"layout", OK, "any two of 5", func(w ward) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
+	{"layout", Note, "any one of 4", func(w ward) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
+	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w ward) {
+		w.onEtcd("e")
+		w.shared.FailsafeMode, w.addresses = true, map[string][]string{"e": {"10.0.0.3"}, "10.0.0.3": {"10.0.0.3"}}
+	}},
+	{"layout", Warning, "not checked", func(w ward) { w.StoreErr = errSilent }},
+}
+
+func TestEveryCheckFindsItsTroubles(t *testing.T) {
+	untried := Checks()
+	for _, c := range troubles {
+		others := slices.DeleteFunc(Checks(), func(name string) bool { return name == c.check })
+		untried = slices.DeleteFunc(untried, func(name string) bool { return name == c.check && c.level > Note })
+		t.Run(c.check, func(t *testing.T) {
+			w := newWard(t)
+			c.harm(w)
+			r := w.judge(others)
+			found := slices.ContainsFunc(r.Findings, func(f Finding) bool {
+				return f.Level == c.level && strings.Contains(f.Text, c.words) && (f.Advice == "") == (f.Level == OK)
+			})
+			if !found || r.ExitCode() != map[Level]int{Warning: 1, Critical: 2}[c.level] {
+				t.Errorf("want %s %q; exit %d:\n%s", c.level, c.words, r.ExitCode(), r)
+			}
+		})
+	}
+	if len(untried) > 0 {
+		t.Errorf("these never found anything: %v", untried)
+	}
+}
+
+func TestAHealthyClusterPasses(t *testing.T) {
+	if r := newWard(t).judge(nil); r.Status != OK || len(r.Findings) != len(checks) {
+		t.Errorf("%s", r)
+	}
+}
+
+// Packages protect the configuration by its folder.
+func TestAClosedFolderHidesAReadableFile(t *testing.T) {
+	w := newWard(t)
+	if (account{id: w.host.user.id + 1}).may(w.write("closed/secret", "", 0o644), unix.R_OK) {
+		t.Error("a stranger may read it")
+	}
+}

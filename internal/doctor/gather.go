@@ -1,0 +1,202 @@
+package doctor
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+)
+
+// patience bounds each question.
+const patience = 5 * time.Second
+
+// Patient is what is examined, and the ways to it.
+type Patient struct {
+	// Config is that of a member, of a witness, or of the command line alone.
+	Config *config.Config
+	// Problems are those of its text.
+	Problems []config.Problem
+	// Store is nil if it could not be opened, for the reason StoreErr.
+	Store    dcs.Store
+	StoreErr error
+	// Client asks the members' REST APIs.
+	Client *http.Client
+	// Path is searched for programs; Executable is the agent's.
+	Path, Executable string
+}
+
+// facts are all that takes asking.
+type facts struct {
+	Patient
+	now time.Time
+	// view and latency count if StoreErr is nil.
+	view       events.ClusterView
+	latency    time.Duration
+	servers    []dcs.Server
+	serversErr error
+	// addresses are what the names of hosts resolve to.
+	addresses map[string][]string
+	shared    config.Dynamic
+	timings   config.Timings
+	postgres  config.Postgres // in force on this member
+	// members are those of the view, and this host's in any case.
+	members []*member
+	host    host
+}
+
+type member struct {
+	events.Member
+	local     bool
+	agent     agentReport
+	agentErr  error
+	server    serverReport
+	serverErr error
+}
+
+// agentReport is what the answer to GET /patroni shows.
+type agentReport struct {
+	WatchdogFailed bool `json:"watchdog_failed"`
+	XLog           struct {
+		Received int64 `json:"received_location"`
+		Replayed int64 `json:"replayed_location"`
+	}
+	Regent struct {
+		Fencing  string
+		Watchdog string
+		Journal  string `json:"journal_degraded"`
+	}
+	// skew is how far its clock is ahead of ours at least, or behind.
+	skew         time.Duration
+	certificates []*x509.Certificate
+}
+
+func (f *facts) isMember() bool { return f.Config.Postgres.DataDir != "" }
+
+func gather(ctx context.Context, p Patient) *facts {
+	f := &facts{Patient: p, now: time.Now()}
+	var work sync.WaitGroup
+	if s, ok := p.Store.(dcs.Surveyor); ok {
+		work.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			f.servers, f.serversErr = s.Servers(ctx)
+		})
+	} else {
+		f.serversErr = errors.New("the store doesn't tell")
+	}
+	if p.Store != nil {
+		f.StoreErr = f.readStore(ctx)
+	}
+	f.derive()
+	for _, m := range f.members {
+		work.Go(func() { m.agent, m.agentErr = askAgent(ctx, p.Client, m.APIURL) })
+		work.Go(func() { m.server, m.serverErr = f.askServer(ctx, m) })
+	}
+	f.host = f.lookAtHost(ctx)
+	work.Wait()
+	f.resolve(ctx)
+	return f
+}
+
+// readStore times reads that need a majority. The median leaves out the first one's connection, and a hiccup.
+func (f *facts) readStore(ctx context.Context) error {
+	var took []time.Duration
+	for first := time.Now(); len(took) < 5 && time.Since(first) < patience; {
+		within, cancel := context.WithTimeout(ctx, patience)
+		began := time.Now()
+		v, err := f.Store.View(within, dcs.Linearizable)
+		cancel()
+		if err != nil {
+			return err
+		}
+		took, f.view = append(took, time.Since(began)), dcs.Decode(v)
+	}
+	slices.Sort(took)
+	f.latency = took[len(took)/2]
+	return nil
+}
+
+// derive works out the settings in force, and whom to ask.
+func (f *facts) derive() {
+	c, raw := f.Config, f.view.Config.Raw
+	if len(raw) == 0 {
+		raw = c.Bootstrap.DCS
+	}
+	var wrong, adjusted []config.Problem
+	f.shared, wrong = config.ParseDynamic(raw)
+	mixed := slices.ContainsFunc(f.view.Members, func(m events.Member) bool { return m.Regent == "" })
+	f.timings, adjusted = f.shared.Timings(config.TimingRule{Patroni: mixed, Store: c.Store})
+	if len(f.view.Config.Raw) > 0 {
+		f.Problems = slices.Concat(slices.DeleteFunc(slices.Clone(f.Problems), config.Problem.OnlyNew), wrong, adjusted)
+	}
+	for _, m := range f.view.Members {
+		f.members = append(f.members, &member{Member: m, local: f.isMember() && m.Name == c.Name})
+	}
+	if f.postgres = c.Postgres; !f.isMember() {
+		return
+	}
+	settings, _ := config.Effective(c, f.shared, 0) // its problems are among those of the file and of the shared settings
+	f.postgres = settings.Postgres
+	if _, listed := f.view.Member(c.Name); !listed {
+		f.members = append(f.members, &member{Member: events.Member{Name: c.Name, APIURL: c.REST.URL()}, local: true})
+	}
+}
+
+// own is what this host's PostgreSQL has answered; empty if it hasn't.
+func (f *facts) own() serverReport {
+	for _, m := range f.members {
+		if m.local {
+			return m.server
+		}
+	}
+	return serverReport{}
+}
+
+func askAgent(ctx context.Context, client *http.Client, url string) (r agentReport, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return r, err
+	}
+	sent := time.Now()
+	resp, err := client.Do(req)
+	if err != nil {
+		return r, err
+	}
+	defer resp.Body.Close()
+	// The date was written between question and answer, and cut to whole seconds. Only what neither explains is skew.
+	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
+		r.skew = max(time.Until(date), 0) + min(date.Add(time.Second).Sub(sent), 0)
+	}
+	if resp.TLS != nil {
+		r.certificates = resp.TLS.PeerCertificates
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&r); err != nil {
+		return r, fmt.Errorf("read the answer of %s (%s): %w", url, resp.Status, err)
+	}
+	return r, nil
+}
+
+// resolve lets a machine be recognized that members and store call differently.
+func (f *facts) resolve(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	f.addresses = map[string][]string{}
+	for _, p := range f.parts() {
+		if _, asked := f.addresses[p.host]; !asked {
+			f.addresses[p.host], _ = net.DefaultResolver.LookupHost(ctx, p.host) // without any, its name stands for it
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
+// part is a member, or a voter of the store, that works now.
+type part struct {
+	name, host string
+	member     *events.Member // nil: a voter
+}
+
+func (f *facts) parts() (out []part) {
+	for _, m := range f.view.Members {
+		if at, ok := m.Upstream(); ok && f.unwell(m) == "" {
+			out = append(out, part{string(m.Name), at.Host, &m})
+		}
+	}
+	for _, s := range f.servers {
+		host, _, _ := net.SplitHostPort(s.Addr) // without one, its name stands for it
+		if m, ok := f.view.Member(events.NodeName(s.Name)); ok && f.Config.Store == "raft" {
+			at, _ := m.Upstream() // it is in that member's agent, on whichever network
+			host = cmp.Or(at.Host, host)
+		}
+		if s.Voter && s.Down == "" {
+			out = append(out, part{name: s.Name, host: cmp.Or(host, s.Name)})
+		}
+	}
+	return out
+}
+
+// machine is parts that fail together.
+type machine []part
+
+func (m machine) String() string {
+	var names []string
+	for _, p := range m {
+		names = append(names, p.name)
+	}
+	slices.Sort(names)
+	return m[0].host + " (" + strings.Join(slices.Compact(names), ", ") + ")"
+}
+
+func (f *facts) machines() (out []machine) {
+	for _, p := range f.parts() {
+		if i := slices.IndexFunc(out, func(m machine) bool { return f.sameHost(m[0].host, p.host) }); i >= 0 {
+			out[i] = append(out[i], p)
+		} else {
+			out = append(out, machine{p})
+		}
+	}
+	return out
+}
+
+func (f *facts) sameHost(a, b string) bool {
+	return a == b || slices.ContainsFunc(f.addresses[a], func(x string) bool {
+		return slices.ContainsFunc(f.addresses[b], func(y string) bool { return x == y || net.ParseIP(x).IsLoopback() && net.ParseIP(y).IsLoopback() })
+	})
+}
+
+// without says why writes would not go on by themselves after the loss of these machines at once; empty: they would.
+func (f *facts) without(all []machine, lost ...int) (why, advice string) {
+	var left []events.Member
+	votes := 0
+	for i, m := range all {
+		for _, p := range m {
+			switch {
+			case slices.Contains(lost, i):
+			case p.member == nil:
+				votes++
+			default:
+				left = append(left, *p.member)
+			}
+		}
+	}
+	sync, key := f.synchronous(), f.view.Sync
+	named := func(m events.Member) bool {
+		return slices.ContainsFunc(key.Standbys, func(n events.NodeName) bool { return strings.EqualFold(string(n), string(m.Name)) })
+	}
+	able := func(m events.Member) bool { return !m.Tags.NoFailover && m.Barred == "" }
+	stays := slices.ContainsFunc(left, func(m events.Member) bool { return m.Name == f.view.Leader.Name })
+	switch {
+	case !stays && !slices.ContainsFunc(left, able):
+		return "no member is left that may take over", "have a streaming member without the tag nofailover on another machine"
+	case votes <= f.voters()/2 && !(f.shared.FailsafeMode && len(left) == len(f.view.Members)):
+		return fmt.Sprintf("the store is left with %d of %d voters, and the primary stops", votes, f.voters()),
+			fmt.Sprintf("have %d working voters, each on a machine of its own (docs/stores.md)", 2*len(lost)+1)
+	case !stays && sync && (count(left, named) <= key.Quorum || count(left, func(m events.Member) bool { return able(m) && named(m) }) == 0):
+		return "nobody is left who is known to have every commit", "have more synchronous standbys on other machines: synchronous_node_count"
+	case sync && f.shared.SynchronousModeStrict && !f.standbyLeft(left, stays):
+		return "commits wait for a standby, and none is left", "add a member, or turn synchronous_mode_strict off"
+	}
+	return "", ""
+}
+
+// standbyLeft: beside the leader, or its successor, there is a member that commits can wait for.
+func (f *facts) standbyLeft(left []events.Member, leaderStays bool) bool {
+	n := count(left, func(m events.Member) bool { return m.Name != f.view.Leader.Name && !m.Tags.NoSync })
+	return n > 1 || n == 1 && leaderStays
+}
+
+func (f *facts) synchronous() bool {
+	return f.shared.SynchronousMode != "off" && !events.SaysStandby(f.view.Config.Raw)
+}
+
+// layout plays the loss of each machine and of each two, as the cluster is now. Machines are told apart by their addresses.
+func (e *exam) layout() string {
+	switch {
+	case !e.clusterKnown():
+		return ""
+	case e.voters() == 0 || !slices.ContainsFunc(e.parts(), func(p part) bool { return p.member != nil && p.member.Name == e.view.Leader.Name }):
+		e.say(Warning, "not checked: it takes a leader that runs, and the store's voters").then("see the checks members and store")
+		return ""
+	case e.shared.Pause:
+		e.say(Warning, "in maintenance mode you don't survive the loss of the primary").then("regent resume")
+		return ""
+	}
+	all := e.machines()
+	var spare []string
+	for i, m := range all {
+		if why, advice := e.without(all, i); why != "" {
+			e.say(Warning, "you don't survive the loss of %s: %s", m, why).then("%s", advice)
+		} else {
+			spare = append(spare, m.String())
+		}
+	}
+	if len(spare) == len(all) {
+		e.pairs(all)
+	} else if len(spare) > 0 {
+		e.say(OK, "you survive the loss of %s", strings.Join(spare, " or "))
+	}
+	switch {
+	case events.SaysStandby(e.view.Config.Raw):
+	case !e.synchronous():
+		e.say(Note, "replication is asynchronous: the death of the primary's machine may cost the last commits, and stops writes for up to %s", e.timings.TTL).
+			then("if that is too much: regent edit-config -s synchronous_mode=on")
+	case len(e.view.Sync.Standbys) == 0:
+		e.say(Warning, "synchronous mode is on, and no standby is synchronous").then("regent why --member %s", e.view.Leader.Name)
+	}
+	if !e.shared.FailsafeMode && e.Config.Store != "raft" {
+		e.say(Note, "you don't survive an outage of the store: the primary stops").then("regent edit-config -s failsafe_mode=true")
+	}
+	return ""
+}
+
+func (e *exam) pairs(all []machine) {
+	for i := range all {
+		for j := range i {
+			if why, advice := e.without(all, i, j); why != "" {
+				e.say(Note, "you survive the loss of any one of %d machines, not of %s and %s together: %s", len(all), all[j], all[i], why).
+					then("if you have to: %s", advice)
+				return
+			}
+		}
+	}
+	e.say(OK, "you survive the loss of any two of %d machines", len(all))
+}

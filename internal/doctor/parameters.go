@@ -1,0 +1,124 @@
+package doctor
+
+import (
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+func (e *exam) parameters() string {
+	all := e.answering()
+	for _, m := range all {
+		for _, line := range m.server.Refused {
+			e.say(Critical, "PostgreSQL on %s would not start again: %s", m.Name, line).
+				then("correct it where it was set: regent edit-config, the member's file, or ALTER SYSTEM")
+		}
+		if m.PendingRestart {
+			e.say(Warning, "%s has changed parameters that wait for a restart", m.Name).then("regent restart %s --pending", e.Config.Scope)
+		}
+		e.durability(m)
+		if e.StoreErr == nil { // the rest is held against the shared settings
+			e.replication(m)
+		}
+		for _, primary := range all {
+			if primary.Name == e.view.Leader.Name {
+				e.alike(m, primary)
+			}
+		}
+	}
+	if pg := e.postgres; e.isMember() && e.StoreErr == nil && !pg.UsePgRewind && !pg.RemoveDataDirectoryOnDiverged {
+		e.say(Warning, "a former primary may neither be rewound nor copied anew: after a fail-over it waits for an operator").
+			then("regent edit-config -s postgresql.use_pg_rewind=true")
+	}
+	return "they fit each other and the cluster"
+}
+
+func (e *exam) durability(m *member) {
+	set := m.server.Settings
+	if set["fsync"] == "off" {
+		e.say(Critical, "fsync is off on %s: a power cut corrupts its data", m.Name).then("regent edit-config -p fsync=on")
+	}
+	if e.postgres.UsePgRewind && set["full_page_writes"] == "off" {
+		e.say(Warning, "use_pg_rewind is on, but full_page_writes is off on %s: nobody can be rewound from it", m.Name).
+			then("regent edit-config -p full_page_writes=on")
+	}
+	if e.postgres.UsePgRewind && set["wal_log_hints"] == "off" && set["data_checksums"] == "off" {
+		e.say(Warning, "use_pg_rewind is on, but %s has neither wal_log_hints nor checksums: it can't be rewound", m.Name).
+			then("regent edit-config -p wal_log_hints=on, and restart it")
+	}
+}
+
+func (e *exam) replication(m *member) {
+	s, others := m.server, int64(len(e.view.Members)-1)
+	if e.shared.SynchronousMode != "off" && !s.commitsWait() {
+		e.say(Critical, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby", s.Settings["synchronous_commit"], m.Name).
+			then("regent edit-config -p synchronous_commit=on")
+	}
+	if have := s.number("max_wal_senders"); have < others+2 {
+		e.say(Warning, "max_wal_senders is %d on %s: the other members need %d, and a copy 2 more", have, m.Name, others).
+			then("regent edit-config -p max_wal_senders=%d, and restart", others+8)
+	}
+	if have, need := s.number("max_replication_slots"), max(others, int64(len(s.Slots))); e.shared.UseSlots && have <= need {
+		e.say(Warning, "max_replication_slots is %d on %s, and %d are needed now: none is left for a copy or a new member", have, m.Name, need).
+			then("regent edit-config -p max_replication_slots=%d, and restart", need+8)
+	}
+	if !e.shared.UseSlots && m.server.Standby && s.Settings["restore_command"] == "" {
+		e.say(Note, "use_slots is off, and %s has no restore_command: further behind than wal_keep_size it needs a new copy", m.Name).
+			then("regent edit-config -s postgresql.use_slots=true")
+	}
+	if delay := time.Duration(s.number("recovery_min_apply_delay")) * time.Millisecond; delay > 0 && s.Standby && !m.Tags.NoFailover {
+		e.say(Warning, "%s replays %s late on purpose, and may be promoted", m.Name, delay).then("give it the tag nofailover")
+	}
+}
+
+func (r serverReport) commitsWait() bool {
+	return r.Settings["synchronous_commit"] != "off" && r.Settings["synchronous_commit"] != "local"
+}
+
+// alike finds what would change under the applications if that member took over.
+func (e *exam) alike(m, leader *member) {
+	for _, name := range []string{"wal_level", "shared_preload_libraries", "max_connections", "max_prepared_transactions", "ssl"} {
+		mine, theirs := m.server.Settings[name], leader.server.Settings[name]
+		if strings.ReplaceAll(mine, " ", "") != strings.ReplaceAll(theirs, " ", "") && !m.Tags.NoFailover {
+			e.say(Warning, "%s is %q on %s and %q on the leader: a fail-over changes it", name, mine, m.Name, theirs).
+				then("`regent config explain %s` on each says where it is set", name)
+		}
+	}
+}
+
+// socket goes by the configuration and by the running server, since either may be the one that is wrong.
+func (e *exam) socket() string {
+	const name = "unix_socket_directories"
+	for dir := range strings.SplitSeq(e.postgres.Parameters[name]+","+e.own().Settings[name], ",") {
+		if dir = strings.Trim(dir, ` "`); dir == "" || strings.HasPrefix(dir, "@") {
+			continue
+		}
+		if rel, err := filepath.Rel(resolved(e.postgres.DataDir), resolved(e.inData(dir))); err == nil && filepath.IsLocal(rel) {
+			e.say(Warning, "PostgreSQL's socket is inside the data directory (%s): copies and pg_rewind take its lock file to other members, and other users can't reach it", dir).
+				then("set %s to /var/run/postgresql, and restart", name)
+		}
+	}
+	return "none is inside the data directory"
+}
+
+// inData is a path as PostgreSQL reads it.
+func (f *facts) inData(path string) string {
+	if path == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(f.postgres.DataDir, path)
+}
+
+// resolved is the absolute path without links, as far as it exists.
+func resolved(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	if above := filepath.Dir(path); above != path {
+		return filepath.Join(resolved(above), filepath.Base(path))
+	}
+	return path
+}

@@ -1,0 +1,171 @@
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// serverReport is what one PostgreSQL says of itself.
+type serverReport struct {
+	Standby bool
+	// Settings are in their base units.
+	Settings map[string]string
+	// Refused are the lines of its files with which it would not start.
+	Refused []string
+	Slots   []slot
+	// Failing is the WAL file that could not be archived, if none was since. Waiting files are there, one for Oldest seconds.
+	Failing         string
+	Waiting, Oldest int64
+}
+
+type slot struct {
+	Name         string
+	Active, Lost bool
+	// Kept is the WAL that it pins in bytes, Age that of the oldest rows in transactions.
+	Kept, Age int64
+}
+
+func (r serverReport) number(setting string) int64 {
+	n, _ := strconv.ParseInt(r.Settings[setting], 10, 64) // one that this version lacks is 0
+	return n
+}
+
+// serverQuery works from PostgreSQL 12 on, which lacks wal_status.
+const serverQuery = `SELECT json_build_object(
+ 'standby', pg_is_in_recovery(),
+ 'settings', (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name <> 'primary_conninfo'),
+ 'refused', ARRAY(SELECT format('pg_hba.conf:%s: %s', line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL
+   UNION ALL SELECT format('%s:%s: %s', sourcefile, sourceline, concat_ws(': ', name, error)) FROM pg_file_settings f WHERE error IS NOT NULL
+   AND NOT EXISTS (SELECT FROM pg_settings s WHERE lower(s.name) = lower(f.name) AND s.context = 'postmaster') AND sourcefile IS NOT NULL),
+ 'slots', (SELECT json_agg(json_build_object('name', slot_name, 'active', active, 'lost', to_jsonb(s)->>'wal_status' = 'lost',
+   'kept', (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - restart_lsn)::int8,
+   'age', greatest(age(s.xmin), age(catalog_xmin))) ORDER BY slot_name) FROM pg_replication_slots s),
+ 'failing', (SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > COALESCE(last_archived_time, '-infinity')),
+ 'waiting', count(*), 'oldest', extract(epoch FROM now() - min(modification))::int8)
+FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`
+
+func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err error) {
+	pg, who := f.postgres, f.postgres.Superuser
+	cfg := pgmgr.Config{
+		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database, Parameters: pg.Parameters,
+		Superuser: pgmgr.Credentials{
+			Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
+			SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLPassword: who.SSLPassword.Reveal(), SSLRootCert: who.SSLRootCert,
+		},
+	}
+	if !pg.UseUnixSocket {
+		cfg.LocalHost = pg.LocalHost
+	}
+	var at *events.Upstream
+	switch published, ok := m.Upstream(); {
+	case m.local:
+	case who.Username == "":
+		return r, errors.New("the file names no superuser")
+	case !ok:
+		return r, errors.New("it publishes no address")
+	default:
+		at = &published
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	text, err := pgmgr.Inspect(ctx, cfg, at, serverQuery)
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &r)
+	}
+	return r, err
+}
+
+// answering are the members whose PostgreSQL could be asked. The others are named, so that they don't pass for checked.
+func (e *exam) answering() (out []*member) {
+	for _, m := range e.members {
+		if m.serverErr == nil {
+			out = append(out, m)
+		} else {
+			e.say(Note, "not checked on %s, whose PostgreSQL could not be asked", m.Name).then("see the check members")
+		}
+	}
+	if len(e.members) == 0 {
+		e.say(Note, "not checked: no member is known").then("see the checks store and members")
+	}
+	return out
+}
+
+func (e *exam) slots() string {
+	for _, m := range e.answering() {
+		// Up to max_wal_size the disk has to hold anyway.
+		usual := m.server.number("max_wal_size") << 20
+		for _, s := range m.server.Slots {
+			level := Warning
+			if d, ok := e.host.diskOf("WAL"); ok && m.local && s.Kept > d.free {
+				level = Critical
+			}
+			switch {
+			case s.Lost:
+				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
+					then("set its reader up anew (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
+			case s.Kept > usual && s.Active:
+				e.say(level, "slot %s on %s pins %s of WAL: its reader doesn't keep up", s.Name, m.Name, size(s.Kept)).
+					then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
+			case s.Kept > usual:
+				e.say(level, "slot %s on %s pins %s of WAL, and nobody reads it", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+			case s.Age > m.server.number("autovacuum_freeze_max_age"):
+				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
+			case !s.Active && !m.server.Standby && !slices.Contains(e.view.Status.RetainSlots, s.Name):
+				e.say(Note, "nobody reads slot %s on %s, which pins %s of WAL so far", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+			}
+		}
+	}
+	return "no slot pins more WAL than max_wal_size"
+}
+
+// release says how to get rid of a slot; the agent would make one of its own again that was only dropped.
+func (e *exam) release(m *member, s slot) string {
+	var permanent map[string]json.RawMessage
+	_ = json.Unmarshal(e.shared.Slots, &permanent) // what can't be read names none
+	switch {
+	case permanent[s.Name] != nil:
+		return "start its reader, or give it up: regent edit-config -s slots." + s.Name + "=null"
+	case slices.Contains(e.view.Status.RetainSlots, s.Name):
+		return "bring that member back, or take it out: regent remove --member NAME"
+	}
+	return "start its reader, or give it up: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
+}
+
+// archiveLate is how long a finished WAL file may wait for the archive.
+const archiveLate = 10 * time.Minute
+
+func (e *exam) archiving() string {
+	all := e.answering()
+	wanted := slices.ContainsFunc(all, func(m *member) bool { return m.server.Settings["archive_mode"] != "off" })
+	for _, m := range all {
+		s, set := m.server, m.server.Settings
+		works := !s.Standby || set["archive_mode"] == "always"
+		oldest := time.Duration(s.Oldest) * time.Second
+		switch command := set["archive_command"]; {
+		case !wanted:
+			e.say(Note, "WAL is not archived: there is no way back to the moment before a mistake").then("set up backups (docs/backup.md)")
+		case set["archive_mode"] == "off":
+			e.say(Warning, "archive_mode is off on %s and not on others: the archive gets a gap while it leads", m.Name).
+				then("regent edit-config -p archive_mode=on, and restart %s", m.Name)
+		case command+set["archive_library"] == "":
+			e.say(Warning, "archive_mode is on and archive_command is empty on %s: while it leads, WAL piles up", m.Name).
+				then("set archive_command, or archive_mode to off")
+		case slices.Contains([]string{"true", "/bin/true", "/usr/bin/true", ":", "cd ."}, command):
+			e.say(Note, "archive_command keeps nothing on %s", m.Name).then("set up backups (docs/backup.md)")
+		case works && s.Failing != "" && s.Waiting > 0:
+			e.say(Critical, "archiving fails on %s at %s; WAL files that wait: %d", m.Name, s.Failing, s.Waiting).
+				then("PostgreSQL's log there has the command's words; until it is mended backups fall behind and the disk fills")
+		case works && oldest > archiveLate:
+			e.say(Warning, "WAL has waited for the archive for %s on %s; files: %d", oldest, m.Name, s.Waiting).
+				then("see whether archive_command hangs there, or is too slow")
+		}
+	}
+	return "archiving is on everywhere, and keeps up"
+}
