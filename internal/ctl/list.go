@@ -317,7 +317,11 @@ func arrange(c cluster, tree bool) []node {
 		}
 	}
 	for _, m := range children[""] {
-		walk(m, 0)
+		if m.Name == c.Leader.Name {
+			walk(m, 0)
+		} else {
+			walk(m, 1) // the top is the leader's, also when there is none
+		}
 	}
 	// Whoever replicates in a circle has no root; they are listed all the same.
 	for _, m := range c.members {

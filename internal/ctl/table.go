@@ -45,6 +45,9 @@ func (t table) String() string {
 			b.WriteString(rule + "\n")
 		}
 	}
+	if len(t.rows) == 0 {
+		b.WriteString(rule + "\n")
+	}
 	return b.String()
 }
 

@@ -153,6 +153,7 @@ var troubles = []struct {
 	{"socket", OK, "none", set(0, "unix_socket_directories", "..,../data2,@abstract")},
 	{"slots", Warning, "pins 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
 	{"slots", Critical, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 60 << 30})},
+	{"slots", Note, "spare slot", func(w ward) { w.members[1].server.Slots = []slot{{Name: "pg3", Kept: 2 << 30}} }},
 	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
 	{"slots", Note, "not checked on pg1", func(w ward) { w.members[0].serverErr = errSilent }},
@@ -187,6 +188,7 @@ var troubles = []struct {
 	{"layout", Warning, "(pg1): no member is left", func(w ward) { w.view.Members[1].Tags.NoFailover, w.view.Members[2].State = true, "stopped" }},
 	{"layout", Warning, "(pg2): commits wait", func(w ward) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
 	{"layout", Note, "known to have every commit", func(w ward) { w.join(4); w.join(5) }},
+	{"layout", Warning, "(pg1): nobody is left", func(w ward) { w.members[1].agentErr = errSilent }},
 	{"layout", OK, "any two of 5", func(w ward) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
 	{"layout", Note, "any one of 4", func(w ward) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
 	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w ward) {

@@ -18,7 +18,8 @@ type part struct {
 
 func (f *facts) parts() (out []part) {
 	for _, m := range f.view.Members {
-		if at, ok := m.Upstream(); ok && f.unwell(m) == "" {
+		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil })
+		if at, ok := m.Upstream(); ok && !silent && f.unwell(m) == "" {
 			out = append(out, part{string(m.Name), at.Host, &m})
 		}
 	}

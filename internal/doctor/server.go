@@ -113,6 +113,8 @@ func (e *exam) slots() string {
 			case s.Kept > usual && s.Active:
 				e.say(level, "slot %s on %s pins %s of WAL: its reader doesn't keep up", s.Name, m.Name, size(s.Kept)).
 					then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
+			case s.Kept > usual && m.server.Standby && slices.ContainsFunc(e.view.Members, func(x events.Member) bool { return events.SlotName(x.Name) == s.Name }):
+				e.say(Note, "spare slot %s on %s pins %s of WAL", s.Name, m.Name, size(s.Kept)).then("it follows that member within moments, unless that one is behind")
 			case s.Kept > usual:
 				e.say(level, "slot %s on %s pins %s of WAL, and nobody reads it", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
 			case s.Age > m.server.number("autovacuum_freeze_max_age"):

@@ -51,7 +51,7 @@ func (t terminal) tmux(args ...string) string {
 func (t terminal) types(keys, want string) string {
 	t.t.Helper()
 	before := strings.Count(t.tmux("capture-pane", "-p", "-J", "-S", "-"), want)
-	t.tmux("send-keys", "-l", keys)
+	t.tmux("send-keys", "-l", "--", keys)
 	for limit := time.After(30 * time.Second); ; {
 		screen := t.tmux("capture-pane", "-p", "-J", "-S", "-")
 		if strings.Count(screen, want) > before {
