@@ -493,9 +493,8 @@ func (e *env) advance(a args) {
 }
 
 func (e *env) why() {
-	r := e.s.Last.Reason
-	fmt.Fprintf(&e.out, "%s: %s\n", r.Rule, r.Text)
-	for _, x := range r.Rejected {
+	fmt.Fprintf(&e.out, "%s: %s\n", e.s.Last.Reason.Rule, e.s.Last.Reason.Text)
+	for _, x := range e.s.Last.Reason.Rejected {
 		fmt.Fprintf(&e.out, "  not %s: %s\n", x.Rule, x.Why)
 	}
 }

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -175,12 +176,9 @@ func (c *Cluster) maintenance(ctx context.Context, by command, at *sandbox.Node,
 		verb, done = "pause", "Success: cluster management is paused"
 	}
 	out, err := by(ctx, at, verb, "demo", "--wait")
-	if err != nil {
-		return err
-	}
 	said := func(text string) bool { return strings.Contains(out, text) }
 	if !slices.ContainsFunc([]string{done, "didn't recognized", "status code=409"}, said) {
-		return fmt.Errorf("%s says no %q: %s", verb, done, out)
+		return errors.Join(err, fmt.Errorf("%s says no %q: %s", verb, done, out))
 	}
 	for _, n := range c.Nodes() {
 		if err := n.AwaitPause(ctx, on); err != nil {
