@@ -121,6 +121,8 @@ type StoreState struct {
 	AskedAt events.Instant `json:"asked_at,omitempty"`
 	// Answered is the version of the request key that has been dealt with.
 	Answered events.Revision `json:"answered,omitempty"`
+	// Refusal is the last one that this member has given as the leader.
+	Refusal Refusal `json:"refusal,omitzero"`
 	// ResumedAt is when maintenance mode was seen to be over.
 	ResumedAt events.Instant `json:"resumed_at,omitempty"`
 	// TendedAt is when a write of a shared key ended; the next one waits for a view

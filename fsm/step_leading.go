@@ -2,12 +2,9 @@ package fsm
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/fsm/succession"
 )
 
 // needed: the phase is safe only under the lease, from its first moment.
@@ -269,115 +266,6 @@ func crashFailoverRule() rule {
 		},
 		status: func(*State) string { return "stopped PostgreSQL to fail over after a crash" },
 	}
-}
-
-// switchoverRule accepts an operator's wish for another leader.
-func switchoverRule() rule {
-	return rule{
-		id: "switchover", trigger: SwitchoverAccepted,
-		when: func(s *State) (bool, string) {
-			ok, text, _ := s.judgeSwitchover()
-			return ok, text
-		},
-		do: func(e *effects) {
-			_, text, to := e.judgeSwitchover()
-			f := e.view().Failover
-			e.beginDemotion(DemoteWork{Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == ""})
-		},
-		status: func(s *State) string { return s.requestWord() + ": demoting myself" },
-	}
-}
-
-// checkRequestRule looks again before a wish is refused: the holder's knowledge of
-// its standbys may be a heartbeat old, and a candidate may just have come.
-func checkRequestRule() rule {
-	return rule{
-		id: "check-request", when: func(s *State) (bool, string) {
-			f := s.view().Failover
-			if wait, text := s.postponed(); wait {
-				return false, text
-			}
-			if !f.Pending() || s.missed() != "" || f.Version == s.Store.Answered || (s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt) {
-				return false, "what is known is newer than the request"
-			}
-			return true, "an operator asked for another leader; looking again at who could take over"
-		},
-		do: func(e *effects) {
-			if e.Store.Read <= e.Store.AskedAt {
-				e.refresh()
-			}
-			if e.Postgres.At <= e.Store.AskedAt {
-				e.order(ObservePostgres{})
-			}
-		},
-		status: leaderStatus,
-	}
-}
-
-// refuseSwitchoverRule clears a wish that can't be granted, and says why.
-func refuseSwitchoverRule() rule {
-	return rule{
-		id: "refuse-switchover", when: func(s *State) (bool, string) {
-			f := s.view().Failover
-			ok, text, _ := s.judgeSwitchover()
-			if wait, text := s.postponed(); wait {
-				return false, text
-			}
-			if ok || !f.Pending() || f.Version == s.Store.Answered {
-				return false, "nothing to refuse"
-			}
-			return true, text
-		},
-		do:     func(e *effects) { e.once(ClearFailover{Version: e.view().Failover.Version}) },
-		status: func(*State) string { return "Cleaning up failover key" },
-	}
-}
-
-// judgeSwitchover checks the request key against what the holder knows, and names
-// the candidate to hand over to.
-func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
-	f, word := s.view().Failover, s.requestWord()
-	kind := strings.TrimPrefix(word, "manual ")
-	able := s.candidates(s.pg().Standbys)
-	if f.Leader == "" && f.Candidate != "" {
-		able = s.able(s.pg().Standbys) // the operator knows that it isn't synchronous
-	}
-	later, until := s.postponed()
-	v := s.view()
-	v.Leader.Name = s.Self // who asks leads, whatever the view says yet
-	_, no := succession.Judge(v, succession.Rules{Sync: s.syncActive(), Paused: s.Settings.Pause}, f)
-	switch {
-	case !f.Pending():
-		return false, "nobody asked for another leader", ""
-	case f.Version == s.Store.Answered:
-		return false, "the request has been answered", ""
-	case later:
-		return false, until, ""
-	case s.missed() != "":
-		return false, s.missed(), ""
-	case no == succession.WrongLeader:
-		return false, fmt.Sprintf("%s: leader name does not match: %s != %s", word, f.Leader, s.Self), ""
-	case no == succession.LeadsAlready:
-		return false, word + ": I am already the leader, no need to " + kind, ""
-	case no == succession.Unnamed:
-		return false, strings.ToUpper(word[:1]) + word[1:] + " is possible only to a specific candidate in a paused state", ""
-	case no == succession.NotSynchronous:
-		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s", word, f.Candidate, quorum.Join(v.Sync.Standbys, ",")), ""
-	}
-	for _, n := range able {
-		if f.Candidate == "" || n == f.Candidate {
-			return true, fmt.Sprintf("%s: to %s, I am %s", word, n, s.Self), n
-		}
-	}
-	return false, word + ": no healthy members found, " + kind + " is not possible", ""
-}
-
-// requestWord is Patroni's word for the request.
-func (s *State) requestWord() string {
-	if s.view().Failover.Leader != "" {
-		return "switchover"
-	}
-	return "manual failover"
 }
 
 // beginRevival restarts a crashed primary in place.

@@ -414,23 +414,9 @@ func (s *State) able(standbys []events.StandbyState) []events.NodeName {
 	}
 	var list []ranked
 	for _, m := range s.view().Members {
-		if m.Name == s.Self || m.APIURL == "" || m.Tags.NoFailover || m.Barred != "" || m.IsPrimary() || s.astray(m, standbys) {
-			continue
+		if at, why := s.standing(m, standbys); m.Name != s.Self && why == "" {
+			list = append(list, ranked{m.Name, m.Unfit != "", at, m.Tags.FailoverPriority})
 		}
-		at, running := m.XLogLocation, m.State == "running"
-		for _, st := range standbys {
-			if st.Name == m.Name {
-				// What its walreceiver says is newer than what it has published.
-				at, running = max(at, st.Flushed), true
-			}
-		}
-		if !running {
-			continue
-		}
-		if s.tooFarBehind(m.Name, at) {
-			continue
-		}
-		list = append(list, ranked{m.Name, m.Unfit != "", at, m.Tags.FailoverPriority})
 	}
 	slices.SortFunc(list, func(a, b ranked) int {
 		if a.unfit != b.unfit {

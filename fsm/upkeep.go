@@ -221,7 +221,7 @@ func (e *effects) keepLooking() {
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff())
+			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsHeir())
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0
@@ -230,7 +230,7 @@ func (e *effects) keepLooking() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.syncSeeks() || e.backsOff() {
+		if e.syncSeeks() || e.backsOff() || e.awaitsHeir() {
 			most = syncLook
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))

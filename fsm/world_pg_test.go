@@ -36,6 +36,7 @@ type server struct {
 	names     events.SyncNames // synchronous_standby_names, as in force
 	acked     events.LSN       // up to where clients were told that their commits are safe
 	slow      events.Instant   // its stream stands still until then
+	redials   events.Instant   // a stream that has ended isn't begun again before
 	rogue     events.Instant   // promoted by nobody who may
 	// vouched is up to where the control file says that the WAL goes: all of it after a clean stop of
 	// a primary. A server that is started replays what lies behind it first, until caughtUp.
@@ -118,7 +119,7 @@ func (p *server) flow() {
 	}
 	was := p.streaming
 	p.streaming = false
-	if p.upstream == nil {
+	if p.upstream == nil || !was && w.now < p.redials {
 		return
 	}
 	for _, n := range w.servers() {

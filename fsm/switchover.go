@@ -1,0 +1,239 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// streamWait is how long a wish waits for its candidate to stream. After a restart of the primary standbys come back
+// within wal_retrieve_retry_interval, which is 5 s under Patroni.
+const streamWait = 6 * time.Second
+
+// Refusal is why the request key of that version was turned down, for whoever asked.
+type Refusal struct {
+	Version events.Revision `json:"version"`
+	Why     string          `json:"why"`
+}
+
+// switchoverRule accepts an operator's wish for another leader.
+func switchoverRule() rule {
+	return rule{
+		id: "switchover", trigger: SwitchoverAccepted,
+		when: func(s *State) (bool, string) {
+			ok, text, _ := s.judgeSwitchover()
+			return ok, text
+		},
+		do: func(e *effects) {
+			_, text, to := e.judgeSwitchover()
+			f := e.view().Failover
+			e.beginDemotion(DemoteWork{Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == ""})
+		},
+		status: func(s *State) string { return s.requestWord() + ": demoting myself" },
+	}
+}
+
+// checkRequestRule looks again before a wish is refused: the holder's knowledge of
+// its standbys may be a heartbeat old, and a candidate may just have come.
+func checkRequestRule() rule {
+	return rule{
+		id: "check-request", when: func(s *State) (bool, string) {
+			f := s.view().Failover
+			if wait, text := s.postponed(); wait {
+				return false, text
+			}
+			if !f.Pending() || s.missed() != "" || f.Version == s.Store.Answered || (s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt) {
+				return false, "what is known is newer than the request"
+			}
+			return true, "an operator asked for another leader; looking again at who could take over"
+		},
+		do: func(e *effects) {
+			if e.Store.Read <= e.Store.AskedAt {
+				e.refresh()
+			}
+			if e.Postgres.At <= e.Store.AskedAt {
+				e.order(ObservePostgres{})
+			}
+		},
+		status: leaderStatus,
+	}
+}
+
+// refuseSwitchoverRule clears a wish that can't be granted, and says why.
+func refuseSwitchoverRule() rule {
+	return rule{
+		id: "refuse-switchover", when: func(s *State) (bool, string) {
+			f := s.view().Failover
+			_, text, to := s.judgeSwitchover()
+			if wait, text := s.postponed(); wait {
+				return false, text
+			}
+			if to != "" || !f.Pending() || f.Version == s.Store.Answered {
+				return false, "nothing to refuse"
+			}
+			return true, text
+		},
+		do: func(e *effects) {
+			_, why, _ := e.judgeSwitchover()
+			e.Store.Refusal = Refusal{Version: e.view().Failover.Version, Why: why}
+			e.once(ClearFailover{Version: e.view().Failover.Version})
+		},
+		status: func(*State) string { return "Cleaning up failover key" },
+	}
+}
+
+// judgeSwitchover checks the request key against what the holder knows, and names
+// the candidate to hand over to; without ok, the one that is waited for.
+func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
+	f, word := s.view().Failover, s.requestWord()
+	kind := strings.TrimPrefix(word, "manual ")
+	able := s.candidates(s.pg().Standbys)
+	if f.Leader == "" && f.Candidate != "" {
+		able = s.able(s.pg().Standbys) // the operator knows that it isn't synchronous
+	}
+	later, until := s.postponed()
+	v := s.view()
+	v.Leader.Name = s.Self // who asks leads, whatever the view says yet
+	_, no := succession.Judge(v, succession.Rules{Sync: s.syncActive(), Paused: s.Settings.Pause}, f)
+	switch {
+	case !f.Pending():
+		return false, "nobody asked for another leader", ""
+	case f.Version == s.Store.Answered:
+		return false, "the request has been answered", ""
+	case later:
+		return false, until, ""
+	case s.missed() != "":
+		return false, s.missed(), ""
+	case no == succession.WrongLeader:
+		return false, fmt.Sprintf("%s: leader name does not match: %s != %s", word, f.Leader, s.Self), ""
+	case no == succession.LeadsAlready:
+		return false, word + ": I am already the leader, no need to " + kind, ""
+	case no == succession.Unnamed:
+		return false, strings.ToUpper(word[:1]) + word[1:] + " is possible only to a specific candidate in a paused state", ""
+	case no == succession.NotSynchronous:
+		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s", word, f.Candidate, quorum.Join(v.Sync.Standbys, ",")), ""
+	}
+	return s.chooseHeir(able)
+}
+
+// requestWord is Patroni's word for the request.
+func (s *State) requestWord() string {
+	if s.view().Failover.Leader != "" {
+		return "switchover"
+	}
+	return "manual failover"
+}
+
+// chooseHeir is judgeSwitchover's answer, given who could take over. Who doesn't stream when the primary stops never gets
+// the end of its WAL: that would be an outage, and then another leader than was asked for.
+func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to events.NodeName) {
+	f, word := s.view().Failover, s.requestWord()
+	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return f.Candidate != "" && n != f.Candidate })
+	i := slices.IndexFunc(able, s.fed)
+	if i < 0 && len(able) > 0 {
+		if s.Now < s.wishedAt().Add(streamWait) {
+			return false, fmt.Sprintf("%s: waiting for %s to stream", word, able[0]), able[0]
+		}
+		// A failover may cost something. An archive may bring the rest, and not every Patroni tells of one.
+		i = slices.IndexFunc(able, func(n events.NodeName) bool {
+			m, _ := s.view().Member(n)
+			return f.Leader == "" || m.ReplicationState != "" || m.Regent == ""
+		})
+	}
+	if i >= 0 {
+		return true, fmt.Sprintf("%s: to %s, I am %s", word, able[i], s.Self), able[i]
+	}
+	text = word + ": no healthy members found, " + strings.TrimPrefix(word, "manual ") + " is not possible"
+	for _, m := range s.view().Members {
+		if m.Name == s.Self || f.Candidate != "" && m.Name != f.Candidate {
+			continue
+		}
+		// A busy primary that has just been started gets ahead of standbys that are on their way back to it.
+		if at, _ := s.standing(m, s.pg().Standbys); s.primaryUp() && s.Now < s.Postgres.UpAt.Add(streamWait) && s.tooFarBehind(m.Name, at) {
+			return false, fmt.Sprintf("%s: waiting for %s to catch up", word, m.Name), m.Name
+		}
+		text += "; " + string(m.Name) + " " + s.flaw(m)
+	}
+	return false, text, ""
+}
+
+// fed: the member gets what this primary writes, by itself or through others, or there is no such stream to wait for.
+func (s *State) fed(n events.NodeName) bool {
+	if !s.primaryUp() {
+		return true
+	}
+	for range s.view().Members { // tags may go round in a circle
+		m, _ := s.view().Member(n)
+		if m.Tags.NoStream || slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
+			return quorum.Same(st.Name, n) && (st.State == "streaming" || st.State == "catchup")
+		}) {
+			return true
+		}
+		if n = m.Tags.ReplicateFrom; n == "" || m.Regent != "" && m.ReplicationState == "" {
+			break
+		}
+	}
+	return false
+}
+
+// wishedAt is since when the request key's wish could have been granted.
+func (s *State) wishedAt() events.Instant {
+	at := max(s.Store.AskedAt, s.Postgres.UpAt)
+	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil {
+		return max(at, s.instantOf(t.UnixNano()))
+	}
+	return at
+}
+
+// awaitsHeir: the wish is neither granted nor refused until its candidate streams.
+func (s *State) awaitsHeir() bool {
+	if s.Phase != Leading || !s.view().Failover.Pending() {
+		return false
+	}
+	ok, _, to := s.judgeSwitchover()
+	return !ok && to != ""
+}
+
+// flaw says why a member that can't be handed the key can't.
+func (s *State) flaw(m events.Member) string {
+	if _, why := s.standing(m, s.pg().Standbys); why != "" {
+		return why
+	}
+	if s.outsider(m.Name) {
+		return "is no synchronous standby"
+	}
+	return "does not stream from " + string(s.Self)
+}
+
+// standing is how far a member's WAL is known to go, and why it can't take over; empty: it can.
+func (s *State) standing(m events.Member, standbys []events.StandbyState) (at events.LSN, why string) {
+	at, running := m.XLogLocation, m.State == "running"
+	for _, st := range standbys {
+		if st.Name == m.Name {
+			// What its walreceiver says is newer than what it has published.
+			at, running = max(at, st.Flushed), true
+		}
+	}
+	switch {
+	case m.APIURL == "":
+		why = "publishes no REST API"
+	case m.Tags.NoFailover:
+		why = "is tagged nofailover"
+	case m.Barred != "":
+		why = "can't lead: " + m.Barred
+	case m.IsPrimary():
+		why = "says that it is a primary"
+	case s.astray(m, standbys):
+		why = fmt.Sprintf("is on timeline %d, not %d", m.Timeline, s.Postgres.Led)
+	case !running:
+		why = "is not running (" + orNone(m.State) + ")"
+	case s.tooFarBehind(m.Name, at):
+		why = fmt.Sprintf("is %d bytes behind, more than maximum_lag_on_failover", int64(s.view().Status.Optime)-int64(at))
+	}
+	return at, why
+}
