@@ -127,7 +127,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-modes chaos-slow chaos-patroni soak storm walk bench bench-why
+.PHONY: sim chaos chaos-modes chaos-slow chaos-patroni soak storm walk bench bench-why bench-pooler
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, replayed on real clusters and all stores, into docs/reference/failure-table.md
@@ -166,6 +166,8 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
 bench: setup build ## outage and loss of every kind of fail-over, measured, into docs/reference/performance.md
 	@$(call have,regent-chaos); exec bin/regent-chaos bench --report docs/reference/performance.md $(ARGS)
+bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s
+	@go test ./internal/ctl/livetest -count=1 -v -run '^TestPlannedChangesFailNoTransaction$$' -switchovers 50
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/ctl/story
 

@@ -20,6 +20,7 @@ contents:
   - {src: "${SHARE}/regent", dst: /usr/bin/regent, expand: true, file_info: {mode: 0755}}
   - {src: "${SHARE}/regent-keeper", dst: /usr/bin/regent-keeper, expand: true, file_info: {mode: 0755}}
   - {src: docs/examples/regent.service, dst: /usr/lib/systemd/system/regent.service, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-pgbouncer.service, dst: /usr/lib/systemd/system/regent-pgbouncer.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-witness.service, dst: /usr/lib/systemd/system/regent-witness.service, file_info: {mode: 0644}}
   - {src: docs/examples, dst: /usr/share/doc/regent/examples, type: tree}
   - {src: docs/*.md, dst: /usr/share/doc/regent/}

@@ -21,6 +21,8 @@ type StopOptions struct {
 	// short. It is given up when it fails or after CheckpointTimeout (0: with ctx).
 	Checkpoint        bool
 	CheckpointTimeout time.Duration
+	// LastCall is called after that checkpoint, right before clients lose the server.
+	LastCall func(context.Context)
 	// ImmediateAfter escalates to an immediate stop, KillAfter to the kill-tree, each
 	// counted from the step before; 0: never.
 	ImmediateAfter, KillAfter time.Duration
@@ -52,6 +54,9 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		m.checkpointBeforeStop(ctx, o.CheckpointTimeout)
+		if o.LastCall != nil {
+			o.LastCall(ctx)
+		}
 	}
 	mode := o.Mode
 	if mode == "" {

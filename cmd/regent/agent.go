@@ -27,6 +27,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl"
 	"github.com/pgregent/regent/internal/logging"
 	"github.com/pgregent/regent/internal/metrics"
+	"github.com/pgregent/regent/internal/pooler"
 	"github.com/pgregent/regent/internal/replay"
 	"github.com/pgregent/regent/internal/stores"
 	"github.com/pgregent/regent/internal/systemd"
@@ -100,6 +101,8 @@ type daemon struct {
 	pg      *pgmgr.Manager
 	server  *api.Server
 	peers   *peers
+	hub     *pooler.Hub
+	pools   stewards
 
 	newcomer atomic.Bool // this member was not one before it started
 }
@@ -336,17 +339,6 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	return set, pgc, err
 }
 
-// watchdogOf is the file's section in the keeper's terms.
-func watchdogOf(w config.Watchdog, ttl time.Duration) keeper.Watchdog {
-	if w.Mode == "off" {
-		return keeper.Watchdog{}
-	}
-	return keeper.Watchdog{
-		Mode: keeper.WatchdogMode(w.Mode), Device: w.Device, Driver: keeper.WatchdogDriver(w.Driver),
-		Timeout: keeper.WatchdogTimeout(ttl, w.SafetyMargin),
-	}
-}
-
 // warn logs each finding about the shared configuration once in the agent's life:
 // settings are translated anew whenever the view of the cluster changes.
 func (d *daemon) warn(problems []config.Problem) {
@@ -376,12 +368,13 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	service := systemd.NewService(notifier, d.log)
 	meter := metrics.New(version, d.journal)
 	twin := &twinCheck{name: d.local.Name, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client, upgrade: d.upgrade, fits: d.canKeep}
+	d.hub = pooler.NewHub(d.log)
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat, Settings: d.settings,
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log,
 		Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, service}, Beat: service.Beat, BeatEvery: service.Every(),
+		Meter: listeners{meter, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)
 	if err != nil {
@@ -400,6 +393,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	partsCtx, stopParts := context.WithCancel(ctx)
 	defer parts.Wait()
 	defer stopParts()
+	defer d.attendPools(a)()
 	parts.Go(func() { d.pg.KeepLogShort(partsCtx) })
 	parts.Go(func() {
 		if err := d.journal.Run(partsCtx); err != nil {
@@ -452,6 +446,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter) (*api.Server, erro
 			}
 		},
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget,
+		Poolers: d.hub, Upgrade: d.upgradeAsked(a),
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)), config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))
 		},

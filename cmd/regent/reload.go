@@ -38,6 +38,7 @@ func (d *daemon) reload(a *agent.Agent) error {
 		return err
 	}
 	changes := config.Diff(d.file, file)
+	d.reloadPools(d.file, file)
 	d.mu.Lock()
 	d.local, d.file = local, file
 	d.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 // commands lists what regent can do beside the operator's commands of package ctl.
 // The program's name decides as which it tells its version.
 func commands(app *ctl.App, name string) []*cobra.Command {
-	return []*cobra.Command{agentCommand(app, name), witnessCommand(), upgradeCommand(), demoCommand()}
+	return []*cobra.Command{agentCommand(app, name), witnessCommand(), pgbouncerCommand(), upgradeCommand(app), demoCommand()}
 }
 
 // environment is the process as the commands see it.

@@ -19,7 +19,9 @@ import (
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent"
+	"github.com/pgregent/regent/internal/api"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl"
 )
 
 // An upgrade replaces the agent's program in place: same pid, PostgreSQL and keeper
@@ -164,6 +166,27 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 	}
 }
 
+// upgradeAsked is what the REST API calls.
+func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.Installed, error) {
+	return func(ctx context.Context, check bool) (api.Installed, error) {
+		// A program that runs can't be written to, so another one is another file.
+		running, errRunning := os.Stat("/proc/self/exe")
+		installed, errInstalled := os.Stat(d.program)
+		if errRunning == nil && errInstalled == nil && os.SameFile(running, installed) {
+			return api.Installed{Version: version, Running: true}, nil
+		}
+		next, err := checkProgram(ctx, d.program, d.path)
+		if err != nil || check {
+			return api.Installed{Version: next}, err
+		}
+		if why := upgradable(a.Snapshot()); why != "" {
+			return api.Installed{}, fmt.Errorf("%w: %s", api.ErrNotNow, why)
+		}
+		ask(d.upgrade)
+		return api.Installed{Version: next}, nil
+	}
+}
+
 // replace becomes the new program, which those who wait see by their connections' end. It
 // returns only on failure.
 func (d *daemon) replace() {
@@ -173,13 +196,16 @@ func (d *daemon) replace() {
 	agent.Tell(d.waiting, fmt.Sprintf("execute %s: %v", d.program, err))
 }
 
-func upgradeCommand() *cobra.Command {
+func upgradeCommand(app *ctl.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "upgrade CONFIG",
+		Use:   "upgrade [OPTIONS] CONFIG",
 		Short: "Put the installed program in the running agent's place, PostgreSQL untouched",
 		Long: "Put the installed program in the place of the agent that runs on this machine with CONFIG: same process id, keeper\n" +
 			"and PostgreSQL untouched, the leader lease adopted. The new program must run and accept CONFIG; otherwise the old\n" +
-			"agent goes on and the reason is printed. It is what SIGUSR2 does. To be run as the agent's user, or as root.",
+			"agent goes on and the reason is printed. It is what SIGUSR2 does. To be run as the agent's user, or as root.\n\n" +
+			"With --rolling, from any host, the agents of all members take the programs that are installed beside them: one by one,\n" +
+			"the leader's last, which keeps the lead. All programs are checked first. It stops at the first member that isn't healthy\n" +
+			"again; after that or Ctrl-C the same command goes on with those that are left. Witnesses are restarted by hand.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := named(cmd, args)
@@ -190,7 +216,7 @@ func upgradeCommand() *cobra.Command {
 			return requestUpgrade(cmd.Context(), c, cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().StringP(fileFlag, "c", "", "the same as CONFIG, as with the other operator's commands")
+	app.RollingUpgrade(cmd)
 	return cmd
 }
 

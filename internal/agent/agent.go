@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Options are what an agent is made of. All fields but Meter, Beat, Admit, AdmitCopy and Target are needed.
+// Options are what an agent is made of. All fields but Hold, Meter, Beat, Admit, AdmitCopy and Target are needed.
 type Options struct {
 	Name    events.NodeName
 	Scope   string
@@ -48,6 +48,8 @@ type Options struct {
 	// Wall is the clock for people; nil: the machine's. Nothing is decided by it but when
 	// what an operator scheduled is due.
 	Wall func() time.Time
+	// Hold has poolers pause their clients, and returns at the latest when its context ends; nil: there are none.
+	Hold func(context.Context)
 	// Meter hears of each step; nil is deaf.
 	Meter Meter
 	// Beat is called by the loop every BeatEvery as a sign of its life, unless that is zero.

@@ -133,6 +133,7 @@ func (a *Agent) primary() *events.Upstream {
 func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *events.Result) error {
 	opt := pgmgr.StopOptions{
 		Mode: keeper.StopMode(act.Mode), Checkpoint: act.Checkpoint, CheckpointTimeout: a.Snapshot().Settings.StopWait,
+		LastCall: a.holdClients,
 	}
 	if act.Patience > 0 {
 		opt.ImmediateAfter, opt.KillAfter = act.Patience, act.Patience

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,27 +17,30 @@ import (
 // probeWithin is how long a candidate may take to answer.
 const probeWithin = 2 * time.Second
 
-// anyGood reports whether one of the members could take over: it answers, PostgreSQL
-// included, isn't tagged nofailover, and its watchdog works. All are asked at once.
-func (s *Server) anyGood(ctx context.Context, members []events.Member) bool {
+// noneGood says why none of the members could take over; empty: one could. All are asked at once.
+func (s *Server) noneGood(ctx context.Context, members []events.Member) string {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
-	good := make(chan struct{}, len(members))
+	flaws := make([]string, len(members))
 	var asked sync.WaitGroup
-	for _, m := range members {
+	for i, m := range members {
 		asked.Go(func() {
-			if s.isGood(ctx, m) {
-				good <- struct{}{}
+			if flaw := s.flaw(ctx, m); flaw != "" {
+				flaws[i] = string(m.Name) + " " + flaw
+			} else {
 				cancel() // one is enough
 			}
 		})
 	}
 	asked.Wait()
-	return len(good) > 0
+	if slices.Contains(flaws, "") {
+		return ""
+	}
+	return strings.Join(flaws, "; ")
 }
 
-// isGood asks one member.
-func (s *Server) isGood(ctx context.Context, m events.Member) bool {
+// flaw asks one member for what keeps it from taking over.
+func (s *Server) flaw(ctx context.Context, m events.Member) string {
 	var body []byte
 	if m.Name == s.opt.Name {
 		c := s.look(ctx)
@@ -44,7 +49,7 @@ func (s *Server) isGood(ctx context.Context, m events.Member) bool {
 		var err error
 		if body, err = s.fetch(ctx, m.APIURL); err != nil {
 			s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
-			return false
+			return "does not answer at " + m.APIURL
 		}
 	}
 	var doc struct {
@@ -55,9 +60,17 @@ func (s *Server) isGood(ctx context.Context, m events.Member) bool {
 	}
 	if err := json.Unmarshal(body, &doc); err != nil {
 		s.log.Info("a candidate's answer can't be read", "member", string(m.Name), "err", err)
-		return false
+		return "gives an answer that can't be read"
 	}
-	return (doc.XLog != nil || doc.WAL != nil) && !dcs.DecodeTags(doc.Tags).NoFailover && !dcs.Flag(doc.Watchdog)
+	switch {
+	case doc.XLog == nil && doc.WAL == nil:
+		return "has no PostgreSQL that answers"
+	case dcs.DecodeTags(doc.Tags).NoFailover:
+		return "is tagged nofailover"
+	case dcs.Flag(doc.Watchdog):
+		return "needs a watchdog, which doesn't work"
+	}
+	return ""
 }
 
 func (s *Server) fetch(ctx context.Context, url string) ([]byte, error) {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -65,9 +67,9 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	if w.scheduled != "" {
 		return s.schedule(ctx, w)
 	}
-	if text := s.checkPossible(ctx, w, v); text != "" {
+	if text, why := s.checkPossible(ctx, w, v); text != "" {
 		s.refused(w, text)
-		return inText(http.StatusPreconditionFailed, text)
+		return inText(http.StatusPreconditionFailed, text).because(why)
 	}
 	return s.carryOut(ctx, w, v)
 }
@@ -150,27 +152,27 @@ func (s *Server) checkForm(w *wish, m mode) *reply {
 	return nil
 }
 
-// checkPossible says why the wish can't be granted in this cluster; "" if it may be.
-func (s *Server) checkPossible(ctx context.Context, w wish, v events.ClusterView) string {
+// checkPossible says in Patroni's words that the wish can't be granted in this cluster, and what these leave open; "" if it may be.
+func (s *Server) checkPossible(ctx context.Context, w wish, v events.ClusterView) (text, why string) {
 	able, no := succession.Judge(v, succession.Rules{Sync: modeOf(v.Config.Raw).sync}, events.FailoverRequest{Leader: w.leader, Candidate: w.candidate})
 	switch no {
 	case succession.WrongLeader:
-		return "leader name does not match"
+		return "leader name does not match", cmp.Or(string(v.Leader.Name), "nobody") + " leads"
 	case succession.NotSynchronous:
-		return "candidate name does not match with sync_standby"
+		return "candidate name does not match with sync_standby", "commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody")
 	case succession.UnknownCandidate:
-		return "candidate does not exists"
+		return "candidate does not exists", ""
 	case succession.NobodySynchronous:
-		return w.action + " is not possible: can not find sync_standby"
+		return w.action + " is not possible: can not find sync_standby", ""
 	case succession.NobodyElse:
-		return w.action + " is not possible: cluster does not have members except leader"
+		return w.action + " is not possible: cluster does not have members except leader", ""
 	case succession.LeadsAlready: // the leader says so itself
-		return ""
+		return "", ""
 	}
-	if !s.anyGood(ctx, able) {
-		return w.action + " is not possible: no good candidates have been found"
+	if why := s.noneGood(ctx, able); why != "" {
+		return w.action + " is not possible: no good candidates have been found", why
 	}
-	return ""
+	return "", ""
 }
 
 // carryOut submits the wish and waits for its end, both under the deadline that
@@ -238,18 +240,32 @@ func unknownOutcome(w wish) *reply {
 // await follows the machine's view of the cluster until the wish has come true, was
 // turned down, or the time is over.
 func (s *Server) await(ctx context.Context, w wish, before events.ClusterView) *reply {
+	var orphaned <-chan time.Time
 	for {
 		changed := s.agent.Changed()
-		st := s.agent.Snapshot().Store
-		if st.Known && st.View.Revision > before.Revision {
-			if out := w.outcome(before, st.View); out != nil {
+		st := s.agent.Snapshot()
+		v := st.Store.View
+		if st.Store.Known && v.Revision > before.Revision {
+			switch out := w.outcome(before, v); {
+			case out != nil && out.code != http.StatusOK:
+				return out.because(whyFailed(st, before))
+			case out != nil:
 				return out
+			case w.orphan(v) == "":
+				orphaned = nil
+			case orphaned == nil:
+				orphaned = time.After(orphanFor)
 			}
 		}
 		select {
 		case <-changed:
+		case <-orphaned:
+			if out := s.withdraw(ctx, w, v); out != nil {
+				return out
+			}
+			orphaned = nil
 		case <-ctx.Done():
-			return unknownOutcome(w)
+			return unknownOutcome(w).because(fmt.Sprintf("%s is %s: %s", st.Self, st.Phase, st.Last.Reason.Text))
 		}
 	}
 }

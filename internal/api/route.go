@@ -21,6 +21,8 @@ var changing = map[string]handler{
 	"POST restart":      (*Server).restart,
 	"DELETE restart":    (*Server).unscheduleRestart,
 	"POST reload":       (*Server).reload,
+	"POST upgrade":      (*Server).upgrade,
+	"POST pooler":       (*Server).pooler,
 	"POST reinitialize": (*Server).reinitialize,
 	"POST failsafe":     (*Server).vouch,
 	"POST dcs-target":   (*Server).target,

@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/metrics"
 	"github.com/pgregent/regent/internal/mono"
+	"github.com/pgregent/regent/internal/pooler"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -66,6 +67,10 @@ type Options struct {
 	Quiet func() (under fsm.Stretch, last time.Time)
 	// Meter adds Regent's own metrics to Patroni's; nil leaves them out.
 	Meter *metrics.Meter
+	// Poolers takes the stewards of PgBouncers; nil: nobody does. Run doesn't return before it is closed.
+	Poolers *pooler.Hub
+	// Upgrade judges the installed program and, unless check is set, has it take the agent's place soon.
+	Upgrade func(ctx context.Context, check bool) (Installed, error)
 	// Peers asks other members' REST APIs.
 	Peers *http.Client
 	// MaxConnections is how many clients are served at once; 0 means 512.

@@ -150,6 +150,7 @@ func (s *Server) describeSelf(c *condition) object {
 		o.flag("calling", true)
 	}
 	o.text("fencing", s.fencing(st))
+	s.describePoolers(&o)
 	if since := st.Store.DownSince; since != 0 {
 		o.integer("store_unreachable_since", s.wall().Add(since.Sub(c.now)).Unix())
 	}

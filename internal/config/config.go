@@ -163,4 +163,6 @@ type Regent struct {
 	JournalMaxSize int64
 	// Compat is "3.0.4" or "4.1": whose words are published.
 	Compat string
+	// PgBouncer is the pooler on this host.
+	PgBouncer PgBouncer
 }

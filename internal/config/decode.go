@@ -153,6 +153,7 @@ func decodeRegent(root *tree, dataDir string) Regent {
 		RunDir:         str(t.get("run_dir"), ""),
 		Compat:         table.word("compat"),
 		JournalMaxSize: table.number("journal.max_size"),
+		PgBouncer:      decodePgBouncer(root, func(_, _, _ string) {}),
 	}
 	if r.RunDir == "" && dataDir != "" {
 		r.RunDir = dataDir + ".regent"

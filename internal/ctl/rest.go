@@ -36,22 +36,28 @@ type restCaller struct {
 // NewCaller prepares calls with the settings of the ctl section: user and password,
 // authority, client certificate.
 func NewCaller(c config.Ctl) (Caller, error) {
+	client, err := NewClient(c)
+	if err != nil {
+		return nil, err
+	}
+	return &restCaller{auth: c.Auth, client: client}, nil
+}
+
+// NewClient is a client for members with the section's authority and certificate. It sends no password.
+func NewClient(c config.Ctl) (*http.Client, error) {
 	secure, err := tlsConfig(c)
 	if err != nil {
 		return nil, err
 	}
-	return &restCaller{
-		auth: c.Auth,
-		client: &http.Client{
-			Transport: &http.Transport{
-				TLSClientConfig:     secure,
-				DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-				TLSHandshakeTimeout: connectTimeout,
-				DisableKeepAlives:   true, // members close after each reply
-			},
-			// A member doesn't redirect; whoever answers with one isn't a member.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	return &http.Client{
+		Transport: &http.Transport{
+			TLSClientConfig:     secure,
+			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			TLSHandshakeTimeout: connectTimeout,
+			DisableKeepAlives:   true, // members close after each reply
 		},
+		// A member doesn't redirect; whoever answers with one isn't a member.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }
 
@@ -120,6 +126,9 @@ func (r *restCaller) Call(ctx context.Context, method, target string, body []byt
 	reply, err := io.ReadAll(io.LimitReader(resp.Body, maxReply))
 	if err != nil {
 		return 0, nil, fmt.Errorf("read the reply of %s: %w", target, err)
+	}
+	if why := resp.Header.Get("Regent-Reason"); why != "" {
+		reply = append(reply, ": "+why...)
 	}
 	return resp.StatusCode, reply, nil
 }

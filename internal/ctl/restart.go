@@ -20,6 +20,8 @@ type restarting struct {
 	selection
 	any       bool
 	pending   bool
+	rolling   bool
+	resume    bool
 	scheduled string
 	version   string
 	timeout   string
@@ -31,7 +33,7 @@ func (a *App) restart() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restart [OPTIONS] CLUSTER_NAME [MEMBER_NAMES]...",
 		Short: "Restart cluster member",
-		Long:  "Restart the PostgreSQL of the named members, or of all, one after another; their roles stay.",
+		Long:  "Restart the PostgreSQL of the named members, or of all, one after another; their roles stay.\n\n" + rollingHelp,
 		Args:  atLeastCluster,
 	}
 	f := cmd.Flags()
@@ -41,10 +43,15 @@ func (a *App) restart() *cobra.Command {
 	f.StringVar(&o.version, "pg-version", "", "only servers older than this `VERSION`")
 	f.BoolVar(&o.pending, "pending", false, "only servers for which a restart is pending")
 	f.StringVar(&o.timeout, "timeout", "", "`SECONDS` that a server may take to start")
+	f.BoolVar(&o.rolling, "rolling", false, "each when the one before is healthy again, the leader by a switchover")
+	f.BoolVar(&o.resume, "resume", false, "go on with the rolling restart that was stopped")
 	f.BoolVar(&o.force, "force", false, "ask nothing")
 	cmd.RunE = a.onMembers(func(ctx context.Context, s *session, names []string) error {
 		o.action, o.names = "restart", names
 		o.asked.scheduled, o.asked.version = f.Changed("scheduled"), f.Changed("pg-version")
+		if o.rolling || o.resume {
+			return s.restartRolling(ctx, cmd, o)
+		}
 		return s.restart(ctx, o)
 	})
 	a.Target(cmd)

@@ -54,6 +54,10 @@ var endpoints = []endpoint{
 		answers: []answer{{200, "restarted"}, {202, "scheduled"}, {400, "the conditions can't be read"}, {409, "one is scheduled already"}, {503, "it failed, or a condition isn't met"}}},
 	{route: "DELETE restart", does: "Withdraw the scheduled restart.", answers: []answer{{200, "withdrawn"}, {404, "none is scheduled"}}},
 	{route: "POST reload", does: "Read the member's file again, as SIGHUP does.", answers: []answer{{202, "it is in force"}, {422, "the file can't be used; the one in force stays"}}},
+	{route: "POST upgrade", does: "Put the installed program in the agent's place. The answer is that program's version.", body: []field{{"check", "boolean", "only judge it"}},
+		answers: []answer{{200, "the agent is that program"}, {202, "it takes over, or would"}, {400, "another key"}, {409, "not now"}, {422, "it doesn't run, or refuses the file"}}},
+	{route: "POST pooler", does: "A lasting connection, on which this member says whether it serves and when to pause. For `regent pgbouncer`.",
+		answers: []answer{{101, "lines of JSON follow, both ways"}, {400, "another client"}, {503, "too many poolers"}}},
 	{route: "POST reinitialize", does: "Replace this replica's data by a new copy.",
 		body:    []field{{"force", "boolean", "cancel what is under way"}, {"from-leader", "boolean", "copy from nobody but the leader"}},
 		answers: []answer{{200, "begun"}, {503, "it leads, or is busy"}}},
@@ -72,7 +76,7 @@ var endpoints = []endpoint{
 
 var yesOrNo = []answer{{200, "yes"}, {503, "no"}}
 
-var ofLeader = []answer{{200, "done"}, {202, "scheduled"}, {400, "the request makes no sense here; the text says why"}, {412, "no member can take over; the text says why"}, {503, "it failed, or it isn't known what came of it"}}
+var ofLeader = []answer{{200, "done"}, {202, "scheduled"}, {400, "the request makes no sense here; the text says why"}, {412, "no member can take over; the text and the header `Regent-Reason` say why"}, {503, "it failed, or it isn't known what came of it; see that header"}}
 
 // checks are the health checks: their answer is in the status; with GET the body is that of /patroni.
 var checks = []field{
@@ -131,6 +135,7 @@ var memberFields = []field{
 	{"regent.belief_left_ms", "integer", "how long it may lead without another renewal"},
 	{"regent.stop_budget_ms", "integer", "how long before that it stops PostgreSQL"},
 	{"regent.fencing", "string", "`armed`: a keeper ends the primary in time; `adopted`: the same for a server that it didn't start; `off`"},
+	{"regent.poolers.*", "object", "the PgBouncers that follow: `ok`, or what is wrong"},
 	{"regent.watchdog", "string", "the kernel's watchdog"},
 	{"regent.journal_degraded", "string", "why the journal can't be written"},
 	{"regent.store_unreachable_since", "integer", "since when the store is silent, in seconds since 1970"},

@@ -29,5 +29,5 @@ if [ -d /run/systemd/system ]; then
 	if systemctl --quiet is-active regent.service; then
 		systemctl kill --signal=SIGUSR2 --kill-whom=main regent.service
 	fi
-	systemctl try-restart regent-witness.service
+	systemctl try-restart regent-witness.service regent-pgbouncer.service
 fi

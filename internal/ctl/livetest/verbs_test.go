@@ -264,6 +264,7 @@ func TestOrphanPrimaryIsListed(t *testing.T) {
 	l.await("the list names it", func() bool {
 		return strings.Contains(l.regentOn(other, "", "list"), "Primary without the leader key: "+p.Name()+", found by ")
 	})
+	l.refusedFor(other, p.Name()+" is still a primary", "failover", "--force", "--candidate", other.Name())
 	if _, runs := p.PostmasterPID(); !runs {
 		t.Error("its PostgreSQL has ended")
 	}

@@ -1,0 +1,66 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+)
+
+// because adds why a wish for another leader came to nothing. It is a header, since scripts compare the body with Patroni's.
+func (r *reply) because(why string) *reply {
+	if why != "" {
+		r.headers = append(r.headers, [2]string{"Regent-Reason", strings.Join(strings.FieldsFunc(why, unicode.IsControl), " ")})
+	}
+	return r
+}
+
+// whyFailed is the reason for a wish, made after before, whose key was cleared without a new leader.
+func whyFailed(st *fsm.State, before events.ClusterView) string {
+	leader := st.Store.View.Leader
+	switch r := st.Store.Refusal; {
+	case r.Version > before.Failover.Version:
+		return r.Why
+	case !leader.Locked():
+		return "the request was withdrawn"
+	case leader.Version != before.Leader.Version:
+		return "nobody took over, and " + string(leader.Name) + " leads again"
+	}
+	return "the log of " + string(leader.Name) + " says why"
+}
+
+// orphanFor is how long a primary without the leader key has to be seen before a failover is refused for it: one that
+// has just lost the key is about to be stopped.
+const orphanFor = time.Second
+
+// orphan is the primary that keeps the candidate from taking a free leader key; empty: it has found none.
+func (w wish) orphan(v events.ClusterView) events.NodeName {
+	m, _ := v.Member(w.candidate)
+	if v.Leader.Locked() || v.Failover.Candidate != w.candidate {
+		return ""
+	}
+	return m.Orphan
+}
+
+// withdraw takes back a wish that a living primary stands against, or it would come true long after it was refused.
+// Nil: the cluster has changed meanwhile, or the store didn't say.
+func (s *Server) withdraw(ctx context.Context, w wish, v events.ClusterView) *reply {
+	ctx, cancel := context.WithTimeout(ctx, s.storePatience())
+	defer cancel()
+	_, err := s.opt.Store.Commit(ctx, dcs.Txn{
+		Guards: []dcs.Guard{{Key: dcs.KeyFailover, Version: v.Failover.Version}, {Key: dcs.KeyLeader, Absent: true}},
+		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{}))},
+	})
+	if err != nil {
+		s.log.Info("the request for another leader was not withdrawn", "err", err)
+		return nil
+	}
+	why := string(w.orphan(v)) + " is still a primary, without the leader key: start its agent, or stop its PostgreSQL"
+	s.refused(w, why)
+	return inText(http.StatusServiceUnavailable, w.title()+" failed").because(why)
+}

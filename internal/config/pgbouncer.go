@@ -1,0 +1,132 @@
+package config
+
+import (
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// PgBouncer is the pooler on this host that follows the primary. Without one it is zero.
+type PgBouncer struct {
+	// Admin has the console of each of its processes. A Host that begins with a slash is a socket's folder.
+	Admin    []Address
+	Username string
+	Password Secret
+	// File is written for pgbouncer.ini to include.
+	File      string
+	Databases []PooledDatabase
+	// Members are REST APIs to begin with, as scheme://host:port.
+	Members                    []string
+	DrainTimeout, PauseTimeout time.Duration
+}
+
+// PooledDatabase is a line of PgBouncer's section [databases], without host and port.
+type PooledDatabase struct{ Name, Options string }
+
+const pgbouncerSection = "regent.pgbouncer"
+
+func pgbouncerKeys() []key {
+	return []key{
+		{path: "regent.pgbouncer", typ: tSection, fatal: true, doc: "A PgBouncer on this host, which the agent or [`regent pgbouncer`](cli.md#regent-pgbouncer) points to the primary and pauses for planned changes."},
+		{path: "regent.pgbouncer.admin", typ: tStrings, fatal: true, def: "127.0.0.1:6432", doc: "Its admin console, `host:port` or `/socket/folder:port`; one for each process that includes the file."},
+		{path: "regent.pgbouncer.username", typ: tString, fatal: true, def: "pgbouncer", doc: "One of its `admin_users`. `pgbouncer` needs no password on the socket, for the user that PgBouncer runs as."},
+		{path: "regent.pgbouncer.password", typ: tSecret, fatal: true, doc: "That user's password."},
+		{path: "regent.pgbouncer.file", typ: tPath, fatal: true, doc: "The file that is written, in a folder that may be written; `pgbouncer.ini` has `%include FILE` below `[databases]`. Required."},
+		{path: "regent.pgbouncer.databases", typ: tStrings, fatal: true, doc: "Its lines, without host and port: `app`, or `reports = dbname=app pool_size=5`. With `\"*\"` the whole PgBouncer is paused. Required."},
+		{path: "regent.pgbouncer.members", typ: tStrings, fatal: true, def: "this member", doc: "REST APIs of members, `host:port` or URLs; they name the others. The section `ctl` says how they are called."},
+		{path: "regent.pgbouncer.drain_timeout", typ: tSeconds, fatal: true, def: "3", limits: between(0.1, 600), doc: "How long a planned change waits for open transactions, which then fail; `regent.stop_wait` at most. New ones wait meanwhile."},
+		{path: "regent.pgbouncer.pause_timeout", typ: tSeconds, fatal: true, def: "30", limits: between(0.2, 3600), doc: "After this long pools are resumed, whether or not there is a primary."},
+	}
+}
+
+var (
+	pooledForm     = regexp.MustCompile(`^(\*|\w[\w.-]*)(?:[ \t]*=|[ \t]|$)((?:[ \t]*\w+[ \t]*=[ \t]*(?:(?:'[^'\r\n]*')+|[^\s']+))*)$`)
+	pooledReserved = regexp.MustCompile(`(?:^|\s)(host|port|password)\s*=`)
+)
+
+// decodePgBouncer tells wrong of what it leaves out, by the key below the section.
+func decodePgBouncer(root *tree, wrong func(key, message, hint string)) (p PgBouncer) {
+	t := root.at(pgbouncerSection)
+	if t.isNull() {
+		return p
+	}
+	r := reader{localIndex, t, pgbouncerSection}
+	p.Username, p.Password, p.File = r.text("username"), secret(t.get("password")), r.text("file")
+	p.DrainTimeout, p.PauseTimeout = r.seconds("drain_timeout"), r.seconds("pause_timeout")
+	if !filepath.IsAbs(p.File) {
+		wrong("file", "is not an absolute path", "name the file that pgbouncer.ini includes, for example /var/lib/regent/databases.ini")
+	}
+	if p.PauseTimeout <= p.DrainTimeout {
+		wrong("pause_timeout", "is not above drain_timeout", "leave time for the change itself")
+	}
+	consoles := stringsOf(t.get("admin"))
+	if len(consoles) == 0 {
+		consoles = []string{r.row("admin").def}
+	}
+	for _, text := range consoles {
+		host, port, ok := splitPort(text, 6432)
+		if at := (Address{Host: unbracket(host), Port: port}); !ok || host == "" || strings.ContainsAny(host, "=@") || strings.Contains(text, "://") {
+			wrong("admin", "is not an address", "write 127.0.0.1:6432 or /var/run/postgresql:6432; username and password have keys of their own")
+		} else if !slices.Contains(p.Admin, at) {
+			p.Admin = append(p.Admin, at)
+		}
+	}
+	for _, text := range stringsOf(t.get("members")) {
+		if at, ok := readMemberURL(text); ok {
+			p.Members = append(p.Members, at)
+		} else {
+			wrong("members", "names something that is no REST API", "write 10.0.0.11:8008 or https://pg1:8008; credentials belong in ctl.authentication")
+		}
+	}
+	p.Databases = decodePooled(stringsOf(t.get("databases")), func(message, hint string) { wrong("databases", message, hint) })
+	return p
+}
+
+func readMemberURL(text string) (string, bool) {
+	if !strings.Contains(text, "://") {
+		at, ok := readAddress(text, 8008)
+		if !ok {
+			return "", false
+		}
+		text = "http://" + at.String()
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Hostname() == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
+		return "", false
+	}
+	return u.Scheme + "://" + u.Host, true
+}
+
+func decodePooled(lines []string, wrong func(message, hint string)) (all []PooledDatabase) {
+	if len(lines) == 0 {
+		wrong("names no database", "for example `databases: [app]`")
+	}
+	for i, line := range lines {
+		part := pooledForm.FindStringSubmatch(strings.TrimSpace(line))
+		switch {
+		case part == nil:
+			wrong(fmt.Sprintf("can't be read at entry %d", i+1), "write `NAME` or `NAME = key=value key=value`")
+		case pooledReserved.MatchString(part[2]):
+			wrong("gives "+part[1]+" a host, port or password", "host and port are the primary's, and passwords belong in PgBouncer's auth_file")
+		case part[1] == "pgbouncer":
+			wrong("names pgbouncer, which is the admin console", "leave it out")
+		case slices.ContainsFunc(all, func(d PooledDatabase) bool { return d.Name == part[1] }):
+			wrong("names "+part[1]+" twice", "leave one out")
+		default:
+			all = append(all, PooledDatabase{Name: part[1], Options: strings.TrimSpace(part[2])})
+		}
+	}
+	return all
+}
+
+func (v *validator) pgbouncer() {
+	decodePgBouncer(v.root, func(key, message, hint string) {
+		p := v.problem(Error, join(pgbouncerSection, key), message, hint)
+		p.Value = "" // what is wrong with it may be a password
+		v.append(p)
+	})
+}

@@ -1,0 +1,202 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// What rolling changes share: they ask the members themselves how they are, since keys in the store may be from before a step.
+
+const (
+	rollLooks = 100 * time.Millisecond
+	// rollBegins is how long a cluster gets to be healthy before anything is done, rollPatience how long after a step.
+	rollBegins   = 10 * time.Second
+	rollPatience = 5 * time.Minute
+)
+
+// roll is a change that goes through members one by one.
+type roll struct {
+	*session
+	caller Caller
+	// names have to be healthy between the steps, and so has the leader.
+	names    []events.NodeName
+	patience time.Duration
+}
+
+// newRoll takes --timeout as it was typed.
+func (s *session) newRoll(timeout string) (*roll, error) {
+	r := &roll{session: s, patience: rollPatience}
+	if timeout != "" {
+		seconds, err := strconv.ParseFloat(strings.TrimSuffix(timeout, "s"), 64)
+		if err != nil || !(seconds > 0 && seconds < 1e9) {
+			return nil, fail("Timeout should be a positive number of seconds: %s", timeout)
+		}
+		r.patience = time.Duration(seconds * float64(time.Second))
+	}
+	var err error
+	r.caller, err = s.app.env.Dial(s.cfg.Ctl)
+	return r, err
+}
+
+// vitals are a member's answer to GET /patroni.
+type vitals struct {
+	State     string
+	Started   string `json:"postmaster_start_time"`
+	Version   int    `json:"server_version"`
+	Pending   bool   `json:"pending_restart"`
+	Streaming string `json:"replication_state"`
+	XLog      struct {
+		Location events.LSN
+		Received events.LSN `json:"received_location"`
+		Replayed events.LSN `json:"replayed_location"`
+	}
+	Replication []struct {
+		Name  events.NodeName `json:"application_name"`
+		State string
+	}
+	Regent struct{ Phase, Status string }
+	silent string // why there is no answer
+}
+
+func (v vitals) position() events.LSN { return max(v.XLog.Location, v.XLog.Received, v.XLog.Replayed) }
+
+// round is the cluster with what all its members said at one time.
+type round struct {
+	cluster
+	of map[events.NodeName]vitals
+}
+
+func (r *roll) makeRound(ctx context.Context) (round, error) {
+	c, err := r.view(ctx)
+	if err != nil {
+		return round{}, err
+	}
+	answers := make([]vitals, len(c.members))
+	var asking sync.WaitGroup
+	for i, m := range c.members {
+		asking.Go(func() {
+			reply := r.call(ctx, r.caller, m, http.MethodGet, "patroni", nil, viewTimeout)
+			if reply.status != http.StatusOK || json.Unmarshal([]byte(reply.text), &answers[i]) != nil {
+				answers[i] = vitals{silent: reply.String()}
+			}
+		})
+	}
+	asking.Wait()
+	now := round{c, map[events.NodeName]vitals{}}
+	for i, m := range c.members {
+		now.of[m.Name] = answers[i]
+	}
+	return now, nil
+}
+
+// String is the answer in a sentence of the operator's.
+func (r memberReply) String() string {
+	if r.status == 0 {
+		return r.text
+	}
+	return fmt.Sprintf("%d, %s", r.status, r.text)
+}
+
+// ailment says what is wrong with a member; empty: it leads, or streams and has received WAL up to mark.
+func (n round) ailment(name events.NodeName, mark events.LSN) string {
+	m, there := n.member(name)
+	v, leads := n.of[name], name == n.Leader.Name
+	switch {
+	case !there:
+		return "has left the cluster"
+	case v.silent != "":
+		return "does not answer (" + v.silent + ")"
+	case v.State != "running":
+		return "is not running (" + v.State + ")"
+	case !slices.Contains([]string{"", "leading", "relaying", "following"}, v.Regent.Phase):
+		return "is " + v.Regent.Phase + " (" + v.Regent.Status + ")"
+	case leads && (v.Regent.Phase == "following" || v.XLog.Location == 0 && !n.standbyCluster()):
+		return "has not taken the lead yet"
+	case leads || m.Tags.NoStream:
+		return ""
+	case !n.streams(name):
+		return "does not stream"
+	case v.position() < mark:
+		return "has not caught up"
+	}
+	return ""
+}
+
+// streams goes by the sender's word too, since Patroni tells a standby's only from 3.0.4 on.
+func (n round) streams(name events.NodeName) bool {
+	for _, sender := range n.of {
+		for _, to := range sender.Replication {
+			if to.Name == name {
+				return to.State == "streaming"
+			}
+		}
+	}
+	return n.of[name].Streaming == "streaming"
+}
+
+// awaitHealth returns the first round in which all are well, and have what the leader had when it was first seen well.
+func (r *roll) awaitHealth(ctx context.Context, patience time.Duration) (now round, err error) {
+	var mark events.LSN
+	err = r.persist(ctx, patience, func() (string, error) {
+		if now, err = r.makeRound(ctx); err != nil {
+			return err.Error(), nil // the agent that was just replaced may have led the store
+		}
+		if !now.Leader.Locked() {
+			return "nobody leads", nil
+		}
+		for _, name := range append([]events.NodeName{now.Leader.Name}, r.names...) {
+			if what := now.ailment(name, mark); what != "" {
+				return string(name) + " " + what, nil
+			}
+			if mark == 0 {
+				mark = now.of[name].position()
+			}
+		}
+		return "", nil
+	})
+	return now, err
+}
+
+// persist tries until nothing is open any more, and tells what it waits for when that takes long.
+func (r *roll) persist(ctx context.Context, patience time.Duration, try func() (open string, err error)) error {
+	began, tellAfter := time.Now(), rollBegins
+	for {
+		open, err := try()
+		waited := time.Since(began)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil || open == "":
+			return err
+		case waited >= patience:
+			return fail("After %s, %s", patience, open)
+		case waited >= tellAfter:
+			r.app.println("Waiting: " + open)
+			tellAfter *= 2
+		}
+		if err := wait(ctx, min(max(rollLooks, waited/10), time.Second)); err != nil {
+			return err
+		}
+	}
+}
+
+// agree asks, unless it is forced.
+func (r *roll) agree(ctx context.Context, force bool, action string) error {
+	if force {
+		return nil
+	}
+	yes, err := r.app.confirm(ctx, "Are you sure you want to go on?")
+	if err == nil && !yes {
+		return fail("Aborted %s", action)
+	}
+	return err
+}

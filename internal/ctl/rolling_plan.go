@@ -1,0 +1,108 @@
+package ctl
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+)
+
+// restartPlanKey is in the store while a rolling restart is unfinished. No member reads it.
+const restartPlanKey = "regent/rolling-restart"
+
+const errSuperseded = failure("Another rolling restart has taken this one's place")
+
+// restartPlan is written once by each command, and holds no progress: who is done shows on the members, so it is right
+// wherever a command ended. Of two commands the one that wrote last goes on.
+type restartPlan struct {
+	// Started is since when each server had run when the restart was asked for.
+	Started map[events.NodeName]string `json:"started"`
+	// By tells one command's plan from the same of another.
+	By      string `json:"by"`
+	version events.Revision
+}
+
+// loadRestartPlan returns an empty plan where there is none, or none that can be read.
+func loadRestartPlan(ctx context.Context, store dcs.Store) (*restartPlan, error) {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	v, err := store.View(ctx, dcs.Linearizable)
+	if err != nil {
+		return nil, fmt.Errorf("read the plan of the rolling restart: %w", err)
+	}
+	kv, _ := v.Get(restartPlanKey)
+	p := &restartPlan{version: kv.Version}
+	if json.Unmarshal(kv.Value, p) != nil {
+		p.Started = nil
+	}
+	return p, nil
+}
+
+func (p *restartPlan) names() []events.NodeName { return slices.Sorted(maps.Keys(p.Started)) }
+
+// left are the members that have yet to be restarted, in their order.
+func (p *restartPlan) left(now round) []member {
+	return now.leaderLast(slices.DeleteFunc(slices.Clone(now.members), func(m member) bool {
+		started, planned := p.Started[m.Name]
+		return !planned || !sameMoment(started, now.of[m.Name].Started)
+	}))
+}
+
+// sameMoment: a reload may change the zone in which a server tells its start.
+func sameMoment(a, b string) bool {
+	const layout = "2006-01-02 15:04:05Z07:00"
+	x, errX := time.Parse(layout, a)
+	y, errY := time.Parse(layout, b)
+	return a == b || errX == nil && errY == nil && x.Equal(y)
+}
+
+func (p *restartPlan) save(ctx context.Context, store dcs.Store) error {
+	p.By = rand.Text()
+	value, err := json.Marshal(p)
+	if err != nil {
+		return fmt.Errorf("write the plan of the rolling restart: %w", err)
+	}
+	return p.commit(ctx, store, dcs.Put(restartPlanKey, value))
+}
+
+// stands returns nil while the plan in the store is this command's.
+func (p *restartPlan) stands(ctx context.Context, store dcs.Store) error {
+	stored, err := loadRestartPlan(ctx, store)
+	if err != nil {
+		return err
+	}
+	if stored.By != p.By {
+		return errSuperseded
+	}
+	p.version = stored.version
+	return nil
+}
+
+func (p *restartPlan) remove(ctx context.Context, store dcs.Store) error {
+	if err := p.stands(ctx, store); err != nil {
+		return err
+	}
+	return p.commit(ctx, store, dcs.Write{Key: restartPlanKey, Delete: true})
+}
+
+func (p *restartPlan) commit(ctx context.Context, store dcs.Store, w dcs.Write) error {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	_, err := store.Commit(ctx, dcs.Txn{
+		Guards: []dcs.Guard{{Key: restartPlanKey, Absent: p.version == 0, Version: p.version}}, Writes: []dcs.Write{w},
+	})
+	switch {
+	case errors.Is(err, dcs.ErrRefused):
+		return errSuperseded
+	case err != nil:
+		return fmt.Errorf("write the plan of the rolling restart: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,235 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events"
+)
+
+const rollingHelp = `With --rolling each standby has to stream and catch up before the next is restarted, within --timeout (300 seconds). The
+leader comes last, by a switchover, and stays a standby. It stops at the first member that isn't healthy; after that or
+Ctrl-C, --resume goes on from any host with those that have not been restarted since. Members that are not named need not be healthy.`
+
+func (s *session) restartRolling(ctx context.Context, cmd *cobra.Command, o restarting) error {
+	switch {
+	case o.any || o.scheduled != "" && o.scheduled != "now":
+		return usage(cmd, "A rolling restart goes with neither --any nor --scheduled.")
+	case o.resume && (len(o.names) > 0 || o.role != "" || o.pending || o.version != ""):
+		return usage(cmd, "--resume takes the members of the restart that was stopped: leave out names, --role, --pending and --pg-version.")
+	}
+	r, err := s.newRoll(o.timeout)
+	if err != nil {
+		return err
+	}
+	plan, now, err := r.planRestart(ctx, o)
+	if err != nil {
+		return err
+	}
+	left := plan.left(now)
+	if len(left) == 0 && !o.resume {
+		s.app.println("No member waits for a restart")
+		return nil
+	}
+	if err := r.announce(now, left); err != nil {
+		return err
+	}
+	if err := r.agree(ctx, o.force || len(left) == 0, "restart"); err != nil {
+		return err
+	}
+	if err := plan.save(ctx, s.store); err != nil {
+		return err
+	}
+	if err := r.restartAll(ctx, plan, (&restarting{timeout: o.timeout}).body("")); err != nil {
+		s.app.printf("Stopped. To go on: %s restart %s --resume\n", s.app.env.Program, s.name)
+		return err
+	}
+	return nil
+}
+
+// planRestart finds out who is to be restarted, in a cluster that is fit for it.
+func (r *roll) planRestart(ctx context.Context, o restarting) (plan *restartPlan, now round, err error) {
+	older, err := versionNumber(o.version)
+	if err != nil {
+		return nil, now, err
+	}
+	if plan, err = loadRestartPlan(ctx, r.store); err != nil {
+		return nil, now, err
+	}
+	if o.resume {
+		if r.names = plan.names(); len(r.names) == 0 {
+			return nil, now, fail("Cluster %s has no rolling restart to resume", r.name)
+		}
+		now, err = r.awaitHealth(ctx, r.patience)
+		return plan, now, err
+	}
+	c, err := r.view(ctx)
+	if err != nil {
+		return nil, now, err
+	}
+	chosen, err := r.choose(ctx, c, o.selection)
+	if err != nil {
+		return nil, now, err
+	}
+	r.names = memberNames(chosen, func(member) bool { return true })
+	if now, err = r.awaitHealth(ctx, min(rollBegins, r.patience)); err != nil {
+		return nil, now, fail("%v. Nothing was restarted", err)
+	}
+	if len(plan.Started) > 0 {
+		r.app.println("An earlier rolling restart is unfinished. This one takes its place; --resume would go on with it.")
+	}
+	plan.Started = map[events.NodeName]string{}
+	for _, name := range r.names {
+		if v := now.of[name]; (!o.pending || v.Pending) && (older == 0 || v.Version < older) {
+			plan.Started[name] = v.Started
+		}
+	}
+	return plan, now, nil
+}
+
+// versionNumber is PostgreSQL's number for a version; 0 for none.
+func versionNumber(text string) (int, error) {
+	if text == "" {
+		return 0, nil
+	}
+	parts, number := strings.Split(text, "."), 0
+	if len(parts) == 2 {
+		parts = slices.Insert(parts, 1, "0")
+	}
+	for _, part := range parts {
+		n, err := strconv.ParseUint(part, 10, 8)
+		if err != nil || len(parts) != 3 {
+			return 0, fail("Invalid PostgreSQL version format: X.Y or X.Y.Z is accepted: %s", text)
+		}
+		number = number*100 + int(n)
+	}
+	return max(number, 1), nil
+}
+
+// announce says what will be done, or refuses what would fail at the last step.
+func (r *roll) announce(now round, left []member) error {
+	var steps []string
+	for _, m := range left {
+		if m.Name != now.Leader.Name {
+			steps = append(steps, "restart "+string(m.Name))
+			continue
+		}
+		if len(now.successors(r.names)) == 0 {
+			return fail("No member can take the lead from %s. Nothing was restarted; without --rolling it is restarted in place", m.Name)
+		}
+		if name := m.lowered(); name != "" {
+			return fail("No standby can run with a lower %s than its primary, so a switchover doesn't bring it about. Nothing was restarted: "+
+				"restart %s without --rolling first, then the others", name, m.Name)
+		}
+		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it")
+	}
+	if len(steps) > 0 {
+		r.app.println("Plan: " + strings.Join(steps, "; "))
+	}
+	return nil
+}
+
+// lowered is a parameter that waits to become smaller, and that standbys need as large as their primary has it.
+func (m member) lowered() string {
+	for _, name := range []string{"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction"} {
+		change := m.doc.Get("pending_restart_reason").Get(name)
+		from, errFrom := strconv.Atoi(change.Get("old_value").Text())
+		to, errTo := strconv.Atoi(change.Get("new_value").Text())
+		if errFrom == nil && errTo == nil && to < from {
+			return name
+		}
+	}
+	return ""
+}
+
+// successors could take the lead. Best is a synchronous standby, then one of those that are restarted, then by priority.
+func (n round) successors(restarted []events.NodeName) []member {
+	able := slices.DeleteFunc(slices.Clone(n.members), func(m member) bool {
+		barred := m.Tags.NoFailover || m.Tags.NoStream || m.Barred != "" || n.synchronous() && m.Tags.NoSync
+		return barred || m.Name == n.Leader.Name || n.ailment(m.Name, 0) != ""
+	})
+	rank := func(m member) (points int) {
+		if n.synchronous() && n.inSync(m.Name) {
+			points += 2
+		}
+		if slices.Contains(restarted, m.Name) {
+			points++
+		}
+		return points
+	}
+	slices.SortStableFunc(able, func(a, b member) int {
+		return cmp.Or(rank(b)-rank(a), cmp.Compare(b.Tags.FailoverPriority, a.Tags.FailoverPriority))
+	})
+	return able
+}
+
+// restartAll chooses each step by the cluster as it is then: the lead may move by itself meanwhile.
+func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) error {
+	now, err := r.awaitHealth(ctx, r.patience) // the operator may have taken time to answer
+	if err != nil {
+		return err
+	}
+	for left := plan.left(now); len(left) > 0; left = plan.left(now) {
+		if err := plan.stands(ctx, r.store); err != nil {
+			return err
+		}
+		m, began := left[0], time.Now()
+		if m.Name == now.Leader.Name {
+			err = r.stepDown(ctx, m)
+		} else {
+			r.app.printf("Restarting %s\n", m.Name)
+			if reply := r.call(ctx, r.caller, m, http.MethodPost, "restart", body, r.patience+2*time.Minute); reply.status != http.StatusOK {
+				err = fail("%s did not confirm its restart (%s): see its log", m.Name, reply)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if now, err = r.awaitHealth(ctx, r.patience); err != nil {
+			return err
+		}
+		r.app.printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
+	}
+	if err := plan.remove(ctx, r.store); err != nil {
+		return err
+	}
+	for _, name := range plan.names() {
+		if now.of[name].Pending {
+			r.app.printf("%s still has parameters that wait for a restart\n", name)
+		}
+	}
+	r.app.printf("Success: rolling restart of cluster %s; %s leads\n", r.name, now.Leader.Name)
+	return nil
+}
+
+// stepDown switches over. A refusal beforehand is tried again: a standby that was just restarted takes a moment to be synchronous.
+func (r *roll) stepDown(ctx context.Context, leader member) error {
+	r.app.printf("Switching over from %s\n", leader.Name)
+	return r.persist(ctx, r.patience, func() (string, error) {
+		now, err := r.makeRound(ctx)
+		if err != nil || now.Leader.Name != leader.Name {
+			return "", err
+		}
+		next := now.successors(r.names)
+		if len(next) == 0 || now.synchronous() && !now.inSync(next[0].Name) {
+			return "no member can take the lead", nil
+		}
+		wish := move{leader: string(leader.Name), candidate: string(next[0].Name)}
+		switch reply := r.call(ctx, r.caller, leader, http.MethodPost, "switchover", wish.body(), answerTimeout(now.cluster)); reply.status {
+		case http.StatusOK:
+			r.app.println(reply.text)
+			return "", nil
+		case http.StatusPreconditionFailed:
+			return reply.text, nil
+		default:
+			return "", fail("%s did not confirm the switchover (%s)", leader.Name, reply)
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package ctl
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// checkPatience is how long an agent may take to try its new program.
+const checkPatience = 30 * time.Second
+
+// RollingUpgrade adds --rolling, for all agents, to the command that upgrades one. Its argument is a configuration file.
+func (a *App) RollingUpgrade(cmd *cobra.Command) {
+	var rolling, force bool
+	var timeout string
+	f := cmd.Flags()
+	f.BoolVar(&rolling, "rolling", false, "the agents of all members, one by one")
+	f.StringVar(&timeout, "timeout", "", "with --rolling: `SECONDS` that a member may take to be healthy again (300)")
+	f.BoolVar(&force, "force", false, "with --rolling: ask nothing")
+	a.Target(cmd)
+	one := cmd.RunE
+	all := a.on(func(ctx context.Context, s *session) error { return s.upgradeRolling(ctx, timeout, force) })
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !rolling {
+			return one(cmd, args)
+		}
+		if len(args) == 1 {
+			a.target.file = args[0]
+		}
+		return all(cmd, nil)
+	}
+}
+
+// upgradeRolling keeps no plan: each agent knows whether it is the program that is installed.
+func (s *session) upgradeRolling(ctx context.Context, timeout string, force bool) error {
+	r, err := s.newRoll(timeout)
+	if err != nil {
+		return err
+	}
+	left, err := r.planUpgrade(ctx)
+	if err != nil {
+		return fail("%v. Nothing was upgraded", err)
+	}
+	if err := r.agree(ctx, force || len(left) == 0, "upgrade"); err != nil {
+		return err
+	}
+	for i, m := range left {
+		if err := r.upgradeAgent(ctx, m); err != nil {
+			s.app.printf("Stopped, with %s left. The same command goes on\n", joinNames(left[i:]))
+			return err
+		}
+	}
+	s.app.printf("Success: all agents of cluster %s run their installed programs\n", s.name)
+	return nil
+}
+
+// planUpgrade has every member try its new program, and says what will be done.
+func (r *roll) planUpgrade(ctx context.Context) (left []member, err error) {
+	c, err := r.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.names = memberNames(c.members, func(member) bool { return true })
+	now, err := r.awaitHealth(ctx, min(rollBegins, r.patience))
+	if err != nil {
+		return nil, err
+	}
+	var steps []string
+	for _, m := range now.leaderLast(now.members) {
+		if m.Regent == "" {
+			r.app.printf("%s runs Patroni, and is left out\n", m.Name)
+			continue
+		}
+		switch reply := r.call(ctx, r.caller, m, http.MethodPost, "upgrade", []byte(`{"check": true}`), checkPatience); reply.status {
+		case http.StatusOK:
+			r.app.printf("%s runs its installed program already, version %s\n", m.Name, reply.text)
+		case http.StatusAccepted:
+			left, steps = append(left, m), append(steps, "upgrade "+string(m.Name)+" from "+printable(m.Regent)+" to "+reply.text)
+		case http.StatusNotImplemented:
+			return nil, fail("The agent of %s is too old to be asked from here: run `regent upgrade CONFIG` on its host", m.Name)
+		default:
+			return nil, fail("%s can't be upgraded (%s)", m.Name, reply)
+		}
+	}
+	if len(steps) > 0 {
+		r.app.println("Plan: " + strings.Join(steps, "; "))
+	}
+	return left, nil
+}
+
+// upgradeAgent asks until the new program answers, so that it doesn't matter which requests were lost.
+func (r *roll) upgradeAgent(ctx context.Context, m member) error {
+	if _, err := r.awaitHealth(ctx, r.patience); err != nil {
+		return err
+	}
+	r.app.printf("Upgrading %s\n", m.Name)
+	began := time.Now()
+	err := r.persist(ctx, r.patience, func() (string, error) {
+		switch reply := r.call(ctx, r.caller, m, http.MethodPost, "upgrade", nil, checkPatience); reply.status {
+		case http.StatusOK, http.StatusNotImplemented: // the latter on the way back to an older release
+			return "", nil
+		case 0, http.StatusAccepted, http.StatusConflict, http.StatusServiceUnavailable:
+			return "the new program of " + string(m.Name) + " is not at work (" + reply.String() + ")", nil
+		default:
+			return "", fail("%s can't be upgraded (%s)", m.Name, reply)
+		}
+	})
+	if err == nil {
+		_, err = r.awaitHealth(ctx, r.patience)
+	}
+	if err == nil {
+		r.app.printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
+	}
+	return err
+}

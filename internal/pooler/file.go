@@ -1,0 +1,68 @@
+package pooler
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/pgregent/regent/internal/config"
+)
+
+// heading marks the file as one that may be written over.
+const heading = "; Written by Regent, from regent.pgbouncer. Include it below [databases].\n"
+
+var hostForm = regexp.MustCompile(`^[\w.:%-]+$`)
+
+// render is the included file for a leader.
+func render(databases []config.PooledDatabase, to *notice) (string, error) {
+	if !hostForm.MatchString(to.Host) || to.Port <= 0 {
+		return "", fmt.Errorf("point the pools to %s: %q, port %d, is no address", to.Name, to.Host, to.Port)
+	}
+	text := heading
+	for _, d := range databases {
+		text += strings.TrimSpace(fmt.Sprintf("%s = host=%s port=%d %s", d.Name, to.Host, to.Port, d.Options)) + "\n"
+	}
+	return text, nil
+}
+
+// Prepare sees that the included file is there, since PgBouncer doesn't start without it, and is nobody else's.
+func Prepare(path string) error {
+	have, err := readOwn(path)
+	if err != nil || have != "" {
+		return err
+	}
+	return replace(path, heading)
+}
+
+// readOwn returns nothing for a file that is missing.
+func readOwn(path string) (string, error) {
+	have, err := os.ReadFile(path)
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("read regent.pgbouncer.file: %w", err)
+	case strings.TrimSpace(string(have)) != "" && !strings.HasPrefix(string(have), heading):
+		return "", fmt.Errorf("regent.pgbouncer.file: %s was not written by Regent, and is left alone: name a new file, which pgbouncer.ini includes", path)
+	}
+	return string(have), nil
+}
+
+// replace writes a file so that a reader sees all of the old text or all of the new, also after a power cut. There are
+// no secrets in it, and PgBouncer may run as another user.
+func replace(path, text string) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return fmt.Errorf("write %s: %w: its folder must be this user's to write", path, errors.Unwrap(err))
+	}
+	_, err = f.WriteString(text)
+	if err = errors.Join(err, f.Chmod(0o644), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, errors.Join(err, os.Remove(f.Name())))
+	}
+	return nil
+}

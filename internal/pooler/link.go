@@ -1,0 +1,188 @@
+package pooler
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// callAgain is short: an agent that has just begun may be asked for a switchover at once.
+const callAgain = 100 * time.Millisecond
+
+// errTurnedAway: the member answers, and doesn't talk to this steward.
+var errTurnedAway = errors.New("pools follow it, but are not paused before it stops")
+
+// keepLinks keeps a link to each member that the settings or another member name.
+func (s *steward) keepLinks(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	links := map[string]context.CancelFunc{}
+	for {
+		now, news := s.board.read()
+		wanted := append(now.members, s.Members...)
+		for _, at := range wanted {
+			if links[at] == nil {
+				linked, end := context.WithCancel(ctx)
+				links[at] = end
+				running.Go(func() { s.link(linked, at) })
+			}
+		}
+		for at, end := range links {
+			// Only a cluster that works knows who has left it.
+			if now.leader != nil && len(now.leader.Members) > 0 && !slices.Contains(wanted, at) {
+				end()
+				delete(links, at)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-news:
+		}
+	}
+}
+
+func (s *steward) link(ctx context.Context, at string) {
+	defer s.board.lost(at)
+	var warned time.Time
+	for {
+		again := callAgain
+		err := s.converse(ctx, at)
+		if !errors.Is(err, errTurnedAway) {
+			s.board.lost(at)
+		} else if again = beatEvery; !s.poll(ctx, at) {
+			s.board.lost(at)
+		}
+		if ctx.Err() == nil && time.Since(warned) > 10*time.Minute {
+			warned = time.Now()
+			s.Log.Warn("the pooler has no word from a member", "member", at, "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(again):
+		}
+	}
+}
+
+// converse takes a member's notices and sends it reports, until the connection ends.
+func (s *steward) converse(ctx context.Context, at string) error {
+	ctx, end := context.WithCancelCause(ctx)
+	var telling sync.WaitGroup
+	defer telling.Wait()
+	defer end(nil)
+	slow := time.AfterFunc(silentFor, func() { end(context.DeadlineExceeded) })
+	conn, err := s.call(ctx, at)
+	slow.Stop()
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing is left to be said on it
+	telling.Go(func() {
+		for ctx.Err() == nil {
+			r, amended := s.board.reported()
+			if err := json.NewEncoder(conn).Encode(r); err != nil {
+				end(err)
+			}
+			select {
+			case <-ctx.Done():
+			case <-amended:
+			case <-time.After(beatEvery):
+			}
+		}
+	})
+	end(receive(conn, func(n notice) {
+		if n.Scope != s.Scope {
+			end(fmt.Errorf("it belongs to cluster %s, and scope is %s", n.Scope, s.Scope))
+			return
+		}
+		s.board.post(at, n)
+	}))
+	return context.Cause(ctx)
+}
+
+func (s *steward) call(ctx context.Context, at string) (io.ReadWriteCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at+"/pooler", nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", Protocol)
+	if s.Auth.Username != "" {
+		req.SetBasicAuth(s.Auth.Username, s.Auth.Password.Reveal())
+	}
+	resp, err := s.Client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if conn, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+		return conn, nil
+	}
+	defer resp.Body.Close()
+	why := "it answers " + resp.Status
+	switch resp.StatusCode {
+	case http.StatusNotImplemented:
+		why = "it runs Patroni or an older Regent"
+	case http.StatusUnauthorized:
+		why += " (see ctl.authentication)"
+	case http.StatusForbidden:
+		why += " (see its restapi.allowlist, and ctl.certfile here)"
+	}
+	return nil, fmt.Errorf("%s: %w", why, errTurnedAway)
+}
+
+// poll makes a notice of what every member tells everybody, and reports whether it could.
+func (s *steward) poll(ctx context.Context, at string) bool {
+	var self struct{ Patroni struct{ Scope string } }
+	var cluster struct {
+		Members []struct {
+			Name     events.NodeName
+			APIURL   string `json:"api_url"`
+			Role     string
+			Host     string
+			Port     int
+			Timeline events.Timeline
+		}
+	}
+	status := s.get(ctx, at+"/primary", &self)
+	if self.Patroni.Scope != s.Scope || s.get(ctx, at+"/cluster", &cluster) != http.StatusOK {
+		return false
+	}
+	var n notice
+	for _, m := range cluster.Members {
+		n.Members = append(n.Members, m.APIURL)
+		if origin(m.APIURL) == at {
+			n.Name, n.Host, n.Port, n.Timeline = m.Name, m.Host, m.Port, m.Timeline
+			n.Serves = status == http.StatusOK && m.Role == "leader" || m.Role == events.RoleStandbyLeader
+		}
+	}
+	s.board.post(at, n)
+	return true
+}
+
+// get returns the status of an answer in JSON; 0: there was none.
+func (s *steward) get(ctx context.Context, url string, into any) int {
+	ctx, cancel := context.WithTimeout(ctx, silentFor)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return 0
+	}
+	resp, err := s.Client.Do(req)
+	if err != nil {
+		return 0
+	}
+	defer resp.Body.Close()
+	if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(into) != nil {
+		return 0
+	}
+	return resp.StatusCode
+}

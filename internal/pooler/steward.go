@@ -1,0 +1,195 @@
+package pooler
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"net/http"
+	"os"
+	"os/exec"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/mono"
+)
+
+// Options are what stewards are made of. All fields but Auth are needed.
+type Options struct {
+	config.PgBouncer
+	Scope string
+	// Client calls the members, with Auth.
+	Client *http.Client
+	Auth   config.BasicAuth
+	// Guard prepares a process that runs the function Guard.
+	Guard func() *exec.Cmd
+	Log   *slog.Logger
+}
+
+// Run has a steward look after each admin console. When finish is closed they end as soon as nothing is paused; when
+// ctx ends they do at once, and leave a pause to the next steward or its guard.
+func Run(ctx context.Context, o Options, finish <-chan struct{}) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, at := range o.Admin {
+		s := newSteward(o, at)
+		ctx, end := context.WithCancel(ctx)
+		running.Go(func() { s.keepLinks(ctx) })
+		running.Go(func() {
+			defer end()
+			s.run(ctx, finish)
+		})
+	}
+}
+
+// steward looks after one PgBouncer process. What is below board belongs to run.
+type steward struct {
+	Options
+	board *board
+
+	console  console
+	notePath string
+	paused   *note     // nil: nothing, by a steward
+	guard    *exec.Cmd // of that pause
+	held     string
+	leader   events.NodeName // to which the pools point
+	loaded   string          // the file as PgBouncer is known to have it
+	sweepAt  events.Instant  // when to look for connections to the leader before; 0: there was none
+	trouble  string
+}
+
+func newSteward(o Options, at config.Address) *steward {
+	l := login{Host: at.Host, Port: at.Port, Username: o.Username, Password: o.Password.Reveal()}
+	host, _ := os.Hostname() // only people read it
+	o.Log = o.Log.With("pooler", l.String())
+	return &steward{
+		Options: o, console: console{login: l},
+		board:    newBoard(report{Name: host + " " + l.String(), Drain: o.DrainTimeout, Trouble: "starting"}),
+		notePath: fmt.Sprintf("%s.paused-%08x", o.File, crc32.ChecksumIEEE([]byte(l.String()))),
+	}
+}
+
+func (s *steward) run(ctx context.Context, finish <-chan struct{}) {
+	defer s.console.close()
+	s.inherit(ctx)
+	for finishing := false; !finishing || s.paused != nil; {
+		now, news := s.board.read()
+		err := s.attend(ctx, now)
+		if ctx.Err() != nil {
+			return
+		}
+		s.tell(err)
+		again := beatEvery
+		if s.paused != nil || finishing {
+			again = guardLooks
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-finish:
+			finishing, finish = true, nil
+		case <-news:
+		case <-time.After(again):
+		}
+	}
+}
+
+// attend does what the situation asks for. What fails is due again at the next call.
+func (s *steward) attend(ctx context.Context, now situation) error {
+	asked := now.hold != "" && now.hold != s.held
+	if asked {
+		s.held = now.hold
+	}
+	var err error
+	switch {
+	case now.leader != nil: // then whoever asks has been deposed
+		if err = s.point(ctx, now.leader); err == nil {
+			if err = s.resume(ctx); err == nil {
+				return s.sweep(ctx, now.leader)
+			}
+		}
+	case asked:
+		return s.pause(ctx)
+	case s.leader == "":
+		err = Prepare(s.File)
+	}
+	if s.paused != nil && mono.Now() >= s.paused.Until {
+		if failed := s.resume(ctx); failed != nil {
+			return failed
+		}
+		s.Log.Warn("pause_timeout was over before the pools had a primary; clients may see errors")
+	}
+	if err == nil && now.hold != "" && s.trouble != "" {
+		return errors.New(s.trouble) // the leader may not have read it yet
+	}
+	return err
+}
+
+// tell passes on how things stand, to the members and, once, to the log.
+func (s *steward) tell(err error) {
+	trouble := ""
+	if err != nil {
+		trouble = err.Error()
+	}
+	if trouble != "" && trouble != s.trouble {
+		s.Log.Warn("the pools are not as they should be", "err", err)
+	}
+	if s.trouble = trouble; trouble == "" && s.leader == "" && s.paused == nil {
+		trouble = "no primary is known yet"
+	}
+	s.board.amend(s.held, trouble)
+}
+
+// point returns nil when PgBouncer makes its new connections to the leader.
+func (s *steward) point(ctx context.Context, to *notice) error {
+	want, err := render(s.Databases, to)
+	if err != nil {
+		return err
+	}
+	have, err := readOwn(s.File)
+	if err == nil && have != want {
+		err = replace(s.File, want) // first: one that is down will start with it
+	}
+	if err != nil {
+		return err
+	}
+	if s.loaded == want && s.verify(ctx, to) == nil {
+		return nil
+	}
+	s.loaded = ""
+	if _, err := s.console.run(ctx, "RELOAD"); err != nil {
+		return err
+	}
+	if err := s.verify(ctx, to); err != nil {
+		return err
+	}
+	if s.leader != "" && s.leader != to.Name {
+		s.sweepAt = mono.Now().Add(sweepAfter)
+	}
+	s.loaded, s.leader = want, to.Name
+	s.Log.Info("the pools point to the primary", "member", string(to.Name), "host", to.Host, "port", to.Port)
+	return nil
+}
+
+// verify asks PgBouncer, whose RELOAD succeeds whatever it made of its files.
+func (s *steward) verify(ctx context.Context, to *notice) error {
+	have, err := s.console.databases(ctx)
+	if err != nil {
+		return err
+	}
+	for _, d := range s.Databases {
+		if d.Name != everyDatabase && !leadsTo(have[d.Name], to) {
+			return fmt.Errorf("database %s doesn't lead to %s after a reload: pgbouncer.ini needs `%%include %s` below [databases], "+
+				"and no other line for it; else see PgBouncer's log", d.Name, to.Name, s.File)
+		}
+	}
+	return nil
+}
+
+func leadsTo(database map[string]string, to *notice) bool {
+	return database["host"] == to.Host && database["port"] == strconv.Itoa(to.Port)
+}
