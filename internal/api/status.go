@@ -155,6 +155,7 @@ func (s *Server) describeSelf(c *condition) object {
 		o.stored("progress", raw)
 	}
 	o.text("fencing", s.fencing(st))
+	s.describePoolers(&o)
 	if since := st.Store.DownSince; since != 0 {
 		o.integer("store_unreachable_since", s.wall().Add(since.Sub(c.now)).Unix())
 	}

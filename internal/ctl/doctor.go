@@ -79,7 +79,7 @@ func (a *App) diagnose(ctx context.Context, skip []string) doctor.Report {
 		return doctor.Unreadable(err)
 	}
 	p := doctor.Patient{Config: c, Path: a.variable("PATH")}
-	if p.Client, err = newClient(c.Ctl); err != nil {
+	if p.Client, err = NewClient(c.Ctl); err != nil {
 		return doctor.Unreadable(err)
 	}
 	p.Executable, _ = os.Executable() // without it the keeper is looked for in PATH
