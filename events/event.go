@@ -80,6 +80,9 @@ type ShutdownRequested struct {
 	By string `json:"by"`
 }
 
+// ByChangeover asks for the end of the last machine of a cluster whose data is to be replaced. Its process goes on.
+const ByChangeover = "an upgrade or restore"
+
 // ---- the store ----
 
 // ClusterObserved is a whole view of the store.

@@ -46,6 +46,8 @@ func (s *State) stays() (bool, string) {
 		return false, "nobody asked the agent to end"
 	case s.Settings.Pause || !s.primaryUp() || !s.believes():
 		return false, "there is no primary to hand over from"
+	case s.Shutdown == events.ByChangeover:
+		return false, "the others have left for an upgrade or restore"
 	case len(s.peers()) == 0:
 		return false, "there is no other member"
 	case s.Now >= s.stayEnd():

@@ -163,7 +163,7 @@ lacking() {
 
 # store_servers gets them. What can't be had is a failure in CI only: elsewhere the tests that need it say so and are skipped.
 store_servers() {
-	local script code=0
+	local script version code=0
 	local -a packages=()
 	want() { read -r -a names <<<"$1" && packages+=("${names[@]}"); }
 	complain() { echo "setup: no $2 (Debian 12: apt-get install $1)" >&2 && code=1; }
@@ -178,6 +178,9 @@ store_servers() {
 			echo "setup: $script failed" >&2
 			code=1
 		fi
+	done
+	for version in 13 15 17 18; do # between which pg-upgrade is tested
+		scripts/postgres-server.sh "$version" >/dev/null || code=1
 	done
 	scripts/former-release.sh >/dev/null || true # the tests that need it fail, and say why
 	if ((code != 0)) && [[ -n "${CI:-}" ]]; then exit 1; fi

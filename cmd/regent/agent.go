@@ -23,6 +23,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent"
 	"github.com/pgregent/regent/internal/api"
+	"github.com/pgregent/regent/internal/changeover"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl"
 	"github.com/pgregent/regent/internal/logging"
@@ -91,6 +92,9 @@ type daemon struct {
 	targeting sync.Mutex   // guards target
 	target    targetStore
 
+	duties *changeover.Member
+	back   *returning // what the run before an upgrade or restore left; nil: there was none
+
 	lock    *agent.Lock
 	journal *journal.Journal
 	resume  fsm.State
@@ -117,15 +121,17 @@ func runAgent(ctx context.Context, path string) (err error) {
 	signals := make(chan os.Signal, 8)
 	defer signal.Stop(signals)
 	var came *moving
+	var back *returning
 	for {
 		signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGUSR2)
 		d, err := prepare(path, came, logs)
 		if err != nil {
 			return err
 		}
+		d.back, back = back, nil
 		var a *agent.Agent
 		if err = d.assemble(ctx); err == nil {
-			a, err = d.run(ctx, signals)
+			a, err = d.serve(ctx, signals)
 		}
 		if errors.Is(err, agent.ErrMoved) {
 			if came, err = d.move(a.Snapshot()); err == nil {
@@ -137,9 +143,11 @@ func runAgent(ctx context.Context, path string) (err error) {
 			}
 		}
 		came = nil
-		if errors.Is(err, agent.ErrReplaced) {
-			d.log.Error("the agent begins anew, with what it remembers", "err", err)
-			if closed := d.close(true); closed != nil {
+		if errors.Is(err, agent.ErrReplaced) || errors.As(err, &back) {
+			if back == nil {
+				d.log.Error("the agent begins anew, with what it remembers", "err", err)
+			}
+			if closed := d.close(back == nil); closed != nil {
 				d.log.Warn("not everything was closed before the agent begins anew", "err", closed)
 			}
 			d.askAgain(signals)
@@ -202,7 +210,7 @@ func (d *daemon) configure() error {
 		// Where there is no way to the folder, that is what has to be said.
 		return errors.Join(makeRunDir(local.Regent.RunDir), err)
 	}
-	if d.local, err = d.moved.InForce(local); err != nil {
+	if d.local, err = d.inForce(local); err != nil {
 		return err
 	}
 	if d.logs == nil {
@@ -293,29 +301,16 @@ func (d *daemon) openStore(ctx context.Context) error {
 		d.store = d.came.target.store
 		return nil
 	}
+	if d.back != nil {
+		d.store = d.back.store
+		return nil
+	}
 	store, err := openStore(ctx, d.local, d.log)
 	if err != nil {
 		return err
 	}
 	d.store = store
 	return nil
-}
-
-// ownRunDir refuses a run directory whose keeper guards other data: the agent could
-// never start PostgreSQL from there. A keeper that is silent is the agent's business.
-func ownRunDir(ctx context.Context, runDir, dataDir string) error {
-	look, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-	defer cancel()
-	st, err := keeper.Peek(look, runDir)
-	if err != nil {
-		return nil
-	}
-	mine, err := keeper.Resolve(dataDir)
-	if err != nil || st.DataDir == mine {
-		return err
-	}
-	return fmt.Errorf("regent.run_dir %s belongs to the keeper (pid %d) of data directory %s: give this member a run "+
-		"directory of its own", runDir, st.KeeperPID, st.DataDir)
 }
 
 // settings is what the agent asks for whenever the shared configuration changed.
@@ -326,6 +321,7 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	set, pgc, problems, err := agent.Translate(local, dynamic, patroni)
 	d.warn(problems)
 	if err == nil {
+		d.duties.Note().Adjust(&pgc)
 		d.keeper.Back(watchdogOf(local.Watchdog, set.TTL), set.TTL)
 		farewell, err := agent.Farewell(pgc.Callbacks, local.Scope)
 		if err != nil {
@@ -380,7 +376,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat, Settings: d.settings,
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log,
-		Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
+		Passes: d.duties.Passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
 		Meter: listeners{meter, service}, Beat: service.Beat, BeatEvery: service.Every(),
 	})
 	asked, err := twin.early(ctx, signals)
@@ -417,6 +413,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	loopCtx, stopLoop := context.WithCancelCause(ctx)
 	defer stopLoop(nil)
 	parts.Go(func() { d.upgrades(partsCtx, a, stopLoop) })
+	parts.Go(func() { d.duties.Beside(partsCtx, atWork{a, stopLoop}) })
 	if d.came != nil {
 		parts.Go(func() { d.came.leave(partsCtx, d, a) })
 	}
@@ -433,7 +430,9 @@ type listeners struct {
 // Stepped implements agent.Meter.
 func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 	l.meter.Stepped(s, took)
-	l.service.Stepped(s)
+	if s.Shutdown != events.ByChangeover { // else the service goes on
+		l.service.Stepped(s)
+	}
 }
 
 // listen makes the REST API.

@@ -37,7 +37,7 @@ func checkStart(ctx context.Context, path string) error {
 func (d *daemon) checkHost(ctx context.Context) error {
 	runs := d.serverRuns(ctx)
 	o := d.hostOptions()
-	o.IgnorePorts = runs
+	o.IgnorePorts = runs || d.back != nil // whose store has its port
 	problems := config.CheckHost(d.local, o)
 	if err := config.Errors(problems); err != nil {
 		if !runs {
@@ -82,4 +82,21 @@ func advised(err error, denied string) error {
 		return fmt.Errorf("%w: %s", err, denied)
 	}
 	return err
+}
+
+// ownRunDir refuses a run directory whose keeper guards other data: the agent could
+// never start PostgreSQL from there. A keeper that is silent is the agent's business.
+func ownRunDir(ctx context.Context, runDir, dataDir string) error {
+	look, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	defer cancel()
+	st, err := keeper.Peek(look, runDir)
+	if err != nil {
+		return nil
+	}
+	mine, err := keeper.Resolve(dataDir)
+	if err != nil || st.DataDir == mine {
+		return err
+	}
+	return fmt.Errorf("regent.run_dir %s belongs to the keeper (pid %d) of data directory %s: give this member a run "+
+		"directory of its own", runDir, st.KeeperPID, st.DataDir)
 }

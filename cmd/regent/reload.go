@@ -25,7 +25,7 @@ func (d *daemon) reload(a *agent.Agent) error {
 	}
 	file := local
 	if err == nil {
-		local, err = d.moved.InForce(file)
+		local, err = d.inForce(file)
 	}
 	if err == nil {
 		err = sameMember(d.local, local)

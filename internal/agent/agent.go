@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Options are what an agent is made of. All fields but Meter, Beat, Admit, AdmitCopy and Target are needed.
+// Options are what an agent is made of. All fields but Meter, Beat, Passes, Admit, AdmitCopy and Target are needed.
 type Options struct {
 	Name    events.NodeName
 	Scope   string
@@ -53,6 +53,9 @@ type Options struct {
 	// Beat is called by the loop every BeatEvery as a sign of its life, unless that is zero.
 	Beat      func()
 	BeatEvery time.Duration
+	// Passes hears of each view, and keeps from the machine those on which this member must not act; whoever says so ends
+	// the run. Nil passes all.
+	Passes func(dcs.View) bool
 	// Admit judges the first linearizable view before the machine gets it; an error
 	// ends the agent. Nil admits everything.
 	Admit func(context.Context, events.ClusterView) error
@@ -138,6 +141,9 @@ var ErrPanic = errors.New("the agent panicked")
 func New(o Options) *Agent {
 	if o.Wall == nil {
 		o.Wall = time.Now
+	}
+	if o.Passes == nil {
+		o.Passes = func(dcs.View) bool { return true }
 	}
 	a := &Agent{
 		opt: o, log: o.Log, machine: fsm.New(), mail: newMailbox(), state: o.Resume,

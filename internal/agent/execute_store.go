@@ -151,6 +151,9 @@ func (a *Agent) refreshView(ctx context.Context, o fsm.Ordered) {
 	sent := mono.Now()
 	v, err := a.opt.Store.View(ctx, dcs.Linearizable)
 	a.health.note(err)
+	if err == nil && !a.opt.Passes(v) {
+		err = fmt.Errorf("read the cluster: %w: its data is being replaced", dcs.ErrUnavailable)
+	}
 	if err == nil {
 		a.health.recognized()
 		view := dcs.Decode(v)

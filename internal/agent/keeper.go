@@ -115,6 +115,18 @@ func (k *Keeper) connect(ctx context.Context) (*keeper.Client, error) {
 	return c, nil
 }
 
+// Attach connects anew and adopts a server that runs, for whoever works with the keeper while no agent's Run does.
+func (k *Keeper) Attach(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, keeperLaunch)
+	defer cancel()
+	_ = k.Close() // it may be broken
+	_, err := k.connect(ctx)
+	if err == nil {
+		_, _, err = k.adoptForeign(ctx)
+	}
+	return err
+}
+
 // adoptForeign takes a postmaster in charge that runs in the data directory without
 // the keeper knowing it: one that outlived its own keeper, or was started by hand (S5).
 // adopted is false when there is none. Adopting doesn't arm.

@@ -29,7 +29,9 @@ func (a *Agent) watchStore(ctx context.Context) {
 			if kv, ok := v.Get(dcs.KeyStatus); ok {
 				a.config.keepStatus(kv.Value)
 			}
-			a.mail.put(events.ClusterObserved{View: dcs.Decode(v)})
+			if a.opt.Passes(v) {
+				a.mail.put(events.ClusterObserved{View: dcs.Decode(v)})
+			}
 		}
 		wait(ctx, pause)
 	}

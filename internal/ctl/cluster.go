@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/changeover"
 	"github.com/pgregent/regent/internal/ctl/pyfmt"
 )
 
@@ -16,6 +17,7 @@ type cluster struct {
 	name    string
 	members []member
 	config  pyfmt.Value
+	record  changeover.Record
 }
 
 // member is a member with the parts of its key that only people read.
@@ -31,6 +33,7 @@ func readCluster(name string, v dcs.View) cluster {
 	if config, err := pyfmt.Parse(c.Config.Raw); err == nil {
 		c.config = config
 	}
+	c.record, _ = changeover.Read(v) // whoever would change it is told why not
 	for _, m := range c.Members {
 		out := member{Member: m}
 		if kv, ok := v.Get(dcs.MemberKey(m.Name)); ok {

@@ -24,6 +24,7 @@ func (a *App) Root() *cobra.Command {
 		a.restart(), a.reload(), a.reinit(), a.flush(), a.history(), a.showConfig(), a.editConfig(), a.dsn(), a.version(),
 		a.journalGroup(), a.why(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
 	)
+	root.AddCommand(a.pgUpgrade(), a.restore())
 	return root
 }
 

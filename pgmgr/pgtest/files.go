@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -87,6 +88,26 @@ func BinDir(t testing.TB) string {
 		Need(t, err.Error())
 	}
 	return dir
+}
+
+// BinDirOf is the folder of one major version's programs: an installed one, or what scripts/postgres-server.sh has got.
+func BinDirOf(t testing.TB, major int) string {
+	t.Helper()
+	long(t)
+	dirs := []string{fmt.Sprintf("/usr/lib/postgresql/%d/bin", major), fmt.Sprintf("/usr/pgsql-%d/bin", major)}
+	own, _ := os.UserCacheDir() // without one nothing is found there
+	for _, cache := range []string{"/var/cache", own} {
+		if dir, err := os.ReadFile(fmt.Sprintf("%s/regent/postgres-%d/finished", cache, major)); err == nil {
+			dirs = append(dirs, strings.TrimSpace(string(dir)))
+		}
+	}
+	for _, dir := range dirs {
+		if _, err := os.Stat(filepath.Join(dir, "pg_upgrade")); err == nil {
+			return dir
+		}
+	}
+	Need(t, fmt.Sprintf("no PostgreSQL %[1]d: scripts/postgres-server.sh %[1]d gets it", major))
+	return ""
 }
 
 // DataDir returns a fresh data directory: superuser postgres, everybody trusted,

@@ -1,6 +1,7 @@
 package livetest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -46,7 +47,7 @@ func prepare(t *testing.T, o sandbox.Options) *live {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
 	}
-	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
+	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")), cmp.Or(o.PGBin, pgtest.BinDir(t))
 	c, err := sandbox.New(o)
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/agent"
+	"github.com/pgregent/regent/internal/changeover"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/mono"
+	"github.com/pgregent/regent/internal/systemd"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// A major upgrade or a restore as the process sees it. The agent's run ends, the member does its duties aside, and the
+// process makes everything anew around the data that counts then. The store stays open all along: it may be a voter.
+
+// errAside is the cause with which the loop is ended for that.
+var errAside = errors.New("the cluster's data is being replaced")
+
+// returning ends a run, and is what it hands to the next.
+type returning struct {
+	changeover.Return
+	store dcs.Store
+}
+
+func (*returning) Error() string { return "the agent begins anew after an upgrade or restore" }
+
+// inForce is the file with the store that decides, and the programs that fit the data.
+func (d *daemon) inForce(file *config.Config) (*config.Config, error) {
+	c, err := d.moved.InForce(file)
+	if err != nil {
+		return nil, err
+	}
+	note, err := changeover.ReadNote(c.Regent.RunDir)
+	if err != nil {
+		return nil, err
+	}
+	p := c.Postgres
+	if dir := note.BinDir(context.Background(), pgmgr.Config{BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir}); dir != p.BinDir {
+		c = c.WithBinDir(dir)
+	}
+	return c, nil
+}
+
+// serve runs the agent, and the duties for which it has to end.
+func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) (a *agent.Agent, err error) {
+	d.duties, err = changeover.New(changeover.Host{
+		Name: d.local.Name, RunDir: d.local.Regent.RunDir, Store: d.store, Keeper: d.keeper, Log: d.log,
+		Settings: func(shared []byte) (events.Settings, pgmgr.Config, error) {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			set, pgc, _, err := agent.Translate(d.local, shared, false)
+			pgc.BinDir = d.file.Postgres.BinDir
+			return set, pgc, err
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if dir := d.local.Postgres.BinDir; dir != d.file.Postgres.BinDir {
+		d.log.Warn("postgresql.bin_dir names another version than the data's; the folder that pg-upgrade left is used: write it into the file", "bin_dir", dir)
+	}
+	if d.back != nil && d.back.Fresh {
+		d.resume = fsm.State{Schema: fsm.StateSchema, Seq: d.resume.Seq, Boot: mono.BootID(), Lease: fsm.Lease{ID: d.back.Lease}}
+		d.journal.StartEpoch("the data was replaced")
+	}
+	if d.duties.Note().Aside {
+		over, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := d.journal.Run(over); err != nil { // which closes it
+			d.log.Warn("the journal could not be closed", "err", err)
+		}
+	} else if a, err = d.run(ctx, signals); !errors.Is(err, errAside) && (err != nil || a.Snapshot().Shutdown != events.ByChangeover) {
+		return a, err
+	}
+	return a, d.aside(ctx, signals)
+}
+
+// aside does the duties until the next run may begin, or the agent is asked to end.
+func (d *daemon) aside(ctx context.Context, signals <-chan os.Signal) error {
+	if d.asked == nil {
+		working, stop := context.WithCancel(ctx)
+		var attending sync.WaitGroup
+		attending.Go(func() {
+			d.attend(working, signals)
+			stop()
+		})
+		back, err := d.duties.Aside(working)
+		stop()
+		attending.Wait()
+		switch {
+		case err == nil:
+			next := &returning{Return: back, store: d.store}
+			d.store = nil // it lives on
+			return next
+		case errors.Is(err, dcs.ErrReplaced):
+			return fmt.Errorf("%w: %w", agent.ErrReplaced, err)
+		case d.asked == nil:
+			return err
+		}
+	}
+	if err := d.keeper.Attach(ctx); err != nil {
+		return err
+	}
+	return d.pg.Stop(ctx, pgmgr.StopOptions{})
+}
+
+// attend stands in for the loop towards the service manager and signals, until one of them asks for the end.
+func (d *daemon) attend(ctx context.Context, signals <-chan os.Signal) {
+	notifier, _ := systemd.New(d.environ) // run tells what is wrong with it
+	for {
+		_ = notifier.Send("READY=1", "WATCHDOG=1", "STATUS="+errAside.Error())
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		case sig := <-signals:
+			switch sig {
+			case syscall.SIGHUP: // the next run reads the file
+			case syscall.SIGUSR2:
+				agent.Tell(d.lock.Waiting(), "not now: "+errAside.Error())
+			default:
+				d.asked = sig
+				return
+			}
+		}
+	}
+}
+
+// atWork is the agent as its member's duties see it.
+type atWork struct {
+	*agent.Agent
+	stop context.CancelCauseFunc
+}
+
+// Machine implements changeover.Agent.
+func (r atWork) Machine() changeover.Machine {
+	s := r.Snapshot()
+	p := s.Postgres.State
+	return changeover.Machine{
+		Serves: s.Phase == fsm.Leading && p.Ready && !p.InRecovery, Copies: s.Phase == fsm.Cloning, Ends: s.Shutdown != "",
+		System: p.Data.SystemID, Reason: s.Last.Reason.Text,
+	}
+}
+
+// Withdraw implements changeover.Agent.
+func (r atWork) Withdraw() { r.stop(errAside) }
+
+// Resign implements changeover.Agent.
+func (r atWork) Resign() error { return r.Submit(events.ShutdownRequested{By: events.ByChangeover}) }

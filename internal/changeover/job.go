@@ -1,0 +1,192 @@
+package changeover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// job is one try of a duty.
+type job struct {
+	*Member
+	situation situation
+	change    Change
+	duty      duty
+	settings  events.Settings
+	cfg       pgmgr.Config
+	pg        *pgmgr.Manager
+}
+
+// untilOvertaken does the duty, and breaks it off when something else is decided.
+func (j *job) untilOvertaken(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watching.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-j.news:
+			}
+			v, was := *j.seen.Load(), j.situation.record
+			r, err := Read(v)
+			proposalCounts := j.duty == check || j.duty == copying || j.duty == analyze
+			if err == nil && v.Revision > j.situation.view.Revision && (r.Serial != was.Serial || proposalCounts && r.proposal() != was.proposal()) {
+				cancel(ErrOvertaken)
+			}
+		}
+	})
+	err := j.do(ctx)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+func (r *Record) proposal() string {
+	if r.Proposed == nil {
+		return ""
+	}
+	return r.Proposed.To.ID
+}
+
+func (j *job) do(ctx context.Context) error {
+	if err := j.configure(ctx); err != nil {
+		return err
+	}
+	return map[duty]func(context.Context) error{
+		remember: j.remember, remind: j.remind, scrap: j.scrap,
+		check: j.check, withdraw: j.withdraw, resign: j.resign, announce: j.announce, tidy: j.tidy, analyze: j.analyze, copying: j.copying,
+		leave: j.leave, measure: j.measure, stop: j.stop, proceed: j.proceed, build: j.build, exchange: j.exchange, open: j.open, rejoin: j.rejoin,
+	}[j.duty](ctx)
+}
+
+// configure makes a manager for the data that is there now.
+func (j *job) configure(ctx context.Context) (err error) {
+	if j.settings, j.cfg, err = j.Settings(j.situation.view.Config.Raw); err != nil {
+		return err
+	}
+	j.cfg.BinDir = j.Note().BinDir(ctx, j.cfg)
+	j.pg, err = pgmgr.New(j.cfg, j.Keeper, j.Log)
+	return err
+}
+
+func (j *job) update(ctx context.Context, edit func(*Record)) error {
+	return Update(ctx, j.Store, j.situation.record.Serial, func(r *Record, _ dcs.View, _ *dcs.Txn) error {
+		edit(r)
+		return nil
+	})
+}
+
+var errLeader = errors.New("somebody holds the leader key")
+
+// unled is an update that holds only while nobody leads. It has room for two writes.
+func (j *job) unled(ctx context.Context, edit func(*Record, dcs.View) []dcs.Write) error {
+	return Update(ctx, j.Store, j.situation.record.Serial, func(r *Record, v dcs.View, t *dcs.Txn) error {
+		if dcs.Decode(v).Leader.Locked() {
+			return errLeader
+		}
+		t.Guards, t.Writes = append(t.Guards, asRead(v, dcs.KeyLeader)), edit(r, v)
+		return nil
+	})
+}
+
+// report edits what this member says: of the proposal if it checks one.
+func (j *job) report(ctx context.Context, edit func(*Report)) error {
+	return j.update(ctx, func(r *Record) {
+		c := &r.Change
+		if j.duty == check {
+			if c = r.Proposed; r.proposal() != j.situation.record.proposal() {
+				return
+			}
+		}
+		c.report(j.Name, func(r *Report) {
+			r.Doing, r.Problem = "", ""
+			edit(r)
+		})
+	})
+}
+
+// telling reports how far work is while it runs. A look at many files takes its time, so looks get a tenth of it at most.
+func (j *job) telling(ctx context.Context, look func() pgmgr.Headway, work func() error) error {
+	var teller sync.WaitGroup
+	defer teller.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	teller.Go(func() {
+		var p pace
+		for said := ""; ctx.Err() == nil; {
+			began := time.Now()
+			text := p.describe(look(), began)
+			took := time.Since(began)
+			if text != said && j.report(ctx, func(r *Report) { r.Doing = text }) == nil {
+				said = text
+			}
+			pause(ctx, max(again, 10*took))
+		}
+	})
+	return work()
+}
+
+// pace is the first look at a step, from which its rate follows.
+type pace struct {
+	first pgmgr.Headway
+	at    time.Time
+}
+
+func (p *pace) describe(h pgmgr.Headway, now time.Time) string {
+	if h.Step != p.first.Step || h.Bytes < p.first.Bytes {
+		p.first, p.at = h, now
+	}
+	if h.Bytes == 0 {
+		return h.Step
+	}
+	text := h.Step + ": " + pgmgr.Size(h.Bytes)
+	if h.Of > 0 {
+		text += fmt.Sprintf(" of %s (%d%%)", pgmgr.Size(h.Of), min(99, 100*h.Bytes/h.Of))
+	}
+	if h.Bytes > p.first.Bytes && now.After(p.at) {
+		rate := float64(h.Bytes-p.first.Bytes) / now.Sub(p.at).Seconds()
+		text += ", " + pgmgr.Size(int64(rate)) + "/s"
+		if h.Of > h.Bytes {
+			text += fmt.Sprintf(", %s left", time.Duration(float64(h.Of-h.Bytes)/rate+1)*time.Second)
+		}
+	}
+	return text
+}
+
+func (j *job) remember(context.Context) error {
+	j.built = nil
+	err := j.keep(func(n *Note) {
+		n.Record = j.situation.record
+		n.Record.Proposed = nil
+	})
+	if j.agent != nil && j.change.Phase == Finished {
+		j.agent.Reload() // see Note.Adjust
+	}
+	return err
+}
+
+// remind gives the store the record that it has lost, unless somebody has made another cluster here since.
+func (j *job) remind(ctx context.Context) error {
+	mine := j.Note().Record
+	if has := j.situation.machine.System; has.Valid() && has != mine.Generation.System && !j.situation.barred() {
+		return j.keep(func(n *Note) { n.Record, n.Has = Record{}, Generation{} })
+	}
+	return j.update(ctx, func(r *Record) { *r = mine })
+}
+
+func (j *job) scrap(ctx context.Context) error {
+	if err := j.pg.ScrapUpgrade(ctx, j.Note().Draft); err != nil {
+		return err
+	}
+	return j.keep(func(n *Note) { n.Draft = "" })
+}

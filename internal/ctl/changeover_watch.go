@@ -1,0 +1,171 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/changeover"
+)
+
+// until reads the cluster again and again. A store that is away for a while is waited for.
+func (s *session) until(ctx context.Context, done func(cluster) (bool, error)) error {
+	for heard := time.Now(); ; {
+		c, err := s.view(ctx)
+		if err == nil {
+			heard = time.Now()
+			if ok, err := done(c); ok || err != nil {
+				return err
+			}
+		} else if errors.Is(err, dcs.ErrBroken) || time.Since(heard) > time.Minute {
+			return err
+		}
+		if err := wait(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// changeStep says what the cluster is at.
+func changeStep(ch changeover.Change) string {
+	data := "new"
+	if ch.Back {
+		data = "old"
+	}
+	switch ch.Phase {
+	case changeover.Stopping:
+		return "the members stop"
+	case changeover.Building:
+		return string(ch.Primary) + " makes the new data"
+	case changeover.Starting:
+		return string(ch.Primary) + " starts with the " + data + " data"
+	default:
+		return "the " + data + " data is in use"
+	}
+}
+
+// changeFooter is what `list` says of an upgrade or restore.
+func changeFooter(ch changeover.Change) string {
+	text := ""
+	if ch.Halts() {
+		text = fmt.Sprintf(" Stopped by `regent %s` (--resume, --revert): %s\n", ch.Kind, changeStep(ch))
+	} else if ch.Open() {
+		text = fmt.Sprintf(" Old data is kept until `regent %s --finish`\n", ch.Kind)
+	}
+	for _, name := range slices.Sorted(maps.Keys(ch.Reports)) {
+		if r := ch.Reports[name]; r.Problem+r.Doing != "" {
+			text += fmt.Sprintf(" %s on %s: %s\n", ch.Kind, name, printable(cmp.Or(r.Problem, r.Doing)))
+		}
+	}
+	return text
+}
+
+// unsettled are those of the members that neither lead nor follow yet.
+func (c cluster) unsettled(names []events.NodeName) []events.NodeName {
+	return slices.DeleteFunc(slices.Clone(names), func(name events.NodeName) bool {
+		m, _ := c.member(name)
+		placed := name == c.Leader.Name || m.ReplicationState == "streaming" || m.Tags.NoStream
+		return placed && m.State == "running" && c.record.Change.Reports[name].Tidied == c.record.Serial
+	})
+}
+
+// changeLog prints what is new.
+type changeLog struct {
+	app  *App
+	said map[string]string
+	at   map[string]time.Time
+	last time.Time
+}
+
+// say prints a text unless it was the last of its topic, or that was less than every ago.
+func (l *changeLog) say(topic, text string, every time.Duration) {
+	if l.said[topic] == text || time.Since(l.at[topic]) < every {
+		return
+	}
+	l.said[topic], l.at[topic], l.last = text, time.Now(), time.Now()
+	l.app.printf("%s %s\n", l.app.env.Now().Format(time.TimeOnly), printable(text))
+}
+
+// tell prints the news of a view, and reports whether nothing is left to wait for.
+func (l *changeLog) tell(c cluster) bool {
+	ch := c.record.Change
+	if ch.Failure != "" {
+		l.say("failure", "the new data could not be made, so the cluster goes back", 0)
+	}
+	if ch.Result != "" && !ch.Back {
+		l.say("result", ch.Result, 0)
+		if old := ch.Reports[cmp.Or(ch.Former, ch.Primary)].Reached; old != nil && old.End != 0 {
+			l.say("old end", fmt.Sprintf("the old data goes up to %s of timeline %d", old.End, old.Timeline), 0)
+		}
+	}
+	l.say("step", changeStep(ch), 0)
+	if !ch.Up.IsZero() {
+		text := fmt.Sprintf("Outage: %s", ch.Up.Sub(ch.Down).Round(100*time.Millisecond))
+		if c.commitsNeedStandby() {
+			text += "; commits wait on until a replica follows"
+		}
+		l.say("outage", text, 0)
+	}
+	expected := slices.DeleteFunc(slices.Clone(ch.Members), func(n events.NodeName) bool { return slices.Contains(ch.Absent, n) })
+	late := c.unsettled(expected)
+	for _, name := range expected {
+		switch r, who := ch.Reports[name], string(name); {
+		case r.Problem != "":
+			l.say("problem of "+who, who+" tries again: "+r.Problem, 0)
+		case r.Doing != "":
+			l.say("work of "+who, who+": "+r.Doing, 3*time.Second)
+		case !ch.Halts() && name != c.Leader.Name && !slices.Contains(late, name):
+			l.say("place of "+who, who+" follows "+string(c.Leader.Name), 0)
+		}
+	}
+	if ch.Analyzed && !ch.Back {
+		l.say("statistics", "statistics are made", 0)
+	}
+	if ch.Halts() {
+		if late = memberNames(c.members, func(member) bool { return true }); len(late) == 0 {
+			late = []events.NodeName{ch.Primary}
+		}
+	}
+	if len(late) > 0 && time.Since(l.last) > 2*shortPatience {
+		l.say("waiting", "waiting for "+nameList(late)+": if an agent is down start it, else see its log; --revert [--member NAME] goes back", 0)
+	}
+	return !ch.Halts() && (ch.Races() || len(late) == 0 && (ch.Back || ch.Analyzed || ch.Kind != changeover.Upgrade))
+}
+
+// watchChange follows the agents' work to its end. back: it is meant to end at the old data.
+func (s *session) watchChange(ctx context.Context, back bool) error {
+	log := changeLog{app: s.app, said: map[string]string{}, at: map[string]time.Time{}}
+	var ch changeover.Change
+	err := s.until(ctx, func(c cluster) (bool, error) {
+		ch = c.record.Change
+		return ch.Phase != "" && log.tell(c), nil // a store that has lost the record gets it back
+	})
+	if err != nil {
+		s.app.println("The agents go on without this command: --resume watches again, --revert goes back.")
+		return err
+	}
+	switch {
+	case ch.Back:
+		s.app.printf("Cluster %s is back at its data from before the %s.\n", s.name, ch.Kind)
+		if ch.Served && ch.Kind == changeover.Upgrade {
+			s.app.println("If WAL is archived, give this version an archive without the other's (pgBackRest: stanza-upgrade), and make a backup.")
+		}
+	case ch.Kind == changeover.Upgrade:
+		s.app.printf("Cluster %s runs PostgreSQL %d. Make a new backup, and write bin_dir: %s into the members' files.\n", s.name, ch.To.Major, ch.To.BinDir)
+	default:
+		s.app.printf("Cluster %s is restored. Look at the data, and make a new backup.\n", s.name)
+	}
+	if kept := keptData(ch, ch.Members); kept != "" {
+		s.app.printf("Kept until `regent %s --finish`:\n%s", ch.Kind, kept)
+	}
+	if ch.Back && !back {
+		return fail("The %s was taken back: %s", ch.Kind, cmp.Or(printable(ch.Failure), "somebody gave --revert"))
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package livetest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+const sumOfRows = "SELECT sum(id) FROM t"
+
+// backedUp is a cluster that archives, with a backup of its table t. Its method hangs for as long as dir has a file "hold".
+func backedUp(t *testing.T, store sandbox.StoreKind) (l *live, dir string) {
+	bin, o := pgtest.BinDir(t), roomy(sandbox.Options{})
+	dir = pgtest.SocketDir(t)
+	if store != sandbox.RaftStore {
+		program, err := sandbox.FindStore(store, "")
+		if err != nil {
+			pgtest.Need(t, err.Error())
+		}
+		server, err := sandbox.StartStore(t.Context(), store, program, filepath.Join(dir, "store"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = server.Close() }) // what stays behind fails the run
+		o.Store, o.TTL = server.Section(), 2*o.TTL
+	}
+	o.Postgres = fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %[1]s/tape, no_leader: true}\nrecovery_conf: {restore_command: 'cp %[1]s/%%f %%p'}", dir)
+	l = prepare(t, o)
+	l.must(os.WriteFile(dir+"/tape", fmt.Appendf(nil, `#!/bin/sh
+for a; do case $a in --datadir=*) cp -a %[1]s/backup/. "${a#*=}" || exit;; esac; done
+if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
+`, dir), 0o700))
+	for _, n := range l.c.Nodes() {
+		l.must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - wal-segsize: 1\n"))
+		l.must(n.AmendConfig("        shared_buffers:", fmt.Sprintf(
+			"        archive_mode: 'on'\n        archive_command: 'cp %%p %[1]s/%%f.new && mv %[1]s/%%f.new %[1]s/%%f'\n        shared_buffers:", dir)))
+	}
+	l.powerOn()
+	l.onPrimary("CREATE TABLE t AS SELECT 1 AS id")
+	if out, err := exec.CommandContext(l.ctx, bin+"/pg_basebackup", "-d", l.primary.DSN(), "-D", dir+"/backup", "-c", "fast").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	l.allAnswer(sumOfRows, "1")
+	return l, dir
+}
+
+func TestRestoreToAMomentAndBack(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 5, changeTurns) {
+		return
+	}
+	l, _ := backedUp(t, sandbox.RaftStore)
+	l.onPrimary("INSERT INTO t VALUES (10)")
+	moment := l.sql(l.primary, "clock_timestamp()")
+	l.onPrimary("INSERT INTO t VALUES (100)", "SELECT pg_create_restore_point('it''s here')", "INSERT INTO t VALUES (1000)")
+	l.dialogue("", 1, "no method disk is configured", "restore", "--method", "disk")
+	l.dialogue("", 0, "up to the end of the archive\nNo check forbids it", "restore", "--check")
+	l.dialogue("n\n", 1, "Aborted restore", "restore")
+	l.keeps(0)
+	l.dialogue("y\n", 0, `Restore of cluster demo up to time
+		restores by the method tape
+		Are you sure
+		recovery ended at
+		Outage:
+		Cluster demo is restored.`, "restore", "--to-time", moment)
+	l.allAnswer(sumOfRows, "11")
+	l.dialogue("", 0, "It loses all that was written since the restore.\nis back at its data", "restore", "--revert", "--discard-writes", "--force")
+	l.allAnswer(sumOfRows, "1111")
+	// The mark isn't on the timeline that was given up.
+	l.dialogue("", 0, "is restored", "restore", "--to-name", "it's here", "--member", l.replica().Name(), "--force")
+	l.allAnswer(sumOfRows, "111")
+	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
+	l.keeps(0)
+}
+
+func TestRestoreThatMissesItsTargetCostsNothing(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 6, changeTurns) {
+		return
+	}
+	l, _ := backedUp(t, sandbox.RaftStore)
+	l.underWrites(func() {
+		l.dialogue("", 1, "was taken back\nafter the target", "restore", "--to-time", "2020-01-01", "--force")
+		l.dialogue("", 1, "was taken back\nbefore configured recovery target was reached", "restore", "--to-name", "nowhere", "--force")
+		l.dialogue("", 0, "the end of the archive);\nis restored", "restore", "--force")
+	})
+}
+
+// A member that was down has the cluster's system identifier and more WAL than the others, and comes back when they are gone.
+func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 7, changeTurns) {
+		return
+	}
+	l, dir := backedUp(t, sandbox.Etcd3Store)
+	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
+	l.allAnswer(sumOfRows, "11")
+	late, other := l.replicas()[0], l.replicas()[1]
+	l.must(late.StopAgent(l.ctx))
+	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
+	l.must(os.Remove(dir + "/hold"))
+	l.must(l.primary.KillAgent())
+	l.dialogue("", 0, "is restored", "restore", "--resume")
+	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
+	l.must(other.StopAgent(l.ctx))
+	l.must(l.primary.StopAgent(l.ctx))
+	l.must(late.PowerOn())
+	l.await("it waits without data", func() bool { return own(l.member(late), "status") == "waiting for leader to bootstrap" })
+	l.keeps(1)
+	// Nobody leads, and nobody has data: the archive's latest timeline is the restored one.
+	l.await("it is a member", func() bool { _, err := l.typed(late, "", "restore", "--check"); return err == nil })
+	l.dialogue("", 0, late.Name()+" restores\nis restored", "restore", "--force")
+	l.must(l.c.PowerOn())
+	l.allAnswer(sumOfRows, "1")
+}

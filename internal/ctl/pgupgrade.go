@@ -1,0 +1,87 @@
+package ctl
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/changeover"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+func (a *App) pgUpgrade() *cobra.Command {
+	o := changing{want: changeover.Change{Kind: changeover.Upgrade}}
+	up := &o.want.Upgrade
+	cmd := &cobra.Command{
+		Use:   "pg-upgrade [OPTIONS] [CLUSTER_NAME]",
+		Short: "Upgrade the cluster to another major version of PostgreSQL",
+		Long: "Upgrade the cluster to the major version in --to-bin, which every member must have installed. Each member checks\n" +
+			"programs, parameters, extensions and disk, the primary also slots, `pg_upgrade --check` and the schema. The cluster stops,\n" +
+			"the primary is upgraded and serves again, statistics are made, and the replicas copy it. data_dir stays what it is,\n" +
+			"and agents remember the new bin_dir. Files are cloned where the file system can, else copied; --link is fast\n" +
+			"everywhere, and uses up the primary's old data, so that only a replica's can be gone back to.\n\n" + changingHelp,
+		Example: "  regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --check\n  regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --link\n" +
+			"  regent pg-upgrade --finish",
+	}
+	f := cmd.Flags()
+	f.StringVar(&up.BinDir, "to-bin", "", "`DIR` of the new version's programs, on all members")
+	transfers := map[string]*bool{
+		pgmgr.TransferClone: f.Bool("clone", false, "clone the tables' files"),
+		pgmgr.TransferCopy:  f.Bool("copy", false, "copy the tables' files"),
+		pgmgr.TransferLink:  f.Bool("link", false, "link the tables' files"),
+	}
+	f.IntVar(&up.Jobs, "jobs", 0, "processes of pg_upgrade (default: one a processor, up to 16)")
+	f.BoolVar(&up.DropSlots, "drop-slots", false, "go on although logical slots are lost, as they are from PostgreSQL before 17")
+	f.StringVar(&o.member, "member", "", "with --revert: `NAME` of the member to lead, if the former primary is off for good")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		for name, given := range transfers {
+			if *given {
+				up.Transfer = name
+			}
+		}
+		switch {
+		case !o.resume && !o.revert && !o.finish && !filepath.IsAbs(up.BinDir):
+			return usage(cmd, "Give --to-bin with an absolute path, or one of --resume, --revert and --finish.")
+		case up.Jobs < 0:
+			return usage(cmd, "--jobs can't be negative.")
+		case o.member != "" && !o.revert:
+			return usage(cmd, "--member goes with --revert: it is the primary that is upgraded.")
+		}
+		return o.judge(cmd, args, "clone copy link", "to-bin", "jobs", "drop-slots")
+	}
+	cmd.RunE = a.on(func(ctx context.Context, s *session) error { return s.change(ctx, o) })
+	a.changingFlags(cmd, &o)
+	return cmd
+}
+
+// planUpgrade completes the change by what the primary has found, and says what is going to happen.
+func (s *session) planUpgrade(c cluster, p *changeover.Change) error {
+	found := p.Reports[p.Primary].Findings
+	for _, name := range p.Members {
+		if other := p.Reports[name].Findings.To; other != found.To {
+			return fail("%s has PostgreSQL %d on %s and %d on %s. Nothing was changed", p.Upgrade.BinDir, found.To, p.Primary, other, name)
+		}
+	}
+	p.From.Major, p.From.BinDir, p.To.Major, p.To.BinDir = found.From, found.BinDir, found.To, p.Upgrade.BinDir
+	p.Upgrade.Transfer, p.Upgrade.InitDB = found.Way, found.InitDB
+	for _, slot := range found.Slots {
+		if !slices.ContainsFunc(p.Members, func(n events.NodeName) bool { return events.SlotName(n) == slot }) {
+			s.app.printf("  Note: whoever streams through the slot %s isn't here, and needs a new copy; a member makes it when it is back\n", slot)
+		}
+	}
+	s.app.printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+
+		"  2. %s runs pg_upgrade (%s, %s), serves again, and makes statistics.\n", s.name, found.From, found.To, p.Primary, found.Way, pgmgr.Size(found.Bytes))
+	s.planCopies(c, p)
+	switch {
+	case found.Way != pgmgr.TransferLink:
+		s.app.println("The old data is kept until --finish; --revert goes back to it.")
+	case len(p.Members) > 1:
+		s.app.printf("--link uses up the old data of %s. That of the replicas is kept until --finish; --revert goes back to it.\n", p.Primary)
+	default:
+		s.app.println("--link uses up the old data, and there is no replica: after step 2 there is NO WAY BACK but a backup.")
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+package ctl
+
+import (
+	"context"
+	"regexp"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/changeover"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+func (a *App) restore() *cobra.Command {
+	o := changing{want: changeover.Change{Kind: changeover.Restore}}
+	r := &o.want.Restore
+	cmd := &cobra.Command{
+		Use:   "restore [OPTIONS] [CLUSTER_NAME]",
+		Short: "Make the cluster anew from a backup, also to a point in time",
+		Long: "Make the cluster anew from a backup: up to a target, or to the end of the archive. The cluster stops, one member\n" +
+			"restores and leads, and the others copy it. The agents have to run; PostgreSQL need not. The shared settings stay.\n" +
+			"The method is that of bootstrap.method, else the first of create_replica_methods with no_leader or no_params; a\n" +
+			"target that it sets doesn't count. It has to bring a backup from before the target: pgBackRest is told a time or\n" +
+			"an LSN, and for all else there is --arg.\n\n" + changingHelp,
+		Example: "  regent restore --to-time '2026-12-24 10:00:00+01:00'\n  regent restore --to-name 'before the release' --arg=--set=20261223-023000F\n" +
+			"  regent restore --finish",
+	}
+	f := cmd.Flags()
+	f.String("to-time", "", "restore what was committed until this `TIME`; without a zone it is in yours")
+	f.String("to-name", "", "restore up to the mark of pg_create_restore_point with this `NAME`")
+	f.String("to-lsn", "", "restore up to this `LSN`")
+	f.String("to-xid", "", "restore up to and including the transaction `XID`")
+	f.StringVar(&r.Timeline, "timeline", "", "follow the archive's timeline `N`, or that of the backup: current (default: latest)")
+	f.StringVar(&r.Method, "method", "", "`NAME` of the configured method to use")
+	f.StringArrayVar(&r.Args, "arg", nil, "one more `ARGUMENT` for the method's command; may be repeated")
+	f.StringVar(&o.member, "member", "", "`NAME` of the member that restores, or leads after --revert (default: the leader)")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if err := o.judge(cmd, args, "to-time to-name to-lsn to-xid", "timeline", "method", "arg"); err != nil {
+			return err
+		}
+		return a.readTarget(cmd, r)
+	}
+	cmd.RunE = a.on(func(ctx context.Context, s *session) error { return s.change(ctx, o) })
+	a.changingFlags(cmd, &o)
+	return cmd
+}
+
+// readTarget refuses now what PostgreSQL would with the cluster down. An empty target is a script's mistake, and not the end of the archive.
+func (a *App) readTarget(cmd *cobra.Command, r *pgmgr.RestoreOptions) error {
+	for by, form := range map[string]string{"time": `.+`, "name": `[^\x00-\x1f]+`, "lsn": `[[:xdigit:]]{1,8}/[[:xdigit:]]{1,8}`, "xid": `[1-9]\d{0,18}`} {
+		if f := cmd.Flags().Lookup("to-" + by); f.Changed {
+			r.By, r.Target = by, f.Value.String()
+			if !regexp.MustCompile("^"+form+"$").MatchString(r.Target) || len(r.Target) > 63 {
+				return usage(cmd, "Invalid value for '--to-%s': '%s'.", by, r.Target)
+			}
+		}
+	}
+	if !regexp.MustCompile(`^(|current|latest|[1-9]\d{0,8})$`).MatchString(r.Timeline) {
+		return usage(cmd, "Invalid value for '--timeline': '%s' is no number, current or latest.", r.Timeline)
+	}
+	if r.By != "time" {
+		return nil
+	}
+	at, err := a.parseTime(r.Target)
+	if err != nil || at.After(a.env.Now()) {
+		return usage(cmd, "Invalid value for '--to-time': '%s' is no past time like '2026-12-24 10:00:00+01:00'.", r.Target)
+	}
+	r.Target = at.UTC().Format(pgmgr.TargetTimeLayout)
+	return nil
+}
+
+// planRestore says what is going to happen.
+func (s *session) planRestore(c cluster, p *changeover.Change) {
+	target := "the end of the archive"
+	if r := p.Restore; r.By != "" {
+		target = r.By + " '" + r.Target + "'"
+	}
+	s.app.printf("Restore of cluster %s up to %s:\n  1. All members stop. The outage begins.\n"+
+		"  2. %s restores by the method %s, replays WAL, and serves again.\n", s.name, target, p.Primary, p.Reports[p.Primary].Findings.Way)
+	s.planCopies(c, p)
+	s.app.println("The cluster will lack all that was written later, and its logical slots. Today's data is kept until --finish; --revert goes back to it.")
+}

@@ -1,0 +1,246 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// TargetTimeLayout is the form of a time in RestoreOptions.
+const TargetTimeLayout = "2006-01-02 15:04:05.999999-07"
+
+// RestoreOptions describe the restore of a whole cluster.
+type RestoreOptions struct {
+	// Method names a configured one; empty: the first. Args are added to its command.
+	Method string   `json:"method,omitempty"`
+	Args   []string `json:"args,omitempty"`
+	// By is time, name, lsn or xid, and Target is that; empty: the end of the archive.
+	By     string `json:"by,omitempty"`
+	Target string `json:"target,omitempty"`
+	// Timeline is recovery_target_timeline; empty: the method's, or the latest.
+	Timeline string `json:"timeline,omitempty"`
+}
+
+// restoreMethod finds the method: that of a new cluster, else one for replicas that needs no member to copy from.
+func (c Config) restoreMethod(o RestoreOptions) (Method, error) {
+	methods := []Method{c.Bootstrap}
+	for _, m := range c.Copies {
+		if !m.NoParams {
+			m.Args = append(slices.Clone(m.Args), "--role=replica", "--connstring=")
+		}
+		if m.KeepRecoveryConf = true; m.NoLeader || m.NoParams {
+			methods = append(methods, m)
+		}
+	}
+	i := slices.IndexFunc(methods, func(m Method) bool { return m.Command != "" && (o.Method == "" || m.Name == o.Method) })
+	if i < 0 {
+		return Method{}, fmt.Errorf("no %s is configured that restores a backup: set bootstrap.method, or one of create_replica_methods "+
+			"with no_leader or no_params, and reload", strings.TrimSpace("method "+o.Method))
+	}
+	m := methods[i]
+	m.Args = slices.Concat(m.Args, o.Args)
+	words, err := script.Split(m.Command)
+	if err != nil || len(words) == 0 {
+		return m, errors.Join(fmt.Errorf("the command of method %s can't be read", m.Name), err)
+	}
+	typed := slices.ContainsFunc(slices.Concat(words, m.Args), func(w string) bool { return strings.HasPrefix(w, "--type") })
+	if filepath.Base(words[0]) == "pgbackrest" && !typed && (o.By == "time" || o.By == "lsn") {
+		m.Args = append(m.Args, "--type="+o.By, "--target="+o.Target) // by which it chooses a backup that is old enough
+	}
+	if _, err := exec.LookPath(words[0]); err != nil {
+		return m, fmt.Errorf("method %s: %w", m.Name, err)
+	}
+	return m, nil
+}
+
+// CheckRestore looks whether this member can take part. Its server need not run.
+func (m *Manager) CheckRestore(ctx context.Context, o RestoreOptions, restores bool) Findings {
+	cfg := m.config()
+	f := Findings{Bytes: cfg.DataBytes()}
+	for _, tight := range cfg.checkShelves(&f) {
+		f.note("%s if the backup is as large", tight)
+	}
+	if !restores {
+		return f
+	}
+	method, err := cfg.restoreMethod(o)
+	if f.Way = method.Name; err != nil {
+		f.refuse("%v", err)
+	}
+	failing, err := m.askIn(ctx, cfg.database(),
+		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
+	if err == nil && len(failing) > 0 {
+		f.note("archiving fails at %s: what was written since can't be restored", failing[0])
+	}
+	return f
+}
+
+// RestoreBackup makes a primary's data from a backup. What the data directory holds is deleted: the caller has shelved the
+// old data, so it is an earlier call's. What a failure leaves stays, under a marker.
+func (m *Manager) RestoreBackup(ctx context.Context, generation string, o RestoreOptions, g *Gauge) (made Made, err error) {
+	cfg := m.config()
+	if cfg.Bootstrap, err = cfg.restoreMethod(o); err != nil {
+		return made, err
+	}
+	earlier := Config{DataDir: cfg.shelf(generation)}
+	if err := errors.Join(earlier.removeShelf(false), m.endLeftovers(ctx), m.Shelve(ctx, generation)); err != nil {
+		return made, err
+	}
+	if err := errors.Join(earlier.removeShelf(false), m.mark(verbMethod)); err != nil {
+		return made, err
+	}
+	g.follow(func() Headway { return Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: cfg.DataBytes()} })
+	recovery, err := m.fillByMethod(ctx, cfg)
+	if err != nil {
+		return made, err
+	}
+	if err := m.aim(ctx, recovery, o); err != nil {
+		return made, err
+	}
+	if err := cfg.forgetGenerated(); err != nil {
+		return made, err
+	}
+	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
+		return made, err
+	}
+	g.follow(m.replayed(ctx))
+	if err := m.settle(ctx, cfg, recovery); err != nil {
+		return made, fmt.Errorf("recover the backup: %w", err)
+	}
+	if made, err = m.made(ctx, generation); err != nil {
+		return made, err
+	}
+	if made.Result, err = cfg.recoveryEnd(made.Timeline); err != nil {
+		return made, err
+	}
+	return made, m.unmark()
+}
+
+var checkpointTime = regexp.MustCompile(`Time of latest checkpoint: +(.*)`)
+
+// aim puts the operator's target in the place of one that is configured. A backup from after a target's time is refused
+// here: PostgreSQL would stop at its first commit, and call that a success.
+func (m *Manager) aim(ctx context.Context, recovery map[string]string, o RestoreOptions) error {
+	for _, name := range recoveryTargets() {
+		delete(recovery, name)
+	}
+	recovery["recovery_target_timeline"] = orDefault(o.Timeline, orDefault(recovery["recovery_target_timeline"], "latest"))
+	if o.By != "" {
+		recovery["recovery_target_"+o.By] = o.Target
+	}
+	if o.By != "time" {
+		return nil
+	}
+	out, err := m.run(ctx, tool{name: "pg_controldata", args: []string{"-D", m.config().DataDir}, env: []string{"TZ=UTC"}})
+	found := checkpointTime.FindStringSubmatch(out)
+	if found == nil {
+		return errors.Join(errors.New("the backup doesn't tell its time"), err)
+	}
+	taken, err := time.Parse(time.ANSIC, found[1])
+	target, unread := time.Parse(TargetTimeLayout, o.Target)
+	if err = errors.Join(err, unread); err == nil && taken.After(target) {
+		err = fmt.Errorf("the backup is of %s, which is after the target: have the method take an older one (--arg)", taken.Format(TargetTimeLayout))
+	}
+	return err
+}
+
+// replayed tells how much WAL a recovery has gone through, by the title of the process that replays.
+func (m *Manager) replayed(ctx context.Context) func() Headway {
+	title := regexp.MustCompile(`(?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})`)
+	control, _ := m.Control(ctx) // without it there is no figure
+	h := Headway{Step: "replaying WAL"}
+	return func() Headway {
+		for _, pid := range processesIn(m.config().DataDir) {
+			line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have ended
+			if at := title.FindStringSubmatch(string(line)); at != nil && control.WALSegmentSize > 0 {
+				lsn := int64(parseTimelineHex(at[1]))<<32 + int64(parseTimelineHex(at[2]))*int64(control.WALSegmentSize)
+				h.Bytes = max(h.Bytes, lsn-int64(control.CheckpointLSN))
+			}
+		}
+		return h
+	}
+}
+
+// unreached is how PostgreSQL 12, which doesn't fail then, describes a target that it has not found.
+var unreached = regexp.MustCompile(`^(before (transaction 0$|LSN 0/0$|2000-01-01|1999-12-31)|at restore point ""$)`)
+
+// recoveryEnd says where the timeline began, by its history.
+func (c Config) recoveryEnd(tl events.Timeline) (string, error) {
+	b, err := os.ReadFile(c.dataPath("pg_wal/" + historyFile(tl)))
+	fields := strings.SplitN(lastLines(string(b), 1), "\t", 3)
+	switch {
+	case len(fields) < 3:
+		return "", errors.Join(errors.New("the recovery has left no history"), err)
+	case unreached.MatchString(fields[2]):
+		return "", errors.New("recovery ended before configured recovery target was reached")
+	}
+	why := strings.Replace(fields[2], "no recovery target specified", "the end of the archive", 1)
+	return fmt.Sprintf("recovery ended at %s of timeline %s (%s); timeline %d begins there", fields[1], fields[0], why, tl), nil
+}
+
+// EnsureRoles gives the running primary the roles by which members follow it: a backup may have other passwords.
+func (m *Manager) EnsureRoles(ctx context.Context) error {
+	cfg := m.config()
+	return m.asSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
+		if err := ensureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
+			return err
+		}
+		return ensureRewindRole(ctx, conn, cfg)
+	})
+}
+
+// PrepareToLead makes sure that the stopped data is the cluster's, and has it forget whom commits waited for. It is brought
+// to a timeline after beyond: standbys and restores follow the archive's latest, which must not be one that was given up.
+func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error {
+	cfg := m.config()
+	if err := m.endLeftovers(ctx); err != nil {
+		return err
+	}
+	if d := m.observeData(ctx); d.Content != events.DataCluster || d.SystemID != cluster {
+		return classed(ErrBroken, "lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
+	}
+	if beyond != 0 {
+		if err := m.branchBeyond(ctx, cfg, beyond); err != nil {
+			return fmt.Errorf("begin a timeline after %d: %w", beyond, err)
+		}
+	}
+	held, err := m.heldFor(cfg, RoleReplica) // as before a promotion: in strict mode commits wait for a standby to come
+	if err == nil {
+		_, err = m.writeConfig(ctx, RolePrimary, nil, held)
+	}
+	return err
+}
+
+func (m *Manager) branchBeyond(ctx context.Context, cfg Config, beyond events.Timeline) error {
+	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
+		return err
+	}
+	history := func(tl events.Timeline) string { return cfg.dataPath("pg_wal/" + historyFile(tl)) }
+	// PostgreSQL takes the first number that has no history file.
+	for tl := m.knownControl().Timeline() + 1; tl <= beyond; tl++ {
+		if !exists(history(tl)) {
+			if err := WriteDurably(history(tl), nil); err != nil {
+				return err
+			}
+		}
+	}
+	err := m.settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"})
+	for tl := events.Timeline(2); tl <= beyond; tl++ {
+		if info, missing := os.Stat(history(tl)); missing == nil && info.Size() == 0 {
+			err = errors.Join(err, os.Remove(history(tl)))
+		}
+	}
+	return err
+}

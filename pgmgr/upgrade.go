@@ -1,0 +1,295 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
+// How pg_upgrade brings the tables' files to the new data.
+const (
+	TransferClone = "clone"
+	TransferCopy  = "copy"
+	TransferLink  = "link"
+)
+
+// UpgradeOptions describe a major upgrade.
+type UpgradeOptions struct {
+	// BinDir has the new version's programs.
+	BinDir string `json:"bin_dir"`
+	// Transfer may be empty for a check, which chooses.
+	Transfer string `json:"transfer,omitempty"`
+	// Jobs is the number of processes; 0: one for each processor.
+	Jobs int `json:"jobs,omitempty"`
+	// DropSlots allows to lose logical slots.
+	DropSlots bool `json:"drop_slots,omitempty"`
+	// InitDB are those of the check's Findings.
+	InitDB []string `json:"initdb,omitempty"`
+}
+
+// Made is new data that was shut down and has not served.
+type Made struct {
+	System   events.SystemID
+	Timeline events.Timeline
+	Bytes    int64
+	// Result is for the operator; it may be empty.
+	Result string
+}
+
+// DataMajor is the major version of the data directory, 0 if it holds none.
+func (c Config) DataMajor() int { return c.dataVersion() }
+
+// ProgramsMajor is the major version of the programs.
+func (c Config) ProgramsMajor(ctx context.Context) (int, error) {
+	c.RunDir = "/"
+	version, err := (&Manager{cfg: c, log: slog.New(slog.DiscardHandler)}).ServerVersion(ctx)
+	return version / 10000, err
+}
+
+// draft manages the data that an upgrade makes, on the generation's shelf. It has a run directory of its own, with locks
+// that the running server's verbs don't meet, in which pg_upgrade's logs stay.
+func (m *Manager) draft(generation, binDir string) *Manager {
+	cfg := m.config().of(RolePrimary)
+	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.shelf(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
+	return &Manager{cfg: cfg, log: m.log}
+}
+
+func (c Config) draftConf() string { return filepath.Join(c.RunDir, "postgresql.conf") }
+func (c Config) draftHBA() string  { return filepath.Join(c.RunDir, hbaConf) }
+
+// Upgrade makes the next version's data of the stopped primary's, and leaves it on the generation's shelf. Called again it
+// starts over. Until the new data has served, ScrapUpgrade makes the old usable again, also after links were made.
+func (m *Manager) Upgrade(ctx context.Context, generation string, o UpgradeOptions, g *Gauge) (Made, error) {
+	cfg, next := m.config(), m.draft(generation, o.BinDir)
+	g.say("making the new data directory")
+	if _, err := m.beginDraft(ctx, generation, o); err != nil {
+		return Made{}, err
+	}
+	if err := m.shutDownCleanly(ctx); err != nil {
+		return Made{}, err
+	}
+	said, total := &overheard{}, cfg.DataBytes()
+	g.follow(func() Headway {
+		step, _, _ := strings.Cut(strings.TrimSpace(lastLines(said.String(), 1)), "  ")
+		if strings.Contains(step, "user relation files") || strings.HasPrefix(step, "/") {
+			return Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: next.cfg.DataBytes(), Of: total}
+		}
+		return Headway{Step: "pg_upgrade: " + orDefault(strings.Trim(step, "-"), "working")}
+	})
+	if err := m.pgUpgrade(ctx, next, o, tool{log: said}); err != nil {
+		return Made{}, err
+	}
+	if err := cfg.carryFiles(next.cfg); err != nil {
+		return Made{}, fmt.Errorf("take over the configuration: %w", err)
+	}
+	return next.made(ctx, generation)
+}
+
+// made stamps the data and describes it.
+func (m *Manager) made(ctx context.Context, generation string) (Made, error) {
+	cfg := m.config()
+	control, err := m.readControl(ctx)
+	if err == nil {
+		err = WriteDurably(cfg.dataPath(stampName), []byte(generation))
+	}
+	return Made{System: control.SystemID, Timeline: control.Timeline(), Bytes: cfg.DataBytes()}, err
+}
+
+// ScrapUpgrade ends and deletes what Upgrade or CheckUpgrade have left of a generation that has never served.
+func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
+	const op = "remove an unused upgrade"
+	cfg, next := m.config(), m.draft(generation, "")
+	if err := os.MkdirAll(next.cfg.RunDir, 0o700); err != nil {
+		return classed(ErrUnavailable, op, err)
+	}
+	if err := next.endLeftovers(ctx); err != nil {
+		return err
+	}
+	err := next.cfg.removeShelf(true)
+	if err == nil && !exists(cfg.dataPath(liveControl)) && exists(cfg.dataPath(spentControl)) {
+		err = errors.Join(os.Rename(cfg.dataPath(spentControl), cfg.dataPath(liveControl)), syncDir(cfg.dataPath("global")))
+	}
+	return classed(ErrUnavailable, op, err)
+}
+
+// beginDraft makes empty data of the new version, and a configuration that is the old one's as far as nobody outside notices.
+// rejected are the parameters that the new version doesn't take.
+func (m *Manager) beginDraft(ctx context.Context, generation string, o UpgradeOptions) (rejected map[string]string, err error) {
+	cfg, next := m.config(), m.draft(generation, o.BinDir)
+	if err := m.ScrapUpgrade(ctx, generation); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.RemoveAll(next.cfg.RunDir), os.Mkdir(next.cfg.RunDir, 0o700)); err != nil {
+		return nil, err
+	}
+	// pg_upgrade syncs it in the end.
+	args := append([]string{"--pgdata=" + next.cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject", "--no-sync"}, o.InitDB...)
+	for _, out := range cfg.outposts() {
+		if out.prefix == "" {
+			args = append(args, "--waldir="+out.place+shelfEnd(generation))
+		}
+	}
+	if _, err := next.run(ctx, tool{name: "initdb", args: args, commands: true}); err != nil {
+		return nil, err
+	}
+	version, err := next.ServerVersion(ctx)
+	if err != nil {
+		return nil, err
+	}
+	params, _ := next.cfg.serverParameters(version)
+	if rejected, err = next.askPostgres(ctx, next.cfg, params); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(params, func(name, _ string) bool { return rejected[name] != "" })
+	base := orDefault(cfg.CustomConf, cfg.baseConf())
+	if !filepath.IsAbs(base) {
+		base = cfg.confPath(base)
+	}
+	conf := "include " + quoteGUC(base) + "\n" + plainConf(params) + "include_if_exists " + quoteGUC(cfg.dataPath(autoConf)) + "\n" +
+		plainConf(map[string]string{
+			"data_directory": next.cfg.DataDir, "hba_file": next.cfg.draftHBA(), "ident_file": next.cfg.dataPath(identConf),
+			"external_pid_file": filepath.Join(next.cfg.RunDir, "pid"), "archive_mode": "off", gucSyncNames: "", "ssl": "off",
+			"logging_collector": "off", "log_destination": "stderr", "shared_buffers": "128MB", "huge_pages": "off",
+			"lc_messages": "C", "statement_timeout": "0", "default_transaction_read_only": "off",
+		})
+	// pg_upgrade's servers have no socket but one that only this user may open.
+	return rejected, errors.Join(WriteDurably(next.cfg.draftConf(), []byte(conf)), WriteDurably(next.cfg.draftHBA(), []byte("local all all trust\n")))
+}
+
+// shutDownCleanly recovers a primary that was killed, as pg_upgrade's own server is by an interruption.
+func (m *Manager) shutDownCleanly(ctx context.Context) error {
+	const op = "prepare the old data"
+	cfg := m.config()
+	if err := m.mustBeDown(ctx, op); err != nil {
+		return err
+	}
+	control, err := m.Control(ctx)
+	switch {
+	case err != nil:
+		return err
+	case control.WasStandby() || m.isStandbyDir():
+		return classed(ErrRefused, op, errors.New("this member has ceased to be the primary"))
+	case control.Clean() && pidFile(cfg.DataDir) == 0:
+		return nil
+	}
+	if err := m.clearStalePID(); err != nil {
+		return err
+	}
+	_, err = m.run(ctx, tool{name: "postgres", args: []string{"--single", "-D", cfg.DataDir, "--config-file=" + cfg.confFile(), "template1"}, writes: true})
+	return err
+}
+
+// pgUpgrade runs the program, with what t has besides.
+func (m *Manager) pgUpgrade(ctx context.Context, next *Manager, o UpgradeOptions, t tool) error {
+	cfg := m.config()
+	if o.Jobs == 0 {
+		o.Jobs = min(runtime.NumCPU(), 16) // each takes a connection
+	}
+	t.name, t.commands = "pg_upgrade", true
+	t.args = append(t.args, "--old-bindir="+cfg.programsDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
+		"--new-datadir="+next.cfg.DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),
+		"--old-options=-c config_file='"+cfg.confFile()+"' -c hba_file='"+next.cfg.draftHBA()+"'",
+		"--new-options=-c config_file='"+next.cfg.draftConf()+"'")
+	if o.Transfer != TransferCopy {
+		t.args = append(t.args, "--"+o.Transfer)
+	}
+	out, err := next.run(ctx, t)
+	left := next.endLeftovers(context.WithoutCancel(ctx))
+	// It would delete the path at which the new data is going to lie.
+	left = errors.Join(left, os.RemoveAll(filepath.Join(next.cfg.RunDir, "delete_old_cluster.sh")))
+	if err == nil || ctx.Err() != nil || out == "" {
+		return errors.Join(err, left)
+	}
+	return next.cfg.upgradeFailure(out)
+}
+
+var (
+	passedStep  = regexp.MustCompile(`(?s)^.*\sok\n`)
+	namedReport = regexp.MustCompile(`[^\s"]+\.(txt|log)`)
+)
+
+// upgradeFailure is what pg_upgrade said after its last good step, with the end of the file that it names. Its logs are saved
+// from the draft.
+func (c Config) upgradeFailure(out string) error {
+	const logs = "pg_upgrade_output.d"
+	text := strings.ReplaceAll(passedStep.ReplaceAllString(out, ""), "Failure, exiting", "")
+	if os.CopyFS(filepath.Join(c.RunDir, logs), os.DirFS(c.dataPath(logs))) == nil {
+		text = strings.ReplaceAll(text, c.dataPath(logs), filepath.Join(c.RunDir, logs))
+	}
+	if file := namedReport.FindString(text); file != "" {
+		if !filepath.IsAbs(file) {
+			file = filepath.Join(c.RunDir, file)
+		}
+		if b, err := os.ReadFile(file); err == nil {
+			text += " (" + complaint(string(b)) + ")"
+		}
+	}
+	return fmt.Errorf("pg_upgrade: %.2000s", strings.Join(strings.Fields(text), " "))
+}
+
+func (c Config) programsDir() string {
+	return orDefault(c.BinDir, filepath.Dir(realPath(c.programPath("postgres"))))
+}
+
+// serversOwn matches what lies in a data directory and isn't the operator's.
+var serversOwn = regexp.MustCompile(`^(PG_VERSION|base|global|log|pg_[a-z_]+|pg_upgrade_output\.d|postmaster\..*|backup_.*|tablespace_map.*|.*\.signal|current_logfiles|\..*|lost\+found)$`)
+
+// carryFiles copies the operator's files to the new data directory: configuration, certificates and the like.
+func (c Config) carryFiles(to Config) error {
+	return filepath.WalkDir(c.home(), func(path string, e os.DirEntry, err error) error {
+		name, inside := strings.CutPrefix(path, c.home()+"/")
+		switch {
+		case err != nil || !inside:
+			return err
+		case serversOwn.MatchString(name) && e.IsDir():
+			return filepath.SkipDir
+		case serversOwn.MatchString(name):
+			return nil
+		case e.IsDir():
+			return os.MkdirAll(to.dataPath(name), 0o700)
+		case e.Type().IsRegular():
+			return replaceFile(path, to.dataPath(name))
+		case e.Type()&os.ModeSymlink != 0:
+			target, err := os.Readlink(path)
+			return errors.Join(err, os.RemoveAll(to.dataPath(name)), os.Symlink(target, to.dataPath(name)))
+		}
+		return nil
+	})
+}
+
+// Analyze makes the statistics that an upgrade leaves behind, rough ones first.
+func (m *Manager) Analyze(ctx context.Context, g *Gauge) error {
+	const stages = 3
+	cfg := m.config()
+	databases, err := m.askIn(ctx, cfg.database(), openDatabases)
+	if err != nil {
+		return err
+	}
+	here := cfg.local(appVerb)
+	login, err := m.toolLogin(ctx, "analyze", events.Upstream{Host: here.host, Port: here.port}, cfg.Superuser)
+	if err != nil {
+		return err
+	}
+	defer login.forget()
+	args := []string{"--all", "--analyze-in-stages", "--no-password", "--maintenance-db=" + login.conninfo, "--jobs=" + strconv.Itoa(min(runtime.NumCPU(), 4))}
+	if cfg.dataVersion() >= 18 {
+		args = append(args, "--missing-stats-only") // the others came along
+	}
+	said := &overheard{}
+	g.follow(func() Headway {
+		return Headway{Step: fmt.Sprintf("statistics: pass %d of %d", max(1, strings.Count(said.String(), "Generating ")), stages*len(databases))}
+	})
+	env := append(login.env, "PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0")
+	_, err = m.run(ctx, tool{name: "vacuumdb", args: args, env: env, log: said})
+	return err
+}

@@ -1,0 +1,294 @@
+package pgmgr
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Findings are what a member has found before an upgrade or a restore.
+type Findings struct {
+	// Problems forbid it; Notes are what the operator should know.
+	Problems []string `json:"problems,omitempty"`
+	Notes    []string `json:"notes,omitempty"`
+	Bytes    int64    `json:"bytes,omitempty"`
+	// From and To are an upgrade's major versions, BinDir has the programs of the first.
+	From   int    `json:"from,omitempty"`
+	To     int    `json:"to,omitempty"`
+	BinDir string `json:"bin_dir,omitempty"`
+	// Way is an upgrade's transfer, or a restore's method.
+	Way string `json:"way,omitempty"`
+	// InitDB are the options by which new data is like the old.
+	InitDB []string `json:"initdb,omitempty"`
+	// Slots are the physical ones, which the new data won't have.
+	Slots []string `json:"slots,omitempty"`
+}
+
+func (f *Findings) refuse(format string, args ...any) {
+	f.Problems = append(f.Problems, fmt.Sprintf(format, args...))
+}
+
+func (f *Findings) note(format string, args ...any) {
+	f.Notes = append(f.Notes, fmt.Sprintf(format, args...))
+}
+
+const openDatabases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+
+// askIn is a statement's first column in one of the local server's databases.
+func (m *Manager) askIn(ctx context.Context, database, sql string) ([]string, error) {
+	cfg := m.config()
+	s := cfg.local(appVerb)
+	s.database = database
+	conn, err := cfg.connectLocal(ctx, s)
+	if err != nil {
+		return nil, fmt.Errorf("connect to database %s: %w", database, err)
+	}
+	defer hangUp(conn)
+	return column(ctx, conn, sql)
+}
+
+// CheckUpgrade tries the new programs with this member's configuration, beside its running server, and on the primary
+// asks pg_upgrade. What can't be found out is a problem. ScrapUpgrade has to follow.
+func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o UpgradeOptions, primary bool) Findings {
+	cfg := m.config()
+	f := Findings{From: cfg.dataVersion(), BinDir: cfg.programsDir(), Bytes: cfg.DataBytes()}
+	if err := m.checkUpgrade(ctx, generation, o, primary, &f); err != nil {
+		f.refuse("%v", err)
+	}
+	return f
+}
+
+func (m *Manager) checkUpgrade(ctx context.Context, generation string, o UpgradeOptions, primary bool, f *Findings) (err error) {
+	cfg, next := m.config(), m.draft(generation, o.BinDir)
+	for _, name := range []string{"postgres", "initdb", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind", "pg_isready", "pg_upgrade", "vacuumdb"} {
+		if err := unix.Access(next.cfg.tool(name), unix.X_OK); err != nil {
+			return fmt.Errorf("%s: %w: install the new version's server and client on every member", next.cfg.tool(name), err)
+		}
+	}
+	if f.To, err = next.cfg.ProgramsMajor(ctx); err != nil {
+		return err
+	}
+	if f.To <= f.From {
+		return fmt.Errorf("%s has PostgreSQL %d, and the data is of %d: name a newer major version", o.BinDir, f.To, f.From)
+	}
+	if strings.ContainsAny(cfg.confFile()+cfg.RunDir+next.cfg.DataDir+o.BinDir, "'\"`$\\\n") {
+		return fmt.Errorf("pg_upgrade hands the folders' names to a shell, so they can't have quotes, $ or \\")
+	}
+	for _, dir := range tablespacesOf(cfg.DataDir) {
+		if within(realPath(dir), cfg.home()) {
+			f.refuse("the tablespace %s lies in the data directory, and would stay with the old data: move it out", dir)
+		}
+	}
+	tight := cfg.checkShelves(f)
+	if len(f.Problems) > 0 {
+		return nil
+	}
+	if f.InitDB, err = m.likeOptions(ctx, f.To); err != nil {
+		return err
+	}
+	o.InitDB = f.InitDB
+	rejected, err := m.beginDraft(ctx, generation, o)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(rejected)) {
+		f.note("PostgreSQL %d doesn't take the parameter %s as it is set: it will be left out", f.To, name)
+	}
+	if f.Way = o.Transfer; f.Way == "" {
+		f.Way = cfg.bestTransfer(next.cfg)
+	}
+	if !primary || f.Way == TransferCopy {
+		f.Problems = append(f.Problems, tight...)
+	}
+	if err := m.checkDatabases(ctx, next, f); err != nil || !primary {
+		return err
+	}
+	if err := m.checkOutsiders(ctx, o, f); err != nil {
+		return err
+	}
+	o.Transfer = f.Way
+	if err := m.askPgUpgrade(ctx, next, o); err != nil {
+		return err
+	}
+	if err := m.rehearse(ctx, next); err != nil {
+		f.note("THE UPGRADE IS LIKELY TO FAIL, and be taken back: a trial of the schema on PostgreSQL %d has failed: %v", f.To, err)
+	}
+	return nil
+}
+
+// likeOptions are initdb's for data that pg_upgrade takes as the running server's successor.
+func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) {
+	cfg := m.config()
+	rows, err := m.askIn(ctx, cfg.database(), `SELECT pg_catalog.to_json(d) FROM
+		(SELECT *, pg_catalog.pg_encoding_to_char(encoding) AS charset FROM pg_catalog.pg_database WHERE datname = 'template0') d`)
+	if err != nil {
+		return nil, err
+	}
+	var t struct{ Charset, DatCollate, DatCtype, DatLocProvider, DatICULocale, DatLocale string } // as far as the version has them
+	if err := json.Unmarshal([]byte(strings.Join(rows, "")), &t); err != nil {
+		return nil, fmt.Errorf("read the locale of template0: %w", err)
+	}
+	control, err := m.Control(ctx)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"--encoding=" + t.Charset, "--lc-collate=" + t.DatCollate, "--lc-ctype=" + t.DatCtype, "--wal-segsize=" + strconv.Itoa(control.WALSegmentSize>>20)}
+	if provider := map[string]string{"i": "icu", "b": "builtin"}[t.DatLocProvider]; provider != "" {
+		args = append(args, "--locale-provider="+provider, "--"+provider+"-locale="+t.DatICULocale+t.DatLocale)
+	}
+	if control.ChecksumVersion > 0 {
+		args = append(args, "--data-checksums")
+	} else if major >= 18 {
+		args = append(args, "--no-data-checksums")
+	}
+	if info, err := os.Stat(cfg.DataDir); err == nil && info.Mode()&0o040 != 0 {
+		args = append(args, "--allow-group-access")
+	}
+	return args, nil
+}
+
+// bestTransfer is the fastest that leaves the old data as it is. Tablespaces may lie on other file systems.
+func (c Config) bestTransfer(draft Config) string {
+	from, err := os.Open(c.dataPath("PG_VERSION"))
+	if err != nil {
+		return TransferCopy
+	}
+	defer func() { _ = from.Close() }()
+	to, err := os.Create(draft.dataPath("clone.tmp"))
+	if err != nil {
+		return TransferCopy
+	}
+	defer func() { _ = to.Close() }()
+	if len(tablespacesOf(c.DataDir)) > 0 || unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) != nil {
+		return TransferCopy
+	}
+	return TransferClone
+}
+
+// checkDatabases starts the draft, and compares the extensions that it offers with those in use.
+func (m *Manager) checkDatabases(ctx context.Context, next *Manager, f *Findings) error {
+	offered, err := next.run(ctx, tool{
+		name: "postgres", args: []string{"--single", "-D", next.cfg.DataDir, "--config-file=" + next.cfg.draftConf(), "template1"}, commands: true,
+		stdin: strings.NewReader("SELECT string_agg('<' || name || ' ' || default_version || '>', '') FROM pg_available_extensions\n"),
+	})
+	if err != nil {
+		return fmt.Errorf("PostgreSQL %d doesn't start with this member's configuration: %w", f.To, err)
+	}
+	databases, err := m.askIn(ctx, m.config().database(), openDatabases)
+	if err != nil {
+		return err
+	}
+	older := map[string]bool{}
+	for _, database := range databases {
+		used, err := m.askIn(ctx, database, "SELECT extname || ' ' || extversion FROM pg_catalog.pg_extension ORDER BY 1")
+		if err != nil {
+			return err
+		}
+		for _, extension := range used {
+			if name, _, _ := strings.Cut(extension, " "); !strings.Contains(offered, "<"+name+" ") {
+				f.refuse("database %s has the extension %s, which PostgreSQL %d lacks here: install it, or drop it", database, name, f.To)
+			} else if !strings.Contains(offered, "<"+extension+">") {
+				older[name] = true
+			}
+		}
+	}
+	if len(older) > 0 {
+		f.note("ALTER EXTENSION ... UPDATE is left to you for: %s", strings.Join(slices.Sorted(maps.Keys(older)), ", "))
+	}
+	return nil
+}
+
+// checkOutsiders looks at what others rely on: slots, subscriptions and the archive.
+func (m *Manager) checkOutsiders(ctx context.Context, o UpgradeOptions, f *Findings) error {
+	var logical, subscriptions, archives []string
+	for sql, into := range map[string]*[]string{
+		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1":  &logical,
+		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1": &f.Slots,
+		"SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1":                                                       &subscriptions,
+		"SELECT 1 WHERE pg_catalog.current_setting('archive_mode') <> 'off'":                                              &archives,
+	} {
+		var err error
+		if *into, err = m.askIn(ctx, m.config().database(), sql); err != nil {
+			return err
+		}
+	}
+	const carries = 17 // the first version whose logical replication pg_upgrade takes along
+	switch names := strings.Join(logical, ", "); {
+	case names == "":
+	case f.From >= carries:
+		f.note("logical slots are taken along if their readers have read everything at the stop, else the upgrade is taken back: %s", names)
+	case o.DropSlots:
+		f.note("logical slots are lost, with what their readers have not read: %s", names)
+	default:
+		f.refuse("pg_upgrade can't take logical slots of PostgreSQL %d along (%s): let their readers catch up, and give --drop-slots", f.From, names)
+	}
+	if len(subscriptions) > 0 && f.From < carries {
+		f.note("subscriptions will be disabled, and have to be refreshed: %s", strings.Join(subscriptions, ", "))
+	}
+	if len(archives) > 0 {
+		f.note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; restore_command is left out until --finish")
+	}
+	return nil
+}
+
+// askPgUpgrade has pg_upgrade check the running server, which it reaches through its socket alone.
+func (m *Manager) askPgUpgrade(ctx context.Context, next *Manager, o UpgradeOptions) error {
+	cfg := m.config()
+	at := listensAt(cfg.DataDir)
+	login, err := m.toolLogin(ctx, "pg_upgrade", events.Upstream{Host: "*", Port: at.port}, cfg.Superuser)
+	if err != nil {
+		return err
+	}
+	defer login.forget()
+	args := []string{"--check", "--old-port=" + strconv.Itoa(at.port), "--new-port=" + strconv.Itoa(at.port%65535+1)}
+	err = m.pgUpgrade(ctx, next, o, tool{args: args, env: login.env})
+	if err != nil && (at.socketDir == "" || strings.Contains(err.Error(), "pg_hba.conf entry")) {
+		return fmt.Errorf("%w: the check needs a Unix socket, and a `local` line in pg_hba that lets %s into all databases", err, cfg.Superuser.Username)
+	}
+	return err
+}
+
+// rehearse loads the schema into the draft, which pg_upgrade does only with the cluster down: a view on a column that the new
+// catalog lacks passes its check. This dump isn't quite pg_upgrade's, so what fails here forbids nothing.
+func (m *Manager) rehearse(ctx context.Context, next *Manager) error {
+	cfg := m.config()
+	here, dump := cfg.local(appVerb), filepath.Join(next.cfg.RunDir, "schema.sql")
+	login, err := m.toolLogin(ctx, "pg_upgrade", events.Upstream{Host: here.host, Port: here.port}, cfg.Superuser)
+	if err != nil {
+		return err
+	}
+	defer login.forget()
+	defer func() { _ = os.Remove(dump) }() // the next draft removes it too
+	port := strconv.Itoa(here.port%65535 + 1)
+	server := fmt.Sprintf("-c config_file='%s' -c listen_addresses= -p %s -k '%s' -c unix_socket_permissions=0700 -F", next.cfg.draftConf(), port, cfg.RunDir)
+	var said strings.Builder
+	for _, t := range []tool{
+		{name: "pg_dumpall", env: login.env, args: []string{
+			"--schema-only", "--no-tablespaces", "--no-subscriptions", "--no-role-passwords", "--lock-wait-timeout=10000", "-w", "-d", login.conninfo, "-f", dump,
+		}},
+		{name: "pg_ctl", commands: true, args: []string{"start", "-D", next.cfg.DataDir, "-l", next.cfg.logFile(), "-o", server}},
+		{name: "psql", log: &said, args: []string{"-Xqw", "-h", cfg.RunDir, "-p", port, "-U", cfg.Superuser.Username, "-d", "postgres", "-o", os.DevNull, "-f", dump}},
+		{name: "pg_ctl", args: []string{"stop", "-D", next.cfg.DataDir}},
+	} {
+		if _, err := next.run(ctx, t); err != nil {
+			return err
+		}
+	}
+	for line := range strings.Lines(said.String()) {
+		if _, text, found := strings.Cut(line, "ERROR:"); found && !strings.Contains(text, "already exists") { // as the superuser does
+			return errors.New(strings.TrimSpace(text))
+		}
+	}
+	return nil
+}
