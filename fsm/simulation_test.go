@@ -67,7 +67,7 @@ func (w *world) heals() bool {
 
 var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds (make sim)")
 
-// chosenSeeds are that many, or as many as the flag says.
+// chosenSeeds are that many, or as many as the flag says, and the rare ones: worlds with what few others have.
 func chosenSeeds(seeds int, rare ...int) []int {
 	if *seedsAsked > 0 {
 		seeds = *seedsAsked
@@ -76,7 +76,7 @@ func chosenSeeds(seeds int, rare ...int) []int {
 	for i := range out {
 		out[i] = i
 	}
-	for _, seed := range rare { // worlds with what few others have
+	for _, seed := range rare {
 		if seed >= seeds {
 			out = append(out, seed)
 		}
