@@ -133,6 +133,8 @@ func (s *State) claimed() bool {
 func (s *State) unsure() (bool, string) {
 	l := s.leader()
 	switch {
+	case s.askingAnew():
+		return true, "maintenance mode has just ended, and a call to the store has failed; it is asked anew who leads"
 	case l.Name != s.Self || s.holds():
 		return false, "the leader key doesn't name us, or is ours"
 	case s.adoptable():
@@ -161,7 +163,7 @@ func (s *State) adoptable() bool {
 
 // lookAgain reads the store if only that can end being unsure.
 func (e *effects) lookAgain() {
-	if e.Store.View.Revision < e.Store.Floor {
+	if e.Store.View.Revision < e.Store.Floor || e.askingAnew() && e.Now >= e.Store.RetryAt {
 		e.refresh()
 	}
 }

@@ -77,6 +77,21 @@ func resumedRule() rule {
 	}
 }
 
+// askingAnew: the primary that maintenance mode has left isn't stopped for a failed call yet. Whatever was under
+// way while its agent hung has timed out, however well the store is.
+func (s *State) askingAnew() bool {
+	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.unlocked()
+	return failed && s.Now < s.anewEnd() && s.primaryUp() && !s.Keeper.Armed && !s.holds() && !s.otherLeads()
+}
+
+// anewEnd gives the store the time of one call, and less than the others wait before they race (resumedEnd).
+func (s *State) anewEnd() events.Instant {
+	if s.Phase != Joining || s.Store.ResumedAt == 0 {
+		return 0
+	}
+	return s.Store.ResumedAt.Add(min(s.Settings.RetryTimeout, s.Settings.TTL/2))
+}
+
 // restful phases are those in which maintenance mode keeps the agent from ending over
 // another cluster's data. The others are in the middle of something.
 func restful(p Phase) bool {

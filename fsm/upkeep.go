@@ -280,6 +280,7 @@ func (s *State) deadlines() []SetTimer {
 		{"stop", s.Demote.RetryAt},
 		{"leave", s.leaveAt()},
 		{"resume", s.resumedEnd()},
+		{"anew", s.anewEnd()},
 		{"disarm", s.Keeper.DisarmAfter},
 		{"unfit", s.Unfit.Until},
 		{"sync", s.Sync.Again},
