@@ -26,6 +26,8 @@ type observer struct {
 	// up is the latest server that was seen answering; unseen before the first look, when it may
 	// have answered for long.
 	up int
+	// doubted: the look before was not told, see overslept.
+	doubted bool
 }
 
 const unseen = -1
@@ -64,15 +66,29 @@ func (o *observer) run(ctx context.Context) {
 	}
 }
 
+// observeWithin bounds a look.
+const observeWithin = 5 * time.Second
+
+// overslept reports whether a look is made again instead of told: it found no answer, and ended long after its time
+// was over, so it was the agent that stood still. Never twice in a row, for a disk that hangs looks the same.
+func (o *observer) overslept(st events.PostgresState, took time.Duration) bool {
+	o.doubted = !o.doubted && o.last.Ready && st.Running && !st.Ready && took > observeWithin+time.Second
+	return o.doubted
+}
+
 func (o *observer) look(ctx context.Context) {
 	began := mono.Now()
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, observeWithin)
 	defer cancel()
 	st, err := o.pg.Observe(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
 			o.log.Debug("PostgreSQL could not be observed", "err", err)
 		}
+		return
+	}
+	if o.overslept(st, mono.Now().Sub(began)) {
+		o.kick()
 		return
 	}
 	if st.Running {

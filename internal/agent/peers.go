@@ -63,7 +63,7 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 		p.Why = "its PostgreSQL does not answer (" + st.State + ")"
 		p.Position, p.Timeline = st.Regent.DownAt, max(st.Timeline, st.Regent.Timeline)
 		p.AtLeast, p.Yields = !st.Regent.Exact, st.Regent.Yields
-		return p
+		return a.askPostgres(ctx, addr, p)
 	}
 	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
 	p.Position = max(st.XLog.Received, st.XLog.Replayed)
@@ -87,8 +87,8 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr, into *peerStatu
 	return a.get(ctx, addr.APIURL, into)
 }
 
-// askPostgres asks the server of a member whose agent is silent, where that matters: a
-// primary that runs without its agent is better than two.
+// askPostgres asks the server of a member whose agent is silent, or got no answer from it in time, where that
+// matters: a primary that runs without its agent is better than two.
 func (a *Agent) askPostgres(ctx context.Context, addr fsm.PeerAddr, p events.Peer) events.Peer {
 	if addr.Postgres == nil || a.opt.Postgres == nil {
 		return p
@@ -99,6 +99,7 @@ func (a *Agent) askPostgres(ctx context.Context, addr fsm.PeerAddr, p events.Pee
 		return p
 	}
 	p.Reachable, p.Primary, p.Position, p.Timeline, p.State = true, true, at, timeline, "running"
+	p.AtLeast = false
 	return p
 }
 
