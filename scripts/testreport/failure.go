@@ -3,7 +3,10 @@ package main
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/internal/turns"
 )
 
 // Bounds of what is printed of a failed test, where it failed and again at the end.
@@ -12,10 +15,8 @@ const (
 	maxOutputWidth = 500
 	maxReasons     = 24
 	maxReasonWidth = 300
-	// chatty is how often a place in a test may speak before it counts as a log.
+	// chatty is how often a kind of message may come before it counts as a log.
 	chatty = 3
-	// toldAlready marks such a place.
-	toldAlready = -1
 	// maxFollowing is how many further lines a message may have before it counts as a dump, of
 	// which the first line says enough.
 	maxFollowing = 3
@@ -48,26 +49,34 @@ var (
 	said = regexp.MustCompile(`^ +([\w.\-]+\.go:\d+): (.*)$`)
 	// died is how the runtime and the testing package announce the end of a whole process.
 	died = regexp.MustCompile(`^(panic: |fatal error: |FAIL\t.*\[|WARNING: DATA RACE|pgtest: |\S+\.go:\d+:\d+: )`)
+	// opening is the first word of a message.
+	opening = regexp.MustCompile(`\pL+`)
 	// framed are the lines of the testing package itself.
 	framed = regexp.MustCompile(`^\s*(=== |--- )`)
 )
 
+// kind tells messages apart. Their place alone doesn't: what helpers log and what they complain about is all
+// told at the line of the test that called them.
+func (m message) kind() string { return m.place + " " + opening.FindString(m.text) }
+
 // reasonsOf finds in a test's output the sentences that say why it failed. go test doesn't tell
-// what was logged from what was complained about, so a place that speaks again and again is
-// taken for a log, of which the first message is kept, as is the first line of a message with many.
+// what was logged from what was complained about, so messages of a kind that comes again and again are
+// taken for a log. Of that the first is kept, and the last, which may have ended the test; of a message with
+// many lines the first.
 func reasonsOf(output []string) []string {
-	messages, deaths := messagesOf(lines(output))
-	spoke := map[string]int{}
+	messages, out := messagesOf(lines(output))
+	messages = slices.DeleteFunc(messages, func(m message) bool { return strings.HasSuffix(m.text, turns.Waits) })
+	all, seen := map[string]int{}, map[string]int{}
 	for _, m := range messages {
-		spoke[m.place]++
+		all[m.kind()]++
 	}
-	out := deaths
 	for _, m := range messages {
-		if n := spoke[m.place]; n > chatty && len(spoke) > 1 {
-			out = append(out, fmt.Sprintf("%s: %s (and %d more here)", m.place, narrow(m.text, maxReasonWidth/2), n-1))
-			spoke[m.place] = toldAlready
-			continue
-		} else if n == toldAlready {
+		kind := m.kind()
+		seen[kind]++
+		if n := all[kind]; n > chatty && len(all) > 1 && seen[kind] < n {
+			if seen[kind] == 1 {
+				out = append(out, fmt.Sprintf("%s: %s (and %d more here)", m.place, narrow(m.text, maxReasonWidth/2), n-1))
+			}
 			continue
 		}
 		out = append(out, m.place+": "+m.text)

@@ -49,6 +49,7 @@ func TestTheEndOfALongReportSaysWhyAndNothingElse(t *testing.T) {
 	}
 	want := "--- m/big TestBig\n" +
 		"    log_test.go:12: time=now level=INFO msg=\"chatter 0\" (and 999 more here)\n" +
+		"    log_test.go:12: time=now level=INFO msg=\"chatter 999\"\n" +
 		"    big_test.go:40: start: want running, got stopped\n" +
 		"        and another line\n" +
 		"    big_test.go:77: the server's log:\n" +
@@ -85,6 +86,10 @@ func TestReasonsAreFoundWhateverEndedTheTest(t *testing.T) {
 		{"a sub-test", []string{"    --- FAIL: TestA/b (0.00s)", "        a_test.go:5: no"}, []string{"a_test.go:5: no"}},
 		{"only a log", []string{"    a_test.go:5: 1", "    a_test.go:5: 2", "    a_test.go:5: 3", "    a_test.go:5: 4"},
 			[]string{"a_test.go:5: 1", "a_test.go:5: 2", "a_test.go:5: 3", "a_test.go:5: 4"}},
+		{"a helper that logs and complains", []string{
+			"    a_test.go:5: kept 1", "    a_test.go:5: kept 2", "    a_test.go:5: broken 3: two primaries", "    a_test.go:5: kept 4", "    a_test.go:5: kept 5",
+			"    a_test.go:7: the rest has its turn another day",
+		}, []string{"a_test.go:5: kept 1 (and 3 more here)", "a_test.go:5: broken 3: two primaries", "a_test.go:5: kept 5"}},
 		{"nothing", []string{"=== RUN   TestA", "--- FAIL: TestA (0.00s)"}, nil},
 	}
 	for _, c := range cases {
