@@ -34,7 +34,7 @@ func operatorVerbs() []Verb {
 		{Kinds: []Kind{Expect}, Form: "switchover from NODE to NODE is refused", Doc: "`regent switchover` ends with an error, and with a sentence.",
 			holds: func(ctx context.Context, r *run, a []string) error {
 				err := r.switchover(ctx, a[0], a[1])
-				if refused, ok := errors.AsType[*refusal](err); ok && strings.TrimSpace(refused.said) != "" {
+				if refused, ok := errors.AsType[*refusal](err); ok && strings.TrimSpace(refused.said) != "" && !failedWith(err, "result unknown") {
 					return nil
 				}
 				return fmt.Errorf("it wasn't refused: %w", errors.Join(errors.New("the command's end"), err))
@@ -51,10 +51,10 @@ func operatorVerbs() []Verb {
 			}},
 		{Kinds: on, Form: "reinit NODE", Doc: "`regent reinit` of that member, without waiting for the copy.",
 			do: func(ctx context.Context, r *run, a []string) error {
-				return r.at(a[0], func(n *sandbox.Node) error { return r.regent(ctx, "reinit", "--force", scope, n.Name()) })
+				return r.at(a[0], func(n *sandbox.Node) error { return r.reinit(ctx, n) })
 			}},
 		{Kinds: on, Form: "pause the cluster", Doc: "`regent pause --wait`: maintenance mode, and all members know.",
-			do: func(ctx context.Context, r *run, _ []string) error { return r.regent(ctx, "pause", "--wait", scope) }},
+			do: func(ctx context.Context, r *run, _ []string) error { return r.pause(ctx) }},
 		{Kinds: on, Form: "resume the cluster", Doc: "`regent resume`; with `--wait` only where all members live, so it doesn't wait.",
 			do: func(ctx context.Context, r *run, _ []string) error { return r.regent(ctx, "resume", scope) }},
 		{Kinds: on, Form: "set NAME=VALUE", Doc: "`regent edit-config`: one dynamic setting.",
@@ -73,6 +73,36 @@ type refusal struct {
 
 func (e *refusal) Error() string {
 	return fmt.Sprintf("regent %s: %v: %s", e.command, e.cause, strings.TrimSpace(e.said))
+}
+
+// failedWith reports whether a command has ended with an error, and said these words.
+func failedWith(err error, words string) bool {
+	refused, ok := errors.AsType[*refusal](err)
+	return ok && strings.Contains(refused.said, words)
+}
+
+// pause gives the members the last word: the command waits for loop_wait and a second, in which a busy machine may stand still.
+func (r *run) pause(ctx context.Context) error {
+	if err := r.regent(ctx, "pause", "--wait", scope); !failedWith(err, "didn't recognized") {
+		return err
+	}
+	for _, n := range r.lab.cluster.Nodes() {
+		if _, running := n.AgentPID(); running && !r.isFrozen(n) {
+			if err := n.AwaitPause(ctx, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// reinit does without the member's answer where a trap may have struck first; the script asks whether it has.
+func (r *run) reinit(ctx context.Context, n *sandbox.Node) error {
+	err := r.regent(ctx, "reinit", "--force", scope, n.Name())
+	if len(r.traps) > 0 && failedWith(err, "status code=0,") {
+		return nil
+	}
+	return err
 }
 
 func (r *run) switchover(ctx context.Context, from, to string) error {
