@@ -27,6 +27,7 @@ var tours = []string{
 	"install stores#install-etcd stores#move-a-running-cluster-to-another-store",
 	"stores#two-machines-and-a-witness",
 	"install synchronous slots",
+	"install standby-cluster",
 }
 
 // long are the other tests that take as long as a tour.
