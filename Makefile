@@ -72,7 +72,7 @@ test: ## all that CI runs: setup, lint, architecture, unit, race and live tests 
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all
-test-all: ## the same, with every row of the failure table and everything that is done in clusters shared with Patroni
+test-all: ## the same, with everything that else has its turn by day
 	@P=$(P) REGENT_TEST_ALL=yes scripts/test.sh $(ARGS)
 
 .PHONY: unit
@@ -191,7 +191,7 @@ versions: setup build ## an operator's story on every PostgreSQL from 12 on that
 .PHONY: conformance
 conformance: ## the store's contract on every backend, as a table (REGENT_CONFORMANCE_STORM=60s: longer faults)
 	@dir=$$(mktemp -d); mkdir -m 1777 "$$dir/conformance"; chmod 755 "$$dir"; trap 'rm -rf "$$dir"' EXIT; code=0; \
-	REGENT_CONFORMANCE="$$dir/conformance" go test -count=1 -p 1 -run '^Test(Conformance|Logins$$|Tokens$$|TLS$$|EtcdOverTLS$$)' \
+	REGENT_TEST_ALL=yes REGENT_CONFORMANCE="$$dir/conformance" go test -count=1 -p 1 -run '^Test(Conformance|Logins$$|Tokens$$|TLS$$|EtcdOverTLS$$)' \
 		./dcs/... ./internal/stores || code=1; \
 	scripts/tables.sh "$$dir" && exit "$$code"
 

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -40,6 +41,9 @@ func shortKinds() []string {
 func TestShortSoakKeepsAllPromises(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
+	}
+	if !turns.Mine(t, t.Name(), 1, 2) {
+		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

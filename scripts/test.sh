@@ -145,12 +145,17 @@ section_unit() { tests hide -short -timeout 5m ./...; }
 # What runs beside what in these shows only in their long tests, which all run under the detector
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/agent)
+# In these it shows only with real clusters, which -short leaves out: to build them for the detector would find nothing. The
+# section live runs all their tests.
+readonly DRIVERS=(./chaos/walk ./cmd/regent-chaos ./internal/ctl/livetest ./internal/demo ./internal/interop ./internal/manual ./internal/sandbox/hosts ./internal/web/livetest)
+# With everything in one day, the manual's tours and the failure table take a quarter of an hour each, and others more.
+if [[ -n "${REGENT_TEST_ALL:-}" ]]; then readonly PATIENCE=90m; else readonly PATIENCE=20m; fi
 # skips says what a skipped test is.
 skips() { if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi; }
 
 section_race() {
 	local -a packages
-	mapfile -t packages < <(concurrent | grep -vxF "$(printf '%s\n' "${RACED[@]}")")
+	mapfile -t packages < <(concurrent | grep -vxF "$(printf '%s\n' "${RACED[@]}" "${DRIVERS[@]}")")
 	build_report # before two want it at the same time
 	export CGO_ENABLED=1
 	# The long tests wait most of the time; meanwhile the others are built.
@@ -162,13 +167,13 @@ section_race() {
 }
 # Those that take longest begin first, so that none is left alone at the end. Beside the failure table, whose judge needs a
 # processor, come those that wait most.
-readonly LONG=(./internal/interop ./chaos/live ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/stores ./internal/sandbox/hosts ./internal/manual ./chaos/walk ./internal/ctl/livetest ./pgmgr ./chaos ./internal/clients ./internal/demo ./fsm)
+readonly LONG=(./internal/interop ./chaos/live ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/stores ./internal/ctl/livetest ./internal/manual ./pgmgr ./internal/sandbox/hosts ./chaos/walk ./internal/web/livetest ./chaos ./internal/clients ./internal/demo ./fsm)
 section_live() {
 	local -a packages
 	mapfile -t packages < <(go list "${LONG[@]}"; go list ./... | grep -vxF "$(go list "${RACED[@]}" "${LONG[@]}")")
 	local code=0
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
-		tests "$(skips)" -count=1 -p "$LIVE" -timeout 20m -skip '^TestEveryVersion$' "${packages[@]}" || code=1
+		tests "$(skips)" -count=1 -p "$LIVE" -timeout "$PATIENCE" -skip '^TestEveryVersion$' "${packages[@]}" || code=1
 	scripts/tables.sh "$TABLES" && return "$code"
 }
 

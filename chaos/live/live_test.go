@@ -1,9 +1,13 @@
 package live
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,14 +50,14 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestTheFailureTable replays every third row on one store, and touches every store; which row on which store is the
+// TestTheFailureTable replays every fourth row on one store, and touches every store; which row on which store is the
 // day's turn. A row that couldn't run fails like a broken one.
 func TestTheFailureTable(t *testing.T) {
 	for next := range Turns {
 		if next == 0 || turns.All() {
 			replayTurn(t, turns.Today()+next)
 		} else {
-			t.Logf("a third of the rows %s", turns.Waits)
+			t.Logf("a quarter of the rows %s", turns.Waits)
 		}
 	}
 }
@@ -72,7 +76,7 @@ func TestTheMatrixOfModes(t *testing.T) {
 func replayTurn(t *testing.T, turn int) {
 	t.Helper()
 	o := testOptions(t)
-	o.Rotate, o.Rotation, o.Budget = true, turn, 10*time.Minute // four or five, on a machine that isn't slow
+	o.Rotate, o.Rotation, o.Budget = true, turn, 10*time.Minute // three or four, on a machine that isn't slow
 	t.Logf("again by hand: regent-chaos live --ci --rotation %d", o.Rotation)
 	replayAll(t, o, len(o.plan(scripts(t))))
 }
@@ -84,28 +88,43 @@ func replayAll(t *testing.T, o Options, want int) {
 		t.Error(err)
 	}
 	for _, r := range report.Failed() {
-		t.Errorf("%s on %s, %s: %s", r.Script, r.Store, r.Outcome, strings.Join(r.Why, "; "))
-		tails(t, r)
+		t.Run(r.Script+"-on-"+string(r.Store), func(t *testing.T) { // so that every list of failed tests names the row
+			tails(t, r)
+			t.Errorf("%s: %s", r.Outcome, strings.Join(r.Why, "; "))
+		})
 	}
 	if len(report.Results) != want {
 		t.Errorf("%d results of %d rows", len(report.Results), want)
 	}
 }
 
-// tails logs the ends of the logs that a broken row left, which go with the test's folder.
+const logTimeWidth = len("2006-01-02 15:04:05,000 ")
+
+var logTime = regexp.MustCompile(`^[\d-]{10} [\d:,]{12} `)
+
+// tails logs the ends of the logs that a broken row left, which go with the test's folder: as one story, by time, so that
+// its end shows all members.
 func tails(t *testing.T, r Result) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(r.Folder, "c", "*", "agent.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	var story []string
 	for _, file := range logs {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Error(err)
 		}
-		t.Logf("end of %s:\n%s", file, text[max(0, len(text)-6000):])
+		when := ""
+		for line := range strings.Lines(string(text)) {
+			stamp := logTime.FindString(line)
+			when = cmp.Or(stamp, when)
+			story = append(story, fmt.Sprintf("%-*s%s %s", logTimeWidth, when, filepath.Base(filepath.Dir(file)), line[len(stamp):]))
+		}
 	}
+	slices.SortStableFunc(story, func(a, b string) int { return cmp.Compare(a[:logTimeWidth], b[:logTimeWidth]) })
+	t.Logf("the end of the agents' logs:\n%s", strings.Join(story[max(0, len(story)-120):], ""))
 }
 
 func scripts(t *testing.T) []*Script {
@@ -182,6 +201,9 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 // TestAWrongVerdictIsCaught replays the row with two primaries without the lines that allow
 // them: its verdict must be that two promises are broken.
 func TestAWrongVerdictIsCaught(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 1, 2) {
+		return
+	}
 	o := testOptions(t)
 	text, err := files.ReadFile("scenarios/08-fencing-off.txt")
 	if err != nil {

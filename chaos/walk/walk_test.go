@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
+	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -59,7 +60,10 @@ func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 }
 
 func TestOrdinaryStepsLoseNothingThatAMemberHas(t *testing.T) {
-	for _, store := range []sandbox.StoreKind{sandbox.RaftStore, sandbox.Etcd3Store} {
+	for i, store := range []sandbox.StoreKind{sandbox.RaftStore, sandbox.Etcd3Store} {
+		if !turns.Mine(t, "the walk on "+string(store), i, 2) {
+			continue
+		}
 		t.Run(string(store), func(t *testing.T) {
 			o := testOptions(t, store)
 			report, err := Run(t.Context(), o, selected(t, store))

@@ -43,7 +43,8 @@ const (
 	r = sandbox.Regent
 )
 
-// stories: who lives on what. All of them are `make interop`; go test plays one a day.
+// stories: who lives on what. All of them are `make interop`; go test plays one every other day, and on the days
+// between a migration and a story in synchronous mode.
 var stories = []struct {
 	store   string
 	members []sandbox.Program
@@ -61,7 +62,7 @@ var stories = []struct {
 func TestMixedCluster(t *testing.T) {
 	for i, s := range stories {
 		layout := lettersOf(s.members)
-		if !full() && !turns.Mine(t, s.store+" "+layout, i, len(stories)) {
+		if !full() && !turns.Mine(t, s.store+" "+layout, 2*i, 2*len(stories)) {
 			continue
 		}
 		t.Run(s.store+"-"+layout, func(t *testing.T) {

@@ -18,7 +18,7 @@ func TestFailsafeModeInMixedClusters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
+	if !full() && !turns.Mine(t, t.Name(), 2, 4) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)

@@ -30,7 +30,7 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
+	if !full() && !turns.Mine(t, t.Name(), 1, 4) {
 		return
 	}
 	m := newMigration(t, "etcd")

@@ -30,7 +30,7 @@ type migration struct {
 // a day; `make interop` plays both.
 func TestMigration(t *testing.T) {
 	for i, store := range []string{"etcd3", "consul"} {
-		if !full() && !turns.Mine(t, "migration on "+store, i, 2) {
+		if !full() && !turns.Mine(t, "migration on "+store, 2*i+1, 4) {
 			continue
 		}
 		t.Run(store, func(t *testing.T) {
@@ -288,7 +288,7 @@ func TestExchangedProgramsGuardWhatTheyFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
+	if !full() && !turns.Mine(t, t.Name(), 3, 4) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)

@@ -6,13 +6,18 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/turns"
 )
 
 // A cluster of the former release becomes one of this release, and one of the former again, member by
 // member, under a writer. On the way each release leads members of the other. No acknowledged row is lost,
 // and there are never two primaries.
 func TestNeighbouringReleasesShareACluster(t *testing.T) {
-	for _, store := range []string{"raft", "etcd3", "consul"} {
+	t.Parallel()
+	for i, store := range []string{"raft", "etcd3", "consul"} {
+		if !full() && !turns.Mine(t, "neighbouring releases on "+store, i, 3) {
+			continue
+		}
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			if testing.Short() {

@@ -23,6 +23,9 @@ import (
 // rewound, or hand over. Transactions are open, and the catalog is changed and vacuumed, all the while.
 func TestAConsumerMissesNoChange(t *testing.T) {
 	t.Parallel()
+	if !full() && !turns.Mine(t, t.Name(), 0, 2) {
+		return
+	}
 	failovers := 2
 	if turns.All() {
 		failovers = 20

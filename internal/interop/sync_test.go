@@ -21,7 +21,7 @@ type syncStory struct{ *story }
 // In synchronous mode each program understands what the other has written into /sync: who leads
 // makes the other one its synchronous standby, planned changes go to that one by either command,
 // and when the primary's host is killed under a writer that one and nobody else takes over. No
-// row that was acknowledged is lost. `make interop` plays all of them, go test one a day, in short.
+// row that was acknowledged is lost. `make interop` plays all of them, go test one every other day, in short.
 func TestSynchronousModeInMixedClusters(t *testing.T) {
 	layouts := []struct {
 		store   string
@@ -34,7 +34,7 @@ func TestSynchronousModeInMixedClusters(t *testing.T) {
 	}
 	for i, s := range layouts {
 		layout := lettersOf(s.members) + " sync"
-		if !full() && !turns.Mine(t, s.store+" "+layout, i, len(layouts)) {
+		if !full() && !turns.Mine(t, s.store+" "+layout, 2*i+1, 2*len(layouts)) {
 			continue
 		}
 		t.Run(s.store+"-"+strings.ReplaceAll(layout, " ", "-"), func(t *testing.T) {

@@ -22,7 +22,7 @@ func TestPatronisFloorsBindWhileOneIsThere(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
+	if !full() && !turns.Mine(t, t.Name(), 0, 4) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)

@@ -74,7 +74,9 @@ func TestShownSettingsAreValid(t *testing.T) {
 	}
 	folder := t.TempDir()
 	program := filepath.Join(folder, "regent")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../cmd/regent").CombinedOutput(); err != nil {
+	if programs := os.Getenv("REGENT_TEST_PROGRAMS"); programs != "" { // make test has built it
+		program = filepath.Join(programs, "regent")
+	} else if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../cmd/regent").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	shown := 0

@@ -25,7 +25,7 @@ func TestFailsafeModeOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
+	if !turns.Mine(t, t.Name(), 0, 4) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -46,7 +46,7 @@ func TestFailsafeModeWithoutTheMajorityOfTheEmbeddedStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
+	if !turns.Mine(t, t.Name(), 3, 4) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
