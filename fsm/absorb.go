@@ -17,12 +17,7 @@ func absorb(e *effects) {
 		// Time is all they bring, and it has been taken in. A timer that fired is gone.
 		e.Timer = SetTimer{}
 	case events.TimeJumped:
-		// Instants go on through a suspend, so every deadline has moved with the
-		// time. What was read before the jump is old, and read again (S24).
-		e.order(RefreshView{})
-		e.NextTick = e.Now
-		e.staleRace()
-		e.stalePulses()
+		absorbJump(e)
 	case events.JournalDegraded:
 		e.Journal = ev.Why
 	case events.ShutdownRequested:
@@ -80,6 +75,15 @@ func absorb(e *effects) {
 	if e.Timer.At <= e.Now {
 		e.Timer = SetTimer{}
 	}
+}
+
+// Instants go on through a suspend, so every deadline has moved with the
+// time. What was read before the jump is old, and read again (S24).
+func absorbJump(e *effects) {
+	e.order(RefreshView{})
+	e.NextTick = e.Now
+	e.staleRace()
+	e.stalePulses()
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
