@@ -124,7 +124,20 @@ func (o Options) chosen(scripts []*Script) []pair {
 			}
 		}
 	}
+	if o.Rotate && o.Row == "" && len(o.Stores) == 0 {
+		touchAll(out)
+	}
 	return out
+}
+
+// touchAll gives a store whose turn fell on a row that isn't for it one of the embedded store's rows, which has most.
+func touchAll(pairs []pair) {
+	for _, k := range sandbox.StoreKinds() {
+		i := slices.IndexFunc(pairs, func(p pair) bool { return p.key.store == sandbox.RaftStore && slices.Contains(p.script.Stores, k) })
+		if i >= 0 && !slices.ContainsFunc(pairs, func(p pair) bool { return p.key.store == k }) {
+			pairs[i].key = pairs[i].script.labOn(k)
+		}
+	}
 }
 
 // Run replays the rows. The report holds one result for every row that was chosen, whatever came;
