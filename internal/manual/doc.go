@@ -21,5 +21,5 @@
 // A new page needs a line in tours, such as "install PAGE"; PAGE#HEADING is the part of a page up to the next heading. One
 // tour or long test is played a day. To play one now:
 //
-//	go test ./internal/manual -v -run Followed -follow "install PAGE" [-show] [-mend] [-bare FOLDER]
+//	go test ./internal/manual -v -run Followed -follow "install PAGE" [-show] [-mend] [-bare FOLDER] [-dist FOLDER]
 package manual

@@ -15,7 +15,11 @@ const demoEnds = " 0 lost, never two primaries"
 // here runs a script of root's on this machine, in the checkout.
 func here(t *testing.T, script string, environ ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	limit := time.Hour
+	if end, ok := t.Deadline(); ok { // nearly all of -timeout: unpacking a system takes as long as the machine is busy
+		limit = time.Until(end) * 9 / 10
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", "set -euo pipefail\n"+script)
 	cmd.Dir, cmd.Env = "../..", append(os.Environ(), environ...)

@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,6 +105,9 @@ func TestMain(m *testing.M) {
 }
 
 var build = sync.OnceValue(func() (err error) {
+	if *dist != "" {
+		return nil
+	}
 	if built, err = os.MkdirTemp("", "packages"); err != nil {
 		return err
 	}
@@ -119,7 +123,7 @@ func packages(t *testing.T, format string) string {
 	if err := build(); err != nil {
 		t.Fatalf("build the packages: %v", err)
 	}
-	files, err := filepath.Glob(filepath.Join(built, "*."+format))
+	files, err := filepath.Glob(filepath.Join(cmp.Or(*dist, built), "*."+format))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("packages: %v %v", files, err)
 	}
