@@ -42,6 +42,7 @@ func environment() ctl.Env {
 		Dial:       ctl.NewCaller,
 		Connect:    ctl.Connect,
 		Edit:       ctl.RunEditor(os.Stdin, os.Stdout, os.Stderr),
+		Page:       ctl.RunPager(os.Environ(), os.Stdout, os.Stderr),
 		Interrupts: func(ctx context.Context) (context.Context, context.CancelFunc) {
 			return signal.NotifyContext(ctx, os.Interrupt)
 		},

@@ -1,12 +1,30 @@
 package ctl
 
 import (
+	"context"
 	"fmt"
 	"strings"
 )
 
 // diffContext is how many unchanged lines a difference shows around a change.
 const diffContext = 3
+
+// showDiff prints a difference: on a terminal in colours, and through a pager if somebody attends.
+func (a *App) showDiff(ctx context.Context, diff string, attended bool) {
+	able := a.env.Terminal && a.variable("TERM") != "dumb"
+	if able && a.variable("NO_COLOR") == "" {
+		lines := splitLines(diff)
+		for i, line := range lines {
+			if colour, ok := map[byte]int{'-': 31, '+': 32, '@': 36}[line[0]]; ok {
+				lines[i] = fmt.Sprintf("\x1b[%dm%s\x1b[0m", colour, line)
+			}
+		}
+		diff = strings.Join(lines, "\n")
+	}
+	if !able || !attended || a.env.Page(ctx, []string{a.variable("PAGER"), "less", "more"}, diff+"\n") != nil {
+		a.println(diff)
+	}
+}
 
 // unifiedDiff is the difference between two texts in the form of diff -u, with empty
 // names in its header, as patronictl prints it.

@@ -63,7 +63,7 @@ func (s *session) edit(ctx context.Context, o editing) error {
 		return nil
 	}
 	if !o.quiet {
-		s.app.printf("%s\n", unifiedDiff(now, after))
+		s.app.showDiff(ctx, unifiedDiff(now, after), !o.force)
 	}
 	if (o.apply == "-" || o.replace == "-") && !o.force {
 		s.app.println("Use --force option to apply changes")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"strings"
 )
 
@@ -34,5 +35,28 @@ func RunEditor(in io.Reader, out, errs io.Writer) func(ctx context.Context, prog
 			return 0, nil
 		}
 		return 0, missing
+	}
+}
+
+// RunPager returns an Env.Page for the terminal of this process. An interrupt is the pager's to handle: killed, it would leave
+// the terminal in disorder.
+func RunPager(environ []string, out, errs io.Writer) func(ctx context.Context, programs []string, text string) error {
+	return func(ctx context.Context, programs []string, text string) error {
+		for _, p := range programs {
+			words := strings.Fields(p)
+			if len(words) == 0 {
+				continue
+			}
+			cmd := exec.CommandContext(context.WithoutCancel(ctx), words[0], words[1:]...)
+			cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(text), out, errs
+			cmd.Env = append([]string{"LESS=FRX"}, environ...) // colours pass, and what fits the screen asks for no key
+			if filepath.Base(words[0]) == "less" {
+				cmd.Args = append(cmd.Args, "-R") // also under a LESS of the operator's
+			}
+			if cmd.Start() == nil {
+				return cmd.Wait()
+			}
+		}
+		return exec.ErrNotFound
 	}
 }

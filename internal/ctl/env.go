@@ -41,6 +41,8 @@ type Env struct {
 	// Edit lets the operator edit a file with the first of the programs that can be
 	// started, and returns that program's exit code.
 	Edit func(ctx context.Context, programs []string, file string) (int, error)
+	// Page shows a text on the terminal through the first of the programs that is there. Only with Terminal it must be set.
+	Page func(ctx context.Context, programs []string, text string) error
 	// Interrupts returns a context that ends when the operator interrupts the command.
 	Interrupts func(context.Context) (context.Context, context.CancelFunc)
 	// Log gets what commands warn about.

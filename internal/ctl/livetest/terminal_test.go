@@ -91,6 +91,12 @@ func (l *live) prompts() {
 		t.types("perhaps\r", "Error: invalid input\nAre you sure")
 		t.types("\x04", "Aborted!\n[exit 1]")
 
+		t.types("PAGER='sed s/^/paged:/' regent edit-config -p work_mem=9MB\r", "[y/N]:")
+		if screen := t.tmux("capture-pane", "-p", "-e"); !strings.Contains(screen, "paged:\x1b[32m+    work_mem: 9MB") {
+			l.t.Errorf("no pager, or no colours: %q", screen)
+		}
+		t.types("n\r", "[exit ")
+
 		l.says(0, "CREATE ROLE", "query", "-c", "CREATE ROLE app LOGIN PASSWORD 'open-sesame'")
 		t.types("regent query -U app -d postgres --password -c 'SELECT user'\r", "Password:")
 		if screen := t.types("open-sesame\r", "user\napp\n[exit 0]"); strings.Contains(screen, "sesame") {
