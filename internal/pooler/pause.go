@@ -48,7 +48,10 @@ func (s *steward) vouch(ctx context.Context, n *note) error {
 	defer cancel()
 	guard := s.Guard()
 	if err := postGuard(ctx, guard, orders{Login: s.console.login, Path: s.notePath, Note: *n}); err != nil {
-		return errors.Join(fmt.Errorf("start the guard of a pause: %w", err), removeNote(s.notePath))
+		if s.paused == nil { // else the note is all that tells the next steward of a pause
+			err = errors.Join(err, removeNote(s.notePath))
+		}
+		return fmt.Errorf("start the guard of a pause: %w", err)
 	}
 	s.paused, s.guard = n, guard
 	return nil
