@@ -121,7 +121,11 @@ func (m *Manager) checkUpgrade(ctx context.Context, generation string, o Upgrade
 	if err := m.askPgUpgrade(ctx, next, o); err != nil {
 		return err
 	}
-	if err := m.rehearse(ctx, next); err != nil {
+	switch err := m.rehearse(ctx, next); {
+	case err == nil:
+	case strings.HasPrefix(err.Error(), unknownOption):
+		f.refuse("PostgreSQL %d doesn't know an option of a table or column (%v): install its newest minor release, or reset the option if it is yours", f.To, err)
+	default:
 		f.note("THE UPGRADE IS LIKELY TO FAIL, and be taken back: a trial of the schema on PostgreSQL %d has failed: %v", f.To, err)
 	}
 	return nil
@@ -259,8 +263,11 @@ func (m *Manager) askPgUpgrade(ctx context.Context, next *Manager, o UpgradeOpti
 	return err
 }
 
+// unknownOption is an error that pg_upgrade would meet for certain. 17.12 gives columns the option pg_attver, which 18.6 lacks.
+const unknownOption = "unrecognized parameter"
+
 // rehearse loads the schema into the draft, which pg_upgrade does only with the cluster down: a view on a column that the new
-// catalog lacks passes its check. This dump isn't quite pg_upgrade's, so what fails here forbids nothing.
+// catalog lacks passes its check. This dump isn't quite pg_upgrade's, so most of what fails here forbids nothing.
 func (m *Manager) rehearse(ctx context.Context, next *Manager) error {
 	cfg := m.config()
 	here, dump := cfg.local(appVerb), filepath.Join(next.cfg.RunDir, "schema.sql")

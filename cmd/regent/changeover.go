@@ -40,15 +40,7 @@ func (d *daemon) inForce(file *config.Config) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	note, err := changeover.ReadNote(c.Regent.RunDir)
-	if err != nil {
-		return nil, err
-	}
-	p := c.Postgres
-	if dir := note.BinDir(context.Background(), pgmgr.Config{BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir}); dir != p.BinDir {
-		c = c.WithBinDir(dir)
-	}
-	return c, nil
+	return changeover.WithPrograms(context.Background(), c)
 }
 
 // serve runs the agent, and the duties for which it has to end.
@@ -69,8 +61,11 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) (a *agent.
 	if dir := d.local.Postgres.BinDir; dir != d.file.Postgres.BinDir {
 		d.log.Warn("postgresql.bin_dir names another version than the data's; the folder that pg-upgrade left is used: write it into the file", "bin_dir", dir)
 	}
-	if d.back != nil && d.back.Fresh {
-		d.resume = fsm.State{Schema: fsm.StateSchema, Seq: d.resume.Seq, Boot: mono.BootID(), Lease: fsm.Lease{ID: d.back.Lease}}
+	if d.duties.Note().Fresh {
+		d.resume = fsm.State{Schema: fsm.StateSchema, Seq: d.resume.Seq, Boot: mono.BootID()}
+		if d.back != nil {
+			d.resume.Lease.ID = d.back.Lease
+		}
 		d.journal.StartEpoch("the data was replaced")
 	}
 	if d.duties.Note().Aside {

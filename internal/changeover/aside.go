@@ -55,13 +55,30 @@ func (j *job) measure(ctx context.Context) error {
 	return j.report(ctx, func(r *Report) { r.Reached = &reach })
 }
 
-// proceed ends the phase in which the members leave.
+// closed stands in the initialize key from the stop until the cluster is opened. It is nobody's system identifier, so a
+// Patroni or an older Regent that comes back meanwhile, and knows of no record, ends instead of taking the free leader key.
+const closed events.SystemID = "1000000000000000000"
+
+func initialize(id events.SystemID) dcs.Write {
+	return dcs.Write{Key: dcs.KeyInitialize, Value: dcs.EncodeInitialize(id), Delete: !id.Valid()}
+}
+
+// proceed ends the phase in which the members leave. Last was not barred in it, and may be trying for the leader key.
 func (j *job) proceed(ctx context.Context) error {
-	return j.unled(ctx, func(r *Record, v dcs.View) []dcs.Write {
-		c := &r.Change
+	if j.situation.mayHaveVouched() {
+		pause(ctx, j.settings.TTL)
+	}
+	return Update(ctx, j.Store, j.situation.record.Serial, func(r *Record, v dcs.View, t *dcs.Txn) error {
+		view, c := dcs.Decode(v), &r.Change
+		if view.Leader.Locked() {
+			return errLeader
+		}
+		Bar(v, t)
+		t.Writes = append(t.Writes, initialize(closed))
 		if c.Back {
-			c.Timeline = max(c.Timeline, dcs.Decode(v).History.Timeline())
-			return r.switchTo(c.From)
+			c.Timeline = max(c.Timeline, view.History.Timeline())
+			r.switchTo(c.From)
+			return nil
 		}
 		c.Saved = map[string]string{}
 		for _, key := range describing() {
@@ -75,10 +92,9 @@ func (j *job) proceed(ctx context.Context) error {
 }
 
 // switchTo makes a generation the one that counts.
-func (r *Record) switchTo(g Generation) []dcs.Write {
+func (r *Record) switchTo(g Generation) {
 	r.Generation = g
 	r.Enter(Starting, time.Now())
-	return []dcs.Write{{Key: dcs.KeyInitialize, Value: dcs.EncodeInitialize(g.System), Delete: !g.System.Valid()}}
 }
 
 // build makes the new data. A failure turns the change back, since clients are waiting; an interruption doesn't.
@@ -112,7 +128,8 @@ func (j *job) build(ctx context.Context) error {
 	return j.unled(ctx, func(r *Record, _ dcs.View) []dcs.Write {
 		c := &r.Change
 		c.To.System, c.Timeline, c.Bytes, c.Result, c.Served = j.built.System, j.built.Timeline, j.built.Bytes, j.built.Result, true
-		return r.switchTo(c.To)
+		r.switchTo(c.To)
+		return nil
 	})
 }
 
@@ -228,8 +245,12 @@ func (j *job) open(ctx context.Context) error {
 			return err
 		}
 	}
+	system := initialize(j.situation.record.Generation.System)
 	if c.Races() {
-		return j.update(ctx, func(r *Record) { r.Enter(Serving, time.Now()) })
+		return j.unled(ctx, func(r *Record, _ dcs.View) []dcs.Write {
+			r.Enter(Serving, time.Now())
+			return []dcs.Write{system}
+		})
 	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // it never fails
@@ -240,7 +261,7 @@ func (j *job) open(ctx context.Context) error {
 		return err
 	}
 	err = j.unled(ctx, func(*Record, dcs.View) []dcs.Write {
-		return []dcs.Write{{Key: dcs.KeyLeader, Value: []byte(j.Name), Lease: lease.ID}}
+		return []dcs.Write{system, {Key: dcs.KeyLeader, Value: []byte(j.Name), Lease: lease.ID}}
 	})
 	if err == nil {
 		j.ended = &Return{Lease: lease.ID}

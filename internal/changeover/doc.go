@@ -16,6 +16,8 @@
 //     bars also gives the config key a new version.
 //   - Replicas' machines end first and their servers last, so that they have all that the primary wrote.
 //   - Nothing is built or started while a leader key or a member key is left.
+//   - Agents that know of no record are kept out by the system identifier: nobody's during the outage, and another after an
+//     upgrade. After a restore only check_timeline or synchronous mode do that.
 //   - Data that has served is put on a shelf, and only an operator's word deletes it.
 //   - Members keep the newest record on their disks, and write it back to a store that has an older one or none.
 package changeover

@@ -19,6 +19,7 @@ const (
 	check    duty = "check"
 	withdraw duty = "end the machine"
 	resign   duty = "stop the primary"
+	settle   duty = "note the new journal"
 	announce duty = "await the primary"
 	tidy     duty = "look after the kept data"
 	analyze  duty = "make statistics"
@@ -63,6 +64,9 @@ func (s situation) outdated(r Record) bool {
 // barred: the machine must not act.
 func (s situation) barred() bool {
 	r := s.record
+	if r.Change.Halts() && s.view.Initialize.SystemID == closed {
+		return true
+	}
 	if s.note.Record.Serial > r.Serial {
 		r = s.note.Record
 	}
@@ -98,6 +102,8 @@ func (s situation) dutyBeside() duty {
 		return withdraw
 	case s.machine.Ends:
 		return rest
+	case s.note.Fresh && (s.machine.Serves || s.machine.Copies || s.machine.System.Valid()):
+		return settle
 	case c.Phase == Stopping && alone && (s.machine.Serves || c.Back || c.Kind != Upgrade): // only a primary can be upgraded
 		return resign
 	case c.Phase == Stopping:
@@ -162,4 +168,10 @@ func (s situation) dutyStopping() duty {
 	default:
 		return proceed
 	}
+}
+
+// mayHaveVouched: in failsafe mode this member may have promised a primary that has not said that it is down not to lead for a ttl.
+func (s situation) mayHaveVouched() bool {
+	c := s.record.Change
+	return s.view.Failsafe.Version != 0 && c.Named && c.Reports[c.Last].Stopped != s.record.Serial
 }

@@ -63,7 +63,7 @@ func (j *job) do(ctx context.Context) error {
 		return err
 	}
 	return map[duty]func(context.Context) error{
-		remember: j.remember, remind: j.remind, scrap: j.scrap,
+		remember: j.remember, remind: j.remind, scrap: j.scrap, settle: j.settle,
 		check: j.check, withdraw: j.withdraw, resign: j.resign, announce: j.announce, tidy: j.tidy, analyze: j.analyze, copying: j.copying,
 		leave: j.leave, measure: j.measure, stop: j.stop, proceed: j.proceed, build: j.build, exchange: j.exchange, open: j.open, rejoin: j.rejoin,
 	}[j.duty](ctx)
@@ -181,8 +181,15 @@ func (j *job) remind(ctx context.Context) error {
 	if has := j.situation.machine.System; has.Valid() && has != mine.Generation.System && !j.situation.barred() {
 		return j.keep(func(n *Note) { n.Record, n.Has = Record{}, Generation{} })
 	}
-	return j.update(ctx, func(r *Record) { *r = mine })
+	return Update(ctx, j.Store, j.situation.record.Serial, func(r *Record, v dcs.View, t *dcs.Txn) error {
+		if *r = mine; !mine.Change.Halts() && dcs.Decode(v).Initialize.SystemID == closed { // the store is back at a time of the outage
+			t.Writes = append(t.Writes, initialize(mine.Generation.System))
+		}
+		return nil
+	})
 }
+
+func (j *job) settle(context.Context) error { return j.keep(func(n *Note) { n.Fresh = false }) }
 
 func (j *job) scrap(ctx context.Context) error {
 	if err := j.pg.ScrapUpgrade(ctx, j.Note().Draft); err != nil {

@@ -59,8 +59,6 @@ type Member struct {
 
 // Return says how the next machine begins.
 type Return struct {
-	// Fresh: what the journal remembers is of other data.
-	Fresh bool
 	// Lease has the leader key, and is to be adopted; empty: there is none.
 	Lease events.LeaseID
 }
@@ -97,7 +95,7 @@ func (m *Member) keep(edit func(*Note)) error {
 // Passes hears of each view, and reports whether the machine may see it. In the place of a record that can't be read the noted one counts.
 func (m *Member) Passes(v dcs.View) bool {
 	n := m.Note()
-	if _, there := v.Get(Key); !there && n.Record.Serial == 0 && n.Draft == "" && m.seen.Load() == nil {
+	if _, there := v.Get(Key); !there && n.Record.Serial == 0 && n.Draft == "" && !n.Fresh && m.seen.Load() == nil {
 		return true
 	}
 	m.see(v)
@@ -124,9 +122,10 @@ func (m *Member) Beside(ctx context.Context, a Agent) {
 // Aside works while no machine runs, and returns when one may. It fails when ctx ends, and with dcs.ErrReplaced.
 func (m *Member) Aside(ctx context.Context) (Return, error) {
 	m.agent, m.ended = nil, nil
-	had := m.Note().Has.ID
-	if err := m.keep(func(n *Note) { n.Aside = true }); err != nil {
-		return Return{}, err
+	if !m.Note().Aside {
+		if err := m.keep(func(n *Note) { n.Aside, n.Left = true, n.Has.ID }); err != nil {
+			return Return{}, err
+		}
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -144,9 +143,9 @@ func (m *Member) Aside(ctx context.Context) (Return, error) {
 	if err := m.work(ctx); err != nil {
 		return Return{}, err
 	}
-	n := m.Note()
-	m.ended.Fresh = m.ended.Lease != "" || n.Has.ID != had && !n.Record.Change.Races()
-	return *m.ended, m.keep(func(n *Note) { n.Aside = false })
+	return *m.ended, m.keep(func(n *Note) {
+		n.Aside, n.Fresh = false, n.Fresh || m.ended.Lease != "" || n.Has.ID != n.Left && !n.Record.Change.Races()
+	})
 }
 
 // work does duty after duty. Any view may tell that there is one; which, a linearizable one decides.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -22,6 +23,10 @@ type Note struct {
 	Has Generation `json:"has"`
 	// Aside: its machine doesn't run.
 	Aside bool `json:"aside,omitempty"`
+	// Left is the generation that it had when it went aside.
+	Left string `json:"left,omitempty"`
+	// Fresh: what the journal remembers is of other data, so the next machine begins without it.
+	Fresh bool `json:"fresh,omitempty"`
 	// Next is the generation that is taking Has's place; Shelved: that is out of the way.
 	Next    *Generation `json:"next,omitempty"`
 	Shelved bool        `json:"shelved,omitempty"`
@@ -68,6 +73,19 @@ func (n Note) BinDir(ctx context.Context, file pgmgr.Config) string {
 		return file.BinDir
 	}
 	return dir
+}
+
+// WithPrograms is a member's configuration with the programs that fit its data. With an error it is c.
+func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error) {
+	p := c.Postgres
+	if p.DataDir == "" {
+		return c, nil
+	}
+	note, err := ReadNote(c.Regent.RunDir)
+	if dir := note.BinDir(ctx, pgmgr.Config{BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir}); dir != p.BinDir {
+		c = c.WithBinDir(dir)
+	}
+	return c, err
 }
 
 // Adjust keeps a member away from backups and archived WAL of the old data, until the change is finished.

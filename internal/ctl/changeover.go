@@ -17,8 +17,8 @@ import (
 )
 
 const changingHelp = "The agents do the work, and go on after a crash; the command watches, and --resume watches again. If the new data\n" +
-	"can't be made, the cluster goes back to the old by itself. The REST API is closed during the outage; `regent list` tells\n" +
-	"of it. A member that was down follows when it is back. Each keeps its old data in DATA_DIR.kept-* until --finish,\n" +
+	"can't be made, the cluster goes back to the old by itself. `regent list`, GET /patroni and the web page tell how far\n" +
+	"it is. A member that was down follows when it is back. Each keeps its old data in DATA_DIR.kept-* until --finish,\n" +
 	"and until then replicas are made by pg_basebackup alone. --revert goes back at any time before; once the new data\n" +
 	"has served that takes --discard-writes, and the new data is kept in its turn."
 
@@ -91,6 +91,9 @@ func (c cluster) mayHalt() error {
 		return fail("Cluster %s is in maintenance mode, in which agents stop and start nothing: resume it first", c.name)
 	case c.Move != nil && !c.Move.Is(events.MoveSettled):
 		return fail("Cluster %s is being moved to another store: let that end first", c.name)
+	}
+	if found := c.orphans(); len(found) > 0 {
+		return fail("%s runs as a primary without its agent, and would go on beside the next: start the agent, or stop that PostgreSQL", printable(found[0].name))
 	}
 	for _, m := range c.members {
 		if m.Regent == "" {
@@ -183,6 +186,9 @@ func (s *session) beginChange(ctx context.Context, c cluster, o changing) error 
 		r.Generation, r.Proposed, r.Change = p.From, nil, p
 		r.Enter(changeover.Stopping, p.Down)
 		changeover.Bar(v, t)
+		if p.Kind == changeover.Restore && len(c.unguarded()) > 0 {
+			return errors.Join(err, checkTimelines(t))
+		}
 		return err
 	}))
 }

@@ -3,12 +3,14 @@ package ctl
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/internal/changeover"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/doctor"
 )
@@ -76,6 +78,9 @@ func (a *App) diagnose(ctx context.Context, skip []string) doctor.Report {
 		return doctor.Unreadable(err)
 	}
 	if _, err := a.storeAddress(c, c.Scope); err != nil {
+		return doctor.Unreadable(err)
+	}
+	if c, err = changeover.WithPrograms(ctx, c); err != nil && !errors.As(err, new(*os.PathError)) { // of folders the checks tell
 		return doctor.Unreadable(err)
 	}
 	p := doctor.Patient{Config: c, Path: a.variable("PATH")}

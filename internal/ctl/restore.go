@@ -2,11 +2,17 @@ package ctl
 
 import (
 	"context"
+	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/changeover"
+	"github.com/pgregent/regent/internal/ctl/pyfmt"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -17,7 +23,8 @@ func (a *App) restore() *cobra.Command {
 		Use:   "restore [OPTIONS] [CLUSTER_NAME]",
 		Short: "Make the cluster anew from a backup, also to a point in time",
 		Long: "Make the cluster anew from a backup: up to a target, or to the end of the archive. The cluster stops, one member\n" +
-			"restores and leads, and the others copy it. The agents have to run; PostgreSQL need not. The shared settings stay.\n" +
+			"restores and leads, and the others copy it. The agents have to run; PostgreSQL need not. The shared settings stay,\n" +
+			"but while a member is away whose slot is kept check_timeline is set: a Patroni or an older Regent must not lead with old data.\n" +
 			"The method is that of bootstrap.method, else the first of create_replica_methods with no_leader or no_params; a\n" +
 			"target that it sets doesn't count. It has to bring a backup from before the target: pgBackRest is told a time or\n" +
 			"an LSN, and for all else there is --arg.\n\n" + changingHelp,
@@ -77,5 +84,38 @@ func (s *session) planRestore(c cluster, p *changeover.Change) {
 	s.app.printf("Restore of cluster %s up to %s:\n  1. All members stop. The outage begins.\n"+
 		"  2. %s restores by the method %s, replays WAL, and serves again.\n", s.name, target, p.Primary, p.Reports[p.Primary].Findings.Way)
 	s.planCopies(c, p)
+	p.Bytes = p.Reports[p.Primary].Findings.Bytes
+	if away := c.unguarded(); len(away) > 0 {
+		s.app.printf("Away with today's data: %s. check_timeline is set, so that it can't lead under Patroni or an older Regent either.\n", printable(strings.Join(away, ", ")))
+	}
 	s.app.println("The cluster will lack all that was written later, and its logical slots. Today's data is kept until --finish; --revert goes back to it.")
+}
+
+// unguarded are the slots of members that are away, unless check_timeline is on. Nobody knows which agent they come back with, and
+// their data has the system identifier of the restored, and more WAL.
+func (c cluster) unguarded() []string {
+	if isOn(c.config.Get("check_timeline")) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Status.RetainSlots), func(slot string) bool {
+		return slices.ContainsFunc(c.members, func(m member) bool { return events.SlotName(m.Name) == slot })
+	})
+}
+
+// checkTimelines sets check_timeline in the configuration that a transaction writes.
+func checkTimelines(t *dcs.Txn) error {
+	for i, w := range t.Writes {
+		if w.Key != dcs.KeyConfig {
+			continue
+		}
+		config, err := pyfmt.Parse(w.Value)
+		if err == nil && config.IsObject() && !isOn(config.Get("check_timeline")) {
+			config.Set("check_timeline", pyfmt.Bool(true))
+			t.Writes[i].Value, err = dcs.CompactJSON([]byte(config.JSON()))
+		}
+		if err != nil {
+			return fmt.Errorf("set check_timeline: %w", err)
+		}
+	}
+	return nil
 }

@@ -5,18 +5,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/internal/doctor"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // changeTurns is the number of the stories of upgrades and restores, of which a day has one.
-const changeTurns = 8
+const changeTurns = 10
 
 // roomy gives a cluster timings under which a busy machine costs no lease.
 func roomy(o sandbox.Options) sandbox.Options {
@@ -151,6 +153,11 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	l.onPrimary("DROP EXTENSION adminpack", "DROP TABLE odd", "CREATE VIEW gone AS SELECT checkpoints_timed FROM pg_stat_bgwriter")
 	l.dialogue("n\n", 1, "LIKELY TO FAIL\ncheckpoints_timed does not exist\nAborted", "pg-upgrade", "--to-bin", to)
 	l.onPrimary("DROP VIEW gone")
+	code, clones := 0, "(clone, "
+	if exec.CommandContext(l.ctx, "cp", "--reflink=always", l.primary.ConfigFile(), l.c.Dir()+"/cloned").Run() != nil {
+		code, clones = 1, "could not clone\nNothing was changed"
+	}
+	l.dialogue("", code, clones, "pg-upgrade", "--to-bin", to, "--clone", "--check")
 	l.keeps(0)
 	l.underWrites(func() {
 		l.dialogue("y\n", 0, `Checking on n1, n2, n3
@@ -168,6 +175,7 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	}
 	l.allAnswer("SELECT current_setting('work_mem') || count(*) FROM pg_stats WHERE tablename = 't'", "7MB1")
 	l.dialogue("", 0, "Old data is kept until `regent pg-upgrade --finish`", "list")
+	l.says(0, "PostgreSQL 17", "doctor", "--skip", strings.Join(slices.DeleteFunc(doctor.Checks(), func(c string) bool { return c == "programs" }), ","))
 	l.dialogue("", 1, "A pg-upgrade has begun", "restore")
 	l.dialogue("n\n", 1, "This deletes for good:\nAborted", "pg-upgrade", "--finish")
 	l.keeps(3)
@@ -242,7 +250,9 @@ func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
 		l.atOnceWhen(func() bool { now, _ := n.Runs(); return now > starts })
 	}
 	l.underWrites(func() {
-		// 17.12 gives columns an option, pg_attver, that 18.6, which is older, refuses.
+		// An option that the new version lacks is refused in time. So is pg_attver, which 17.12 gives to columns and 18.6 doesn't know.
+		l.onPrimary("CREATE TABLE odd (odd int)", "UPDATE pg_attribute SET attoptions = '{of_tomorrow=1}' WHERE attname = 'odd'")
+		l.dialogue("", 1, "unrecognized parameter\nnewest minor release\nNothing was changed", "pg-upgrade", "--to-bin", to, "--force")
 		l.onPrimary("UPDATE pg_attribute SET attoptions = NULL WHERE attoptions IS NOT NULL")
 		l.abandoned(fileHas(p.LogFile(), "note the record"), "pg-upgrade", "--to-bin", to, "--link", "--force")
 		kill(p, fileHas(p.LogFile(), "stop the primary"))

@@ -28,7 +28,7 @@ func backedUp(t *testing.T, store sandbox.StoreKind) (l *live, dir string) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = server.Close() }) // what stays behind fails the run
-		o.Store, o.TTL = server.Section(), 2*o.TTL
+		o.Store, o.TTL, o.Patroni = server.Section(), 2*o.TTL, pgtest.Tool(t, "patroni", "/usr/bin/patroni")
 	}
 	o.Postgres = fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %[1]s/tape, no_leader: true}\nrecovery_conf: {restore_command: 'cp %[1]s/%%f %%p'}", dir)
 	l = prepare(t, o)
@@ -116,4 +116,51 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 	l.dialogue("", 0, late.Name()+" restores\nis restored", "restore", "--force")
 	l.must(l.c.PowerOn())
 	l.allAnswer(sumOfRows, "1")
+}
+
+func TestRestoreToAnLSNAndATransaction(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 8, changeTurns) {
+		return
+	}
+	l, _ := backedUp(t, sandbox.RaftStore)
+	xid, err := l.primary.Ask(l.ctx, "INSERT INTO t VALUES (10) RETURNING txid_current()")
+	l.must(err)
+	l.onPrimary("INSERT INTO t VALUES (100)")
+	lsn := l.sql(l.primary, "pg_current_wal_insert_lsn()")
+	l.onPrimary("INSERT INTO t VALUES (1000)")
+	l.dialogue("", 0, "after LSN\nis restored", "restore", "--to-lsn", lsn, "--force")
+	l.allAnswer(sumOfRows, "111")
+	l.dialogue("", 1, "has begun already", "restore", "--to-xid", xid, "--force")
+	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
+	l.dialogue("", 0, "after transaction "+xid+"\nis restored", "restore", "--to-xid", xid, "--force")
+	l.allAnswer(sumOfRows, "11")
+}
+
+// It knows nothing of restores, and finds the leader key free twice: in the outage, and after it.
+func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 9, changeTurns) {
+		return
+	}
+	l, dir := backedUp(t, sandbox.Etcd3Store)
+	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
+	l.regent("changed", "edit-config", "--force", "-s", "maximum_lag_on_failover=1000000000")
+	l.allAnswer(sumOfRows, "11")
+	late, other := l.replicas()[0], l.replicas()[1]
+	l.must(late.StopAgent(l.ctx))
+	late.RunAs(sandbox.Patroni)
+	l.comesToSay("Away with today's data: "+late.Name(), "restore", "--check")
+	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
+	l.must(late.PowerOn())
+	l.await("Patroni ends", fileHas(late.LogFile(), "system ID mismatch"))
+	l.must(late.KillNode())
+	l.must(os.Remove(dir + "/hold"))
+	l.must(l.primary.KillAgent())
+	l.dialogue("", 0, "is restored", "restore", "--resume")
+	l.must(other.StopAgent(l.ctx))
+	l.must(l.primary.StopAgent(l.ctx))
+	l.must(late.PowerOn())
+	l.await("Patroni stays a replica", fileHas(late.LogFile(), "is behind last known cluster timeline"))
+	l.must(l.primary.PowerOn())
+	l.must(l.primary.AwaitAnswer(l.ctx, sumOfRows+" WHERE NOT pg_is_in_recovery()", "1"))
 }
