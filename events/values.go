@@ -104,3 +104,6 @@ func Size(n int64) string {
 	}
 	return fmt.Sprintf("%.1f %s", size, units[0])
 }
+
+// PhaseAside is what a member tells as its phase while no machine runs, because an upgrade or restore replaces its data.
+const PhaseAside = "aside"

@@ -1,7 +1,6 @@
 package pgmgr
 
 import (
-	"fmt"
 	"sync"
 	"sync/atomic"
 )
@@ -46,13 +45,4 @@ func (o *overheard) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.end.String()
-}
-
-// Size is a number of bytes for people, in PostgreSQL's units.
-func Size(bytes int64) string {
-	n, units := float64(bytes)/1024, []string{"kB", "MB", "GB", "TB"}
-	for n >= 1024 && len(units) > 1 {
-		n, units = n/1024, units[1:]
-	}
-	return fmt.Sprintf("%.1f %s", n, units[0])
 }

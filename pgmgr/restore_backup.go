@@ -31,6 +31,9 @@ type RestoreOptions struct {
 	Target string `json:"target,omitempty"`
 	// Timeline is recovery_target_timeline; empty: the method's, or the latest.
 	Timeline string `json:"timeline,omitempty"`
+	// Bytes and End are the size of the old data and the end of its WAL, by which progress is estimated; 0: not known.
+	Bytes int64      `json:"-"`
+	End   events.LSN `json:"-"`
 }
 
 // restoreMethod finds the method: that of a new cluster, else one for replicas that needs no member to copy from.
@@ -101,7 +104,9 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o Restor
 	if err := errors.Join(earlier.removeShelf(false), m.mark(verbMethod)); err != nil {
 		return made, err
 	}
-	g.follow(func() Headway { return Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: cfg.DataBytes()} })
+	g.follow(func() Headway {
+		return Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: cfg.DataBytes(), Of: o.Bytes}
+	})
 	recovery, err := m.fillByMethod(ctx, cfg)
 	if err != nil {
 		return made, err
@@ -115,7 +120,7 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o Restor
 	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
 		return made, err
 	}
-	g.follow(m.replayed(ctx))
+	g.follow(m.replayed(ctx, o))
 	if err := m.settle(ctx, cfg, recovery); err != nil {
 		return made, fmt.Errorf("recover the backup: %w", err)
 	}
@@ -157,10 +162,13 @@ func (m *Manager) aim(ctx context.Context, recovery map[string]string, o Restore
 }
 
 // replayed tells how much WAL a recovery has gone through, by the title of the process that replays.
-func (m *Manager) replayed(ctx context.Context) func() Headway {
+func (m *Manager) replayed(ctx context.Context, o RestoreOptions) func() Headway {
 	title := regexp.MustCompile(`(?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})`)
 	control, _ := m.Control(ctx) // without it there is no figure
-	h := Headway{Step: "replaying WAL"}
+	if target, err := events.ParseLSN(o.Target); err == nil && o.By == "lsn" {
+		o.End = target
+	}
+	h := Headway{Step: "replaying WAL", Of: max(int64(o.End)-int64(control.CheckpointLSN), 0)}
 	return func() Headway {
 		for _, pid := range processesIn(m.config().DataDir) {
 			line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have ended

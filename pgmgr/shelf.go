@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
 )
 
 // A shelf holds a generation of data that doesn't count now: a folder beside the data directory, and one beside each place
@@ -267,7 +269,7 @@ func (c Config) checkShelves(f *Findings) (tight []string) {
 		if err := unix.Statfs(where[disk], &st); err != nil {
 			f.refuse("the room in %s isn't known: %v", where[disk], err)
 		} else if free, want := int64(st.Bavail)*st.Bsize, size+size/20; free < want {
-			tight = append(tight, fmt.Sprintf("the disk of %s has %s free, and new data beside the old takes %s", where[disk], Size(free), Size(want)))
+			tight = append(tight, fmt.Sprintf("the disk of %s has %s free, and new data beside the old takes %s", where[disk], events.Size(free), events.Size(want)))
 		}
 	}
 	return tight

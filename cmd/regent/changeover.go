@@ -13,7 +13,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent"
+	"github.com/pgregent/regent/internal/api"
 	"github.com/pgregent/regent/internal/changeover"
+	"github.com/pgregent/regent/internal/chronicle"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/mono"
 	"github.com/pgregent/regent/internal/systemd"
@@ -77,6 +79,9 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) (a *agent.
 	} else if a, err = d.run(ctx, signals); !errors.Is(err, errAside) && (err != nil || a.Snapshot().Shutdown != events.ByChangeover) {
 		return a, err
 	}
+	if a != nil {
+		d.resume = *a.Snapshot()
+	}
 	return a, d.aside(ctx, signals)
 }
 
@@ -89,6 +94,7 @@ func (d *daemon) aside(ctx context.Context, signals <-chan os.Signal) error {
 			d.attend(working, signals)
 			stop()
 		})
+		attending.Go(func() { d.answerAside(working) })
 		back, err := d.duties.Aside(working)
 		stop()
 		attending.Wait()
@@ -129,6 +135,45 @@ func (d *daemon) attend(ctx context.Context, signals <-chan os.Signal) {
 			}
 		}
 	}
+}
+
+// answerAside serves the REST API until ctx ends. The duties don't depend on it.
+func (d *daemon) answerAside(ctx context.Context) {
+	server, err := api.New(api.Options{
+		Name: d.local.Name, Scope: d.local.Scope, Version: version, Compat: d.local.Regent.Compat,
+		Agent: standIn{d}, Store: d.store, Peers: d.peers.Client, Settings: api.SettingsOf(d.local.REST), Log: d.log,
+		Journal: d.journal, Book: chronicle.Open(d.journal.Dir()), Progress: d.duties.Progress,
+	})
+	if err == nil {
+		err = server.Run(ctx)
+	}
+	if err != nil {
+		d.log.Warn("the REST API is closed until the data is replaced", "err", err)
+	}
+}
+
+// standIn is the agent as the REST API sees it meanwhile: alive, without a lease and without a server for clients.
+type standIn struct{ d *daemon }
+
+// Snapshot implements api.Agent.
+func (s standIn) Snapshot() *fsm.State {
+	d, now := s.d, s.d.duties.Standing()
+	st := &fsm.State{Self: d.local.Name, Scope: d.local.Scope, Phase: events.PhaseAside, Settings: d.resume.Settings, Now: mono.Now()}
+	st.NextTick, st.Memory.Members = st.Now.Add(time.Minute), d.resume.Peers()
+	st.Last.Status, st.Last.Reason.Text = now.What, now.Why
+	st.Keeper.Up = true // each duty that needs it starts it
+	if now.View != nil {
+		st.Store.Known, st.Store.View, st.Store.At = true, *now.View, now.Seen
+	}
+	return st
+}
+
+// Changed implements api.Agent. Nobody who would wait for it is let in.
+func (standIn) Changed() <-chan struct{} { return nil }
+
+// Observe implements api.Agent.
+func (standIn) Observe(context.Context) (events.PostgresState, error) {
+	return events.PostgresState{}, errAside
 }
 
 // atWork is the agent as its member's duties see it.

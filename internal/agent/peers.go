@@ -27,6 +27,7 @@ type peerStatus struct {
 	// Regent is what Patroni members don't say: how far the WAL of a server goes that
 	// is down, at least or exactly, and whether one that runs has replayed all that it has.
 	Regent struct {
+		Phase     string           `json:"phase"`
 		DownAt    events.LSN       `json:"down_at"`
 		Timeline  events.Timeline  `json:"down_timeline"`
 		Exact     bool             `json:"down_exact"`
@@ -84,7 +85,11 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr, into *peerStatu
 		ctx, done = context.WithTimeout(ctx, time.Until(end)/3)
 		defer done()
 	}
-	return a.get(ctx, addr.APIURL, into)
+	err := a.get(ctx, addr.APIURL, into)
+	if err == nil && into.Regent.Phase == events.PhaseAside { // its answer says nothing of what it has
+		return errors.New("it stands aside for an upgrade or restore")
+	}
+	return err
 }
 
 // askPostgres asks the server of a member whose agent is silent, where that matters: a

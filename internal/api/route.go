@@ -70,6 +70,9 @@ func Routes() []string {
 func (s *Server) answer(ctx context.Context, a *access, r *request) *reply {
 	segment, _, _ := strings.Cut(strings.TrimLeft(r.path, "/"), "/")
 	name := r.method + " " + segment
+	if refusal := s.whileAside(name); refusal != nil {
+		return refusal
+	}
 	if change := changing[name]; change != nil {
 		if refusal := a.check(ctx, r, s.agent.Snapshot().Store.View.Members); refusal != nil {
 			return refusal

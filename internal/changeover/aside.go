@@ -164,7 +164,12 @@ func (j *job) restore(ctx context.Context, g *pgmgr.Gauge) (pgmgr.Made, error) {
 			return pgmgr.Made{}, err
 		}
 	}
-	return j.pg.RestoreBackup(ctx, j.change.To.ID, j.change.Restore, g)
+	o := j.change.Restore
+	o.Bytes = j.change.Bytes
+	if old := j.change.Reports[j.Name].Reached; old != nil {
+		o.End = old.End
+	}
+	return j.pg.RestoreBackup(ctx, j.change.To.ID, o, g)
 }
 
 func (j *job) exchange(ctx context.Context) error {

@@ -118,9 +118,9 @@ func TestADecisionVoidsWhatWasJudgedBeforeIt(t *testing.T) {
 
 func TestPaceTellsPercentRateAndTimeLeft(t *testing.T) {
 	var p pace
-	p.describe(pgmgr.Headway{Step: "copying"}, time.Unix(0, 0))
-	got := p.describe(pgmgr.Headway{Step: "copying", Bytes: 1 << 30, Of: 4 << 30}, time.Unix(32, 0))
-	if want := "copying: 1.0 GB of 4.0 GB (25%), 32.0 MB/s, 1m37s left"; got != want {
+	p.measure(pgmgr.Headway{Step: "copying"}, time.Unix(0, 0))
+	got := p.measure(pgmgr.Headway{Step: "copying", Bytes: 1 << 30, Of: 4 << 30}, time.Unix(32, 0)).String()
+	if want := "copying: 25% of 4.0 GB, 32.0 MB/s, 1m36s left"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

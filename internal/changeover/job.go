@@ -3,9 +3,7 @@ package changeover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
-	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
@@ -113,54 +111,6 @@ func (j *job) report(ctx context.Context, edit func(*Report)) error {
 			edit(r)
 		})
 	})
-}
-
-// telling reports how far work is while it runs. A look at many files takes its time, so looks get a tenth of it at most.
-func (j *job) telling(ctx context.Context, look func() pgmgr.Headway, work func() error) error {
-	var teller sync.WaitGroup
-	defer teller.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	teller.Go(func() {
-		var p pace
-		for said := ""; ctx.Err() == nil; {
-			began := time.Now()
-			text := p.describe(look(), began)
-			took := time.Since(began)
-			if text != said && j.report(ctx, func(r *Report) { r.Doing = text }) == nil {
-				said = text
-			}
-			pause(ctx, max(again, 10*took))
-		}
-	})
-	return work()
-}
-
-// pace is the first look at a step, from which its rate follows.
-type pace struct {
-	first pgmgr.Headway
-	at    time.Time
-}
-
-func (p *pace) describe(h pgmgr.Headway, now time.Time) string {
-	if h.Step != p.first.Step || h.Bytes < p.first.Bytes {
-		p.first, p.at = h, now
-	}
-	if h.Bytes == 0 {
-		return h.Step
-	}
-	text := h.Step + ": " + pgmgr.Size(h.Bytes)
-	if h.Of > 0 {
-		text += fmt.Sprintf(" of %s (%d%%)", pgmgr.Size(h.Of), min(99, 100*h.Bytes/h.Of))
-	}
-	if h.Bytes > p.first.Bytes && now.After(p.at) {
-		rate := float64(h.Bytes-p.first.Bytes) / now.Sub(p.at).Seconds()
-		text += ", " + pgmgr.Size(int64(rate)) + "/s"
-		if h.Of > h.Bytes {
-			text += fmt.Sprintf(", %s left", time.Duration(float64(h.Of-h.Bytes)/rate+1)*time.Second)
-		}
-	}
-	return text
 }
 
 func (j *job) remember(context.Context) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/mono"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -46,9 +47,12 @@ type Agent interface {
 // Member does one member's duties: Beside its machine, then perhaps Aside.
 type Member struct {
 	Host
-	note atomic.Pointer[Note]
-	seen atomic.Pointer[dcs.View] // nil while the cluster has never had a record
-	news chan struct{}
+	note   atomic.Pointer[Note]
+	seen   atomic.Pointer[dcs.View] // nil while the cluster has never had a record
+	seenAt atomic.Int64
+	news   chan struct{}
+	// progress is that of the duty at hand; nil: it has no figures.
+	progress atomic.Pointer[pgmgr.Progress]
 
 	// What follows belongs to the duty at hand.
 	agent Agent // nil while aside
@@ -107,7 +111,10 @@ func (m *Member) Passes(v dcs.View) bool {
 	return !situation{self: m.Name, record: r, view: dcs.Decode(v), note: n}.barred()
 }
 
-func (m *Member) see(v dcs.View) { m.seen.Store(&v) }
+func (m *Member) see(v dcs.View) {
+	m.seenAt.Store(int64(mono.Now()))
+	m.seen.Store(&v)
+}
 
 // Beside works until ctx ends, or the machine is made to.
 func (m *Member) Beside(ctx context.Context, a Agent) {

@@ -78,7 +78,7 @@ type Change struct {
 	// Saved are the keys that describe the old data.
 	Saved map[string]string `json:"saved,omitempty"`
 
-	// Bytes is the size of the new data, Result what else is to be said of it.
+	// Bytes is the size of the new data, an estimate until it is made; Result what else is to be said of it.
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`

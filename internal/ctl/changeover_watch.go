@@ -32,29 +32,11 @@ func (s *session) until(ctx context.Context, done func(cluster) (bool, error)) e
 	}
 }
 
-// changeStep says what the cluster is at.
-func changeStep(ch changeover.Change) string {
-	data := "new"
-	if ch.Back {
-		data = "old"
-	}
-	switch ch.Phase {
-	case changeover.Stopping:
-		return "the members stop"
-	case changeover.Building:
-		return string(ch.Primary) + " makes the new data"
-	case changeover.Starting:
-		return string(ch.Primary) + " starts with the " + data + " data"
-	default:
-		return "the " + data + " data is in use"
-	}
-}
-
 // changeFooter is what `list` says of an upgrade or restore.
 func changeFooter(ch changeover.Change) string {
 	text := ""
 	if ch.Halts() {
-		text = fmt.Sprintf(" Stopped by `regent %s` (--resume, --revert): %s\n", ch.Kind, changeStep(ch))
+		text = fmt.Sprintf(" Stopped by `regent %s` (--resume, --revert): %s\n", ch.Kind, ch.Step())
 	} else if ch.Open() {
 		text = fmt.Sprintf(" Old data is kept until `regent %s --finish`\n", ch.Kind)
 	}
@@ -104,7 +86,7 @@ func (l *changeLog) tell(c cluster) bool {
 			l.say("old end", fmt.Sprintf("the old data goes up to %s of timeline %d", old.End, old.Timeline), 0)
 		}
 	}
-	l.say("step", changeStep(ch), 0)
+	l.say("step", ch.Step(), 0)
 	if !ch.Up.IsZero() {
 		text := fmt.Sprintf("Outage: %s", ch.Up.Sub(ch.Down).Round(100*time.Millisecond))
 		if c.commitsNeedStandby() {

@@ -73,7 +73,7 @@ func (s *session) planUpgrade(c cluster, p *changeover.Change) error {
 		}
 	}
 	s.app.printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+
-		"  2. %s runs pg_upgrade (%s, %s), serves again, and makes statistics.\n", s.name, found.From, found.To, p.Primary, found.Way, pgmgr.Size(found.Bytes))
+		"  2. %s runs pg_upgrade (%s, %s), serves again, and makes statistics.\n", s.name, found.From, found.To, p.Primary, found.Way, events.Size(found.Bytes))
 	s.planCopies(c, p)
 	switch {
 	case found.Way != pgmgr.TransferLink:

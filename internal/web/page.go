@@ -110,6 +110,8 @@ func (p page) Headline() headline {
 	}
 	at := slices.IndexFunc(cards, func(c card) bool { return c.Name == leader })
 	switch {
+	case p.State.Phase == events.PhaseAside:
+		return headline{own, "outage"}
 	case !p.State.Store.Known || p.State.Store.DownSince != 0:
 		return say("outage", fmt.Sprintf("%s doesn't know who leads.", p.State.Self), own.Why, own.Do)
 	case at < 0:

@@ -2,9 +2,12 @@ package livetest
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
@@ -102,6 +105,7 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 	l.must(late.StopAgent(l.ctx))
 	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
 	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
+	l.tellsOfTheRestore(other)
 	l.must(os.Remove(dir + "/hold"))
 	l.must(l.primary.KillAgent())
 	l.dialogue("", 0, "is restored", "restore", "--resume")
@@ -163,4 +167,34 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	l.await("Patroni stays a replica", fileHas(late.LogFile(), "is behind last known cluster timeline"))
 	l.must(l.primary.PowerOn())
 	l.must(l.primary.AwaitAnswer(l.ctx, sumOfRows+" WHERE NOT pg_is_in_recovery()", "1"))
+}
+
+// tellsOfTheRestore asks the commands, the REST API and the page while the method hangs.
+func (l *live) tellsOfTheRestore(other *sandbox.Node) {
+	const progress = "method tape: …% of …/s, … left"
+	l.comesToSay("Stopped by `regent restore`…"+progress, "list")
+	l.comesToSay("stopped for regent restore…"+progress+"…--revert", "why")
+	if p, _ := own(l.member(l.primary), "progress").(map[string]any); p["percent"] == nil {
+		l.t.Errorf("the progress is %v", p)
+	}
+	for _, n := range []*sandbox.Node{l.primary, other} {
+		for request, want := range map[string]string{
+			"GET /primary": "503", "GET /leader": "503", "GET /replica": "503", "GET /health": "503", "GET /readiness": "503", "GET /pulse": "503",
+			"GET /liveness": "200", "GET /cluster": "200", "GET /metrics": "200…patroni_postgres_running",
+			"GET /patroni": `200…"stopped"…"aside"…` + progress, "GET /ui": "200…The cluster is stopped…<progress…" + progress,
+			"POST /restart": "503 The cluster is stopped", "POST /failsafe": "503",
+		} {
+			method, path, _ := strings.Cut(request, " ")
+			l.await(n.Name()+" answers "+request+" with "+want, func() bool {
+				req, err := http.NewRequestWithContext(l.ctx, method, n.RESTURL()+path, nil)
+				l.must(err)
+				resp, err := http.DefaultClient.Do(req)
+				l.must(err)
+				defer resp.Body.Close()
+				body, err := io.ReadAll(resp.Body)
+				l.must(err)
+				return shows(fmt.Sprintf("status %d %s", resp.StatusCode, body), "status "+want)
+			})
+		}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 )
 
@@ -18,6 +19,9 @@ type Brief struct {
 
 // BriefOf tells a state.
 func BriefOf(s *fsm.State) Brief {
+	if s.Phase == events.PhaseAside {
+		return Brief{What: s.Last.Status, Why: s.Last.Reason.Text, Do: "Wait: it goes on by itself. That command with `--resume` watches, and with `--revert` goes back."}
+	}
 	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: s.Last.Reason.Text}
 	for _, of := range []func(*fsm.State) (string, string){clusterTrouble, memberTrouble} {
 		if why, do := of(s); do != "" {
