@@ -279,7 +279,7 @@ func (s *State) deadlines() []SetTimer {
 		{"hand_off", s.Demote.Until},
 		{"stop", s.Demote.RetryAt},
 		{"leave", s.leaveAt()},
-		{"resume", s.resumedEnd()},
+		{"resume", s.resumedEnd()}, {"anew", s.anewEnd()},
 		{"disarm", s.Keeper.DisarmAfter},
 		{"unfit", s.Unfit.Until},
 		{"sync", s.Sync.Again},
