@@ -157,6 +157,8 @@ func (s *State) commanded(class events.Class) {
 		s.Postgres.Promoted, s.Keeper.Armed = true, true
 	case !s.pg().Running:
 		s.disarmed()
+	default:
+		s.Keeper.Sent = 0 // the deadline has not got there
 	}
 }
 

@@ -167,6 +167,7 @@ func everyKind() []Action {
 		RevokeDeposed{},
 		ReleaseLeader{},
 		HandOver{},
+		RetakeLeader{},
 		AskPosition{},
 		ProbePeers{},
 		PublishMember{},

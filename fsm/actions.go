@@ -100,6 +100,8 @@ type AcquireLeader struct {
 type ReleaseLeader struct {
 	Lease  events.LeaseID `json:"lease"`
 	Optime events.LSN     `json:"optime,omitempty"` // 0: leave the status key alone
+	// Version is the leader key's (S33); 0: any.
+	Version events.Revision `json:"version,omitempty"`
 	// Final is where the WAL ends, for good; nil: it isn't known.
 	Final *events.FinalPosition `json:"final,omitempty"`
 	// Forgotten: the store has lost the key, and the status key with it. That one is written, if nobody has led since.
@@ -113,17 +115,23 @@ type HandOver struct {
 	ToLease events.LeaseID  `json:"to_lease"`
 	Lease   events.LeaseID  `json:"lease"`
 	Optime  events.LSN      `json:"optime"`
-	Config  events.Revision `json:"config,omitempty"` // as it was read, like AcquireLeader's
+	Config  events.Revision `json:"config,omitempty"`  // as it was read, like AcquireLeader's
+	Version events.Revision `json:"version,omitempty"` // the leader key's (S33); 0: any
 }
 
-// AskPosition asks a candidate what it has flushed, until it has At or Timeout is over. On an
-// older timeline than Timeline it has another history, or is still changing over.
+// AskPosition asks a candidate what it has flushed, until it has At or Timeout is over. On another
+// timeline than Timeline, unless that is 0, it has another history, or is still changing over.
 type AskPosition struct {
 	Name     events.NodeName `json:"name"`
 	APIURL   string          `json:"api_url"`
 	At       events.LSN      `json:"at"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	Timeout  time.Duration   `json:"timeout"`
+}
+
+// Met reports whether the answer is that of a standby that has it all. One that somebody promoted is further, on WAL of its own.
+func (a AskPosition) Met(p events.Peer) bool {
+	return p.Reachable && !p.Primary && p.Position >= a.At && (a.Timeline == 0 || p.Timeline == a.Timeline)
 }
 
 // ProbePeers asks all of them at once; one PeerObserved each, then the outcome.
@@ -273,7 +281,8 @@ type SetSyncNames struct {
 type Follow struct {
 	Upstream *events.Upstream `json:"upstream,omitempty"`
 	// Timeline is the one on which its history was judged; if the server is on another by now it is refused:
-	// the upstream before may have been promoted meanwhile. 0: any.
+	// the upstream before may have been promoted meanwhile. So it is, with a Divergence, if the upstream has another timeline
+	// of that number. 0: any.
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	// Certain: done means that no walreceiver is left and none can begin, if it takes a restart (S31).
 	Certain bool `json:"certain,omitempty"`

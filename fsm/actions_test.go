@@ -21,6 +21,7 @@ func allActions() []Action {
 	return []Action{
 		RefreshView{}, GrantLease{TTL: 1}, RenewLease{Lease: "l", Timeout: 1}, AcquireLeader{Lease: "l", Sync: 1, Config: 2, Failsafe: 3},
 		SeizeLeader{From: events.Leader{Name: "a", Lease: "k", Version: 1}, Lease: "l", Sync: events.Sync{Version: 2, Leader: "b"}, Config: 3}, RevokeDeposed{Lease: "k"},
+		RetakeLeader{Lease: "l", Version: 2},
 		ReleaseLeader{Lease: "l", Optime: 1}, HandOver{To: "a", ToLease: "m", Lease: "l", Optime: 1},
 		AskPosition{Name: "a", APIURL: "u", At: 1, Timeout: 1}, ProbePeers{Peers: []PeerAddr{{Name: "a", APIURL: "u"}}, Timeout: 1},
 		PublishMember{Member: events.Member{Name: "a"}}, ClaimInitialize{}, ClearInitialize{Version: 1},

@@ -57,7 +57,7 @@ func (s *State) fenceAt() events.Instant { return s.beliefEnd().Add(-s.budget())
 func (s *State) holds() bool { return s.Holder.Revision != 0 }
 
 // believes reports whether this member may act as holder now.
-func (s *State) believes() bool { return s.holds() && s.Now.Before(s.fenceAt()) }
+func (s *State) believes() bool { return s.holds() && s.Now.Before(s.fenceAt()) && !s.given() }
 
 // Leads is believes, for readers outside the machine, at a time of theirs.
 func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(s.beliefEnd()) }
@@ -133,6 +133,8 @@ func (s *State) claimed() bool {
 func (s *State) unsure() (bool, string) {
 	l := s.leader()
 	switch {
+	case s.given() && s.Store.DownSince == 0 && !s.InFlight(ReleaseLeader{}) && !empty(s):
+		return true, "the leader key is ours, but a request that gives it up may yet arrive; it is written anew first"
 	case l.Name != s.Self || s.holds():
 		return false, "the leader key doesn't name us, or is ours"
 	case s.adoptable():
@@ -225,6 +227,9 @@ func mustHold(applies func(s *State) bool) []rule {
 			when: func(s *State) (bool, string) {
 				if !applies(s) || s.believes() {
 					return false, "the belief's end is far enough"
+				}
+				if s.Now.Before(s.fenceAt()) {
+					return !s.paused(), "the leader key was being given up in maintenance mode, and may go at any time"
 				}
 				return true, s.unconfirmed()
 			},

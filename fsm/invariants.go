@@ -52,7 +52,7 @@ func Violations(before, after State, d Decision) []string {
 	}
 	sameLease := before.Lease.ID == after.Lease.ID && before.Lease.Trust == after.Lease.Trust &&
 		before.Move.Sent <= after.Move.Sent && before.Move.Lease == after.Move.Lease
-	if d.Trigger == BeliefEnding && before.holds() && sameLease && d.At.Before(before.fenceAt()) {
+	if d.Trigger == BeliefEnding && before.holds() && !before.given() && sameLease && d.At.Before(before.fenceAt()) {
 		bad("demoted %s before the stop budget begins", before.fenceAt().Sub(d.At))
 	}
 	if k := after.Keeper; after.Phase == Leading && after.believes() && after.primaryUp() && !after.unseen() &&

@@ -45,12 +45,9 @@ func (e *effects) order(a Action) events.ActionID {
 }
 
 // once emits the action unless one of its kind is in flight already, or a call to
-// the store has just failed without an answer, or it would free the leader key for a deposed leader (S32).
+// the store has just failed without an answer.
 func (e *effects) once(a Action) {
 	if e.InFlight(a) || (Stored(a) && e.Now < e.Store.RetryAt) {
-		return
-	}
-	if _, frees := a.(ReleaseLeader); frees && e.unrevoked() {
 		return
 	}
 	old := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended

@@ -49,8 +49,16 @@ func (s *State) replayPatience() events.Instant {
 // complete reports whether nobody can have more that was acknowledged: this member has all that the last
 // leader wrote before it stopped in order, or all that its commits waited for.
 func (s *State) complete() bool {
-	f := s.view().Status.Final
-	return f != nil && s.position() >= f.LSN && s.pg().Timeline >= f.Timeline || s.syncActive() && s.elected()
+	return s.hasFinal() || s.syncActive() && s.elected()
+}
+
+// hasFinal: a position says that only on the leader's history. A server that somebody promoted gets beyond it on WAL of its own.
+func (s *State) hasFinal() bool {
+	f, timeline := s.view().Status.Final, s.pg().Timeline
+	if f == nil || s.position() < f.LSN || timeline < f.Timeline {
+		return false
+	}
+	return quorum.Has(f.Holders, s.Self) || !s.Postgres.Wrote && timeline <= max(f.Timeline, s.view().History.Timeline())
 }
 
 // awaits tells whether the peer is waited for because it hasn't said all that it has, and until when.

@@ -183,10 +183,7 @@ func (w *world) trouble() {
 		}
 	case 9:
 		if p := n.pg; p.running && p.recovery && !n.frozen {
-			w.note("%s promoted behind its agent's back", n.name)
-			p.promote()
-			p.rogue = w.now
-			n.later(5*time.Millisecond, func() { n.take(events.UnexpectedPrimary{Timeline: p.branch.number}) })
+			n.promoteByHand()
 		}
 	case 10:
 		ttl := []time.Duration{2 * time.Second, 3 * time.Second, 5 * time.Second}[w.pick(3)]

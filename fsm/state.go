@@ -110,6 +110,8 @@ type StoreState struct {
 	// older views are past.
 	Floor   events.Revision `json:"floor,omitempty"`
 	FloorAt events.Instant  `json:"floor_at,omitempty"`
+	// Given is the version of the leader key that this member last sent away (S33).
+	Given events.Revision `json:"given,omitempty"`
 	// LeaderSince is when the leader key was first seen as it is.
 	LeaderSince events.Instant `json:"leader_since,omitempty"`
 	// HeardAt is when the leader's position in the store was last seen to grow.
@@ -166,6 +168,8 @@ type Lease struct {
 	// Former are the leases of the run before, if that was since the machine booted: the
 	// leader key may still hang on one of them (S10).
 	Former []events.LeaseID `json:"former,omitempty"`
+	// Revoked is one whose end was asked for, and may come at any time: no later run adopts it (S33).
+	Revoked events.LeaseID `json:"revoked,omitempty"`
 	// GrantAfter holds back the next attempt to get a lease.
 	GrantAfter events.Instant `json:"grant_after,omitempty"`
 }
@@ -190,7 +194,7 @@ type Postgres struct {
 	// Promoted: this agent promoted the server (or started it as a primary) that
 	// is running now; what else is a primary is a rogue.
 	Promoted bool `json:"promoted,omitempty"`
-	// Wrote: since its history was last judged the server was a primary, so it may have
+	// Wrote: since its history was last judged the server was a primary, or streamed from one that nobody chose, so it may have
 	// WAL that nobody else has. What a standby streams from an upstream that lacks it
 	// is written over it, and a comparison comes too late then (S23).
 	Wrote bool `json:"wrote,omitempty"`

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 )
@@ -14,10 +15,11 @@ const MaxChain = 16
 // not safe for concurrent use; the state's owner owns the machine.
 type Machine struct {
 	arbiter *arbiter
+	rules   map[Phase][]rule
 }
 
 // New returns a machine.
-func New() *Machine { return &Machine{arbiter: newArbiter()} }
+func New() *Machine { return &Machine{arbiter: newArbiter(), rules: map[Phase][]rule{}} }
 
 // Step absorbs one entry, decides at most one trigger, fires it, and keeps leases
 // and published facts fresh. It is total: every state and every entry have a
@@ -54,13 +56,17 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 // decide asks the phase's rules and fires the trigger of the first that applies.
 func (m *Machine) decide(e *effects) Decision {
 	d := Decision{Seq: e.Seq, At: e.Now, Event: e.entry.Event.Kind(), From: e.Phase, To: e.Phase}
-	for _, r := range phaseRules(e.Phase) {
+	if m.rules[e.Phase] == nil {
+		m.rules[e.Phase] = phaseRules(e.Phase)
+	}
+	rules := m.rules[e.Phase]
+	for _, r := range rules {
 		if r.only != nil && !r.only(e.State) {
 			continue
 		}
 		ok, text := r.when(e.State)
 		if !ok {
-			d.Reason.Rejected = append(d.Reason.Rejected, Rejected{Rule: r.id, Why: text})
+			d.Reason.Rejected = append(slices.Grow(d.Reason.Rejected, len(rules)-len(d.Reason.Rejected)), Rejected{Rule: r.id, Why: text})
 			continue
 		}
 		d.Reason.Rule, d.Reason.Text, d.Trigger = string(e.Phase)+"/"+r.id, text, r.trigger

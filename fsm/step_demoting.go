@@ -199,6 +199,9 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 func (e *effects) released(ev events.ActionFinished) {
 	e.Lease.Leads = false
 	e.Holder = Holder{}
+	if ev.Class == events.Done {
+		e.Store.Given = 0
+	}
 	e.floor(ev.Result.Revision)
 	e.Demote.Stage, e.Demote.StageAt = demoteDone, e.Now
 	e.refresh()
@@ -364,7 +367,7 @@ func giveUpRules() []rule {
 			id: "releasing", when: func(s *State) (bool, string) {
 				return told(s.Demote.Stage == demoteRelease, "the key is to be released", "the key is not to be released now")
 			},
-			do: func(e *effects) { e.once(ReleaseLeader{Lease: e.Lease.ID, Optime: e.Demote.End, Final: e.final()}) },
+			do: func(e *effects) { e.releaseKey(e.Demote.End, e.final()) },
 		},
 	}
 }
@@ -460,7 +463,7 @@ func (s *State) expectedLoss() string {
 func (e *effects) release() {
 	e.Demote.Stage, e.Demote.StageAt = demoteRelease, e.Now
 	if !e.doing(Stop{}) {
-		e.once(ReleaseLeader{Lease: e.Lease.ID, Optime: e.Demote.End, Final: e.final()})
+		e.releaseKey(e.Demote.End, e.final())
 	}
 }
 
@@ -481,5 +484,5 @@ func (e *effects) moveKey() {
 		e.release()
 		return
 	}
-	e.once(HandOver{To: m.Name, ToLease: m.HandOff, Lease: e.Lease.ID, Optime: e.Demote.End, Config: e.view().Config.Stored()})
+	e.sendAway(HandOver{To: m.Name, ToLease: m.HandOff, Lease: e.Lease.ID, Version: e.keyVersion(), Optime: e.Demote.End, Config: e.view().Config.Stored()})
 }

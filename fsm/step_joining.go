@@ -92,7 +92,7 @@ func joiningEmptyRules() []rule {
 				}
 				return true, "the leader key is ours, but the data directory is empty"
 			},
-			do: func(e *effects) { e.once(ReleaseLeader{Lease: e.Lease.ID}) },
+			do: func(e *effects) { e.releaseKey(0, nil) },
 			status: func(*State) string {
 				return "released leader key voluntarily as data dir empty and currently leader"
 			},

@@ -158,7 +158,7 @@ func letGoRule() rule {
 // letGo gives the leader key up without anything else.
 func (e *effects) letGo() {
 	if e.holds() {
-		e.once(ReleaseLeader{Lease: e.Lease.ID})
+		e.releaseKey(0, nil)
 	}
 }
 

@@ -63,7 +63,7 @@ func rejoiningRules() []rule {
 				return true, "the leader key is ours, and PostgreSQL does not start: another may lead"
 			}
 		},
-		do: func(e *effects) { e.once(ReleaseLeader{Lease: e.Lease.ID}) },
+		do: func(e *effects) { e.releaseKey(0, nil) },
 		status: func(s *State) string {
 			if empty(s) {
 				return "released leader key voluntarily as data dir empty and currently leader"
@@ -400,6 +400,9 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Follow{}.Kind():
 		if !done && e.Phase == Following {
 			e.Rejoin.NotBefore = e.Now.Add(e.backoff(1))
+			if ev.Result.Divergence != nil {
+				e.Postgres.Wrote, e.Postgres.Judged = true, 0
+			}
 		}
 	}
 }

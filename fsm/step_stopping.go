@@ -29,6 +29,7 @@ func stoppingRules() []rule {
 				if id == "" {
 					id = e.leader().Lease // of the run before this one, which ends before it was adopted
 				}
+				e.Lease.Revoked = id
 				e.once(RevokeLease{Lease: id})
 			},
 		},

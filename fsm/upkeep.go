@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ func upkeep(e *effects) {
 		e.heartbeat()
 	}
 	e.keepLease()
+	e.keepKey()
 	e.keepPause()
 	e.keepMove()
 	e.keepStore()
@@ -113,7 +115,7 @@ func (l Lease) all() []events.LeaseID {
 	if l.Next != nil {
 		ids = append(ids, l.Next.ID)
 	}
-	return ids
+	return slices.DeleteFunc(ids, func(id events.LeaseID) bool { return id == l.Revoked })
 }
 
 // keepLease gets a lease, adopts that of a former run, and renews it in time.
@@ -182,6 +184,9 @@ func (e *effects) keepMember() {
 
 // sameMember compares two member keys as they would be published.
 func sameMember(a, b events.Member) bool {
+	if reflect.DeepEqual(a, b) {
+		return true
+	}
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)
 	return errX == nil && errY == nil && bytes.Equal(x, y)

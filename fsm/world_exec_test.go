@@ -106,7 +106,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if p.running || !p.data || p.fresh {
 			return refused()
 		}
-		p.upstream = a.Upstream
+		p.point(a.Upstream)
 		p.start(true)
 	case StartPrimary:
 		if p.running || !p.data || past(a.Fence) {
@@ -117,8 +117,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		p.firstCommits()
 	case Promote:
 		if p.running && !p.recovery && !past(a.Fence) { // somebody else was faster: it only gets its deadline
-			p.armed, p.rogue, n.w.reigning = a.Fence, 0, p.branch
-			n.w.judgePromotion(p)
+			p.arm(a.Fence)
 			return events.Done, events.Result{}
 		}
 		if !p.running || !p.recovery || past(a.Fence) || n.broken || p.outgrown() {
@@ -139,8 +138,11 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if !p.running || a.Timeline != 0 && p.branch.number != a.Timeline {
 			return refused()
 		}
+		if a.Timeline != 0 && p.namesake(a.Upstream) {
+			return events.Refused, events.Result{Divergence: &events.Divergence{}}
+		}
 		if !a.Certain || n.w.without != ruleReceiver {
-			p.upstream = a.Upstream
+			p.point(a.Upstream)
 		}
 	case Stop:
 		return events.Done, n.stop(a)
@@ -285,6 +287,7 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 	case GrantLease:
 		id := events.LeaseID(fmt.Sprintf("%s-%d", n.name, n.w.pick(1e9)))
 		l, err := n.client.Grant(ctx, id, a.TTL)
+		n.granted = max(n.granted, a.TTL)
 		return end(err, events.Result{Lease: l.ID, TTL: l.TTL, SentAt: sent})
 	case RenewLease:
 		l, err := n.client.Renew(ctx, a.Lease)
@@ -313,11 +316,7 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 
 // transaction puts an action into the store's terms.
 func (n *node) transaction(action Action) dcs.Txn {
-	mine := func(lease events.LeaseID) dcs.Guard {
-		g := dcs.ValueIs(dcs.KeyLeader, string(n.name))
-		g.Lease = lease
-		return g
-	}
+	mine := func(lease events.LeaseID) dcs.Guard { return n.asHeld(lease, 0) }
 	same := func(key string, v events.Revision) dcs.Guard { return dcs.Guard{Key: key, Absent: v == 0, Version: v} }
 	status := func(lsn events.LSN, final *events.FinalPosition) dcs.Write {
 		return dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final}))
@@ -342,13 +341,15 @@ func (n *node) transaction(action Action) dcs.Txn {
 			t.Guards = append(t.Guards, dcs.Guard{Key: dcs.KeyStatus, Absent: true})
 			return t
 		}
-		t := one(mine(a.Lease), dcs.Write{Key: dcs.KeyLeader, Delete: true})
+		t := one(n.asHeld(a.Lease, a.Version), dcs.Write{Key: dcs.KeyLeader, Delete: true})
 		if a.Optime != 0 {
 			t.Writes = append(t.Writes, status(a.Optime, a.Final))
 		}
 		return t
+	case RetakeLeader:
+		return one(n.asHeld(a.Lease, a.Version), dcs.Write{Key: dcs.KeyLeader, Value: []byte(n.name), Lease: a.Lease})
 	case HandOver:
-		t := one(mine(a.Lease), status(a.Optime, nil), dcs.Write{Key: dcs.KeyLeader, Value: []byte(a.To), Lease: a.ToLease})
+		t := one(n.asHeld(a.Lease, a.Version), status(a.Optime, nil), dcs.Write{Key: dcs.KeyLeader, Value: []byte(a.To), Lease: a.ToLease})
 		t.Guards = append(t.Guards, same(dcs.KeyConfig, a.Config))
 		return t
 	case PublishMember:
@@ -423,7 +424,7 @@ func (n *node) extend(o Ordered, a ExtendFence) {
 		return
 	}
 	if a.Fence.Revision > p.armed.Revision || a.Fence.Deadline > p.armed.Deadline {
-		p.armed, p.waived, p.rogue = a.Fence, nil, 0 // adopted, if it was one
+		p.arm(a.Fence)
 	}
 	n.finished(o, events.Done, events.Result{})
 }
@@ -433,8 +434,11 @@ func (n *node) answer(name events.NodeName) events.Peer {
 	out := events.Peer{Name: name, Why: "no answer"}
 	for _, other := range n.w.nodes {
 		p := other.pg
-		if other.name != name || !other.up || other.frozen || n.w.apart(n, other) || p.branch == nil {
+		if other.name != name || !other.up || other.frozen || n.w.apart(n, other) {
 			continue
+		}
+		if p.branch == nil {
+			return events.Peer{Name: name, Answered: true, AtLeast: true, Tags: events.Tags{FailoverPriority: 1}}
 		}
 		out = events.Peer{Name: name, Answered: true, Timeline: p.branch.number, Position: p.lsn, Tags: events.Tags{FailoverPriority: 1}, Detached: other.s.Detached()}
 		switch {
@@ -461,7 +465,7 @@ func (n *node) probe(o Ordered, a ProbePeers) {
 func (n *node) askPosition(o Ordered, a AskPosition, until events.Instant) {
 	p := n.answer(a.Name)
 	switch {
-	case p.Reachable && p.Position >= a.At && p.Timeline >= a.Timeline:
+	case a.Met(p):
 		n.finished(o, events.Done, events.Result{Position: p.Position})
 	case n.w.now >= until:
 		n.finished(o, events.Unavailable, events.Result{})

@@ -13,6 +13,7 @@ type branch struct {
 	number events.Timeline
 	parent *branch
 	fork   events.LSN // where it left its parent
+	byHand bool       // no agent promoted
 }
 
 // server is a PostgreSQL with its keeper.
@@ -28,6 +29,7 @@ type server struct {
 	ready     bool
 	recovery  bool
 	upstream  *events.Upstream
+	unlooked  bool // it was pointed at a namesake that was there to be seen
 	streaming bool
 	pid       int
 	armed     Fence
@@ -122,22 +124,49 @@ func (p *server) flow() {
 	if p.upstream == nil || !was && w.now < p.redials {
 		return
 	}
-	for _, n := range w.servers() {
-		up := n.pg
-		if n.name == p.upstream.Name && !w.apart(n, p.node) && up.running && up.ready && !n.frozen && p.branch != up.branch &&
-			p.branch.number == up.branch.number {
+	switch up := p.reaches(p.upstream); {
+	case up == nil:
+	case p.namesake(p.upstream):
+		// A promotion by hand changes histories under servers that are pointed at each other already, sooner than an agent can know.
+		// Such a standby is stuck, and has to be healed like any other.
+		if p.unlooked || !p.branch.byHand && !up.branch.byHand {
 			w.fail("%s streams timeline %d from %s, whose timeline of that number is another one: its WAL is overwritten",
-				p.node.name, p.branch.number, n.name)
+				p.node.name, p.branch.number, up.node.name)
 		}
-		if n.name == p.upstream.Name && !w.apart(n, p.node) && up.running && up.ready && !n.frozen && p.contained(up) {
-			p.streaming, p.received = true, true
-			if w.pick(3) > 0 && !p.stalls() {
-				p.branch, p.lsn, p.asked = up.branch, max(p.lsn, up.lsn), up.asked
-			}
+	case p.contained(up):
+		p.streaming, p.received = true, true
+		if w.pick(3) > 0 && !p.stalls() {
+			p.branch, p.lsn, p.asked = up.branch, max(p.lsn, up.lsn), up.asked
 		}
 	}
 	if was && !p.streaming {
 		p.node.later(time.Millisecond, func() { p.node.take(events.WalReceiverEnded{}) })
+	}
+}
+
+// reaches is the server of that address, if it answers this one.
+func (p *server) reaches(to *events.Upstream) *server {
+	for _, n := range p.node.w.servers() {
+		if to != nil && n.name == to.Name && !n.w.apart(n, p.node) && n.pg.running && n.pg.ready && !n.frozen {
+			return n.pg
+		}
+	}
+	return nil
+}
+
+// namesake: it is on another timeline of the same number.
+func (p *server) namesake(to *events.Upstream) bool {
+	up := p.reaches(to)
+	return up != nil && up.branch != p.branch && up.branch.number == p.branch.number
+}
+
+func (p *server) point(to *events.Upstream) { p.upstream, p.unlooked = to, p.namesake(to) }
+
+// arm gives a running server a deadline. A rogue is its agent's primary from then on, and is judged as one.
+func (p *server) arm(f Fence) {
+	if p.armed, p.waived = f, nil; p.rogue != 0 {
+		p.rogue, p.node.w.reigning = 0, p.branch
+		p.node.w.judgePromotion(p)
 	}
 }
 

@@ -171,7 +171,7 @@ func TestNothingAcknowledgedIsLostInSynchronousMode(t *testing.T) {
 				w.run(w.between(0, 2*time.Second), nil)
 			}
 			w.peace()
-			if !w.run(time.Minute, w.inSync) {
+			if !w.heals() || !w.run(time.Minute, w.inSync) {
 				w.fail("no synchronous standby within a minute of peace")
 			}
 			w.synchronous(false)

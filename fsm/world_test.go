@@ -248,6 +248,7 @@ type node struct {
 	frozen   bool
 	awake    events.Instant // since when its agent has been at work
 	placed   events.Instant // when it last knew its place after a start
+	granted  time.Duration  // the longest lease that it has had
 	missed   []func()
 	offline  bool
 	seen     events.Revision
@@ -265,7 +266,7 @@ type node struct {
 // to ask the store first, whose lease it may be.
 func (n *node) patience() time.Duration {
 	if n.pg.rogue < n.awake || n.pg.rogue < n.placed || n.s.Phase == Init {
-		return n.set.TTL + 700*time.Millisecond
+		return max(n.set.TTL, n.granted) + 700*time.Millisecond
 	}
 	return 700 * time.Millisecond
 }

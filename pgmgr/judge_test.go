@@ -293,10 +293,19 @@ func TestSameTimelineNumberOfAnotherPromotionIsRewound(t *testing.T) {
 	if d.LocalTimeline != 2 || d.UpstreamTimeline != 2 {
 		t.Errorf("divergence %+v", d)
 	}
+	b.wantNamesake(c, true)
 	// Both are on timeline 2: pg_rewind sees nothing to do, and must not be believed.
 	b.wantClass("rewind", b.Rewind(b.ctx(), c.upstream()), ErrRefused)
 	b.must("clone", b.Clone(b.ctx(), c.upstream(), CloneOptions{Replace: true}))
 	b.rejoin(c)
+	b.wantNamesake(c, false)
+}
+
+func (n *node) wantNamesake(of *node, want bool) {
+	n.t.Helper()
+	if why, err := n.Namesake(n.ctx(), 2, of.upstream()); err != nil || (why != "") != want {
+		n.t.Errorf("timeline 2 is another than the upstream's: %q, %v; want %v", why, err, want)
+	}
 }
 
 // b takes over after a clean hand-over and dies before anybody has heard of its timeline

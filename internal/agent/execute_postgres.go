@@ -88,14 +88,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		r.Position = at
 		return err
 	case fsm.Follow:
-		if act.Certain {
-			return pg.Detach(ctx)
-		}
-		if st, err := pg.Observe(ctx); act.Timeline != 0 && err == nil && st.Ready && st.Timeline != act.Timeline {
-			return fmt.Errorf("follow %s: %w: the server is on timeline %d, and its history was judged on %d", act.Upstream.Name,
-				pgmgr.ErrRefused, st.Timeline, act.Timeline)
-		}
-		return pg.Follow(ctx, act.Upstream)
+		return a.follow(ctx, act, r)
 	case fsm.Judge:
 		d, err := pg.Judge(ctx, act.Upstream)
 		if err == nil {
@@ -107,6 +100,31 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	default:
 		return fmt.Errorf("operate on PostgreSQL: %w: no executor for %s", pgmgr.ErrBroken, o.Action.Kind())
 	}
+}
+
+// namesakeWait bounds the look at a new upstream's history. One that doesn't answer is followed: it may only be busy.
+const namesakeWait = 500 * time.Millisecond
+
+// follow points the standby elsewhere, unless its timeline is not what the machine took it for.
+func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) error {
+	pg := a.opt.Postgres
+	if act.Certain {
+		return pg.Detach(ctx)
+	}
+	if act.Upstream == nil || act.Timeline == 0 {
+		return pg.Follow(ctx, act.Upstream)
+	}
+	look, cancel := context.WithTimeout(ctx, namesakeWait)
+	defer cancel()
+	if why, err := pg.Namesake(look, act.Timeline, *act.Upstream); err == nil && why != "" {
+		r.Divergence = &events.Divergence{Why: why, LocalTimeline: act.Timeline}
+		return fmt.Errorf("follow %s: %w: %s", act.Upstream.Name, pgmgr.ErrRefused, why)
+	}
+	if st, err := pg.Observe(ctx); err == nil && st.Ready && st.Timeline != act.Timeline {
+		return fmt.Errorf("follow %s: %w: the server is on timeline %d, and its history was judged on %d", act.Upstream.Name,
+			pgmgr.ErrRefused, st.Timeline, act.Timeline)
+	}
+	return pg.Follow(ctx, act.Upstream)
 }
 
 func stillGranted(f fsm.Fence) error {

@@ -270,11 +270,11 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 		return a.release(act), nil
 	case fsm.SeizeLeader:
 		return dcs.Seize(act.From, act.Lease, act.Sync, act.Config), nil
+	case fsm.RetakeLeader:
+		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, act.Version)}, Writes: []dcs.Write{{Key: dcs.KeyLeader, Value: []byte(self), Lease: act.Lease}}}, nil
 	case fsm.HandOver:
-		mine := dcs.ValueIs(dcs.KeyLeader, self)
-		mine.Lease = act.Lease
 		return dcs.Txn{
-			Guards: []dcs.Guard{mine, versionGuard(dcs.KeyConfig, act.Config)},
+			Guards: []dcs.Guard{a.mine(act.Lease, act.Version), versionGuard(dcs.KeyConfig, act.Config)},
 			Writes: append(a.statusWrites(dcs.StatusData{Optime: act.Optime}),
 				dcs.Write{Key: dcs.KeyLeader, Value: []byte(act.To), Lease: act.ToLease}),
 		}, nil
@@ -303,13 +303,11 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 			Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(act.JSON))},
 		}, nil
 	case fsm.WriteStatus:
-		mine := dcs.ValueIs(dcs.KeyLeader, self)
-		mine.Lease = act.Lease
 		slots := map[string]events.LSN{}
 		for _, s := range act.Slots {
 			slots[s.Name] = s.LSN
 		}
-		return dcs.Txn{Guards: []dcs.Guard{mine}, Writes: a.statusWrites(
+		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(
 			dcs.StatusData{Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots})}, nil
 	case fsm.WriteSync:
 		return a.syncWrite(act), nil
@@ -330,11 +328,17 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	}
 }
 
+// mine holds if the leader key is this member's under the lease, and has that version unless it is 0.
+func (a *Agent) mine(lease events.LeaseID, version events.Revision) dcs.Guard {
+	if version != 0 {
+		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
+	}
+	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(a.opt.Name)), Lease: lease}
+}
+
 // release gives the leader key up. Where the store has lost that, only word of where the WAL ends is left.
 func (a *Agent) release(act fsm.ReleaseLeader) dcs.Txn {
-	mine := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
-	mine.Lease = act.Lease
-	t := dcs.Txn{Guards: []dcs.Guard{mine}, Writes: []dcs.Write{{Key: dcs.KeyLeader, Delete: true}}}
+	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, act.Version)}, Writes: []dcs.Write{{Key: dcs.KeyLeader, Delete: true}}}
 	if act.Forgotten {
 		t = dcs.Txn{Guards: []dcs.Guard{{Key: dcs.KeyLeader, Absent: true}, {Key: dcs.KeyStatus, Absent: true}}}
 	}

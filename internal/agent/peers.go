@@ -147,7 +147,7 @@ func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosit
 		done()
 		if p.Reachable {
 			last = p
-			if p.Position >= act.At && p.Timeline >= act.Timeline {
+			if act.Met(p) {
 				a.finished(o, events.Done, nil, events.Result{Position: p.Position})
 				return
 			}
@@ -158,7 +158,7 @@ func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosit
 			switch {
 			case !last.Reachable:
 				err = fmt.Errorf("ask %s: %s", act.Name, p.Why)
-			case last.Timeline < act.Timeline:
+			case last.Primary, act.Timeline != 0 && last.Timeline != act.Timeline:
 				err = fmt.Errorf("ask %s: %w: %d, not %d", act.Name, errAstray, last.Timeline, act.Timeline)
 				last.Position = 0 // it says nothing about what is ours
 			}

@@ -1,0 +1,127 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// beginRevival restarts a crashed primary in place.
+func (e *effects) beginRevival() {
+	limit := e.Settings.PrimaryStartTimeout
+	if limit <= 0 {
+		limit = 24 * time.Hour // nobody can take over: keep trying
+	}
+	if e.Revive.Deadline == 0 { // else the agent has restarted meanwhile (S21)
+		e.Revive = ReviveWork{Began: e.Now, Deadline: e.Now.Add(limit)}
+	}
+	e.Revive.Tries++
+	e.startPrimary()
+}
+
+// reviveTries is how many starts may fail in a row before a replica is to take over. What
+// keeps a server from starting (a full disk, a broken configuration) rarely passes by
+// itself; what does pass, memory or a port that are not free yet, passes within these.
+const reviveTries = 3
+
+// revivingRules: the primary is down, the lease is kept while it is restarted.
+func revivingRules() []rule {
+	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(needed)...)
+	return append(rules,
+		givingUpRule(), letGoRule(),
+		rule{
+			id: "revived", trigger: Revived,
+			when: func(s *State) (bool, string) {
+				return told(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is no primary yet")
+			},
+			do:     func(e *effects) { e.Revive = ReviveWork{} },
+			status: leaderStatus,
+		},
+		rule{
+			id: "standby-up", trigger: Revived,
+			when: func(s *State) (bool, string) {
+				return told(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
+			},
+			do: func(e *effects) { e.Revive = ReviveWork{} },
+		},
+		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(),
+		rule{
+			id: "failing", trigger: StartFailed,
+			when: func(s *State) (bool, string) {
+				switch {
+				case s.Revive.Tries < reviveTries || s.Revive.Why == "" || s.busy() || s.pg().Running:
+					return false, fmt.Sprintf("no %d starts have failed", reviveTries)
+				case s.Settings.Pause:
+					return false, "PostgreSQL doesn't start, but the cluster is paused"
+				case len(s.candidates(nil)) == 0:
+					return false, "PostgreSQL doesn't start, but no replica can take over"
+				default:
+					return true, fmt.Sprintf("start %d failed as those before, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
+				}
+			},
+			do: func(e *effects) {
+				e.beginDemotion(DemoteWork{Why: "the primary can't be started", Mode: "kill"})
+			},
+			status: func(*State) string { return "released leader key after trying and failing to start postgres" },
+		},
+		rule{
+			id: "timed-out", trigger: StartTimedOut,
+			when: func(s *State) (bool, string) {
+				switch {
+				case !s.Revive.TimedOut && s.Now < s.Revive.Deadline:
+					return false, fmt.Sprintf("PostgreSQL is still starting up, %d seconds until timeout",
+						int(s.Revive.Deadline.Sub(s.Now)/time.Second))
+				case s.refusing():
+					_, why := s.unserving()
+					return false, why
+				case s.Settings.Pause:
+					return false, "primary start has timed out, but maintenance mode is on"
+				case len(s.candidates(nil)) == 0:
+					return false, "primary start has timed out, but no replica can take over"
+				default:
+					return true, "primary_start_timeout is over, and a replica can take over"
+				}
+			},
+			do: func(e *effects) {
+				e.beginDemotion(DemoteWork{Why: "the primary did not start in time", Mode: "kill"})
+			},
+			status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
+		},
+		rule{
+			id: "again", when: func(s *State) (bool, string) {
+				if s.unseen() || s.pg().Running || s.Now < s.Revive.RetryAt {
+					return false, "a start is under way, or the pause after a failed one is not over"
+				}
+				return true, fmt.Sprintf("start %d failed: %s", s.Revive.Tries, s.Revive.Why)
+			},
+			do: func(e *effects) {
+				e.Revive.Tries++
+				e.Revive.Why = ""
+				e.startPrimary()
+			},
+			status: func(*State) string { return "starting primary after failure" },
+		},
+		keyMissingRule(),
+		rule{
+			id: "starting", when: always("PostgreSQL is starting"),
+			status: func(s *State) string {
+				if left := s.Revive.Deadline.Sub(s.Now); left > 0 {
+					return fmt.Sprintf("PostgreSQL is still starting up, %d seconds until timeout", int(left/time.Second))
+				}
+				return "primary start has timed out, but continuing to wait because failover is not possible"
+			},
+		},
+	)
+}
+
+// outcomeStartPrimary: a start of the primary has ended.
+func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
+	if ev.Action != (StartPrimary{}).Kind() || ev.Class == events.Done {
+		return
+	}
+	if e.Phase == Reviving {
+		e.Revive.Why = ev.Why
+		e.Revive.RetryAt = e.Now.Add(e.backoff(e.Revive.Tries))
+	}
+}

@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/mem"
+	"github.com/pgregent/regent/events"
+)
+
+func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
+	if version != 0 {
+		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
+	}
+	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(n.name)), Lease: lease}
+}
+
+// The requests that give the leader key up hang in the network, and their sender leads again. They arrive when its agent is dead.
+func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
+	for name, c := range map[string]struct {
+		held    int // the hand-over, and the releases after it
+		restart bool
+	}{
+		"the key was released and won again": {held: 1},
+		"after a second release":             {held: 2},
+		"the next run finds the key":         {held: -1, restart: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 1, 2, args{"ttl": "10s"})
+			w.calm = true
+			w.expect("a cluster", w.healthy)
+			w.run(time.Second, nil)
+			old := w.primary()
+			other := w.nodes[1-old.index]
+			mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: c.held})
+			races := w.store.Inject(mem.Fault{Client: string(other.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
+			old.take(events.SwitchoverRequested{ID: "s", From: old.name})
+			w.expect("a lost answer", func() bool { return old.s.Demote.Stage == demoteVerify })
+			w.write(dcs.Write{Key: dcs.KeyFailover, Delete: true})
+			if c.restart {
+				old.kill()
+				mended()
+				old.start()
+			}
+			w.expect("the old leader", func() bool { return w.healthy() && w.primary() == old })
+			races()
+			old.kill()
+			w.store.Deliver()
+			if w.run(2*time.Second, nil); w.keys().Leader.Name != old.name {
+				w.fail("the leader key has gone from under a primary")
+			}
+		})
+	}
+}
+
+// A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
+// for having everything.
+func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
+	for seed := range 4 {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, seed, 3, modes{count: 1, quorum: true}, "10s", 0)
+			old := w.primary()
+			rogue, sound := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
+			rogue.pg.slow = w.now.Add(time.Second)
+			w.run(300*time.Millisecond, nil)
+			old.off = true
+			old.take(events.ShutdownRequested{By: "SIGTERM"})
+			sound.freeze(8 * time.Second)
+			rogue.promoteByHand()
+			rogue.pg.lsn += 100_000
+			w.expect("a leader", func() bool { return sound.s.Phase == Leading })
+		})
+	}
+}
+
+// A standby has got another timeline of the cluster's number from a server that was promoted by hand. It is rewound, and not pointed
+// at the next leader, which is still a standby.
+func TestANamesakeIsNotFollowed(t *testing.T) {
+	w := newWorld(t, 1, 3, args{})
+	w.calm = true
+	w.expect("a cluster", w.healthy)
+	w.change("switchover", time.Second, true, func(old *node) { old.take(events.SwitchoverRequested{ID: "s", From: old.name}) })
+	w.run(2*time.Second, nil)
+	old := w.primary()
+	heir, stray := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
+	old.take(events.SwitchoverRequested{ID: "t", From: old.name, To: heir.name})
+	w.expect("a stop", func() bool { return !old.pg.ready })
+	other := *stray.pg.branch
+	other.byHand, stray.pg.branch = true, &other
+	w.expect("a healed cluster", w.healthy)
+}
+
+func (n *node) promoteByHand() {
+	p := n.pg
+	n.w.note("%s promoted behind its agent's back", n.name)
+	p.promote()
+	if p.branch.byHand = true; p.armed.Revision == 0 { // else its agent was about to
+		p.rogue = n.w.now
+	}
+	timeline := p.branch.number
+	n.later(5*time.Millisecond, func() { n.take(events.UnexpectedPrimary{Timeline: timeline}) })
+}
