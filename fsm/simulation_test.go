@@ -253,7 +253,9 @@ func (w *world) storeTrouble(n *node) {
 		store = w.stores[w.pick(2)]
 	}
 	store.Inject(f)
-	w.after(w.between(0, 800*time.Millisecond), func() { store.Deliver() })
+	if !w.holdsUp {
+		w.after(w.between(0, 800*time.Millisecond), func() { store.Deliver() })
+	}
 }
 
 func (w *world) setOffline(n *node, off bool) {

@@ -55,21 +55,58 @@ func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 	}
 }
 
+// Requests of every kind hang for several changes of the leader, and arrive at the worst time: the primary's agent can't react.
+func TestTheClusterSurvivesLateRequests(t *testing.T) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, 60000+seed, 2+seed%2, modes{count: 1, quorum: seed%4 == 3}, "5s", time.Duration(seed%3/2)*2*time.Second)
+			w.calm, w.holdsUp = false, true
+			if seed%3 == 0 {
+				w.synchronous(false)
+			}
+			for range 8 {
+				for _, n := range w.nodes {
+					w.store.Inject([]mem.Fault{
+						{Client: string(n.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay},
+						{Client: string(n.name), Op: mem.OpCommit, Key: dcs.KeySync, Kind: mem.Delay},
+						{Client: string(n.name), Op: mem.OpRevoke, Kind: mem.Delay},
+					}[w.pick(3)])
+				}
+				if p := w.primary(); p != nil && p.up && w.pick(2) == 0 {
+					p.take(events.SwitchoverRequested{ID: "s", From: p.name})
+				}
+				w.run(w.between(0, 200*time.Millisecond), nil)
+				w.trouble()
+				w.run(w.between(0, 4*time.Second), nil)
+				if p := w.primary(); p != nil && w.pick(3) == 0 {
+					p.kill()
+					w.note("what was held up arrives")
+					w.store.Deliver()
+					w.after(w.between(0, 3*time.Second), p.start)
+				}
+			}
+			if w.peace(); !w.heals() {
+				w.fail("no healthy cluster within a minute of peace")
+			}
+		})
+	}
+}
+
 // A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
 // for having everything.
 func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
 	for seed := range 4 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := syncWorld(t, seed, 3, modes{count: 1, quorum: true}, "10s", 0)
+			w := syncWorld(t, seed, 3, modes{count: 1, quorum: true}, "30s", 0)
 			old := w.primary()
 			rogue, sound := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
 			rogue.pg.slow = w.now.Add(time.Second)
 			w.run(300*time.Millisecond, nil)
 			old.off = true
 			old.take(events.ShutdownRequested{By: "SIGTERM"})
-			sound.freeze(8 * time.Second)
 			rogue.promoteByHand()
 			rogue.pg.lsn += 100_000
+			sound.freeze(25 * time.Second)
 			w.expect("a leader", func() bool { return sound.s.Phase == Leading })
 		})
 	}

@@ -37,6 +37,7 @@ type world struct {
 	pids        int
 	calm        bool // faults are over
 	busy        bool // looks and answers take longer than anybody's patience
+	holdsUp     bool // delayed requests arrive when the test says
 	log         []string
 	wrote       events.Instant // when a row was last accepted
 	cut         map[[2]int]bool
