@@ -181,7 +181,7 @@ compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, co
 	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'docs/reference/comparison-$(STORE).md' $(ARGS)
 
 .PHONY: compare-takeover
-compare-takeover: ## a dead and a frozen primary in synchronous mode at ttl 30, into docs/reference/comparison-takeover.md
+compare-takeover: ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into docs/reference/comparison-takeover.md
 	@$(MAKE) compare ARGS='--takeover --report docs/reference/comparison-takeover.md $(ARGS)'
 
 .PHONY: versions

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/replay"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/hosts"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -25,6 +26,7 @@ type Arena struct {
 	// Origin is the moment that the history's times count from.
 	Origin time.Time
 
+	site *hosts.Site // where faults need cables
 	// lost are the rows that went missing so far, sorted. It belongs to whoever runs trials,
 	// one at a time.
 	lost []int64

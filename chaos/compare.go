@@ -13,8 +13,6 @@ import (
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
-	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Contestant is a program with its timings.
@@ -33,8 +31,11 @@ type CompareOptions struct {
 	// Runs is how many trials each fault gets, the fast ones three at least; Only takes those whose names contain it.
 	Runs int
 	Only string
-	// Takeover: the faults are those after which synchronous mode need not wait for the lease.
+	// Takeover: the faults are those after which synchronous mode need not wait for the lease. Members have hosts of their own
+	// then, and each cluster a Server of that Store.
 	Takeover bool
+	Store    sandbox.StoreKind
+	Server   string
 	// Cluster is the template: its Dir is a folder for the clusters, its Store the section that names the
 	// server, and Patroni is where a contestant needs it.
 	Cluster     sandbox.Options
@@ -76,39 +77,6 @@ type bout struct {
 	goal  string
 	floor string // the line of the floor
 	sync  bool   // in synchronous mode
-}
-
-// TakeoverPatience is how long the writer gives a member to let it in where takeovers are measured. With the usual second an
-// outage would say more of the client than of the cluster.
-const TakeoverPatience = 150 * time.Millisecond
-
-// takeoverBouts keep the primary away until another member has acknowledged writes.
-func takeoverBouts() []bout {
-	away := func(name, goal string, hit func(*Arena, *sandbox.Node, *Strike) (back func() error, err error)) bout {
-		return bout{goal: goal, sync: true, Fault: Fault{Name: name, Strike: func(ctx context.Context, a *Arena, primary *sandbox.Node, s *Strike) error {
-			s.hit(a, primary)
-			s.Watch = 0
-			back, err := hit(a, primary, s)
-			if err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(ctx, 3*a.Cluster.TTL())
-			defer cancel()
-			return errors.Join(a.Writer.Await(ctx, settled, a.now()), back())
-		}}}
-	}
-	return []bout{
-		away("SIGKILL of the primary's node", "≤ 0.8 s", func(_ *Arena, n *sandbox.Node, _ *Strike) (func() error, error) { return n.PowerOn, n.KillNode() }),
-		away("freeze of the primary's node", "≤ takeover_after + 0.8 s", func(a *Arena, n *sandbox.Node, s *Strike) (func() error, error) {
-			frozen, err := n.Freeze(sandbox.Whole)
-			from := a.now()
-			return func() error {
-				s.Freezes = append(s.Freezes, history.Freeze{Node: n.Name(), From: from, To: a.now()})
-				frozen.Thaw()
-				return nil
-			}, err
-		}),
-	}
 }
 
 func (o CompareOptions) bouts() []bout {
@@ -235,7 +203,7 @@ func (o CompareOptions) rounds(ctx context.Context, contestant int, sync bool, a
 		if sync {
 			dir += "s"
 		}
-		err := o.play(contestant, dir, sync, func(a *Arena) error {
+		err := o.play(ctx, contestant, dir, sync, func(a *Arena) error {
 			return a.Run(ctx, func(ctx context.Context) error {
 				for len(left) > 0 {
 					at := left[0]
@@ -256,26 +224,29 @@ func (o CompareOptions) rounds(ctx context.Context, contestant int, sync bool, a
 }
 
 // play runs a cluster of the contestant until body returns.
-func (o CompareOptions) play(contestant int, dir string, sync bool, body func(*Arena) error) (err error) {
+func (o CompareOptions) play(ctx context.Context, contestant int, dir string, sync bool, body func(*Arena) error) (err error) {
 	c, set := o.Contestants[contestant], o.Cluster
 	set.Dir += dir
 	set.Scope = "compare" + dir
 	set.Sync = sync
 	set.TTL, set.LoopWait, set.RetryTimeout = c.TTL, c.LoopWait, c.RetryTimeout
+	if o.Takeover {
+		return o.playOnHosts(ctx, c.Program, set, body)
+	}
 	cluster, err := sandbox.New(set)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
-	for _, n := range cluster.Nodes() {
-		n.RunAs(c.Program)
+	return NewArena(cluster).playAs(c.Program, body)
+}
+
+func (a *Arena) playAs(program sandbox.Program, body func(*Arena) error) error {
+	for _, n := range a.Cluster.Nodes() {
+		n.RunAs(program)
 	}
-	if err := cluster.PowerOn(); err != nil {
+	if err := a.Cluster.PowerOn(); err != nil {
 		return err
-	}
-	a := NewArena(cluster)
-	if o.Takeover {
-		a.Writer = workload.NewWriter(workload.WriterConfig{DSN: cluster.DSN(), Nodes: cluster.PortNames(), Origin: a.Origin, PerHost: TakeoverPatience})
 	}
 	return body(a)
 }
@@ -310,7 +281,7 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 	if o.Requests == nil || o.Takeover || !strings.Contains("idle", o.Only) {
 		return nil
 	}
-	return o.play(contestant, fmt.Sprintf("-i%d", contestant), false, func(a *Arena) error {
+	return o.play(ctx, contestant, fmt.Sprintf("-i%d", contestant), false, func(a *Arena) error {
 		settle, cancel := context.WithTimeout(ctx, settleTimeout)
 		defer cancel()
 		if _, err := a.Cluster.AwaitStreaming(settle); err != nil {

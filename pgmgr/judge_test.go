@@ -343,10 +343,12 @@ func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	if d.LocalTimeline != d.UpstreamTimeline || d.LocalLSN >= a.observe().Position {
 		t.Errorf("divergence %+v: only the WAL's content was to tell", d)
 	}
+	b.wantNamesake(a, true)
 	b.wantClass("rewind", b.Rewind(b.ctx(), a.upstream()), ErrRefused)
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
 	b.rejoin(a)
 	b.wantVerdict(a, events.VerdictFollow)
+	b.wantNamesake(a, false)
 }
 
 // halfReceive leaves what a walreceiver leaves that hears of a new timeline and is cut off

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/hosts"
 )
 
 type compareFlags struct {
@@ -36,6 +37,9 @@ func compareCommand() *cobra.Command {
 			"of its own. Prints a table: outage p50 (max), the most rows lost, the longest time with two primaries, and how\n" +
 			"long until all streamed again.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.takeover {
+				f.inside = hosts.Enter
+			}
 			if sandbox.Entered() {
 				return inBase(f.place, nil, func(b *sandbox.Base) error { return f.compare(cmd.Context(), b) })
 			}
@@ -55,7 +59,7 @@ func compareCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
 	cmd.Flags().BoolVar(&f.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
-	cmd.Flags().BoolVar(&f.takeover, "takeover", false, "a dead and a frozen primary in synchronous mode, with ttl 30 and loop_wait 10, instead")
+	cmd.Flags().BoolVar(&f.takeover, "takeover", false, "a dead, a frozen and a cut-off primary in synchronous mode, with ttl 30 and loop_wait 10, instead")
 	cmd.Flags().IntVar(&f.runs, "runs", 3, "trials a fault")
 	cmd.Flags().StringVar(&f.only, "only", "", "only the faults whose name contains this")
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.Etcd3Store), "etcd3 or consul")
@@ -71,17 +75,20 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 	if err != nil {
 		return fmt.Errorf("find Patroni: %w; install it (Debian: apt-get install patroni python3-etcd python3-consul)", err)
 	}
-	store, err := f.start(ctx, b)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
 	o := chaos.CompareOptions{
 		Runs: f.runs, Only: f.only, Out: os.Stdout, Takeover: f.takeover, Contestants: f.contestants(kind, programVersion(ctx, patroni)),
-		Cluster: sandbox.Options{Dir: filepath.Join(b.Dir, "m"), Bin: b.Bin, PGBin: b.PGBin, Keep: f.keep, Patroni: patroni, Store: store.Section()},
+		Cluster: sandbox.Options{Dir: filepath.Join(b.Dir, "m"), Bin: b.Bin, PGBin: b.PGBin, Keep: f.keep, Patroni: patroni},
+		Store:   kind, Server: f.program(b),
 	}
-	if kind == sandbox.Etcd3Store {
-		o.Requests = store.Requests
+	if !f.takeover {
+		store, failed := f.start(ctx, b)
+		if failed != nil {
+			return failed
+		}
+		defer func() { err = errors.Join(err, store.Close()) }()
+		if o.Cluster.Store = store.Section(); kind == sandbox.Etcd3Store {
+			o.Requests = store.Requests
+		}
 	}
 	rows, traffic, err := chaos.Compare(ctx, o)
 	var table bytes.Buffer
@@ -99,7 +106,7 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 func (f *compareFlags) head(table *bytes.Buffer, machine chaos.Machine, kind sandbox.StoreKind) {
 	if f.takeover {
 		fmt.Fprintf(table, "# A successor in synchronous mode: Patroni and Regent\n\nWritten by `make compare-takeover`. Three members, ttl 30, loop_wait 10, "+
-			"`regent.takeover_after` 3. The primary stays away until another member\nhas acknowledged writes; the writer gives each member %s to let it in.\n\n"+
+			"`regent.takeover_after` 3. The primary stays away until another member\nhas acknowledged writes; the writer is beside the store, and gives each member %s to let it in.\n\n"+
 			"Measured on %s, %d cores, load average %s; %s; one server of %s; trials a fault: %d.\n"+
 			"Each cell: outage p50 (max) · most rows lost · longest time with two servers out of recovery · longest time until all streamed again.\n\n",
 			chaos.TakeoverPatience, machine.CPU, machine.Cores, machine.Load, machine.Postgres, kind.Program(), f.runs)

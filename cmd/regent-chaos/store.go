@@ -40,12 +40,16 @@ func (c storeChoice) find() (programs []string, err error) {
 // start starts the server in the sandbox; nil: the embedded store has none.
 func (c storeChoice) start(ctx context.Context, b *sandbox.Base) (*sandbox.StoreServer, error) {
 	kind := sandbox.StoreKind(c.store)
-	name := kind.Program()
-	if name == "" {
+	if kind.Program() == "" {
 		return nil, nil
 	}
+	return sandbox.StartStore(ctx, kind, c.program(b), filepath.Join(b.Dir, "store"))
+}
+
+// program is the server's copy in the sandbox.
+func (c storeChoice) program(b *sandbox.Base) string {
 	if c.server != "" {
-		name = filepath.Base(c.server)
+		return filepath.Join(b.Bin, filepath.Base(c.server))
 	}
-	return sandbox.StartStore(ctx, kind, filepath.Join(b.Bin, name), filepath.Join(b.Dir, "store"))
+	return filepath.Join(b.Bin, sandbox.StoreKind(c.store).Program())
 }
