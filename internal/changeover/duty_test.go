@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -75,20 +76,27 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestALostRecordIsWrittenBack(t *testing.T) {
+const ttl = 30 * time.Second
+
+func member(t *testing.T, n Note) (*Member, dcs.Store) {
 	dir, store := t.TempDir(), mem.New(func() events.Instant { return 1 }).Client("a")
-	r := restoring("a", Serving).record
-	must(t, Note{Record: r, Has: r.Generation}.write(dir))
+	must(t, n.write(dir))
 	m, err := New(Host{
 		Name: "a", RunDir: dir, Store: store, Keeper: struct{ Keeper }{}, Log: slog.New(slog.DiscardHandler),
 		Settings: func([]byte) (events.Settings, pgmgr.Config, error) {
 			who := pgmgr.Credentials{Username: "postgres"}
-			return events.Settings{}, pgmgr.Config{Name: "a", DataDir: dir + "/data", RunDir: dir, Port: 1, Superuser: who, Replication: who}, nil
+			return events.Settings{TTL: ttl}, pgmgr.Config{Name: "a", DataDir: dir + "/data", RunDir: dir, Port: 1, Superuser: who, Replication: who}, nil
 		},
 	})
 	must(t, err)
+	return m, store
+}
+
+func TestALostRecordIsWrittenBack(t *testing.T) {
+	r := restoring("a", Serving).record
+	m, store := member(t, Note{Record: r, Has: r.Generation})
 	m.agent = serving{}
-	_, err = m.next(t.Context())
+	_, err := m.next(t.Context())
 	must(t, err)
 	v, err := store.View(t.Context(), dcs.Linearizable)
 	must(t, err)
@@ -122,5 +130,62 @@ func TestPaceTellsPercentRateAndTimeLeft(t *testing.T) {
 	got := p.measure(pgmgr.Headway{Step: "copying", Bytes: 1 << 30, Of: 4 << 30}, time.Unix(32, 0)).String()
 	if want := "copying: 25% of 4.0 GB, 32.0 MB/s, 1m36s left"; got != want {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// aside is member a, in a cluster with that record.
+func aside(t *testing.T, r Record, n Note) (*Member, dcs.Store) {
+	m, store := member(t, n)
+	must(t, Update(t.Context(), store, 0, func(into *Record, _ dcs.View, txn *dcs.Txn) error {
+		*into, txn.Writes = r, []dcs.Write{dcs.Put(dcs.KeyConfig, []byte("{}")), initialize(system)}
+		return nil
+	}))
+	return m, store
+}
+
+func TestTheEndOfTheStopShutsEverybodyOut(t *testing.T) {
+	r := restoring("a", Stopping).record
+	r.Change.Last = "b"
+	m, store := aside(t, r, Note{Record: r, Aside: true})
+	before, err := store.View(t.Context(), dcs.Linearizable)
+	must(t, err)
+	_, err = m.next(t.Context())
+	must(t, err)
+	take := dcs.Txn{Guards: []dcs.Guard{asRead(before, dcs.KeyConfig)}, Writes: []dcs.Write{dcs.Put(dcs.KeyLeader, []byte("b"))}}
+	if _, err := store.Commit(t.Context(), take); !errors.Is(err, dcs.ErrRefused) {
+		t.Errorf("the last leader's try for the key: %v", err)
+	}
+	after, err := store.View(t.Context(), dcs.Linearizable)
+	must(t, err)
+	if id := dcs.Decode(after).Initialize.SystemID; !id.Valid() || id == system {
+		t.Errorf("the system identifier is %q", id)
+	}
+}
+
+func TestAFailsafePromiseIsWaitedOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := restoring("a", Stopping).record
+		r.Change.Last, r.Change.Named = "b", true
+		m, store := aside(t, r, Note{Record: r, Aside: true})
+		_, err := store.Commit(t.Context(), dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailsafe, []byte("{}"))}})
+		must(t, err)
+		began := time.Now()
+		if did, err := m.next(t.Context()); did != proceed || err != nil || time.Since(began) < ttl {
+			t.Errorf("%q after %s: %v", did, time.Since(began), err)
+		}
+	})
+}
+
+func TestAnAgentKilledAfterTheExchangeForgetsTheOldJournal(t *testing.T) {
+	r := restoring("a", Serving).record
+	m, _ := aside(t, r, Note{Record: r, Aside: true, Has: r.Generation})
+	_, err := m.Aside(t.Context())
+	must(t, err)
+	if n, err := ReadNote(m.RunDir); err != nil || !n.Fresh || n.Aside {
+		t.Fatalf("the note is %+v, %v", n, err)
+	}
+	m.agent = serving{}
+	if _, err := m.next(t.Context()); err != nil || m.Note().Fresh {
+		t.Errorf("the next journal would be forgotten too (%v)", err)
 	}
 }

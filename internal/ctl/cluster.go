@@ -35,6 +35,9 @@ func readCluster(name string, v dcs.View) cluster {
 		c.config = config
 	}
 	c.record, _ = changeover.Read(v) // whoever would change it is told why not
+	if r := c.record; r.Change.Halts() && r.Generation.System.Valid() {
+		c.Initialize.SystemID = r.Generation.System // the key names nobody's meanwhile
+	}
 	for _, m := range c.Members {
 		out := member{Member: m}
 		if kv, ok := v.Get(dcs.MemberKey(m.Name)); ok {

@@ -297,12 +297,18 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 	if !turns.Mine(t, t.Name(), 4, changeTurns) {
 		return
 	}
-	l := startWith(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15)}))
+	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Shared: "ignore_slots: [{name: feed}]"}))
+	for _, n := range l.c.Nodes() {
+		l.must(n.AmendConfig("        shared_buffers:", "        wal_level: logical\n        shared_buffers:"))
+	}
+	l.powerOn()
 	l.allRun(15)
 	to, then := l.hindered(pgtest.BinDirOf(t, 17))
 	then("touch " + to + "/hangs; exec tail -f /dev/null")
+	l.onPrimary("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')")
+	l.dialogue("", 1, "(feed)\ngive --drop-slots", "pg-upgrade", "--to-bin", to, "--force")
 	l.underWrites(func() {
-		l.abandoned(fileHas(to+"/hangs", ""), "pg-upgrade", "--to-bin", to, "--force")
+		l.abandoned(fileHas(to+"/hangs", ""), "pg-upgrade", "--to-bin", to, "--drop-slots", "--force")
 		lost := l.primary
 		l.must(lost.KillNode())
 		l.primary = l.replica()
