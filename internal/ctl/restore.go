@@ -86,7 +86,7 @@ func (s *session) planRestore(c cluster, p *changeover.Change) {
 	s.planCopies(c, p)
 	p.Bytes = p.Reports[p.Primary].Findings.Bytes
 	if away := c.unguarded(); len(away) > 0 {
-		s.app.printf("Away with today's data: %s. check_timeline is set, so that it can't lead under Patroni or an older Regent either.\n", printable(strings.Join(away, ", ")))
+		s.app.printf("Away with today's data: %s. check_timeline will be set, so that it can't lead under Patroni or an older Regent either.\n", printable(strings.Join(away, ", ")))
 	}
 	s.app.println("The cluster will lack all that was written later, and its logical slots. Today's data is kept until --finish; --revert goes back to it.")
 }

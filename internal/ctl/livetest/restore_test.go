@@ -152,6 +152,7 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	late, other := l.replicas()[0], l.replicas()[1]
 	l.must(late.StopAgent(l.ctx))
 	late.RunAs(sandbox.Patroni)
+	l.must(late.AmendConfig("recovery_conf:", "# recovery_conf:")) // the archive would tell its PostgreSQL of the new timeline
 	l.comesToSay("Away with today's data: "+late.Name(), "restore", "--check")
 	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
 	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
