@@ -447,7 +447,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 				d.log.Debug("the machine did not take a fact", "kind", string(ev.Kind()), "err", err)
 			}
 		},
-		Reload: func() error { return d.reload(a) }, Target: d.describeTarget,
+		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Standstill: pgmgr.StandstillOf,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a),
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)), config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

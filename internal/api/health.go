@@ -83,7 +83,7 @@ func (s *Server) healthStatus(ctx context.Context, r *request) *reply {
 // must not wait for PostgreSQL. It is asked, once for all who wait, where that knowledge doesn't do.
 func (s *Server) examine(ctx context.Context, r *request) (condition, bool) {
 	k := checkOf(r.path)
-	if k != checkNothing && k != checkLeader && s.looks.hangs(ctx, &s.agent.Snapshot().Postgres) {
+	if pg := &s.agent.Snapshot().Postgres; k != checkNothing && k != checkLeader && (s.postmaster.hangs(ctx, pg.State.PID) || s.looks.hangs(ctx, pg)) {
 		c := s.glance()
 		c.unknownIfRunning()
 		return c, false

@@ -68,6 +68,8 @@ type Options struct {
 	Book *chronicle.Book
 	// Progress tells how far something is that takes long; nil: nothing does.
 	Progress func() *pgmgr.Progress
+	// Standstill is pgmgr.StandstillOf; nil: there never is one.
+	Standstill func(pid int) pgmgr.Standstill
 	// Quiet tells of the quiet stretch that isn't in the journal yet, and when it was
 	// last confirmed; nil: there never is one.
 	Quiet func() (under fsm.Stretch, last time.Time)
@@ -111,6 +113,8 @@ type Server struct {
 	// watching bounds those that wait for the page.
 	watching chan struct{}
 	drawn    drawings
+
+	postmaster postmaster
 }
 
 // serving is what the settings in force come to.
@@ -136,6 +140,7 @@ func New(o Options) (*Server, error) {
 		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers), listening: make(chan struct{}, maxListeners),
 		watching: make(chan struct{}, o.MaxConnections/8+1), drawn: drawings{last: map[web.Window]drawing{}},
 	}
+	s.postmaster.ask = o.Standstill
 	s.looks = newLooks(o.Agent.Observe, func() events.Instant { return s.mono() })
 	next, err := s.prepare(o.Settings)
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/chronicle"
-	"github.com/pgregent/regent/internal/ctl/story"
 	"github.com/pgregent/regent/internal/web"
 )
 
@@ -51,7 +50,7 @@ func (s *Server) chronicle(ctx context.Context, r *request) *reply {
 
 func (s *Server) account(since, until time.Time) chronicle.Account {
 	c := s.glance()
-	now := &chronicle.Present{Time: s.wall(), Phase: c.state.Phase, Brief: story.BriefOf(&c.state), Progress: s.opt.Progress()}
+	now := &chronicle.Present{Time: s.wall(), Phase: c.state.Phase, Brief: s.brief(&c.state), Progress: s.opt.Progress()}
 	if c.leads() {
 		now.Lease = c.state.BeliefEnd().Sub(c.now)
 	}

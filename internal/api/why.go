@@ -25,6 +25,8 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		if at, ok = readTime(text); !ok {
 			return inText(http.StatusBadRequest, "at must be a time like 2026-11-23T03:22:35Z, or seconds since 1970")
 		}
+	} else {
+		s.postmaster.hangs(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief to know
 	}
 	done, refusal := s.turnAtJournal(ctx)
 	if refusal != nil {
@@ -43,7 +45,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	state := s.agent.Snapshot()
 	switch under, last := s.quiet(); {
 	case !asked:
-		answer.Brief = story.BriefOf(state)
+		answer.Brief = s.brief(state)
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The moment lies in a stretch that is still going on.

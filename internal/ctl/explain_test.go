@@ -44,6 +44,25 @@ func writeJournal(t *testing.T, dir string) {
 	w.Close()
 }
 
+func TestTheLastLinesAreReadFromTheJournalsEndAlone(t *testing.T) {
+	w := newWorld(t)
+	dir := filepath.Join(w.dir, "journal")
+	for range 4 { // each run begins a segment
+		writeJournal(t, dir)
+	}
+	all, _, _ := w.run("journal", "show", "--dir", dir)
+	segments, _ := filepath.Glob(filepath.Join(dir, "0*"))
+	if len(segments) != 4 || os.Remove(segments[0]) != nil || os.Symlink(dir, segments[0]) != nil {
+		t.Fatalf("the oldest of %q wasn't made unreadable", segments)
+	}
+	if _, _, code := w.run("journal", "show", "--dir", dir); code == 0 {
+		t.Fatal("reading the oldest segment goes unnoticed")
+	}
+	if last, errs, code := w.run("journal", "show", "-n", "5", "--dir", dir); code != 0 || strings.Count(last, "\n") != 5 || !strings.HasSuffix(all, last) {
+		t.Errorf("exit %d, %s:\n%s", code, errs, last)
+	}
+}
+
 func TestJournalCommands(t *testing.T) {
 	w := newWorld(t)
 	dir := filepath.Join(w.dir, "journal")

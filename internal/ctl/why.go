@@ -94,7 +94,7 @@ func (a *App) askOwn(ctx context.Context, o asking, when time.Time) (story.Answe
 	if err != nil || c.REST.ConnectAddress.String() == "" {
 		return story.Answer{}, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	answer, err := a.askMember(ctx, c, c.REST.URL(), o, when)
 	return answer, err == nil && answer.Member == c.Name // somebody else may have the address

@@ -80,7 +80,7 @@ func (p page) Cards() (cards []card) {
 			c.Lag = events.Size(p.lag(m))
 		}
 		if u, err := url.Parse(m.APIURL); err == nil && c.Present != nil && c.Name != p.State.Self {
-			c.Link = u.Scheme + "://" + u.Host + "/ui"
+			c.Link = u.Scheme + "://" + u.Host + "/ui?last=" + p.Window.Name
 		}
 		cards = append(cards, c)
 	}

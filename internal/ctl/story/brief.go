@@ -102,7 +102,7 @@ func memberTrouble(s *fsm.State) (why, do string) {
 		return "", "Save what you need of its data, then have it copied anew: " + reinit + "."
 	case pg.Refused:
 		return pg.Why, "Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload`."
-	case rule == "unresponsive":
+	case rule == "unresponsive" || pg.Hung:
 		return pg.Why, "PostgreSQL hangs: look at the machine's disks and memory."
 	case rule == "pause-after-failure" || rule == "again":
 		return "", "Mend what the reason names; PostgreSQL's log says more. It is tried again by itself."

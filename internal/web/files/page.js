@@ -2,7 +2,18 @@ const byId = (id) => document.getElementById(id);
 const dialog = document.querySelector("dialog");
 const form = dialog.querySelector("form");
 
-// refresh replaces the parts that have changed. The focus stays, and so does a part from which somebody is copying.
+// renew makes a part like its next version. What is the same stays in place: a click, a selection or a screen reader isn't cut short.
+function renew(part, next) {
+  const had = [...part.childNodes];
+  const has = [...next.childNodes];
+  if (had.length !== has.length) return part.replaceChildren(...has);
+  had.forEach((node, i) => {
+    if (node.cloneNode().isEqualNode(has[i].cloneNode())) renew(node, has[i]);
+    else node.replaceWith(has[i]);
+  });
+}
+
+// refresh renews the live parts. The focus stays, and so does a part from which somebody is copying.
 async function refresh() {
   const answer = await fetch(location.pathname + location.search, { signal: AbortSignal.timeout(5000) });
   if (!answer.ok) throw new Error(answer.statusText);
@@ -10,9 +21,8 @@ async function refresh() {
   const focus = document.activeElement.id;
   const selection = getSelection();
   for (const part of document.querySelectorAll("[data-live]")) {
-    const next = fresh.getElementById(part.id);
     const copied = part.closest(".columns") && !selection.isCollapsed && selection.containsNode(part, true);
-    if (!copied && next.innerHTML !== part.innerHTML) part.replaceChildren(...next.childNodes);
+    if (!copied) renew(part, fresh.getElementById(part.id));
   }
   if (focus) byId(focus)?.focus({ preventScroll: true });
   document.title = fresh.title;
@@ -58,15 +68,19 @@ function show(text, open) {
 // asked is the button as it was when it was pressed: what is confirmed is what was read, whatever has changed since.
 let asked;
 
-byId("actions").addEventListener("click", ({ target }) => {
-  if (!target.dataset.request) return;
-  asked = { ...target.dataset };
-  byId("question").textContent = `${target.textContent}?`;
+function ask(button) {
+  if (!button?.dataset.request) return;
+  asked = { ...button.dataset, id: button.id };
+  byId("question").textContent = `${button.ariaLabel}?`;
+  byId("confirm").textContent = button.ariaLabel;
   byId("means").textContent = asked.means;
   form.reset();
   show("", true);
   dialog.showModal();
-});
+}
+
+document.addEventListener("click", ({ target }) => ask(target));
+dialog.addEventListener("close", () => byId(asked.id)?.focus());
 
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
@@ -79,3 +93,11 @@ form.addEventListener("submit", async (event) => {
 });
 
 byId("close").addEventListener("click", () => dialog.close());
+
+// A member takes orders from its own page only, so the others' pages link to its buttons. A link from elsewhere opens no question.
+const meant = byId(decodeURIComponent(location.hash.slice(1)));
+if (meant?.dataset.request) {
+  history.replaceState(null, "", location.pathname + location.search);
+  meant.focus();
+  if ([...document.querySelectorAll("#members h2 a")].some((a) => document.referrer.startsWith(`${a.origin}/`))) ask(meant);
+}

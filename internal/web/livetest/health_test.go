@@ -11,19 +11,35 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
+
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
 func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
-	primary, _ := start(t, sandbox.Options{Nodes: 1, TTL: time.Hour, LoopWait: 10 * time.Minute, RetryTimeout: 10 * time.Second}).whole() // no heartbeat notices it
+	l := start(t, sandbox.Options{Nodes: 1, TTL: time.Hour, LoopWait: 10 * time.Minute, RetryTimeout: 10 * time.Second}) // no heartbeat notices it
+	primary, _ := l.whole()
 	answers(t, primary.RESTURL()+"/primary", http.StatusOK)
+	for _, part := range []sandbox.Part{sandbox.Postmaster, sandbox.Server} {
+		frozen, err := primary.Freeze(part)
+		must(t, err)
+		says(t, l.regent(primary, "why"), "takes no new connections.\nWhy: .* is stopped by a signal")
+		answers(t, primary.RESTURL()+"/primary", http.StatusServiceUnavailable)
+		answers(t, primary.RESTURL()+"/health", http.StatusServiceUnavailable)
+		frozen.Thaw()
+		answers(t, primary.RESTURL()+"/primary", http.StatusOK)
+	}
+	// One that is full doesn't hang.
+	for {
+		conn, err := pgconn.Connect(l.ctx, l.DSN())
+		if err != nil {
+			says(t, err.Error(), "SQLSTATE 53300")
+			break
+		}
+		t.Cleanup(func() { _ = conn.Conn().Close() }) // the server ends next
+	}
 	flood(t, primary, "/primary", 3000)
-	frozen, err := primary.Freeze(sandbox.Server)
-	must(t, err)
-	answers(t, primary.RESTURL()+"/primary", http.StatusServiceUnavailable)
-	answers(t, primary.RESTURL()+"/health", http.StatusServiceUnavailable)
-	frozen.Thaw()
-	answers(t, primary.RESTURL()+"/primary", http.StatusOK)
 }
 
 // flood asks so many times over 32 kept connections, and returns how long each answer took, sorted. All are to be 200.
@@ -54,13 +70,22 @@ func flood(t testing.TB, n *sandbox.Node, path string, times int) []time.Duratio
 	return took
 }
 
-// The goal is 20,000 a second on the agent's one core, with a p99 of 5 ms.
+// worked is the processor time of a member's agent, which other work on the machine changes little.
+func worked(t testing.TB, n *sandbox.Node) time.Duration {
+	var spent unix.Timespec
+	must(t, unix.ClockGettime(int32(^n.Find(sandbox.Agent)[0]<<3|2), &spent)) // as clock_getcpuclockid(3) makes it
+	return time.Duration(spent.Nano())
+}
+
+// The goal is 20,000 a second on the agent's one core, which is 50 µs each, with a p99 of 5 ms.
 func BenchmarkHealthChecks(b *testing.B) {
 	primary, replicas := start(b, sandbox.Options{TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second}).whole()
 	for path, n := range map[string]*sandbox.Node{"primary": primary, "health": primary, "replica": replicas[0]} {
 		answers(b, n.RESTURL()+"/"+path, http.StatusOK)
 		b.Run(path, func(b *testing.B) {
+			before := worked(b, n)
 			took := flood(b, n, "/"+path, b.N)
+			b.ReportMetric((worked(b, n)-before).Seconds()*1e6/float64(b.N), "agent-µs/answer")
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "answers/s")
 			b.ReportMetric(took[b.N*99/100].Seconds()*1000, "p99-ms")
 		})

@@ -152,12 +152,15 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	b.order("pause", password, "Done")
 	l.regent(here, "edit-config", "--force", "-p", "shared_buffers=19MB")
 	b.shows("#members", here.Name()+" replica restart pending")
-	b.order("restart", password, "Done: restarted successfully")
+	b.open(replicas[1].RESTURL() + "/ui") // whose button leads here
+	b.order("restart-"+here.Name(), password, "Done: restarted successfully")
+	b.shows("#seen", "as "+here.Name())
+	b.shows(":focus", "^Restart$")
 
 	must(t, here.AmendConfig("\npostgresql:\n", "\npostgresql:\n  basebackup: {max-rate: 4M}\n"))
 	l.regent(here, "reload", "demo", here.Name(), "--force")
 	const progress = `clone: \d+% of \d+\.\d MB, .*B/s, \d+s left`
-	b.order("reinitialize", password, "Done")
+	b.order("reinitialize-"+here.Name(), password, "Done")
 	b.shows("#members", progress)
 	b.fits("copying")
 	b.shows("#now", "all is well")
@@ -176,6 +179,9 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 		fmt.Fprintf(w, `<html><form method="post" action="%s/restart"></form>`, replicas[1].RESTURL())
 	}))
 	defer elsewhere.Close()
+	b.open(elsewhere.URL)
+	b.value("location.assign(arguments[0])", replicas[1].RESTURL()+"/ui#restart-"+replicas[1].Name())
+	b.shows(":focus", "^Restart$") // and no question
 	b.open(elsewhere.URL)
 	b.value("document.forms[0].submit()")
 	b.shows("body", "a page of another site may change nothing")

@@ -1,0 +1,39 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os"
+	"strings"
+)
+
+// Standstill is a postmaster's, which takes no connection meanwhile, although the sessions that it has begun go on.
+// Two that are equal are the same one: the process hasn't run between them. The zero value is none.
+type Standstill struct {
+	// Why follows "the postmaster".
+	Why  string
+	PID  int
+	Naps int // how often it has left the processor of its own accord
+}
+
+// StandstillOf asks the kernel, not the server: a trial connection would cost a process and a line in the log, and would fail where the
+// server is only full or busy. One that waits for a processor or for clients has none, nor has one of which the kernel tells nothing.
+func StandstillOf(pid int) Standstill {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	waitsIn, _ := os.ReadFile(fmt.Sprintf("/proc/%d/wchan", pid))
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(string(status), "\n"+name+":\t")
+		return rest[:max(strings.IndexAny(rest, " \n"), 0)]
+	}
+	s := Standstill{PID: pid, Naps: atoi(field("voluntary_ctxt_switches"))}
+	switch state := field("State"); {
+	case state == "T", state == "t", strings.Contains(string(waitsIn), "freezer"):
+		s.Why = "is stopped by a signal, a debugger or a freezer"
+	case state == "D":
+		s.Why = "waits for a disk or for memory"
+	case strings.Contains(string(waitsIn), "pipe_write"):
+		s.Why = "waits for whoever takes its log"
+	default:
+		return Standstill{}
+	}
+	return s
+}
