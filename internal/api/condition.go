@@ -18,6 +18,8 @@ type condition struct {
 	// state is the machine's, with the request's own observation of PostgreSQL in it.
 	state fsm.State
 	now   events.Instant
+	// recalled is the snapshot that all this is made of; nil: more went into it.
+	recalled *fsm.State
 	// live: PostgreSQL answered, and what it said is in state.
 	live bool
 	// stale: the machine hasn't seen PostgreSQL for longer than it should, or not since an operation.
@@ -90,11 +92,16 @@ func isOn(v any) bool {
 }
 
 // glance is the member's condition as the machine knows it, PostgreSQL unasked.
-func (s *Server) glance() condition {
-	c := condition{state: *s.agent.Snapshot(), now: s.mono()}
+func (s *Server) glance() (c condition) {
+	s.fill(&c, s.agent.Snapshot())
+	return c
+}
+
+func (s *Server) fill(c *condition, snapshot *fsm.State) {
+	c.state = *snapshot
+	c.now = s.mono()
 	c.word, c.role = c.state.PostgresState(), c.state.Role()
 	c.seeCluster(&s.modes)
-	return c
 }
 
 // staleAfter is how much longer than a heartbeat the last look at PostgreSQL may be ago. A server
@@ -102,9 +109,10 @@ func (s *Server) glance() condition {
 const staleAfter = 2 * time.Second
 
 // recall is the member's condition by the machine's last look at PostgreSQL.
-func (s *Server) recall() condition {
-	c := s.glance()
-	p := c.state.Postgres
+func (s *Server) recall() (c condition) {
+	c.recalled = s.agent.Snapshot()
+	s.fill(&c, c.recalled)
+	p := &c.state.Postgres
 	c.stale = !p.Known || p.At < p.After || c.now.Sub(p.At) > c.state.Settings.LoopWait+staleAfter
 	if c.stale {
 		c.unknownIfRunning()

@@ -70,7 +70,7 @@ func (k check) byLease() bool {
 // health answers a health check with the member's document.
 func (s *Server) health(ctx context.Context, r *request) *reply {
 	c, ok := s.examine(ctx, r)
-	return inJSON(statusOf(ok), s.describe(&c))
+	return inJSON(statusOf(ok), s.document(&c))
 }
 
 // healthStatus answers it with the status alone.
@@ -81,15 +81,15 @@ func (s *Server) healthStatus(ctx context.Context, r *request) *reply {
 
 // examine decides a health check by what the machine knows: load balancers ask by the hundred, and
 // must not wait for PostgreSQL. It is asked, once for all who wait, where that knowledge doesn't do.
-func (s *Server) examine(ctx context.Context, r *request) (condition, bool) {
+func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool) {
 	k := checkOf(r.path)
 	if pg := &s.agent.Snapshot().Postgres; k != checkNothing && k != checkLeader && (s.postmaster.hangs(ctx, pg.State.PID) || s.looks.hangs(ctx, pg)) {
-		c := s.glance()
+		c = s.glance()
 		c.unknownIfRunning()
 		return c, false
 	}
-	c := s.recall()
-	ok := c.passes(k, r)
+	c = s.recall()
+	ok = c.passes(k, r)
 	byLease := k.byLease() && !c.goesByRole()
 	if k == checkNothing || byLease || !(c.stale || !ok && c.seemsBehind(r)) {
 		return c, ok

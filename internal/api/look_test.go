@@ -220,6 +220,24 @@ func TestServerThatStoppedAnsweringIsUnknown(t *testing.T) {
 	})
 }
 
+func TestADocumentIsSharedForAMomentAndOneSnapshot(t *testing.T) {
+	bubble(t, func(w *world) {
+		c := w.server.recall()
+		first := w.server.document(&c)
+		if again := w.server.document(&c); &again[0] != &first[0] {
+			w.t.Error("it was written twice")
+		}
+		w.agent.change(func(s *fsm.State) { s.Postgres.State.Timeline++ })
+		c = w.server.recall()
+		for range 2 {
+			if got := w.server.document(&c); string(got) != string(w.server.describe(&c)) {
+				w.t.Errorf("old: %s", got)
+			}
+			c.now = c.now.Add(documentCounts)
+		}
+	})
+}
+
 func TestTimesAndUnits(t *testing.T) {
 	for in, want := range map[string]string{
 		"2026-11-22 22:08:30.770138+00": "2026-11-22 22:08:30.770138+00:00",

@@ -115,6 +115,7 @@ type Server struct {
 	drawn    drawings
 
 	postmaster postmaster
+	documents  documents
 }
 
 // serving is what the settings in force come to.

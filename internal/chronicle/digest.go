@@ -153,7 +153,11 @@ func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 	case r.Divergence != nil && r.Divergence.Verdict != events.VerdictWait && d.first(string(r.Divergence.Verdict)):
 		d.add(c, Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict})
 	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // the store's failures are told once, by its silence
-		d.add(c, Entry{What: ev.Action + " failed", Why: ev.Why, Failure: true})
+		what := ev.Action + " failed"
+		if ev.Action == "judge" {
+			what = "can't compare its history with the leader's"
+		}
+		d.add(c, Entry{What: what, Why: story.Plain(ev.Why), Failure: true})
 	}
 }
 

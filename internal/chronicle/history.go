@@ -179,7 +179,7 @@ func (h History) loss(o Outage) (text string, lost bool) {
 			return fmt.Sprintf("%s of WAL that only %s had; no copy could be kept", events.Size(e.GivenUp.Bytes()), o.From), true
 		case e.GivenUp != nil:
 			g := e.GivenUp
-			return fmt.Sprintf("%s of WAL that only %s had. There, `pg_waldump -p %s -t %d -s %s` shows it; each COMMIT in it is a lost transaction",
+			return fmt.Sprintf("%s of WAL that only %s had. On its machine, `pg_waldump -p %s -t %d -s %s` shows it; each COMMIT in it is a lost transaction",
 				events.Size(g.Bytes()), o.From, g.Folder, g.Timeline, g.Fork), true
 		case e.Verdict == events.VerdictFollow && !lost:
 			return fmt.Sprintf("nothing: the successor has all that %s had", o.From), false

@@ -81,6 +81,10 @@ func (p past) Lanes() []lane {
 				r.From = o.Ended
 			}
 		}
+		// Whether a leader that has fallen silent still takes writes, nobody knows.
+		if a := p.Account(r.Leader); r.To.Equal(p.Until) && a.Silent != "" && len(a.Spans) > 0 && a.Spans[len(a.Spans)-1].To.After(r.From) {
+			r.To = a.Spans[len(a.Spans)-1].To
+		}
 		if name := string(r.Leader); name != "" {
 			lanes[0].Bars = append(lanes[0].Bars, p.bar(r.From, r.To, "primary", name, name+" leads"))
 		}

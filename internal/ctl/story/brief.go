@@ -2,6 +2,7 @@ package story
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/pgregent/regent/fsm"
@@ -18,7 +19,7 @@ type Brief struct {
 
 // BriefOf tells a state.
 func BriefOf(s *fsm.State) Brief {
-	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: s.Last.Reason.Text}
+	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: Plain(s.Last.Reason.Text)}
 	for _, of := range []func(*fsm.State) (string, string){clusterTrouble, memberTrouble} {
 		if why, do := of(s); do != "" {
 			if why != "" && !strings.Contains(b.Why, why) {
@@ -42,6 +43,12 @@ func BriefOf(s *fsm.State) Brief {
 	}
 	return b
 }
+
+// layers are what each caller adds to a failed connection, before the address and the cause.
+var layers = regexp.MustCompile("judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp ")
+
+// Plain is a reason without what only a developer reads.
+func Plain(reason string) string { return layers.ReplaceAllString(reason, "") }
 
 var phaseWords = map[fsm.Phase]string{
 	fsm.Init: "is looking at the store and at PostgreSQL", fsm.Joining: "is finding its place in the cluster",

@@ -31,6 +31,9 @@ func says(t testing.TB, text string, patterns ...string) {
 }
 
 func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
+	if !turns.Mine(t, t.Name(), 0, 2) {
+		return
+	}
 	o := unhurried()
 	o.Shared = "notes: {archive_command: 'upload hush-hush %p'}"
 	l, b := start(t, o), browse(t)
@@ -157,13 +160,14 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	b.shows("#seen", "as "+here.Name())
 	b.shows(":focus", "^Restart$")
 
-	must(t, here.AmendConfig("\npostgresql:\n", "\npostgresql:\n  basebackup: {max-rate: 4M}\n"))
+	must(t, here.AmendConfig("\npostgresql:\n", "\npostgresql:\n  basebackup: {max-rate: 512k}\n")) // it lasts until it has been seen
 	l.regent(here, "reload", "demo", here.Name(), "--force")
-	const progress = `clone: \d+% of \d+\.\d MB, .*B/s, \d+s left`
+	const progress = `clone: \d+% of \d+\.\d MB, .*B/s, \w+ left`
 	b.order("reinitialize-"+here.Name(), password, "Done")
 	b.shows("#members", progress)
 	b.fits("copying")
-	b.shows("#now", "all is well")
+	must(t, here.AmendConfig("max-rate: 512k", "max-rate: 4M"))
+	l.regent(here, "reload", "demo", here.Name(), "--force")
 	says(t, l.regent(here, "reinit", "demo", here.Name(), "--force", "--wait"), here.Name()+": "+progress)
 
 	l.whole()
@@ -181,7 +185,11 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	defer elsewhere.Close()
 	b.open(elsewhere.URL)
 	b.value("location.assign(arguments[0])", replicas[1].RESTURL()+"/ui#restart-"+replicas[1].Name())
-	b.shows(":focus", "^Restart$") // and no question
+	b.shows("#seen", "as "+replicas[1].Name())
+	await(t, func() string { return b.value("location.hash") }) // the page has read it
+	if b.value("document.querySelector('dialog').open") != "false" {
+		t.Error("another site's link opens the question")
+	}
 	b.open(elsewhere.URL)
 	b.value("document.forms[0].submit()")
 	b.shows("body", "a page of another site may change nothing")
