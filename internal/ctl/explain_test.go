@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -50,16 +51,24 @@ func TestTheLastLinesAreReadFromTheJournalsEndAlone(t *testing.T) {
 	for range 4 { // each run begins a segment
 		writeJournal(t, dir)
 	}
-	all, _, _ := w.run("journal", "show", "--dir", dir)
 	segments, _ := filepath.Glob(filepath.Join(dir, "0*"))
-	if len(segments) != 4 || os.Remove(segments[0]) != nil || os.Symlink(dir, segments[0]) != nil {
-		t.Fatalf("the oldest of %q wasn't made unreadable", segments)
+	watch, err := syscall.InotifyInit1(syscall.IN_NONBLOCK | syscall.IN_CLOEXEC)
+	if err != nil || len(segments) != 4 {
+		t.Fatal(err, segments)
 	}
-	if _, _, code := w.run("journal", "show", "--dir", dir); code == 0 {
-		t.Fatal("reading the oldest segment goes unnoticed")
+	defer syscall.Close(watch)
+	if _, err := syscall.InotifyAddWatch(watch, segments[1], syscall.IN_ACCESS); err != nil {
+		t.Fatal(err)
 	}
-	if last, errs, code := w.run("journal", "show", "-n", "5", "--dir", dir); code != 0 || strings.Count(last, "\n") != 5 || !strings.HasSuffix(all, last) {
-		t.Errorf("exit %d, %s:\n%s", code, errs, last)
+	show := func(readsOld bool, args ...string) string {
+		out, errs, code := w.run(append([]string{"journal", "show", "--dir", dir}, args...)...)
+		if n, _ := syscall.Read(watch, make([]byte, 4096)); code != 0 || n > 0 != readsOld {
+			t.Errorf("%q: exit %d, an old segment was read: %v; %s", args, code, n > 0, errs)
+		}
+		return out
+	}
+	if last, all := show(false, "-n", "5"), show(true); strings.Count(last, "\n") != 5 || !strings.HasSuffix(all, last) {
+		t.Errorf("the last five lines are:\n%s", last)
 	}
 }
 
