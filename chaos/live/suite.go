@@ -26,7 +26,7 @@ type Options struct {
 	Stores       []sandbox.StoreKind
 	// Script is replayed instead of those of the suite.
 	Script *Script
-	// Rotate replays every third row, on one store each, chosen by Rotation and the row's place. All stores
+	// Rotate replays every fourth row, on one store each, chosen by Rotation and the row's place. All stores
 	// are touched, and the next rotation touches the other rows, and then other pairs.
 	Rotate   bool
 	Rotation int
@@ -98,7 +98,7 @@ func (o Options) plan(scripts []*Script) []pair {
 }
 
 // Turns is how many rotations in a row replay every row once.
-const Turns = 3
+const Turns = 4
 
 // chosen lists the rows with their stores.
 func (o Options) chosen(scripts []*Script) []pair {
@@ -124,7 +124,20 @@ func (o Options) chosen(scripts []*Script) []pair {
 			}
 		}
 	}
+	if o.Rotate && o.Row == "" && len(o.Stores) == 0 {
+		touchAll(out)
+	}
 	return out
+}
+
+// touchAll gives a store whose turn fell on a row that isn't for it one of the embedded store's rows, which has most.
+func touchAll(pairs []pair) {
+	for _, k := range sandbox.StoreKinds() {
+		i := slices.IndexFunc(pairs, func(p pair) bool { return p.key.store == sandbox.RaftStore && slices.Contains(p.script.Stores, k) })
+		if i >= 0 && !slices.ContainsFunc(pairs, func(p pair) bool { return p.key.store == k }) {
+			pairs[i].key = pairs[i].script.labOn(k)
+		}
+	}
 }
 
 // Run replays the rows. The report holds one result for every row that was chosen, whatever came;
