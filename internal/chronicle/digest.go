@@ -157,12 +157,12 @@ func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 		if ev.Action == "judge" {
 			what = "can't compare its history with the leader's"
 		}
-		d.add(c, Entry{What: what, Why: story.Plain(ev.Why), Failure: true})
+		d.add(c, Entry{What: what, Why: ev.Why, Failure: true})
 	}
 }
 
 func (d *digest) add(c story.Chapter, e Entry) {
-	e.Time, e.Seq, e.What, e.Why = c.Wall, c.Seq, clip(e.What), clip(e.Why)
+	e.Time, e.Seq, e.What, e.Why = c.Wall, c.Seq, clip(e.What), clip(story.Plain(e.Why))
 	d.entries = append(d.entries, e)
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/subtle"
 	"encoding/json"
 	"log/slog"
+	"regexp"
 	"strings"
 )
 
@@ -92,10 +93,13 @@ func differing(t, shown *tree) (out []string) {
 	return out
 }
 
+// inlinePassword is one among other words, as in a line of regent.pgbouncer.databases. Programs differ on where it ends, so the rest goes too.
+var inlinePassword = regexp.MustCompile(`(?is)(password\s*=\s*).+`)
+
 func hideSecrets(path string, t *tree) *tree {
 	switch {
 	case t.isScalar():
-		if shown := hideLogin(t.text); shown != t.text {
+		if shown := inlinePassword.ReplaceAllString(hideLogin(t.text), "${1}"+hidden); shown != t.text {
 			return newString(shown, t.pos)
 		}
 		return t

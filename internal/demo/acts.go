@@ -118,6 +118,10 @@ func (d *demo) client(ctx context.Context) error {
 	d.block("psql '" + d.cluster.DSN() + "'")
 	d.step("each agent has a web page on which you can watch what follows; this one outlives the first act:")
 	d.block(d.page(ctx))
+	if d.color { // somebody is at the terminal
+		d.step("ten seconds to open it")
+		d.wait(ctx, 10*time.Second)
+	}
 	ctx, cancel := context.WithTimeout(ctx, sceneLimit)
 	defer cancel()
 	if err := d.writer.Await(ctx, 200, 0); err != nil {

@@ -12,11 +12,13 @@ import (
 const (
 	hidden = "***"
 	words  = `(?:passw(?:or)?d|passphrase|pass\b|pwd|secrets?|token\b|credentials?|auth_data|[_.-]key\b)`
+	// word ends at a blank outside quotes. Within them a quote is doubled (PgBouncer) or follows a backslash (libpq, JSON).
+	word = `(?:'(?:\\+.|[^'\\])*'|'[^']*'|\\"[^"]*"|"(?:\\.|[^"\\])*"|\\.|\S)+`
 )
 
 var (
 	secretKey = regexp.MustCompile(`(?i)` + words + `|(?:command|conninfo|^key|^auth|^callbacks|_headers|^pre_promote|^before_stop|^post_init|^post_bootstrap)$`)
-	assigned  = regexp.MustCompile(`(?i)(` + words + `\w*(?:\s*=\s*|"\s*:\s*)|--[\w-]*` + words + `\s+)(?:\\?'[^']*'|\\?"[^"]*"|[^\s"']+)`)
+	assigned  = regexp.MustCompile(`(?i)(` + words + `\w*(?:\s*=\s*|"\s*:\s*)|--[\w-]*` + words + `\s+)` + word)
 	login     = regexp.MustCompile(`://[^/\s"]*@`)
 )
 

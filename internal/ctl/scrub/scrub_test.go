@@ -13,6 +13,8 @@ func TestSecretsGoAndTheRestStays(t *testing.T) {
 		`{"pg_hba":["host kept all all ldap ldapbindpasswd=\"x 4711\""]}`, `{"pg_hba":["host kept all all radius radiussecrets=4711"]}`,
 		`{"why":"kept {\"token\": \"4711\"}"}`, `{"url":"https://u:x@4711@kept/"}`,
 		`kept password='x 4711'`, `AWS_SECRET_ACCESS_KEY=4711 kept`, `tool --repo1-cipher-pass 4711 kept`,
+		`password='it''s 4711' kept`, `password='it\'s 4711' kept`, `password = x"4711 kept`, `password=x\ 4711 kept`, `password='x 4711\' kept`,
+		`err="password=\"x 4711\" kept"`, `said {"token": "x\" 4711"} kept`,
 	} {
 		got := new(Scrubber).Document([]byte(text))
 		if strings.Contains(string(got), "4711") || !strings.Contains(string(got), "kept") || json.Valid(got) != json.Valid([]byte(text)) {

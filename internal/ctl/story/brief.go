@@ -44,11 +44,16 @@ func BriefOf(s *fsm.State) Brief {
 	return b
 }
 
-// layers are what each caller adds to a failed connection, before the address and the cause.
-var layers = regexp.MustCompile("judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp ")
+// layers are what each caller adds to a failed connection, before the address and the cause, and a member's own name.
+var layers = regexp.MustCompile("judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
 
 // Plain is a reason without what only a developer reads.
-func Plain(reason string) string { return layers.ReplaceAllString(reason, "") }
+func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString(reason, "")) }
+
+var jargon = strings.NewReplacer(
+	"judge is under way", "its history is being compared with the leader's", "start-standby is under way", "PostgreSQL is starting",
+	"switchover: to ", "a switchover was asked for, to ",
+)
 
 var phaseWords = map[fsm.Phase]string{
 	fsm.Init: "is looking at the store and at PostgreSQL", fsm.Joining: "is finding its place in the cluster",
