@@ -183,10 +183,7 @@ func (w *world) trouble() {
 		}
 	case 9:
 		if p := n.pg; p.running && p.recovery && !n.frozen {
-			w.note("%s promoted behind its agent's back", n.name)
-			p.promote()
-			p.rogue = w.now
-			n.later(5*time.Millisecond, func() { n.take(events.UnexpectedPrimary{Timeline: p.branch.number}) })
+			n.promoteByHand()
 		}
 	case 10:
 		ttl := []time.Duration{2 * time.Second, 3 * time.Second, 5 * time.Second}[w.pick(3)]
@@ -256,7 +253,9 @@ func (w *world) storeTrouble(n *node) {
 		store = w.stores[w.pick(2)]
 	}
 	store.Inject(f)
-	w.after(w.between(0, 800*time.Millisecond), func() { store.Deliver() })
+	if !w.holdsUp {
+		w.after(w.between(0, 800*time.Millisecond), func() { store.Deliver() })
+	}
 }
 
 func (w *world) setOffline(n *node, off bool) {

@@ -3,9 +3,7 @@ package changeover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
-	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
@@ -63,7 +61,7 @@ func (j *job) do(ctx context.Context) error {
 		return err
 	}
 	return map[duty]func(context.Context) error{
-		remember: j.remember, remind: j.remind, scrap: j.scrap,
+		remember: j.remember, remind: j.remind, scrap: j.scrap, settle: j.settle,
 		check: j.check, withdraw: j.withdraw, resign: j.resign, announce: j.announce, tidy: j.tidy, analyze: j.analyze, copying: j.copying,
 		leave: j.leave, measure: j.measure, stop: j.stop, proceed: j.proceed, build: j.build, exchange: j.exchange, open: j.open, rejoin: j.rejoin,
 	}[j.duty](ctx)
@@ -115,54 +113,6 @@ func (j *job) report(ctx context.Context, edit func(*Report)) error {
 	})
 }
 
-// telling reports how far work is while it runs. A look at many files takes its time, so looks get a tenth of it at most.
-func (j *job) telling(ctx context.Context, look func() pgmgr.Headway, work func() error) error {
-	var teller sync.WaitGroup
-	defer teller.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	teller.Go(func() {
-		var p pace
-		for said := ""; ctx.Err() == nil; {
-			began := time.Now()
-			text := p.describe(look(), began)
-			took := time.Since(began)
-			if text != said && j.report(ctx, func(r *Report) { r.Doing = text }) == nil {
-				said = text
-			}
-			pause(ctx, max(again, 10*took))
-		}
-	})
-	return work()
-}
-
-// pace is the first look at a step, from which its rate follows.
-type pace struct {
-	first pgmgr.Headway
-	at    time.Time
-}
-
-func (p *pace) describe(h pgmgr.Headway, now time.Time) string {
-	if h.Step != p.first.Step || h.Bytes < p.first.Bytes {
-		p.first, p.at = h, now
-	}
-	if h.Bytes == 0 {
-		return h.Step
-	}
-	text := h.Step + ": " + pgmgr.Size(h.Bytes)
-	if h.Of > 0 {
-		text += fmt.Sprintf(" of %s (%d%%)", pgmgr.Size(h.Of), min(99, 100*h.Bytes/h.Of))
-	}
-	if h.Bytes > p.first.Bytes && now.After(p.at) {
-		rate := float64(h.Bytes-p.first.Bytes) / now.Sub(p.at).Seconds()
-		text += ", " + pgmgr.Size(int64(rate)) + "/s"
-		if h.Of > h.Bytes {
-			text += fmt.Sprintf(", %s left", time.Duration(float64(h.Of-h.Bytes)/rate+1)*time.Second)
-		}
-	}
-	return text
-}
-
 func (j *job) remember(context.Context) error {
 	j.built = nil
 	err := j.keep(func(n *Note) {
@@ -181,8 +131,15 @@ func (j *job) remind(ctx context.Context) error {
 	if has := j.situation.machine.System; has.Valid() && has != mine.Generation.System && !j.situation.barred() {
 		return j.keep(func(n *Note) { n.Record, n.Has = Record{}, Generation{} })
 	}
-	return j.update(ctx, func(r *Record) { *r = mine })
+	return Update(ctx, j.Store, j.situation.record.Serial, func(r *Record, v dcs.View, t *dcs.Txn) error {
+		if *r = mine; !mine.Change.Halts() && dcs.Decode(v).Initialize.SystemID == closed { // the store is back at a time of the outage
+			t.Writes = append(t.Writes, initialize(mine.Generation.System))
+		}
+		return nil
+	})
 }
+
+func (j *job) settle(context.Context) error { return j.keep(func(n *Note) { n.Fresh = false }) }
 
 func (j *job) scrap(ctx context.Context) error {
 	if err := j.pg.ScrapUpgrade(ctx, j.Note().Draft); err != nil {

@@ -51,6 +51,12 @@ func must(t *testing.T, text []byte) *Config {
 	return c
 }
 
+func TestAPasswordAmongOtherWordsIsNotShown(t *testing.T) {
+	if got := hideSecrets("", newString("app = user=a password='it''s 4711'", tree{}.pos)).text; got != "app = user=a password=***" {
+		t.Error(got)
+	}
+}
+
 func TestWhatIsShownHasNoSecrets(t *testing.T) {
 	c := must(t, []byte(`scope: demo
 restapi: {authentication: {username: admin, password: geheim}}

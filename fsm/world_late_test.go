@@ -1,0 +1,141 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/mem"
+	"github.com/pgregent/regent/events"
+)
+
+func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
+	if version != 0 {
+		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
+	}
+	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(n.name)), Lease: lease}
+}
+
+// The requests that give the leader key up hang in the network, and their sender leads again. They arrive when its agent is dead.
+func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
+	for name, c := range map[string]struct {
+		held    int // the hand-over, and the releases after it
+		restart bool
+	}{
+		"the key was released and won again": {held: 1},
+		"after a second release":             {held: 2},
+		"the next run finds the key":         {held: -1, restart: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 1, 2, args{"ttl": "10s"})
+			w.calm = true
+			w.expect("a cluster", w.healthy)
+			w.run(time.Second, nil)
+			old := w.primary()
+			other := w.nodes[1-old.index]
+			mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: c.held})
+			races := w.store.Inject(mem.Fault{Client: string(other.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
+			old.take(events.SwitchoverRequested{ID: "s", From: old.name})
+			w.expect("a lost answer", func() bool { return old.s.Demote.Stage == demoteVerify })
+			w.write(dcs.Write{Key: dcs.KeyFailover, Delete: true})
+			if c.restart {
+				old.kill()
+				mended()
+				old.start()
+			}
+			w.expect("the old leader", func() bool { return w.healthy() && w.primary() == old })
+			races()
+			old.kill()
+			w.store.Deliver()
+			if w.run(2*time.Second, nil); w.keys().Leader.Name != old.name {
+				w.fail("the leader key has gone from under a primary")
+			}
+		})
+	}
+}
+
+// Requests of every kind hang for several changes of the leader, and arrive at the worst time: the primary's agent can't react.
+func TestTheClusterSurvivesLateRequests(t *testing.T) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, 60000+seed, 2+seed%2, modes{count: 1, quorum: seed%4 == 3}, "5s", time.Duration(seed%3/2)*2*time.Second)
+			w.calm, w.holdsUp = false, true
+			if seed%3 == 0 {
+				w.synchronous(false)
+			}
+			for range 8 {
+				for _, n := range w.nodes {
+					w.store.Inject([]mem.Fault{
+						{Client: string(n.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay},
+						{Client: string(n.name), Op: mem.OpCommit, Key: dcs.KeySync, Kind: mem.Delay},
+						{Client: string(n.name), Op: mem.OpRevoke, Kind: mem.Delay},
+					}[w.pick(3)])
+				}
+				if p := w.primary(); p != nil && p.up && w.pick(2) == 0 {
+					p.take(events.SwitchoverRequested{ID: "s", From: p.name})
+				}
+				w.run(w.between(0, 200*time.Millisecond), nil)
+				w.trouble()
+				w.run(w.between(0, 4*time.Second), nil)
+				if p := w.primary(); p != nil && w.pick(3) == 0 {
+					p.kill()
+					w.note("what was held up arrives")
+					w.store.Deliver()
+					w.after(w.between(0, 3*time.Second), p.start)
+				}
+			}
+			if w.peace(); !w.heals() {
+				w.fail("no healthy cluster within a minute of peace")
+			}
+		})
+	}
+}
+
+// A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
+// for having everything.
+func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
+	for seed := range 4 {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, seed, 3, modes{count: 1, quorum: true}, "30s", 0)
+			old := w.primary()
+			rogue, sound := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
+			rogue.pg.slow = w.now.Add(time.Second)
+			w.run(300*time.Millisecond, nil)
+			old.off = true
+			old.take(events.ShutdownRequested{By: "SIGTERM"})
+			rogue.promoteByHand()
+			rogue.pg.lsn += 100_000
+			sound.freeze(25 * time.Second)
+			w.expect("a leader", func() bool { return sound.s.Phase == Leading })
+		})
+	}
+}
+
+// A standby has got another timeline of the cluster's number from a server that was promoted by hand. It is rewound, and not pointed
+// at the next leader, which is still a standby.
+func TestANamesakeIsNotFollowed(t *testing.T) {
+	w := newWorld(t, 1, 3, args{})
+	w.calm = true
+	w.expect("a cluster", w.healthy)
+	w.change("switchover", time.Second, true, func(old *node) { old.take(events.SwitchoverRequested{ID: "s", From: old.name}) })
+	w.run(2*time.Second, nil)
+	old := w.primary()
+	heir, stray := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
+	old.take(events.SwitchoverRequested{ID: "t", From: old.name, To: heir.name})
+	w.expect("a stop", func() bool { return !old.pg.ready })
+	other := *stray.pg.branch
+	other.byHand, stray.pg.branch = true, &other
+	w.expect("a healed cluster", w.healthy)
+}
+
+func (n *node) promoteByHand() {
+	p := n.pg
+	n.w.note("%s promoted behind its agent's back", n.name)
+	p.promote()
+	if p.branch.byHand = true; p.armed.Revision == 0 { // else its agent was about to
+		p.rogue = n.w.now
+	}
+	timeline := p.branch.number
+	n.later(5*time.Millisecond, func() { n.take(events.UnexpectedPrimary{Timeline: timeline}) })
+}
