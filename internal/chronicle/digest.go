@@ -153,12 +153,16 @@ func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 	case r.Divergence != nil && r.Divergence.Verdict != events.VerdictWait && d.first(string(r.Divergence.Verdict)):
 		d.add(c, Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict})
 	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // the store's failures are told once, by its silence
-		d.add(c, Entry{What: ev.Action + " failed", Why: ev.Why, Failure: true})
+		what := ev.Action + " failed"
+		if ev.Action == "judge" {
+			what = "can't compare its history with the leader's"
+		}
+		d.add(c, Entry{What: what, Why: ev.Why, Failure: true})
 	}
 }
 
 func (d *digest) add(c story.Chapter, e Entry) {
-	e.Time, e.Seq, e.What, e.Why = c.Wall, c.Seq, clip(e.What), clip(e.Why)
+	e.Time, e.Seq, e.What, e.Why = c.Wall, c.Seq, clip(e.What), clip(story.Plain(e.Why))
 	d.entries = append(d.entries, e)
 }
 

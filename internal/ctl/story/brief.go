@@ -2,6 +2,7 @@ package story
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -22,7 +23,7 @@ func BriefOf(s *fsm.State) Brief {
 	if s.Phase == events.PhaseAside {
 		return Brief{What: s.Last.Status, Why: s.Last.Reason.Text, Do: "Wait: it goes on by itself. That command with `--resume` watches, and with `--revert` goes back."}
 	}
-	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: s.Last.Reason.Text}
+	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: Plain(s.Last.Reason.Text)}
 	for _, of := range []func(*fsm.State) (string, string){clusterTrouble, memberTrouble} {
 		if why, do := of(s); do != "" {
 			if why != "" && !strings.Contains(b.Why, why) {
@@ -46,6 +47,17 @@ func BriefOf(s *fsm.State) Brief {
 	}
 	return b
 }
+
+// layers are what each caller adds to a failed connection, before the address and the cause, and a member's own name.
+var layers = regexp.MustCompile("judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
+
+// Plain is a reason without what only a developer reads.
+func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString(reason, "")) }
+
+var jargon = strings.NewReplacer(
+	"judge is under way", "its history is being compared with the leader's", "start-standby is under way", "PostgreSQL is starting",
+	"switchover: to ", "a switchover was asked for, to ",
+)
 
 var phaseWords = map[fsm.Phase]string{
 	fsm.Init: "is looking at the store and at PostgreSQL", fsm.Joining: "is finding its place in the cluster",
@@ -106,7 +118,7 @@ func memberTrouble(s *fsm.State) (why, do string) {
 		return "", "Save what you need of its data, then have it copied anew: " + reinit + "."
 	case pg.Refused:
 		return pg.Why, "Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload`."
-	case rule == "unresponsive":
+	case rule == "unresponsive" || pg.Hung:
 		return pg.Why, "PostgreSQL hangs: look at the machine's disks and memory."
 	case rule == "pause-after-failure" || rule == "again":
 		return "", "Mend what the reason names; PostgreSQL's log says more. It is tried again by itself."
