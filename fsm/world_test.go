@@ -37,6 +37,7 @@ type world struct {
 	pids        int
 	calm        bool // faults are over
 	busy        bool // looks and answers take longer than anybody's patience
+	holdsUp     bool // delayed requests arrive when the test says
 	log         []string
 	wrote       events.Instant // when a row was last accepted
 	cut         map[[2]int]bool
@@ -248,6 +249,7 @@ type node struct {
 	frozen   bool
 	awake    events.Instant // since when its agent has been at work
 	placed   events.Instant // when it last knew its place after a start
+	granted  time.Duration  // the longest lease that it has had
 	missed   []func()
 	offline  bool
 	seen     events.Revision
@@ -265,7 +267,7 @@ type node struct {
 // to ask the store first, whose lease it may be.
 func (n *node) patience() time.Duration {
 	if n.pg.rogue < n.awake || n.pg.rogue < n.placed || n.s.Phase == Init {
-		return n.set.TTL + 700*time.Millisecond
+		return max(n.set.TTL, n.granted) + 700*time.Millisecond
 	}
 	return 700 * time.Millisecond
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/mono"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -46,9 +47,12 @@ type Agent interface {
 // Member does one member's duties: Beside its machine, then perhaps Aside.
 type Member struct {
 	Host
-	note atomic.Pointer[Note]
-	seen atomic.Pointer[dcs.View] // nil while the cluster has never had a record
-	news chan struct{}
+	note   atomic.Pointer[Note]
+	seen   atomic.Pointer[dcs.View] // nil while the cluster has never had a record
+	seenAt atomic.Int64
+	news   chan struct{}
+	// progress is that of the duty at hand; nil: it has no figures.
+	progress atomic.Pointer[pgmgr.Progress]
 
 	// What follows belongs to the duty at hand.
 	agent Agent // nil while aside
@@ -59,8 +63,6 @@ type Member struct {
 
 // Return says how the next machine begins.
 type Return struct {
-	// Fresh: what the journal remembers is of other data.
-	Fresh bool
 	// Lease has the leader key, and is to be adopted; empty: there is none.
 	Lease events.LeaseID
 }
@@ -97,7 +99,7 @@ func (m *Member) keep(edit func(*Note)) error {
 // Passes hears of each view, and reports whether the machine may see it. In the place of a record that can't be read the noted one counts.
 func (m *Member) Passes(v dcs.View) bool {
 	n := m.Note()
-	if _, there := v.Get(Key); !there && n.Record.Serial == 0 && n.Draft == "" && m.seen.Load() == nil {
+	if _, there := v.Get(Key); !there && n.Record.Serial == 0 && n.Draft == "" && !n.Fresh && m.seen.Load() == nil {
 		return true
 	}
 	m.see(v)
@@ -109,7 +111,10 @@ func (m *Member) Passes(v dcs.View) bool {
 	return !situation{self: m.Name, record: r, view: dcs.Decode(v), note: n}.barred()
 }
 
-func (m *Member) see(v dcs.View) { m.seen.Store(&v) }
+func (m *Member) see(v dcs.View) {
+	m.seenAt.Store(int64(mono.Now()))
+	m.seen.Store(&v)
+}
 
 // Beside works until ctx ends, or the machine is made to.
 func (m *Member) Beside(ctx context.Context, a Agent) {
@@ -124,9 +129,10 @@ func (m *Member) Beside(ctx context.Context, a Agent) {
 // Aside works while no machine runs, and returns when one may. It fails when ctx ends, and with dcs.ErrReplaced.
 func (m *Member) Aside(ctx context.Context) (Return, error) {
 	m.agent, m.ended = nil, nil
-	had := m.Note().Has.ID
-	if err := m.keep(func(n *Note) { n.Aside = true }); err != nil {
-		return Return{}, err
+	if !m.Note().Aside {
+		if err := m.keep(func(n *Note) { n.Aside, n.Left = true, n.Has.ID }); err != nil {
+			return Return{}, err
+		}
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -144,9 +150,9 @@ func (m *Member) Aside(ctx context.Context) (Return, error) {
 	if err := m.work(ctx); err != nil {
 		return Return{}, err
 	}
-	n := m.Note()
-	m.ended.Fresh = m.ended.Lease != "" || n.Has.ID != had && !n.Record.Change.Races()
-	return *m.ended, m.keep(func(n *Note) { n.Aside = false })
+	return *m.ended, m.keep(func(n *Note) {
+		n.Aside, n.Fresh = false, n.Fresh || m.ended.Lease != "" || n.Has.ID != n.Left && !n.Record.Change.Races()
+	})
 }
 
 // work does duty after duty. Any view may tell that there is one; which, a linearizable one decides.

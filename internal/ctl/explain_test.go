@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -42,6 +43,33 @@ func writeJournal(t *testing.T, dir string) {
 	}
 	w.Step(storytest.Fact{At: at(3000), Event: events.ShutdownRequested{By: "SIGTERM"}})
 	w.Close()
+}
+
+func TestTheLastLinesAreReadFromTheJournalsEndAlone(t *testing.T) {
+	w := newWorld(t)
+	dir := filepath.Join(w.dir, "journal")
+	for range 4 { // each run begins a segment
+		writeJournal(t, dir)
+	}
+	segments, _ := filepath.Glob(filepath.Join(dir, "0*"))
+	watch, err := syscall.InotifyInit1(syscall.IN_NONBLOCK | syscall.IN_CLOEXEC)
+	if err != nil || len(segments) != 4 {
+		t.Fatal(err, segments)
+	}
+	defer syscall.Close(watch)
+	if _, err := syscall.InotifyAddWatch(watch, segments[1], syscall.IN_ACCESS); err != nil {
+		t.Fatal(err)
+	}
+	show := func(readsOld bool, args ...string) string {
+		out, errs, code := w.run(append([]string{"journal", "show", "--dir", dir}, args...)...)
+		if n, _ := syscall.Read(watch, make([]byte, 4096)); code != 0 || n > 0 != readsOld {
+			t.Errorf("%q: exit %d, an old segment was read: %v; %s", args, code, n > 0, errs)
+		}
+		return out
+	}
+	if last, all := show(false, "-n", "5"), show(true); strings.Count(last, "\n") != 5 || !strings.HasSuffix(all, last) {
+		t.Errorf("the last five lines are:\n%s", last)
+	}
 }
 
 func TestJournalCommands(t *testing.T) {
