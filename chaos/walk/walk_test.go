@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
-	"github.com/pgregent/regent/internal/turns"
+	days "github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -61,7 +61,7 @@ func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 
 func TestOrdinaryStepsLoseNothingThatAMemberHas(t *testing.T) {
 	for i, store := range []sandbox.StoreKind{sandbox.RaftStore, sandbox.Etcd3Store} {
-		if !turns.Mine(t, "the walk on "+string(store), i, 2) {
+		if !days.Mine(t, "the walk on "+string(store), i, 2) {
 			continue
 		}
 		t.Run(string(store), func(t *testing.T) {
