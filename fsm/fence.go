@@ -23,6 +23,9 @@ func (k *Keeper) fromKeeper(rev events.Revision) events.Revision {
 	return rev - k.Base
 }
 
+// latest is until when the server may be writable, should the agent die now.
+func (k *Keeper) latest() events.Instant { return max(k.Sent, k.Earlier) }
+
 // fence is the deadline for the keeper: the end of the belief.
 func (s *State) fence() Fence {
 	k := &s.Keeper
@@ -47,6 +50,9 @@ func (e *effects) extendFence() {
 	if f.Deadline <= e.Keeper.Sent && f.Revision == e.Keeper.Revision {
 		return
 	}
+	if f.Deadline < e.Keeper.Sent {
+		e.Keeper.Earlier = e.Keeper.latest()
+	}
 	e.Keeper.Sent, e.Keeper.Revision = f.Deadline, f.Revision
 	e.order(ExtendFence{Fence: f})
 }
@@ -56,7 +62,7 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 	switch {
 	case ev.Class != events.Refused:
 	case e.countsOn(ev.Result.Keeper):
-		e.Keeper.Why, e.Keeper.Sent = "", 0
+		e.Keeper.Why, e.Keeper.Earlier, e.Keeper.Sent = "", e.Keeper.latest(), 0
 		e.extendFence()
 	default:
 		e.Keeper.Why = ev.Why

@@ -21,7 +21,7 @@ func (e *effects) changeTTL() {
 		return
 	}
 	calm := e.Phase == Following ||
-		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.trust() <= e.Settings.TTL && e.Keeper.Sent <= e.beliefEnd()
+		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.trust() <= e.Settings.TTL && e.Keeper.latest() <= e.beliefEnd()
 	if calm && e.Lease.Asked != e.Settings.TTL && e.Now >= e.Lease.GrantAfter && e.leader().Name != "" {
 		e.once(GrantLease{TTL: e.Settings.TTL})
 	}
@@ -38,7 +38,7 @@ func (e *effects) moveLease() {
 	case e.InFlight(HandOver{}):
 	case e.Lease.Doubt != 0 && e.Store.Read <= e.Lease.Doubt:
 		e.refresh()
-	case e.Keeper.Sent > next.Sent.Add(events.Belief(next.trust())) || e.Now >= next.Sent.Add(events.Belief(next.trust())/2):
+	case e.Keeper.latest() > next.Sent.Add(events.Belief(next.trust())) || e.Now >= next.Sent.Add(events.Belief(next.trust())/2):
 		// Not in time. The new lease goes first, so that the key can't follow it.
 		e.once(RevokeLease{Lease: next.ID})
 	case e.believes() && (e.Phase == Leading || e.Phase == Relaying):

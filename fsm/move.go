@@ -222,7 +222,7 @@ func (e *effects) bringOver(t *events.StoreMove) {
 		if m.fresh(e.Now) {
 			e.once(AcquireTarget{Lease: m.Lease, Config: m.Copied})
 		}
-	case m.fresh(e.Now) && !e.InFlight(CopyTarget{}) && (!e.Keeper.Armed || e.Keeper.Sent <= m.end()):
+	case m.fresh(e.Now) && !e.InFlight(CopyTarget{}) && (!e.Keeper.Armed || e.Keeper.latest() <= m.end()):
 		// A deadline that the keeper was given before can't be taken back.
 		e.switchStore()
 	}

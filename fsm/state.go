@@ -250,6 +250,8 @@ type Keeper struct {
 	// Sent is the last deadline asked for, Revision the leadership it was asked under, as the keeper counts.
 	Sent     events.Instant  `json:"sent,omitempty"`
 	Revision events.Revision `json:"revision,omitempty"`
+	// Earlier is one that was asked for before, and lies beyond. The keeper takes none back, so it may be in force.
+	Earlier events.Instant `json:"earlier,omitempty"`
 	// DisarmAfter holds back the next attempt to take the deadline away; Refuses: the
 	// last one was refused.
 	DisarmAfter events.Instant `json:"disarm_after,omitempty"`

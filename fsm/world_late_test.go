@@ -92,6 +92,22 @@ func TestTheClusterSurvivesLateRequests(t *testing.T) {
 	}
 }
 
+// The keeper has a deadline by the longer ttl from the run before, so the key stays on the longer lease until that has passed.
+func TestATTLThatShrankWhileTheAgentWasDown(t *testing.T) {
+	w := newWorld(t, 1, 2, args{"ttl": "30s"})
+	w.calm = true
+	w.expect("a cluster", w.healthy)
+	old := w.primary()
+	old.kill()
+	old.set.TTL = 2 * time.Second
+	long := w.keys().Leader.Lease
+	old.start()
+	w.expect("a shorter lease", func() bool { return w.keys().Leader.Lease != long })
+	if old.kill(); w.successor(old, time.Minute) == nil {
+		w.fail("nobody takes over")
+	}
+}
+
 // A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
 // for having everything.
 func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
