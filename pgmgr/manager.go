@@ -65,10 +65,11 @@ type Manager struct {
 	standbyLeader atomic.Bool
 
 	// monitor is owned by Observe and has its own lock.
-	monitor monitor
-	control controlCache
-	version versionCache
-	gauge   gauge
+	monitor     monitor
+	standstills standstills
+	control     controlCache
+	version     versionCache
+	gauge       gauge
 }
 
 // New returns a Manager. It touches neither disk nor network, except that it

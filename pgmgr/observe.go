@@ -59,6 +59,10 @@ func (m *Manager) strangerPID(ks keeper.Status) int {
 
 // observeServer fills in what the server itself says.
 func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
+	if still := StandstillOf(st.PID); m.standstills.lasts(still) >= standstillHangs {
+		st.Why, st.Hung = "the postmaster "+still.Why, true
+		return
+	}
 	cfg := m.config()
 	if err := m.monitor.renew(ctx, cfg); err != nil {
 		m.log.Error("PostgreSQL doesn't let the agent in by the login that is configured now; it goes on with the connection that it has", "err", err)

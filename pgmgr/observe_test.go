@@ -71,6 +71,27 @@ func TestObserveOutOfConnections(t *testing.T) {
 	a.wantClass("start what is up and can't be asked", a.Start(a.ctx(), StartOptions{Grant: longGrant()}), ErrUnavailable)
 }
 
+func TestAPostmasterThatStandsStillForLongHangs(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	pid := a.observe().PID
+	a.must("freeze the postmaster", syscall.Kill(pid, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
+	a.eventually("is seen to hang", func() error {
+		a.standstills.mu.Lock()
+		a.standstills.since = a.standstills.since.Add(-standstillHangs)
+		a.standstills.mu.Unlock()
+		if st := a.observe(); st.Ready || !st.Hung || !strings.Contains(st.Why, "postmaster is stopped") {
+			return fmt.Errorf("observed as %+v", st)
+		}
+		return nil
+	})
+	a.must("thaw it", syscall.Kill(pid, syscall.SIGCONT))
+	if st := a.observe(); !st.Ready {
+		t.Errorf("thawed: %+v", st)
+	}
+}
+
 func TestObserveWithoutItsKeeperStillLooks(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
+	"time"
 )
 
 // Standstill is a postmaster's, which takes no connection meanwhile, although the sessions that it has begun go on.
@@ -36,4 +38,24 @@ func StandstillOf(pid int) Standstill {
 		return Standstill{}
 	}
 	return s
+}
+
+// standstillHangs is from when on the server counts as one that answers nothing, although the agent's kept session does.
+const standstillHangs = 10 * time.Second
+
+// standstills times them from look to look.
+type standstills struct {
+	mu    sync.Mutex
+	last  Standstill
+	since time.Time
+}
+
+func (s *standstills) lasts(now Standstill) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now != s.last || now.Why == "" {
+		s.last, s.since = now, time.Now()
+		return 0
+	}
+	return time.Since(s.since)
 }
