@@ -196,6 +196,8 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		}
 	case SeizeLeader{}.Kind():
 		e.outcomeSeize(ev)
+	case RetakeLeader{}.Kind():
+		e.refresh()
 	case RevokeDeposed{}.Kind():
 		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():

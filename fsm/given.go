@@ -17,7 +17,7 @@ type RetakeLeader struct {
 
 // Kind implements Action.
 func (RetakeLeader) Kind() string   { return "retake-leader" }
-func (RetakeLeader) traits() traits { return traits{laneFree, anybody, tendsStore} }
+func (RetakeLeader) traits() traits { return traits{laneFree, anybody, callsStore} }
 
 // keyVersion is that of the leader key which this member holds.
 func (s *State) keyVersion() events.Revision {
@@ -50,6 +50,13 @@ func (e *effects) sendAway(a Action) {
 // keepKey makes what may be on its way miss the key, once no rule gives that up any more.
 func (e *effects) keepKey() {
 	if e.given() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
-		e.once(RetakeLeader{Lease: e.Lease.ID, Version: e.Store.Given})
+		e.retake(e.Store.Given)
+	}
+}
+
+// retake is followed by a read, which tells how it went.
+func (e *effects) retake(version events.Revision) {
+	if !e.InFlight(RefreshView{}) {
+		e.once(RetakeLeader{Lease: e.Lease.ID, Version: version})
 	}
 }

@@ -39,11 +39,17 @@ func (e *effects) moveLease() {
 	case e.Lease.Doubt != 0 && e.Store.Read <= e.Lease.Doubt:
 		e.refresh()
 	case e.Keeper.latest() > next.Sent.Add(events.Belief(next.trust())) || e.Now >= next.Sent.Add(events.Belief(next.trust())/2):
-		// Not in time. The new lease goes first, so that the key can't follow it.
-		e.once(RevokeLease{Lease: next.ID})
+		// Not in time. A move that arrived just before the new lease's end would take the key along (S33).
+		if e.Lease.Doubt != 0 && e.Lease.From == l.Version {
+			e.retake(l.Version)
+		} else {
+			e.once(RevokeLease{Lease: next.ID})
+		}
+	case e.Lease.Moving && e.Lease.From != e.keyVersion():
+		e.once(RevokeLease{Lease: next.ID}) // it was given up
 	case e.believes() && (e.Phase == Leading || e.Phase == Relaying):
-		e.Lease.Moving = true
-		e.once(HandOver{To: e.Self, ToLease: next.ID, Lease: e.Lease.ID, Optime: e.position(), Config: e.view().Config.Stored()})
+		e.Lease.Moving, e.Lease.From = true, e.keyVersion()
+		e.once(HandOver{To: e.Self, ToLease: next.ID, Lease: e.Lease.ID, Version: e.Lease.From, Optime: e.position(), Config: e.view().Config.Stored()})
 	}
 }
 
@@ -66,7 +72,7 @@ func (e *effects) adoptNext(rev events.Revision) {
 
 // dropNext: the leader key stays where it is.
 func (e *effects) dropNext() {
-	e.Lease.Next, e.Lease.Moving, e.Lease.Doubt = nil, false, 0
+	e.Lease.Next, e.Lease.Moving, e.Lease.From, e.Lease.Doubt = nil, false, 0, 0
 	e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait)
 }
 

@@ -217,7 +217,8 @@ func (w *world) trouble() {
 			n.take(events.FailoverRequested{ID: "f", To: n.name})
 		}
 	case 11:
-		if n.pg != nil && len(w.nodes) > 2 && !n.pg.writable() && !w.sole(n) {
+		another := slices.ContainsFunc(w.nodes, func(o *node) bool { return o != n && o.pg.data })
+		if another && len(w.nodes) > 2 && !n.pg.writable() && !w.sole(n) {
 			w.note("%s data directory removed", n.name)
 			n.pg.die(false, false)
 			n.pg.data, n.pg.branch, n.pg.system = false, nil, ""

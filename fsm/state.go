@@ -152,8 +152,9 @@ type Lease struct {
 	// take this one's place.
 	Asked time.Duration `json:"asked,omitempty"`
 	Next  *Lease        `json:"next,omitempty"`
-	// Moving: the leader key may hang on Next by now.
-	Moving bool `json:"moving,omitempty"`
+	// Moving: the leader key may hang on Next by now, or later while it has the version From.
+	Moving bool            `json:"moving,omitempty"`
+	From   events.Revision `json:"from,omitempty"`
 	// Doubt is when it last was not known whether an attempt to move the key there had succeeded; a later
 	// read tells. Zero: it was known of all of them.
 	Doubt events.Instant `json:"doubt,omitempty"`

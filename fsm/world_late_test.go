@@ -108,6 +108,39 @@ func TestATTLThatShrankWhileTheAgentWasDown(t *testing.T) {
 	}
 }
 
+// The move of the leader key to a lease of another ttl hangs, and so does all that would end that lease.
+func TestAMoveToAnotherLeaseThatArrivesLate(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			w := newWorld(t, 1, 2, args{"ttl": "10s"})
+			w.calm = true
+			w.expect("a cluster", w.healthy)
+			old := w.primary()
+			mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: -1})
+			w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpRevoke, Kind: mem.Delay, Times: -1})
+			old.set.TTL = 11 * time.Second
+			old.take(events.ConfigChanged{Settings: old.set})
+			if w.run(7*time.Second, nil); old.s.Lease.Doubt == 0 {
+				w.fail("no move is in doubt")
+			}
+			if restart {
+				old.kill()
+				mended()
+				old.set.TTL = 10 * time.Second
+				old.start()
+				w.run(time.Second, nil)
+			}
+			if w.primary() != old {
+				w.fail("the primary was stopped")
+			}
+			old.kill()
+			if w.store.Deliver(); w.successor(old, time.Minute) == nil {
+				w.fail("nobody takes over")
+			}
+		})
+	}
+}
+
 // A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
 // for having everything.
 func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
