@@ -43,10 +43,10 @@ func (e *effects) moveLease() {
 		if e.Lease.Doubt != 0 && e.Lease.From == l.Version {
 			e.retake(l.Version)
 		} else {
-			e.once(RevokeLease{Lease: next.ID})
+			e.dropNext()
 		}
 	case e.Lease.Moving && e.Lease.From != e.keyVersion():
-		e.once(RevokeLease{Lease: next.ID}) // it was given up
+		e.dropNext() // it was given up
 	case e.believes() && (e.Phase == Leading || e.Phase == Relaying):
 		e.Lease.Moving, e.Lease.From = true, e.keyVersion()
 		e.once(HandOver{To: e.Self, ToLease: next.ID, Lease: e.Lease.ID, Version: e.Lease.From, Optime: e.position(), Config: e.view().Config.Stored()})
@@ -70,8 +70,10 @@ func (e *effects) adoptNext(rev events.Revision) {
 	e.order(RevokeLease{Lease: old})
 }
 
-// dropNext: the leader key stays where it is.
+// dropNext: the leader key stays where it is, and no move can arrive any more. The new lease is forgotten at once: whatever the
+// answer, its end may come at any time.
 func (e *effects) dropNext() {
+	e.order(RevokeLease{Lease: e.Lease.Next.ID})
 	e.Lease.Next, e.Lease.Moving, e.Lease.From, e.Lease.Doubt = nil, false, 0, 0
 	e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait)
 }
@@ -88,7 +90,6 @@ func (e *effects) outcomeMove(ev events.ActionFinished) {
 	case ev.Class == events.Done:
 		e.adoptNext(ev.Result.Revision)
 	case ev.Class == events.Refused && e.Lease.Doubt == 0:
-		e.order(RevokeLease{Lease: e.Lease.Next.ID})
 		e.dropNext()
 	case ev.Class == events.Unavailable:
 		e.refresh()

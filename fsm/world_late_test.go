@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,6 +16,19 @@ func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
 		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
 	}
 	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(n.name)), Lease: lease}
+}
+
+// judgeLease: nobody leads under a lease whose end he has asked for, or moves to one.
+func (n *node) judgeLease(d Decision) {
+	for _, o := range d.Actions {
+		if a, ok := o.Action.(RevokeLease); ok {
+			n.revoked = append(n.revoked, a.Lease)
+		}
+	}
+	l := &n.s.Lease
+	if n.s.Phase == Leading && n.s.holds() && slices.Contains(n.revoked, l.ID) || l.Next != nil && slices.Contains(n.revoked, l.Next.ID) {
+		n.w.fail("%s counts on a lease that it has revoked", n.name)
+	}
 }
 
 // The requests that give the leader key up hang in the network, and their sender leads again. They arrive when its agent is dead.

@@ -250,6 +250,7 @@ type node struct {
 	awake    events.Instant // since when its agent has been at work
 	placed   events.Instant // when it last knew its place after a start
 	granted  time.Duration  // the longest lease that it has had
+	revoked  []events.LeaseID
 	missed   []func()
 	offline  bool
 	seen     events.Revision
@@ -359,6 +360,7 @@ func (n *node) take(ev events.Event) {
 		for _, bad := range Violations(before, next, d) {
 			n.w.fail("%s: %s: %s", n.name, ev.Kind(), bad)
 		}
+		n.judgeLease(d)
 		if n.s.Defects > 0 {
 			n.w.fail("%s counted a defect: %+v", n.name, d)
 		}
