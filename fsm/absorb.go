@@ -259,7 +259,7 @@ func (e *effects) acquired(rev events.Revision) {
 
 // absorbLeaseGone: the store says that the lease does not exist any more.
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
-	e.Flight = slices.DeleteFunc(slices.Clone(e.Flight), func(f Flight) bool { return f.Kind == RenewLease{}.Kind() })
+	e.forgetRenewal()
 	if gone == e.Lease.ID {
 		if !e.vouched() {
 			e.lose(events.LossRefused)
@@ -270,6 +270,10 @@ func absorbLeaseGone(e *effects, gone events.LeaseID) {
 		e.Lease.Void = gone
 	}
 	e.once(RefreshView{})
+}
+
+func (e *effects) forgetRenewal() {
+	e.Flight = slices.DeleteFunc(slices.Clone(e.Flight), func(f Flight) bool { return f.Kind == RenewLease{}.Kind() })
 }
 
 func absorbRenewal(e *effects, ev events.LeaseRenewed) {

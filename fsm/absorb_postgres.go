@@ -169,12 +169,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	}
 	e.operated(ev)
 	done := ev.Class == events.Done
-	if kindTraits(ev.Action).store == tendsStore {
-		e.Store.TendedAt, e.Store.Tended = e.Now, max(e.Store.Tended, ev.Result.Revision)
-	}
-	if kindTraits(ev.Action).store != noStore && (ev.Class == events.Unavailable || ev.Class == events.Unknown) {
-		e.Store.RetryAt = e.Now.Add(e.Settings.LoopWait / 4)
-	}
+	e.calledStore(ev)
 	switch ev.Action {
 	case GrantLease{}.Kind():
 		e.outcomeGrant(ev)
@@ -233,6 +228,16 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeMoving(ev)
 	case ExtendFence{}.Kind():
 		e.outcomeFence(ev)
+	}
+}
+
+// calledStore: if it was a call to the store, the next one may have to wait.
+func (e *effects) calledStore(ev events.ActionFinished) {
+	if kindTraits(ev.Action).store == tendsStore {
+		e.Store.TendedAt, e.Store.Tended = e.Now, max(e.Store.Tended, ev.Result.Revision)
+	}
+	if kindTraits(ev.Action).store != noStore && (ev.Class == events.Unavailable || ev.Class == events.Unknown) {
+		e.Store.RetryAt = e.Now.Add(e.Settings.LoopWait / 4)
 	}
 }
 

@@ -33,6 +33,7 @@ func (e *effects) moveLease() {
 	switch l := e.leader(); {
 	case l.Name == e.Self && l.Lease == next.ID && e.Store.View.Revision >= e.Store.Floor:
 		e.adoptNext(l.Version)
+	case e.InFlight(AcquireLeader{}), e.InFlight(SeizeLeader{}): // the key is on its way to the old one
 	case !e.holds() && l.Name != e.Self:
 		e.adoptNext(0)
 	case e.InFlight(HandOver{}):
@@ -60,6 +61,7 @@ func (e *effects) adoptNext(rev events.Revision) {
 	next := *e.Lease.Next
 	next.Void, next.Leads = e.Lease.Void, rev != 0
 	e.Lease = next
+	e.forgetRenewal() // its answer would bring the old lease back
 	if rev != 0 {
 		since := e.Holder.Since
 		e.gain(rev)

@@ -71,7 +71,7 @@ func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 
 // Requests of every kind hang for several changes of the leader, and arrive at the worst time: the primary's agent can't react.
 func TestTheClusterSurvivesLateRequests(t *testing.T) {
-	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()], 978, 5010) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 60000+seed, 2+seed%2, modes{count: 1, quorum: seed%4 == 3}, "5s", time.Duration(seed%3/2)*2*time.Second)
 			w.calm, w.holdsUp = false, true
