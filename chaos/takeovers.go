@@ -1,12 +1,16 @@
 package chaos
 
 import (
+	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/replay"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Takeover is the one that a decision sends, if it does.
@@ -15,6 +19,22 @@ func (a *Arena) Takeover(after fsm.State, d fsm.Decision) (out []judge.Takeover)
 		if seize, ok := o.Action.(fsm.SeizeLeader); ok {
 			at := time.Unix(0, after.Wall).Sub(a.Origin)
 			out = append(out, judge.Takeover{From: string(seize.From.Name), At: at, Until: at + after.Settings.TTL})
+		}
+	}
+	return out
+}
+
+var loggedTakeover = regexp.MustCompile(`(?m)^(\S+ \S+) .* trigger=leader_dead reason="(?:no member has heard of )?(\w+)`)
+
+// Unjournaled are the takeovers that a member has begun since then by its log, if its journal has lost records to a full disk.
+func (a *Arena) Unjournaled(n *sandbox.Node, since time.Time) (out []judge.Takeover) {
+	log, err := os.ReadFile(n.LogFile())
+	if err != nil || !strings.Contains(string(log), "journal degraded") {
+		return nil
+	}
+	for _, line := range loggedTakeover.FindAllStringSubmatch(string(log), -1) {
+		if at, err := time.ParseInLocation("2006-01-02 15:04:05,000", line[1], time.Local); err == nil && at.After(since) {
+			out = append(out, judge.Takeover{From: line[2], At: at.Sub(a.Origin), Until: at.Sub(a.Origin) + a.Cluster.TTL()})
 		}
 	}
 	return out

@@ -105,6 +105,11 @@ func (l *lab) try(ctx context.Context, s *Script) (_ Result, blind bool) {
 	}
 	e := r.evidence(ctx)
 	result.Decisions = r.journals(&e)
+	for _, n := range r.lab.cluster.Nodes() {
+		if len(e.Takeovers) == 0 {
+			e.Takeovers = r.lab.arena.Unjournaled(n, r.began)
+		}
+	}
 	v := judge.Judge(e)
 	l.forget(v)
 	result.take(v, e)
