@@ -69,8 +69,9 @@ func (l *lab) result(s *Script) Result {
 	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: l.opt.TTL, Outcome: NotRun}
 }
 
-// maxTries is how often a row is replayed that this machine was too busy to watch.
-const maxTries = 3
+// A row that this machine was too busy to watch is replayed that often, and for that long: three tries of a short one fit into a
+// single burst of other work.
+const leastTries, leastTrying = 3, 2 * time.Minute
 
 // row replays a script until somebody can vouch for what came of it.
 func (l *lab) row(ctx context.Context, s *Script) Result {
@@ -78,7 +79,7 @@ func (l *lab) row(ctx context.Context, s *Script) Result {
 	for try := 1; ; try++ {
 		result, blind := l.try(ctx, s)
 		result.Tries, result.Took = try, time.Since(began)
-		if !blind || try == maxTries {
+		if !blind || try >= leastTries && result.Took >= leastTrying {
 			return result
 		}
 	}

@@ -22,6 +22,8 @@ import (
 // untouched are keys that TestEverySettingIsTakenUpByAReload leaves alone.
 func untouched() []string {
 	keys := []string{
+		// TestPlannedChangesFailNoTransaction brings the section in by a reload, beside a real PgBouncer.
+		"regent.pgbouncer",
 		"bootstrap",                  // counts when a cluster is created
 		"postgresql.bin_name.initdb", // likewise
 		"ctl",                        // read by each command; by agents: TestMembersAreShownTheCertificateOfTheLastGoodReload
