@@ -122,7 +122,7 @@ func (a *Arena) whole(ctx context.Context, since time.Duration) (*sandbox.Node, 
 			return nil, err
 		}
 		// While the agents were asked the replicas may have lost their primary.
-		if still, err := a.Cluster.StreamingNow(ctx); err == nil && still == primary {
+		if still, err := a.Cluster.StreamingNow(ctx); err == nil && still == primary && a.Cluster.SolePrimary(ctx, primary) {
 			return primary, nil
 		}
 	}

@@ -186,6 +186,16 @@ func (c *Cluster) StreamingNow(ctx context.Context) (*Node, error) {
 	return n, nil
 }
 
+// SolePrimary reports whether all other members are in recovery. One that was cut off and deposed still lists its standbys for a while.
+func (c *Cluster) SolePrimary(ctx context.Context, primary *Node) bool {
+	for _, n := range c.nodes {
+		if recovering, err := n.recovering(ctx); err != nil || recovering == (n == primary) {
+			return false
+		}
+	}
+	return true
+}
+
 // AwaitStreaming returns the primary once all other members stream from it.
 func (c *Cluster) AwaitStreaming(ctx context.Context) (*Node, error) {
 	for {
