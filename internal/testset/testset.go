@@ -1,0 +1,32 @@
+// Package testset tells the two sets of tests apart: `make test` runs one fixed set, and `make test-all` runs everything.
+// What the fixed set leaves out is skipped, so that reports name it and nobody counts it as passed.
+package testset
+
+import (
+	"os"
+	"testing"
+)
+
+// Skipped is the message of a test that only `make test-all` runs. It is the only skip that CI accepts.
+const Skipped = "only `make test-all` runs this (REGENT_TEST_ALL=yes)"
+
+// All reports whether every test is to run.
+func All() bool { return os.Getenv("REGENT_TEST_ALL") != "" }
+
+// OnlyAll skips the test unless every test is to run.
+func OnlyAll(tb testing.TB) {
+	tb.Helper()
+	if !All() {
+		tb.Skip(Skipped)
+	}
+}
+
+// Extra reports whether a part of a test that only `make test-all` runs is to run. If it isn't, the part is reported as a
+// skipped subtest of that name. A part that is a subtest already calls OnlyAll instead.
+func Extra(t *testing.T, name string) bool {
+	t.Helper()
+	if !All() {
+		t.Run(name, func(t *testing.T) { t.Skip(Skipped) })
+	}
+	return All()
+}
