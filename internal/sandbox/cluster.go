@@ -43,6 +43,8 @@ type Options struct {
 	Disks func(name string, d Disk) string
 	// Postgres is more of the section postgresql in each node's file, as YAML: callbacks for example.
 	Postgres string
+	// Env are more environment variables, as NAME=value, for every node's agent; see also Node.SetEnv.
+	Env []string
 	// TTL, LoopWait and RetryTimeout: 2 s, 1 s and 1 s by default.
 	TTL, LoopWait, RetryTimeout time.Duration
 	// Sync: synchronous mode is on from the start.

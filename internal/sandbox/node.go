@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,6 +32,8 @@ type Node struct {
 	mu sync.Mutex // guards what follows
 	// program is what the agent is from its next start on.
 	program Program
+	// env are the variables of SetEnv.
+	env []string
 	// on: the agent is to run, and is started again when it ends.
 	on bool
 	// agent is the running agent, nil when none runs; ended is closed when its present run
@@ -128,7 +131,7 @@ func (n *Node) start() error {
 	defer func() { _ = log.Close() }() // the agent has its own descriptor
 	cmd := n.command()
 	cmd.Dir = n.dir
-	cmd.Env = agentEnvironment()
+	cmd.Env = slices.Concat(agentEnvironment(), n.c.opt.Env, n.env)
 	cmd.Stdout, cmd.Stderr = log, log
 	// A session of its own: a Ctrl-C at the terminal is for the program that runs the
 	// sandbox, not for its agents.
@@ -139,6 +142,14 @@ func (n *Node) start() error {
 	n.agent, n.ended = cmd.Process, make(chan struct{})
 	n.runs++
 	return nil
+}
+
+// SetEnv gives the node's agent more environment variables, as NAME=value, from its next start on.
+// They replace those of an earlier call, and win over Options.Env.
+func (n *Node) SetEnv(env ...string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.env = slices.Clone(env)
 }
 
 // agentEnvironment is the caller's without what would configure the agent or PostgreSQL.

@@ -1,0 +1,106 @@
+package slowdisk
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	_ "embed" // the library's source
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+//go:embed library/slowdisk.c
+var source []byte
+
+// Delays are what one page of 8 kB costs. Zero means no delay.
+type Delays struct {
+	// Write is for each page of a table or index that is written: 1 ms gives 8 MB/s.
+	Write time.Duration
+	// Replay is for each page of WAL that crash recovery or a standby reads.
+	Replay time.Duration
+}
+
+// Pages counts the pages that were delayed so far.
+type Pages struct{ Written, Replayed int64 }
+
+// control is the content of the control file, as the library maps it.
+type control struct {
+	Delays Delays
+	Pages  Pages
+}
+
+// Disk is a compiled library and its delays. It holds nothing but files, so there is nothing to
+// close. Its methods may be called from several goroutines.
+type Disk struct{ library, control string }
+
+// New compiles the library ($CC, or cc) into dir, which is made if it is missing, and returns a
+// disk without delays. The caller must be the user that runs PostgreSQL.
+func New(ctx context.Context, dir string) (*Disk, error) {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		err = os.MkdirAll(dir, 0o755)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("make the slow disk's directory: %w", err)
+	}
+	if strings.ContainsAny(dir, " :") {
+		return nil, fmt.Errorf("make a slow disk in %q: LD_PRELOAD cannot name a path with a space or a colon", dir)
+	}
+	d := &Disk{library: filepath.Join(dir, "slowdisk.so")}
+	cc := exec.CommandContext(ctx, cmp.Or(os.Getenv("CC"), "cc"), "-O1", "-shared", "-fPIC", "-o", d.library, "-x", "c", "-", "-ldl")
+	cc.Stdin = bytes.NewReader(source)
+	cc.Env = append(os.Environ(), "TMPDIR="+dir)
+	if out, err := cc.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("compile the slow disk's library: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return d.Another()
+}
+
+// Another returns a disk with delays and counters of its own, without compiling again.
+func (d *Disk) Another() (*Disk, error) {
+	f, err := os.CreateTemp(filepath.Dir(d.library), "slowdisk-*.control")
+	if err != nil {
+		return nil, fmt.Errorf("make a slow disk: %w", err)
+	}
+	if err := errors.Join(binary.Write(f, binary.NativeEndian, control{}), f.Close()); err != nil {
+		return nil, fmt.Errorf("make a slow disk: %w", err)
+	}
+	return &Disk{library: d.library, control: f.Name()}, nil
+}
+
+// Env returns the environment variables, as NAME=value, that put a program and its children on the disk.
+func (d *Disk) Env() []string {
+	return []string{"LD_PRELOAD=" + d.library, "SLOW_DISK_CONTROL=" + d.control}
+}
+
+// Set changes the delays. Running servers use them from their next page on.
+func (d *Disk) Set(delays Delays) error {
+	f, err := os.OpenFile(d.control, os.O_WRONLY, 0)
+	if err != nil {
+		return fmt.Errorf("set the slow disk's delays: %w", err)
+	}
+	if err := errors.Join(binary.Write(f, binary.NativeEndian, delays), f.Close()); err != nil {
+		return fmt.Errorf("set the slow disk's delays: %w", err)
+	}
+	return nil
+}
+
+// Delayed tells how many pages were delayed. A test can wait on it to know that a checkpoint or a
+// recovery is under way.
+func (d *Disk) Delayed() (Pages, error) {
+	var c control
+	content, err := os.ReadFile(d.control)
+	if err == nil {
+		_, err = binary.Decode(content, binary.NativeEndian, &c)
+	}
+	if err != nil {
+		return Pages{}, fmt.Errorf("read the slow disk's counters: %w", err)
+	}
+	return c.Pages, nil
+}
