@@ -73,8 +73,8 @@ test: ## all that CI runs: setup, lint, architecture, unit, race and live tests 
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all
-test-all: ## the same, with everything that else has its turn by day
-	@P=$(P) REGENT_TEST_ALL=yes scripts/test.sh $(ARGS)
+test-all: ## every test, for hours, in parts; a second run goes on where the first ended (ARGS=--list, ARGS=part…)
+	@P=$(P) scripts/test-all.sh $(ARGS)
 
 .PHONY: unit
 unit: ## the fast tests only (under a minute)
@@ -82,7 +82,7 @@ unit: ## the fast tests only (under a minute)
 
 .PHONY: race
 race: ## tests under the race detector
-	@CGO_ENABLED=1 go test -race -p $(P) -timeout 20m $(ARGS) ./...
+	@CGO_ENABLED=1 go test -race -p $(P) -timeout 90m $(ARGS) ./...
 
 .PHONY: lint
 lint: fmt-check vet staticcheck ## formatting, go vet, staticcheck
@@ -207,9 +207,9 @@ timing: ## record anew how late real etcd and Consul are, which the model's timi
 interop: ## clusters shared with Patroni, on etcd and Consul: who leads, what is done, what comes of it, as a table; all moves between stores
 	@scripts/setup.sh servers
 	@dir=$$(mktemp -d); mkdir -m 1777 "$$dir/interop"; chmod 755 "$$dir"; trap 'rm -rf "$$dir"' EXIT; code=0; \
-	REGENT_INTEROP_ALL=yes REGENT_INTEROP_TABLE="$$dir/interop" \
-		go test -count=1 -timeout 30m $(ARGS) ./internal/interop || code=1; \
-	$(if $(ARGS),,REGENT_INTEROP_ALL=yes go test -count=1 -timeout 15m -v -run '^TestAMoveBetweenStores' ./chaos || code=1;) \
+	REGENT_TEST_ALL=yes REGENT_INTEROP_TABLE="$$dir/interop" \
+		go test -count=1 -timeout 4h $(ARGS) ./internal/interop || code=1; \
+	$(if $(ARGS),,REGENT_TEST_ALL=yes go test -count=1 -timeout 60m -v -run '^TestAMoveBetweenStores' ./chaos || code=1;) \
 	scripts/tables.sh "$$dir" && exit "$$code"
 
 ##@ Tidy

@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -65,7 +65,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 		{name: "etcd3 to consul in synchronous mode, the agent of the primary killed", from: at(etcd), to: at(consul), kill: true, sync: true},
 		{name: "consul to raft", from: at(consul), to: raft, late: true},
 	}
-	if os.Getenv("REGENT_INTEROP_ALL") != "" || turns.All() {
+	if testset.Extra(t, "the other three directions") {
 		legs = append(legs,
 			leg{name: "raft to consul, named by a file", from: raft, to: at(consul), file: filepath.Join(t.TempDir(), "consul.yml")},
 			leg{name: "consul to etcd3", from: at(consul), to: at(etcd)},

@@ -16,7 +16,6 @@ import (
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -29,8 +28,7 @@ func options(t *testing.T) sandbox.Options {
 	}
 }
 
-// shortKinds are struck once each: together they take about a minute. The others have their turn
-// in make soak.
+// shortKinds are struck once each: together they take about a minute. `make soak` has the others too.
 func shortKinds() []string {
 	return []string{
 		"SIGKILL of the agent", "SIGKILL of the keeper", "SIGKILL of the postmaster", "SIGKILL of the node", "raft leader",
@@ -42,13 +40,10 @@ func TestShortSoakKeepsAllPromises(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	var out bytes.Buffer
-	o := SoakOptions{Seed: uint64(time.Now().UnixNano()), Only: shortKinds(), Cluster: options(t), Out: &out}
+	o := SoakOptions{Seed: 1, Only: shortKinds(), Cluster: options(t), Out: &out}
 	o.Strikes = len(o.kinds())
 	result, err := Soak(ctx, o)
 	t.Logf("%s", out.String())

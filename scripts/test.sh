@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # All that CI runs. Every section is printed with its time; a failing one
 # doesn't keep the later ones from running (except for setup and build), and the end says
-# which failed. With CI set, a skipped test counts as a failure.
+# which failed. With CI set, a skipped test counts as a failure, unless only `make test-all` runs it.
 #
 # Tests get a temporary folder of their own. What they leave in it, and processes that still
 # work in it, count as failures too, and are removed.
@@ -12,6 +12,7 @@
 # the last lines of a section without tests, are printed again there, the failed sections last.
 #
 # usage: scripts/test.sh [SECTION…]    (default: all)
+#        scripts/test.sh --live-packages    (prints the packages of the section live)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -20,8 +21,6 @@ GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
 export GOFLAGS CGO_ENABLED=0
 # The compiler is faster with fewer collections. Tests of agents and servers run without it: see tests.
 export GOGC=400
-# Whose turn it is doesn't change at midnight in the middle of a run, and a failed run can be played again on another day.
-export REGENT_TEST_DAY=${REGENT_TEST_DAY:-$(date -u +%F)}
 
 readonly P=${P:-2}
 # Tests of real clusters wait most of the time, for a lease to end or a server to start, and watch the clock.
@@ -165,63 +164,54 @@ begin_lint() {
 section_architecture() { tests fail -count=1 ./internal/archtest/; }
 # What a test generates, the same test compares in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
-section_unit() { tests hide -short -timeout 5m ./...; }
+section_unit() { tests hide -short -timeout 20m ./...; }
 # What runs beside what in these shows only in their long tests, which all run under the detector
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/agent)
-# In these it shows only with real clusters, which -short leaves out: to build them for the detector would find nothing. The
-# section live runs all their tests.
-readonly DRIVERS=(./chaos/walk ./cmd/regent-chaos ./internal/ctl/livetest ./internal/demo ./internal/interop ./internal/manual ./internal/sandbox/hosts ./internal/web/livetest)
 # These only compute. They get what the long tests of the section race leave of the processors, where live leaves nothing.
 readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config)
-# With everything in one day, the manual's tours and the failure table take a quarter of an hour each, and others more.
-if [[ -n "${REGENT_TEST_ALL:-}" ]]; then readonly PATIENCE=90m; else readonly PATIENCE=20m; fi
+# What one package may take. It only ends a test that hangs, so it is several times what the longest needs.
+if [[ -n "${REGENT_TEST_ALL:-}" ]]; then readonly TIMEOUT=4h; else readonly TIMEOUT=90m; fi
 # skips says what a skipped test is.
 skips() { if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi; }
 
-# in_turn passes on every second line, the others on the next day, and names those.
-in_turn() {
-	local line number=$(($(date -ud "$REGENT_TEST_DAY" +%s) / 86400))
-	while read -r line; do
-		if [[ -n "${REGENT_TEST_ALL:-}" ]] || ((number++ % 2 == 0)); then
-			printf '%s\n' "$line"
-		else
-			printf '%s under the detector has its turn another day\n' "$line" >&2
-		fi
-	done
-}
-
 section_race() {
 	local -a packages
-	mapfile -t packages < <(concurrent | grep -vxF "$(printf '%s\n' "${RACED[@]}" "${DRIVERS[@]}")" | in_turn)
+	mapfile -t packages < <(concurrent | grep -vxF "$(printf '%s\n' "${RACED[@]}")")
 	build_report # before two want it at the same time
 	export CGO_ENABLED=1
 	# The long tests wait most of the time; meanwhile the others are built.
-	REGENT_CONFORMANCE="$TABLES/conformance" tests "$(skips)" -race -count=1 -timeout 15m "${RACED[@]}" &
+	REGENT_CONFORMANCE="$TABLES/conformance" tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}" &
 	local long=$! code=0
-	tests hide -short -race -p 1 -timeout 15m "${packages[@]}" || code=1
-	CGO_ENABLED=0 tests "$(skips)" -exec 'nice -n 19' -count=1 -p 1 -timeout "$PATIENCE" "${PURE[@]}" || code=1
+	tests hide -short -race -p 1 -timeout "$TIMEOUT" "${packages[@]}" || code=1
+	CGO_ENABLED=0 tests "$(skips)" -exec 'nice -n 19' -count=1 -p 1 -timeout "$TIMEOUT" "${PURE[@]}" || code=1
 	wait "$long" || code=1
 	return "$code"
 }
 # Those that take longest begin first, so that none is left alone at the end. Beside the failure table, whose judge needs a
 # processor, come those that wait most.
-readonly LONG=(./internal/interop ./chaos/live ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/stores ./internal/ctl/livetest ./internal/manual ./pgmgr ./internal/sandbox/hosts ./chaos ./internal/demo ./chaos/walk ./internal/web/livetest ./internal/clients)
+readonly LONG=(./chaos/live ./internal/interop ./internal/ctl/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/stores ./internal/manual ./pgmgr ./internal/sandbox/hosts ./chaos ./internal/demo ./chaos/walk ./internal/web/livetest ./internal/clients)
+live_packages() {
+	go list "${LONG[@]}"
+	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./internal/archtest)"
+}
+# scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.
 section_live() {
 	local -a packages
-	mapfile -t packages < <(go list "${LONG[@]}"; go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./internal/archtest)")
+	mapfile -t packages < <(if [[ -n "${REGENT_TEST_PACKAGE:-}" ]]; then echo "$REGENT_TEST_PACKAGE"; else live_packages; fi)
 	local code=0
 	# Linux shares processors out by session. Each package gets its own, and not a part of the compiler's, unless that would keep
 	# a terminal's Ctrl-C from it.
 	local -a apart=(-exec 'env -u GOGC setsid --wait')
 	if (: </dev/tty) 2>/dev/null; then apart=(); fi
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
-		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$PATIENCE" -skip '^TestEveryVersion$' "${packages[@]}" || code=1
+		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$TIMEOUT" \
+		-run "^${REGENT_TEST_NAME:-.*}\$" -skip '^TestEveryVersion$' "${packages[@]}" || code=1
 	scripts/tables.sh "$TABLES" && return "$code"
 }
 
 # The other sections run on one PostgreSQL, this one on the oldest and the newest.
-section_versions() { env REASONS="$REASONS" scripts/versions.sh short; }
+section_versions() { env REASONS="$REASONS" scripts/versions.sh "${REGENT_TEST_VERSION:-short}"; }
 
 run_section() {
 	local name=$1 begun=$SECONDS code=0 known printer tries
@@ -265,6 +255,10 @@ run_section() {
 main() {
 	local name
 	local -a sections=("$@")
+	if [[ "$*" == --live-packages ]]; then
+		live_packages
+		return
+	fi
 	if ((${#sections[@]} == 0)); then sections=("${all_sections[@]}"); fi
 	for name in "${sections[@]}"; do
 		if ! declare -F "section_$name" >/dev/null; then
@@ -283,7 +277,7 @@ main() {
 	if ((${#failed[@]} > 0)); then
 		printf 'WHY:\n'
 		cat "$REASONS"
-		printf '\nFAILED: %s (%d s; the same turns again: REGENT_TEST_DAY=%s)\n' "${failed[*]}" $((SECONDS - started)) "$REGENT_TEST_DAY"
+		printf '\nFAILED: %s (%d s)\n' "${failed[*]}" $((SECONDS - started))
 		exit 1
 	fi
 	printf 'all passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))

@@ -33,7 +33,7 @@ code=0
 
 # run_tests runs go test, says which tests were skipped, and keeps why others failed for scripts/test.sh.
 run_tests() {
-	go test -json -vet=off -exec 'env -u GOGC' -count=1 -timeout 20m "$@" |
+	go test -json -vet=off -exec 'env -u GOGC' -count=1 -timeout 60m "$@" |
 		"$work/testreport" -skips "$(if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi)" -failures "${REASONS:-}"
 }
 

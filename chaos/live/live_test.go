@@ -14,7 +14,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/hosts"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -50,35 +50,18 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestTheFailureTable replays every sixth row on one store, and touches every store; which row on which store is the
-// day's turn. A row that couldn't run fails like a broken one.
-func TestTheFailureTable(t *testing.T) {
-	for next := range Turns {
-		if next == 0 || turns.All() {
-			replayTurn(t, turns.Today(t)+next)
-		} else {
-			t.Logf("a sixth of the rows %s", turns.Waits)
-		}
-	}
-}
-
-// TestTheMatrixOfModes replays a takeover in one of the synchronous modes, which take turns. `make chaos-modes` has all cells.
+// TestTheMatrixOfModes replays takeovers in the synchronous modes. `make chaos-modes` has all cells.
 func TestTheMatrixOfModes(t *testing.T) {
-	rows := []string{"alone-quorum", "frozen-two", "killed-quorum", "alone-strict"}
-	for i, row := range rows {
-		if o := testOptions(t); turns.Mine(t, row, i, len(rows)) {
+	for i, row := range []string{"killed-quorum", "frozen-two", "alone-quorum", "alone-strict"} {
+		t.Run(row, func(t *testing.T) {
+			if i >= 2 {
+				testset.OnlyAll(t)
+			}
+			o := testOptions(t)
 			o.Pace, o.Row, o.Stores = Modes, row, []sandbox.StoreKind{sandbox.Etcd3Store}
 			replayAll(t, o, 1)
-		}
+		})
 	}
-}
-
-func replayTurn(t *testing.T, turn int) {
-	t.Helper()
-	o := testOptions(t)
-	o.Rotate, o.Rotation, o.Budget = true, turn, 10*time.Minute // two or three, on a machine that isn't slow
-	t.Logf("again by hand: regent-chaos live --ci --rotation %d", o.Rotation)
-	replayAll(t, o, len(o.plan(scripts(t))))
 }
 
 func replayAll(t *testing.T, o Options, want int) {
@@ -201,9 +184,6 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 // TestAWrongVerdictIsCaught replays the row with two primaries without the lines that allow
 // them: its verdict must be that two promises are broken.
 func TestAWrongVerdictIsCaught(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	o := testOptions(t)
 	text, err := files.ReadFile("scenarios/08-fencing-off.txt")
 	if err != nil {

@@ -24,6 +24,8 @@ type Options struct {
 	// Row, Fencing and Stores choose; empty: all.
 	Row, Fencing string
 	Stores       []sandbox.StoreKind
+	// Only chooses further among the rows on their stores; nil: all.
+	Only func(*Script, sandbox.StoreKind) bool
 	// Script is replayed instead of those of the suite.
 	Script *Script
 	// Rotate replays every sixth row, on one store each, chosen by Rotation and the row's place. All stores
@@ -119,7 +121,7 @@ func (o Options) chosen(scripts []*Script) []pair {
 			stores = []sandbox.StoreKind{turn}
 		}
 		for _, k := range stores {
-			if len(o.Stores) == 0 || slices.Contains(o.Stores, k) {
+			if (len(o.Stores) == 0 || slices.Contains(o.Stores, k)) && (o.Only == nil || o.Only(s, k)) {
 				out = append(out, pair{s, s.labOn(k)})
 			}
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
-	days "github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -61,10 +61,10 @@ func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 
 func TestOrdinaryStepsLoseNothingThatAMemberHas(t *testing.T) {
 	for i, store := range []sandbox.StoreKind{sandbox.RaftStore, sandbox.Etcd3Store} {
-		if !days.Mine(t, "the walk on "+string(store), i, 2) {
-			continue
-		}
 		t.Run(string(store), func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			o := testOptions(t, store)
 			report, err := Run(t.Context(), o, selected(t, store))
 			if err != nil {

@@ -71,7 +71,7 @@ func liveCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.modes, "modes", false, "the matrix of modes of replication and faults instead, with a ttl of 10 s at least")
 	cmd.Flags().StringVar(&f.again, "again", "", "only the rows that failed in the run whose --json wrote this `file`; the others are taken over")
 	cmd.Flags().StringVar(&f.patroni, "beside", "", "on etcd, by Regent and by Patroni, which is this `program`, with Patroni's shortest timings")
-	cmd.Flags().IntVar(&f.rotation, "rotation", int(time.Now().Unix()/86400), "which rotation (default: the day's)")
+	cmd.Flags().IntVar(&f.rotation, "rotation", 0, "which sixth --ci replays, and on which stores")
 	cmd.Flags().DurationVar(&f.budget, "budget", 0, "rows for which this leaves no time fail")
 	cmd.Flags().StringVar(&f.report, "report", "", "write the table as Markdown to this file, unless a part of the rows was chosen")
 	return cmd

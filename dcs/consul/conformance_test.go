@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/routines"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // doubled asks for twice the ttl, so that the suite gets what it asks for: a ttl is
@@ -41,9 +41,7 @@ func TestConformanceOneServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a real server and a minute")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	t.Parallel()
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
 		s := consultest.Start(t, "c0", nil)
@@ -58,9 +56,6 @@ func TestConformanceOneServer(t *testing.T) {
 func TestConformanceThreeServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real servers and a minute")
-	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
 	}
 	t.Parallel()
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // cluster of its own for a test on a shared server.
@@ -445,9 +445,7 @@ func TestRealTTL(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a lease of 10 s takes 20 s to end")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	t.Parallel()
 	server := consultest.Start(t, "c0", map[string]any{"session_ttl_min": "10s"})
 	s := opened(t, Config{Host: server.HTTP})

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // A leader that stood still for longer than a session lasts, and was replaced, finds the session
@@ -113,9 +113,7 @@ func TestLeaderAgainMayEndASession(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real servers and twenty seconds")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	t.Parallel()
 	f := freeze(t)
 	ctx, cancel := context.WithCancel(limited(t))

@@ -12,7 +12,6 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -87,9 +86,6 @@ func open(t *testing.T, prefix string, urls ...string) *Store {
 
 // One server of Debian's version keeps the contract.
 func TestConformanceOfOneServer(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	slow(t)
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
 		return etcdEnv(t, "etcd 3.4", etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V34}))
@@ -98,9 +94,6 @@ func TestConformanceOfOneServer(t *testing.T) {
 
 // Three servers keep it while they are killed, frozen and cut off.
 func TestConformanceOfThreeServers(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	slow(t)
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
 		return etcdEnv(t, "etcd 3.6, three", etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3}))

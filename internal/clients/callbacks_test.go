@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // teller is the script of all events: it writes down when it begins and ends, and does what the file "mood" in the node's
@@ -185,9 +184,6 @@ func TestScriptsAreToldWhatBecomesOfPostgreSQL(t *testing.T) {
 }
 
 func TestScriptsThatMisbehave(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	s := raise(t)
 	s.must(s.whole().PatchConfig(s.ctx, `{"regent": {"stop_wait": 2}}`))
 	s.hooksAreHeeded()

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -38,10 +38,10 @@ func TestClientsFollowThePrimary(t *testing.T) {
 		t.Skip("takes minutes: real clusters are left out of -short")
 	}
 	for i, kind := range sandbox.StoreKinds() {
-		if !turns.Mine(t, "clients on "+string(kind), i, len(sandbox.StoreKinds())) {
-			continue
-		}
 		t.Run(string(kind), func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 			defer cancel()
 			w := &world{T: t, ctx: ctx, clients: map[string]database{}}

@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/replay"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
-	byday "github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -36,7 +36,8 @@ func TestDemoOnStoreServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes minutes: the demo is left out of -short")
 	}
-	for i, tt := range []struct {
+	testset.OnlyAll(t)
+	for _, tt := range []struct {
 		store  sandbox.StoreKind
 		binary func(*testing.T) string
 		limit  time.Duration
@@ -45,9 +46,6 @@ func TestDemoOnStoreServers(t *testing.T) {
 		// Two fail-overs wait for Consul's ttl, up to 20 s each.
 		{sandbox.ConsulStore, func(t *testing.T) string { return consultest.Binary(t) }, scriptLimit + 30*time.Second},
 	} {
-		if !byday.Mine(t, "the demo on "+string(tt.store), i, 2) {
-			continue
-		}
 		t.Run(string(tt.store), func(t *testing.T) {
 			play(t, tt.limit, "--dcs", string(tt.store), "--dcs-program", tt.binary(t))
 		})

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // story is the life of one mixed cluster, act by act. Each act becomes a line of the table that
@@ -25,9 +25,6 @@ type story struct {
 	load   *Load
 	note   string // on the result of the running act
 }
-
-// full: `make interop` plays everything.
-func full() bool { return os.Getenv("REGENT_INTEROP_ALL") != "" || turns.All() }
 
 // tabled adds a line to the table that `make interop` and `make test` print, if somebody wants it:
 // they name a folder for its parts.
@@ -62,10 +59,10 @@ var stories = []struct {
 func TestMixedCluster(t *testing.T) {
 	for i, s := range stories {
 		layout := lettersOf(s.members)
-		if !full() && !turns.Mine(t, s.store+" "+layout, 2*i, 2*len(stories)) {
-			continue
-		}
 		t.Run(s.store+"-"+layout, func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			t.Parallel()
 			if testing.Short() {
 				t.Skip("takes two minutes: real clusters are left out of -short")

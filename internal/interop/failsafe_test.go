@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // In failsafe mode each program vouches for the other: a Patroni goes on as the primary without etcd
@@ -18,9 +18,7 @@ func TestFailsafeModeInMixedClusters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !full() && !turns.Mine(t, t.Name(), 2, 4) {
-		return
-	}
+	testset.OnlyAll(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	c, patroni, regent := duo(t, ctx)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -29,9 +29,6 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
-	}
-	if !full() && !turns.Mine(t, t.Name(), 1, 4) {
-		return
 	}
 	m := newMigration(t, "etcd")
 	leader, source := m.beginOld()
@@ -97,9 +94,7 @@ func TestMigrationFromEtcdsOldAPIToRaft(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	m := newMigration(t, "etcd")
 	leader, source := m.beginOld()
 	m.must(m.maintenance(m.ctx, m.Patronictl, leader, true))

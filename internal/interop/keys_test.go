@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // moment is a state of a cluster of two, n1 and n2, in which its keys are compared.
@@ -309,7 +310,7 @@ func recorded(t *testing.T) map[string]map[string]string {
 func TestPatroniWritesWhatIsRecorded(t *testing.T) {
 	t.Parallel()
 	stores, dir := []string{"etcd3"}, os.Getenv("REGENT_INTEROP_RECORD")
-	if full() || dir != "" {
+	if dir != "" || testset.Extra(t, "consul") {
 		stores = append(stores, "consul")
 	}
 	for _, store := range stores {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // migration moves a cluster from one program to the other, member by member, under a writer.
@@ -26,14 +26,13 @@ type migration struct {
 
 // A cluster of Patronis becomes one of Regents and one of Patronis again, as
 // docs/from-patroni.md says: in maintenance mode, member by member, from the
-// same file. No PostgreSQL is restarted, no transaction fails, no row is lost. On etcd and on Consul, one
-// a day; `make interop` plays both.
+// same file. No PostgreSQL is restarted, no transaction fails, no row is lost.
 func TestMigration(t *testing.T) {
 	for i, store := range []string{"etcd3", "consul"} {
-		if !full() && !turns.Mine(t, "migration on "+store, 2*i+1, 4) {
-			continue
-		}
 		t.Run(store, func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			t.Parallel()
 			if testing.Short() {
 				t.Skip("takes a minute: real clusters are left out of -short")
@@ -287,9 +286,6 @@ func TestExchangedProgramsGuardWhatTheyFound(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
-	}
-	if !full() && !turns.Mine(t, t.Name(), 3, 4) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

@@ -14,7 +14,6 @@ import (
 	"github.com/kballard/go-shellquote"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -98,9 +97,6 @@ func inAllFormats(line string) []string {
 
 func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
 	t.Parallel()
-	if !full() && !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	w := newTwins(t, "etcd3", r, r)
 	w.must(w.PowerOn())
 	n, err := w.AwaitStreaming(w.ctx)
@@ -126,9 +122,6 @@ func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
 // Keys that nobody changes show what a healthy cluster doesn't.
 func TestPatronictlPrintsTheSameOfRareStates(t *testing.T) {
 	t.Parallel()
-	if !full() && !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	w := newTwins(t, "etcd3", r)
 	w.same(0, "list", "history", "remove demo < demo,Yes I am aware")
 	member := func(n int, more string) string {
@@ -174,9 +167,6 @@ func (w twins) removes(lines ...string) {
 
 func TestDoctorAndRemoveOnConsul(t *testing.T) {
 	t.Parallel()
-	if !full() && !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	w := newTwins(t, "consul", r)
 	w.must(w.PowerOn())
 	n, err := w.AwaitPrimary(w.ctx)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // A cluster of the former release becomes one of this release, and one of the former again, member by
@@ -15,10 +15,10 @@ import (
 func TestNeighbouringReleasesShareACluster(t *testing.T) {
 	t.Parallel()
 	for i, store := range []string{"raft", "etcd3", "consul"} {
-		if !full() && !turns.Mine(t, "neighbouring releases on "+store, i, 3) {
-			continue
-		}
 		t.Run(store, func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			t.Parallel()
 			if testing.Short() {
 				t.Skip("real clusters are left out of -short")

@@ -16,18 +16,15 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // A consumer of logical decoding gets every row that the cluster has in the end, whether leaders are killed, and come back
 // rewound, or hand over. Transactions are open, and the catalog is changed and vacuumed, all the while.
 func TestAConsumerMissesNoChange(t *testing.T) {
 	t.Parallel()
-	if !full() && !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	failovers := 2
-	if turns.All() {
+	if testset.Extra(t, "twenty failovers") {
 		failovers = 20
 	}
 	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, TTL: 3 * time.Second, LoopWait: time.Second / 2, RetryTimeout: time.Second})
@@ -48,9 +45,6 @@ func TestAConsumerMissesNoChange(t *testing.T) {
 // Where PostgreSQL synchronizes the slots nobody copies one, and the consumer misses nothing either.
 func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
 	t.Parallel()
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, Postgres: 17, TTL: 5 * time.Second, LoopWait: time.Second / 2, RetryTimeout: time.Second})
 	leader := w.copied()
 	for _, n := range w.Nodes() {
@@ -68,10 +62,10 @@ func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
 func TestSlotsAreSharedWithPatroni(t *testing.T) {
 	t.Parallel()
 	for i, s := range []Options{{Store: "etcd3", Members: []sandbox.Program{p, r}}, {Store: "consul", Members: []sandbox.Program{r, p}}} {
-		if !full() && !turns.Mine(t, "slots on "+s.Store, 3*i, 6) {
-			continue
-		}
 		t.Run(s.Store, func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			w := newSlotStory(t, s)
 			w.switchover()
 			w.switchover()
@@ -83,9 +77,7 @@ func TestSlotsAreSharedWithPatroni(t *testing.T) {
 // A member that never leads has no copy, and passes on the feedback of one that has. A slot that is gone is made anew, aloud.
 func TestACopyBehindAMemberThatNeverLeads(t *testing.T) {
 	t.Parallel()
-	if !turns.Mine(t, "a copy in a cascade", 1, 3) {
-		return
-	}
+	testset.OnlyAll(t)
 	w := newSlotStory(t, Options{Store: "etcd3", Members: []sandbox.Program{r, r, r}}, "", "nofailover: true", "replicatefrom: n2")
 	leader, middle, last := w.Nodes()[0], w.Nodes()[1], w.Nodes()[2]
 	w.says(last, "is safe to be used after a failover")

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // In a standby cluster each program is copied from the other, follows it and takes over from it, and Regent's command
@@ -17,9 +17,7 @@ func TestAStandbyClusterSharedWithPatroni(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	must := func(_ any, err error) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // A Regent is started with a store of its own on a standby that Patroni has stopped, while the cluster that the data
@@ -21,9 +20,6 @@ func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
-	}
-	if !full() && !turns.Mine(t, t.Name(), 2, 4) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

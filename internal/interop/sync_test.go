@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // syncStory is the life of a mixed cluster in synchronous mode. n1 and n2 are of different
@@ -34,10 +34,10 @@ func TestSynchronousModeInMixedClusters(t *testing.T) {
 	}
 	for i, s := range layouts {
 		layout := lettersOf(s.members) + " sync"
-		if !full() && !turns.Mine(t, s.store+" "+layout, 2*i+1, 2*len(layouts)) {
-			continue
-		}
 		t.Run(s.store+"-"+strings.ReplaceAll(layout, " ", "-"), func(t *testing.T) {
+			if i > 0 {
+				testset.OnlyAll(t)
+			}
 			t.Parallel()
 			if testing.Short() {
 				t.Skip("takes a minute: real clusters are left out of -short")
@@ -64,7 +64,7 @@ func (w syncStory) play() {
 		w.t.Fatal(err)
 	}
 	w.refused(tools)
-	if !full() {
+	if !testset.Extra(w.t, "every command each way") {
 		w.exchange(tools[0])
 		w.kill()
 	} else {
@@ -249,11 +249,9 @@ func TestTwoSynchronousStandbysInAMixedCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	for i, members := range [][]sandbox.Program{{p, r, r}, {r, p, p}} {
+	testset.OnlyAll(t)
+	for _, members := range [][]sandbox.Program{{p, r, r}, {r, p, p}} {
 		layout := "etcd3 " + lettersOf(members) + " two sync"
-		if !full() && !turns.Mine(t, layout, 2*i, 4) {
-			continue
-		}
 		t.Run(lettersOf(members), func(t *testing.T) {
 			t.Parallel()
 			c, ctx := newStory(t, "etcd3", members)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // Patroni's least timings bind from the moment in which the first Patroni is there, until the last
@@ -21,9 +20,6 @@ func TestPatronisFloorsBindWhileOneIsThere(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
-	}
-	if !full() && !turns.Mine(t, t.Name(), 0, 4) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

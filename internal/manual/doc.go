@@ -18,8 +18,8 @@
 //
 // YAML that is to lie nowhere is a part of a member's file, and is taken by `regent config validate` in its place.
 //
-// A new page needs a line in tours, such as "install PAGE"; PAGE#HEADING is the part of a page up to the next heading. One
-// tour or long test is played a day. To play one now:
+// A new page needs a line in tours, such as "install PAGE"; PAGE#HEADING is the part of a page up to the next heading.
+// `make test` follows the first tours, `make test-all` all of them. To follow one now:
 //
 //	go test ./internal/manual -v -run Followed -follow "install PAGE" [-show] [-mend] [-bare FOLDER] [-dist FOLDER]
 package manual

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/internal/testset"
 )
 
 const demoEnds = " 0 lost, never two primaries"
@@ -32,9 +34,8 @@ func here(t *testing.T, script string, environ ...string) string {
 
 // Who has Go and a clone, and no checkout, installs the programs by `go install`.
 func TestGoInstall(t *testing.T) {
-	if !turn(t, t.Name()) {
-		return
-	}
+	long(t)
+	testset.OnlyAll(t)
 	folder := t.TempDir()
 	if err := os.Chmod(filepath.Dir(folder), 0o755); err != nil { //nolint:gosec // PostgreSQL's user works in it
 		t.Fatal(err)
@@ -54,9 +55,8 @@ cd /tmp && "$GOBIN/regent" demo --exit`, "FOLDER="+folder, "GOMODCACHE="+strings
 
 // The container file makes an image that runs. Its base is made by debootstrap, for there is no registry of images here.
 func TestContainerFile(t *testing.T) {
-	if !turn(t, t.Name()) {
-		return
-	}
+	long(t)
+	testset.OnlyAll(t)
 	if os.Geteuid() != 0 {
 		t.Skip("making a base takes root")
 	}

@@ -2,15 +2,14 @@ package manual
 
 import (
 	"flag"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 var (
-	follow = flag.String("follow", "", "the pages that are followed, in this order; by default those whose turn it is")
+	follow = flag.String("follow", "", "the pages that are followed, in this order; by default the tours")
 	mend   = flag.Bool("mend", false, "where a page is wrong, say so, wait until it is written again, and go on there")
 	dist   = flag.String("dist", "", "install the packages in this folder (an absolute path) instead of building them")
 	show   = flag.Bool("show", false, "print what each command says, as a reader would see it")
@@ -20,8 +19,8 @@ var (
 var tours = []string{
 	"install connect monitor operate#replace-a-dead-machine",
 	"install backup",
-	"stores#install-etcd stores#begin-a-cluster-on-etcd",
 	"install operate",
+	"stores#install-etcd stores#begin-a-cluster-on-etcd",
 	"install upgrade",
 	"stores#install-consul stores#begin-a-cluster-on-consul",
 	"install disaster",
@@ -31,32 +30,29 @@ var tours = []string{
 	"install standby-cluster",
 }
 
-// long are the other tests that take as long as a tour.
-var long = []string{"TestPackages", "TestTheWayFromPatroni", "TestGoInstall", "TestContainerFile"}
+// fixedTours is how many of the tours, from the first on, `make test` follows.
+const fixedTours = 3
 
-// turn tells whether a tour or a long test is played today. Each day has one of them.
-func turn(t *testing.T, name string) bool {
+// long skips a test that takes as long as a tour under -short.
+func long(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("takes a minute or more")
 	}
-	all := slices.Concat(tours, long)
-	if !slices.Contains(all, name) {
-		t.Fatalf("%s would never have its turn", name)
-	}
-	return turns.Mine(t, name, slices.Index(all, name), len(all))
 }
 
 // A user who follows the manual from its first page has a cluster that does what the pages say.
 func TestTheManualIsFollowed(t *testing.T) {
-	for i, tour := range tours {
-		switch {
-		case *follow != "" && i == 0:
-			tour = *follow
-		case *follow != "" || !turn(t, tour):
-			continue
-		}
+	long(t)
+	chosen := tours
+	if *follow != "" {
+		chosen = []string{*follow}
+	}
+	for i, tour := range chosen {
 		t.Run(strings.ReplaceAll(tour, " ", "-"), func(t *testing.T) {
+			if i >= fixedTours {
+				testset.OnlyAll(t)
+			}
 			n := newNetwork(t)
 			for _, name := range strings.Fields(tour) {
 				n.play(name)

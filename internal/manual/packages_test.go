@@ -26,9 +26,7 @@ systemctl enable --now regent
 
 // The packages do what people expect of packages.
 func TestPackages(t *testing.T) {
-	if !turn(t, t.Name()) {
-		return
-	}
+	long(t)
 	n := newNetwork(t)
 	n.say("app", alone)
 	if err := n.run(block{on: []string{"app"}, till: true, text: "regent list -f tsv | grep -c Leader", says: "1\n"}); err != nil {

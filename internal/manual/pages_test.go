@@ -15,7 +15,7 @@ import (
 func TestEverythingIsFollowed(t *testing.T) {
 	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni zh")
 	for _, place := range followed {
-		blocksIn(t, place) // a heading that was changed shows today, not on its tour's day
+		blocksIn(t, place) // a heading that was changed shows also where its tour isn't followed
 	}
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {

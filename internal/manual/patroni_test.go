@@ -2,6 +2,8 @@ package manual
 
 import (
 	"testing"
+
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // patronis sets up a member of Debian's Patroni on Debian's etcd, as its users have it.
@@ -55,9 +57,8 @@ systemctl enable patroni
 
 // A cluster of Patroni becomes one of Regent as the manual says: no PostgreSQL is restarted.
 func TestTheWayFromPatroni(t *testing.T) {
-	if !turn(t, t.Name()) {
-		return
-	}
+	long(t)
+	testset.OnlyAll(t)
 	n := newNetwork(t)
 	all := []string{"pg1", "pg2", "pg3"}
 	must := func(b block) {

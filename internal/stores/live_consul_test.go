@@ -16,7 +16,6 @@ import (
 
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -26,9 +25,6 @@ import (
 func TestAgentsOnConsul(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute: real clusters are left out of -short")
-	}
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -25,9 +25,7 @@ func TestFailsafeModeOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
 	}
-	if !turns.Mine(t, t.Name(), 0, 4) {
-		return
-	}
+	testset.OnlyAll(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	if _, err := etcdtest.Find(etcdtest.V36); err != nil { // else it is in this user's reach
@@ -45,9 +43,6 @@ func TestFailsafeModeOnEtcd(t *testing.T) {
 func TestFailsafeModeWithoutTheMajorityOfTheEmbeddedStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
-	}
-	if !turns.Mine(t, t.Name(), 3, 4) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

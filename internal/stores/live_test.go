@@ -19,7 +19,6 @@ import (
 	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/storetest"
 	"github.com/pgregent/regent/internal/sandbox/workload"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -41,9 +40,6 @@ type trial struct {
 func TestAgentsOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
-	}
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

@@ -3,10 +3,7 @@ package main
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
-
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // Bounds of what is printed of a failed test, where it failed and again at the end.
@@ -65,7 +62,6 @@ func (m message) kind() string { return m.place + " " + opening.FindString(m.tex
 // many lines the first.
 func reasonsOf(output []string) []string {
 	messages, out := messagesOf(lines(output))
-	messages = slices.DeleteFunc(messages, func(m message) bool { return strings.HasSuffix(m.text, turns.Waits) })
 	all, seen := map[string]int{}, map[string]int{}
 	for _, m := range messages {
 		all[m.kind()]++

@@ -88,7 +88,6 @@ func TestReasonsAreFoundWhateverEndedTheTest(t *testing.T) {
 			[]string{"a_test.go:5: 1", "a_test.go:5: 2", "a_test.go:5: 3", "a_test.go:5: 4"}},
 		{"a helper that logs and complains", []string{
 			"    a_test.go:5: kept 1", "    a_test.go:5: kept 2", "    a_test.go:5: broken 3: two primaries", "    a_test.go:5: kept 4", "    a_test.go:5: kept 5",
-			"    a_test.go:7: the rest has its turn another day",
 		}, []string{"a_test.go:5: kept 1 (and 3 more here)", "a_test.go:5: broken 3: two primaries", "a_test.go:5: kept 5"}},
 		{"nothing", []string{"=== RUN   TestA", "--- FAIL: TestA (0.00s)"}, nil},
 	}

@@ -1,14 +1,14 @@
 // Command testreport reads the output of `go test -json` and prints what a person
 // wants to see of it: a line per package, what a failed test said, without its middle if that
 // was much, every skipped test with its reason, because a test that nobody runs proves nothing,
-// the packages and tests that took long, what waits for its turn, and last, each failed test with its complaints alone. Whoever
+// the packages and tests that took long, and last, each failed test with its complaints alone. Whoever
 // sees only the end of a long output sees why it failed.
 //
 //	go test -json ./... | go run ./scripts/testreport [-skips report|fail|hide] [-failures FILE]
 //
 // With -failures the complaints are also appended to a file, for whoever runs it several times.
 // It exits with 1 when anything failed, when nothing ran, or, with -skips fail, when
-// a test was skipped.
+// a test was skipped for another reason than that only `make test-all` runs it.
 package main
 
 import (
@@ -43,10 +43,7 @@ func run(in io.Reader, out io.Writer, skips string) (code int, complaints string
 	r.printSkips(skips)
 	r.printTimes()
 	fmt.Fprintf(out, "%d tests passed, %d failed, %d skipped, in %d packages (%d without tests)\n",
-		r.passed, r.failed, len(r.skipped), r.packages, r.without)
-	if r.waiting > 0 {
-		fmt.Fprintf(out, "left for another day: %d; `make test-all` plays everything\n", r.waiting)
-	}
+		r.passed, r.failed, len(r.skipped)+len(r.onlyAll), r.packages, r.without)
 	complaints = r.complaints()
 	switch {
 	case r.failed > 0 || r.broken > 0:

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 )
 
 // event is a line of `go test -json` (see `go doc test2json`), and of the go command's
@@ -37,7 +37,7 @@ type report struct {
 	output                    map[string][]string // by package + " " + test
 	builds                    map[string][]string // build output by import path
 	skipped                   []string
-	waiting                   int // parts whose turn is another day
+	onlyAll                   []string // skipped because only `make test-all` runs them
 	failures                  []failure
 	times, tests              []duration
 	passed, failed            int
@@ -72,9 +72,6 @@ func (r *report) add(e event) {
 	case "build-output":
 		r.builds[e.ImportPath] = append(r.builds[e.ImportPath], e.Output)
 	case "output":
-		if strings.Contains(e.Output, turns.Waits) {
-			r.waiting++
-		}
 		r.output[key] = append(r.output[key], e.Output)
 	case "pass", "skip", "fail":
 		if e.Test == "" {
@@ -93,7 +90,11 @@ func (r *report) endTest(e event, key string) {
 	case "pass":
 		r.passed++
 	case "skip":
-		r.skipped = append(r.skipped, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.output[key])))
+		if why := reason(r.output[key]); strings.HasSuffix(why, ": "+testset.Skipped) {
+			r.onlyAll = append(r.onlyAll, key)
+		} else {
+			r.skipped = append(r.skipped, key+": "+why)
+		}
 	case "fail":
 		r.failed++
 		fmt.Fprintf(r.out, "--- %s %s\n%s", e.Package, e.Test, condensed(r.output[key]))
@@ -201,6 +202,9 @@ func (r *report) drop(pkg string) {
 func (r *report) printSkips(mode string) {
 	if mode == "hide" {
 		return
+	}
+	for _, s := range r.onlyAll {
+		fmt.Fprintf(r.out, "skipped, only in make test-all: %s\n", s)
 	}
 	for _, s := range r.skipped {
 		fmt.Fprintf(r.out, "skipped: %s\n", s)

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/pgregent/regent/internal/testset"
 )
 
 const (
@@ -18,7 +20,8 @@ const (
 {"Action":"skip","Package":"m/b","Test":"TestTwo","Elapsed":0}
 {"Action":"pass","Package":"m/b","Elapsed":0.2}
 `
-	waiting = `{"Action":"output","Package":"m/f","Test":"TestFive","Output":"    f_test.go:7: consul PRR has its turn another day\n"}
+	onlyAll = `{"Action":"output","Package":"m/f","Test":"TestFive/consul","Output":"    f_test.go:7: ` + testset.Skipped + `\n"}
+{"Action":"skip","Package":"m/f","Test":"TestFive/consul","Elapsed":0}
 {"Action":"pass","Package":"m/f","Test":"TestFive","Elapsed":20}
 {"Action":"pass","Package":"m/f","Elapsed":20.5}
 `
@@ -46,7 +49,9 @@ func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 		{"skip is reported", skipping, "report", 0, []string{"skipped: m/b TestTwo: b_test.go:7: no PostgreSQL here"}, "FAIL"},
 		{"skip can fail", skipping, "fail", 1, []string{"skipped: m/b TestTwo", "skipped tests fail here"}, ""},
 		{"skip can be hidden", skipping, "hide", 0, []string{"1 skipped"}, "no PostgreSQL"},
-		{"what waits for its turn, and the slow", waiting, "fail", 0, []string{"left for another day: 1;", "20.0 s  m/f TestFive"}, "consul PRR"},
+		{"what only test-all runs is named, and no failure", onlyAll, "fail", 0,
+			[]string{"skipped, only in make test-all: m/f TestFive/consul", "1 tests passed, 0 failed, 1 skipped", "20.0 s  m/f TestFive"}, "fail here"},
+		{"it excuses no other skip", onlyAll + skipping, "fail", 1, []string{"2 skipped", "skipped tests fail here"}, ""},
 		{"failing", passing + failing, "report", 1, []string{"two holders", "FAIL", "1 failed"}, "chatter"},
 		{"a panic is shown", panicking, "report", 1, []string{"panic: nil map", "FAIL"}, ""},
 		{"a broken build is shown", notBuilding, "report", 1, []string{"undefined: x", "FAIL"}, ""},

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 func (l *live) retag(n *sandbox.Node, tags string) {
@@ -22,9 +21,6 @@ func (l *live) retag(n *sandbox.Node, tags string) {
 // A cascading replica gets new rows whatever becomes of its upstream, and goes back to that when it can.
 func TestCascading(t *testing.T) {
 	t.Parallel()
-	if !turns.Mine(t, t.Name(), 2, 3) {
-		return
-	}
 	o := unhurried(3)
 	o.Postgres = "recovery_conf: {restore_command: 'false'}"
 	l := startWith(t, o)

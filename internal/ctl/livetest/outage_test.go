@@ -6,15 +6,11 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // The store loses its majority, the primary stops, and its machine is lost. When the store is back the dead one's key is still there, as
 // if it had been at work all along; the successor tells the whole outage all the same.
 func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 3) {
-		return
-	}
 	l := startWith(t, sandbox.Options{TTL: 4 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	began := time.Now()
 	w, stop := l.writes(began)

@@ -14,12 +14,9 @@ import (
 
 	"github.com/pgregent/regent/internal/doctor"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
-
-// changeTurns is the number of the stories of upgrades and restores, of which a day has one.
-const changeTurns = 11
 
 // roomy gives a cluster timings under which a busy machine costs no lease.
 func roomy(o sandbox.Options) sandbox.Options {
@@ -141,9 +138,6 @@ func fileHas(path, text string) func() bool {
 }
 
 func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, changeTurns) {
-		return
-	}
 	from, to := pgtest.BinDirOf(t, 15), pgtest.BinDirOf(t, 17)
 	l := startWith(t, roomy(sandbox.Options{PGBin: from, Sync: true, Shared: "synchronous_mode_strict: true"}))
 	l.allRun(15)
@@ -194,9 +188,6 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 
 // With a tablespace and WAL outside of the data directory. A member that was down lacks a row, and is never gone back to.
 func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, changeTurns) {
-		return
-	}
 	to, outside := pgtest.BinDirOf(t, 15), pgtest.SocketDir(t)
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 13), Disks: func(name string, d sandbox.Disk) string {
 		return map[sandbox.Disk]string{sandbox.WALDisk: filepath.Join(outside, "wal-"+name)}[d]
@@ -246,9 +237,7 @@ func (l *live) evenOut(to string) {
 }
 
 func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 2, changeTurns) {
-		return
-	}
+	testset.OnlyAll(t)
 	to := pgtest.BinDirOf(t, 18)
 	l := startWith(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 17)}))
 	l.allRun(17)
@@ -283,9 +272,6 @@ func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
 
 // Both happen after the links were made, when pg_upgrade has disabled the old data.
 func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 3, changeTurns) {
-		return
-	}
 	l := startWith(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Sync: true, Shared: "failsafe_mode: true"}))
 	l.allRun(15)
 	to, then := l.hindered(pgtest.BinDirOf(t, 17))
@@ -304,9 +290,7 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 }
 
 func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 4, changeTurns) {
-		return
-	}
+	testset.OnlyAll(t)
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Shared: "ignore_slots: [{name: feed}]"}))
 	for _, n := range l.c.Nodes() {
 		l.must(n.AmendConfig("        shared_buffers:", "        wal_level: logical\n        shared_buffers:"))
@@ -335,9 +319,7 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 
 // What docs/troubleshoot.md says of "system ID mismatch" after a pg_upgrade by hand keeps the upgraded data and the settings.
 func TestAnUpgradeByHandIsTakenUp(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 10, changeTurns) {
-		return
-	}
+	testset.OnlyAll(t)
 	from, to := pgtest.BinDirOf(t, 13), pgtest.BinDirOf(t, 15)
 	l := startWith(t, roomy(sandbox.Options{PGBin: from}))
 	p := l.primary

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -89,7 +89,7 @@ func (l *live) otherPlannedChanges(clients *crowd, after func(what string)) {
 	l.must(host.PowerOn())
 	after("stop of the primary's agent")
 
-	if turns.Mine(l.t, "a scheduled switchover behind PgBouncer", 0, 3) {
+	if testset.Extra(l.t, "a scheduled switchover") {
 		b.known("ok")
 		l.regent("Switchover scheduled", "switchover", "--force", "--candidate", host.Name(), "--scheduled", soon())
 		l.await("its time", func() bool { return own(l.member(host), "phase") == "leading" })
@@ -99,9 +99,6 @@ func (l *live) otherPlannedChanges(clients *crowd, after func(what string)) {
 
 // Whatever is wrong with a pooler, a planned change is made, and pools don't stay paused.
 func TestPausesEnd(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 3) {
-		return
-	}
 	l := startWith(t, longLease)
 	b := l.newBouncer()
 	b.attend("drain_timeout: 0.3, pause_timeout: 200")
@@ -188,9 +185,6 @@ func (b *bouncer) pauseUnder(timeouts string) {
 
 // Poolers may take far longer here than the test waits.
 func TestFailOversWaitForNoPooler(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 3) {
-		return
-	}
 	l := startWith(t, sandbox.Options{TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second, Shared: "regent: {stop_wait: 100}"})
 	b := l.newBouncer()
 	b.attend(patient)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 )
 
 // insert adds rows to a table of its own, at the primary.
@@ -51,9 +50,6 @@ func (l *live) has(n *sandbox.Node, rows int) {
 // A majority of the voters is lost for good, and the primary with it. Two replicas are left, and one has more. What
 // docs/disaster.md says is done, and no row is lost that one of them has.
 func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	l := prepare(t, sandbox.Options{Witnesses: 2, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	l.powerOn()
 	l.query(l.primary, nil, "CREATE TABLE kept ()")

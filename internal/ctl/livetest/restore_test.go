@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -54,9 +54,6 @@ if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
 }
 
 func TestRestoreToAMomentAndBack(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 5, changeTurns) {
-		return
-	}
 	l, _ := backedUp(t, sandbox.RaftStore)
 	l.onPrimary("INSERT INTO t VALUES (10)")
 	moment := l.sql(l.primary, "clock_timestamp()")
@@ -96,9 +93,6 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 }
 
 func TestRestoreThatMissesItsTargetCostsNothing(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 6, changeTurns) {
-		return
-	}
 	l, _ := backedUp(t, sandbox.RaftStore)
 	l.underWrites(func() {
 		l.dialogue("", 1, "was taken back\nafter the target", "restore", "--to-time", "2020-01-01", "--force")
@@ -109,9 +103,6 @@ func TestRestoreThatMissesItsTargetCostsNothing(t *testing.T) {
 
 // A member that was down has the cluster's system identifier and more WAL than the others, and comes back when they are gone.
 func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 7, changeTurns) {
-		return
-	}
 	l, dir := backedUp(t, sandbox.Etcd3Store)
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
 	l.allAnswer(sumOfRows, "11")
@@ -137,9 +128,7 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 }
 
 func TestRestoreToAnLSNAndATransaction(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 8, changeTurns) {
-		return
-	}
+	testset.OnlyAll(t)
 	l, _ := backedUp(t, sandbox.RaftStore)
 	xid, err := l.primary.Ask(l.ctx, "INSERT INTO t VALUES (10) RETURNING txid_current()")
 	l.must(err)
@@ -156,9 +145,7 @@ func TestRestoreToAnLSNAndATransaction(t *testing.T) {
 
 // It knows nothing of restores, and finds the leader key free twice: in the outage, and after it.
 func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 9, changeTurns) {
-		return
-	}
+	testset.OnlyAll(t)
 	l, dir := backedUp(t, sandbox.Etcd3Store)
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
 	l.regent("changed", "edit-config", "--force", "-s", "maximum_lag_on_failover=1000000000")

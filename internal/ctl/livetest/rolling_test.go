@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -36,9 +35,6 @@ func (l *live) postmasters() (pids [3]int) {
 }
 
 func TestRollingRestartStopsAndIsResumed(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 2, 3) {
-		return
-	}
 	o := longLease
 	o.Sync = true
 	l := startWith(t, o)
@@ -74,9 +70,6 @@ Success: rolling restart of cluster demo; … leads`)
 }
 
 func TestRollingUpgradeLeavesPostgresAlone(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 2, 3) {
-		return
-	}
 	// The agents are started from a folder of the test's own.
 	o := longLease
 	o.Former = pgtest.SocketDir(t)
@@ -130,9 +123,6 @@ func (l *live) refusedFor(n *sandbox.Node, why string, args ...string) {
 }
 
 func TestRefusedSwitchoversSayWhy(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 2, 3) {
-		return
-	}
 	l := startWith(t, longLease)
 	r := l.replica()
 	before, _ := l.primary.PostmasterPID()

@@ -15,7 +15,6 @@ import (
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -126,9 +125,6 @@ func TestTwoClustersChangeRoles(t *testing.T) {
 // row which the standby cluster has.
 func TestLifeOfAStandbyCluster(t *testing.T) {
 	t.Parallel()
-	if !turns.Mine(t, t.Name(), 0, 3) {
-		return
-	}
 	o := unhurried(2)
 	o.Witnesses = 1
 	a := startWith(t, o)
@@ -185,9 +181,6 @@ func TestLifeOfAStandbyCluster(t *testing.T) {
 // Then it is told a host and a slot, while it runs.
 func TestAStandbyClusterOnAnArchive(t *testing.T) {
 	t.Parallel()
-	if !turns.Mine(t, t.Name(), 1, 3) {
-		return
-	}
 	dir, o := pgtest.SocketDir(t), unhurried(1)
 	o.Postgres = fmt.Sprintf("parameters_primary: {archive_mode: 'on', archive_command: 'cp %%p %[1]s/part && mv %[1]s/part %[1]s/%%f'}", dir)
 	a := startWith(t, o)

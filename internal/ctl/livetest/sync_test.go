@@ -13,7 +13,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/workload"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -110,9 +109,6 @@ func (l *live) stopSynchronous(w *workload.Writer, origin time.Time) time.Durati
 // primary's whole node dies under a writer, the synchronous standby takes over and not the
 // other one, and a synchronous standby that is stopped doesn't keep commits waiting.
 func TestSynchronousMode(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	l := start(t)
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "synchronous_mode=true")
 	standby := l.synchronous()

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -198,9 +197,6 @@ func (l *live) replicas() []*sandbox.Node {
 // Maintenance mode on a real cluster: a primary whose agent and store are gone stays up,
 // nothing that is down is started, and the end of the mode brings everything back.
 func TestMaintenanceMode(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	l := start(t)
 	l.maintenance(true)
 	p := l.primary
@@ -305,9 +301,6 @@ func soon() string { return time.Now().Add(10 * time.Second).UTC().Format(time.R
 // A changed parameter is pending until the restart, which an operator asks for, now or for
 // later; a replica is built anew; a switchover comes when it was scheduled for.
 func TestRestartReinitializeAndSchedules(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	l := start(t)
 	scope := "demo"
 	l.regent("Configuration changed", "edit-config", "--force", "-p", "max_connections=77", "-s", "postgresql.parameters.work_mem=6MB")

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -181,9 +181,7 @@ func (w *world) mute(old *sandbox.Node) {
 }
 
 func TestAPrimaryCutOffFromEtcd(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	w, old := raise(t, Options{
 		Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V34),
 		Cluster: sandbox.Options{TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second},
@@ -200,9 +198,7 @@ func TestAPrimaryCutOffFromEtcd(t *testing.T) {
 }
 
 func TestAPrimaryCutOffFromConsul(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
+	testset.OnlyAll(t)
 	w, old := raise(t, Options{
 		Store: sandbox.ConsulStore, Program: consulProgram(t),
 		Cluster: sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second},

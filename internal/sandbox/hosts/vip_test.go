@@ -15,7 +15,7 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
-	"github.com/pgregent/regent/internal/turns"
+	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -38,12 +38,11 @@ type address struct {
 // An address that docs/examples/vip.sh moves follows the primary at once, whatever becomes of the former one, and is never
 // on two hosts.
 func TestAnAddressMovesWithThePrimary(t *testing.T) {
-	if turns.Mine(t, "an address with all callbacks", 0, 2) {
-		t.Run("all callbacks", func(t *testing.T) { moves(t, "on_start", "on_stop", "on_restart", "on_role_change") })
-	}
-	if turns.Mine(t, "an address with no on_stop", 1, 2) {
-		t.Run("no on_stop", func(t *testing.T) { moves(t, "on_start", "on_restart", "on_role_change") })
-	}
+	t.Run("all callbacks", func(t *testing.T) { moves(t, "on_start", "on_stop", "on_restart", "on_role_change") })
+	t.Run("no on_stop", func(t *testing.T) {
+		testset.OnlyAll(t)
+		moves(t, "on_start", "on_restart", "on_role_change")
+	})
 }
 
 func moves(t *testing.T, callbacks ...string) {

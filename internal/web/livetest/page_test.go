@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/turns"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -33,9 +32,6 @@ func says(t testing.TB, text string, patterns ...string) {
 }
 
 func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 0, 2) {
-		return
-	}
 	o := unhurried()
 	o.Shared = "notes: {archive_command: 'upload hush-hush %p'}"
 	l, b := start(t, o), browse(t)
@@ -175,9 +171,6 @@ func (l *live) bundleHasNoSecrets(n *sandbox.Node) {
 }
 
 func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
-	if !turns.Mine(t, t.Name(), 1, 2) {
-		return
-	}
 	l, b := start(t, unhurried()), browse(t)
 	_, replicas := l.whole()
 	here := replicas[0]
