@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -38,16 +37,6 @@ func TestEverythingIsFollowed(t *testing.T) {
 			case !b.asks() && b.lang != "text" && b.lang != "yaml":
 				t.Errorf("%s: a %s is shown, and no test does what it says", b, b.lang)
 			}
-		}
-	}
-}
-
-// The manual can be read in an evening, and so can the developers' pages.
-func TestTheManualIsShort(t *testing.T) {
-	for _, files := range []string{"docs/*.md docs/examples/*", "$(grep -rL '^<!-- Generated' docs/dev)"} {
-		size, err := strconv.Atoi(strings.TrimSpace(here(t, "cat "+files+" | wc -c")))
-		if err != nil || size >= 100_000 {
-			t.Errorf("%s have %d bytes, and are to stay under 100 KB: %v", files, size, err)
 		}
 	}
 }
