@@ -43,6 +43,12 @@ type Options struct {
 	Disks func(name string, d Disk) string
 	// Postgres is more of the section postgresql in each node's file, as YAML: callbacks for example.
 	Postgres string
+	// Parameters are more of PostgreSQL's in the dynamic configuration, each a line of YAML.
+	Parameters []string
+	// SharedBuffers is shared_buffers in MB; 32 by default.
+	SharedBuffers int
+	// SmallSegments: WAL segments have 1 MB.
+	SmallSegments bool
 	// Env are more environment variables, as NAME=value, for every node's agent; see also Node.SetEnv.
 	Env []string
 	// TTL, LoopWait and RetryTimeout: 2 s, 1 s and 1 s by default.
@@ -187,6 +193,9 @@ func (c *Cluster) DSN() string {
 	}
 	return c.dsn(strings.Join(hosts, ",")) + "&target_session_attrs=read-write"
 }
+
+// Password is that of the superuser, postgres.
+func (c *Cluster) Password() string { return c.secret }
 
 // DSNAt leads to whatever listens at an address, host:port, in front of the members.
 func (c *Cluster) DSNAt(addr string) string { return c.dsn(addr) }

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -39,11 +40,11 @@ bootstrap:
       remove_data_directory_on_rewind_failure: true
       remove_data_directory_on_diverged_timelines: true
       parameters:
-        shared_buffers: 32MB
+        shared_buffers: %[21]dMB
         max_wal_size: 256MB  # recycled WAL is kept up to this, and a rewind copies all of it
         dynamic_shared_memory_type: mmap  # a killed server leaves nothing in /dev/shm
         log_line_prefix: '%%m [%%p] '
-  initdb:
+%[22]s  initdb:
   - encoding: UTF8
   - locale: C
   - data-checksums
@@ -70,7 +71,8 @@ regent:
 %[14]s`,
 		o.Scope, n.name, at(n.machine, n.restPort), strings.TrimSpace(store), n.dir, n.c.secret,
 		seconds(o.TTL), seconds(o.LoopWait), seconds(o.RetryTimeout), at(n.machine, n.port), o.PGBin, n.patroniSettings(), o.syncSetting()+o.sharedSetting(), target,
-		n.machine.Clients(), n.DataDir(), n.JournalDir(), n.walSetting(), n.copySetting(), o.postgresSettings())
+		n.machine.Clients(), n.DataDir(), n.JournalDir(), n.walSetting(), n.copySetting(), o.postgresSettings(),
+		cmp.Or(o.SharedBuffers, 32), o.parameters())
 }
 
 // syncSetting is said only where it is wanted.
@@ -79,6 +81,13 @@ func (o Options) syncSetting() string {
 		return ""
 	}
 	return "    synchronous_mode: true\n"
+}
+
+func (o Options) parameters() (lines string) {
+	for _, p := range o.Parameters {
+		lines += "        " + p + "\n"
+	}
+	return lines
 }
 
 func (o Options) postgresSettings() string {
@@ -91,10 +100,14 @@ func (o Options) postgresSettings() string {
 // walSetting has initdb put the WAL on a disk of its own, in segments small enough for it;
 // copySetting has a base backup do the same.
 func (n *Node) walSetting() string {
-	if n.walDir == "" {
+	switch {
+	case n.walDir != "":
+		return "  - wal-segsize: 1\n  - waldir: " + n.walDir + "\n"
+	case n.c.opt.SmallSegments:
+		return "  - wal-segsize: '1'\n" // Patroni takes only a string
+	default:
 		return ""
 	}
-	return "  - wal-segsize: 1\n  - waldir: " + n.walDir + "\n"
 }
 
 func (n *Node) copySetting() string {

@@ -36,6 +36,9 @@ type BaseOptions struct {
 	// Inside, when set, runs the program once more inside the sandbox, where it says so: see
 	// hosts.Enter.
 	Inside func() (inside bool, code int, err error)
+	// Beside, when set, is started in the first run, with its rights, before the second run. It gets the base and the
+	// user of the second run, and is stopped before the sweep.
+	Beside func(base string, user procs.Account) (stop func(), err error)
 	// Outputs are files that the program leaves in its base, by their names there. Each is
 	// handed over at the end, by the first run, since the user that the second one runs as may not
 	// write here. One that the program didn't write is left out.
@@ -209,6 +212,13 @@ func copyProgram(from, to string) error {
 
 // run runs the program inside and returns its exit code.
 func (s *supervisor) run() (int, error) {
+	if s.opt.Beside != nil {
+		stop, err := s.opt.Beside(s.dir, s.user)
+		if err != nil {
+			return 1, err
+		}
+		defer stop()
+	}
 	cmd := exec.Command(s.self, os.Args[1:]...)
 	cmd.Dir = s.dir
 	cmd.Env = s.environment()

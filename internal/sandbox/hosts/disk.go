@@ -39,8 +39,8 @@ func mountPoint(cluster, node string, d sandbox.Disk) string {
 	return filepath.Join(cluster, node, "disks", string(d))
 }
 
-func (s *Site) mount(node string, which sandbox.Disk) error {
-	d := &disk{dir: mountPoint(s.Cluster.Dir(), node, which), size: diskBytes[which]}
+func (s *Site) mount(node string, which sandbox.Disk, room int64) error {
+	d := &disk{dir: mountPoint(s.Cluster.Dir(), node, which), size: diskBytes[which] + room}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return fmt.Errorf("make the disk %s of %s: %w", which, node, err)
 	}

@@ -24,6 +24,8 @@ type Options struct {
 	Members int
 	// Disks are small file systems of their own on each node.
 	Disks []sandbox.Disk
+	// Room is added to the size of each of them, in bytes.
+	Room int64
 	// Segment: see Net.Segment.
 	Segment bool
 }
@@ -86,7 +88,7 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 	}
 	for _, n := range s.Cluster.Nodes() {
 		for _, d := range o.Disks {
-			if err := s.mount(n.Name(), d); err != nil {
+			if err := s.mount(n.Name(), d, o.Room); err != nil {
 				return nil, err
 			}
 		}
