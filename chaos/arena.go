@@ -27,6 +27,8 @@ type Arena struct {
 	Origin time.Time
 
 	site *hosts.Site // where faults need cables
+	// slack is added to the waits for a whole cluster, where the database is large.
+	slack time.Duration
 	// lost are the rows that went missing so far, sorted. It belongs to whoever runs trials,
 	// one at a time.
 	lost []int64
@@ -94,7 +96,7 @@ func (a *Arena) now() time.Duration { return time.Since(a.Origin) }
 
 // Settle returns the primary when the cluster is whole and the writer writes steadily.
 func (a *Arena) Settle(ctx context.Context) (*sandbox.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout+a.slack)
 	defer cancel()
 	return a.whole(ctx, a.now())
 }
@@ -196,7 +198,7 @@ func (a *Arena) Try(ctx context.Context, f Fault) (Trial, error) {
 // show, and returns why the cluster isn't whole, if it isn't.
 func (a *Arena) watchUntilWhole(ctx context.Context, from time.Duration, t *Trial) (trouble string) {
 	over := a.now()
-	deadline, cancel := context.WithTimeout(ctx, healthyWithin+a.Cluster.TTL())
+	deadline, cancel := context.WithTimeout(ctx, healthyWithin+a.Cluster.TTL()+a.slack)
 	defer cancel()
 	watch := from + t.Strike.Watch
 	if !pause(deadline, watch-a.now()) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/hosts"
 )
@@ -34,7 +35,8 @@ type lab struct {
 	cluster *sandbox.Cluster
 	stores  *sandbox.Stores // nil: the embedded store
 	arena   *chaos.Arena
-	site    *hosts.Site // nil: all are on this host, without cables and disks of their own
+	site    *hosts.Site         // nil: all are on this host, without cables and disks of their own
+	profile *production.Profile // nil: an empty database
 	links   map[string][]*hosts.Link
 
 	lost      []int64 // rows that went missing in earlier rows, sorted
@@ -82,10 +84,13 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 // newLab makes a cluster in a folder, starts it and loads it. Close ends it, also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (*lab, error) {
 	l := &lab{key: key, dir: dir, links: map[string][]*hosts.Link{}}
-	ttl, loopWait, retryTimeout := o.Pace.Timings(key.store)
+	ttl, loopWait, retryTimeout := o.timings(key.store)
 	l.opt = sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout}
 	if key.program == sandbox.Patroni {
 		l.opt.Patroni = o.Patroni
+	}
+	if err := l.addProfile(ctx, o.Profile); err != nil {
+		return l, err
 	}
 	raise := l.beside
 	if hosts.Inside() {
@@ -111,13 +116,13 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (*lab, error
 	l.load.Go(func() {
 		l.loaded = l.arena.Run(load, l.testify)
 	})
-	return l, nil
+	return l, l.startProfile(ctx)
 }
 
 // onHosts gives every member and every server of the store a host of its own.
 func (l *lab) onHosts(ctx context.Context, program string) (err error) {
 	l.site, err = hosts.Raise(ctx, hosts.Options{
-		Dir: l.dir, Cluster: l.opt, Store: l.key.store, Program: program, Members: l.key.servers, Disks: l.key.disks.list(),
+		Dir: l.dir, Cluster: l.opt, Store: l.key.store, Program: program, Members: l.key.servers, Disks: l.key.disks.list(), Room: l.room(),
 	})
 	if err == nil {
 		l.cluster, l.stores = l.site.Cluster, l.site.Stores
@@ -192,7 +197,8 @@ func (l *lab) fit(n *sandbox.Node) error {
 }
 
 // close ends everything. The folder stays when it is to be kept.
-func (l *lab) close(keep bool) error {
+func (l *lab) close(keep bool) (err error) {
+	defer func() { err = errors.Join(err, l.profile.Close(keep)) }()
 	var errs []error
 	if l.stop != nil {
 		l.stop()

@@ -35,6 +35,9 @@ func (r Result) line(w io.Writer) {
 		tell(w, ", try %d", r.Tries)
 	}
 	tell(w, ")\n")
+	if r.Production != nil {
+		tell(w, "         %s\n", r.Production)
+	}
 	for _, why := range r.Why {
 		tell(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
 	}

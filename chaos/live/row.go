@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/replay"
@@ -56,6 +57,8 @@ type Result struct {
 	// Lists were judged, by so many questions; only in synchronous mode.
 	Lists     int `json:"lists,omitempty"`
 	Questions int `json:"questions,omitempty"`
+	// Production is what the checks of the production profile found.
+	Production *production.Report `json:"production,omitempty"`
 	// Rate is how often per second each member was looked at, at least.
 	Rate float64 `json:"looks_per_second"`
 	// Decisions are how many were recomputed from the journals.
@@ -111,6 +114,7 @@ func (l *lab) try(ctx context.Context, s *Script) (_ Result, blind bool) {
 			e.Takeovers = r.lab.arena.Unjournaled(n, r.began)
 		}
 	}
+	result.Production = r.verify(ctx, &e)
 	v := judge.Judge(e)
 	l.forget(v)
 	result.take(v, e)
@@ -150,7 +154,9 @@ func (r *run) takeBack(ctx context.Context) error {
 	var errs []error
 	for _, setting := range r.script.Settings {
 		name, _, _ := strings.Cut(setting, "=")
-		errs = append(errs, r.set(ctx, name+"=null"))
+		if r.lab.profile == nil || !production.Needs(name) {
+			errs = append(errs, r.set(ctx, name+"=null"))
+		}
 	}
 	return errors.Join(errs...)
 }

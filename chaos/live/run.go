@@ -48,6 +48,7 @@ type run struct {
 
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
+	primaryEnded      bool // by a step, behind its agent's back
 	frozen            map[string]func()
 	freezes           []history.Freeze
 	mutes             []*history.Freeze // of PostgreSQL alone; their ends are known when work is done
@@ -108,7 +109,13 @@ func (r *run) isFrozen(n *sandbox.Node) bool {
 
 // settle applies the settings, waits until the cluster is whole with them, and names the members.
 func (r *run) settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+	profile := r.lab.profile
+	if profile != nil {
+		if err := profile.Prepare(ctx, true); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleWithin+r.lab.slack())
 	defer cancel()
 	if err := r.await(ctx, r.lab.wholeNow); err != nil {
 		return err
@@ -142,6 +149,11 @@ func (r *run) settle(ctx context.Context) error {
 		return err
 	}
 	r.names = map[string]*sandbox.Node{"primary": primary, "replica": rest[0], "other": rest[1]}
+	if profile != nil {
+		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.lab.wholeNow)); err != nil {
+			return err
+		}
+	}
 	if err := r.lab.arena.Writer.Await(ctx, 40, r.now()); err != nil {
 		return err
 	}
@@ -238,6 +250,8 @@ func (r *run) step(ctx context.Context, s Step) error {
 	if s.Within != (Span{}) {
 		limit = s.Within.Of(ttl)
 	}
+	limit += r.lab.slack()
+	r.excuse(s)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	holds := func(ctx context.Context) error { return s.verb.holds(ctx, r, s.args) }
@@ -274,7 +288,7 @@ func (r *run) whole(ctx context.Context) {
 	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.lab.links) > 0 {
 		r.broken = append(r.broken, "the script leaves something frozen, lost or cut")
 	}
-	limit := wholeWithin + 2*r.lab.cluster.TTL()
+	limit := wholeWithin + 2*r.lab.cluster.TTL() + r.lab.slack()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := r.await(ctx, r.lab.wholeNow); err != nil {

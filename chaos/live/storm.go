@@ -53,7 +53,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 	if err := judge.SelfTest(); err != nil {
 		return result, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
-	result.TTL, _, _ = o.Pace.Timings(o.Store)
+	result.TTL, _, _ = o.timings(o.Store)
 	w := walker{o: o.Options}
 	defer func() {
 		err = errors.Join(err, w.leave(o.Keep))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -36,6 +37,8 @@ type Options struct {
 	// and by Patroni, whose program that is.
 	Pace    Pace
 	Patroni string
+	// Profile, when set, puts every cluster on the production profile with these sizes.
+	Profile *production.Sizes
 	// Earlier is a report whose kept rows are taken over: only the others are replayed.
 	Earlier *Report
 	// Budget is for all of it; rows that it leaves no time for fail. Zero: no limit.
@@ -53,6 +56,8 @@ type Report struct {
 	Machine chaos.Machine `json:"machine"`
 	Rotated bool          `json:"one_store_a_row"`
 	Pace    Pace          `json:"pace,omitempty"`
+	// Profile are the sizes of the production profile; nil: an empty database.
+	Profile *production.Sizes `json:"profile,omitempty"`
 	// Again are how many of the rows were replayed after an earlier run in which they failed.
 	Again   int      `json:"again,omitempty"`
 	Results []Result `json:"results"`
@@ -145,7 +150,7 @@ func touchAll(pairs []pair) {
 // Run replays the rows. The report holds one result for every row that was chosen, whatever came;
 // the error is about the judge, the scripts and the choice, not about the rows.
 func Run(ctx context.Context, o Options) (Report, error) {
-	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace}
+	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace, Profile: o.Profile}
 	if err := judge.SelfTest(); err != nil {
 		return report, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
@@ -205,7 +210,7 @@ type walker struct {
 
 func (w *walker) replay(ctx context.Context, p pair, began time.Time) Result {
 	none := (&lab{key: p.key}).result(p.script)
-	none.TTL, _, _ = w.o.Pace.Timings(p.key.store)
+	none.TTL, _, _ = w.o.timings(p.key.store)
 	if ctx.Err() != nil {
 		none.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
 		return none

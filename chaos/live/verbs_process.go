@@ -47,6 +47,8 @@ func processVerbs() []Verb {
 		{Kinds: on, Form: "checkpoint NODE", Doc: "Done when the checkpoint is: WAL that nobody holds is removed then.", do: statement("CHECKPOINT")},
 		{Kinds: on, Form: "make a logical slot at NODE", Doc: "By hand, for a consumer that never comes.",
 			do: statement("SELECT pg_create_logical_replication_slot('by_hand', 'pgoutput')")},
+		{Kinds: on, Form: "hide the archive", do: hideArchive,
+			Doc: "Until the story ends, the production profile's `restore_command` finds nothing. Without that profile there is no archive anyway."},
 		{Kinds: on, Form: "make starts of NODE hang", Needs: Launcher, do: launch("hang"),
 			Doc: "From now on PostgreSQL never gets up on that node: the process that starts it waits for ever."},
 		{Kinds: on, Form: "make starts of NODE fail", Needs: Launcher, do: launch("fail"), Doc: "From now on PostgreSQL ends at once on that node, with an error."},

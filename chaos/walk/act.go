@@ -28,7 +28,7 @@ func together(who []*member, do func(*member) error) error {
 func stopAgents(p *play, who []*member, _ string) error {
 	return together(who, func(m *member) error {
 		m.down(true)
-		ctx, cancel := context.WithTimeout(p.ctx, stopWithin)
+		ctx, cancel := context.WithTimeout(p.ctx, stopWithin+p.o.slack())
 		defer cancel()
 		return m.StopAgent(ctx)
 	})
@@ -48,7 +48,7 @@ func startAgents(p *play, who []*member, _ string) error {
 		if m.runs() {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(p.ctx, stopWithin)
+		ctx, cancel := context.WithTimeout(p.ctx, stopWithin+p.o.slack())
 		defer cancel()
 		p.started(m)
 		return m.start(ctx)
@@ -62,7 +62,7 @@ func killAgents(p *play, who []*member, _ string) error {
 		}
 		m.PowerOff()
 		err := m.KillAgent()
-		ctx, cancel := context.WithTimeout(p.ctx, stopWithin)
+		ctx, cancel := context.WithTimeout(p.ctx, stopWithin+p.o.slack())
 		defer cancel()
 		return errors.Join(err, m.AwaitAgentEnd(ctx))
 	})
@@ -90,7 +90,7 @@ const orderWithin = 60 * time.Second
 // ask gives an order through an agent. That it is refused is an answer like another, and told with
 // the sequence if that ends badly.
 func (p *play) ask(order func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(p.ctx, orderWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, orderWithin+p.o.slack())
 	defer cancel()
 	if err := order(ctx); err != nil {
 		p.note("%v", err)

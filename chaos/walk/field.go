@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
 )
@@ -70,6 +71,7 @@ type field struct {
 	members []*member
 	store   *sandbox.StoreServer // nil: the embedded one
 	stored  bool                 // the store is to run
+	profile *production.Profile  // nil: an empty database
 	seen    *observer
 	next    int64 // the next row's number
 
@@ -103,6 +105,12 @@ func newField(ctx context.Context, o Options, members int, dir string) (*field, 
 		set.RetryTimeout = 3 * time.Second
 	}
 	var err error
+	if o.Profile != nil {
+		if f.profile, err = production.New(ctx, *o.Profile, filepath.Join(dir, "p"), o.PGBin); err != nil {
+			return f, err
+		}
+		f.profile.Configure(&set)
+	}
 	if f.cluster, err = sandbox.New(set); err != nil {
 		return f, err
 	}
@@ -119,7 +127,10 @@ func newField(ctx context.Context, o Options, members int, dir string) (*field, 
 	looking, stop := context.WithCancel(context.WithoutCancel(ctx))
 	f.stop = stop
 	f.work.Go(func() { f.seen.run(looking) })
-	return f, f.found(ctx)
+	if err := f.found(ctx); err != nil || f.profile == nil {
+		return f, err
+	}
+	return f, f.profile.Start(ctx, f.cluster, production.Table{Name: "walked", Key: "id"})
 }
 
 // careful leaves out what lets a member be copied anew by itself.
@@ -229,7 +240,7 @@ func (f *field) close() error {
 	if f.store != nil {
 		errs = append(errs, f.store.Close())
 	}
-	return errors.Join(append(errs, os.RemoveAll(f.dir))...)
+	return errors.Join(append(errs, f.profile.Close(false), os.RemoveAll(f.dir))...)
 }
 
 // keep copies the journals and logs to another folder.
@@ -240,6 +251,9 @@ func (f *field) keep(folder string) error {
 		errs = append(errs, os.MkdirAll(to, 0o755), os.CopyFS(filepath.Join(to, "journal"), os.DirFS(m.JournalDir())))
 		text, err := os.ReadFile(m.LogFile())
 		errs = append(errs, err, os.WriteFile(filepath.Join(to, "agent.log"), text, 0o644))
+		if text, err := os.ReadFile(filepath.Join(m.RunDir(), "postgresql.log")); err == nil { // none if it never started
+			errs = append(errs, os.WriteFile(filepath.Join(to, "postgresql.log"), text, 0o644))
+		}
 		text, err = os.ReadFile(m.ConfigFile())
 		errs = append(errs, err, os.WriteFile(filepath.Join(to, "patroni.yml"), text, 0o644))
 	}

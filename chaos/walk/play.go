@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -45,6 +46,8 @@ type Result struct {
 	Bad, GivenUp []string
 	// Notes are orders that were refused, and the like.
 	Notes []string
+	// Production is what the checks of the production profile found.
+	Production *production.Report
 	// Folder holds the journals and logs of one that is bad.
 	Folder string
 }
@@ -84,7 +87,9 @@ func (p *play) run(s Sequence) Result {
 	p.write()
 	for i, step := range s {
 		p.step = i + 1
-		if err := step.verb.do(p, p.who(step.names), step.argument); err != nil {
+		who := p.who(step.names)
+		p.excuse(step.verb, who)
+		if err := step.verb.do(p, who, step.argument); err != nil {
 			p.note("%v", err)
 		}
 		if p.ctx.Err() != nil {
@@ -97,6 +102,7 @@ func (p *play) run(s Sequence) Result {
 	}
 	p.step++
 	p.finish()
+	r.Production = p.verify()
 	for _, x := range p.f.seen.doubles() {
 		p.fail("two primaries at once: %s", x)
 	}
@@ -107,12 +113,15 @@ func (p *play) run(s Sequence) Result {
 
 // ready waits until all members stream, and takes a copy of the store for a sequence that needs one.
 func (p *play) ready(s Sequence) (*member, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, settleWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, settleWithin+2*p.o.slack())
 	defer cancel()
 	if s.has("do") {
 		if err := errors.Join(p.f.store.Kill(), p.f.store.Save(p.f.backup()), p.f.runStore(ctx)); err != nil {
 			return nil, err
 		}
+	}
+	if err := p.beginProfile(ctx); err != nil {
+		return nil, err
 	}
 	return p.f.awaitStreaming(ctx)
 }
@@ -355,7 +364,7 @@ const sameWithin = 10 * time.Second
 
 // lacks waits until a member shows every row, and says what it lacks otherwise.
 func (p *play) lacks(m *member) string {
-	ctx, cancel := context.WithTimeout(p.ctx, sameWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, sameWithin+p.o.slack())
 	defer cancel()
 	for {
 		missing, err := p.missing(ctx, m)

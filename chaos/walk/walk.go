@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -23,6 +24,8 @@ type Options struct {
 	TTL                time.Duration
 	// Careful: no member may be copied anew by itself.
 	Careful bool
+	// Profile, when set, puts every cluster on the production profile with these sizes.
+	Profile *production.Sizes
 	// Beside is how many clusters run beside each other; 1 by default.
 	Beside int
 	// Busy is how many programs keep the machine's cores busy meanwhile.
@@ -43,7 +46,7 @@ func (o Options) settles() time.Duration { return o.TTL + 3*time.Second }
 
 // leads is how long a leader that is due may take: a lost lease is noticed after one ttl, after two
 // on Consul, and then somebody may be waited for.
-func (o Options) leads() time.Duration { return 2*o.TTL + o.patience() + 10*time.Second }
+func (o Options) leads() time.Duration { return 2*o.TTL + o.patience() + 10*time.Second + o.slack() }
 
 // whole is how long the cluster may take in the end.
 func (o Options) whole() time.Duration { return o.leads() + 40*time.Second }
@@ -171,6 +174,9 @@ func (w *walker) tell(r Result) {
 	}
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w.o.Out, format, args...) } // nobody may be there any more
 	say("%s %d members %4.0fs  %s\n", word, r.Members, r.Took.Seconds(), r.Sequence)
+	if r.Production != nil {
+		say("      %s\n", r.Production)
+	}
 	for _, text := range r.Bad {
 		say("      %s\n", text)
 	}

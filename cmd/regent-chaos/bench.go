@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,6 +24,7 @@ const reportFile = "performance.md"
 type benchFlags struct {
 	timings
 	place
+	speed        speedFlags
 	runs         int
 	only, report string
 	asJSON       bool
@@ -35,6 +37,13 @@ func benchCommand() *cobra.Command {
 		Long: "Measure each line of the speed goals on clusters of their own and print p50 and max beside the goal.\n" +
 			"The exit code tells whether promises were kept, not whether goals were met: figures depend on the machine.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
+				return err
+			}
+			f.report = f.speed.reportName(f.report)
+			if f.speed.profile.sizes != nil && !slices.ContainsFunc([]string{"ttl", "loop-wait", "retry-timeout"}, cmd.Flags().Changed) {
+				f.timings = timings{speedTTL, speedLoopWait, speedRetryTimeout}
+			}
 			var outputs map[string]func([]byte) error
 			if f.report != "" {
 				outputs = map[string]func([]byte) error{reportFile: func(text []byte) error { return os.WriteFile(f.report, text, 0o644) }}
@@ -42,6 +51,7 @@ func benchCommand() *cobra.Command {
 			return inBase(f.place, outputs, func(b *sandbox.Base) error { return f.bench(cmd.Context(), b) })
 		},
 	}
+	f.speed.add(cmd)
 	flags(cmd, &f.timings, &f.place)
 	cmd.Flags().IntVar(&f.runs, "runs", 5, "trials a line")
 	cmd.Flags().StringVar(&f.only, "only", "", "measure only the lines whose name contains this")
@@ -51,6 +61,9 @@ func benchCommand() *cobra.Command {
 }
 
 func (f *benchFlags) bench(ctx context.Context, b *sandbox.Base) error {
+	if f.speed.profile.sizes != nil {
+		return f.speed.measure(ctx, b, options(b, "b", f.timings, f.place), f.runs, f.asJSON, reportFile)
+	}
 	var progress io.Writer = os.Stdout
 	if f.asJSON {
 		progress = os.Stderr

@@ -20,6 +20,7 @@ import (
 type compareFlags struct {
 	place
 	storeChoice
+	speed                 speedFlags
 	runs                  int
 	takeover              bool
 	patroni, only, report string
@@ -37,6 +38,10 @@ func compareCommand() *cobra.Command {
 			"of its own. Prints a table: outage p50 (max), the most rows lost, the longest time with two primaries, and how\n" +
 			"long until all streamed again.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
+				return err
+			}
+			f.report = f.speed.reportName(f.report)
 			if f.takeover {
 				f.inside = hosts.Enter
 			}
@@ -66,6 +71,8 @@ func compareCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.server, "server", "", "the store server's `program` (default: etcd or consul in PATH)")
 	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `program`")
 	cmd.Flags().StringVar(&f.report, "report", "", "write the table as Markdown to this file")
+	f.speed.add(cmd)
+	cmd.MarkFlagsMutuallyExclusive("profile", "takeover")
 	return cmd
 }
 
@@ -89,6 +96,10 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) (err error)
 		if o.Cluster.Store = store.Section(); kind == sandbox.Etcd3Store {
 			o.Requests = store.Requests
 		}
+	}
+	if f.speed.profile.sizes != nil {
+		o.Cluster.TTL, o.Cluster.LoopWait, o.Cluster.RetryTimeout = speedTTL, speedLoopWait, speedRetryTimeout
+		return f.speed.measure(ctx, b, o.Cluster, f.runs, false, compareFile)
 	}
 	rows, traffic, err := chaos.Compare(ctx, o)
 	var table bytes.Buffer

@@ -32,6 +32,7 @@ type liveFlags struct {
 	budget          time.Duration
 	report, json    string
 	again           string
+	profile         profileFlag
 	script          *live.Script // nil: those of the suite
 }
 
@@ -51,6 +52,12 @@ func liveCommand() *cobra.Command {
 			if f.report != "" && (f.ci || len(f.stores) > 0 || f.row != "") {
 				if !sandbox.Entered() {
 					_, _ = fmt.Fprintln(os.Stderr, "The report is about all rows on all stores: it isn't written.")
+				}
+				f.report = ""
+			}
+			if f.report != "" && f.profile.sizes != nil {
+				if !sandbox.Entered() {
+					_, _ = fmt.Fprintln(os.Stderr, "The report is about an empty database: it isn't written. --json has all figures.")
 				}
 				f.report = ""
 			}
@@ -120,6 +127,7 @@ func (f *liveFlags) readScript(path string) (err error) {
 }
 
 func liveFlagsOf(cmd *cobra.Command, f *liveFlags) {
+	f.profile.add(cmd)
 	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
 	cmd.Flags().BoolVar(&f.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
 	cmd.Flags().StringVar(&f.json, "json", "", "write all figures as JSON to this file")
@@ -211,6 +219,7 @@ func (f *liveFlags) options(b *sandbox.Base, kinds []sandbox.StoreKind, named ma
 	o := live.Options{
 		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Programs: map[sandbox.StoreKind]string{}, Row: f.row, Fencing: f.fencing, Script: f.script,
 		Stores: kinds, Rotate: f.ci, Rotation: f.rotation, Budget: f.budget, Pace: f.pace(), Patroni: f.patroni, Keep: f.keep, Out: os.Stdout,
+		Profile: f.profile.sizes,
 	}
 	for _, k := range kinds {
 		program := k.Program()

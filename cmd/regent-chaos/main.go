@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/internal/procs"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -67,7 +68,7 @@ func inBase(p place, outputs map[string]func([]byte) error, body func(*sandbox.B
 		p.programs = filepath.Dir(self)
 	}
 	base, code, err := sandbox.Enter(sandbox.BaseOptions{
-		Programs: p.programs, Also: p.also, Keep: p.keep, Outputs: outputs, Inside: p.inside, In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
+		Programs: p.programs, Also: p.also, Keep: p.keep, Outputs: outputs, Inside: p.inside, Beside: p.beside, In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 	})
 	switch {
 	case err != nil:
@@ -91,6 +92,7 @@ type place struct {
 	also     []string // further programs that are needed there
 	keep     bool
 	inside   func() (inside bool, code int, err error) // see sandbox.BaseOptions
+	beside   func(base string, user procs.Account) (stop func(), err error)
 }
 
 // timings are the cluster's.

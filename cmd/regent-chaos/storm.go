@@ -72,14 +72,15 @@ func (f *stormFlags) storm(ctx context.Context, b *sandbox.Base, kinds []sandbox
 	err = errors.Join(err, enc.Encode(result), os.WriteFile(filepath.Join(b.Dir, liveJSON), figures.Bytes(), 0o644))
 	if result.Script != "" && err == nil {
 		err = fmt.Errorf("%w: see the broken gust above; again: %s, or regent-chaos row %s", chaos.ErrViolation,
-			f.repeat(max(f.gust, 1)+uint64(len(result.Results))-1), filepath.Join(result.Results[len(result.Results)-1].Folder, live.GustFile))
+			f.repeat(max(f.gust, 1)+uint64(len(result.Results))-1),
+			strings.Join(append(f.profile.words(), filepath.Join(result.Results[len(result.Results)-1].Folder, live.GustFile)), " "))
 	}
 	return err
 }
 
 // repeat is the command that plays one gust of this storm.
 func (f *stormFlags) repeat(gust uint64) string {
-	words := []string{"regent-chaos storm --store", f.store}
+	words := append([]string{"regent-chaos storm --store", f.store}, f.profile.words()...)
 	if f.sync {
 		words = append(words, "--sync")
 	}

@@ -25,6 +25,7 @@ type walkFlags struct {
 	length                     time.Duration
 	slice                      string
 	seed                       uint64
+	profile                    profileFlag
 }
 
 func walkCommand() *cobra.Command {
@@ -64,6 +65,7 @@ func walkCommand() *cobra.Command {
 	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "play all sequences in another order, the same for the same seed")
 	cmd.Flags().BoolVar(&f.steps, "steps", false, "print the steps that there are, and end")
 	cmd.Flags().DurationVar(&f.length, "for", 0, "begin no sequence after so long")
+	f.profile.add(cmd)
 	return cmd
 }
 
@@ -128,7 +130,7 @@ func (f *walkFlags) walk(ctx context.Context, b *sandbox.Base, plan []walk.Stret
 	}
 	o := walk.Options{
 		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Server: filepath.Join(b.Bin, server), Store: kind, TTL: time.Duration(f.ttl) * time.Second,
-		Careful: f.careful, Beside: f.beside, Busy: f.busy, For: f.length, Again: f.again(), Out: os.Stdout,
+		Careful: f.careful, Beside: f.beside, Busy: f.busy, For: f.length, Again: f.again(), Out: os.Stdout, Profile: f.profile.sizes,
 	}
 	report, err := walk.Run(ctx, o, plan)
 	bad := len(report.Bad())
@@ -145,6 +147,7 @@ func (f *walkFlags) walk(ctx context.Context, b *sandbox.Base, plan []walk.Stret
 // again is the beginning of the command that plays a sequence again.
 func (f *walkFlags) again() string {
 	words := []string{"regent-chaos walk --store", f.store, "--ttl", fmt.Sprint(f.ttl)}
+	words = append(words, f.profile.words()...)
 	if f.busy > 0 {
 		words = append(words, "--busy", fmt.Sprint(f.busy))
 	}

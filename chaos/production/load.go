@@ -1,0 +1,99 @@
+package production
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgregent/regent/internal/sandbox"
+)
+
+// repeat is a client that reconnects until ctx ends. Its failures are part of every row.
+func repeat(ctx context.Context, client func(context.Context) error) {
+	for {
+		_ = client(ctx)
+		if sandbox.Pause(ctx, 2*pollEvery) != nil {
+			return
+		}
+	}
+}
+
+// pgbench runs for a while only: it never reconnects, and would stay with a frozen server for ever.
+func (p *Profile) pgbench(ctx context.Context) error {
+	const seconds = 15
+	ctx, cancel := context.WithTimeout(ctx, (seconds+3)*time.Second)
+	defer cancel()
+	_, err := run(p.command(ctx, "pgbench", "-n", "-M", "prepared", "-c", strconv.Itoa(p.Sizes.Clients), "-R", strconv.Itoa(p.Sizes.Rate),
+		"-T", strconv.Itoa(seconds), p.cluster.DSN()))
+	return err
+}
+
+func (p *Profile) pgbenchWorks(ctx context.Context) error {
+	return holds(ctx, p.cluster.DSN(), "it has committed nothing for 2 s", `SELECT EXISTS (SELECT FROM pgbench_history WHERE mtime > localtimestamp - interval '2 s')`)
+}
+
+// longQuery holds a snapshot and a lock on the accounts on the first standby.
+func (p *Profile) longQuery(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, p.Sizes.Query+5*time.Second)
+	defer cancel()
+	for _, n := range p.cluster.Nodes() {
+		if holds(ctx, n.DSN(), "it is the primary", `SELECT pg_is_in_recovery()`) == nil {
+			return execute(ctx, n.DSN(), fmt.Sprintf(`SELECT pg_sleep(%f) AS long_query FROM pgbench_accounts WHERE aid = 1`, p.Sizes.Query.Seconds()))
+		}
+	}
+	return nil
+}
+
+func (p *Profile) longQueryRuns(ctx context.Context) (err error) {
+	for _, n := range p.cluster.Nodes() {
+		err = holds(ctx, n.DSN(), "no standby runs it",
+			`SELECT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT pg_sleep(%long_query%')`)
+		if err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// BlockReplay makes a query on a standby hold up its replay, and returns once it does. The query runs
+// until release is called or PostgreSQL cancels it, after max_standby_streaming_delay.
+func (p *Profile) BlockReplay(ctx context.Context, standby *sandbox.Node) (release func(), err error) {
+	err = p.steps(ctx, step{"create a table", p.statement(`CREATE TABLE IF NOT EXISTS regent_report (n int)`)}, step{"wait for the members", p.settled})
+	if err != nil {
+		return nil, err
+	}
+	conn, err := pgx.Connect(ctx, standby.DSN())
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", standby.Name(), err)
+	}
+	if _, err := conn.Exec(ctx, `BEGIN; SELECT count(*) FROM regent_report`); err != nil {
+		return nil, errors.Join(fmt.Errorf("query %s: %w", standby.Name(), err), conn.Close(ctx))
+	}
+	running, stop := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for sleeps := true; sleeps; { // in short statements, so that the session notices its client's end
+			_, err := conn.Exec(running, `SELECT pg_sleep(1)`)
+			sleeps = err == nil
+		}
+		_ = conn.Close(running) // it has ended either way
+	}()
+	release = func() {
+		stop()
+		<-done
+	}
+	err = p.steps(ctx, step{"alter the table", p.statement(`ALTER TABLE regent_report ALTER n SET DEFAULT 0`)},
+		step{"wait until replay is blocked", func(ctx context.Context) error {
+			return holds(ctx, standby.DSN(), "nobody waits for the lock", `SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock')`)
+		}})
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
