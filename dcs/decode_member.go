@@ -32,6 +32,9 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.Move, m.GivenUp = doc.get(fieldMemberMove).str(), doc.get(fieldGivenUp).str()
 		m.StuckSlots = doc.get(fieldStuckSlots).str()
 		m.Outage, _ = time.ParseDuration(doc.get(fieldOutage).str()) // unreadable: none
+		if doc.has(fieldArchive) && json.Unmarshal(doc.get(fieldArchive).bytes(), &m.Archive) != nil {
+			m.Archive = events.Archiving{}
+		}
 		m.Stranded = doc.get(fieldStranded).str()
 		m.StandbyCluster = doc.get(fieldCluster).str() == "standby"
 		m.Unfit, m.Unfenced = doc.get(fieldUnfit).str(), doc.get(fieldUnfenced).str()

@@ -54,6 +54,8 @@ type MemberData struct {
 	Outage time.Duration
 	// StuckSlots are logical slots that hold WAL on a standby for nobody.
 	StuckSlots string
+	// Archive is what the member knows of the WAL archive, and has yet to put there.
+	Archive events.Archiving
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
 	Stranded string
 	// StandbyCluster: the member knows the cluster as one.
@@ -108,6 +110,10 @@ func EncodeMember(m MemberData) []byte {
 	if m.Outage > 0 {
 		withText(v, fieldOutage, m.Outage.String())
 	}
+	if m.Archive != (events.Archiving{}) {
+		raw, _ := json.Marshal(m.Archive) // words and numbers
+		withRaw(v, fieldArchive, raw)
+	}
 	withText(v, fieldStranded, m.Stranded)
 	if m.StandbyCluster {
 		withText(v, fieldCluster, "standby")
@@ -130,6 +136,7 @@ const (
 	fieldOrphan     = "regent_orphan"
 	fieldGivenUp    = "regent_given_up"
 	fieldStuckSlots = "regent_stuck_slots"
+	fieldArchive    = "regent_archive"
 	fieldOutage     = "regent_outage"
 	fieldStranded   = "regent_stranded"
 	fieldCluster    = "regent_cluster"

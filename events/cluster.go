@@ -114,6 +114,8 @@ type Member struct {
 	Outage time.Duration `json:"outage,omitempty"`
 	// StuckSlots are the logical slots that hold WAL on this standby for nobody, separated by commas.
 	StuckSlots string `json:"stuck_slots,omitempty"`
+	// Archive is what the member knows of the WAL archive, and has yet to put there.
+	Archive Archiving `json:"archive,omitzero"`
 	// Stranded is why a replica doesn't stream, when waiting doesn't help; empty: it does, or may.
 	Stranded string `json:"stranded,omitempty"`
 	// StandbyCluster: the member knows the cluster as one. It tells those who missed that, should the store forget it.

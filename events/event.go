@@ -410,6 +410,11 @@ type Result struct {
 	GivenUp    *GivenUp       `json:"given_up,omitempty"`
 	Divergence *Divergence    `json:"divergence,omitempty"`
 	Postgres   *PostgresState `json:"postgres,omitempty"` // observed when the action ended
+	// Backlog: the operation has not begun, because WAL that is not archived could be neither saved nor archived.
+	Backlog bool `json:"backlog,omitempty"`
+	// Stalled: a standby was stopped because it got no WAL to become consistent with. Gone: its upstream has removed that WAL.
+	Stalled bool `json:"stalled,omitempty"`
+	Gone    bool `json:"gone,omitempty"`
 	// Reloaded: PostgreSQL was told to read its configuration anew.
 	Reloaded bool `json:"reloaded,omitempty"`
 	// Keeper is what it went by when it refused a deadline.

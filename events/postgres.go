@@ -76,6 +76,8 @@ type PostgresState struct {
 	SlotCopies []string `json:"slot_copies,omitempty"`
 	// SyncsSlots: sync_replication_slots is on (since 17).
 	SyncsSlots bool `json:"syncs_slots,omitempty"`
+	// Archive is the state of WAL archiving on this member, whether or not the server runs.
+	Archive Archiving `json:"archive,omitzero"`
 	// ClientBackends counts sessions of clients, ours excluded.
 	ClientBackends int `json:"client_backends,omitempty"`
 	// Watchdog is why the kernel's watchdog, which is required (watchdog.mode), doesn't

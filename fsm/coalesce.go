@@ -96,6 +96,9 @@ func varies(path []string) bool {
 			pattern[i] = "*"
 		}
 	}
+	if i := slices.Index(pattern, "archive"); i >= 0 && i+1 < len(pattern) {
+		return slices.Contains([]string{"known", "waiting", "since"}, pattern[i+1])
+	}
 	switch strings.Join(pattern, ".") {
 	case "seq", "now", "wall", "chain", "next_tick", "timer.name", "timer.at",
 		"flight", "flight.*.id.seq", "flight.*.id.index", "flight.*.kind", "flight.*.since",

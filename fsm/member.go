@@ -23,7 +23,7 @@ func (s *State) Member() events.Member {
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()
 	}
-	m.Takeover = s.takesPart()
+	m.Takeover, m.Archive = s.takesPart(), p.Archive
 	m.StuckSlots, m.Outage = s.StuckSlots(), s.Holder.Outage
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch

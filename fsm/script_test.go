@@ -390,6 +390,7 @@ func (e *env) outcome(d *datadriven.TestData, a args) {
 	}
 	r := events.Result{
 		Lease: events.LeaseID(a["lease"]), TTL: a.dur("ttl", e.s.Settings.TTL), SentAt: e.now,
+		Backlog: a.has("backlog"), Stalled: a.has("stalled"), Gone: a.has("stalled") && a.has("gone"),
 		Held: a.has("held"), Revision: events.Revision(a.num("rev")), EndLSN: events.LSN(a.num("end")), Position: events.LSN(a.num("lsn")),
 	}
 	if a.has("verdict") {

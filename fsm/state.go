@@ -343,6 +343,7 @@ type RejoinWork struct {
 	// Tries counts attempts per rung against this leader's timeline.
 	Timeline  events.Timeline `json:"timeline,omitempty"`
 	Rewinds   int             `json:"rewinds,omitempty"`
+	PutOff    int             `json:"put_off,omitempty"` // rewinds and starts that could not begin
 	Clones    int             `json:"clones,omitempty"`
 	Copied    bool            `json:"copied,omitempty"` // a clone went through
 	Starts    int             `json:"starts,omitempty"`

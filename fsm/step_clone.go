@@ -199,7 +199,8 @@ func (e *effects) beginRestore() {
 // commits that clients were told of. So it may if the holder isn't promoted after all.
 func (s *State) cloneSource() *events.Upstream {
 	m, _ := s.view().Member(s.leader().Name)
-	return topology.Source(s.view(), s.Self, s.Rejoin.FromLeader || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
+	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
+	return topology.Source(s.view(), s.Self, s.Rejoin.FromLeader || third || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
 }
 
 // beginClone starts a copy; the rung is counted before it is tried (S21).

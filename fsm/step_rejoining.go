@@ -15,6 +15,8 @@ const (
 	maxStarts  = 8
 	maxRewinds = 2
 	maxStalls  = 3
+	// maxPutOff is how many rewinds that could not begin, because the source was away for example, don't count.
+	maxPutOff = 8
 )
 
 const walGone = "the WAL that this replica needs is gone from the primary"
@@ -78,6 +80,9 @@ func rejoiningRules() []rule {
 			return true, "pausing after a failed attempt: " + s.Rejoin.Why
 		},
 		status: func(s *State) string {
+			if s.Rejoin.Gone && !s.pg().Running {
+				return "failed to start postgres: " + walGone
+			}
 			if s.Rejoin.Starts > 0 {
 				return "failed to start postgres"
 			}
@@ -383,7 +388,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 		// Whatever pg_rewind says, the histories are compared again (S23).
 		e.Rejoin.Stage, e.Rejoin.Verdict = "", nil
 		if !done {
-			e.Rejoin.NotBefore = e.Now.Add(e.backoff(e.Rejoin.Rewinds))
+			e.rewindFailed(ev)
 		}
 	case Clone{}.Kind():
 		e.Rejoin.Stage = rejoinClone
@@ -395,7 +400,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case StartStandby{}.Kind():
 		if !done {
 			e.Rejoin.Stage, e.Rejoin.Verdict = "", nil
-			e.Rejoin.NotBefore = e.Now.Add(e.backoff(e.Rejoin.Starts))
+			e.startFailed(ev.Result)
 		}
 	case Follow{}.Kind():
 		if !done && e.Phase == Following {
@@ -404,6 +409,30 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 				e.Postgres.Wrote, e.Postgres.Judged = true, 0
 			}
 		}
+	}
+}
+
+// rewindFailed: one that has left the data directory as it was may be tried again.
+func (e *effects) rewindFailed(ev events.ActionFinished) {
+	r := &e.Rejoin
+	if ev.Result.Backlog || ev.Class == events.Unavailable && r.PutOff < maxPutOff {
+		r.Rewinds, r.PutOff = max(r.Rewinds-1, 0), r.PutOff+1
+	}
+	r.NotBefore = e.Now.Add(e.backoff(r.Rewinds + r.PutOff))
+}
+
+// startFailed: a standby that waited in vain for WAL counts like one that doesn't stream. No copy helps against a backlog.
+func (e *effects) startFailed(result events.Result) {
+	r := &e.Rejoin
+	r.NotBefore = e.Now.Add(e.backoff(r.Starts))
+	switch {
+	case result.Backlog:
+		r.Starts, r.PutOff = max(r.Starts-1, 0), r.PutOff+1
+		r.NotBefore = e.Now.Add(e.backoff(r.PutOff))
+	case result.Gone:
+		r.Stalls, r.Gone = max(r.Stalls, maxStalls+1), true
+	case result.Stalled:
+		r.Stalls++
 	}
 }
 

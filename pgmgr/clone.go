@@ -60,6 +60,9 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
+	if err := m.saveBacklog(ctx, cmp.Or(o.Primary, &upstream)); err != nil {
+		return err
+	}
 	if !empty && (!marked || k.strange || k.Verb == verbRecover) {
 		m.keepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
 	}
@@ -152,12 +155,14 @@ func (m *Manager) basebackup(ctx context.Context, cfg Config, up events.Upstream
 	if !slices.Contains(args, "--no-estimate-size") {
 		args = append(args, "--progress")
 	}
-	_, err = m.run(ctx, tool{name: "pg_basebackup", args: args, env: login.env, writes: true, reports: "clone"})
+	_, err = m.runCopy(ctx, tool{name: "pg_basebackup", args: args, env: login.env, writes: true, reports: "clone"}, up)
 	return err
 }
 
 // identifyUpstream asks a server over a replication connection who it is.
 func (m *Manager) identifyUpstream(ctx context.Context, cfg Config, up events.Upstream) (identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, cfg.stallTimeout())
+	defer cancel()
 	conn, err := cfg.upstreamSession(up, cfg.Replication, true).connect(ctx)
 	if err != nil {
 		return identity{}, fmt.Errorf("connect to %s for replication: %w", up.Name, err)

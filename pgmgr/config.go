@@ -78,6 +78,8 @@ type Config struct {
 
 	// UseSlots: members stream through replication slots named after them.
 	UseSlots bool
+	// ArchiveKeep bounds, in bytes, the WAL that a standby keeps because it isn't known to be archived.
+	ArchiveKeep int64
 	// UsePgRewind allows pg_rewind; without it a diverged member needs a clone.
 	UsePgRewind bool
 
@@ -98,6 +100,8 @@ type Config struct {
 	Callbacks              map[string]string
 	PrePromote, BeforeStop string
 
+	// StallTimeout is how long a copy, a rewind or a standby's start may stand still; 0: five minutes.
+	StallTimeout time.Duration
 	// StartTimeout bounds Start when its options don't; 0: one minute.
 	StartTimeout time.Duration
 }

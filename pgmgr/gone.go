@@ -22,6 +22,11 @@ func (m *Manager) walGone(ctx context.Context, local localPosition, up upstreamP
 	if !local.running || local.writable || local.lsn == 0 || from == up.lsn-up.lsn%size {
 		return false // the files don't tell where a server's WAL ends, and nobody removes the segment in use
 	}
+	return m.walRemoved(ctx, upstream, from, local.timeline)
+}
+
+// walRemoved reports whether the upstream says that it no longer has the segment that begins there.
+func (m *Manager) walRemoved(ctx context.Context, upstream events.Upstream, from events.LSN, tl events.Timeline) bool {
 	ctx, cancel := context.WithTimeout(ctx, goneTimeout)
 	defer cancel()
 	cfg := m.config()
@@ -30,7 +35,7 @@ func (m *Manager) walGone(ctx context.Context, local localPosition, up upstreamP
 		return false
 	}
 	defer hangUp(conn)
-	if err := askWAL(conn, from, local.timeline); err != nil {
+	if err := askWAL(conn, from, tl); err != nil {
 		return false
 	}
 	for {

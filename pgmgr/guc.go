@@ -134,13 +134,16 @@ func recoveryGUCs() []string {
 
 // retryInterval is wal_retrieve_retry_interval on members whose user set none: a standby
 // whose upstream was away for a moment should not take PostgreSQL's five seconds to notice that it is
-// back.
+// back. Each try also runs restore_command, so with one PostgreSQL's default stays: see RetryUpstream.
 const retryInterval = "100ms"
 
 // serverParameters are the parameters with their defaults and corrections, as
 // written to postgresql.conf. warnings name what was corrected.
 func (c Config) serverParameters(version int) (params map[string]string, warnings []string) {
 	params = map[string]string{"wal_retrieve_retry_interval": retryInterval}
+	if c.standbyRestoreCommand() != "" {
+		clear(params)
+	}
 	for name, value := range c.Parameters {
 		name = strings.ToLower(name)
 		switch bad := BadParameter(name, value); {

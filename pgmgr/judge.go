@@ -264,7 +264,7 @@ func (p *localPosition) fromControl(cfg Config) {
 	switch {
 	case p.control.WasStandby() && p.control.MinRecoveryLSN > p.control.CheckpointLSN:
 		p.lsn = p.control.MinRecoveryLSN
-	case exists(cfg.dataPath(backupLabel)), p.control.WasStandby():
+	case exists(cfg.dataPath(backupLabel)), p.control.WasStandby() && !p.control.stoppedInCrashRecovery():
 		p.lsn = p.control.CheckpointLSN
 	default:
 		p.lsn, p.writable = p.control.CheckpointLSN, true
@@ -301,6 +301,8 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 func (m *Manager) upstreamPosition(ctx context.Context, upstream events.Upstream) (upstreamPosition, error) {
 	var up upstreamPosition
 	cfg := m.config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.stallTimeout())
+	defer cancel()
 	conn, err := cfg.upstreamSession(upstream, cfg.Replication, true).connect(ctx)
 	if err != nil {
 		return up, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
@@ -359,6 +361,8 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 // upstreamCheckpoint is the timeline of the upstream's last checkpoint.
 func (m *Manager) upstreamCheckpoint(ctx context.Context, upstream events.Upstream) (events.Timeline, error) {
 	cfg := m.config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.stallTimeout())
+	defer cancel()
 	conn, err := cfg.upstreamSession(upstream, cfg.rewindCredentials(), false).connect(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("connect to %s: %w", upstream.Name, err)

@@ -70,6 +70,8 @@ type Manager struct {
 	control     controlCache
 	version     versionCache
 	gauge       gauge
+	replayEnd   replayEnd
+	archive     archiving
 }
 
 // New returns a Manager. It touches neither disk nor network, except that it

@@ -26,7 +26,7 @@ const identifyTimeout = time.Second
 // Running with its PID; the keeper can adopt it (S5). One that belongs to an operator's
 // method is nobody's business until that has ended.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
-	st := events.PostgresState{Data: m.observeData(ctx)}
+	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.archiveReport()}
 	if m.isSecluded() {
 		return st, nil
 	}
@@ -74,6 +74,8 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	}
 	st.Ready = true
 	st.InRecovery = r.Recovering
+	m.archive.mode.Store(new(r.ArchiveMode))
+	st.Archive.On = m.archives()
 	st.CheckpointTimeline = r.CheckpointTimeline
 	st.ServerVersion, st.StartedAt, st.Port = r.Version, r.StartedAt, listensAt(cfg.DataDir).port
 	pending, reads := m.monitor.pendingChanges()
@@ -105,7 +107,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	}
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = deref(r.ReplayPaused), deref(r.ReplayedAt)
-	st.Replaying = r.Received == 0 && !r.waitsForWAL()
+	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
 		pending = pending.and(low)
 		st.Outgrown, st.PendingRestart, st.PendingReason = low.words(), true, pending.document()

@@ -34,6 +34,8 @@ type RestoreOptions struct {
 	// Bytes and End are the size of the old data and the end of its WAL, by which progress is estimated; 0: not known.
 	Bytes int64      `json:"-"`
 	End   events.LSN `json:"-"`
+	// System is the old data's system identifier.
+	System events.SystemID `json:"-"`
 }
 
 // restoreMethod finds the method: that of a new cluster, else one for replicas that needs no member to copy from.
@@ -129,6 +131,11 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o Restor
 	}
 	if made.Result, err = cfg.recoveryEnd(made.Timeline); err != nil {
 		return made, err
+	}
+	if o.By == "" {
+		if made.Gap, err = m.stoppedShort(ctx, cfg, recovery, o); err != nil {
+			return made, fmt.Errorf("look for a gap in the archive: %w", err)
+		}
 	}
 	return made, m.unmark()
 }

@@ -49,6 +49,9 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return classed(ErrRefused, op, errors.New(d.Why))
 	}
 	m.log.Info("rewinding", "upstream", string(upstream.Name), "reason", d.Why)
+	if err := m.saveBacklog(ctx, &upstream); err != nil {
+		return err
+	}
 	if err := m.recoverForRewind(ctx); err != nil {
 		return err
 	}
@@ -64,7 +67,13 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	dry := rewind
 	dry.args = append([]string{"--dry-run"}, rewind.args...)
 	dry.writes, dry.reports = false, "trial run of the rewind" // it fetches as much as the real one
-	out, err := m.run(ctx, dry)
+	out, err := m.runCopy(ctx, dry, upstream)
+	if err == nil && strings.Contains(out, nothingToDo) && m.unreplayedBeyond(ctx, d.ForkLSN) {
+		if err := m.RecoverAlone(ctx); err != nil {
+			return err
+		}
+		out, err = m.runCopy(ctx, dry, upstream)
+	}
 	switch {
 	case err != nil:
 		return m.rewindFailure(ctx, op, upstream, err)
@@ -72,7 +81,18 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return m.dropStrays(ctx, upstream)
 	}
 	m.keepGivenUp(ctx, d)
-	return m.rewindForReal(ctx, rewind)
+	return m.rewindForReal(ctx, rewind, upstream)
+}
+
+// unreplayedBeyond reports whether a stopped standby has received WAL beyond the fork and not replayed it. pg_rewind
+// goes by the control file, and sees nothing of it.
+func (m *Manager) unreplayedBeyond(ctx context.Context, fork events.LSN) bool {
+	c, err := m.Control(ctx)
+	if err != nil || !c.WasStandby() || fork == 0 {
+		return false
+	}
+	_, err = m.walRecordAt(ctx, c, c.Timeline(), fork)
+	return err == nil
 }
 
 // rewindTool is the command without --dry-run.
@@ -105,7 +125,7 @@ func (m *Manager) rewindTool(ctx context.Context, login toolLogin) (tool, error)
 
 // rewindForReal runs pg_rewind under the marker. The configuration files, which it
 // takes from the source like everything else, are put back.
-func (m *Manager) rewindForReal(ctx context.Context, rewind tool) error {
+func (m *Manager) rewindForReal(ctx context.Context, rewind tool, upstream events.Upstream) error {
 	const op = "rewind"
 	kept, err := m.readConfigFiles()
 	if err != nil {
@@ -115,7 +135,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool) error {
 		return err
 	}
 	rewind.reports = op
-	_, err = m.run(ctx, rewind)
+	_, err = m.runCopy(ctx, rewind, upstream)
 	m.forgetControl()
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -127,6 +147,9 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool) error {
 		if _, err := writeFile(name, content, 0o600); err != nil {
 			return classed(ErrUnknown, op, err)
 		}
+	}
+	if err := m.config().disownBacklog(); err != nil {
+		return classed(ErrUnknown, op, err)
 	}
 	return m.unmark()
 }
@@ -203,6 +226,12 @@ func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) erro
 	return m.rewound()
 }
 
+// stoppedInCrashRecovery: a primary was shut down before it had recovered. The state reads like a standby's, but no
+// minimum recovery point says how far its pages were changed.
+func (c ControlData) stoppedInCrashRecovery() bool {
+	return c.State == stateShutDownInRecovery && c.MinRecoveryLSN == 0
+}
+
 // recoverForRewind makes the directory fit for pg_rewind: stopped cleanly, with its
 // last checkpoint on its newest timeline.
 func (m *Manager) recoverForRewind(ctx context.Context) error {
@@ -210,7 +239,7 @@ func (m *Manager) recoverForRewind(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Clean() && c.CheckpointTL >= c.Timeline() {
+	if c.Clean() && !c.stoppedInCrashRecovery() && c.CheckpointTL >= c.Timeline() {
 		return nil
 	}
 	return m.RecoverAlone(ctx)

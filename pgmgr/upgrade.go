@@ -44,6 +44,8 @@ type Made struct {
 	Bytes    int64
 	// Result is for the operator; it may be empty.
 	Result string
+	// Gap says why a restore to the end of the archive lacks WAL; empty: nothing shows that it does.
+	Gap string
 }
 
 // DataMajor is the major version of the data directory, 0 if it holds none.

@@ -104,6 +104,7 @@ type Agent struct {
 	answers   answers
 	callbacks callbacks
 	exit      *fsm.Exit
+	ledLast   bool   // this member led when the agent was told to end
 	said      string // last status logged
 	signs     lifeSigns
 	config    configWatch

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -25,7 +26,11 @@ func grantOf(f fsm.Fence) keeper.Grant {
 func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	var r events.Result
 	before := a.Snapshot().Postgres.State.Data.GivenUp
-	err := a.perform(ctx, o, &r)
+	err := a.protectBacklog(ctx, o.Action)
+	if err == nil {
+		err = a.perform(ctx, o, &r)
+	}
+	r.Backlog, r.Stalled, r.Gone = errors.Is(err, pgmgr.ErrBacklog), errors.Is(err, pgmgr.ErrNoWAL), errors.Is(err, pgmgr.ErrWALGone)
 	if ctx.Err() == nil || err == nil {
 		look, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()
@@ -61,7 +66,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		}
 		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Primary: a.primary()})
 	case fsm.StartStandby:
-		return pg.Start(ctx, pgmgr.StartOptions{Standby: true, Upstream: act.Upstream, Timeout: forever})
+		return pg.StartFollowing(ctx, pgmgr.StartOptions{Standby: true, Upstream: act.Upstream, Timeout: forever})
 	case fsm.StartPrimary:
 		if err := stillGranted(act.Fence); err != nil {
 			return err

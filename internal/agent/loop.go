@@ -19,16 +19,17 @@ import (
 // machine, stood still.
 const jumpLimit = 500 * time.Millisecond
 
-// Run drives the machine until it ends the agent, or ctx ends (which leaves
+// Run drives the machine until it ends the agent, or its context ends (which leaves
 // PostgreSQL as it is: the keeper's deadline stands). It returns after everything
 // it started has ended. The error wraps ErrExit when the machine wants a failure told.
-func (a *Agent) Run(ctx context.Context) error {
-	ctx, stop := context.WithCancel(ctx)
+func (a *Agent) Run(whole context.Context) error {
+	ctx, stop := context.WithCancel(whole)
 	defer stop()
 	a.relayFeedback()
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
 		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses,
+		a.watchArchive, a.hurryStandby,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
 	}
@@ -49,6 +50,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	stop()
 	a.work.Wait()
 	sensors.Wait()
+	if a.exit != nil {
+		a.finishArchiving(whole)
+	}
 	return err
 }
 
@@ -174,6 +178,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 		a.state = next
 		a.publish()
 		a.tell(before, d)
+		a.noteShutdown(&before)
 		if a.state.Settings.ConfigVersion != 0 && before.RelaysFeedback() != a.state.RelaysFeedback() {
 			a.Reload()
 		}

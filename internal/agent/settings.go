@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os/user"
 	"slices"
+	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
@@ -52,6 +53,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 		Restores:  slices.ContainsFunc(pg.Postgres.CreateReplicaMethods, func(m config.Method) bool { return m.NoLeader && m.Command != "" }),
 	}
 	server := postgresConfig(local, d, pg)
+	server.StallTimeout = max(10*timings.TTL, 20*time.Second)
 	problems = append(problems, translateSlots(d, &set, &server)...)
 	translateStandby(pg, &set, &server)
 	set.ByRole = server.DiffersByRole()
@@ -95,7 +97,8 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		CustomConf: p.CustomConf, RecoveryConf: p.RecoveryConf,
 		InitDB: options(local.Bootstrap.InitDB), Basebackup: options(p.Basebackup), RewindOptions: options(p.RewindOptions), PgPassFile: p.PgPass,
 		Sync: d.SynchronousMode != "off", SyncStrict: d.SynchronousModeStrict,
-		UseSlots: d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
+		ArchiveKeep: d.ArchiveKeepSize,
+		UseSlots:    d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
 		Bootstrap: pgmgr.Method(local.Bootstrap.Method), PostBootstrap: local.Bootstrap.PostBootstrap,
 		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop,
 	}

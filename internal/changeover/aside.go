@@ -44,6 +44,9 @@ func (j *job) stop(ctx context.Context) error {
 	if err := j.pg.Stop(ctx, pgmgr.StopOptions{}); err != nil {
 		return err
 	}
+	if err := j.pg.FinishArchiving(ctx, j.Name == j.change.Last); err != nil {
+		j.Log.Error("WAL on this member is not archived, so a restore can't reach it", "err", err)
+	}
 	j.down = true
 	return j.report(ctx, func(r *Report) { r.Stopped = j.situation.record.Serial })
 }
@@ -129,6 +132,7 @@ func (j *job) build(ctx context.Context) error {
 	return j.unled(ctx, func(r *Record, _ dcs.View) []dcs.Write {
 		c := &r.Change
 		c.To.System, c.Timeline, c.Bytes, c.Result, c.Served = j.built.System, j.built.Timeline, j.built.Bytes, j.built.Result, true
+		c.Gap = j.built.Gap
 		r.switchTo(c.To)
 		return nil
 	})
@@ -166,7 +170,7 @@ func (j *job) restore(ctx context.Context, g *pgmgr.Gauge) (pgmgr.Made, error) {
 		}
 	}
 	o := j.change.Restore
-	o.Bytes = j.change.Bytes
+	o.Bytes, o.System = j.change.Bytes, j.change.From.System
 	if old := j.change.Reports[j.Name].Reached; old != nil {
 		o.End = old.End
 	}

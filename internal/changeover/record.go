@@ -82,6 +82,8 @@ type Change struct {
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`
+	// Gap says why a restore to the end of the archive lacks WAL.
+	Gap string `json:"gap,omitempty"`
 	// Down and Up are the ends of the outage.
 	Down time.Time `json:"down,omitzero"`
 	Up   time.Time `json:"up,omitzero"`

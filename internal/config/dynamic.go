@@ -38,6 +38,8 @@ type Dynamic struct {
 	MemberSlotsTTL                     time.Duration
 	UseSlots                           bool
 
+	// ArchiveKeepSize is regent.archive_keep_size, in bytes.
+	ArchiveKeepSize int64
 	// StopWait is regent.stop_wait: how long a hand-over waits for a candidate to
 	// flush the old primary's last WAL.
 	StopWait time.Duration
@@ -154,6 +156,7 @@ func decodeDynamic(t *tree) Dynamic {
 		IgnoreSlots:           ignored,
 		MemberSlotsTTL:        r.seconds("member_slots_ttl"),
 		UseSlots:              r.boolean("postgresql.use_slots"),
+		ArchiveKeepSize:       r.number("regent.archive_keep_size"),
 		StopWait:              r.seconds("regent.stop_wait"),
 		fencing:               Fencing(r.word("regent.fencing")),
 		root:                  t,

@@ -24,6 +24,7 @@ func dynamicKeys() []key {
 		{path: "regent", typ: tSection, doc: "Settings that Patroni doesn't have and ignores."},
 		{path: "regent.fencing", typ: tEnum, def: "", enum: []string{"keeper", "off"}, doc: "As `regent.fencing` of the file, for all members; it wins over theirs."},
 		{path: "regent.stop_wait", typ: tSeconds, def: "10", limits: atLeast(0), doc: "Hand-over: time for a candidate to flush the old primary's last WAL."},
+		{path: "regent.archive_keep_size", typ: tSize, def: "1GB", limits: atLeast(0), doc: "How much WAL a standby keeps beyond `wal_keep_size` while the primary has not archived it. After a failover the new primary archives it."},
 		{path: "regent.takeover", typ: tEnum, def: "early", enum: []string{"early", "lease"}, doc: "Synchronous mode: a dead primary is replaced as soon as that is known, or when its lease has ended."},
 		{path: "regent.takeover_after", typ: tSeconds, def: "3", limits: atLeast(2), doc: "Synchronous mode: how long a primary may be silent for all members before it is replaced; 5/3 of it where only one is left to tell. A standby is let go after half of it."},
 		{path: "regent.move", typ: tFree, doc: "What `regent dcs move` notes of a move to another store. An edit of the configuration neither changes nor removes it."},

@@ -140,6 +140,8 @@ func (s *session) watchChange(ctx context.Context, back bool) error {
 		}
 	case ch.Kind == changeover.Upgrade:
 		s.app.printf("Cluster %s runs PostgreSQL %d. Make a new backup, and write bin_dir: %s into the members' files.\n", s.name, ch.To.Major, ch.To.BinDir)
+	case ch.Gap != "":
+		s.app.printf("Cluster %s runs on the restored data, which lacks everything that was written after a gap in the archive.\n", s.name)
 	default:
 		s.app.printf("Cluster %s is restored. Look at the data, and make a new backup.\n", s.name)
 	}
@@ -148,6 +150,9 @@ func (s *session) watchChange(ctx context.Context, back bool) error {
 	}
 	if ch.Back && !back {
 		return fail("The %s was taken back: %s", ch.Kind, cmp.Or(printable(ch.Failure), "somebody gave --revert"))
+	}
+	if ch.Gap != "" && !ch.Back {
+		return fail("The restore is incomplete: %s. `regent restore --revert` goes back to the old data.", printable(ch.Gap))
 	}
 	return nil
 }

@@ -140,10 +140,39 @@ func (e *exam) release(m *member, s slot) string {
 	return "start its reader, or give it up: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
 }
 
-// archiveLate is how long a finished WAL file may wait for the archive.
-const archiveLate = 10 * time.Minute
+const (
+	// archiveLate is how long a finished WAL file may wait for the archive.
+	archiveLate = 10 * time.Minute
+	// The archive doesn't keep up when backlogFiles wait. It may be a burst of writes until the oldest has waited for backlogAge.
+	backlogFiles = 4
+	backlogAge   = 10 * time.Second
+)
+
+// backlogs goes by what the agents publish: a former primary's PostgreSQL knows nothing of its backlog, and may be down.
+func (e *exam) backlogs() {
+	for _, m := range e.members {
+		a := m.Archive
+		if a.Gap != "" {
+			e.say(Critical, "the archive may have a gap, at which a restore would stop: %s was promoted without the segments %s", m.Name, a.Gap).
+				then("start the former primary, which archives them; or take a new base backup, and remove DATA_DIR.unarchived/gap.json on %s", m.Name)
+		}
+		own := m.serverErr == nil && !m.server.Standby && int64(a.Waiting) <= m.server.Waiting // the server's own is checked with its settings
+		switch age := e.now.Sub(time.Unix(a.Since, 0)).Round(time.Second); {
+		case a.Waiting == 0 || own:
+		case a.Failing != "":
+			e.say(Critical, "archiving fails on %s, where %d WAL files wait: %s", m.Name, a.Waiting, a.Failing).
+				then("fix archive_command there, and keep the member: a restore stops at the first file that is missing")
+		case age >= backlogAge:
+			e.say(Warning, "%d WAL files on %s are not archived, the oldest for %s", a.Waiting, m.Name, age).
+				then("keep the member until its agent has archived them; if the number doesn't fall, see whether archive_command hangs")
+		default:
+			e.say(Note, "%d WAL files on %s are being archived", a.Waiting, m.Name).then("keep the member until that is done")
+		}
+	}
+}
 
 func (e *exam) archiving() string {
+	e.backlogs()
 	all := e.answering()
 	wanted := slices.ContainsFunc(all, func(m *member) bool { return m.server.Settings["archive_mode"] != "off" })
 	for _, m := range all {
@@ -167,6 +196,11 @@ func (e *exam) archiving() string {
 		case works && oldest > archiveLate:
 			e.say(Warning, "WAL has waited for the archive for %s on %s; files: %d", oldest, m.Name, s.Waiting).
 				then("see whether archive_command hangs there, or is too slow")
+		case works && s.Waiting >= backlogFiles && oldest >= backlogAge:
+			e.say(Warning, "archiving doesn't keep up on %s: %d WAL files wait, the oldest for %s", m.Name, s.Waiting, oldest).
+				then("make archive_command faster (pgBackRest: archive-async); standbys keep at most regent.archive_keep_size of that WAL")
+		case works && s.Waiting >= backlogFiles:
+			e.say(Note, "%d WAL files wait for the archive on %s", s.Waiting, m.Name).then("look again in a minute: a burst of writes passes")
 		}
 	}
 	return "archiving is on everywhere, and keeps up"

@@ -75,6 +75,7 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 	p.Add(Gauge, "regent_belief_left_seconds",
 		"How much longer this member may lead without another renewal of its lease, 0 if it doesn't lead.", Seconds(left))
 	m.writeJournal(p, s)
+	writeArchive(p, s.Postgres.State.Archive, time.Now())
 	p.Add(Counter, "regent_defects_total", "Transitions that the machine refused; anything but 0 is a defect worth a report.", Whole(uint64(s.Defects)))
 	p.Add(Gauge, "regent_goroutines", "Goroutines of the agent.", Whole(uint64(runtime.NumGoroutine())))
 

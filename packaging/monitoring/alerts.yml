@@ -79,6 +79,27 @@ groups:
         annotations:
           summary: "The journal of {{ $labels.instance }} can't be written"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentjournaldegraded
+      - alert: RegentArchiveFailing
+        expr: regent_archive_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot archive WAL"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivefailing
+      - alert: RegentArchiveBacklog
+        expr: regent_archive_backlog_seconds > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "WAL on {{ $labels.instance }} has waited for the archive for over five minutes"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivebacklog
+      - alert: RegentArchiveGap
+        expr: regent_archive_gap == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The WAL archive of {{ $labels.scope }} may have a gap"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivegap
       - alert: RegentDefect
         expr: increase(regent_defects_total[1h]) > 0
         labels: {severity: warning}

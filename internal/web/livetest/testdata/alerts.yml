@@ -85,6 +85,24 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentJournalDegraded"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_archive_failing{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentArchiveFailing"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_archive_backlog_seconds{job="j",scope="s",instance="a"}', values: 0+60x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 6m}
+      - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="RegentArchiveBacklog"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_archive_gap{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="RegentArchiveGap"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_defects_total{job="j",scope="s",instance="a"}', values: 0x9 1x20}
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}

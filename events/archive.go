@@ -1,0 +1,23 @@
+package events
+
+// Archived is a stretch of WAL that is known to be in the archive: the segments from From up to To of Timeline's history,
+// and the history files up to Timeline. The zero value knows of nothing.
+type Archived struct {
+	Timeline Timeline `json:"timeline,omitempty"`
+	From     LSN      `json:"from,omitempty"`
+	To       LSN      `json:"to,omitempty"`
+}
+
+// Archiving is what a member knows of the WAL archive, and what it still has to put there (safety rules S40 to S43).
+type Archiving struct {
+	// On: archive_mode is on or always, and the member's agent keeps track of the archive.
+	On    bool     `json:"on,omitempty"`
+	Known Archived `json:"known,omitzero"`
+	// Waiting counts the files that this member has yet to archive. The oldest was written at Since, in seconds since 1970.
+	Waiting int   `json:"waiting,omitempty"`
+	Since   int64 `json:"since,omitempty"`
+	// Failing says which file can't be archived, and why.
+	Failing string `json:"failing,omitempty"`
+	// Gap names segments that are not known to be archived, and that this member didn't have when it was promoted.
+	Gap string `json:"gap,omitempty"`
+}

@@ -1,0 +1,474 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// ArchivePeers is what the caller knows of the cluster.
+type ArchivePeers struct {
+	// Ready: the local server answered at the last look.
+	Ready bool
+	// Sound: this standby leads a standby cluster or streams, so its WAL is part of the cluster's history.
+	Sound bool
+	// Known is what the other members know to be archived.
+	Known []events.Archived
+	// Untracked: the primary doesn't tell what it archives. It is a Patroni, or an earlier release.
+	Untracked bool
+}
+
+// archiveWatch is what one survey remembers for the next.
+type archiveWatch struct {
+	// head is the first file that waits for PostgreSQL's archiver, and ask when to look why it still does.
+	head    string
+	ask     time.Time
+	failing string
+	// gapAt is when to ask the archive for a gap again.
+	gapAt time.Time
+	// full: it was logged that this standby keeps no more.
+	full bool
+}
+
+// gap is a stretch of WAL that a new primary could not supply.
+type gap struct {
+	From events.LSN `json:"from"`
+	To   events.LSN `json:"to"`
+	// Segments names it for people.
+	Segments string `json:"segments"`
+}
+
+// survey is one look at a running server's WAL.
+type survey struct {
+	*Manager
+	cfg     Config
+	history walHistory
+	ledger  ledger
+	// at is how far WAL is on disk.
+	at events.LSN
+}
+
+// archiveReport is the last survey's result, for an observation.
+func (m *Manager) archiveReport() events.Archiving { return deref(m.archive.report.Load()) }
+
+func (m *Manager) archives() bool {
+	mode := deref(m.archive.mode.Load())
+	return mode != "" && mode != "off"
+}
+
+// SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be, and a new
+// primary queues them. It is to be called about once a second, beside any verb; Observe reports the result. queued is
+// how many files wait for ArchiveQueued.
+func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued int, err error) {
+	cfg := m.config()
+	if !m.archives() && !exists(cfg.spool()) {
+		m.archive.report.Store(nil)
+		return 0, nil
+	}
+	// While a verb saves the backlog, its files are still counted.
+	stuck := m.archiveReport().Failing
+	if m.archive.mu.TryLock() {
+		if peers.Ready {
+			err = m.surveyServer(ctx, cfg, peers)
+		} else {
+			m.archive.watch.failing = ""
+		}
+		stuck = m.archive.watch.failing
+		m.archive.mu.Unlock()
+	}
+	var l ledger
+	var g gap
+	names, unlisted := archivableIn(cfg.spool(spoolQueue))
+	ready, unready := cfg.readyFiles()
+	err = errors.Join(err, unlisted, unready, cfg.readSpooled(spoolLedger, &l), cfg.readSpooled(spoolGap, &g))
+	if deref(m.archive.mode.Load()) == "off" {
+		ready = nil
+	}
+	r := events.Archiving{Known: l.Known, Waiting: len(names) + len(ready), Gap: g.Segments}
+	if r.Waiting == 0 {
+		m.archive.failure.Store(nil)
+	} else {
+		r.Failing = orDefault(deref(m.archive.failure.Load()), stuck)
+		r.Since = min(oldestOf(names, func(name string) string { return cfg.spool(spoolQueue, name) }),
+			oldestOf(ready, func(name string) string { return cfg.statusPath(name, statusReady) }))
+	}
+	m.archive.report.Store(&r)
+	return len(names), err
+}
+
+// oldestOf is when the first history file or the first segment was written, in seconds since 1970; now without any.
+func oldestOf(names []string, path func(string) string) int64 {
+	oldest := time.Now()
+	for _, name := range names {
+		if at := modified(path(name)); !at.IsZero() && at.Before(oldest) {
+			oldest = at
+		}
+		if !isHistory(name) {
+			break
+		}
+	}
+	return oldest.Unix()
+}
+
+func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePeers) error {
+	r, err := m.monitor.ask(ctx, cfg)
+	if err != nil {
+		return nil // the observer reports that
+	}
+	c := m.knownControl()
+	if c.WALSegmentSize <= 0 {
+		return nil // not observed yet
+	}
+	s := survey{Manager: m, cfg: cfg, at: events.LSN(max(r.Flushed, r.Received, r.Replayed))}
+	tl := parseTimelineHex(deref(r.TimelineHex))
+	if r.Recovering {
+		tl, _ = m.monitor.timelineOf(r)
+	}
+	if s.history, err = cfg.walHistory(tl, c); err != nil {
+		return err
+	}
+	if s.ledger, err = m.openLedger(cfg, c); err != nil {
+		return err
+	}
+	switch {
+	case r.ArchiveMode == "off":
+		s.ledger = ledger{Cluster: s.ledger.Cluster}
+		err = s.dropReceived(^events.LSN(0))
+	case r.Recovering:
+		err = s.asStandby(ctx, peers, r.ArchiveMode == "always")
+	default:
+		err = s.asPrimary(ctx, peers, r.ArchiveMode == "always")
+	}
+	return errors.Join(err, s.checkGap(ctx), cfg.writeSpooled(spoolLedger, s.ledger))
+}
+
+func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool) error {
+	s.archive.watch.failing = ""
+	l := &s.ledger
+	if peers.Sound {
+		if err := s.queueLeftovers(ctx, always); err != nil {
+			return err
+		}
+	}
+	if s.cfg.Standby != nil || peers.Untracked { // nobody tells what becomes of the WAL that arrives
+		l.Known = events.Archived{}
+		return s.dropReceived(^events.LSN(0))
+	}
+	if fork, ended := s.history.lineage.forkOf(l.Led); ended && l.Saved {
+		if err := s.advance(s.history.floor(fork), l.Led); err != nil {
+			return err
+		}
+	}
+	if err := s.learn(peers.Known); err != nil {
+		return err
+	}
+	known := s.history.within(l.Known)
+	if always || known.Timeline == 0 {
+		return s.dropReceived(^events.LSN(0))
+	}
+	return errors.Join(s.dropReceived(known.To), s.keepReceived(ctx, known.To))
+}
+
+// queueLeftovers queues what a former primary still has after it was started with nobody to follow.
+func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
+	ready, err := s.cfg.readyFiles()
+	if err == nil && !always {
+		err = s.queue(ctx, s.cfg, ready)
+	}
+	l := &s.ledger
+	if err != nil || l.Last == "" {
+		return err
+	}
+	tl := parseTimelineHex(l.Last[:8])
+	newer, err := s.cfg.newerHistories(tl)
+	if err != nil {
+		return err
+	}
+	for _, other := range newer {
+		if fork, ok := other.forkOf(tl); ok && fork < l.End {
+			l.Last = "" // another cluster has left this timeline earlier
+			return nil
+		}
+	}
+	if err := os.Rename(s.cfg.spool(spoolReceived, l.Last), s.cfg.spool(spoolQueue, l.Last)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	l.Last = ""
+	return syncDir(s.cfg.spool(spoolQueue))
+}
+
+// learn adds what others know to be archived, and takes that out of the queue.
+func (s *survey) learn(others []events.Archived) error {
+	queued, err := archivableIn(s.cfg.spool(spoolQueue))
+	if err != nil {
+		return err
+	}
+	for _, other := range others {
+		own, other := s.history.within(s.ledger.Known), s.history.within(other)
+		switch {
+		case other.Timeline == 0:
+			continue
+		case own.Timeline != 0 && other.From <= own.To && own.From <= other.To:
+			s.ledger.Known = events.Archived{Timeline: max(own.Timeline, other.Timeline), From: min(own.From, other.From), To: max(own.To, other.To)}
+		case other.To > own.To && len(queued) == 0 && s.ledger.Led != s.history.timeline:
+			s.ledger.Known = other // what is queued may yet close the distance
+		}
+		for _, name := range queued {
+			if s.history.covers(other, name) {
+				err = errors.Join(err, os.RemoveAll(s.cfg.spool(spoolQueue, name)))
+			}
+		}
+	}
+	return err
+}
+
+// advance moves the end of what is known to be archived, up to a limit, over WAL that this member answers for: all that
+// it had to supply is queued, and all that it wrote on the timeline is queued, waits for the archiver, or is archived.
+func (s *survey) advance(limit events.LSN, led events.Timeline) error {
+	known := s.history.within(s.ledger.Known)
+	queued, err := archivableIn(s.cfg.spool(spoolQueue))
+	if err != nil || known.Timeline == 0 || known.Timeline > led {
+		return err
+	}
+	if slices.ContainsFunc(queued, isHistory) || exists(s.cfg.statusPath(historyFile(led), statusReady)) {
+		return nil
+	}
+	for ; known.To < limit; known.To += s.history.size {
+		name := s.history.segment(known.To)
+		waits := exists(s.cfg.walPath(name)) && !exists(s.cfg.statusPath(name, statusDone))
+		if waits && !s.ledger.Saved || slices.Contains(queued, name) {
+			break
+		}
+	}
+	known.Timeline = led
+	s.ledger.Known = known
+	return nil
+}
+
+// dropReceived removes the kept segments before a position.
+func (s *survey) dropReceived(before events.LSN) error {
+	names, err := archivableIn(s.cfg.spool(spoolReceived))
+	for _, name := range names {
+		if at, _ := s.history.start(name); at < before && name != s.ledger.Last {
+			err = errors.Join(err, os.Remove(s.cfg.spool(spoolReceived, name)))
+		}
+	}
+	return err
+}
+
+// keepReceived copies the segments from a position on before a restartpoint may remove them, within Config.ArchiveKeep.
+// PostgreSQL keeps wal_keep_size in any case, so nothing is copied while the archive is less than half of that behind.
+func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
+	params, _ := s.cfg.serverParameters(130000)
+	mb, _ := parseMB(params["wal_keep_size"])
+	safe := events.LSN(mb) << 20 / 2
+	if s.at <= from+safe {
+		s.archive.watch.full = false
+		return nil
+	}
+	kept, err := archivableIn(s.cfg.spool(spoolReceived))
+	if err != nil {
+		return err
+	}
+	complete, err := listWAL(s.cfg.dataPath("pg_wal/archive_status"), statusDone)
+	room := s.cfg.ArchiveKeep/int64(s.history.size) - int64(len(kept))
+	for _, name := range complete {
+		at, ok := s.history.start(name)
+		if !ok || at < from || at+s.history.size > s.at-safe || name != s.history.segment(at) || slices.Contains(kept, name) {
+			continue
+		}
+		if room--; room < 0 {
+			if !s.archive.watch.full && s.cfg.ArchiveKeep > 0 {
+				s.log.Warn("the primary's archiving is further behind than regent.archive_keep_size: if it is lost now, the archive may get a gap")
+			}
+			s.archive.watch.full = true
+			break
+		}
+		if err := s.cfg.copyWALFile(ctx, s.cfg.walPath(name), s.cfg.spool(spoolReceived, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("keep %s until it is archived: %w", name, err)
+		}
+	}
+	return err
+}
+
+func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool) error {
+	if err := s.learn(peers.Known); err != nil {
+		return err
+	}
+	ready, err := s.cfg.readyFiles()
+	if err != nil {
+		return err
+	}
+	l, h := &s.ledger, s.history
+	l.Last = ""
+	switch known := h.within(l.Known); {
+	case known.Timeline == 0:
+		l.Known = s.firstKnown(ready)
+	case l.Led != h.timeline && !always:
+		if err := s.inherit(ctx, known); err != nil {
+			return fmt.Errorf("queue the WAL that the former primary may not have archived: %w", err)
+		}
+	}
+	l.Led, l.Saved = h.timeline, false
+	return errors.Join(s.dropReceived(^events.LSN(0)), s.advance(h.floor(s.at), h.timeline), s.unblock(ctx, ready))
+}
+
+// firstKnown is where a primary begins to keep track when nothing is known of the WAL before.
+func (s *survey) firstKnown(ready []string) events.Archived {
+	h := s.history
+	first := events.Archived{Timeline: h.timeline, To: h.floor(s.at)}
+	for _, name := range ready {
+		if at, ok := h.start(name); ok && at >= h.begins() {
+			first.To = min(first.To, at)
+		}
+	}
+	if len(h.lineage) > 0 && slices.Contains(ready, historyFile(h.timeline)) {
+		first = events.Archived{Timeline: h.lineage[len(h.lineage)-1].Timeline, To: h.begins()}
+	}
+	first.From = first.To
+	return first
+}
+
+// inherit queues what a new primary has of the WAL before its timeline, as far as that isn't known to be archived.
+func (s *survey) inherit(ctx context.Context, known events.Archived) error {
+	h := s.history
+	for tl := known.Timeline + 1; tl < h.timeline; tl++ {
+		if fileSize(s.cfg.walPath(historyFile(tl))) > 0 {
+			if _, err := s.supply(ctx, historyFile(tl)); err != nil {
+				return err
+			}
+		}
+	}
+	var missing gap
+	for at := known.To; at < h.begins(); at += h.size {
+		name := h.segment(at)
+		if parseTimelineHex(name[:8]) == s.ledger.Led {
+			continue // written here: archived, queued, or waiting for the archiver
+		}
+		switch there, err := s.supply(ctx, name); {
+		case err != nil:
+			return err
+		case !there && missing.To == 0:
+			missing = gap{From: at, To: at + h.size}
+		case !there:
+			missing.To = at + h.size
+		}
+	}
+	if missing.To == 0 {
+		return nil
+	}
+	s.ledger.Known = events.Archived{Timeline: known.Timeline, From: missing.To, To: missing.To}
+	var earlier gap
+	if err := s.cfg.readSpooled(spoolGap, &earlier); err == nil && earlier.To != 0 {
+		missing.From = min(missing.From, earlier.From)
+	}
+	s.archive.watch.gapAt = time.Time{}
+	return s.cfg.writeSpooled(spoolGap, missing)
+}
+
+// supply queues a file, and reports whether this member has it.
+func (s *survey) supply(ctx context.Context, name string) (bool, error) {
+	to := s.cfg.spool(spoolQueue, name)
+	if exists(s.cfg.statusPath(name, statusReady)) || os.Rename(s.cfg.spool(spoolReceived, name), to) == nil {
+		return true, syncDir(s.cfg.spool(spoolQueue))
+	}
+	err := s.cfg.copyWALFile(ctx, s.cfg.walPath(name), to)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	if err == nil {
+		err = s.cfg.markDone(name) // without a status a checkpoint would hand it to the archiver as well
+	}
+	return true, err
+}
+
+const (
+	// gapEvery is how often the archive is asked for a gap, and evidenceWithin for how long it is asked at a time.
+	gapEvery       = time.Minute
+	evidenceWithin = 30 * time.Second
+	// stuckAfter is how long a file may be the first to wait before PostgreSQL is asked whether it fails.
+	stuckAfter = 3 * time.Second
+)
+
+// checkGap forgets a gap as far as it has been closed: by a former primary that came back, or by an operator.
+func (s *survey) checkGap(ctx context.Context) error {
+	var g gap
+	if err := s.cfg.readSpooled(spoolGap, &g); err != nil || g.To == 0 {
+		return err
+	}
+	known := s.history.within(s.ledger.Known)
+	if known.From <= g.From && g.To <= known.To {
+		g.From = g.To
+	}
+	if w := &s.archive.watch; time.Now().After(w.gapAt) && s.archive.pushing.TryLock() {
+		ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
+		defer cancel()
+		for ; g.From < g.To; g.From += s.history.size {
+			path, there := s.fetchArchived(ctx, s.cfg, s.history.segment(g.From))
+			if _ = os.Remove(path); !there {
+				break
+			}
+		}
+		s.archive.pushing.Unlock()
+		w.gapAt = time.Now().Add(gapEvery)
+	}
+	if g.From >= g.To {
+		s.log.Info("the archive has the WAL that this member could not supply")
+		return os.Remove(s.cfg.spool(spoolGap))
+	}
+	segments := s.history.segment(g.From) + " to " + s.history.segment(g.To-s.history.size)
+	if g.Segments == "" {
+		s.log.Error("the archive may have a gap: these segments are not known to be archived, and this member doesn't have them; "+
+			"bring the former primary back, or take a new base backup", "segments", segments)
+	}
+	g.Segments = segments
+	return s.cfg.writeSpooled(spoolGap, g)
+}
+
+// unblock helps PostgreSQL's archiver past a file that is in the archive already. That happens when the server was
+// stopped after the copy and before it noted it, and a command that overwrites nothing then fails for ever.
+func (s *survey) unblock(ctx context.Context, ready []string) error {
+	w := &s.archive.watch
+	if len(ready) == 0 || ready[0] != w.head {
+		w.head, w.ask, w.failing = "", time.Now().Add(stuckAfter), ""
+		if len(ready) > 0 {
+			w.head = ready[0]
+		}
+		return nil
+	}
+	if time.Now().Before(w.ask) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
+	defer cancel()
+	defer func() { w.ask = time.Now().Add(3 * stuckAfter) }()
+	// Not in the monitoring query: before PostgreSQL 15 this waits for the statistics collector.
+	failed, err := s.askIn(ctx, s.cfg.database(),
+		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
+	if err != nil || len(failed) == 0 || !slices.Contains(ready, failed[0]) {
+		return nil
+	}
+	w.failing = "archive " + failed[0] + ": PostgreSQL's archiver fails; its log says why"
+	if !s.archive.pushing.TryLock() {
+		return nil
+	}
+	defer s.archive.pushing.Unlock()
+	for _, name := range ready[slices.Index(ready, failed[0]):] {
+		if !s.archivedAlready(ctx, s.cfg, s.cfg.walPath(name)) {
+			break
+		}
+		s.log.Warn("the archive has this file already, and archive_command refused it; it is marked as archived", "file", name)
+		if err := s.cfg.markDone(name); err != nil {
+			return err
+		}
+		w.failing = ""
+		s.cfg.signalProcess("archiver", syscall.SIGUSR1) // after three failures it sleeps for a minute
+	}
+	return nil
+}

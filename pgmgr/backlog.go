@@ -1,0 +1,276 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+)
+
+// The backlog is the WAL that a former primary has not archived. With archive_mode=on a standby archives nothing and
+// removes such files like any other, and so do pg_rewind and a reinitialization. So they go to the spool first (S40).
+
+// ErrBacklog is wrapped by the error of a verb that has not begun, because the backlog could be neither saved nor archived.
+var ErrBacklog = errors.New("WAL that is not archived yet would be lost")
+
+func writable(dir string) bool { return unix.Access(dir, unix.W_OK) == nil }
+
+// SaveBacklog comes before a former primary streams from an upstream. The caller has compared the histories: all WAL
+// here is the cluster's. On other members it costs a look into two directories.
+func (m *Manager) SaveBacklog(ctx context.Context) error { return m.saveBacklog(ctx, nil) }
+
+// saveBacklog queues the backlog. With a survivor the data directory is about to be rewound or replaced, and only what
+// belongs to that server's history is queued (S41).
+func (m *Manager) saveBacklog(ctx context.Context, survivor *events.Upstream) error {
+	cfg := m.config()
+	var l ledger
+	ready, err := cfg.readyFiles()
+	if err == nil && cfg.readSpooled(spoolLedger, &l) == nil && len(ready) == 0 && (l.Led == 0 || l.Saved) && (survivor == nil || l.Cluster == "") {
+		return nil
+	}
+	m.archive.mu.Lock()
+	defer m.archive.mu.Unlock()
+	if err := m.queueBacklog(ctx, cfg, survivor); err != nil {
+		m.archive.failure.Store(new(err.Error()))
+		return classed(ErrUnavailable, "save the WAL backlog", fmt.Errorf("%w: %w", ErrBacklog, err))
+	}
+	return nil
+}
+
+// queueBacklog is saveBacklog under the lock.
+func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events.Upstream) error {
+	c, err := m.controlForBacklog(ctx, survivor)
+	if err != nil {
+		return err
+	}
+	k, marked := m.marked()
+	if c.WALSegmentSize <= 0 || marked && k.Verb != verbRecover && !k.strange {
+		return cfg.forgetUnsaved() // there is no WAL here, or it is another server's
+	}
+	mode, err := m.archiveSetting(ctx, cfg, "archive_mode")
+	if on, known := parseBool(mode); err == nil && (known && !on || mode == "always" && survivor == nil) {
+		return cfg.forgetUnsaved() // there is no archive, or the standby's own archiver goes on
+	}
+	l, err := m.openLedger(cfg, c)
+	if err != nil {
+		return err
+	}
+	if !l.Saved && (c.Timeline() != l.Led || exists(cfg.dataPath(backupLabel))) {
+		l.Led = 0 // this is not the data directory that wrote it
+	}
+	names, err := cfg.backlog(c, l)
+	if err != nil {
+		return err
+	}
+	if survivor != nil {
+		if names, err = m.surviving(ctx, cfg, c, *survivor, names, &l); err != nil {
+			return err
+		}
+	}
+	if err := m.queue(ctx, cfg, names); err != nil {
+		return err
+	}
+	l.Saved = l.Led != 0
+	return cfg.writeSpooled(spoolLedger, l)
+}
+
+// controlForBacklog reads the control file. If a reinitialization is to replace one that can't be read, the first
+// segment that waits tells what is needed of it: its header has the system identifier and the size of segments.
+func (m *Manager) controlForBacklog(ctx context.Context, survivor *events.Upstream) (ControlData, error) {
+	c, err := m.Control(ctx)
+	if !errors.Is(err, ErrBroken) || survivor == nil {
+		return c, err
+	}
+	cfg := m.config()
+	ready, err := cfg.readyFiles()
+	if i := slices.IndexFunc(ready, segmentName.MatchString); i >= 0 {
+		return segmentHeader(cfg.walPath(ready[i]))
+	}
+	return ControlData{}, err
+}
+
+// forgetUnsaved: nothing here tells any more what was archived of the timeline that this member wrote.
+func (c Config) forgetUnsaved() error {
+	var l ledger
+	if err := c.readSpooled(spoolLedger, &l); err != nil || l.Led == 0 || l.Saved {
+		return err
+	}
+	l.Led = 0
+	return c.writeSpooled(spoolLedger, l)
+}
+
+// backlog lists the files that wait, and complete segments without a status: a power failure can lose a .ready file.
+func (c Config) backlog(control ControlData, l ledger) ([]string, error) {
+	names, err := c.readyFiles()
+	if err != nil || l.Led == 0 || l.Saved {
+		return names, err
+	}
+	written, err := c.walFrom(control, l.Known.To)
+	for _, name := range written[:max(len(written)-1, 0)] {
+		if parseTimelineHex(name[:8]) == l.Led && !exists(c.statusPath(name, statusDone)) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
+// surviving leaves out what isn't part of the survivor's history. In the archive, a segment that reaches beyond the fork
+// could lead a recovery past it, and a history file could send it to a timeline that was given up.
+func (m *Manager) surviving(ctx context.Context, cfg Config, c ControlData, survivor events.Upstream, names []string, l *ledger) ([]string, error) {
+	l.Last = ""
+	if err := errors.Join(os.RemoveAll(cfg.spool(spoolReceived)), cfg.makeSpool()); err != nil || len(names) == 0 && l.Led == 0 {
+		return nil, err
+	}
+	up, err := m.upstreamPosition(ctx, survivor)
+	if err != nil {
+		return nil, err
+	}
+	theirs := walHistory{timeline: up.timeline, lineage: up.lineage, size: events.LSN(c.WALSegmentSize)}
+	shared := map[events.Timeline]bool{}
+	for _, name := range append(slices.Clone(names), historyFile(l.Led)) {
+		tl := parseTimelineHex(name[:8])
+		if _, asked := shared[tl]; !asked {
+			if shared[tl], err = m.sharesTimeline(ctx, c, tl, up, survivor); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if l.Led != 0 && (!shared[l.Led] || l.Led == up.timeline) {
+		l.Led, l.Known = 0, events.Archived{}
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		tl := parseTimelineHex(name[:8])
+		fork, ancestor := up.lineage.forkOf(tl)
+		if isHistory(name) { // recovery looks for the newest timeline no further than the first number that is missing
+			return up.systemID != c.SystemID || tl >= up.timeline || ancestor && !shared[tl]
+		}
+		at, _ := theirs.start(name[:24])
+		return !ancestor || !shared[tl] || at >= theirs.floor(fork)
+	}), nil
+}
+
+// sharesTimeline reports whether a timeline here is the one that the upstream has under that number.
+func (m *Manager) sharesTimeline(ctx context.Context, c ControlData, tl events.Timeline, up upstreamPosition, upstream events.Upstream) (bool, error) {
+	if _, ancestor := up.lineage.forkOf(tl); up.systemID != c.SystemID || !ancestor && tl != up.timeline {
+		return false, nil
+	}
+	if own, ok, err := m.config().localLineage(tl); err != nil || !ok || !sameSwitches(own, up.lineage.before(tl)) {
+		return false, nil
+	}
+	why, err := m.namesake(ctx, c, tl, up, upstream)
+	return why == "", err
+}
+
+// queue copies files of pg_wal to the spool. One for which there is no room is archived from where it is.
+func (m *Manager) queue(ctx context.Context, cfg Config, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	m.log.Info("saving WAL that is not archived yet; it is archived from there", "files", len(names), "directory", cfg.spool(spoolQueue))
+	defer m.gauge.begin("saving unarchived WAL")()
+	var done, total int64
+	for _, name := range names {
+		total += fileSize(cfg.walPath(name))
+	}
+	for _, name := range names {
+		if err := cfg.copyWALFile(ctx, cfg.walPath(name), cfg.spool(spoolQueue, name)); err != nil {
+			if failed := m.push(ctx, cfg, cfg.walPath(name), archivePatience); failed != nil {
+				return fmt.Errorf("%s can't be copied to %s (%w), nor archived: %w", name, cfg.spool(), err, failed)
+			}
+		}
+		if err := cfg.markDone(name); err != nil {
+			return err
+		}
+		done += fileSize(cfg.walPath(name))
+		m.gauge.set(done, total)
+	}
+	return nil
+}
+
+// disownBacklog follows pg_rewind, which copies the source's .ready files. They are the source's to archive: after a
+// promotion this server would archive them again.
+func (c Config) disownBacklog() error {
+	names, err := c.readyFiles()
+	for _, name := range names {
+		err = errors.Join(err, c.markDone(name))
+	}
+	return err
+}
+
+// HoldLastSegment comes before a start as a standby. If a primary was shut down because its cluster became a standby
+// cluster, a cluster that follows by the archive needs its shutdown checkpoint, or this one can't follow that one
+// later. The segment is incomplete, so it is queued only when the server is in recovery and can never add to it (S41).
+func (m *Manager) HoldLastSegment(ctx context.Context) error {
+	cfg := m.config()
+	if cfg.Standby == nil {
+		return nil
+	}
+	c, err := m.Control(ctx)
+	if err != nil || c.State != stateShutDown {
+		return nil // the start reports what is wrong
+	}
+	mode, err := m.archiveSetting(ctx, cfg, "archive_mode")
+	if on, known := parseBool(mode); err != nil || known && !on {
+		return err
+	}
+	end, _, err := m.ShutdownLSN(ctx)
+	if err != nil {
+		return err
+	}
+	m.archive.mu.Lock()
+	defer m.archive.mu.Unlock()
+	l, err := m.openLedger(cfg, c)
+	if err != nil {
+		return err
+	}
+	l.Last, l.End = c.walFile(c.CheckpointTL, end-1), end
+	held := cfg.spool(spoolReceived, l.Last)
+	if err := errors.Join(os.RemoveAll(held), cfg.copyWALFile(ctx, cfg.walPath(l.Last), held)); err != nil {
+		return err
+	}
+	return cfg.writeSpooled(spoolLedger, l)
+}
+
+// partingPatience is how long a file may take when the agent ends.
+const partingPatience = 30 * time.Second
+
+// FinishArchiving archives the queue, for an agent that ends. led: the server was the cluster's primary until it was
+// stopped, so after a clean shutdown its backlog is archived too. It goes on while the archive takes files, and leaves the
+// rest for the next start.
+func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
+	cfg := m.config()
+	queued, err := archivableIn(cfg.spool(spoolQueue))
+	if err != nil {
+		return err
+	}
+	ready, err := cfg.readyFiles()
+	if err != nil || len(queued)+len(ready) == 0 {
+		return err
+	}
+	if c, err := m.Control(ctx); !led || err != nil || c.State != stateShutDown || len(processesIn(cfg.DataDir)) > 0 {
+		ready = nil
+	}
+	if len(queued)+len(ready) > 0 {
+		m.log.Info("archiving the WAL that is left", "files", len(queued)+len(ready))
+	}
+	for _, name := range queued {
+		if err := m.pushQueued(ctx, cfg, name, partingPatience); err != nil {
+			return err
+		}
+	}
+	for _, name := range ready {
+		if err := m.push(ctx, cfg, cfg.walPath(name), partingPatience); err != nil {
+			return err
+		}
+		if err := cfg.markDone(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,267 @@
+package pgmgr
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pgregent/regent/events"
+)
+
+// The spool is a directory beside the data directory, which pg_rewind and a reinitialization leave alone. It holds WAL
+// that the archive may lack, and what this member knows of the archive. Its files are copies: PostgreSQL overwrites
+// a segment in place when it recycles it, so a hard link would not keep its content.
+const (
+	spoolSuffix = ".unarchived"
+	// spoolQueue holds the files that the agent archives. Tools expect the names pg_wal and archive_status.
+	spoolQueue = "pg_wal"
+	// spoolReceived holds segments that a standby keeps for the case that it is promoted.
+	spoolReceived = "received"
+	spoolLedger   = "state.json"
+	// spoolGap is removed by an operator who has dealt with the gap.
+	spoolGap = "gap.json"
+
+	statusReady = ".ready"
+	statusDone  = ".done"
+)
+
+// archivable matches what PostgreSQL archives.
+var archivable = regexp.MustCompile(`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history)$`)
+
+// ledger is what a member remembers of the archive.
+type ledger struct {
+	// Cluster is whose WAL the spool holds: the system identifier, and the generation after a restore or a major upgrade.
+	Cluster string          `json:"cluster"`
+	Known   events.Archived `json:"known,omitzero"`
+	// Led is the last timeline that this member wrote. What was not known to be archived before that began has been queued.
+	Led events.Timeline `json:"led,omitempty"`
+	// Saved: what PostgreSQL had not archived of that timeline has been queued too.
+	Saved bool `json:"saved,omitempty"`
+	// Last is the segment with the shutdown checkpoint of a primary whose cluster became a standby cluster, and End
+	// where its WAL ends. It waits among the received segments.
+	Last string     `json:"last,omitempty"`
+	End  events.LSN `json:"end,omitempty"`
+}
+
+// archiving is the Manager's state for the archive.
+type archiving struct {
+	// mu is held while the ledger is changed, and while WAL is copied out of the data directory.
+	mu    sync.Mutex
+	watch archiveWatch
+	// pushing is held while a command runs for a file.
+	pushing sync.Mutex
+
+	// mode is archive_mode as the server last told it, report the result of the last survey.
+	mode   atomic.Pointer[string]
+	report atomic.Pointer[events.Archiving]
+	// failure is why the agent could not archive a file, resume the file at which it gave up.
+	failure, resume atomic.Pointer[string]
+}
+
+// spool is the path of something in the spool. Where nothing may be created beside the data directory, it is in the run directory.
+func (c Config) spool(parts ...string) string {
+	root := filepath.Clean(c.DataDir) + spoolSuffix
+	if other := filepath.Join(c.RunDir, "unarchived"); exists(other) || !exists(root) && !writable(filepath.Dir(root)) {
+		root = other
+	}
+	return filepath.Join(append([]string{root}, parts...)...)
+}
+
+func (c Config) makeSpool() error {
+	return errors.Join(os.MkdirAll(c.spool(spoolQueue, "archive_status"), 0o700), os.MkdirAll(c.spool(spoolReceived), 0o700))
+}
+
+// readSpooled reads one of the spool's JSON files; one that is missing leaves into as it is.
+func (c Config) readSpooled(name string, into any) error {
+	b, err := os.ReadFile(c.spool(name))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, into)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", c.spool(name), err)
+	}
+	return nil
+}
+
+func (c Config) writeSpooled(name string, content any) error {
+	b, err := json.Marshal(content)
+	if err != nil {
+		return err
+	}
+	return WriteDurably(c.spool(name), append(b, '\n'))
+}
+
+// openLedger reads the ledger of the cluster in the data directory. Another cluster's spool is renamed if it holds WAL,
+// which doesn't belong into this cluster's archive.
+func (m *Manager) openLedger(cfg Config, c ControlData) (l ledger, err error) {
+	cluster := string(c.SystemID) + cfg.Stamp()
+	if err := cfg.readSpooled(spoolLedger, &l); err != nil {
+		return l, err
+	}
+	if l.Cluster != "" && l.Cluster != cluster {
+		queued, err := archivableIn(cfg.spool(spoolQueue))
+		if err == nil && len(queued) > 0 {
+			to := cfg.spool() + "." + l.Cluster
+			m.log.Warn("WAL of the former data was never archived; it is kept in this directory", "directory", to, "files", len(queued))
+			err = os.Rename(cfg.spool(), to)
+		} else if err == nil {
+			err = os.RemoveAll(cfg.spool())
+		}
+		if l = (ledger{}); err != nil {
+			return l, err
+		}
+	}
+	l.Cluster = cluster
+	return l, cfg.makeSpool()
+}
+
+// archivableIn lists the WAL files of a directory in the order in which PostgreSQL archives: history files first.
+func archivableIn(dir string) ([]string, error) { return listWAL(dir, "") }
+
+// readyFiles lists what waits for PostgreSQL's archiver.
+func (c Config) readyFiles() ([]string, error) {
+	names, err := listWAL(c.dataPath("pg_wal/archive_status"), statusReady)
+	return slices.DeleteFunc(names, func(name string) bool { return !exists(c.walPath(name)) }), err
+}
+
+func listWAL(dir, suffix string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("list WAL: %w", err)
+	}
+	var histories []string
+	for _, e := range entries {
+		switch name, ok := strings.CutSuffix(e.Name(), suffix); {
+		case !ok || !archivable.MatchString(name):
+		case isHistory(name):
+			histories = append(histories, name)
+		default:
+			names = append(names, name)
+		}
+	}
+	return append(histories, names...), nil
+}
+
+func isHistory(name string) bool { return strings.HasSuffix(name, ".history") }
+
+func (c Config) walPath(name string) string { return c.dataPath("pg_wal/" + name) }
+
+func (c Config) statusPath(name, status string) string {
+	return c.dataPath("pg_wal/archive_status/" + name + status)
+}
+
+// markDone takes a file from PostgreSQL's archiver: it is in the archive, or in the spool.
+func (c Config) markDone(name string) error {
+	err := os.Rename(c.statusPath(name, statusReady), c.statusPath(name, statusDone))
+	if errors.Is(err, os.ErrNotExist) {
+		return os.WriteFile(c.statusPath(name, statusDone), nil, 0o600)
+	}
+	return err
+}
+
+// copyWALFile copies durably, and in one step. os.ErrNotExist: there is no such file, or PostgreSQL recycled it meanwhile.
+func (c Config) copyWALFile(ctx context.Context, from, to string) error {
+	if exists(to) {
+		return nil
+	}
+	before, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	tmp := filepath.Join(filepath.Dir(to), "xlogtemp.0") // a name that PostgreSQL removes from pg_wal after a crash
+	if err := errors.Join(context.Cause(ctx), os.RemoveAll(tmp), c.room(filepath.Dir(to), before.Size())); err != nil {
+		return err
+	}
+	err = copyFile(from, tmp)
+	if after, gone := os.Stat(from); err == nil && (gone != nil || !os.SameFile(before, after)) {
+		err = os.ErrNotExist
+	}
+	if err == nil {
+		err = errors.Join(os.Chtimes(tmp, before.ModTime(), before.ModTime()), os.Rename(tmp, to))
+	}
+	if err != nil {
+		_ = os.Remove(tmp) // the next copy removes it too
+		return err
+	}
+	return syncDir(filepath.Dir(to))
+}
+
+// walHistory is a timeline with its ancestors, and the size of its segments.
+type walHistory struct {
+	timeline events.Timeline
+	lineage  lineage
+	size     events.LSN
+}
+
+func (c Config) walHistory(tl events.Timeline, control ControlData) (walHistory, error) {
+	l, ok, err := c.localLineage(tl)
+	if err == nil && (!ok || control.WALSegmentSize <= 0) {
+		err = fmt.Errorf("the history of timeline %d or the size of its segments is unknown", tl)
+	}
+	return walHistory{timeline: tl, lineage: l, size: events.LSN(control.WALSegmentSize)}, err
+}
+
+// floor is where the segment with that position begins.
+func (h walHistory) floor(at events.LSN) events.LSN { return at - at%h.size }
+
+// begins is where the timeline's first segment begins.
+func (h walHistory) begins() events.LSN {
+	if len(h.lineage) == 0 {
+		return 0
+	}
+	return h.floor(h.lineage[len(h.lineage)-1].LSN)
+}
+
+// segment names the file from which a recovery reads that position: a segment with a fork is the newer timeline's.
+func (h walHistory) segment(at events.LSN) string {
+	tl := h.timeline
+	if i := slices.IndexFunc(h.lineage, func(l events.HistoryLine) bool { return at < h.floor(l.LSN) }); i >= 0 {
+		tl = h.lineage[i].Timeline
+	}
+	return ControlData{WALSegmentSize: int(h.size)}.walFile(tl, at)
+}
+
+// start is where a segment begins; ok is false for other files.
+func (h walHistory) start(name string) (at events.LSN, ok bool) {
+	if !segmentName.MatchString(name) {
+		return 0, false
+	}
+	begins, err := segmentStart(name, uint64(h.size))
+	return events.LSN(begins), err == nil
+}
+
+// within is the part of what is known to be archived that concerns this history.
+func (h walHistory) within(a events.Archived) events.Archived {
+	if a.Timeline == h.timeline {
+		return a
+	}
+	fork, ancestor := h.lineage.forkOf(a.Timeline)
+	if !ancestor {
+		return events.Archived{}
+	}
+	a.To = min(a.To, h.floor(fork))
+	a.From = min(a.From, a.To)
+	return a
+}
+
+// covers reports whether a file of this history is among what is known to be archived.
+func (h walHistory) covers(a events.Archived, name string) bool {
+	if isHistory(name) {
+		tl := parseTimelineHex(name[:8])
+		_, ancestor := h.lineage.forkOf(tl)
+		return tl <= a.Timeline && (ancestor || tl == h.timeline)
+	}
+	at, ok := h.start(name)
+	return ok && at >= a.From && at < a.To && name == h.segment(at)
+}

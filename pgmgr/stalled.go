@@ -1,0 +1,180 @@
+package pgmgr
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// Rejoining has no time limit: a copy, a rewind or a recovery may take hours. It fails when it stands still (S44).
+
+// Errors of StartFollowing, with an upstream that answers.
+var (
+	// ErrNoWAL: the standby needs WAL to become consistent, and gets none.
+	ErrNoWAL = errors.New("it needs more WAL before it accepts connections, and gets none")
+	// ErrWALGone is ErrNoWAL where the upstream has removed that WAL.
+	ErrWALGone = fmt.Errorf("%w: the upstream has removed it", ErrNoWAL)
+)
+
+const (
+	stallLook = 500 * time.Millisecond
+	// goneAfter is how long a starting standby waits for WAL before its upstream is asked whether it has it.
+	goneAfter = 3 * time.Second
+)
+
+func (c Config) stallTimeout() time.Duration { return cmp.Or(c.StallTimeout, 5*time.Minute) }
+
+// watched runs work until stalled, which is asked every stallLook, returns an error. That error is returned beside the work's.
+func watched(ctx context.Context, stalled func(context.Context) error, work func(context.Context) error) (stall, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		for pause(ctx, stallLook) == nil {
+			if why := stalled(ctx); why != nil && ctx.Err() == nil {
+				stall = why
+				cancel(why)
+			}
+		}
+	})
+	err = work(ctx)
+	cancel(nil)
+	watch.Wait()
+	if err == nil {
+		return nil, nil
+	}
+	return stall, err
+}
+
+// runCopy runs pg_basebackup or pg_rewind, and ends it when it does nothing for Config.StallTimeout. Before its first
+// byte it may be waiting for the source's checkpoint, for as long as the source answers.
+func (m *Manager) runCopy(ctx context.Context, t tool, source events.Upstream) (out string, err error) {
+	cfg := m.config()
+	last, since := "", time.Now()
+	_, err = watched(ctx, func(ctx context.Context) error {
+		now, busy := cfg.toolActivity(t.name)
+		if busy || now != last {
+			last, since = now, time.Now()
+		}
+		if time.Since(since) < cfg.stallTimeout() {
+			return nil
+		}
+		if p := m.Progress(); (p == nil || p.Done == 0) && m.answers(ctx, source) {
+			since = time.Now()
+			return nil
+		}
+		return fmt.Errorf("nothing has come from %s for %s", source.Name, cfg.stallTimeout())
+	}, func(ctx context.Context) (err error) {
+		out, err = m.run(ctx, t)
+		return err
+	})
+	return out, err
+}
+
+func (m *Manager) answers(ctx context.Context, up events.Upstream) bool {
+	ctx, cancel := context.WithTimeout(ctx, min(m.config().stallTimeout(), 30*time.Second))
+	defer cancel()
+	_, err := m.identifyUpstream(ctx, m.config(), up)
+	return err == nil
+}
+
+// toolActivity changes when the running tool reads, writes or computes. busy: it waits for the local disk or for a
+// process of its own, or nothing can be told. Its children don't count: WAL is streamed beside a copy that stands still.
+func (c Config) toolActivity(name string) (activity string, busy bool) {
+	for _, pid := range processesIn(c.RunDir) {
+		st := statOf(pid)
+		if st.parent != os.Getpid() || !strings.Contains(string(processTitle(pid)), filepath.Base(c.tool(name))) {
+			continue
+		}
+		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+		waitsIn, _ := os.ReadFile(fmt.Sprintf("/proc/%d/wchan", pid))
+		return fmt.Sprint(st.ticks, string(counters)), err != nil || st.state == "D" || string(waitsIn) == "do_wait"
+	}
+	return "", true
+}
+
+// StartFollowing is Start as a standby, for however long recovery takes. A server that waits for WAL before it is
+// consistent would never accept connections, so it is stopped if none comes: ErrUnavailable, and ErrNoWAL as well unless
+// the upstream is unreachable.
+func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
+	if o.Upstream == nil || o.Upstream.Remote {
+		return m.Start(ctx, o) // there is nothing else to try
+	}
+	w := walWait{Manager: m, upstream: *o.Upstream, since: time.Now()}
+	stall, err := watched(ctx, w.stalled, func(ctx context.Context) error { return m.Start(ctx, o) })
+	if stall == nil {
+		return err
+	}
+	const op = "start PostgreSQL"
+	if err := m.Stop(ctx, StopOptions{Mode: keeper.StopImmediate}); err != nil {
+		return fmt.Errorf("%s: %w: %w", op, stall, err)
+	}
+	return classed(ErrUnavailable, op, stall)
+}
+
+// walWait watches the startup process of a standby that doesn't accept connections yet.
+type walWait struct {
+	*Manager
+	upstream events.Upstream
+	// furthest is the last segment that it has read or asked for, without the timeline; reading: it had one open at the last look.
+	furthest     string
+	reading      bool
+	since, asked time.Time
+}
+
+var anySegment = regexp.MustCompile(`[0-9A-F]{8}([0-9A-F]{16})`)
+
+// stalled goes by the segment that recovery holds open while it replays, however slowly, and closes when it finds no
+// more WAL. Before the first one it syncs the data directory.
+func (w *walWait) stalled(ctx context.Context) error {
+	cfg := w.config()
+	pid := cfg.auxiliary("startup")
+	names, reading := string(processTitle(pid)), false
+	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, fd := range fds {
+		if to, err := os.Readlink(fd); err == nil && segmentName.MatchString(filepath.Base(to)) {
+			names, reading = names+" "+filepath.Base(to), true
+		}
+	}
+	before := w.furthest
+	for _, name := range anySegment.FindAllStringSubmatch(names, -1) {
+		w.furthest = max(w.furthest, name[1])
+	}
+	if pid == 0 || len(fds) == 0 || w.furthest == "" || w.furthest != before || reading && w.reading {
+		w.since = time.Now()
+	}
+	w.reading = reading
+	switch waited := time.Since(w.since); {
+	case waited >= cfg.stallTimeout() && !w.answers(ctx, w.upstream):
+		return fmt.Errorf("it needs more WAL before it accepts connections, and %s is unreachable", w.upstream.Name)
+	case waited >= cfg.stallTimeout():
+		return cmp.Or(w.gone(ctx), ErrNoWAL)
+	case waited >= goneAfter && time.Since(w.asked) >= goneAfter && !w.PollsSlowly(): // else the archive may yet get it
+		w.asked = time.Now()
+		return w.gone(ctx)
+	}
+	return nil
+}
+
+// gone is ErrWALGone if the upstream says that it has removed the segment.
+func (w *walWait) gone(ctx context.Context) error {
+	up, err := w.upstreamPosition(ctx, w.upstream)
+	h := walHistory{timeline: up.timeline, lineage: up.lineage, size: events.LSN(w.knownControl().WALSegmentSize)}
+	at, ok := h.start("00000000" + w.furthest)
+	if err != nil || !ok || h.size == 0 {
+		return nil
+	}
+	if name := h.segment(at); w.walRemoved(ctx, w.upstream, at, parseTimelineHex(name[:8])) {
+		return fmt.Errorf("%w (segment %s on %s)", ErrWALGone, name, w.upstream.Name)
+	}
+	return nil
+}
