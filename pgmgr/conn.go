@@ -61,25 +61,6 @@ func (c Config) dataVersion() int {
 	return atoi(strings.TrimSpace(string(b)))
 }
 
-// own are parameters that make a session independent of what is set for everybody's: a value that nobody can
-// work with must not keep out the one who can correct it. Limits on time are our own contexts'.
-func (s session) own() map[string]string {
-	out := map[string]string{
-		"statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0",
-		"default_transaction_read_only": "off", "local_preload_libraries": "",
-	}
-	if s.version >= 14 {
-		out["idle_session_timeout"] = "0"
-	}
-	if s.version >= 17 {
-		out["transaction_timeout"] = "0"
-	}
-	if s.superuser {
-		out["session_preload_libraries"] = ""
-	}
-	return out
-}
-
 // reached is where local connections find a server that listens there, whatever is configured by now.
 func (c Config) reached(runs listening) string {
 	first, _, _ := strings.Cut(c.ListenAddresses, ",")
@@ -94,7 +75,7 @@ func (c Config) reached(runs listening) string {
 }
 
 // connect opens the session. libpq's environment variables and service files play
-// no part in it.
+// no part in it, nor do the settings of server, database and role.
 func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -109,6 +90,12 @@ func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	if err != nil {
 		return nil, &unconnected{err}
+	}
+	// A server whose version wasn't known may have more parameters to pin.
+	pinned, reported := len(s.own()), conn.ParameterStatus("server_version")
+	if _, _ = fmt.Sscanf(reported, "%d", &s.version); len(s.own()) > pinned {
+		hangUp(conn)
+		return s.connect(ctx)
 	}
 	return conn, nil
 }
@@ -138,6 +125,11 @@ func (s session) config() (*pgconn.Config, error) {
 	if s.as.Password == "" {
 		info = append(info, setting{"passfile", os.DevNull})
 	}
+	info, parsed, err := info.despiteEnvironment()
+	if err != nil {
+		return nil, err
+	}
+	defer parsed()
 	cfg, err := pgconn.ParseConfig(info.String())
 	if err != nil {
 		for _, file := range []string{s.as.SSLCert, s.as.SSLKey, s.as.SSLRootCert} {

@@ -34,7 +34,7 @@ const (
 type tool struct {
 	name  string
 	args  []string
-	env   []string // added to toolEnv
+	env   []string // added to its environment
 	stdin io.Reader
 	// writes: it changes the data directory. Such tools hold the work lock, so that
 	// one left over by a killed agent is found and ended before the next one starts.
@@ -45,18 +45,48 @@ type tool struct {
 	reports string
 	// log is told what it prints as well; nil: nobody.
 	log io.Writer
+	// cLocale: it gets the C locale instead of the user's.
+	cLocale bool
 }
 
 // run runs a tool to its end and returns what it printed, both streams in one, at
 // most the last outputKept bytes. When ctx ends, the tool and everything it
 // started is killed; the error is then the context's. The tool dies with this
 // process too, and what it may leave is ended by the next tool that writes.
+//
+// A tool that fails by the user's environment or settings is run once more in a way that avoids them.
 func (m *Manager) run(ctx context.Context, t tool) (string, error) {
+	out, err := m.runOnce(ctx, t)
+	switch {
+	case err == nil || ctx.Err() != nil:
+		return out, err
+	case t.name == "initdb" && unusableLocale.MatchString(out):
+		m.log.Warn("initdb cannot use the locale of the agent's environment (LANG, LC_*); trying the C locale", "err", err)
+		t.cLocale = true
+	case t.name == "pg_basebackup" && strings.Contains(out, "temp_file_limit"):
+		// The source keeps the manifest in a temporary file, and only a superuser may lift the limit. pg_basebackup has cleaned up.
+		m.log.Warn("the backup manifest exceeds temp_file_limit; copying without a manifest", "err", err)
+		t.args = slices.DeleteFunc(slices.Clone(t.args), func(arg string) bool { return strings.HasPrefix(arg, "--manifest-") })
+		t.args = append(t.args, "--no-manifest")
+	default:
+		return out, err
+	}
+	return m.runOnce(ctx, t)
+}
+
+// unusableLocale matches what initdb says, before it has written anything, of a locale that isn't installed or doesn't fit the encoding.
+var unusableLocale = regexp.MustCompile(`invalid locale settings|encoding mismatch|requires unsupported encoding|could not find suitable encoding`)
+
+func (m *Manager) runOnce(ctx context.Context, t tool) (string, error) {
+	options, err := m.toolOptions(ctx, t.name)
+	if err != nil {
+		return "", err
+	}
 	cfg := m.config()
 	out := &tail{max: outputKept}
-	cmd := exec.CommandContext(ctx, cfg.tool(t.name), t.args...)
+	cmd := exec.CommandContext(ctx, cfg.tool(t.name), cfg.singleUserArgs(t.args)...)
 	cmd.Dir = cfg.RunDir
-	cmd.Env = append(toolEnv(), t.env...)
+	cmd.Env = t.environment(options)
 	cmd.Stdin, cmd.Stdout = t.stdin, io.Writer(out)
 	if t.log != nil {
 		cmd.Stdout = io.MultiWriter(out, t.log)
@@ -85,7 +115,7 @@ func (m *Manager) run(ctx context.Context, t tool) (string, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	began := time.Now()
-	err := cmd.Run()
+	err = cmd.Run()
 	m.log.Debug("tool ended", "tool", t.name, "args", t.args, "took", time.Since(began), "err", err, "output", out.String())
 	switch {
 	case err == nil:
@@ -97,41 +127,6 @@ func (m *Manager) run(ctx context.Context, t tool) (string, error) {
 	default:
 		return out.String(), fmt.Errorf("%s: %w: %s", t.name, err, complaint(out.String()))
 	}
-}
-
-// toolEnv is the environment of tools: messages in English, times in the server's
-// own zone, and nothing of ours or of libpq's that would redirect them.
-func toolEnv() []string {
-	env := cleanEnv("LC_", "LANG", "LANGUAGE")
-	return append(env, "LC_ALL=C", "LANG=C")
-}
-
-// oomFile tells how readily the kernel kills this process when memory runs out.
-const oomFile = "/proc/self/oom_score_adj"
-
-// serverEnv is the postmaster's environment. A service manager may have made agent and
-// keeper the last to be killed when memory runs out; the postmaster inherits that rightly,
-// and is told to take it from its sessions (manual, section 19.4.4).
-func serverEnv(oomScoreAdj string) []string {
-	env := cleanEnv()
-	if strings.HasPrefix(oomScoreAdj, "-") {
-		env = append(env, "PG_OOM_ADJUST_FILE="+oomFile, "PG_OOM_ADJUST_VALUE=0")
-	}
-	return env
-}
-
-// cleanEnv is this process's environment without what must not reach PostgreSQL:
-// libpq's variables, orchestrators' and agents' (which may hold secrets).
-func cleanEnv(more ...string) []string {
-	drop := append([]string{"PG", "PATRONI_", "REGENT_", "KUBERNETES_", "NOTIFY_SOCKET", "WATCHDOG_"}, more...)
-	return slices.DeleteFunc(os.Environ(), func(kv string) bool {
-		for _, prefix := range drop {
-			if strings.HasPrefix(kv, prefix) {
-				return true
-			}
-		}
-		return false
-	})
 }
 
 // lockWork takes the work lock for a tool that is about to start. The lock lives
@@ -180,7 +175,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(program str
 }
 
 // endLeftovers makes sure that no tool of an earlier run still changes the data
-// directory.
+// directory, and that no dead server's lock file keeps the next one from starting.
 func (m *Manager) endLeftovers(ctx context.Context) error {
 	for _, take := range []func(context.Context) (*os.File, error){m.lockMethod, m.lockWork} {
 		lock, err := take(ctx)
@@ -191,7 +186,7 @@ func (m *Manager) endLeftovers(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return m.ClearStaleLocks(ctx)
 }
 
 // isWriter knows the programs that write a data directory by their names, the usual and the configured ones.

@@ -282,7 +282,6 @@ func TestClassesOfErrors(t *testing.T) {
 }
 
 func TestSessionsDoNotInheritTheProtectionOfTheAgent(t *testing.T) {
-	t.Setenv("PG_OOM_ADJUST_VALUE", "-1000")
 	t.Setenv("NOTIFY_SOCKET", "/run/notify")
 	t.Setenv("PATRONI_SUPERUSER_PASSWORD", "secret")
 	protected := serverEnv("-900\n")
@@ -293,7 +292,7 @@ func TestSessionsDoNotInheritTheProtectionOfTheAgent(t *testing.T) {
 	}
 	for _, env := range [][]string{protected, serverEnv("0\n"), serverEnv("")} {
 		for _, kv := range env {
-			if strings.HasPrefix(kv, "NOTIFY_") || strings.HasPrefix(kv, "PATRONI_") || kv == "PG_OOM_ADJUST_VALUE=-1000" {
+			if strings.HasPrefix(kv, "NOTIFY_") || strings.HasPrefix(kv, "PATRONI_") {
 				t.Errorf("the postmaster gets %s", kv)
 			}
 		}

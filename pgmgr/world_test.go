@@ -222,7 +222,9 @@ func (n *node) session() (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), patience)
 	defer cancel()
 	cfg := n.config()
-	return cfg.connectLocal(ctx, cfg.local("test client"))
+	s := cfg.local("test client")
+	s.params = map[string]string{"search_path": "public"}
+	return cfg.connectLocal(ctx, s)
 }
 
 func (n *node) observe() events.PostgresState {

@@ -276,6 +276,10 @@ func (d *daemon) assemble(ctx context.Context) error {
 	if d.pg, err = pgmgr.New(pgc, d.keeper, d.log); err != nil {
 		return err
 	}
+	// Before the first look at the server: a process that has a dead postmaster's pid must not pass for it.
+	if err := d.pg.ClearStaleLocks(ctx); err != nil {
+		d.log.Warn("a stale lock file may keep PostgreSQL from starting", "err", err)
+	}
 	return d.openStore(ctx)
 }
 

@@ -15,6 +15,9 @@ var version = "dev"
 func main() {
 	name, args := filepath.Base(os.Args[0]), os.Args[1:]
 	if waits(name, args) {
+		if os.Getpid() == 1 {
+			os.Exit(asProcessOne())
+		}
 		lazyTimers()
 	}
 	os.Exit(run(context.Background(), environment(), name, args))

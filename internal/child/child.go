@@ -60,7 +60,8 @@ func Run(cmd *exec.Cmd, what string, others ...os.Signal) (int, error) {
 	return Reap(cmd.Process.Pid, what)
 }
 
-// Reap reaps children until pid is among them, and returns its exit code. what names it in errors.
+// Reap reaps children until pid is among them, and returns its exit code. After a signal that is 128 and the signal's
+// number, as in a shell, with an error. what names it in errors.
 func Reap(pid int, what string) (int, error) {
 	for {
 		var ws unix.WaitStatus
@@ -72,7 +73,7 @@ func Reap(pid int, what string) (int, error) {
 		case got == pid && ws.Exited():
 			return ws.ExitStatus(), nil
 		case got == pid && ws.Signaled():
-			return 1, fmt.Errorf("%s: ended by %s", what, ws.Signal())
+			return 128 + int(ws.Signal()), fmt.Errorf("%s: ended by %s", what, ws.Signal())
 		}
 	}
 }

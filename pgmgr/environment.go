@@ -1,0 +1,122 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// PostgreSQL and the tools inherit the agent's environment, as they do under Patroni: archive and restore commands are
+// often configured by it. This file has the exceptions.
+var (
+	// agentVariables are those that Patroni withholds too. They may hold secrets.
+	agentVariables = regexp.MustCompile(`^(PATRONI_.*|KUBERNETES_.*|NOTIFY_SOCKET)$`)
+	// replicationVariables would win over primary_conninfo and its password file, and so stop replication.
+	replicationVariables = regexp.MustCompile(`^PG(PASSWORD|HOSTADDR|SERVICE|TARGETSESSIONATTRS)$`)
+	// clientVariables tell libpq and PostgreSQL's client programs where to connect, and how.
+	clientVariables = regexp.MustCompile(`^PG(HOST|HOSTADDR|PORT|PORTOLD|PORTNEW|DATABASE|USER|PASSWORD|PASSFILE|SERVICE|SERVICEFILE|` +
+		`SYSCONFDIR|OPTIONS|APPNAME|CONNECT_TIMEOUT|CLIENTENCODING|DATESTYLE|TZ|GEQO|TARGETSESSIONATTRS|LOADBALANCEHOSTS|` +
+		`CHANNELBINDING|KRBSRVNAME|M(IN|AX)PROTOCOLVERSION|(SSL|GSS|REQUIRE|OAUTH)[A-Z]*|_COLORS?)$`)
+	localeVariables = regexp.MustCompile(`^(LC_.*|LANG|LANGUAGE)$`)
+	// messageVariables choose the language of messages.
+	messageVariables = regexp.MustCompile(`^(LC_ALL|LC_MESSAGES|LANGUAGE)$`)
+)
+
+// without is env without the variables whose names match.
+func without(env []string, names ...*regexp.Regexp) []string {
+	return slices.DeleteFunc(env, func(kv string) bool {
+		name, _, _ := strings.Cut(kv, "=")
+		return slices.ContainsFunc(names, func(re *regexp.Regexp) bool { return re.MatchString(name) })
+	})
+}
+
+// oomFile tells how readily the kernel kills this process when memory runs out.
+const oomFile = "/proc/self/oom_score_adj"
+
+// serverEnv is the postmaster's environment. A service manager may have made agent and
+// keeper the last to be killed when memory runs out; the postmaster inherits that rightly,
+// and is told to take it from its sessions (manual, section 19.4.4), unless the user has told it something else.
+func serverEnv(oomScoreAdj string) []string {
+	env := without(os.Environ(), agentVariables, replicationVariables)
+	if strings.HasPrefix(oomScoreAdj, "-") {
+		for _, s := range []setting{{"PG_OOM_ADJUST_FILE", oomFile}, {"PG_OOM_ADJUST_VALUE", "0"}} {
+			if _, set := os.LookupEnv(s.name); !set {
+				env = append(env, s.name+"="+s.value)
+			}
+		}
+	}
+	return env
+}
+
+// environment is the tool's. Its messages are in English, because the agent reads them. options go into PGOPTIONS, before
+// the tool's own.
+func (t tool) environment(options string) []string {
+	env := serverEnv("")
+	if t.name != "postgres" { // as a tool the server connects to nobody, and may run the restore command
+		env = without(env, clientVariables)
+	}
+	if t.cLocale || t.name == "pg_controldata" || t.name == "pg_waldump" { // the agent reads their dates too
+		env = append(without(env, localeVariables), "LC_ALL=C")
+	} else {
+		env = inEnglish(env)
+	}
+	for _, kv := range t.env {
+		if more, ok := strings.CutPrefix(kv, "PGOPTIONS="); ok {
+			options += " " + more
+		} else {
+			env = append(env, kv)
+		}
+	}
+	if options != "" {
+		env = append(env, "PGOPTIONS="+options)
+	}
+	return env
+}
+
+// inEnglish changes the language of messages, and keeps the rest of the locale: initdb gives that to the new cluster.
+func inEnglish(env []string) []string {
+	env = without(env, messageVariables)
+	if all := os.Getenv("LC_ALL"); all != "" { // it would win over LC_MESSAGES
+		env = append(without(env, localeVariables), "LANG="+all)
+	}
+	return append(env, "LC_MESSAGES=C")
+}
+
+// libpqDefaults are, for each variable that pgconn reads and a session of the agent may leave open, the keyword
+// and its default. PGUSER and PGPASSWORD are missing: they fill in what the configuration lacks, as under Patroni.
+var libpqDefaults = map[string]setting{
+	"PGCONNECT_TIMEOUT": {"connect_timeout", "0"}, "PGTARGETSESSIONATTRS": {"target_session_attrs", "any"},
+	"PGSSLCERT": {name: "sslcert"}, "PGSSLKEY": {name: "sslkey"}, "PGSSLPASSWORD": {name: "sslpassword"},
+	"PGSSLROOTCERT": {name: "sslrootcert"}, "PGSSLCERTMODE": {"sslcertmode", "allow"}, "PGSSLSNI": {name: "sslsni"},
+	"PGSSLNEGOTIATION": {name: "sslnegotiation"}, "PGCHANNELBINDING": {name: "channel_binding"}, "PGREQUIREAUTH": {name: "require_auth"},
+	"PGMINPROTOCOLVERSION": {name: "min_protocol_version"}, "PGMAXPROTOCOLVERSION": {name: "max_protocol_version"},
+}
+
+// despiteEnvironment adds the keywords that keep libpq's variables out of a connection string. pgconn has no way to ignore
+// them. Call done when the string has been parsed.
+func (c conninfo) despiteEnvironment() (info conninfo, done func(), err error) {
+	for variable, def := range libpqDefaults {
+		if _, set := os.LookupEnv(variable); set {
+			info = append(info, def) // of two values the later counts
+		}
+	}
+	info = append(info, c...)
+	if os.Getenv("PGSERVICE") == "" {
+		return info, func() {}, nil
+	}
+	// A service can only be replaced by another one. This one is empty, and lies in memory.
+	fd, err := unix.MemfdCreate("pg_service.conf", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+	}
+	done = func() { _ = unix.Close(fd) } // nothing of it is kept
+	if _, err := unix.Write(fd, []byte("[regent]\n")); err != nil {
+		done()
+		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+	}
+	return info.add("service", "regent").add("servicefile", fmt.Sprintf("/proc/self/fd/%d", fd)), done, nil
+}

@@ -1,0 +1,133 @@
+package pgmgr
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// A server that is killed leaves postmaster.pid behind, and a lock file beside each Unix socket. PostgreSQL takes such a file
+// for a running server's as long as any process of its user has the pid in it. In a container that is likely, because
+// every start hands out the same few pids.
+
+// ClearStaleLocks removes the lock files of a dead server whose pid another process has by now. A file whose pid is free is
+// left to PostgreSQL, which removes it itself.
+func (m *Manager) ClearStaleLocks(ctx context.Context) error {
+	cfg := m.config()
+	var locks []string
+	for _, dir := range m.socketDirs(ctx) {
+		lock := filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d.lock", cfg.Port))
+		if stale(ctx, lock, "") {
+			locks = append(locks, lock)
+		}
+	}
+	// It goes last: it is the sign that there may be others.
+	if lock := cfg.dataPath("postmaster.pid"); stale(ctx, lock, cfg.DataDir) {
+		locks = append(locks, lock)
+	}
+	for _, lock := range locks {
+		m.log.Warn("removing the lock file of a dead server; another process has its pid", "file", lock)
+		if err := os.Remove(lock); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return classed(ErrUnavailable, "remove stale lock file", err)
+		}
+	}
+	return nil
+}
+
+// socketDirs are the directories in which the server may want to make its sockets.
+func (m *Manager) socketDirs(ctx context.Context) []string {
+	cfg := m.config()
+	lists := []string{cfg.Parameters["unix_socket_directories"], listensAt(cfg.DataDir).socketDir, cfg.RunDir}
+	if len(lists[0]) == 0 {
+		lists = append(lists, "/var/run/postgresql", "/tmp") // the defaults of packages and of the source
+	}
+	if stale(ctx, cfg.dataPath("postmaster.pid"), cfg.DataDir) {
+		// They may be set in files that aren't the agent's. Files that can't be read will fail the start, which says why.
+		args := []string{"-D", cfg.DataDir, "--config-file=" + cfg.confFile(), "-C", "unix_socket_directories"}
+		if out, err := m.run(ctx, tool{name: "postgres", args: args}); err == nil {
+			lists = append(lists, lastLines(out, 1))
+		}
+	}
+	var dirs []string
+	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		switch dir = strings.Trim(dir, ` "`); {
+		case dir == "" || dir[0] == '@': // an abstract socket has no lock file
+		case filepath.IsAbs(dir):
+			dirs = append(dirs, filepath.Clean(dir))
+		default:
+			dirs = append(dirs, cfg.dataPath(dir))
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
+
+// stale reports that a lock file names a process that lives, while no server works in the file's data directory, nor in
+// dataDir if that is given, and none answers at its socket. The socket shows a server in another pid namespace.
+func stale(ctx context.Context, lock, dataDir string) bool {
+	b, err := os.ReadFile(lock)
+	lines := strings.Split(string(b), "\n") // pid, data directory, start time, port, socket directory (pidfile.h)
+	if err != nil || len(lines) < 3 {
+		return false
+	}
+	pid := atoi(strings.TrimPrefix(lines[0], "-")) // negative in single-user mode
+	if pid <= 0 || syscall.Kill(pid, 0) != nil {
+		return false
+	}
+	dir := realPath(orDefault(dataDir, lines[1]))
+	if serves(pid, dir) || unreadableServer(pid) || slices.ContainsFunc(processes(), func(p int) bool { return serves(p, dir) }) {
+		return false
+	}
+	socket := strings.TrimSuffix(lock, ".lock")
+	if dataDir != "" {
+		// A copy of a running server's directory has that server's file, and its socket says nothing about the copy.
+		if len(lines) < 6 || lines[4] == "" || realPath(lines[1]) != dir {
+			return true
+		}
+		socket = filepath.Join(lines[4], ".s.PGSQL."+strings.TrimSpace(lines[3]))
+	}
+	return nobodyListens(ctx, socket)
+}
+
+// serves reports whether a process is one of a server in that data directory. A shell that stands there is none. A server
+// with an unusual name is known by its System V shared memory.
+func serves(pid int, dir string) bool {
+	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
+		return false
+	}
+	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	if err != nil || keeper.IsServer(strings.TrimSuffix(exe, " (deleted)")) {
+		return true
+	}
+	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	return err != nil || bytes.Contains(maps, []byte("/SYSV"))
+}
+
+// unreadableServer reports a living server that doesn't show where it works, as one with file capabilities doesn't.
+func unreadableServer(pid int) bool {
+	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); !errors.Is(err, os.ErrPermission) {
+		return false
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	_, rest, _ := strings.Cut(string(stat), "(")
+	name, state, _ := strings.Cut(rest, ") ")
+	return err != nil || keeper.IsServer(name) && !strings.HasPrefix(state, "Z")
+}
+
+// nobodyListens is true only where the kernel says so.
+func nobodyListens(ctx context.Context, socket string) bool {
+	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "unix", socket)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return isConnRefused(err)
+}
