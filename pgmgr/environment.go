@@ -34,6 +34,9 @@ func without(env []string, names ...*regexp.Regexp) []string {
 	})
 }
 
+// cleanEnv is what PostgreSQL and its archive and restore commands see of this process's environment.
+func cleanEnv() []string { return without(os.Environ(), agentVariables, replicationVariables) }
+
 // oomFile tells how readily the kernel kills this process when memory runs out.
 const oomFile = "/proc/self/oom_score_adj"
 
@@ -41,7 +44,7 @@ const oomFile = "/proc/self/oom_score_adj"
 // keeper the last to be killed when memory runs out; the postmaster inherits that rightly,
 // and is told to take it from its sessions (manual, section 19.4.4), unless the user has told it something else.
 func serverEnv(oomScoreAdj string) []string {
-	env := without(os.Environ(), agentVariables, replicationVariables)
+	env := cleanEnv()
 	if strings.HasPrefix(oomScoreAdj, "-") {
 		for _, s := range []setting{{"PG_OOM_ADJUST_FILE", oomFile}, {"PG_OOM_ADJUST_VALUE", "0"}} {
 			if _, set := os.LookupEnv(s.name); !set {
@@ -55,7 +58,7 @@ func serverEnv(oomScoreAdj string) []string {
 // environment is the tool's. Its messages are in English, because the agent reads them. options go into PGOPTIONS, before
 // the tool's own.
 func (t tool) environment(options string) []string {
-	env := serverEnv("")
+	env := cleanEnv()
 	if t.name != "postgres" { // as a tool the server connects to nobody, and may run the restore command
 		env = without(env, clientVariables)
 	}
