@@ -109,10 +109,17 @@ func (m *mount) mount(dir string) error {
 	if err := errors.Join(image.Truncate(imageBytes), image.Close()); err != nil {
 		return err
 	}
+	var said []byte
 	for _, command := range [][]string{{"mkfs.ext4", "-q", image.Name()}, {"mount", "-o", "loop,nosuid,nodev,noinit_itable", image.Name(), dir}} {
-		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		// The supervisor reaps all children, so it may take the exit status. The result is checked below.
+		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+		if said = append(said, out...); err != nil && !errors.Is(err, unix.ECHILD) {
 			return fmt.Errorf("%s: %w: %s", command[0], err, out)
 		}
+	}
+	var inside, above unix.Stat_t
+	if err := errors.Join(unix.Stat(dir, &inside), unix.Stat(filepath.Dir(dir), &above)); err != nil || inside.Dev == above.Dev {
+		return errors.Join(err, fmt.Errorf("nothing was mounted: %s", said))
 	}
 	if m.root, err = os.Open(dir); err != nil {
 		return errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH))
