@@ -123,6 +123,7 @@ func (s *speedRun) run(ctx context.Context, number int) (err error) {
 			return err
 		}
 	}
+	s.profile.Attach(c)
 	s.arena = NewArena(c)
 	s.arena.slack = s.o.Sizes.Slack()
 	return s.arena.playAs(s.result.Program, func(a *Arena) error { return a.Run(ctx, s.trials) })
@@ -148,7 +149,7 @@ func (s *speedRun) unmount() (err error) {
 }
 
 func (s *speedRun) trials(ctx context.Context) error {
-	if err := s.profile.Start(ctx, s.arena.Cluster, production.Table{Name: workload.Table, Key: "seq"}); err != nil {
+	if err := s.profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"}); err != nil {
 		return err
 	}
 	runs := s.o.Runs

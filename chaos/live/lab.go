@@ -106,6 +106,9 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (*lab, error
 			return l, err
 		}
 	}
+	if l.profile != nil {
+		l.profile.Attach(l.cluster)
+	}
 	l.arena = chaos.NewArena(l.cluster)
 	l.stand()
 	if err := l.cluster.PowerOn(); err != nil {

@@ -40,7 +40,7 @@ func (l *lab) startProfile(ctx context.Context) error {
 	if l.profile == nil {
 		return nil
 	}
-	return l.profile.Start(ctx, l.cluster, production.Table{Name: workload.Table, Key: "seq"})
+	return l.profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"})
 }
 
 // room is how much larger small disks must be: the data and its WAL have to fit.

@@ -38,18 +38,18 @@ compress-type=lz4
 start-fast=y
 `
 
-// Both scripts run in a data directory. Their arguments are the profile's directory and the call of pgBackRest.
+// The scripts' arguments are the profile's directory and the call of pgBackRest.
 const (
 	pushScript = `#!/bin/sh
 file=$1
 read -r delay backlog <'%[1]s/lag'
 set -- pg_wal/archive_status/*.ready
 [ $# -gt "$backlog" ] || sleep "$delay"
-exec %[2]s --pg1-path="$(pwd -P)" archive-push "$file"
+exec %[2]s archive-push "$file"
 `
 	getScript = `#!/bin/sh
 [ ! -e '%[1]s/hidden' ] || exit 1
-exec %[2]s --pg1-path="$(pwd -P)" archive-get "$1" "$2"
+exec %[2]s archive-get "$1" "$2"
 `
 )
 

@@ -1,7 +1,7 @@
 // Package production makes a sandbox cluster behave like a database in production: large, busy and
 // archived. It also checks what only such a database can lose. See docs/dev/production-profile.md.
 //
-//	New ─▶ Configure ─▶ (the cluster is made and started) ─▶ Start
+//	New ─▶ Configure ─▶ (the cluster is made) ─▶ Attach ─▶ (it is powered on) ─▶ Start
 //	  then, for each row, gust, sequence or trial:
 //	  Prepare ─▶ Begin ─▶ (the steps; Excuse before each fault) ─▶ (the cluster heals) ─▶ Verify
 //

@@ -60,7 +60,6 @@ func New(ctx context.Context, s Sizes, dir, pgBin string) (p *Profile, err error
 
 // Configure adds the profile's settings to those of a cluster that is about to be made.
 func (p *Profile) Configure(o *sandbox.Options) {
-	o.Env = slices.Concat(o.Env, p.disk.Env())
 	o.SmallSegments = true
 	o.SharedBuffers = int(p.Sizes.Bytes()>>20)*5/4 + 32 // all of it can be dirty
 	o.Parameters = slices.Concat(o.Parameters, []string{
@@ -69,13 +68,22 @@ func (p *Profile) Configure(o *sandbox.Options) {
 	o.Postgres += "\nrecovery_conf:\n  restore_command: " + p.archive.getScript() + " %f %p\n"
 }
 
+// Attach puts the members on the slow disk and tells pgBackRest their data directories. It comes before they are powered on.
+func (p *Profile) Attach(c *sandbox.Cluster) {
+	p.cluster = c
+	for _, n := range c.Nodes() {
+		n.SetEnv(append(p.disk.Env(), "PGBACKREST_PG1_PATH="+n.DataDir())...)
+	}
+}
+
 // Needs reports that a key of the dynamic configuration must stay as the profile has set it.
 func Needs(key string) bool { return key == "postgresql.parameters.wal_level" }
 
 // Start loads the data into a cluster that is powered on, attaches the subscriber, takes the first
 // backup and starts the load. It waits for the caller's table to exist.
-func (p *Profile) Start(ctx context.Context, c *sandbox.Cluster, rows Table) error {
-	p.cluster, p.rows = c, rows
+func (p *Profile) Start(ctx context.Context, rows Table) error {
+	c := p.cluster
+	p.rows = rows
 	err := p.steps(ctx,
 		step{"wait for the members", func(ctx context.Context) error { _, err := c.StreamingNow(ctx); return err }},
 		step{"create the stanza", p.createStanza},

@@ -48,9 +48,10 @@ func newRig(t *testing.T) *rig {
 	r.c, err = sandbox.New(o)
 	r.must(err)
 	t.Cleanup(func() { r.must(r.c.Close()) })
+	r.p.Attach(r.c)
 	r.must(r.c.PowerOn())
 	r.sql(`CREATE TABLE IF NOT EXISTS acked (id bigserial PRIMARY KEY)`)
-	r.must(r.p.Start(r.ctx, r.c, Table{Name: "acked", Key: "id"}))
+	r.must(r.p.Start(r.ctx, Table{Name: "acked", Key: "id"}))
 	return r
 }
 

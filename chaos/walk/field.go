@@ -114,6 +114,9 @@ func newField(ctx context.Context, o Options, members int, dir string) (*field, 
 	if f.cluster, err = sandbox.New(set); err != nil {
 		return f, err
 	}
+	if f.profile != nil {
+		f.profile.Attach(f.cluster)
+	}
 	for _, n := range f.cluster.Nodes() {
 		f.members = append(f.members, &member{Node: n, since: time.Now(), wanted: true})
 		if o.Careful {
@@ -130,7 +133,7 @@ func newField(ctx context.Context, o Options, members int, dir string) (*field, 
 	if err := f.found(ctx); err != nil || f.profile == nil {
 		return f, err
 	}
-	return f, f.profile.Start(ctx, f.cluster, production.Table{Name: "walked", Key: "id"})
+	return f, f.profile.Start(ctx, production.Table{Name: "walked", Key: "id"})
 }
 
 // careful leaves out what lets a member be copied anew by itself.
