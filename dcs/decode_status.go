@@ -63,6 +63,7 @@ func decodeFinal(v value, optime events.LSN) *events.FinalPosition {
 		return nil
 	}
 	f := &events.FinalPosition{LSN: toLSN(lsn), End: optime, Timeline: events.Timeline(timeline)}
+	f.Planned, f.Open = v.has("planned"), v.has("open")
 	for _, item := range v.get("holders").items {
 		f.Holders = append(f.Holders, events.NodeName(item.str()))
 	}

@@ -253,7 +253,14 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 		for _, name := range f.Holders {
 			holders.items = append(holders.items, ofString(string(name)))
 		}
-		v.set(fieldFinal, *object().with("lsn", ofUint(uint64(f.LSN))).with("end", ofUint(uint64(f.End))).with("timeline", ofUint(uint64(f.Timeline))).with("holders", holders))
+		final := object().with("lsn", ofUint(uint64(f.LSN))).with("end", ofUint(uint64(f.End))).with("timeline", ofUint(uint64(f.Timeline))).with("holders", holders)
+		if f.Planned {
+			final.set("planned", ofBool(true))
+		}
+		if f.Open {
+			final.set("open", ofBool(true))
+		}
+		v.set(fieldFinal, *final)
 	}
 	return v.bytes()
 }

@@ -35,6 +35,8 @@ const (
 	KindKeeperFound          Kind = "KeeperFound"
 	KindUnexpectedPrimary    Kind = "UnexpectedPrimary"
 	KindCleanShutdown        Kind = "CleanShutdown"
+	KindStopAdvanced         Kind = "StopAdvanced"
+	KindStallChanged         Kind = "StallChanged"
 	KindWalReceiverEnded     Kind = "WalReceiverEnded"
 	KindSyncLost             Kind = "SyncLost"
 	KindPulseChanged         Kind = "PulseChanged"
@@ -81,6 +83,8 @@ func Kinds() []Kind {
 		KindKeeperFound,
 		KindUnexpectedPrimary,
 		KindCleanShutdown,
+		KindStopAdvanced,
+		KindStallChanged,
 		KindWalReceiverEnded,
 		KindSyncLost,
 		KindPulseChanged,
@@ -180,6 +184,12 @@ func (WalReceiverEnded) Kind() Kind { return KindWalReceiverEnded }
 func (SyncLost) Kind() Kind { return KindSyncLost }
 
 // Kind implements Event.
+func (StopAdvanced) Kind() Kind { return KindStopAdvanced }
+
+// Kind implements Event.
+func (StallChanged) Kind() Kind { return KindStallChanged }
+
+// Kind implements Event.
 func (PulseChanged) Kind() Kind { return KindPulseChanged }
 
 // Kind implements Event.
@@ -250,6 +260,8 @@ func (UnexpectedPrimary) sealed()    {}
 func (CleanShutdown) sealed()        {}
 func (WalReceiverEnded) sealed()     {}
 func (PulseChanged) sealed()         {}
+func (StopAdvanced) sealed()         {}
+func (StallChanged) sealed()         {}
 func (SyncLost) sealed()             {}
 func (PeerObserved) sealed()         {}
 func (FailsafeAsked) sealed()        {}
@@ -341,6 +353,18 @@ func Unmarshal(k Kind, b []byte) (Event, error) {
 		return decode[ConfigChanged](b)
 	case KindActionFinished:
 		return decode[ActionFinished](b)
+	default:
+		return unmarshalProgress(k, b)
+	}
+}
+
+// unmarshalProgress decodes what tells whether PostgreSQL gets on with its work.
+func unmarshalProgress(k Kind, b []byte) (Event, error) {
+	switch k {
+	case KindStopAdvanced:
+		return decode[StopAdvanced](b)
+	case KindStallChanged:
+		return decode[StallChanged](b)
 	default:
 		return unmarshalRequest(k, b)
 	}

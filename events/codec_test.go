@@ -16,7 +16,7 @@ func all() []Event {
 		AgentStarted{}, Tick{}, TimerFired{}, Reconsider{}, TimeJumped{}, JournalDegraded{}, ShutdownRequested{},
 		ClusterObserved{}, DCSUnavailable{}, DCSRestored{}, DCSReplaced{}, LeaseAcquired{}, LeaseRenewed{}, RenewalFailed{}, LeaseLost{},
 		PostgresObserved{}, PostgresUp{}, PostgresDown{}, PrimaryStartTimeout{}, FenceBegun{}, KeeperLost{}, KeeperFound{},
-		UnexpectedPrimary{}, CleanShutdown{}, WalReceiverEnded{}, SyncLost{}, PulseChanged{}, PeerObserved{}, FailsafeAsked{}, FailsafeAnswered{},
+		UnexpectedPrimary{}, CleanShutdown{}, StopAdvanced{}, StallChanged{}, WalReceiverEnded{}, SyncLost{}, PulseChanged{}, PeerObserved{}, FailsafeAsked{}, FailsafeAnswered{},
 		SwitchoverRequested{}, FailoverRequested{}, RestartRequested{}, RestartWithdrawn{}, RemovalRequested{}, LeaderRequestRefused{}, OutageMeasured{}, ReinitRequested{}, PauseChanged{}, ConfigChanged{},
 		ActionFinished{},
 	}

@@ -257,6 +257,9 @@ type Peer struct {
 	// Position is max(received, replayed), or a primary's; of a member that isn't
 	// reachable because its server is down, what its control file vouches for.
 	Position LSN `json:"position,omitempty"`
+	// Replayed is how far a standby has replayed; 0: it isn't known. ReplayBlocked: a query holds its replay up.
+	Replayed      LSN  `json:"replayed,omitempty"`
+	ReplayBlocked bool `json:"replay_blocked,omitempty"`
 	// AtLeast: its WAL may go on behind Position. The server has crashed, or has not replayed
 	// yet what it had when it was started.
 	AtLeast bool `json:"at_least,omitempty"`

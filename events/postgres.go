@@ -25,9 +25,11 @@ type PostgresState struct {
 	// Refused: it isn't Ready because it refuses the agent, for a wrong password for example. It
 	// lives, and may serve everybody else.
 	Refused bool `json:"refused,omitempty"`
-	// Hung: it isn't Ready because it gave no answer in time, is starting or stopping, or has no
-	// connection left for a superuser. Other failures may be the agent's own.
+	// Hung: it isn't Ready because it gave no answer in time, or is starting or stopping. Other failures may be
+	// the agent's own.
 	Hung bool `json:"hung,omitempty"`
+	// Advancing: it isn't Ready because it is starting or in crash recovery, and that makes progress.
+	Advancing bool `json:"advancing,omitempty"`
 	// InRecovery: a standby. Meaningful when Ready.
 	InRecovery bool `json:"in_recovery,omitempty"`
 	// Position: on a primary the flushed WAL position.
@@ -41,6 +43,8 @@ type PostgresState struct {
 	// that its WAL goes on behind Replayed.
 	Replaying  bool   `json:"replaying,omitempty"`
 	ReplayedAt string `json:"replayed_at,omitempty"`
+	// ReplayBlockedBy names the session that the standby's replay waits for; empty: none.
+	ReplayBlockedBy string `json:"replay_blocked_by,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
 	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
 	Outgrown string `json:"outgrown,omitempty"`
@@ -106,6 +110,8 @@ type DataDir struct {
 	CheckpointTimeline Timeline `json:"checkpoint_timeline,omitempty"`
 	MinRecoveryLSN     LSN      `json:"min_recovery_lsn,omitempty"`
 	MinRecoveryTL      Timeline `json:"min_recovery_tl,omitempty"`
+	// RedoLSN is where the last checkpoint began: pages changed since may still be dirty.
+	RedoLSN LSN `json:"redo_lsn,omitempty"`
 	// CanRewind: wal_log_hints or data checksums are on.
 	CanRewind bool `json:"can_rewind,omitempty"`
 	// GivenUp is what the last rewind or new copy took away, if the agent has seen one.

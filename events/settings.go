@@ -9,7 +9,7 @@ type Settings struct {
 	LoopWait            time.Duration `json:"loop_wait"`
 	RetryTimeout        time.Duration `json:"retry_timeout"`
 	PrimaryStartTimeout time.Duration `json:"primary_start_timeout"`
-	// PrimaryStopTimeout, if it isn't 0, bounds each step of a demotion's stop: fast, immediate.
+	// PrimaryStopTimeout, if it isn't 0, bounds each step of a primary's stop, even one that makes progress: fast, immediate.
 	PrimaryStopTimeout   time.Duration `json:"primary_stop_timeout,omitempty"`
 	MaximumLagOnFailover int64         `json:"maximum_lag_on_failover"` // bytes
 	CheckTimeline        bool          `json:"check_timeline,omitempty"`
@@ -45,9 +45,10 @@ type Settings struct {
 	// RemoveDataDir: rebuild from scratch when pg_rewind can't work
 	// (remove_data_directory_on_rewind_failure or …_on_diverged_timelines).
 	RemoveDataDir bool `json:"remove_data_dir,omitempty"`
-	// StopWait bounds how long a clean stop or a switchover waits for a candidate
-	// to have everything.
+	// StopWait is how long a step of a planned stop may go without progress.
 	StopWait time.Duration `json:"stop_wait"`
+	// StallTimeout is how long a server that runs may be unable to work; 0: it isn't checked.
+	StallTimeout time.Duration `json:"stall_timeout,omitempty"`
 	// Restores: a way to make a replica is configured that needs no member to copy from.
 	Restores bool `json:"restores,omitempty"`
 	// Standby is nil in a cluster that has a primary of its own.

@@ -35,4 +35,8 @@ type FinalPosition struct {
 	Timeline Timeline `json:"timeline"`
 	// Holders are the members that have everything.
 	Holders []NodeName `json:"holders,omitempty"`
+	// Planned: it was a switchover or a clean stop of the agent, which may lose nothing however long the wait (S34).
+	Planned bool `json:"planned,omitempty"`
+	// Open: the WAL may go on behind End, so only the Holders are known to have everything.
+	Open bool `json:"open,omitempty"`
 }

@@ -18,6 +18,10 @@ func absorbPostgres(e *effects) {
 		absorbDown(e, ev)
 	case events.CleanShutdown:
 		e.cleanShutdown(ev)
+	case events.StopAdvanced:
+		e.stopAdvanced(ev)
+	case events.StallChanged:
+		e.Stall = ev
 	case events.UnexpectedPrimary:
 		e.Postgres.Wrote, e.Postgres.Judged = true, 0 // it may be stopped before the next look
 		e.order(ObservePostgres{})
@@ -29,7 +33,7 @@ func absorbPostgres(e *effects) {
 
 // observe takes in a whole observation.
 func (s *State) observe(p events.PostgresState) {
-	was := s.pg()
+	was, seenAt := s.pg(), s.Postgres.At
 	s.Postgres.Known, s.Postgres.At, s.Postgres.State = true, s.Now, p
 	if p.Running {
 		s.Postgres.Down = nil // how a former server ended says nothing about the next end
@@ -39,6 +43,9 @@ func (s *State) observe(p events.PostgresState) {
 			down := *x
 			s.Postgres.Down = &down
 		}
+	}
+	if s.Prepare.Since != 0 && seenAt > s.Prepare.Since {
+		s.Prepare.Before = was.Position
 	}
 	s.noticeLingering()
 	switch { // what else goes wrong between the agent and it says neither
@@ -136,7 +143,7 @@ func (s *State) serverGone() {
 	p.Standbys = nil
 	s.Postgres.State, s.Postgres.StreamEnd = p, 0
 	s.Postgres.At, s.Postgres.After = s.Now, s.Now
-	s.Keeper.Fencing = false
+	s.Keeper.Fencing, s.Stall = false, events.StallChanged{}
 	s.disarmed()
 }
 
@@ -211,6 +218,8 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case Checkpoint{}.Kind():
 		e.Postgres.CheckpointAgain = e.Now.Add(e.Settings.LoopWait)
 		e.order(ObservePostgres{})
+	case PrepareStop{}.Kind():
+		e.outcomePrepare(ev)
 	case AskFailsafe{}.Kind():
 		e.outcomeAsk(ev)
 	case WriteSync{}.Kind():

@@ -194,6 +194,8 @@ func everyKind() []Action {
 		Judge{},
 		Rewind{},
 		Checkpoint{},
+		PrepareStop{},
+		UnblockReplay{},
 		SyncSlots{},
 		ExtendFence{},
 		Disarm{},

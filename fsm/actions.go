@@ -119,7 +119,7 @@ type HandOver struct {
 	Version events.Revision `json:"version,omitempty"` // the leader key's (S33); 0: any
 }
 
-// AskPosition asks a candidate what it has flushed, until it has At or Timeout is over. On another
+// AskPosition asks a candidate what it has flushed, until it has At or has got no further for Timeout. On another
 // timeline than Timeline, unless that is 0, it has another history, or is still changing over.
 type AskPosition struct {
 	Name     events.NodeName `json:"name"`
@@ -255,10 +255,16 @@ type StartPrimary struct {
 
 // Stop stops PostgreSQL; done means that the whole server is down (S1).
 type Stop struct {
-	Mode       string `json:"mode"` // fast, immediate, kill
-	Checkpoint bool   `json:"checkpoint,omitempty"`
-	// Patience before the next harsher mode.
+	Mode string `json:"mode"` // fast, immediate, kill
+	// Checkpoint marks a planned stop, which begins with one unless PrepareStop has Prepared it.
+	Checkpoint bool `json:"checkpoint,omitempty"`
+	Prepared   bool `json:"prepared,omitempty"`
+	// Restart: the same primary is started again at once, so neither standbys nor the archiver are waited for.
+	Restart bool `json:"restart,omitempty"`
+	// Patience is how long a mode may go without progress before the next harsher one. Limit, unless it is 0, ends
+	// a fast stop even if it makes progress.
 	Patience time.Duration `json:"patience"`
+	Limit    time.Duration `json:"limit,omitempty"`
 }
 
 // Promote leaves recovery, armed first (S3). In synchronous mode, what commits wait for

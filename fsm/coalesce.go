@@ -110,7 +110,7 @@ func varies(path []string) bool {
 		"postgres.at", "postgres.look", "postgres.streamed_at", "postgres.lasts", "postgres.stream_end", "postgres.replayed_at",
 		"postgres.state.position", "postgres.state.received", "postgres.state.replayed", "postgres.state.replayed_at",
 		"postgres.state.client_backends", "postgres.state.standbys.*.flushed", "postgres.state.standbys.*.replayed", "postgres.state.slots.*.restart_lsn",
-		"postgres.state.data.checkpoint_lsn", "postgres.state.data.min_recovery_lsn",
+		"postgres.state.data.checkpoint_lsn", "postgres.state.data.redo_lsn", "prepare.before", "prepare.least_lag", "prepare.gained", "postgres.state.data.min_recovery_lsn",
 		"publish.member.xlog_location", "publish.member.receive_lsn", "publish.member.replay_lsn",
 		"publish.position", "publish.status", "slots.*.at", "slots.*.lsn",
 		"store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed", "postgres.slots_again",

@@ -42,7 +42,7 @@ func Violations(before, after State, d Decision) []string {
 			if h, ok := o.Action.(HandOver); ok && (h.To == after.Self || after.Demote.Shut && after.doing(Stop{})) {
 				continue // to a lease of our own; or nothing but the server's last processes is left (S15)
 			}
-			if after.pg().Running && after.pg().Data.Content != "empty" && !after.paused() {
+			if after.pg().Running && !after.Demote.Killed && after.pg().Data.Content != "empty" && !after.paused() {
 				bad("%s is ordered while PostgreSQL runs", o.Action.Kind())
 			}
 		}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -18,7 +19,7 @@ func (s *State) Member() events.Member {
 		Name: s.Self, ConnURL: s.connURL(), ProxyURL: s.Settings.ProxyURL, APIURL: s.Settings.APIURL,
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
 		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(), Tags: s.routed(s.syncTags()),
-		Unfenced: s.Unfenced(), Barred: p.Watchdog, Orphan: s.Race.Orphan, ScheduledRestart: s.ScheduledRestart(),
+		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, ScheduledRestart: s.ScheduledRestart(),
 	}
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()

@@ -73,6 +73,7 @@ const (
 	PostgresLost       Trigger = "postgres_lost"
 	CrashFailover      Trigger = "crash_failover"
 	StartTimedOut      Trigger = "start_timed_out"
+	PrimaryStalled     Trigger = "primary_stalled"
 	DataLost           Trigger = "data_lost"
 	Revived            Trigger = "revived"
 	RoguePrimary       Trigger = "rogue_primary"

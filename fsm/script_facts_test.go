@@ -50,6 +50,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 	if a.has("sysid") {
 		p.Data.SystemID = events.SystemID(a["sysid"])
 	}
+	p.Data.RedoLSN = events.LSN(a.num("redo"))
 	tl, lsn := events.Timeline(max(a.num("tl"), 1)), events.LSN(a.num("lsn"))
 	p.CheckpointTimeline = tl
 	if a.has("unchecked") {
@@ -96,6 +97,12 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 	case "standby":
 		up()
 		p.InRecovery, p.Received, p.Replayed, p.Data.Standby = true, lsn, lsn, true
+		if a.has("replayed") {
+			p.Replayed = events.LSN(a.num("replayed"))
+		}
+		if a.has("blocked") {
+			p.ReplayBlockedBy = "pid 77"
+		}
 		if a.has("outgrown") {
 			p.ReplayPaused, p.Outgrown = true, "max_connections is 100, and must be 200"
 		}

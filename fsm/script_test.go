@@ -194,7 +194,14 @@ func (e *env) describe(action Action) string {
 		}
 		return fence(a.Fence)
 	case Stop:
-		return fmt.Sprintf("stop %s checkpoint=%v patience=%s", a.Mode, a.Checkpoint, a.Patience)
+		text := fmt.Sprintf("stop %s checkpoint=%v patience=%s", a.Mode, a.Checkpoint, a.Patience)
+		if a.Prepared {
+			text += " prepared"
+		}
+		if a.Limit != 0 {
+			text += " limit=" + a.Limit.String()
+		}
+		return text
 	default:
 		b, err := json.Marshal(e.unremarkable(a))
 		if err != nil {
@@ -291,6 +298,10 @@ func (e *env) simple(d *datadriven.TestData, a args) {
 		e.step(events.UnexpectedPrimary{Timeline: events.Timeline(a.num("tl"))})
 	case "clean-shutdown":
 		e.step(events.CleanShutdown{ID: e.last["stop"], End: events.LSN(a.num("end")), Checkpoint: events.LSN(a.num("idle"))})
+	case "stop-advanced":
+		e.step(events.StopAdvanced{ID: e.last["stop"], Killed: a.has("killed")})
+	case "stall":
+		e.step(events.StallChanged{Cause: events.StallCause(a["cause"]), Why: strings.ReplaceAll(a["why"], "-", " "), Failed: a.has("failed")})
 	case "walreceiver-ended":
 		e.step(events.WalReceiverEnded{})
 	case "sync-lost":
@@ -298,6 +309,7 @@ func (e *env) simple(d *datadriven.TestData, a args) {
 	case "peer":
 		e.step(events.PeerObserved{ID: e.last["probe-peers"], Peer: events.Peer{
 			Name: name("name"), Reachable: !a.has("silent"), Primary: a.has("primary"),
+			Replayed: events.LSN(a.num("replayed")), ReplayBlocked: a.has("blocked"),
 			Timeline: events.Timeline(max(1, a.num("tl"))), Position: events.LSN(a.num("lsn")),
 			AtLeast: a.has("at_least"), Yields: a["yields"], Answered: !a.has("silent") || a.has("lsn"),
 			Tags:   events.Tags{NoFailover: a.has("nofailover"), FailoverPriority: max(1, int(a.num("priority")))},

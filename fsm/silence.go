@@ -55,7 +55,7 @@ func (s *State) complete() bool {
 // hasFinal: a position says that only on the leader's history. A server that somebody promoted gets beyond it on WAL of its own.
 func (s *State) hasFinal() bool {
 	f, timeline := s.view().Status.Final, s.pg().Timeline
-	if f == nil || s.position() < f.LSN || timeline < f.Timeline {
+	if f == nil || s.position() < f.LSN || timeline < f.Timeline || f.Open {
 		return false
 	}
 	return quorum.Has(f.Holders, s.Self) || !s.Postgres.Wrote && timeline <= max(f.Timeline, s.view().History.Timeline())
@@ -141,12 +141,12 @@ func (s *State) final() *events.FinalPosition {
 	if d.End == 0 || s.Postgres.Led == 0 {
 		return nil
 	}
-	f := &events.FinalPosition{LSN: d.End, End: d.End, Timeline: s.Postgres.Led, Holders: []events.NodeName{s.Self}}
+	f := &events.FinalPosition{LSN: d.End, End: d.End, Timeline: s.Postgres.Led, Holders: []events.NodeName{s.Self}, Planned: d.Planned, Open: d.Open}
 	if d.Checkpoint != 0 {
 		f.LSN, f.Timeline = d.Checkpoint, s.timelineAt(d.Checkpoint)
 	}
 	for _, st := range d.Standbys {
-		if st.Flushed >= f.LSN && st.Name != s.Self {
+		if st.Flushed >= f.LSN && st.Name != s.Self && !d.Open {
 			f.Holders = append(f.Holders, st.Name)
 		}
 	}

@@ -58,7 +58,10 @@ type State struct {
 	Revive   ReviveWork    `json:"revive"`
 	Restart  RestartWork   `json:"restart"`
 	Relay    RelayWork     `json:"relay,omitzero"`
-	Detour   Detour        `json:"detour,omitzero"`
+	Prepare  PrepareWork   `json:"prepare,omitzero"`
+	// Stall is what keeps the running server from working.
+	Stall  events.StallChanged `json:"stall,omitzero"`
+	Detour Detour              `json:"detour,omitzero"`
 	// Schedule is a restart to come; nil: none.
 	Schedule *events.RestartSchedule `json:"schedule,omitempty"`
 	Unfit    Unfit                   `json:"unfit"`
@@ -238,6 +241,8 @@ type Postgres struct {
 	UpAt events.Instant `json:"up_at,omitempty"`
 	// Absent is when another leader's PostgreSQL was last seen not to run.
 	Absent events.Instant `json:"absent,omitempty"`
+	// Advanced is when a stop last reported progress.
+	Advanced events.Instant `json:"advanced,omitempty"`
 	// ReplayedAt is when the replay of WAL was last seen to go on.
 	ReplayedAt events.Instant `json:"replayed_at,omitempty"`
 }
@@ -309,6 +314,13 @@ type DemoteWork struct {
 	Keep bool `json:"keep,omitempty"`
 	// Relayed is what a standby leader was last seen to have. Its heir needs that much; the rest is the remote's to send.
 	Relayed events.LSN `json:"relayed,omitempty"`
+	// Planned: an operator stops a primary that works, so nothing may be lost (S34). Written is how far its WAL was
+	// known to go before. Open: that is all that End says, because the real end could not be found.
+	Planned bool       `json:"planned,omitempty"`
+	Written events.LSN `json:"written,omitempty"`
+	Open    bool       `json:"open,omitempty"`
+	// Killed: what is left of the server is killed, and hangs in the kernel (S1).
+	Killed bool `json:"killed,omitempty"`
 	// Shut: the server has written its last checkpoint; its last processes may live.
 	Shut  bool            `json:"shut,omitempty"`
 	To    events.NodeName `json:"to,omitempty"`    // the candidate asked for, or chosen
@@ -375,6 +387,8 @@ type RestartWork struct {
 	Stage   RestartStage `json:"stage,omitempty"`
 	ID      string       `json:"id,omitempty"`
 	Primary bool         `json:"primary,omitempty"`
+	// Started is when PostgreSQL was started again; 0: not yet.
+	Started events.Instant `json:"started,omitempty"`
 	// Timeout of the start; 0: primary_start_timeout.
 	Timeout time.Duration `json:"timeout,omitempty"`
 }

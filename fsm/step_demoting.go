@@ -18,6 +18,9 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	if w.HandOff && e.standbyLeader() {
 		w.Relayed = e.position()
 	}
+	if w.Planned {
+		w.Written = max(e.position(), e.view().Status.Optime)
+	}
 	if w.Mode == "kill" {
 		e.Yields = w.Why
 	}
@@ -32,37 +35,7 @@ func (e *effects) beginDemotion(w DemoteWork) {
 		e.afterStop(0, 0)
 		return
 	}
-	e.operate(Stop{Mode: w.Mode, Checkpoint: w.HandOff, Patience: e.stopPatience(w.HandOff)})
-}
-
-// stopPatience bounds each step of a primary's stop. A clean one is worth waiting for, but
-// not for ever: a standby that hangs, or an archiver, would keep everybody without a primary.
-func (s *State) stopPatience(clean bool) time.Duration {
-	switch {
-	case s.Settings.PrimaryStopTimeout > 0:
-		return s.Settings.PrimaryStopTimeout
-	case clean:
-		return max(s.Settings.StopWait, time.Second)
-	default:
-		return 5 * time.Second
-	}
-}
-
-// Unkillable reports that what is left of a server that is being stopped was killed and doesn't end. It
-// hangs in the kernel, on a dead disk perhaps, and acknowledges nothing any more.
-func (s *State) Unkillable() bool {
-	waits := s.Demote.Stage == demoteStop || s.Demote.Stage == demoteRelease
-	if s.Phase != Demoting && s.Phase != Stopping || !waits || !s.doing(Stop{}) {
-		return false
-	}
-	long := s.stopPatience(s.Demote.HandOff)
-	if s.Demote.Mode != "kill" {
-		long *= 3 // it comes after a fast and an immediate stop
-	}
-	if s.Demote.HandOff {
-		long += s.Settings.StopWait // for the checkpoint before
-	}
-	return s.Now.Sub(s.Op.Since) > long
+	e.operate(e.stop(w.Mode, w.HandOff))
 }
 
 // beginStop is the same for an agent that ends.
@@ -78,36 +51,10 @@ func (e *effects) beginStop(code int, text string) {
 		return
 	}
 	w := DemoteWork{Why: "the agent is ending", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code, ExitText: text}
+	w.Planned = w.HandOff && e.primaryUp() && e.Shutdown != "" && e.Shutdown != events.ByChangeover
 	e.beginDemotion(w)
 	if claim != 0 && !e.view().Initialize.SystemID.Valid() && empty(e.State) {
 		e.order(ClearInitialize{Version: claim})
-	}
-}
-
-// afterStop: the server is down for good; what becomes of the key? end is the end
-// of the shutdown checkpoint, zero if the stop wasn't clean.
-func (e *effects) afterStop(end, checkpoint events.LSN) {
-	d := &e.Demote
-	end = max(end, d.Relayed)
-	d.StageAt, d.End, d.Checkpoint = e.Now, end, checkpoint
-	switch {
-	case !e.holds(), d.Keep && e.Phase == Demoting:
-		d.Stage = demoteDone
-	case end != 0 && d.HandOff:
-		d.Stage, d.Until = demoteAsk, e.Now.Add(e.Settings.StopWait)
-	case end != 0 && d.Offer:
-		d.Stage, d.Until = demoteAsk, e.Now.Add(min(e.Settings.StopWait, offerWait))
-	default:
-		d.Stage = demoteRelease
-	}
-}
-
-// cleanShutdown: nothing is written any more, so the search for a successor begins,
-// although the last processes (an archiver, say) may take their time.
-func (e *effects) cleanShutdown(ev events.CleanShutdown) {
-	if e.Demote.Stage == demoteStop && e.doing(Stop{}) && e.Op.ID == ev.ID && (e.Phase == Demoting || e.Phase == Stopping) {
-		e.Demote.Shut = true
-		e.afterStop(ev.End, ev.Checkpoint)
 	}
 }
 
@@ -235,18 +182,7 @@ func giveUpRules() []rule {
 				}
 				return true, "stopping PostgreSQL: " + s.Demote.Why
 			},
-			do: func(e *effects) {
-				switch {
-				case e.busy():
-				case !e.pg().Running:
-					e.afterStop(0, 0)
-				case e.Now < e.Demote.RetryAt:
-				case e.Demote.Kills < 2:
-					e.operate(Stop{Mode: e.Demote.Mode, Patience: e.stopPatience(false)})
-				default:
-					e.operate(Stop{Mode: "kill"})
-				}
-			},
+			do:     func(e *effects) { e.keepStopping() },
 			status: func(s *State) string { return "Demoting self (" + s.Demote.Mode + ")" },
 		},
 		{
@@ -263,7 +199,7 @@ func giveUpRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Demote.Stage, e.Demote.StageAt, e.Demote.Mode = demoteStop, e.Now, "fast"
-				e.operate(Stop{Mode: "fast", Patience: e.stopPatience(false)})
+				e.operate(e.stop("fast", false))
 			},
 			status: func(s *State) string { return "Demoting self (" + s.Demote.Mode + ")" },
 		},
@@ -359,7 +295,8 @@ func giveUpRules() []rule {
 		},
 		{
 			id: "last-processes", when: func(s *State) (bool, string) {
-				return told(s.doing(Stop{}), "the last processes of PostgreSQL are ending", "no stop is under way")
+				free := s.Demote.Killed && s.Demote.Stage == demoteRelease
+				return told(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
 			},
 		},
 		unclaimRule(),
@@ -447,6 +384,10 @@ func (s *State) expectedLoss() string {
 			nearest, at = m.Name, has
 		}
 	}
+	fate := "may be lost"
+	if s.Demote.Planned {
+		fate = "are on this member alone, and the others wait for it"
+	}
 	text := fmt.Sprintf("no candidate has taken everything up to %s", s.Demote.End)
 	switch {
 	case len(s.Demote.Failed) == 0 && len(s.heirs()) == 0 && at == 0:
@@ -456,7 +397,7 @@ func (s *State) expectedLoss() string {
 	case at >= s.Demote.End:
 		return fmt.Sprintf("%s in time; %s has it by now", text, nearest)
 	default:
-		return fmt.Sprintf("%s; the nearest known is %s at %s: %d bytes of WAL may be lost", text, nearest, at, s.Demote.End-at)
+		return fmt.Sprintf("%s; the nearest known is %s at %s: %d bytes of WAL %s", text, nearest, at, s.Demote.End-at, fate)
 	}
 }
 

@@ -10,7 +10,7 @@ func needed(*State) bool { return true }
 
 // promotingRules wait until PostgreSQL has left recovery.
 func promotingRules() []rule {
-	rules := append([]rule{shutdownRule()}, mustHold(needed)...)
+	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
 	return append(rules,
 		rule{
 			id: "promoted", trigger: Promoted,
@@ -83,7 +83,7 @@ func stuckRule() rule {
 
 // leadingRules: the primary under its lease.
 func leadingRules() []rule {
-	rules := append([]rule{stayRule(), shutdownRule(), foreignRule()}, pausedLeadingRules()...)
+	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)
 	rules = append(rules,
 		dataLostRule(), crashFailoverRule(),
@@ -114,16 +114,16 @@ func leadingRules() []rule {
 			status: func(*State) string { return "promoted self to leader because I had the session lock" },
 		},
 		keyMissingRule(),
-		switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), dropScheduleRule(),
-		rule{
+		whenPrepared(switchoverRule()), checkRequestRule(), refuseSwitchoverRule(), dropScheduleRule(),
+		whenPrepared(rule{
 			id: "restart", trigger: RestartAccepted,
 			when:   func(s *State) (bool, string) { return s.restartAsked() },
 			do:     func(e *effects) { e.beginRestart() },
 			status: func(*State) string { return "restart initiated" },
-		},
+		}),
 	)
 	rules = append(append(rules, syncRules()...), failsafeRule())
-	return append(rules, lingeringRule(), hungRule(),
+	return append(rules, lingeringRule(), hungRule(), preparingRule(), stallingRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
 			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),

@@ -115,7 +115,7 @@ func racingRules() []rule {
 			},
 			do: func(e *effects) {
 				_, e.Race.Verdict = e.betterThanMe()
-				e.Race.Waits = e.waitsForSilence()
+				e.Race.Waits = e.waitsForSilence() || e.awaitsPlannedEnd()
 				e.Race.Orphan = e.alivePrimary()
 				e.Race.Stage, e.Race.RetryAt = raceWait, e.Now.Add(min(max(raceRetry, e.freeFor()/20), time.Second))
 				if lacks, _ := e.lacksVotes(); lacks && e.phaseAge() < raceRetry {
@@ -238,6 +238,9 @@ func (s *State) betterThanMe() (bool, string) {
 	if lacks, why := s.lacksVotes(); lacks {
 		return true, why
 	}
+	if lacks, why := s.lacksPlannedEnd(); lacks {
+		return true, why
+	}
 	f, mine := s.wish(), s.position()
 	// A failover may cost what the candidate doesn't have: the operator said so. A
 	// switchover promises that nothing is lost, so positions count above its wish.
@@ -340,8 +343,8 @@ func (s *State) behind(p events.Peer) bool {
 	return p.Position > s.position() && p.Timeline >= s.pg().Timeline
 }
 
-// outranked tells whether a peer with the same position goes first: by
-// failover_priority, then by name.
+// outranked tells whether a peer with the same position goes first: whoever has much less to replay, then by
+// failover_priority, then whose replay no query blocks, then by name.
 func (s *State) outranked() (bool, string) {
 	for _, p := range s.Race.Peers {
 		if !p.Reachable || p.Primary || !p.MayLead() || s.excluded(p.Name) || p.Position != s.position() || p.Timeline != s.pg().Timeline {
@@ -352,7 +355,9 @@ func (s *State) outranked() (bool, string) {
 		}
 		order := cmp.Or(
 			cmp.Compare(s.Unfit.Count, 0), // whoever failed lets the others go first
+			servesSooner(p.Replayed, s.pg().Replayed),
 			cmp.Compare(p.Tags.FailoverPriority, s.Settings.Tags.FailoverPriority),
+			compareFlags(s.pg().ReplayBlockedBy != "", p.ReplayBlocked),
 			cmp.Compare(s.Self, p.Name),
 		)
 		if order > 0 && s.wish().Candidate != s.Self {
@@ -382,60 +387,4 @@ func raceStatus(s *State) string {
 		return "following a different leader because i am not the healthiest node"
 	}
 	return "comparing with the other members"
-}
-
-// candidates are the members that could take over, best first, by what they have
-// published and, if connected, by what they have flushed. In synchronous mode they are
-// those that have all that was acknowledged.
-func (s *State) candidates(standbys []events.StandbyState) []events.NodeName {
-	return slices.DeleteFunc(s.able(standbys), s.outsider)
-}
-
-// astray: the member tells an older timeline than ours, and doesn't stream from us: however far
-// its WAL goes, it may be another history. If it streams, it told that before it followed us. One that is
-// where our history left its timeline, or before, has nothing else.
-func (s *State) astray(m events.Member, standbys []events.StandbyState) bool {
-	before := slices.ContainsFunc(s.view().History.Lines, func(l events.HistoryLine) bool {
-		return l.Timeline == m.Timeline && m.XLogLocation != 0 && m.XLogLocation <= l.LSN
-	})
-	return m.Timeline != 0 && m.Timeline < s.Postgres.Led && !before && !slices.ContainsFunc(standbys, func(st events.StandbyState) bool {
-		return st.Name == m.Name && st.State == "streaming"
-	})
-}
-
-// able are the candidates whatever synchronous mode says, which an operator's failover
-// may choose from.
-func (s *State) able(standbys []events.StandbyState) []events.NodeName {
-	type ranked struct {
-		name     events.NodeName
-		unfit    bool
-		at       events.LSN
-		priority int
-	}
-	var list []ranked
-	for _, m := range s.view().Members {
-		if at, why := s.standing(m, standbys); m.Name != s.Self && why == "" {
-			list = append(list, ranked{m.Name, m.Unfit != "", at, m.Tags.FailoverPriority})
-		}
-	}
-	slices.SortFunc(list, func(a, b ranked) int {
-		if a.unfit != b.unfit {
-			return map[bool]int{true: 1, false: -1}[a.unfit]
-		}
-		return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.priority, a.priority), cmp.Compare(a.name, b.name))
-	})
-	out := make([]events.NodeName, len(list))
-	for i, r := range list {
-		out[i] = r.name
-	}
-	return out
-}
-
-// relieved: while nobody is a primary another member could become it. Candidates are told by what they publish
-// and by the sync key; but who led before waits with its PostgreSQL down, and the key was claimed for this promotion.
-func (s *State) relieved() bool {
-	return len(s.candidates(nil)) > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
-		waits := m.State == "stopped" && !s.outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)
-		return waits && m.Name != s.Self && !m.Tags.NoFailover && m.Barred == ""
-	})
 }

@@ -41,16 +41,17 @@ func (e *effects) beginRestart() {
 		}
 	}
 	e.Restart = w
-	patience := time.Minute
-	if w.Primary { // nobody can write until a standby that hangs has taken the end of the WAL
-		patience = e.stopPatience(true)
+	stop := Stop{Mode: "fast", Checkpoint: true, Patience: time.Minute}
+	if w.Primary {
+		stop = e.stop("fast", true)
+		stop.Restart = true
 	}
-	e.operate(Stop{Mode: "fast", Checkpoint: true, Patience: patience})
+	e.operate(stop)
 }
 
 // restartingRules: stop, start in the same role.
 func restartingRules() []rule {
-	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(func(s *State) bool { return s.Restart.Primary })...)
+	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(func(s *State) bool { return s.Restart.Primary })...)
 	up := func(s *State) bool {
 		return (s.Restart.Stage == restartStarted || s.Restart.Stage == restartStopFailed) && !s.unseen()
 	}
@@ -77,7 +78,7 @@ func restartingRules() []rule {
 				return told(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again", "PostgreSQL is not to be started now")
 			},
 			do: func(e *effects) {
-				e.Restart.Stage = restartStarted
+				e.Restart.Stage, e.Restart.Started = restartStarted, e.Now
 				if e.Restart.Primary {
 					e.startPrimary()
 				} else if e.standbyLeader() {
@@ -93,9 +94,8 @@ func restartingRules() []rule {
 		rule{
 			id: "timed-out", trigger: StartTimedOut,
 			when: func(s *State) (bool, string) {
-				limit := s.restartLimit()
 				switch {
-				case !s.Restart.Primary || limit <= 0 || s.phaseAge() < limit:
+				case !s.Restart.Primary || s.restartLimit() <= 0 || s.Now < s.restartDeadline():
 					return false, "there is time left"
 				case s.refusing():
 					_, why := s.unserving()
@@ -138,6 +138,15 @@ func (s *State) restartLimit() time.Duration {
 		return s.Restart.Timeout
 	}
 	return s.Settings.PrimaryStartTimeout
+}
+
+// restartDeadline is when a primary's restart is given up. The limit is for the start: a stop has as long as it makes progress.
+func (s *State) restartDeadline() events.Instant {
+	deadline := max(s.Since, s.Restart.Started).Add(s.restartLimit())
+	if s.doing(Stop{}) {
+		return max(deadline, s.stopOverdue("fast", true))
+	}
+	return deadline
 }
 
 // restarted ends the work. A stop that failed has changed nothing.

@@ -27,7 +27,7 @@ const reviveTries = 3
 
 // revivingRules: the primary is down, the lease is kept while it is restarted.
 func revivingRules() []rule {
-	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(needed)...)
+	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(needed)...)
 	return append(rules,
 		givingUpRule(), letGoRule(),
 		rule{

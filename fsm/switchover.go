@@ -32,7 +32,7 @@ func switchoverRule() rule {
 		do: func(e *effects) {
 			_, text, to := e.judgeSwitchover()
 			f := e.view().Failover
-			e.beginDemotion(DemoteWork{Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == ""})
+			e.beginDemotion(DemoteWork{Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == "", Planned: e.primaryUp()})
 		},
 		status: func(s *State) string { return s.requestWord() + ": demoting myself" },
 	}
@@ -153,8 +153,8 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 		if m.Name == s.Self || f.Candidate != "" && m.Name != f.Candidate {
 			continue
 		}
-		// A busy primary that has just been started gets ahead of standbys that are on their way back to it.
-		if at, _ := s.standing(m, s.pg().Standbys); s.primaryUp() && s.Now < s.Postgres.UpAt.Add(streamWait) && s.tooFarBehind(m.Name, at) {
+		// A busy primary gets ahead of standbys that are on their way back to it, and for moments during a long checkpoint.
+		if at, _ := s.standing(m, s.pg().Standbys); s.primaryUp() && s.Now < s.steadySince().Add(streamWait) && s.tooFarBehind(m.Name, at) {
 			return false, fmt.Sprintf("%s: waiting for %s to catch up", word, m.Name), m.Name
 		}
 		text += "; " + string(m.Name) + " " + s.flaw(m)
@@ -181,9 +181,17 @@ func (s *State) fed(n events.NodeName) bool {
 	return false
 }
 
+// steadySince is when the primary was started, or ended the checkpoint before its stop.
+func (s *State) steadySince() events.Instant {
+	if s.InFlight(PrepareStop{}) {
+		return s.Now
+	}
+	return max(s.Postgres.UpAt, s.Prepare.Done)
+}
+
 // wishedAt is since when the request key's wish could have been granted.
 func (s *State) wishedAt() events.Instant {
-	at := max(s.Store.AskedAt, s.Postgres.UpAt)
+	at := max(s.Store.AskedAt, s.steadySince())
 	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil {
 		return max(at, s.instantOf(t.UnixNano()))
 	}

@@ -91,6 +91,8 @@ func Table() []Edge {
 			"primary_start_timeout is 0 and a replica can take over: fail over instead of restarting."},
 		{StartTimedOut, []Phase{Joining, Leading, Reviving, Restarting}, Demoting,
 			"The primary did not come up, or answered nothing, for primary_start_timeout, and a replica can take over."},
+		{PrimaryStalled, []Phase{Promoting, Leading, Reviving, Restarting}, Demoting,
+			"A volume of the primary hangs, or it takes no new session, for regent.stall_timeout, and a replica can take over."},
 		{StartFailed, []Phase{Reviving}, Demoting,
 			"The primary has ended by itself at each start (a full disk, say), which trying doesn't mend, and a replica can take over."},
 		{DataLost, []Phase{Leading, Reviving}, Demoting,

@@ -31,6 +31,7 @@ func upkeep(e *effects) {
 	e.keepSyncLeave()
 	e.keepTakeover()
 	e.keepCalls()
+	e.keepPreparing()
 	if e.Phase == Stopping && e.Demote.Stage == demoteDone {
 		return
 	}
@@ -224,10 +225,11 @@ func (e *effects) keepCluster() {
 func (e *effects) keepLooking() {
 	p := e.pg()
 	leader, _ := e.view().Member(e.leader().Name)
+	handsOver := e.Prepare.Since != 0 || e.namedSuccessor()
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsHeir())
+			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsHeir() || handsOver)
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0
@@ -236,7 +238,7 @@ func (e *effects) keepLooking() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.syncSeeks() || e.backsOff() || e.awaitsHeir() {
+		if e.syncSeeks() || e.backsOff() || e.awaitsHeir() || handsOver {
 			most = syncLook
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))
@@ -320,7 +322,7 @@ func (s *State) deadlines() []SetTimer {
 		d = append(d, SetTimer{TimerStartTimeout, s.Revive.Deadline})
 	}
 	if s.Phase == Restarting && s.Restart.Primary {
-		d = append(d, SetTimer{TimerStartTimeout, s.Since.Add(s.restartLimit())})
+		d = append(d, SetTimer{TimerStartTimeout, s.restartDeadline()})
 	}
 	if s.Phase == Following && s.otherLeads() {
 		d = append(d, SetTimer{"streaming", s.patienceEnd()})

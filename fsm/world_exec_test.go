@@ -49,6 +49,12 @@ func (n *node) operate() {
 	took := map[string]time.Duration{
 		"bootstrap": 300 * time.Millisecond, "clone": 400 * time.Millisecond, "rewind": 200 * time.Millisecond,
 	}[o.Action.Kind()]
+	if took > 0 {
+		took += n.w.long()
+	}
+	if n.stopSlowly(o, func() { n.busy = false; n.operate() }) {
+		return
+	}
 	end := func() {
 		n.busy = false
 		class, r := n.perform(o)
@@ -219,6 +225,8 @@ func (n *node) execute(o Ordered) {
 			n.disarm(o, a)
 		case AskFailsafe:
 			n.askFailsafe(o, a)
+		case PrepareStop:
+			n.prepareStop(o)
 		case Checkpoint, SyncSlots, Configure:
 			n.finished(o, events.Done, events.Result{})
 		default:

@@ -43,6 +43,7 @@ type server struct {
 	// vouched is up to where the control file says that the WAL goes: all of it after a clean stop of
 	// a primary. A server that is started replays what lies behind it first, until caughtUp.
 	vouched  events.LSN
+	redo     events.LSN // where the last checkpoint began, in a large world
 	caughtUp events.Instant
 	received bool // since it was started
 	// connections is max_connections as it is in force, asked what the WAL says that the primary had.
@@ -69,7 +70,7 @@ func (p *server) outgrown() bool { return p.recovery && p.connections < p.asked 
 func (p *server) close() events.LSN {
 	p.lsn++
 	for _, other := range p.node.w.nodes {
-		if q := other.pg; q.streaming && q.upstream != nil && q.upstream.Name == p.node.name {
+		if q := other.pg; q.streaming && q.upstream != nil && q.upstream.Name == p.node.name && (!p.node.w.large || p.node.w.now >= q.slow) {
 			q.branch, q.lsn = p.branch, p.lsn
 		}
 	}
@@ -197,7 +198,7 @@ func (p *server) start(standby bool) {
 	if p.ready {
 		return
 	}
-	up := w.between(20*time.Millisecond, 400*time.Millisecond)
+	up := w.between(20*time.Millisecond, 400*time.Millisecond) + w.long()
 	p.caughtUp = w.now.Add(up + w.between(0, 400*time.Millisecond))
 	pid := p.pid
 	w.after(up, func() { p.ready = p.ready || p.running && p.pid == pid })
@@ -238,7 +239,7 @@ func (p *server) observe() events.PostgresState {
 	if !p.running && !p.signal && p.vouched == p.lsn {
 		st.Data.ControlState = "shut down"
 	}
-	st.CheckpointTimeline = p.branch.number
+	st.CheckpointTimeline, st.Data.RedoLSN = p.branch.number, p.redo
 	st.Running, st.PID, st.Ready = p.running, p.pid, p.ready
 	if !p.running {
 		return st

@@ -35,9 +35,11 @@ type world struct {
 	restarts    int
 	nodes       []*node
 	pids        int
-	calm        bool // faults are over
-	busy        bool // looks and answers take longer than anybody's patience
-	holdsUp     bool // delayed requests arrive when the test says
+	calm        bool      // faults are over
+	busy        bool      // looks and answers take longer than anybody's patience
+	large       bool      // operations take minutes
+	lastWrites  []written // of each large primary that was shut down
+	holdsUp     bool      // delayed requests arrive when the test says
 	log         []string
 	wrote       events.Instant // when a row was last accepted
 	cut         map[[2]int]bool

@@ -28,6 +28,7 @@ type ControlData struct {
 	SystemID       events.SystemID
 	State          string
 	CheckpointLSN  events.LSN // the START of the last checkpoint's record
+	RedoLSN        events.LSN // where the last checkpoint began
 	CheckpointTL   events.Timeline
 	MinRecoveryLSN events.LSN
 	MinRecoveryTL  events.Timeline
@@ -83,6 +84,7 @@ func parseControlData(out string) (ControlData, error) {
 		SystemID:           events.SystemID(p.text("Database system identifier")),
 		State:              p.text("Database cluster state"),
 		CheckpointLSN:      p.lsn("Latest checkpoint location"),
+		RedoLSN:            p.lsn("Latest checkpoint's REDO location"),
 		CheckpointTL:       events.Timeline(p.number("Latest checkpoint's TimeLineID")),
 		MinRecoveryLSN:     p.lsn("Minimum recovery ending location"),
 		MinRecoveryTL:      events.Timeline(p.number("Min recovery ending loc's timeline")),

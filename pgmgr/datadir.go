@@ -53,7 +53,7 @@ func (m *Manager) observeData(ctx context.Context) events.DataDir {
 		d.Content = events.DataBroken
 	}
 	d.SystemID, d.ControlState = c.SystemID, c.State
-	d.CheckpointLSN, d.CheckpointTimeline = c.CheckpointLSN, c.CheckpointTL
+	d.CheckpointLSN, d.CheckpointTimeline, d.RedoLSN = c.CheckpointLSN, c.CheckpointTL, c.RedoLSN
 	d.MinRecoveryLSN, d.MinRecoveryTL = c.MinRecoveryLSN, c.MinRecoveryTL
 	d.CanRewind = c.CanRewind()
 	d.Standby, d.Restored = m.isStandbyDir(), exists(cfg.dataPath(backupLabel))

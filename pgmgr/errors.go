@@ -110,11 +110,11 @@ func refusesUs(err error) bool {
 	return slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed}, sqlCode(err))
 }
 
-// hangs: the server gives no answer, or one that says that nobody gets in. Backends that hang keep their
-// connections, so that those for superusers run out as well.
+// hangs: the server gives no answer, or says that it is starting or shutting down. A full server doesn't hang: its
+// clients would fill another one too.
 func hangs(err error) bool {
 	if code := sqlCode(err); code != "" {
-		return code == codeCannotConnectNow || code == codeTooManyConnections
+		return code == codeCannotConnectNow
 	}
 	return errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err)
 }

@@ -96,13 +96,17 @@ func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error 
 	target := hostPort(want)
 	for {
 		r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'),
-			COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), '')`)
+			COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), ''),
+			(SELECT pid FROM pg_catalog.pg_stat_get_wal_receiver())`)
 		if err != nil {
 			return fmt.Errorf("ask for the walreceiver: %w", err)
 		}
 		streams := r[1]
 		if r[0] == want && (streams == "" || target != "" && hostPort(streams) == target) {
 			return nil
+		}
+		if receiver := atoi(r[2]); want == "" && r[0] == "" && receiver > 0 {
+			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process that a query blocks doesn't end it; gone: as wanted
 		}
 		if err := pause(ctx, reloadPoll); err != nil {
 			return classed(ErrUnknown, "await the reload", fmt.Errorf("primary_conninfo in force goes to %q, the walreceiver to %q: %w",

@@ -67,6 +67,7 @@ type Manager struct {
 	// monitor is owned by Observe and has its own lock.
 	monitor     monitor
 	standstills standstills
+	recovery    recoveryWatch
 	control     controlCache
 	version     versionCache
 	gauge       gauge

@@ -63,6 +63,9 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		st.Why, st.Hung = "the postmaster "+still.Why, true
 		return
 	}
+	if m.observeRecovery(st) {
+		return
+	}
 	cfg := m.config()
 	if err := m.monitor.renew(ctx, cfg); err != nil {
 		m.log.Error("PostgreSQL doesn't let the agent in by the login that is configured now; it goes on with the connection that it has", "err", err)
@@ -108,6 +111,9 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = deref(r.ReplayPaused), deref(r.ReplayedAt)
 	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
+	if mayConflict(deref(r.StartupWaits)) {
+		st.ReplayBlockedBy = m.monitor.replayBlocker(ctx)
+	}
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
 		pending = pending.and(low)
 		st.Outgrown, st.PendingRestart, st.PendingReason = low.words(), true, pending.document()

@@ -65,7 +65,7 @@ func (m *Manager) Progress() *Progress {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.what == "" {
-		return nil
+		return m.recoveryProgress()
 	}
 	return new(Measured(g.what, g.done, g.total, time.Since(g.began)))
 }
@@ -84,6 +84,15 @@ func (g *gauge) set(done, total int64) {
 		g.began = time.Now() // the wait for a checkpoint says nothing of the rate
 	}
 	g.done, g.total = done, total
+}
+
+// show tells of work without a known total, once it has got somewhere.
+func (g *gauge) show(what string, done int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if done > 0 {
+		g.what, g.done = what, done
+	}
 }
 
 // reports takes the lines of --progress out of what pg_basebackup and pg_rewind print.

@@ -76,7 +76,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 		connected := false
 		err = m.withLocal(ctx, "promote", func(conn *pgconn.PgConn) (err error) {
 			connected = true
-			tl, err = awaitPromotion(ctx, conn)
+			tl, err = m.awaitPromotion(ctx, conn)
 			return err
 		})
 		if err == nil || connected || pause(ctx, connectPause) != nil {
@@ -149,9 +149,10 @@ func wake(startup int) {
 	}
 }
 
-// awaitPromotion returns the timeline as soon as the server has left recovery.
-func awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (events.Timeline, error) {
-	startup, patience, woken := 0, firstWake, time.Now()
+// awaitPromotion returns the timeline as soon as the server has left recovery. Queries that block the replay of the
+// remaining WAL are terminated.
+func (m *Manager) awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (events.Timeline, error) {
+	startup, patience, woken, unblocked := 0, firstWake, time.Now(), time.Now()
 	for {
 		r, err := row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
 			THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 1, 8) END`)
@@ -169,6 +170,10 @@ func awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (events.Timeline, 
 			}
 			wake(startup)
 			patience, woken = min(2*patience, lastWake), time.Now()
+		}
+		if time.Since(unblocked) >= unblockEvery {
+			m.clearReplay(ctx, conn, startup)
+			unblocked = time.Now()
 		}
 		if err := pause(ctx, promotePoll); err != nil {
 			return 0, err

@@ -79,7 +79,7 @@ func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
 		b.must("promote", b.k.Promote(b.ctx(), *longGrant()))
 		began := time.Now()
 		b.signal(syscall.SIGCONT)
-		_, err = awaitPromotion(b.ctx(), conn)
+		_, err = b.awaitPromotion(b.ctx(), conn)
 		hangUp(conn)
 		b.must("await the promotion", err)
 		took := time.Since(began)

@@ -1,8 +1,6 @@
 package pgmgr
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -20,19 +18,15 @@ type Standstill struct {
 // StandstillOf asks the kernel, not the server: a trial connection would cost a process and a line in the log, and would fail where the
 // server is only full or busy. One that waits for a processor or for clients has none, nor has one of which the kernel tells nothing.
 func StandstillOf(pid int) Standstill {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	waitsIn, _ := os.ReadFile(fmt.Sprintf("/proc/%d/wchan", pid))
-	field := func(name string) string {
-		_, rest, _ := strings.Cut(string(status), "\n"+name+":\t")
-		return rest[:max(strings.IndexAny(rest, " \n"), 0)]
-	}
-	s := Standstill{PID: pid, Naps: atoi(field("voluntary_ctxt_switches"))}
-	switch state := field("State"); {
-	case state == "T", state == "t", strings.Contains(string(waitsIn), "freezer"):
+	p := process{pid: pid}
+	status, waitsIn := p.read("status"), p.read("wchan")
+	s := Standstill{PID: pid, Naps: atoi(field(status, "voluntary_ctxt_switches"))}
+	switch state := field(status, "State"); {
+	case state == "T", state == "t", strings.Contains(waitsIn, "freezer"):
 		s.Why = "is stopped by a signal, a debugger or a freezer"
 	case state == "D":
 		s.Why = "waits for a disk or for memory"
-	case strings.Contains(string(waitsIn), "pipe_write"):
+	case strings.Contains(waitsIn, "pipe_write"):
 		s.Why = "waits for whoever takes its log"
 	default:
 		return Standstill{}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// readyPoll is the pause between two attempts to connect to a starting server.
+	// readyPoll is the pause between two looks at a server that has just been started. It grows with the wait.
 	readyPoll = 5 * time.Millisecond
 	// bornWithin is until when a new server must have taken its data directory, which it does within
 	// milliseconds. One that hasn't does nothing, and would be waited for for ever; a long recovery
@@ -231,7 +231,8 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 		}
 	}()
 	var last error
-	born := time.Now().Add(bornWithin)
+	began := time.Now()
+	born := began.Add(bornWithin)
 	_, written := m.counts()
 	told := telling{count: written}
 	for {
@@ -240,9 +241,8 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 			m.endStillborn(ctx)
 		}
 		m.configureStarting(ctx, &told)
-		conn, err := m.connectVerb(ctx)
+		err := m.knock(ctx)
 		if err == nil {
-			hangUp(conn)
 			return nil
 		}
 		if code := sqlCode(err); code != "" && code != codeCannotConnectNow {
@@ -266,9 +266,20 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 			return m.notReady(ctx, op, last)
 		case <-ctx.Done():
 			return m.notReady(ctx, op, last)
-		case <-time.After(readyPoll):
+		case <-time.After(min(max(readyPoll, time.Since(began)/100), time.Second)):
 		}
 	}
+}
+
+// knock tries to connect, unless the server says in its pid file that this would be in vain.
+func (m *Manager) knock(ctx context.Context) error {
+	dir := m.config().DataDir
+	if pid := m.foreignPostmaster(); pid != 0 && starting(dir, pid) {
+		return &pgconn.PgError{Severity: "FATAL", Code: codeCannotConnectNow, Message: "the database system is starting up"}
+	}
+	conn, err := m.connectVerb(ctx)
+	hangUp(conn)
+	return err
 }
 
 // telling is the last configuration that a starting server was told of, and when to try again.

@@ -1,13 +1,14 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -17,25 +18,46 @@ import (
 type StopOptions struct {
 	// Mode to begin with; empty: fast.
 	Mode keeper.StopMode
-	// Checkpoint first, while the server still serves, so that the one at shutdown is
-	// short. It is given up when it fails or after CheckpointTimeout (0: with ctx).
-	Checkpoint        bool
-	CheckpointTimeout time.Duration
+	// Checkpoint marks a planned stop. It begins with PrepareStop, unless the caller has Prepared it, and goes on
+	// if that fails or stands still for CheckpointTimeout (0: never).
+	Checkpoint, Prepared bool
+	CheckpointTimeout    time.Duration
+	// Restart: the same primary is started again at once. Its standbys and its archiver get the rest then, and
+	// aren't waited for now.
+	Restart bool
 	// LastCall is called after that checkpoint, right before clients lose the server.
 	LastCall func(context.Context)
-	// ImmediateAfter escalates to an immediate stop, KillAfter to the kill-tree, each
-	// counted from the step before; 0: never.
+	// ImmediateAfter escalates to an immediate stop when the fast one has made no progress for so long. Walsenders
+	// that hold it up are terminated first, and the time begins again. KillAfter escalates an immediate stop to the
+	// kill-tree. 0: never.
 	ImmediateAfter, KillAfter time.Duration
+	// Limit escalates a fast stop after so long even if it makes progress; 0: never.
+	Limit time.Duration
 	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's
 	// control file says "shut down": then no client session is left and none can
 	// begin, although the last processes may still archive or wait for a standby
 	// (S15). It gets what ShutdownLSN returns. The wait for the end, and its
 	// escalation, go on after it returns.
 	OnShutDown func(end, idle events.LSN)
+	// OnProgress is called whenever the stop is seen to advance.
+	OnProgress func()
+	// OnKilled is called once if killed processes don't end, because they wait in the kernel for a volume that
+	// hangs. None of them will run again (S1). The wait for their end goes on.
+	OnKilled func()
 }
 
-// controlPoll is how often a stop looks whether the control file has changed.
-const controlPoll = 2 * time.Millisecond
+const (
+	// controlPoll is how often a stop looks whether the control file has changed.
+	controlPoll = 2 * time.Millisecond
+	// archiverGrace is how long the archiver goes on after the shutdown checkpoint. Then it ends with the file that it is at.
+	archiverGrace = 2 * time.Second
+	// restartGrace is how long a restart waits after it for standbys that take no WAL. The others have as long as the archiver.
+	restartGrace = 500 * time.Millisecond
+	// killGrace is how long killed processes get to end, before they are taken to hang in the kernel.
+	killGrace = 500 * time.Millisecond
+)
+
+var errEscalate = errors.New("the stop takes too long")
 
 // Stop stops the server and returns nil only when no process of the data directory
 // is left (S1). A server that is down already is success. ErrUnknown: ctx ended
@@ -53,145 +75,199 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 		return nil
 	}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
-		m.checkpointBeforeStop(ctx, o.CheckpointTimeout)
-		if o.LastCall != nil {
-			o.LastCall(ctx)
-		}
+		m.beforePlannedStop(ctx, o)
 	}
-	mode := o.Mode
-	if mode == "" {
-		mode = keeper.StopFast
-	}
+	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.config().DataDir}
 	for {
-		if err := m.pm.Stop(ctx, mode); err != nil {
+		if err := m.pm.Stop(ctx, s.mode); err != nil {
 			return fromKeeper(op, err)
 		}
-		next, patience := escalation(mode, o)
-		err := m.awaitDown(ctx, patience, &o)
+		err := s.await(ctx)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return classed(ErrUnknown, op, context.Cause(ctx))
-		case !errors.Is(err, context.DeadlineExceeded):
+		case !errors.Is(err, errEscalate):
 			return fromKeeper(op, err)
 		}
-		m.log.Warn("the server doesn't stop in time", "mode", string(mode), "after", patience, "next", string(next))
-		mode = next
-	}
-}
-
-// escalation is the step after mode, and how long to wait before it; 0: for ever.
-func escalation(mode keeper.StopMode, o StopOptions) (next keeper.StopMode, after time.Duration) {
-	switch mode {
-	case keeper.StopFast:
-		if o.ImmediateAfter > 0 {
-			return keeper.StopImmediate, o.ImmediateAfter
+		next := keeper.StopKill
+		if s.mode == keeper.StopFast && o.ImmediateAfter > 0 {
+			next = keeper.StopImmediate
 		}
-		return keeper.StopKill, o.KillAfter
-	case keeper.StopImmediate:
-		return keeper.StopKill, o.KillAfter
-	default:
-		return keeper.StopKill, 0
+		m.log.Warn("the server doesn't stop in time", "mode", string(s.mode), "after", time.Since(s.began).Round(time.Millisecond),
+			"without_progress", s.work.still().Round(time.Millisecond), "next", string(next))
+		s.mode = next
 	}
 }
 
-// awaitDown waits for the end of the whole server, at most d unless d is 0, and
-// reports the shutdown checkpoint on the way.
-func (m *Manager) awaitDown(ctx context.Context, d time.Duration, o *StopOptions) error {
-	if d > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d)
-		defer cancel()
+// beforePlannedStop does what can be done while the server still serves. Nothing of it keeps the stop from going on.
+func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) {
+	if !o.Prepared {
+		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
+			m.log.Warn("no checkpoint before the stop", "err", err)
+		}
 	}
-	if o.OnShutDown == nil {
-		return m.pm.WaitDown(ctx)
+	if o.Restart {
+		// The shutdown would wait for the file that is being archived.
+		began := time.Now()
+		for _, archiver := range dismissArchiver(serverProcesses(m.config().DataDir)) {
+			for archiver.hasChildren() && time.Since(began) < o.ImmediateAfter && pause(ctx, 10*time.Millisecond) == nil {
+			}
+		}
 	}
+	if o.LastCall != nil {
+		o.LastCall(ctx)
+	}
+}
+
+// dismissArchiver makes the archiver finish its file and begin no other. An immediate stop would kill
+// archive_command instead, and could leave half a segment in the archive.
+func dismissArchiver(all []process) []process {
+	archivers := ofKind(all, kindArchiver)
+	for _, p := range archivers {
+		_ = syscall.Kill(p.pid, syscall.SIGTERM) // gone: as wanted
+	}
+	return archivers
+}
+
+// shutdown follows one stop through its modes.
+type shutdown struct {
+	m    *Manager
+	o    StopOptions
+	dir  string
+	mode keeper.StopMode
+	// began and work are those of the current mode.
+	began time.Time
+	work  *activity
+	// checkpointed is when the shutdown checkpoint was seen; zero: not yet.
+	checkpointed time.Time
+	sendersEnded bool
+}
+
+// await waits for the end of the whole server. errEscalate: the next harsher mode is due.
+func (s *shutdown) await(ctx context.Context) error {
+	s.began, s.work = time.Now(), newActivity(s.dir)
+	defer s.m.gauge.begin("")()
 	down := make(chan error, 1)
 	waiting, stop := context.WithCancel(ctx)
-	go func() { down <- m.pm.WaitDown(waiting) }()
-	look := time.NewTicker(controlPoll)
-	defer look.Stop()
-	control := filepath.Join(m.config().DataDir, "global", "pg_control")
+	var waiter sync.WaitGroup
+	defer waiter.Wait()
+	defer stop()
+	waiter.Go(func() { down <- s.m.pm.WaitDown(waiting) })
+	review, control := time.NewTicker(activityPoll), time.NewTicker(controlPoll)
+	defer review.Stop()
+	defer control.Stop()
 	var seen fileID
 	for {
+		if s.o.OnShutDown == nil {
+			control.Stop()
+		}
 		select {
 		case err := <-down:
-			stop()
-			m.reportShutDown(ctx, o)
+			s.reportShutDown(ctx)
 			return err
-		case <-look.C:
+		case <-control.C:
 			// A write that this misses, two within one tick of the clock, is seen at the end.
-			if id, err := identify(control); err == nil && id != seen {
+			if id, err := identify(s.dir + "/global/pg_control"); err == nil && id != seen {
 				seen = id
-				m.reportShutDown(ctx, o)
+				s.reportShutDown(ctx)
+			}
+		case <-review.C:
+			if s.overdue() {
+				return errEscalate
 			}
 		}
 	}
 }
 
 // reportShutDown calls the hook if the time has come, once.
-func (m *Manager) reportShutDown(ctx context.Context, o *StopOptions) {
-	if o.OnShutDown == nil {
+func (s *shutdown) reportShutDown(ctx context.Context) {
+	if s.o.OnShutDown == nil {
 		return
 	}
-	end, idle, err := m.ShutdownLSN(ctx)
+	end, idle, err := s.m.ShutdownLSN(ctx)
 	if err != nil {
 		return // not shut down yet, or not cleanly
 	}
-	report := o.OnShutDown
-	o.OnShutDown = nil
+	report := s.o.OnShutDown
+	s.o.OnShutDown, s.checkpointed = nil, time.Now()
 	report(end, idle)
 }
 
-// checkpointBeforeStop is a courtesy: its failure is logged and the stop goes on.
-func (m *Manager) checkpointBeforeStop(ctx context.Context, d time.Duration) {
-	if d > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d)
-		defer cancel()
-	}
-	began := time.Now()
-	if err := m.Checkpoint(ctx); err != nil {
-		m.log.Warn("no checkpoint before the stop", "err", err, "took", time.Since(began))
+// overdue looks at the server's processes, and reports whether the current mode has had its time.
+func (s *shutdown) overdue() bool {
+	took := time.Since(s.began)
+	switch s.mode {
+	case keeper.StopFast:
+		return s.standsStill() || s.o.Limit > 0 && took >= s.o.Limit
+	case keeper.StopImmediate:
+		return s.o.KillAfter > 0 && took >= s.o.KillAfter
+	default:
+		// Twice, because a reading of /proc can miss a process that is forked meanwhile.
+		if s.o.OnKilled != nil && took >= killGrace && allKilled(s.dir) && allKilled(s.dir) {
+			s.o.OnKilled()
+			s.o.OnKilled = nil
+		}
+		return false
 	}
 }
 
-// Checkpoint runs CHECKPOINT and returns when it is complete; on a standby it is a
-// restartpoint. It may take as long as the disk needs: bound it with ctx.
-func (m *Manager) Checkpoint(ctx context.Context) error {
-	return m.withLocal(ctx, "checkpoint", func(conn *pgconn.PgConn) error {
-		_, err := conn.Exec(ctx, "SET statement_timeout = 0; CHECKPOINT").ReadAll()
-		return err
-	})
+// allKilled reports whether processes of the data directory are left, and all of them have been killed.
+func allKilled(dataDir string) bool {
+	left := processesIn(dataDir)
+	return len(left) > 0 && !slices.ContainsFunc(left, func(pid int) bool { return !process{pid: pid}.killed() })
 }
 
-// withLocal runs f on a new superuser session. Errors of f that carry no class
-// become unavailable, or unknown when the context or the connection ended.
-func (m *Manager) withLocal(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
-	conn, err := m.connectVerb(ctx)
-	if err != nil {
-		return orClassed(ErrUnavailable, op, fmt.Errorf("connect to the local server: %w", err))
+// standsStill follows a fast stop, and clears its way where that keeps the shutdown clean.
+func (s *shutdown) standsStill() bool {
+	all := serverProcesses(s.dir)
+	senders := ofKind(all, kindWALSender)
+	if s.work.note(s.workers(all)) {
+		s.m.gauge.show("shutdown", s.work.written)
+		if s.o.OnProgress != nil {
+			s.o.OnProgress()
+		}
 	}
-	defer hangUp(conn)
-	err = f(conn)
-	if err != nil && !hasClass(err) && (ctx.Err() != nil || isConnLost(err)) {
-		return classed(ErrUnknown, op, err)
+	if since := time.Since(s.checkpointed); !s.checkpointed.IsZero() {
+		if since >= archiverGrace {
+			dismissArchiver(all)
+		}
+		if s.o.Restart && (since >= archiverGrace || min(since, s.work.still()) >= restartGrace) {
+			s.endSenders(senders)
+		}
 	}
-	return orClassed(ErrUnavailable, op, err)
+	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)
+	if timeout == 0 || s.work.still() < timeout {
+		return false
+	}
+	stuck := slices.DeleteFunc(senders, process.streamsFreely)
+	if s.sendersEnded || len(stuck) == 0 {
+		return true
+	}
+	s.endSenders(stuck)
+	s.work.moved = time.Now()
+	return false
 }
 
-// connectVerb opens a superuser session on this host's server.
-func (m *Manager) connectVerb(ctx context.Context) (*pgconn.PgConn, error) {
-	cfg := m.config()
-	return cfg.connectLocal(ctx, cfg.local(appVerb))
+// workers are the processes whose work is progress. A stop that isn't planned is there to end client sessions, so
+// nothing counts while one is left. The archiver never counts: a command that retries for ever looks busy too.
+func (s *shutdown) workers(all []process) []process {
+	clients := ofKind(all, kindClient)
+	if len(clients) > 0 && !s.o.Checkpoint {
+		return nil
+	}
+	return slices.Concat(clients, ofKind(all, kindCheckpointer), ofKind(all, kindStartup), ofKind(all, kindWALSender))
 }
 
-// isRecovering asks whether the server is a standby.
-func isRecovering(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
-	r, err := row(ctx, conn, "SELECT pg_catalog.pg_is_in_recovery()")
-	if err != nil {
-		return false, fmt.Errorf("ask for the role: %w", err)
+// endSenders terminates walsenders, once in a stop. Their clients ask again for what they lack.
+func (s *shutdown) endSenders(senders []process) {
+	if s.sendersEnded {
+		return
 	}
-	return r[0] == "t", nil
+	s.sendersEnded = true
+	for _, p := range senders {
+		s.m.log.Warn("terminating a walsender that holds up the shutdown", "pid", p.pid, "title", p.title)
+		p.terminate()
+	}
 }

@@ -16,7 +16,7 @@ func (d *daemon) obey(ctx context.Context, a *agent.Agent, asked os.Signal, sign
 	defer cancel()
 	for {
 		if asked != nil {
-			d.end(learning, a, asked, stopAPI)
+			d.end(ctx, learning, a, asked, stopAPI)
 		}
 		select {
 		case <-ctx.Done():
@@ -35,15 +35,20 @@ func (d *daemon) obey(ctx context.Context, a *agent.Agent, asked os.Signal, sign
 }
 
 // end asks the agent to end. PostgreSQL ends with it, unless maintenance mode is on, so an agent that has
-// only begun learns of that first, as far as the store answers. The REST API goes before, so that load
-// balancers look elsewhere.
-func (d *daemon) end(learning context.Context, a *agent.Agent, sig os.Signal, stopAPI func()) {
+// only begun learns of that first, as far as the store answers. The REST API ends at once, so that load balancers look
+// elsewhere, except on a primary: that serves its clients for as long as its stop is being prepared.
+func (d *daemon) end(ctx, learning context.Context, a *agent.Agent, sig os.Signal, stopAPI func()) {
 	d.asked = sig
-	stopAPI()
+	defer stopAPI()
+	if a.Snapshot().Phase != fsm.Leading {
+		stopAPI()
+	}
 	_ = a.Wait(learning, func(s *fsm.State) bool { return s.Phase != fsm.Init }) // or its time is over
 	if err := a.Submit(events.ShutdownRequested{By: sig.String()}); err != nil {
 		d.log.Error("the signal could not be obeyed", "err", err)
+		return
 	}
+	_ = a.Wait(ctx, func(s *fsm.State) bool { return s.Phase != fsm.Leading }) // or the run is over
 }
 
 // askAgain hands a request to end to the next run, and reports whether there is one. It came when the

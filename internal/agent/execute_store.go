@@ -95,6 +95,12 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 	case fsm.Checkpoint:
 		err := a.opt.Postgres.Checkpoint(ctx)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+	case fsm.PrepareStop:
+		err := a.opt.Postgres.PrepareStop(ctx, act.Timeout, nil)
+		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+	case fsm.UnblockReplay:
+		err := a.opt.Postgres.UnblockReplay(ctx)
+		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.SyncSlots:
 		a.syncSlots(ctx, o, act)
 	case fsm.OpenTarget, fsm.GrantTarget, fsm.RenewTarget, fsm.CopyTarget, fsm.AcquireTarget:
@@ -136,11 +142,9 @@ func (a *Agent) patience(action fsm.Action) time.Duration {
 		return act.Timeout
 	case fsm.ProbePeers:
 		return act.Timeout
-	case fsm.AskPosition:
-		return act.Timeout
 	case fsm.AskFailsafe:
 		return act.Timeout
-	case fsm.Checkpoint, fsm.SyncSlots:
+	case fsm.Checkpoint, fsm.PrepareStop, fsm.AskPosition, fsm.SyncSlots:
 		return forever
 	default:
 		return max(a.Snapshot().Settings.RetryTimeout, time.Second)

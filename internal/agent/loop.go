@@ -28,7 +28,7 @@ func (a *Agent) Run(whole context.Context) error {
 	a.relayFeedback()
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
-		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses,
+		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses, a.watchStalls,
 		a.watchArchive, a.hurryStandby,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })

@@ -34,6 +34,7 @@ type peerStatus struct {
 		Exact     bool             `json:"down_exact"`
 		Yields    string           `json:"yields"`
 		Replaying bool             `json:"replaying"`
+		Blocked   string           `json:"replay_blocked_by"`
 		Detached  *events.Revision `json:"detached"`
 		Calling   bool             `json:"calling"` // a callback runs
 	} `json:"regent"`
@@ -69,6 +70,7 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 	}
 	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
 	p.Position = max(st.XLog.Received, st.XLog.Replayed)
+	p.Replayed, p.ReplayBlocked = st.XLog.Replayed, st.Regent.Blocked != ""
 	if st.XLog.Location != nil {
 		p.Primary, p.Position = true, *st.XLog.Location
 	}
@@ -145,14 +147,18 @@ var (
 	errAstray = errors.New("the candidate is on another timeline")
 )
 
-// askPosition asks until the candidate has everything, or the time is over.
+// askPosition asks until the candidate has everything, or has got no further for the timeout.
 func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosition) {
 	var last events.Peer
+	deadline := time.Now().Add(act.Timeout)
 	for {
-		try, done := context.WithTimeout(ctx, time.Second)
+		try, done := context.WithTimeout(ctx, min(time.Second, time.Until(deadline)))
 		p := a.ask(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL})
 		done()
 		if p.Reachable {
+			if last.Reachable && !p.Primary && p.Position > last.Position && last.Position < act.At {
+				deadline = time.Now().Add(act.Timeout)
+			}
 			last = p
 			if act.Met(p) {
 				a.finished(o, events.Done, nil, events.Result{Position: p.Position})
@@ -160,7 +166,7 @@ func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosit
 			}
 		}
 		routines.Pause(ctx, 5*time.Millisecond)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || !time.Now().Before(deadline) {
 			err := fmt.Errorf("ask %s: %w: it has %s of %s", act.Name, errBehind, last.Position, act.At)
 			switch {
 			case !last.Reachable:

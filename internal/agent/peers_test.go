@@ -29,11 +29,11 @@ func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
 	}{
 		"replica": {
 			200, `{"state":"running","role":"replica","timeline":3,"xlog":{"received_location":100,"replayed_location":90}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Timeline: 3, Position: 100, Tags: events.Tags{FailoverPriority: 1}},
+			events.Peer{Reachable: true, Answered: true, State: "running", Timeline: 3, Position: 100, Replayed: 90, Tags: events.Tags{FailoverPriority: 1}},
 		},
 		"replica that replayed more than it received": {
 			200, `{"state":"running","role":"replica","xlog":{"received_location":0,"replayed_location":90}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Position: 90, Tags: events.Tags{FailoverPriority: 1}},
+			events.Peer{Reachable: true, Answered: true, State: "running", Position: 90, Replayed: 90, Tags: events.Tags{FailoverPriority: 1}},
 		},
 		"primary of an old Patroni": {
 			200, `{"state":"running","role":"master","timeline":2,"xlog":{"location":70}}`,
@@ -45,11 +45,11 @@ func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
 		},
 		"nofailover": {
 			200, `{"state":"running","role":"replica","xlog":{"replayed_location":1},"tags":{"nofailover":true}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Tags: events.Tags{NoFailover: true, FailoverPriority: 1}},
+			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Replayed: 1, Tags: events.Tags{NoFailover: true, FailoverPriority: 1}},
 		},
 		"nofailover as a number": {
 			200, `{"state":"running","role":"replica","wal":{"replayed_location":1},"tags":{"nofailover":1}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Tags: events.Tags{NoFailover: true, FailoverPriority: 1}},
+			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Replayed: 1, Tags: events.Tags{NoFailover: true, FailoverPriority: 1}},
 		},
 		"a server that was shut down as a primary": {
 			503, `{"state":"stopped","role":"replica","regent":{"down_at":90,"down_timeline":2,"down_exact":true}}`,
@@ -57,15 +57,15 @@ func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
 		},
 		"a standby that still replays what it has": {
 			200, `{"state":"running","role":"replica","xlog":{"replayed_location":90},"regent":{"replaying":true}}`,
-			events.Peer{Reachable: true, Answered: true, AtLeast: true, State: "running", Position: 90, Tags: events.Tags{FailoverPriority: 1}},
+			events.Peer{Reachable: true, Answered: true, AtLeast: true, State: "running", Position: 90, Replayed: 90, Tags: events.Tags{FailoverPriority: 1}},
 		},
 		"priority 0 means the same": {
 			200, `{"state":"running","role":"replica","xlog":{"replayed_location":1},"tags":{"failover_priority":"0"}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Tags: events.Tags{NoFailover: true}},
+			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Replayed: 1, Tags: events.Tags{NoFailover: true}},
 		},
 		"nofailover false wins over priority 0": {
 			200, `{"state":"running","role":"replica","xlog":{"replayed_location":1},"tags":{"failover_priority":0,"nofailover":false}}`,
-			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1},
+			events.Peer{Reachable: true, Answered: true, State: "running", Position: 1, Replayed: 1},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,16 +135,14 @@ func TestAskPositionWaitsUntilTheCandidateHasEverything(t *testing.T) {
 	var at atomic.Int64
 	at.Store(90)
 	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
-		flushed := at.Add(1)
+		flushed := min(at.Add(1), 500)
 		fmt.Fprintf(rw, `{"state":"running","role":"replica","timeline":%d,"xlog":{"received_location":%d}}`, min(flushed/50, 3), flushed)
 	}))
 	defer srv.Close()
 	a := asker(t)
 	ask := func(end events.LSN, timeline events.Timeline, limit time.Duration) events.ActionFinished {
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		defer cancel()
-		act := fsm.AskPosition{Name: "pg02", APIURL: srv.URL, At: end, Timeline: timeline}
-		a.askPosition(ctx, fsm.Ordered{ID: events.ActionID{Seq: 1}, Action: act}, act)
+		act := fsm.AskPosition{Name: "pg02", APIURL: srv.URL, At: end, Timeline: timeline, Timeout: limit}
+		a.askPosition(t.Context(), fsm.Ordered{ID: events.ActionID{Seq: 1}, Action: act}, act)
 		return a.mail.take()[0].(events.ActionFinished)
 	}
 	if f := ask(100, 2, 30*time.Second); f.Class != events.Done || f.Result.Position < 100 {
@@ -155,6 +153,10 @@ func TestAskPositionWaitsUntilTheCandidateHasEverything(t *testing.T) {
 	}
 	if f := ask(100, 4, 100*time.Millisecond); f.Class != events.Unavailable || !strings.Contains(f.Why, "another timeline: 3, not 4") || f.Result.Position != 0 {
 		t.Errorf("%+v", f)
+	}
+	// Over 200 answers, 5 ms apart: longer than the timeout, which counts from the last progress.
+	if f := ask(500, 3, time.Second); f.Class != events.Done {
+		t.Errorf("a candidate that keeps receiving was given up: %+v", f)
 	}
 	if f := ask(1<<40, 3, 100*time.Millisecond); f.Class != events.Unavailable || !strings.Contains(f.Why, "has not flushed everything") || f.Result.Position < 100 {
 		t.Errorf("%+v", f)

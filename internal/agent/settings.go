@@ -47,7 +47,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 		SyncCount: d.SynchronousNodeCount, SyncQuorum: d.SynchronousMode == "quorum", TakeoverAfter: d.TakeoverAfter, RaceBackoff: d.PrimaryRaceBackoff,
 		// Where pg_rewind isn't used it can't fail, and its failure allows nothing.
 		RemoveDataDir: pg.Postgres.RemoveDataDirectoryOnDiverged || pg.Postgres.UsePgRewind && pg.Postgres.RemoveDataDirectoryOnRewindFailure,
-		StopWait:      d.StopWait, MayBootstrap: local.Bootstrap.Present, Tags: local.Tags,
+		StopWait:      d.StopWait, StallTimeout: d.StallTimeout, MayBootstrap: local.Bootstrap.Present, Tags: local.Tags,
 		ConnURL: serverURL(local.Postgres.ConnectAddress, local), ProxyURL: proxyURL(local), Port: local.Postgres.Port, APIURL: local.REST.URL(), BootstrapConfig: string(shared),
 		Callbacks: slices.Sorted(maps.Keys(pg.Postgres.Callbacks)),
 		Restores:  slices.ContainsFunc(pg.Postgres.CreateReplicaMethods, func(m config.Method) bool { return m.NoLeader && m.Command != "" }),

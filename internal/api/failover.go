@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 )
@@ -175,8 +176,7 @@ func (s *Server) checkPossible(ctx context.Context, w wish, v events.ClusterView
 	return "", ""
 }
 
-// carryOut submits the wish and waits for its end, both under the deadline that
-// clients of this endpoint know.
+// carryOut submits the wish and waits for its end.
 func (s *Server) carryOut(ctx context.Context, w wish, before events.ClusterView) *reply {
 	id, err := requestID(w.action)
 	if err != nil {
@@ -187,8 +187,6 @@ func (s *Server) carryOut(ctx context.Context, w wish, before events.ClusterView
 	if w.leader != "" {
 		ev = events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*max(10*time.Second, s.agent.Snapshot().Settings.LoopWait))
-	defer cancel()
 	asking, enough := context.WithTimeout(ctx, s.storePatience()+2*time.Second)
 	defer enough()
 	ok, text, err := s.opt.Ask(asking, id, ev)
@@ -205,10 +203,10 @@ func (s *Server) carryOut(ctx context.Context, w wish, before events.ClusterView
 		return unknownOutcome(w)
 	}
 	v := dcs.Decode(raw)
-	if out := w.outcome(before, v); out != nil {
+	if out := w.outcome(before, v); out != nil && (out.code != http.StatusOK || takesWrites(v)) {
 		return out
 	}
-	if f := v.Failover; f.Version > before.Failover.Version && f.Leader == w.leader && f.Candidate == w.candidate {
+	if f := v.Failover; w.outcome(before, v) != nil || f.Version > before.Failover.Version && f.Leader == w.leader && f.Candidate == w.candidate {
 		return s.await(ctx, w, before)
 	}
 	if err != nil {
@@ -237,21 +235,33 @@ func unknownOutcome(w wish) *reply {
 	return inText(http.StatusServiceUnavailable, w.title()+" status unknown")
 }
 
-// await follows the machine's view of the cluster until the wish has come true, was
-// turned down, or the time is over.
+// await follows the machine's view of the cluster until the wish has come true, was turned down, or has made no
+// progress for the time that clients of this endpoint know from Patroni.
 func (s *Server) await(ctx context.Context, w wish, before events.ClusterView) *reply {
 	var orphaned <-chan time.Time
+	var replayed events.LSN
+	patience := 2 * max(10*time.Second, s.agent.Snapshot().Settings.LoopWait)
+	timeout := time.NewTimer(patience)
+	defer timeout.Stop()
 	for {
 		changed := s.agent.Changed()
 		st := s.agent.Snapshot()
 		v := st.Store.View
+		successor, _ := v.Member(v.Leader.Name)
+		promoting := successor.Name != before.Leader.Name && successor.ReplayLSN > replayed
+		if promoting {
+			replayed = successor.ReplayLSN
+		}
+		if promoting || stopsPrimary(st) {
+			timeout.Reset(patience)
+		}
 		if st.Store.Known && v.Revision > before.Revision {
 			switch out := w.outcome(before, v); {
 			case out != nil && out.code != http.StatusOK:
 				return out.because(whyFailed(st, before))
-			case out != nil:
+			case out != nil && takesWrites(v):
 				return out
-			case w.orphan(v) == "":
+			case out != nil || w.orphan(v) == "":
 				orphaned = nil
 			case orphaned == nil:
 				orphaned = time.After(orphanFor)
@@ -265,9 +275,25 @@ func (s *Server) await(ctx context.Context, w wish, before events.ClusterView) *
 			}
 			orphaned = nil
 		case <-ctx.Done():
+			return unknownOutcome(w)
+		case <-timeout.C:
 			return unknownOutcome(w).because(fmt.Sprintf("%s is %s: %s", st.Self, st.Phase, st.Last.Reason.Text))
 		}
 	}
+}
+
+// stopsPrimary reports whether this member is at work on a stop of its server. The state machine ends that work when it
+// stands still, so whoever waits for it needs no limit of his own.
+func stopsPrimary(st *fsm.State) bool {
+	preparing, _ := st.Preparing()
+	working := st.Op != nil && st.Op.Kind == (fsm.Stop{}).Kind() && !st.Unkillable() && !st.Demote.Killed
+	return preparing || working || st.InFlight(fsm.AskPosition{})
+}
+
+// takesWrites reports whether the leader's promotion is complete. Patroni publishes that too late to be waited for.
+func takesWrites(v events.ClusterView) bool {
+	m, known := v.Member(v.Leader.Name)
+	return !known || m.Regent == "" || m.IsPrimary() && m.State == "running" || m.Role == events.RoleStandbyLeader
 }
 
 // outcome reads what has become of the wish from a view later than before; nil while

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/pgregent/regent/fsm"
 )
 
 // check is what a health check asks for.
@@ -83,7 +85,8 @@ func (s *Server) healthStatus(ctx context.Context, r *request) *reply {
 // must not wait for PostgreSQL. It is asked, once for all who wait, where that knowledge doesn't do.
 func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool) {
 	k := checkOf(r.path)
-	if pg := &s.agent.Snapshot().Postgres; k != checkNothing && k != checkLeader && (s.postmaster.hangs(ctx, pg.State.PID) || s.looks.hangs(ctx, pg)) {
+	st := s.agent.Snapshot()
+	if pg := &st.Postgres; k != checkNothing && k != checkLeader && (st.Stall.Failed || s.postmaster.hangs(ctx, pg.State.PID) || s.looks.hangs(ctx, pg)) {
 		c = s.glance()
 		c.unknownIfRunning()
 		return c, false
@@ -158,9 +161,22 @@ func (c *condition) passesByLease(k check) bool {
 	case checkStandbyLeader:
 		return c.leads() && c.mode.standby && (c.role == "replica" || c.role == "standby_leader")
 	case checkPrimary:
-		return c.leads() && !c.mode.standby && (!c.state.ReadOnly() || c.role == "primary")
+		return c.leads() && !c.mode.standby && (!c.state.ReadOnly() || c.role == "primary") && !c.longClosed()
 	default:
 		return c.leads()
+	}
+}
+
+// longClosed: the leader's server has taken no writes for too long to send clients to it, because it is in crash recovery or
+// replays before its promotion. A short restart or promotion doesn't count: load balancers take their time to come back.
+func (c *condition) longClosed() bool {
+	s := &c.state
+	p := s.Postgres.State
+	switch s.Phase {
+	case fsm.Promoting, fsm.Reviving, fsm.Restarting:
+		return (!p.Ready || p.InRecovery) && c.now.Sub(s.Since) >= hangsAfter
+	default:
+		return p.Advancing && c.now.Sub(s.Postgres.Silent) >= hangsAfter
 	}
 }
 

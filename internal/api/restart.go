@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -67,7 +68,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	if w.timeout > 0 {
 		limit = w.timeout + time.Minute // for the stop before it
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: w.timeout})
 	for try := 1; err == nil && !ok && passing(s.agent.Snapshot()) && calm.Err() == nil; try++ {
@@ -86,6 +87,31 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	default:
 		return inText(http.StatusOK, "restarted successfully")
 	}
+}
+
+// whileWorking returns a context that ends when no stop or recovery has made progress for the limit.
+func (s *Server) whileWorking(ctx context.Context, limit time.Duration) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		timeout := time.NewTimer(limit)
+		defer timeout.Stop()
+		for {
+			changed := s.agent.Changed()
+			if st := s.agent.Snapshot(); stopsPrimary(st) || st.Postgres.State.Advancing {
+				timeout.Reset(limit)
+			}
+			select {
+			case <-changed:
+			case <-timeout.C:
+				return
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return ctx, func() { cancel(); watching.Wait() }
 }
 
 // calmWithin is how long a restart waits for what keeps PostgreSQL busy for moments.

@@ -144,6 +144,12 @@ func (s *Server) describeSelf(c *condition) object {
 	if st.Postgres.State.Replaying {
 		o.flag("replaying", true)
 	}
+	if by := st.Postgres.State.ReplayBlockedBy; by != "" {
+		o.text("replay_blocked_by", by)
+	}
+	if why := st.Stall.Why; why != "" {
+		o.text("stalled", why)
+	}
 	if at := st.Detached(); at != nil && c.live {
 		o.unsigned("detached", uint64(*at))
 	}

@@ -4,6 +4,10 @@ package archtest
 func Exceptions() []Exception {
 	return []Exception{
 		{
+			Rule: "goroutine-owner", Path: "internal/agent/stall.go",
+			Reason: "nothing can interrupt a write to a volume that hangs, so nobody can wait for the probe",
+		},
+		{
 			Rule: "library-output", Path: "pgmgr/pgtest/main.go",
 			Reason: "it is the TestMain of other packages: it re-runs the test program as another user and ends with its exit code",
 		},

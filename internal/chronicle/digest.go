@@ -135,6 +135,8 @@ func (d *digest) fact(c story.Chapter) {
 		if e.Failure = ev.Pulse == events.PulseSilent || ev.Pulse == events.PulseGone; !e.Failure {
 			return
 		}
+	case events.StallChanged:
+		e.Failure = ev.Cause != "" && ev.Cause != events.StallFull
 	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.TimeJumped, events.UnexpectedPrimary, events.PrimaryStartTimeout:
 		e.Failure = true
 	case events.AgentStarted, events.ShutdownRequested, events.DCSRestored, events.LeaseLost, events.PauseChanged, events.SyncLost, events.WalReceiverEnded, events.JournalDegraded,

@@ -40,9 +40,10 @@ type Dynamic struct {
 
 	// ArchiveKeepSize is regent.archive_keep_size, in bytes.
 	ArchiveKeepSize int64
-	// StopWait is regent.stop_wait: how long a hand-over waits for a candidate to
-	// flush the old primary's last WAL.
+	// StopWait is regent.stop_wait: how long a step of a planned stop may go without progress.
 	StopWait time.Duration
+	// StallTimeout is regent.stall_timeout; 0: off.
+	StallTimeout time.Duration
 
 	fencing Fencing // as shared; empty: each member's file decides
 	root    *tree   // normalized
@@ -158,6 +159,7 @@ func decodeDynamic(t *tree) Dynamic {
 		UseSlots:              r.boolean("postgresql.use_slots"),
 		ArchiveKeepSize:       r.number("regent.archive_keep_size"),
 		StopWait:              r.seconds("regent.stop_wait"),
+		StallTimeout:          r.stallTimeout(),
 		fencing:               Fencing(r.word("regent.fencing")),
 		root:                  t,
 	}
@@ -246,4 +248,12 @@ func clampLikePatroni(t *Timings, adjust func(path string, v *time.Duration, to 
 		adjust("loop_wait", &t.LoopWait, time.Second, why)
 	}
 	adjust("retry_timeout", &t.RetryTimeout, ((t.TTL - time.Second) / 2).Truncate(time.Second), why)
+}
+
+// stallTimeout is at least a second unless it is off: less would take every hiccup for a failure.
+func (r reader) stallTimeout() time.Duration {
+	if d := r.seconds("regent.stall_timeout"); d > 0 {
+		return max(d, time.Second)
+	}
+	return 0
 }

@@ -14,7 +14,7 @@ func dynamicKeys() []key {
 		{path: "max_timelines_history", typ: tInt, def: "0", limits: atLeast(0), status: honoured, doc: "Lines kept in `/history`; 0 keeps all."},
 		{path: "check_timeline", typ: tBool, def: "false", doc: "A member on an older timeline doesn't become the primary."},
 		{path: "primary_start_timeout", typ: tSeconds, def: "300", limits: atLeast(0), doc: "Time for a crashed primary to come back before another takes over; 0 fails over at once. A primary that runs and answers nothing, and a promotion whose recovery stands still, has as long, and at least ttl and 10 seconds."},
-		{path: "primary_stop_timeout", typ: tSeconds, def: "0", limits: atLeast(0), doc: "Demotion, switchover and the agent's end: time for a primary's fast stop, then as much for an immediate one, then it is killed; the end of its lease may come first. 0: 5 s, or `regent.stop_wait` where it is handed over. Patroni heeds it in synchronous mode only."},
+		{path: "primary_stop_timeout", typ: tSeconds, def: "0", limits: atLeast(0), doc: "Limit for a primary's fast shutdown, even if it makes progress. Then comes an immediate shutdown, and after as long again a kill. 0: a shutdown that makes progress is never cut short. Patroni heeds it in synchronous mode only."},
 	}, syncKeys(), []key{
 		{path: "failsafe_mode", typ: tBool, def: "false", doc: "The primary stays while the store is away and all members answer. Refused with a ttl below 5 s: there is no time to ask them then."},
 		{path: "pause", typ: tBool, def: "false", status: honoured, doc: "Maintenance mode: nothing is started, stopped or failed over automatically."},
@@ -23,7 +23,8 @@ func dynamicKeys() []key {
 		{path: "postgresql.use_slots", typ: tBool, def: "true", doc: "Physical slots for members."},
 		{path: "regent", typ: tSection, doc: "Settings that Patroni doesn't have and ignores."},
 		{path: "regent.fencing", typ: tEnum, def: "", enum: []string{"keeper", "off"}, doc: "As `regent.fencing` of the file, for all members; it wins over theirs."},
-		{path: "regent.stop_wait", typ: tSeconds, def: "10", limits: atLeast(0), doc: "Hand-over: time for a candidate to flush the old primary's last WAL."},
+		{path: "regent.stop_wait", typ: tSeconds, def: "10", limits: atLeast(0), doc: "How long a step of a switchover, restart or clean stop may go without progress: the checkpoint, the shutdown, the candidate receiving the last WAL."},
+		{path: "regent.stall_timeout", typ: tSeconds, def: "25", limits: atLeast(0), doc: "A primary is replaced when one of its volumes completes no write, or it takes no new session, for this long (at least 1). 0 turns the probes off."},
 		{path: "regent.archive_keep_size", typ: tSize, def: "1GB", limits: atLeast(0), doc: "How much WAL a standby keeps beyond `wal_keep_size` while the primary has not archived it. After a failover the new primary archives it."},
 		{path: "regent.takeover", typ: tEnum, def: "early", enum: []string{"early", "lease"}, doc: "Synchronous mode: a dead primary is replaced as soon as that is known, or when its lease has ended."},
 		{path: "regent.takeover_after", typ: tSeconds, def: "3", limits: atLeast(2), doc: "Synchronous mode: how long a primary may be silent for all members before it is replaced; 5/3 of it where only one is left to tell. A standby is let go after half of it."},

@@ -262,7 +262,7 @@ func (s *session) request(ctx context.Context, c cluster, m move) (bool, error) 
 	if err != nil {
 		return false, err
 	}
-	status, reply, err := post(ctx, caller, c, to, m.action, m.body())
+	status, reply, err := s.postAndWatch(ctx, caller, to, m.action, m.body(), answerTimeout(c))
 	switch {
 	case ctx.Err() != nil:
 		return false, ctx.Err()
@@ -298,19 +298,7 @@ func whom(m member) string {
 	return "member " + string(m.Name)
 }
 
-// post sends a request to a member, with time for an answer that comes only after the
-// move is over.
-func post(ctx context.Context, caller Caller, c cluster, to member, path string, body []byte) (int, []byte, error) {
-	target, err := endpoint(to.APIURL, path)
-	if err != nil {
-		return 0, nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout(c))
-	defer cancel()
-	return caller.Call(ctx, http.MethodPost, target, body)
-}
-
-// answerTimeout: members answer within twice loop_wait, or within 20 seconds when that
+// answerTimeout: without progress, members answer within twice loop_wait, or within 20 seconds when that
 // is longer; they get some seconds more.
 func answerTimeout(c cluster) time.Duration {
 	loop := 10 * time.Second

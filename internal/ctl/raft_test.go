@@ -190,6 +190,7 @@ func TestRecoveryTellsHowMuchWALThereIs(t *testing.T) {
 const controlData = `Database system identifier:           7300000000000000001
 Database cluster state:               in archive recovery
 Latest checkpoint location:           0/5000060
+Latest checkpoint's REDO location:    0/5000028
 Latest checkpoint's TimeLineID:       2
 Minimum recovery ending location:     0/5000100
 Min recovery ending loc's timeline:   2

@@ -118,7 +118,7 @@ func (s *session) restartEach(ctx context.Context, caller Caller, ms []member, b
 		if anew && m.scheduledRestart() != "" {
 			s.tell(s.call(ctx, caller, m, http.MethodDelete, "restart", nil, shortPatience), m.Name, "flush scheduled restart")
 		}
-		r := s.call(ctx, caller, m, http.MethodPost, "restart", body, patience)
+		r := replyOf(s.postAndWatch(ctx, caller, m, "restart", body, patience))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -185,7 +185,7 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 			err = r.stepDown(ctx, m)
 		} else {
 			r.app.printf("Restarting %s\n", m.Name)
-			if reply := r.call(ctx, r.caller, m, http.MethodPost, "restart", body, r.patience+2*time.Minute); reply.status != http.StatusOK {
+			if reply := replyOf(r.postAndWatch(ctx, r.caller, m, "restart", body, r.patience+2*time.Minute)); reply.status != http.StatusOK {
 				err = fail("%s did not confirm its restart (%s): see its log", m.Name, reply)
 			}
 		}
@@ -222,7 +222,7 @@ func (r *roll) stepDown(ctx context.Context, leader member) error {
 			return "no member can take the lead", nil
 		}
 		wish := move{leader: string(leader.Name), candidate: string(next[0].Name)}
-		switch reply := r.call(ctx, r.caller, leader, http.MethodPost, "switchover", wish.body(), answerTimeout(now.cluster)); reply.status {
+		switch reply := replyOf(r.postAndWatch(ctx, r.caller, leader, "switchover", wish.body(), answerTimeout(now.cluster))); reply.status {
 		case http.StatusOK:
 			r.app.println(reply.text)
 			return "", nil

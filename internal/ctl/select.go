@@ -134,11 +134,7 @@ func (s *session) call(ctx context.Context, caller Caller, m member, method, pat
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	status, reply, err := caller.Call(ctx, method, target, body)
-	if err != nil {
-		return memberReply{0, err.Error()}
-	}
-	return memberReply{status, printable(string(reply))}
+	return replyOf(caller.Call(ctx, method, target, body))
 }
 
 // tell prints how a request to a member ended, and reports whether it was taken.

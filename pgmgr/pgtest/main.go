@@ -36,6 +36,21 @@ func Main(m *testing.M, build ...string) {
 // MainIn is Main for tests that need more around them: in the second run, as the user that
 // PostgreSQL accepts, around is called with what runs the tests, and returns their exit code.
 func MainIn(m *testing.M, around func(run func() int) int, build ...string) {
+	mainWith(m, around, nil, build)
+}
+
+// Service does for the tests what takes root. It gets the run's folder and the tests' user.
+type Service func(dir string, who procs.Account) (stop func(), err error)
+
+// MainBeside is Main with a service that runs as long as the tests do. They see what it mounts, and have no SmallDisk.
+func MainBeside(m *testing.M, beside Service, build ...string) {
+	mainWith(m, func(run func() int) int { return run() }, beside, build)
+}
+
+// Root is the run's folder.
+func Root(t testing.TB) string { return root(t) }
+
+func mainWith(m *testing.M, around func(run func() int) int, beside Service, build []string) {
 	flag.Parse()
 	if testing.Short() {
 		os.Exit(m.Run()) // nothing below is needed: see long
@@ -43,7 +58,7 @@ func MainIn(m *testing.M, around func(run func() int) int, build ...string) {
 	if Inside() {
 		os.Exit(around(m.Run))
 	}
-	code, err := supervise(build)
+	code, err := supervise(build, beside)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "pgtest:", err)
 	}
@@ -62,7 +77,7 @@ func Inside() bool { return os.Getenv(rootEnv) != "" }
 
 // supervise prepares the folder, runs the tests in it as a child, and leaves
 // nothing behind.
-func supervise(build []string) (code int, err error) {
+func supervise(build []string, beside Service) (code int, err error) {
 	// The child's parent-death signal is bound to this thread.
 	runtime.LockOSThread()
 	who, err := procs.Pick()
@@ -82,7 +97,7 @@ func supervise(build []string) (code int, err error) {
 	if err := buildAll(filepath.Join(dir, "bin"), build); err != nil {
 		return 1, err
 	}
-	return runTests(dir, who)
+	return runTests(dir, who, beside)
 }
 
 // unrunnable reports that these tests can't run on this machine.
@@ -190,7 +205,7 @@ func moduleRoot() (string, error) {
 }
 
 // runTests runs a copy of this binary as who and returns its exit code.
-func runTests(dir string, who procs.Account) (int, error) {
+func runTests(dir string, who procs.Account, beside Service) (int, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return 1, fmt.Errorf("find the test binary: %w", err)
@@ -223,7 +238,13 @@ func runTests(dir string, who procs.Account) (int, error) {
 	// finds them once its data directory is gone; a namespace of their own takes them with it.
 	// This thread's children are in it. Where it is refused, procs.FreeSharedMemory finds most.
 	_ = unix.Unshare(unix.CLONE_NEWIPC)
-	mountDisk(dir, who)
+	if beside == nil {
+		mountDisk(dir, who)
+	} else if stop, err := beside(dir, who); err != nil {
+		return 1, err
+	} else {
+		defer stop()
+	}
 	signals := child.Forward(syscall.SIGQUIT)
 	defer signals.Stop()
 	if err := cmd.Start(); err != nil {

@@ -36,7 +36,7 @@ func BriefOf(s *fsm.State) Brief {
 	switch rests := s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Phase == fsm.Relaying; {
 	case s.Settings.Pause:
 		b.Do = "Maintenance mode is on, so nothing fails over: `regent resume` when the work is done."
-	case !rests:
+	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
 		b.Do = "Wait: it goes on by itself."
 	case s.Postgres.State.Data.GivenUp != nil:
 		b.Do = "Nothing urgent. It gave up WAL when it rejoined: `regent list` says where the copy is."
@@ -118,6 +118,15 @@ func memberTrouble(s *fsm.State) (why, do string) {
 	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
 	case rule == "stuck" || rule == "data-broken":
 		return "", "Save what you need of its data, then have it copied anew: " + reinit + "."
+	case s.Stall.Cause == events.StallVolume:
+		return s.Stall.Why, "Check that volume and the kernel's log. A primary is replaced after regent.stall_timeout if a replica can take over."
+	case s.Stall.Cause == events.StallSessions:
+		return s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. " +
+			"A primary is replaced after regent.stall_timeout if a replica can take over."
+	case s.Stall.Cause == events.StallFull:
+		return s.Stall.Why, "End idle sessions, or raise max_connections. This causes no failover."
+	case pg.Advancing:
+		return "", ""
 	case pg.Refused:
 		return pg.Why, fmt.Sprintf("Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload %s %s`.", s.Scope, s.Self)
 	case rule == "unresponsive" || pg.Hung:
@@ -130,6 +139,9 @@ func memberTrouble(s *fsm.State) (why, do string) {
 		return "commits wait for a standby, and none is connected", "Bring a standby back, or switch synchronous_mode_strict off."
 	case rule == "judge-later", s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" && !s.Settings.Pause:
 		return "", "If the leader is dead, wait: another one takes over when its lease ends. Else look at the network to it, and at PostgreSQL's log here."
+	case pg.ReplayBlockedBy != "":
+		return "replay waits for the query of " + pg.ReplayBlockedBy,
+			"Let the query finish, or end it with pg_terminate_backend. It is terminated if a change of primary needs this member."
 	case me.Barred != "":
 		return me.Barred, "Mend the watchdog: until then this member can't become the primary."
 	case s.Journal != "":

@@ -162,6 +162,13 @@ func postgresSentence(e events.Event) string {
 		return fmt.Sprintf("PostgreSQL left recovery unasked, timeline %d", e.Timeline)
 	case events.CleanShutdown:
 		return fmt.Sprintf("PostgreSQL has written its last checkpoint, which ends at %s", e.End)
+	case events.StopAdvanced:
+		if e.Killed {
+			return "PostgreSQL is killed; its processes hang in the kernel and will not run again"
+		}
+		return "the shutdown is making progress"
+	case events.StallChanged:
+		return stallSentence(e)
 	case events.WalReceiverEnded:
 		return "streaming ended from " + orNowhere(e.Upstream)
 	case events.PulseChanged:
@@ -172,6 +179,17 @@ func postgresSentence(e events.Event) string {
 		return fmt.Sprintf("lost the %s standby %s", e.Mode, e.Standby)
 	default:
 		return ""
+	}
+}
+
+func stallSentence(e events.StallChanged) string {
+	switch {
+	case e.Cause == "":
+		return "PostgreSQL is no longer stalled"
+	case e.Failed:
+		return e.Why + ", for regent.stall_timeout"
+	default:
+		return e.Why
 	}
 }
 

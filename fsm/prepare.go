@@ -1,0 +1,201 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// A planned stop of the primary (switchover, restart, the agent's end) is prepared while the primary still serves: the
+// successor catches up in replay, and dirty buffers are written out. On a large database that may take an hour, so it
+// happens in the phase Leading, where all of a leader's other duties go on.
+
+// PrepareStop runs checkpoints until one is short. It fails when the checkpointer stands still for Timeout.
+type PrepareStop struct {
+	Timeout time.Duration `json:"timeout"`
+}
+
+// Kind implements Action.
+func (PrepareStop) Kind() string   { return "prepare-stop" }
+func (PrepareStop) traits() traits { return traits{laneFree, anybody, noStore} }
+
+// UnblockReplay terminates the sessions on this standby that replay waits for.
+type UnblockReplay struct{}
+
+// Kind implements Action.
+func (UnblockReplay) Kind() string   { return "unblock-replay" }
+func (UnblockReplay) traits() traits { return traits{laneFree, anybody, noStore} }
+
+// PrepareWork is how far the preparation of a planned stop is.
+type PrepareWork struct {
+	// Since is when the stop was first wanted; 0: none is.
+	Since events.Instant `json:"since,omitempty"`
+	// Done is when the last of so many Rounds of PrepareStop ended. Failed: in vain.
+	Done   events.Instant `json:"done,omitempty"`
+	Rounds int            `json:"rounds,omitempty"`
+	Failed bool           `json:"failed,omitempty"`
+	// LeastLag is the smallest replay lag of the successor so far, in bytes, and Gained when that was seen.
+	LeastLag int64          `json:"least_lag,omitempty"`
+	Gained   events.Instant `json:"gained,omitempty"`
+	// Before is the primary's position at the observation before the last.
+	Before events.LSN `json:"before,omitempty"`
+}
+
+const (
+	// littleWAL is replayed, and its pages are written, in a moment.
+	littleWAL = 1 << 20
+	// checkpointCounts is for how long after PrepareStop few buffers are taken to be dirty.
+	checkpointCounts = time.Second
+	// prepareRounds ends the turns between a checkpoint and a successor that falls behind during it.
+	prepareRounds = 3
+)
+
+// plannedStop reports whether a stop of the working primary is due, and who is to take over; empty: nobody.
+func (s *State) plannedStop() (due bool, successor events.NodeName) {
+	if s.Phase != Leading || !s.primaryUp() || !s.believes() {
+		return false, ""
+	}
+	if s.Shutdown != "" {
+		if able := s.candidates(s.pg().Standbys); len(able) > 0 {
+			successor = able[0]
+		}
+		return !s.mayLeave(), successor
+	}
+	if s.view().Failover.Pending() {
+		if ok, _, to := s.judgeSwitchover(); ok {
+			return true, to
+		}
+	}
+	due, _ = s.restartAsked()
+	return due, ""
+}
+
+// Preparing reports whether a planned stop of the primary is held back, and for what.
+func (s *State) Preparing() (bool, string) {
+	due, successor := s.plannedStop()
+	switch lag := s.replayLag(successor); {
+	case !due:
+		return false, "no stop of the primary is due"
+	case s.Stall.Cause == events.StallVolume && !s.Stall.Failed:
+		return true, "a clean shutdown is not possible while " + s.Stall.Why
+	case s.pg().Data.RedoLSN == 0 || s.Stall.Failed:
+		return false, "nothing can be prepared"
+	case s.Prepare.Since == 0 || s.Postgres.At <= s.Prepare.Since:
+		return true, "checking PostgreSQL and its standbys before the stop"
+	case s.InFlight(PrepareStop{}):
+		return true, "running a checkpoint while PostgreSQL still serves, to keep the shutdown short"
+	case s.catchingUp(lag):
+		return true, fmt.Sprintf("waiting for %s to replay %s of WAL while PostgreSQL still serves", successor, events.Size(lag))
+	case s.needsCheckpoint():
+		return true, "running a checkpoint while PostgreSQL still serves, to keep the shutdown short"
+	default:
+		return false, "the stop is prepared"
+	}
+}
+
+// whenPrepared makes a rule that stops the primary wait for the preparation.
+func whenPrepared(r rule) rule {
+	when := r.when
+	r.when = func(s *State) (bool, string) {
+		applies, text := when(s)
+		if !applies {
+			return false, text
+		}
+		if waits, why := s.Preparing(); waits {
+			return false, why
+		}
+		return true, text
+	}
+	return r
+}
+
+// preparingRule says what a planned stop waits for. keepPreparing does the work.
+func preparingRule() rule {
+	return rule{
+		id: "preparing", only: func(s *State) bool { due, _ := s.plannedStop(); return due },
+		when: func(s *State) (bool, string) { return s.Preparing() },
+		status: func(s *State) string {
+			switch _, successor := s.plannedStop(); {
+			case s.InFlight(PrepareStop{}):
+				return "preparing to stop PostgreSQL: checkpoint"
+			case s.replayLag(successor) > 0:
+				return "preparing to stop PostgreSQL: waiting for " + string(successor) + " to catch up"
+			default:
+				return "preparing to stop PostgreSQL"
+			}
+		},
+	}
+}
+
+// replayLag is how much of the primary's WAL a standby has yet to replay; 0: it keeps up, or it isn't known.
+func (s *State) replayLag(name events.NodeName) int64 {
+	i := slices.IndexFunc(s.pg().Standbys, func(st events.StandbyState) bool { return quorum.Same(st.Name, name) })
+	if name == "" || i < 0 || s.pg().Standbys[i].Replayed == 0 {
+		return 0
+	}
+	m, _ := s.view().Member(name)
+	replayed := max(s.pg().Standbys[i].Replayed, m.ReplayLSN)
+	lag := int64(s.pg().Position) - int64(replayed)
+	if lag <= littleWAL || s.Prepare.Before != 0 && replayed >= s.Prepare.Before {
+		return 0 // under heavy load a megabyte is a matter of milliseconds
+	}
+	return lag
+}
+
+// catchingUp: the lag is worth waiting for as long as it shrinks. A standby of an idle primary reports its replay only
+// once in loop_wait.
+func (s *State) catchingUp(lag int64) bool {
+	w := s.Prepare
+	return lag > 0 && (w.LeastLag == 0 || lag < w.LeastLag || s.Now.Sub(w.Gained) < s.Settings.StopWait+s.Settings.LoopWait)
+}
+
+func (s *State) needsCheckpoint() bool {
+	p := s.pg()
+	return int64(p.Position)-int64(p.Data.RedoLSN) > littleWAL && !s.checkpointed() && s.Prepare.Rounds < prepareRounds
+}
+
+// checkpointed: the stop need not begin with a checkpoint, because one has just been made or has failed.
+func (s *State) checkpointed() bool {
+	return s.Prepare.Failed || s.Prepare.Done != 0 && s.Now.Sub(s.Prepare.Done) < checkpointCounts
+}
+
+// keepPreparing works towards a planned stop, and forgets the work when none is due any more.
+func (e *effects) keepPreparing() {
+	due, successor := e.plannedStop()
+	w := &e.Prepare
+	switch lag := e.replayLag(successor); {
+	case !due && e.awaitsHeir():
+	case !due || e.pg().Data.RedoLSN == 0:
+		*w = PrepareWork{}
+	case w.Since == 0:
+		w.Since = e.Now
+		e.order(ObservePostgres{})
+	case e.Postgres.At <= w.Since:
+	case e.catchingUp(lag):
+		if w.LeastLag == 0 || lag < w.LeastLag {
+			w.LeastLag, w.Gained = lag, e.Now
+		}
+	case e.needsCheckpoint():
+		e.once(PrepareStop{Timeout: e.stopPatience(true)})
+	}
+	if e.namedSuccessor() && e.pg().ReplayBlockedBy != "" && e.Postgres.At == e.Now {
+		e.once(UnblockReplay{})
+	}
+}
+
+func (e *effects) outcomePrepare(ev events.ActionFinished) {
+	w := &e.Prepare
+	w.Done, w.Rounds, w.Failed, w.LeastLag = e.Now, w.Rounds+1, ev.Class != events.Done, 0
+}
+
+// namedSuccessor: an operator wants this standby to take over now. The leader waits for its replay.
+func (s *State) namedSuccessor() bool {
+	if f := s.view().Failover; s.Phase != Following || !f.Pending() || f.Candidate != s.Self {
+		return false
+	}
+	later, _ := s.postponed()
+	return !later
+}

@@ -1,0 +1,54 @@
+package fsm
+
+import "github.com/pgregent/regent/events"
+
+// cannotWork is why this member's server can't work although it runs; empty: it can, as far as is known.
+func (s *State) cannotWork() string {
+	if s.Stall.Cause == events.StallFull {
+		return ""
+	}
+	return s.Stall.Why
+}
+
+// stalledRule replaces a primary that runs and can't work. One that takes no new session can still be shut down
+// cleanly, so nothing is lost. One whose volume hangs can't.
+func stalledRule() rule {
+	return rule{
+		id: "stalled", trigger: PrimaryStalled,
+		only: func(s *State) bool {
+			return s.cannotWork() != "" && s.believes() && (s.Phase != Restarting || s.Restart.Primary)
+		},
+		when: func(s *State) (bool, string) {
+			switch why := s.Stall.Why; {
+			case !s.Stall.Failed:
+				return false, why + ", for less than regent.stall_timeout"
+			case s.Settings.Pause:
+				return false, why + ", but maintenance mode is on"
+			case len(s.candidates(s.pg().Standbys)) == 0 && (s.Phase != Promoting || !s.relieved()):
+				return false, why + ", but no replica can take over"
+			default:
+				return true, why + ", for regent.stall_timeout, and a replica can take over"
+			}
+		},
+		do: func(e *effects) {
+			w := DemoteWork{Why: e.Stall.Why, Mode: "kill"}
+			if e.Stall.Cause == events.StallSessions && e.primaryUp() {
+				w.Mode, w.HandOff = "fast", true
+			}
+			e.beginDemotion(w)
+		},
+		status: func(*State) string { return "demoting self because PostgreSQL cannot work" },
+	}
+}
+
+// stallingRule reports a stall that leads to no failover, or not yet.
+func stallingRule() rule {
+	return rule{
+		id: "stalling", only: func(s *State) bool { return s.cannotWork() != "" },
+		when: func(s *State) (bool, string) {
+			_, text := stalledRule().when(s)
+			return true, text
+		},
+		status: func(s *State) string { return "PostgreSQL cannot work: " + s.Stall.Why },
+	}
+}

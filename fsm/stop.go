@@ -1,0 +1,114 @@
+package fsm
+
+import (
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// stop is the action that stops a primary. A planned one begins with a checkpoint.
+func (s *State) stop(mode string, planned bool) Stop {
+	return Stop{
+		Mode: mode, Checkpoint: planned, Prepared: planned && s.checkpointed(),
+		Patience: s.stopPatience(planned), Limit: s.Settings.PrimaryStopTimeout,
+	}
+}
+
+// stopPatience is how long a step of a primary's stop may stand still. A clean shutdown is worth waiting for, but
+// not for ever: everybody is without a primary meanwhile.
+func (s *State) stopPatience(planned bool) time.Duration {
+	switch {
+	case s.Settings.PrimaryStopTimeout > 0:
+		return s.Settings.PrimaryStopTimeout
+	case planned:
+		return max(s.Settings.StopWait, time.Second)
+	default:
+		return 5 * time.Second
+	}
+}
+
+// stopOverdue is when a stop that reports no more progress must have gone through all its modes.
+func (s *State) stopOverdue(mode string, planned bool) events.Instant {
+	long := s.stopPatience(planned)
+	if mode != "kill" {
+		long *= 4 // the fast stop with and without its walsenders, the immediate one, the kill
+	}
+	if planned {
+		long += 4 * s.Settings.StopWait // before_stop, the checkpoint, the archiver, the poolers
+	}
+	return max(s.Since, s.Op.Since, s.Postgres.Advanced).Add(long)
+}
+
+// Unkillable reports that a stop neither ends nor makes progress, long after the server should have been killed. The
+// agent's own calls may hang on a dead disk. The lease is left to end then, and the keeper fences.
+func (s *State) Unkillable() bool {
+	waits := s.Demote.Stage == demoteStop || s.Demote.Stage == demoteRelease
+	if s.Phase != Demoting && s.Phase != Stopping || !waits || !s.doing(Stop{}) {
+		return false
+	}
+	return s.Now > s.stopOverdue(s.Demote.Mode, s.Demote.HandOff)
+}
+
+// stopAdvanced notes a stop's progress. A server whose last processes are killed is as good as down (S1).
+func (e *effects) stopAdvanced(ev events.StopAdvanced) {
+	if !e.doing(Stop{}) || e.Op.ID != ev.ID {
+		return
+	}
+	if !ev.Killed {
+		e.Postgres.Advanced = e.Now
+		return
+	}
+	if e.Phase != Demoting && e.Phase != Stopping {
+		return
+	}
+	e.Demote.Killed = true
+	if e.Demote.Stage == demoteStop {
+		e.Demote.Planned, e.Yields = false, "its processes hang in the kernel" // that is a failure, whatever was planned
+		e.afterStop(0, 0)
+	}
+}
+
+// afterStop: the server is down for good; what becomes of the key? end is where its WAL ends, zero if that isn't known.
+func (e *effects) afterStop(end, checkpoint events.LSN) {
+	d := &e.Demote
+	end = max(end, d.Relayed)
+	d.StageAt, d.End, d.Checkpoint, d.Open = e.Now, end, checkpoint, false
+	switch {
+	case !e.holds(), d.Keep && e.Phase == Demoting:
+		d.Stage = demoteDone
+	case end != 0 && d.HandOff:
+		d.Stage, d.Until = demoteAsk, e.Now.Add(e.Settings.StopWait)
+	case end != 0 && d.Offer:
+		d.Stage, d.Until = demoteAsk, e.Now.Add(min(e.Settings.StopWait, offerWait))
+	case d.Planned:
+		d.Stage, d.End, d.Open = demoteRelease, d.Written, true
+	default:
+		d.Stage = demoteRelease
+	}
+}
+
+// cleanShutdown: nothing is written any more, so the search for a successor begins,
+// although the last processes (an archiver, say) may take their time.
+func (e *effects) cleanShutdown(ev events.CleanShutdown) {
+	if e.Demote.Stage == demoteStop && e.doing(Stop{}) && e.Op.ID == ev.ID && (e.Phase == Demoting || e.Phase == Stopping) {
+		e.Demote.Shut = true
+		e.afterStop(ev.End, ev.Checkpoint)
+	}
+}
+
+// keepStopping sees the stop of a demotion through.
+func (e *effects) keepStopping() {
+	switch d := &e.Demote; {
+	case e.Stall.Cause == events.StallVolume && e.Stall.Failed && d.Mode != "kill":
+		d.Mode = "kill" // no shutdown checkpoint will be written
+		e.operate(e.stop(d.Mode, false))
+	case e.busy():
+	case !e.pg().Running:
+		e.afterStop(0, 0)
+	case e.Now < d.RetryAt:
+	case d.Kills < 2:
+		e.operate(e.stop(d.Mode, false))
+	default:
+		e.operate(Stop{Mode: "kill"})
+	}
+}

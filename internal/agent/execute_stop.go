@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// tellProgressEvery is how often the state machine hears that a stop advances.
+const tellProgressEvery = 2 * time.Second
+
+// stop stops the server. After a fast stop of a primary it finds out where the WAL ends, and says so as soon as the
+// shutdown checkpoint is written, before the last processes are gone.
+func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *events.Result) error {
+	opt := a.stopOptions(id, act)
+	known := a.Snapshot().Postgres
+	before, fast := known.State, opt.Mode == keeper.StopFast
+	primary := fast && before.Ready && !before.InRecovery
+	// A promotion may have ended since the last look, or end before the server hears that it is to stop.
+	promoted := fast && before.Ready && before.InRecovery && known.Promoted
+	if primary {
+		opt.OnShutDown = func(end, idle events.LSN) {
+			r.EndLSN, r.CheckpointLSN = end, idle
+			a.mail.put(events.CleanShutdown{ID: id, End: end, Checkpoint: idle})
+		}
+	}
+	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // whatever else is stopped is in a hurry
+		a.opt.Postgres.BeforeStop(ctx, a.Snapshot().Settings.StopWait)
+	}
+	if err := a.opt.Postgres.Stop(ctx, opt); err != nil {
+		return err
+	}
+	crashed := fast && !before.Ready && !before.Data.Standby
+	if r.EndLSN != 0 || !primary && !promoted && !crashed {
+		return nil
+	}
+	// The leader publishes the end of the WAL whether the shutdown was clean or not (S27).
+	end, idle, err := a.opt.Postgres.CrashedLSN(ctx)
+	if err != nil {
+		a.log.Info("the server did not shut down cleanly, and the end of its WAL is not known", "err", err)
+		return nil
+	}
+	r.EndLSN, r.CheckpointLSN = end, idle
+	return nil
+}
+
+func (a *Agent) stopOptions(id events.ActionID, act fsm.Stop) pgmgr.StopOptions {
+	told, every := time.Now(), min(tellProgressEvery, act.Patience/2)
+	return pgmgr.StopOptions{
+		Mode: keeper.StopMode(act.Mode), Restart: act.Restart, LastCall: a.holdClients,
+		Checkpoint: act.Checkpoint, Prepared: act.Prepared, CheckpointTimeout: max(a.Snapshot().Settings.StopWait, time.Second),
+		ImmediateAfter: act.Patience, KillAfter: act.Patience, Limit: act.Limit,
+		OnKilled: func() { a.mail.put(events.StopAdvanced{ID: id, Killed: true}) },
+		OnProgress: func() {
+			if time.Since(told) >= every {
+				told = time.Now()
+				a.mail.put(events.StopAdvanced{ID: id})
+			}
+		},
+	}
+}

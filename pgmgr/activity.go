@@ -1,0 +1,105 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// activityPoll is the pause between two readings of what a server's processes do.
+	activityPoll = 100 * time.Millisecond
+	// leastWork is the size of a page. A process that only wakes up and sleeps again reads a few bytes as well.
+	leastWork = 8192
+)
+
+// activity tells work that advances, however slowly, from work that stands still. A process advances while it reads or
+// writes files. In a long fsync it does neither: then it advances while the kernel keeps waking it, or while the
+// volume completes writes.
+type activity struct {
+	dataDir string
+	last    map[int]effort
+	// moved is when something was last seen to advance; at first, when the watch began.
+	moved time.Time
+	// written is what the processes have written since they were first seen.
+	written int64
+}
+
+// effort is what a process had done when it was last seen to advance.
+type effort struct {
+	read, written int64
+	// inKernel are its wake-ups and the volumes' completed writes while it waits for a disk; empty: it doesn't.
+	inKernel string
+}
+
+func newActivity(dataDir string) *activity {
+	return &activity{dataDir: dataDir, last: map[int]effort{}, moved: time.Now()}
+}
+
+// note takes a reading of the processes, and reports whether any has advanced since the last one.
+func (a *activity) note(workers []process) (advanced bool) {
+	for _, p := range workers {
+		var now effort
+		now.read, now.written = p.transferred()
+		if status := p.read("status"); field(status, "State") == "D" {
+			now.inKernel = field(status, "voluntary_ctxt_switches")
+			for _, dir := range volumesOf(a.dataDir) {
+				now.inKernel += " " + completedWrites(deviceOf(dir))
+			}
+		}
+		was, known := a.last[p.pid]
+		worked := now.read+now.written-was.read-was.written >= leastWork
+		if known && !worked && (now.inKernel == "" || now.inKernel == was.inKernel) {
+			continue
+		}
+		if a.last[p.pid] = now; known {
+			a.written += now.written - was.written
+			advanced = true
+		}
+	}
+	if advanced {
+		a.moved = time.Now()
+	}
+	return advanced
+}
+
+// still is for how long nothing has advanced.
+func (a *activity) still() time.Duration { return time.Since(a.moved) }
+
+// ofKind picks processes.
+func ofKind(all []process, kind string) (picked []process) {
+	for _, p := range all {
+		if p.kind() == kind {
+			picked = append(picked, p)
+		}
+	}
+	return picked
+}
+
+// volumesOf are the directories that a server writes to: that of the WAL first, then data and tablespaces.
+func volumesOf(dataDir string) []string {
+	return append([]string{dataDir + "/pg_wal", dataDir}, tablespacesOf(dataDir)...)
+}
+
+// deviceOf is the file system that holds a directory; 0: unknown.
+func deviceOf(dir string) uint64 {
+	var st unix.Stat_t
+	if unix.Stat(dir, &st) != nil {
+		return 0
+	}
+	return st.Dev
+}
+
+// completedWrites is a block device's count of them. It is empty for file systems that have no single device, such as
+// NFS, btrfs and ZFS.
+func completedWrites(device uint64) string {
+	const column = 4
+	b, _ := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)))
+	if counts := strings.Fields(string(b)); len(counts) > column {
+		return counts[column]
+	}
+	return ""
+}

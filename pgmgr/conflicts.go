@@ -1,0 +1,91 @@
+package pgmgr
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// A query on a standby blocks the replay of a record that conflicts with it, for max_standby_streaming_delay or for
+// ever. Meanwhile the startup process neither reads its configuration nor ends recovery.
+
+// unblockEvery is how often a vote or a promotion that is held up looks for such queries.
+const unblockEvery = 30 * time.Millisecond
+
+// blockersSQL selects the sessions that replay waits for. PostgreSQL names them only for a lock. For a snapshot, a buffer pin or a
+// tablespace, every session with an open transaction is taken. $1: the startup process's title says that it waits,
+// which is all that PostgreSQL 12 tells of a conflict with a snapshot.
+const blockersSQL = `
+FROM pg_catalog.pg_stat_activity s, pg_catalog.pg_stat_activity a
+WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
+  AND a.application_name NOT IN ('` + appMonitor + `', '` + appVerb + `')
+  AND CASE WHEN s.wait_event_type = 'Lock' THEN a.pid = ANY (pg_catalog.pg_blocking_pids(s.pid))
+           WHEN s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool
+             THEN a.xact_start IS NOT NULL
+      END
+ORDER BY a.xact_start`
+
+// The text of the query is left out: it may hold secrets, and what is said here is served without a login.
+const blockerWords = `pg_catalog.format('pid %s (user %s, application "%s")', a.pid, a.usename, a.application_name)`
+
+// mayConflict reports whether a wait event of the startup process is one of a recovery conflict.
+func mayConflict(waitEvent string) bool {
+	switch waitEvent {
+	case "relation", "virtualxid", "BufferPin", "BufferCleanup":
+		return true
+	default:
+		return strings.HasPrefix(waitEvent, "RecoveryConflict")
+	}
+}
+
+// replayBlocker names the oldest session that replay waits for; empty: there is none, or it can't be told.
+func (mo *monitor) replayBlocker(ctx context.Context) string {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	if mo.conn == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	r, err := row(ctx, mo.conn, "SELECT "+blockerWords+blockersSQL, "false")
+	if err != nil {
+		if mo.conn.IsClosed() {
+			mo.conn = nil
+		}
+		return ""
+	}
+	return r[0]
+}
+
+// UnblockReplay terminates the sessions on a standby that replay waits for at this moment, if there are any.
+func (m *Manager) UnblockReplay(ctx context.Context) error {
+	return m.withLocal(ctx, "unblock replay", func(conn *pgconn.PgConn) error {
+		startup, err := startupProcess(ctx, conn)
+		if err != nil {
+			return err
+		}
+		return m.endBlockers(ctx, conn, startup)
+	})
+}
+
+func (m *Manager) endBlockers(ctx context.Context, conn *pgconn.PgConn, startup int) error {
+	waits := strings.Contains(process{pid: startup}.read("cmdline"), " waiting\x00")
+	ended, err := column(ctx, conn, "SELECT "+blockerWords+", pg_catalog.pg_terminate_backend(a.pid)"+blockersSQL, fmt.Sprint(waits))
+	if err != nil {
+		return fmt.Errorf("terminate the sessions that block replay: %w", err)
+	}
+	for _, session := range ended {
+		m.log.Warn("terminated a session that blocked replay during a change of primary", "session", session)
+	}
+	return nil
+}
+
+// clearReplay is endBlockers for a wait that goes on if it fails: a role that isn't a superuser may not terminate every session.
+func (m *Manager) clearReplay(ctx context.Context, conn *pgconn.PgConn, startup int) {
+	if err := m.endBlockers(ctx, conn, startup); err != nil {
+		m.log.Debug("replay could not be unblocked", "err", err)
+	}
+}

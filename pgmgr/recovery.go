@@ -1,0 +1,117 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+const (
+	stateCrashRecovery = "in crash recovery"
+	// recoveryStalls is after how long without progress a starting server is said to hang.
+	recoveryStalls = 30 * time.Second
+	// quickStart is how long a start goes unwatched: most are over by then.
+	quickStart = 200 * time.Millisecond
+)
+
+// starting reports whether the postmaster with that pid says in its pid file that it accepts no connections yet. Asking
+// it instead would leave a FATAL line in its log each time.
+func starting(dataDir string, pid int) bool {
+	const statusLine = 7 // pidfile.h
+	b, _ := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
+	lines := strings.Split(string(b), "\n")
+	return len(lines) > statusLine && atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == "starting"
+}
+
+// recoveryWatch follows the recovery of a server that accepts no connections yet, from one observation to the next.
+type recoveryWatch struct {
+	mu    sync.Mutex
+	work  *activity // nil: no server is in that state
+	pid   int
+	began time.Time
+	// from and to are about where it begins and ends.
+	from, to events.LSN
+	progress *Progress
+}
+
+// observeRecovery fills in a server that is starting, or recovering from the crash of a backend, and reports whether it is.
+func (m *Manager) observeRecovery(st *events.PostgresState) bool {
+	w, dir := &m.recovery, m.config().DataDir
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !starting(dir, st.PID) && st.Data.ControlState != stateCrashRecovery || st.PID == 0 {
+		w.work, w.progress = nil, nil
+		return false
+	}
+	if w.work == nil || w.pid != st.PID {
+		w.work, w.pid, w.began, w.from, w.progress = newActivity(dir), st.PID, time.Now(), 0, nil
+	}
+	if time.Since(w.began) >= quickStart {
+		all := serverProcesses(dir)
+		startup := ofKind(all, kindStartup)
+		w.work.note(append(ofKind(all, kindCheckpointer), startup...))
+		for _, p := range startup {
+			w.measure(dir, p, m.knownControl())
+		}
+	}
+	st.Why, st.Hung, st.Advancing = "starting up", true, w.work.still() < recoveryStalls
+	if st.Data.ControlState == stateCrashRecovery {
+		st.Why = "in crash recovery"
+	}
+	return true
+}
+
+// measure goes by the WAL segment that the startup process has open. The kernel doesn't tell where in it.
+func (w *recoveryWatch) measure(dataDir string, startup process, c ControlData) {
+	fds := fmt.Sprintf("/proc/%d/fd/", startup.pid)
+	files, _ := os.ReadDir(fds)
+	for _, f := range files {
+		target, _ := os.Readlink(fds + f.Name())
+		start, ok := c.segmentStart(filepath.Base(target))
+		if !ok {
+			continue
+		}
+		size := events.LSN(c.WALSegmentSize)
+		if w.from == 0 {
+			w.from, w.to = min(c.RedoLSN, start), c.lastWritten(dataDir)+size
+		}
+		at := start + size/2
+		w.progress = new(Measured("recovery", int64(at)-int64(min(w.from, start)), int64(max(w.to, start+size)-w.from), time.Since(w.began)))
+	}
+}
+
+// recoveryProgress is how far a recovery had come at the last observation; nil: there is none.
+func (m *Manager) recoveryProgress() *Progress {
+	m.recovery.mu.Lock()
+	defer m.recovery.mu.Unlock()
+	return m.recovery.progress
+}
+
+// segmentStart is the position at which a WAL file begins; false if the name isn't one's.
+func (c ControlData) segmentStart(name string) (events.LSN, bool) {
+	if len(name) != 24 {
+		return 0, false
+	}
+	high, errHigh := strconv.ParseUint(name[8:16], 16, 32)
+	low, errLow := strconv.ParseUint(name[16:], 16, 32)
+	return events.LSN(high<<32 + low*uint64(c.WALSegmentSize)), errHigh == nil && errLow == nil
+}
+
+// lastWritten estimates where the WAL ends by the segment that was written last. Those with higher names are recycled.
+func (c ControlData) lastWritten(dataDir string) (start events.LSN) {
+	entries, _ := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
+	var newest time.Time
+	for _, e := range entries {
+		at, ok := c.segmentStart(e.Name())
+		if info, err := e.Info(); ok && err == nil && info.ModTime().After(newest) {
+			start, newest = at, info.ModTime()
+		}
+	}
+	return start
+}
