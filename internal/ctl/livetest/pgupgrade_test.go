@@ -14,7 +14,6 @@ import (
 
 	"github.com/pgregent/regent/internal/doctor"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -237,7 +236,6 @@ func (l *live) evenOut(to string) {
 }
 
 func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
-	testset.OnlyAll(t)
 	to := pgtest.BinDirOf(t, 18)
 	l := startWith(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 17)}))
 	l.allRun(17)
@@ -290,7 +288,6 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 }
 
 func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
-	testset.OnlyAll(t)
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Shared: "ignore_slots: [{name: feed}]"}))
 	for _, n := range l.c.Nodes() {
 		l.must(n.AmendConfig("        shared_buffers:", "        wal_level: logical\n        shared_buffers:"))
@@ -319,7 +316,6 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 
 // What docs/troubleshoot.md says of "system ID mismatch" after a pg_upgrade by hand keeps the upgraded data and the settings.
 func TestAnUpgradeByHandIsTakenUp(t *testing.T) {
-	testset.OnlyAll(t)
 	from, to := pgtest.BinDirOf(t, 13), pgtest.BinDirOf(t, 15)
 	l := startWith(t, roomy(sandbox.Options{PGBin: from}))
 	p := l.primary

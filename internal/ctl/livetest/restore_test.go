@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -128,7 +127,6 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 }
 
 func TestRestoreToAnLSNAndATransaction(t *testing.T) {
-	testset.OnlyAll(t)
 	l, _ := backedUp(t, sandbox.RaftStore)
 	xid, err := l.primary.Ask(l.ctx, "INSERT INTO t VALUES (10) RETURNING txid_current()")
 	l.must(err)
@@ -145,7 +143,6 @@ func TestRestoreToAnLSNAndATransaction(t *testing.T) {
 
 // It knows nothing of restores, and finds the leader key free twice: in the outage, and after it.
 func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
-	testset.OnlyAll(t)
 	l, dir := backedUp(t, sandbox.Etcd3Store)
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
 	l.regent("changed", "edit-config", "--force", "-s", "maximum_lag_on_failover=1000000000")
