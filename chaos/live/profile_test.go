@@ -1,0 +1,42 @@
+package live
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+func TestTheShortProductionProfileOnRaft(t *testing.T) {
+	replayOnProfile(t, production.Short(), sandbox.RaftStore, "12-restart", "12-switchover", "22-node-killed")
+}
+
+func TestTheShortProductionProfileOnEtcd(t *testing.T) {
+	replayOnProfile(t, production.Short(), sandbox.Etcd3Store, "07-primary-agent-stopped", "12-switchover", "22-node-killed-sync")
+}
+
+// A checkpoint of 35 s outlasts every timeout that the short form stays below.
+func TestTheFullProductionProfile(t *testing.T) {
+	testset.OnlyAll(t)
+	replayOnProfile(t, production.Full(), sandbox.Etcd3Store, "12-restart", "12-switchover")
+}
+
+func replayOnProfile(t *testing.T, sizes production.Sizes, k sandbox.StoreKind, names ...string) {
+	t.Helper()
+	o := testOptions(t)
+	pgtest.Tool(t, "pgbackrest", "/usr/bin/pgbackrest")
+	o.Profile, o.Stores = &sizes, []sandbox.StoreKind{k}
+	o.Only = func(s *Script, _ sandbox.StoreKind) bool { return slices.Contains(names, s.Name) }
+	replayAll(t, o, len(names))
+}
+
+func TestThePlannedStepsAreInTheVocabulary(t *testing.T) {
+	for _, form := range plannedForms() {
+		if !slices.ContainsFunc(Verbs(), func(v Verb) bool { return v.Form == form && v.do != nil }) {
+			t.Errorf("there is no step %q", form)
+		}
+	}
+}
