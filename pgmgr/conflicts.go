@@ -15,14 +15,16 @@ import (
 // unblockEvery is how often a vote or a promotion that is held up looks for such queries.
 const unblockEvery = 30 * time.Millisecond
 
-// blockersSQL selects the sessions that replay waits for. PostgreSQL names them only for a lock. For a snapshot, a buffer pin or a
-// tablespace, every session with an open transaction is taken. $1: the startup process's title says that it waits,
+// blockersSQL selects the sessions that replay waits for. PostgreSQL names them only for a lock, and pg_blocking_pids doesn't know
+// the startup process. For a snapshot, a buffer pin or a tablespace, every session with an open transaction is taken. $1: the startup process's title says that it waits,
 // which is all that PostgreSQL 12 tells of a conflict with a snapshot.
 const blockersSQL = `
 FROM pg_catalog.pg_stat_activity s, pg_catalog.pg_stat_activity a
 WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
   AND a.application_name NOT IN ('` + appMonitor + `', '` + appVerb + `')
-  AND CASE WHEN s.wait_event_type = 'Lock' THEN a.pid = ANY (pg_catalog.pg_blocking_pids(s.pid))
+  AND CASE WHEN s.wait_event_type = 'Lock' THEN a.pid IN (
+             SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
+             WHERE wanted.pid = s.pid AND NOT wanted.granted AND held.granted)
            WHEN s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool
              THEN a.xact_start IS NOT NULL
       END
