@@ -21,3 +21,9 @@ type Archiving struct {
 	// Gap names segments that are not known to be archived, and that this member didn't have when it was promoted.
 	Gap string `json:"gap,omitempty"`
 }
+
+// News reports whether a is to be published before the next heartbeat. Standbys copy the WAL that they don't know to be
+// archived, so under heavy writes they have to hear of it often.
+func (a Archiving) News(published Archiving) bool {
+	return a.Known.Timeline != published.Known.Timeline || a.Known.To >= published.Known.To+32<<20
+}

@@ -175,7 +175,9 @@ func (e *effects) keepMember() {
 	if e.Publish.Position {
 		// Positions not before the next heartbeat.
 		compare.XLogLocation, compare.ReceiveLSN, compare.ReplayLSN = last.XLogLocation, last.ReceiveLSN, last.ReplayLSN
-		compare.Archive, compare.Archive.On = last.Archive, m.Archive.On
+		if !m.Archive.News(last.Archive) {
+			compare.Archive, compare.Archive.On = last.Archive, m.Archive.On
+		}
 	}
 	if e.Publish.Lease == e.Lease.ID && sameMember(compare, last) {
 		return

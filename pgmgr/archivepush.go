@@ -27,10 +27,14 @@ const archivePatience = 10 * time.Minute
 
 // ArchiveQueued archives the files in the spool, oldest first, and reports how many went. A file that fails doesn't
 // hold up the others, but after three failures the archive is taken to be down.
-func (m *Manager) ArchiveQueued(ctx context.Context) (archived int, err error) {
+func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
 	cfg := m.config()
 	names, err := archivableIn(cfg.spool(spoolQueue))
 	if err != nil || len(names) == 0 {
+		return 0, err
+	}
+	if err := cfg.spooledFor(cluster); err != nil {
+		m.archive.failure.Store(new(err.Error()))
 		return 0, err
 	}
 	var failures []error

@@ -54,12 +54,20 @@ type survey struct {
 	at events.LSN
 }
 
-// archiveReport is the last survey's result, for an observation.
-func (m *Manager) archiveReport() events.Archiving { return deref(m.archive.report.Load()) }
+// ArchiveReport is the last survey's result, as the next observation will have it.
+func (m *Manager) ArchiveReport() events.Archiving { return deref(m.archive.report.Load()) }
 
-func (m *Manager) archives() bool {
-	mode := deref(m.archive.mode.Load())
-	return mode != "" && mode != "off"
+// archiveSight is what a survey needs of an observation. It asks the server nothing itself, so it never holds up the observer.
+type archiveSight struct {
+	mode       string
+	pid        int
+	recovering bool
+	timeline   events.Timeline
+	flushed    events.LSN
+}
+
+func sightOf(st events.PostgresState, mode string) *archiveSight {
+	return &archiveSight{mode: mode, pid: st.PID, recovering: st.InRecovery, timeline: st.Timeline, flushed: FlushedLSN(st)}
 }
 
 // SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be, and a new
@@ -67,12 +75,13 @@ func (m *Manager) archives() bool {
 // how many files wait for ArchiveQueued.
 func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued int, err error) {
 	cfg := m.config()
-	if !m.archives() && !exists(cfg.spool()) {
+	mode := deref(m.archive.seen.Load()).mode
+	if (mode == "" || mode == "off") && !exists(cfg.spool()) {
 		m.archive.report.Store(nil)
 		return 0, nil
 	}
 	// While a verb saves the backlog, its files are still counted.
-	stuck := m.archiveReport().Failing
+	stuck := m.ArchiveReport().Failing
 	if m.archive.mu.TryLock() {
 		if peers.Ready {
 			err = m.surveyServer(ctx, cfg, peers)
@@ -87,7 +96,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	names, unlisted := archivableIn(cfg.spool(spoolQueue))
 	ready, unready := cfg.readyFiles()
 	err = errors.Join(err, unlisted, unready, cfg.readSpooled(spoolLedger, &l), cfg.readSpooled(spoolGap, &g))
-	if deref(m.archive.mode.Load()) == "off" {
+	if mode == "off" {
 		ready = nil
 	}
 	r := events.Archiving{Known: l.Known, Waiting: len(names) + len(ready), Gap: g.Segments}
@@ -116,34 +125,29 @@ func oldestOf(names []string, path func(string) string) int64 {
 	return oldest.Unix()
 }
 
-func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePeers) error {
-	r, err := m.monitor.ask(ctx, cfg)
-	if err != nil {
-		return nil // the observer reports that
+func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePeers) (err error) {
+	seen, c := m.archive.seen.Load(), m.knownControl()
+	if seen == nil || seen.pid == 0 || seen.pid != m.foreignPostmaster() || seen.recovering != m.isStandbyDir() || c.WALSegmentSize <= 0 {
+		return nil // what runs now has not been observed yet
 	}
-	c := m.knownControl()
-	if c.WALSegmentSize <= 0 {
-		return nil // not observed yet
-	}
-	s := survey{Manager: m, cfg: cfg, at: events.LSN(max(r.Flushed, r.Received, r.Replayed))}
-	tl := parseTimelineHex(deref(r.TimelineHex))
-	if r.Recovering {
-		tl, _ = m.monitor.timelineOf(r)
-	}
-	if s.history, err = cfg.walHistory(tl, c); err != nil {
+	s := survey{Manager: m, cfg: cfg, at: seen.flushed}
+	if s.history, err = cfg.walHistory(seen.timeline, c); err != nil {
 		return err
+	}
+	for exists(cfg.statusPath(s.history.segment(s.at), statusDone)) { // segments that were completed since
+		s.at = s.history.floor(s.at) + s.history.size
 	}
 	if s.ledger, err = m.openLedger(cfg, c); err != nil {
 		return err
 	}
 	switch {
-	case r.ArchiveMode == "off":
+	case seen.mode == "off":
 		s.ledger = ledger{Cluster: s.ledger.Cluster}
 		err = s.dropReceived(^events.LSN(0))
-	case r.Recovering:
-		err = s.asStandby(ctx, peers, r.ArchiveMode == "always")
+	case seen.recovering:
+		err = s.asStandby(ctx, peers, seen.mode == "always")
 	default:
-		err = s.asPrimary(ctx, peers, r.ArchiveMode == "always")
+		err = s.asPrimary(ctx, peers, seen.mode == "always")
 	}
 	return errors.Join(err, s.checkGap(ctx), cfg.writeSpooled(spoolLedger, s.ledger))
 }
@@ -169,8 +173,11 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 		return err
 	}
 	known := s.history.within(l.Known)
-	if always || known.Timeline == 0 {
+	switch {
+	case always:
 		return s.dropReceived(^events.LSN(0))
+	case known.Timeline == 0:
+		return nil // after a start it may not have come to that timeline yet
 	}
 	return errors.Join(s.dropReceived(known.To), s.keepReceived(ctx, known.To))
 }

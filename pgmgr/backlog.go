@@ -36,11 +36,15 @@ func (m *Manager) saveBacklog(ctx context.Context, survivor *events.Upstream) er
 	}
 	m.archive.mu.Lock()
 	defer m.archive.mu.Unlock()
-	if err := m.queueBacklog(ctx, cfg, survivor); err != nil {
-		m.archive.failure.Store(new(err.Error()))
-		return classed(ErrUnavailable, "save the WAL backlog", fmt.Errorf("%w: %w", ErrBacklog, err))
+	if err = m.queueBacklog(ctx, cfg, survivor); err == nil {
+		return nil
 	}
-	return nil
+	if ready, unlisted := cfg.readyFiles(); unlisted == nil && len(ready) == 0 && ctx.Err() == nil {
+		m.log.Warn("no WAL waits for the archive here, but that can't be noted", "err", errors.Join(err, cfg.forgetUnsaved()))
+		return nil
+	}
+	m.archive.failure.Store(new(err.Error()))
+	return classed(ErrUnavailable, "save the WAL backlog", fmt.Errorf("%w: %w", ErrBacklog, err))
 }
 
 // queueBacklog is saveBacklog under the lock.
@@ -73,6 +77,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 			return err
 		}
 	}
+	_ = cfg.writeSpooled(spoolLedger, l) // whose files they are; on a full disk they are archived all the same
 	if err := m.queue(ctx, cfg, names); err != nil {
 		return err
 	}
@@ -84,8 +89,11 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 // segment that waits tells what is needed of it: its header has the system identifier and the size of segments.
 func (m *Manager) controlForBacklog(ctx context.Context, survivor *events.Upstream) (ControlData, error) {
 	c, err := m.Control(ctx)
-	if !errors.Is(err, ErrBroken) || survivor == nil {
+	switch {
+	case !errors.Is(err, ErrBroken):
 		return c, err
+	case survivor == nil:
+		return ControlData{}, nil // no server starts on it
 	}
 	cfg := m.config()
 	ready, err := cfg.readyFiles()
@@ -242,7 +250,7 @@ const partingPatience = 30 * time.Second
 
 // FinishArchiving archives the queue, for an agent that ends. led: the server was the cluster's primary until it was
 // stopped, so after a clean shutdown its backlog is archived too. It goes on while the archive takes files, and leaves the
-// rest for the next start.
+// rest for the next start. Beside a running server it does nothing: the next agent is needed there at once.
 func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 	cfg := m.config()
 	queued, err := archivableIn(cfg.spool(spoolQueue))
@@ -253,8 +261,15 @@ func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 	if err != nil || len(queued)+len(ready) == 0 {
 		return err
 	}
-	if c, err := m.Control(ctx); !led || err != nil || c.State != stateShutDown || len(processesIn(cfg.DataDir)) > 0 {
+	c, err := m.Control(ctx)
+	if err != nil || m.foreignPostmaster() != 0 {
+		return err
+	}
+	if !led || c.State != stateShutDown {
 		ready = nil
+	}
+	if cfg.spooledFor(c.SystemID) != nil {
+		queued = nil
 	}
 	if len(queued)+len(ready) > 0 {
 		m.log.Info("archiving the WAL that is left", "files", len(queued)+len(ready))

@@ -26,7 +26,7 @@ const identifyTimeout = time.Second
 // Running with its PID; the keeper can adopt it (S5). One that belongs to an operator's
 // method is nobody's business until that has ended.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
-	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.archiveReport()}
+	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.ArchiveReport()}
 	if m.isSecluded() {
 		return st, nil
 	}
@@ -77,8 +77,8 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	}
 	st.Ready = true
 	st.InRecovery = r.Recovering
-	m.archive.mode.Store(new(r.ArchiveMode))
-	st.Archive.On = m.archives()
+	st.Archive.On = r.ArchiveMode != "off"
+	defer func() { m.archive.seen.Store(sightOf(*st, r.ArchiveMode)) }()
 	st.CheckpointTimeline = r.CheckpointTimeline
 	st.ServerVersion, st.StartedAt, st.Port = r.Version, r.StartedAt, listensAt(cfg.DataDir).port
 	pending, reads := m.monitor.pendingChanges()

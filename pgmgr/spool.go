@@ -59,8 +59,8 @@ type archiving struct {
 	// pushing is held while a command runs for a file.
 	pushing sync.Mutex
 
-	// mode is archive_mode as the server last told it, report the result of the last survey.
-	mode   atomic.Pointer[string]
+	// seen is the last observation in which the server answered, report the result of the last survey.
+	seen   atomic.Pointer[archiveSight]
 	report atomic.Pointer[events.Archiving]
 	// failure is why the agent could not archive a file, resume the file at which it gave up.
 	failure, resume atomic.Pointer[string]
@@ -102,12 +102,22 @@ func (c Config) writeSpooled(name string, content any) error {
 	return WriteDurably(c.spool(name), append(b, '\n'))
 }
 
+// spooledFor is an error unless the spool's WAL is of that cluster: another one's archive_command leads to another archive.
+func (c Config) spooledFor(cluster events.SystemID) error {
+	var l ledger
+	if err := c.readSpooled(spoolLedger, &l); err != nil || cluster.Valid() && strings.HasPrefix(l.Cluster, string(cluster)) {
+		return err
+	}
+	return fmt.Errorf("the WAL in %s is not known to be of cluster %s", c.spool(), cluster)
+}
+
 // openLedger reads the ledger of the cluster in the data directory. Another cluster's spool is renamed if it holds WAL,
 // which doesn't belong into this cluster's archive.
 func (m *Manager) openLedger(cfg Config, c ControlData) (l ledger, err error) {
 	cluster := string(c.SystemID) + cfg.Stamp()
 	if err := cfg.readSpooled(spoolLedger, &l); err != nil {
-		return l, err
+		m.log.Warn("what this member knew of the WAL archive is lost", "err", err)
+		l = ledger{}
 	}
 	if l.Cluster != "" && l.Cluster != cluster {
 		queued, err := archivableIn(cfg.spool(spoolQueue))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/mono"
 	"github.com/pgregent/regent/internal/routines"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -14,7 +15,7 @@ import (
 const (
 	surveyEvery = time.Second
 	// longestRetry bounds the pause after the archive has refused a file.
-	longestRetry = 30 * time.Second
+	longestRetry = 10 * time.Second
 	// peerPatience is how long a new primary leaves the WAL before its timeline to a member that gets no further with it.
 	peerPatience = 30 * time.Second
 )
@@ -37,6 +38,9 @@ func (a *Agent) watchArchive(ctx context.Context) {
 			said = err.Error()
 			a.log.Warn("cannot keep track of the WAL archive", "err", err)
 		}
+		if a.opt.Postgres.ArchiveReport().News(s.Postgres.State.Archive) {
+			a.observe.kick()
+		}
 		if turn.mine(s, time.Now()) && queued > 0 && configured(s) {
 			select {
 			case due <- struct{}{}:
@@ -53,7 +57,7 @@ func (a *Agent) archiveQueued(ctx context.Context, due <-chan struct{}) {
 			return
 		case <-due:
 		}
-		archived, err := a.opt.Postgres.ArchiveQueued(ctx)
+		archived, err := a.opt.Postgres.ArchiveQueued(ctx, a.Snapshot().Store.View.Initialize.SystemID)
 		if archived > 0 {
 			a.log.Info("archived WAL of an earlier primary", "files", archived)
 		}
@@ -137,13 +141,13 @@ func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 // noteShutdown remembers whether this member led when its agent was told to end.
 func (a *Agent) noteShutdown(before *fsm.State) {
 	if before.Shutdown == "" && a.state.Shutdown != "" {
-		a.ledLast = before.Store.View.Leader.Name == before.Self
+		a.ledLast = before.Leads(mono.Now())
 	}
 }
 
 // finishArchiving runs when the state machine has ended: the leader key has been handed over by then.
 func (a *Agent) finishArchiving(ctx context.Context) {
-	if !configured(&a.state) {
+	if !configured(&a.state) || a.exit.Code != 0 {
 		return
 	}
 	if err := a.opt.Postgres.FinishArchiving(ctx, a.ledLast); err != nil {
@@ -173,7 +177,7 @@ func (a *Agent) hurryStandby(ctx context.Context) {
 		p := s.Postgres.State
 		leader, _ := s.Store.View.Member(s.Store.View.Leader.Name)
 		now := situation{pid: p.PID, upstream: p.Data.Upstream, state: leader.State, role: leader.Role, timeline: leader.Timeline}
-		now.seeks = p.Data.Standby && now.upstream != "" && (p.Running || s.Op != nil) && (!p.Streaming || p.Upstream != now.upstream || p.Timeline < leader.Timeline)
+		now.seeks = p.Data.Standby && now.upstream != "" && (p.Running || s.Op != nil) && (!s.Postgres.Lasts || p.Upstream != now.upstream || p.Timeline < leader.Timeline)
 		if now != last {
 			last, wait = now, firstRetry
 			if timer.Stop(); now.seeks && a.opt.Postgres.PollsSlowly() {
