@@ -82,7 +82,8 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 		case m.Name == s.Self:
 		case leads && m.IsPrimary() && m.State == "running" && !m.Archive.On:
 			peers.Untracked = true
-		case leads || m.Archive.Known.Timeline < p.Timeline: // another's timeline of this number may be a different one
+		case leads || m.Archive.Known.Timeline < p.Timeline || m.ReplicationState == "streaming":
+			// Anybody else's timeline of this number may be a different one.
 			peers.Known = append(peers.Known, m.Archive.Known)
 		}
 	}

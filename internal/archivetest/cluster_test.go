@@ -158,13 +158,16 @@ func holds(condition bool, instead any) error {
 
 func (c *cluster) await(what string, until func() error) {
 	c.t.Helper()
-	limit := time.After(2 * time.Minute)
+	limit, began := time.After(2*time.Minute), time.Now()
 	for err := until(); err != nil; err = until() {
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-limit:
 			c.t.Fatalf("waited in vain until %s: %v", what, err)
 		}
+	}
+	if took := time.Since(began); took > 3*time.Second {
+		c.t.Logf("%s until %s", took.Round(time.Second), what)
 	}
 }
 
