@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/chaos"
@@ -22,7 +23,7 @@ type Options struct {
 	Bin, PGBin string
 	// Programs are the stores' servers, by kind.
 	Programs map[sandbox.StoreKind]string
-	// Row, Fencing and Stores choose; empty: all.
+	// Row, Fencing and Stores choose; empty: all. Row may name several, with commas between them.
 	Row, Fencing string
 	Stores       []sandbox.StoreKind
 	// Only chooses further among the rows on their stores; nil: all.
@@ -110,8 +111,9 @@ const Turns = 6
 // chosen lists the rows with their stores.
 func (o Options) chosen(scripts []*Script) []pair {
 	var out []pair
+	rows := strings.Split(o.Row, ",")
 	for i, s := range scripts {
-		if o.Row != "" && o.Row != s.Row && o.Row != s.Name || o.Fencing != "" && o.Fencing != s.Fencing {
+		if o.Row != "" && !slices.Contains(rows, s.Row) && !slices.Contains(rows, s.Name) || o.Fencing != "" && o.Fencing != s.Fencing {
 			continue
 		}
 		stores := s.Stores

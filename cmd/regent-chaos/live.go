@@ -73,7 +73,7 @@ func liveCommand() *cobra.Command {
 	liveFlagsOf(cmd, &f)
 	cmd.Flags().StringSliceVar(&f.stores, "store", nil, "only on these: raft, etcd3, consul")
 	cmd.Flags().BoolVar(&f.ci, "ci", false, "every sixth row, each on one store, in a rotation that touches all of both")
-	cmd.Flags().StringVar(&f.row, "row", "", "only this row, by its number or its script's name")
+	cmd.Flags().StringVar(&f.row, "row", "", "only these rows, by number or script name, with commas between them")
 	cmd.Flags().BoolVar(&f.slow, "slow", false, "with ttl 30, loop_wait 10 and retry_timeout 10 on every store")
 	cmd.Flags().BoolVar(&f.modes, "modes", false, "the matrix of modes of replication and faults instead, with a ttl of 10 s at least")
 	cmd.Flags().StringVar(&f.again, "again", "", "only the rows that failed in the run whose --json wrote this `file`; the others are taken over")
