@@ -105,13 +105,13 @@ func sqlCode(err error) string {
 	return ""
 }
 
-// refusesUs: the server answered, and what it said is about the agent's connection alone.
+// refusesUs: the server answered, and what it said is about the agent's connection alone. A full server serves those
+// who are in, and they would fill another one too.
 func refusesUs(err error) bool {
-	return slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed}, sqlCode(err))
+	return slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed, codeTooManyConnections}, sqlCode(err))
 }
 
-// hangs: the server gives no answer, or says that it is starting or shutting down. A full server doesn't hang: its
-// clients would fill another one too.
+// hangs: the server gives no answer, or says that it is starting or shutting down.
 func hangs(err error) bool {
 	if code := sqlCode(err); code != "" {
 		return code == codeCannotConnectNow

@@ -65,7 +65,7 @@ func TestObserveOutOfConnections(t *testing.T) {
 		defer hangUp(conn)
 	}
 	st := a.observe()
-	if st.Ready || !st.Running || st.Refused || !st.Hung || !strings.Contains(st.Why, "out of connections") {
+	if st.Ready || !st.Running || !st.Refused || st.Hung || !strings.Contains(st.Why, "out of connections") {
 		t.Errorf("observed as %+v", st)
 	}
 	a.wantClass("start what is up and can't be asked", a.Start(a.ctx(), StartOptions{Grant: longGrant()}), ErrUnavailable)

@@ -217,6 +217,9 @@ func footers(c cluster) string {
 		if m.GivenUp != "" {
 			b.WriteString(" Lost by " + string(m.Name) + " when it rejoined: " + m.GivenUp + "\n")
 		}
+		if m.Barred != "" {
+			b.WriteString(" Cannot be the primary: " + string(m.Name) + ": " + m.Barred + "\n")
+		}
 		if m.Stranded != "" {
 			b.WriteString(" Not replicating: " + string(m.Name) + ": " + m.Stranded + "\n")
 		}

@@ -69,6 +69,8 @@ func (f *facts) unwell(m events.Member) string {
 	switch {
 	case m.State != "running":
 		return "is " + m.State
+	case m.Barred != "":
+		return "cannot be the primary: " + m.Barred
 	case m.Name == f.view.Leader.Name:
 		return ""
 	case m.Stranded != "":

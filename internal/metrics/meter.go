@@ -76,6 +76,9 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 		"How much longer this member may lead without another renewal of its lease, 0 if it doesn't lead.", Seconds(left))
 	m.writeJournal(p, s)
 	writeArchive(p, s.Postgres.State.Archive, time.Now())
+	p.Add(Gauge, "regent_postgres_stalled", "Value is 1 if a volume of PostgreSQL hangs or it takes no new session, 0 otherwise.",
+		Flag(s.Stall.Cause != "" && s.Stall.Cause != events.StallFull))
+	p.Add(Gauge, "regent_connections_full", "Value is 1 if max_connections is used up, 0 otherwise.", Flag(s.Stall.Cause == events.StallFull))
 	p.Add(Counter, "regent_defects_total", "Transitions that the machine refused; anything but 0 is a defect worth a report.", Whole(uint64(s.Defects)))
 	p.Add(Gauge, "regent_goroutines", "Goroutines of the agent.", Whole(uint64(runtime.NumGoroutine())))
 

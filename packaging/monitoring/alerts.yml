@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "The journal of {{ $labels.instance }} can't be written"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentjournaldegraded
+      - alert: RegentPostgresStalled
+        expr: regent_postgres_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "PostgreSQL on {{ $labels.instance }} runs and cannot work"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpostgresstalled
       - alert: RegentArchiveFailing
         expr: regent_archive_failing == 1
         for: 5m

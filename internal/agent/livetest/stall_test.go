@@ -57,6 +57,11 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 			c.await("the standby is promoted", func() bool { return c.holds(standby, "SELECT NOT pg_is_in_recovery()") })
 			w.goesOn()
 			c.awaitWhy(old, "completes no write")
+			for _, command := range []string{"list", "doctor"} {
+				if out, _ := c.try(standby, command); !strings.Contains(out, "completes no write") && !strings.Contains(out, "n1 is stopping") {
+					t.Errorf("%s does not tell of the member:\n%s", command, out)
+				}
+			}
 
 			c.must(v.Thaw())
 			c.whole()

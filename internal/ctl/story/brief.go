@@ -123,8 +123,8 @@ func memberTrouble(s *fsm.State) (why, do string) {
 	case s.Stall.Cause == events.StallSessions:
 		return s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. " +
 			"A primary is replaced after regent.stall_timeout if a replica can take over."
-	case s.Stall.Cause == events.StallFull:
-		return s.Stall.Why, "End idle sessions, or raise max_connections. This causes no failover."
+	case s.Stall.Cause == events.StallFull, strings.HasPrefix(pg.Why, "out of connections"):
+		return "max_connections is used up", "End idle sessions, or raise max_connections. This causes no failover."
 	case pg.Advancing:
 		return "", ""
 	case pg.Refused:

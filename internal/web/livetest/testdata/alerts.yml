@@ -97,6 +97,12 @@ tests:
       - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="RegentArchiveBacklog"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_postgres_stalled{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentPostgresStalled"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_archive_gap{job="j",scope="s",instance="a"}', values: 0x9 1x20}
     promql_expr_test:
       - {expr: *firing, eval_time: 11m}
