@@ -43,7 +43,7 @@ func needClusters(t *testing.T) {
 }
 
 // start returns when one member leads and all others stream.
-func start(t *testing.T, o sandbox.Options) *cluster {
+func start(t *testing.T, o sandbox.Options, prepare ...func(*cluster)) *cluster {
 	t.Helper()
 	needClusters(t)
 	dir := pgtest.SocketDir(t)
@@ -77,6 +77,9 @@ func start(t *testing.T, o sandbox.Options) *cluster {
 		c.disks[n], err = disk.Another()
 		c.must(err)
 		n.SetEnv(c.disks[n].Env()...)
+	}
+	for _, step := range prepare {
+		step(c)
 	}
 	c.must(c.PowerOn())
 	c.whole()

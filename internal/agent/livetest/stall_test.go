@@ -2,6 +2,7 @@ package livetest
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -43,7 +44,11 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 				}
 				return dir
 			}
-			c := start(t, o)
+			c := start(t, o, func(c *cluster) {
+				if run := c.Nodes()[0].RunDir(); on == sandbox.DataDisk { // by default it lies beside the data, like the journal
+					c.must(errors.Join(os.Mkdir(mounted+"/run", 0o700), os.RemoveAll(run), os.Symlink(mounted+"/run", run)))
+				}
+			})
 			if first := c.Nodes()[0]; c.primary != first {
 				c.regent("Successfully switched over", "switchover", "--force", "--candidate", first.Name())
 				c.whole()
