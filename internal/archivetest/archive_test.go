@@ -147,7 +147,7 @@ func TestAHangingArchiveKeepsNoMemberOut(t *testing.T) {
 	a.mustRegent("reinit", "demo", former.Name(), "--force", "--wait")
 	a.whole()
 	a.lacksAll(backlog...)
-	a.doctorSays("archiving .*" + former.Name())
+	a.doctorSays("archiving .*WAL files on " + former.Name())
 	a.open(former)
 	a.gets(backlog...)
 	a.settles()
