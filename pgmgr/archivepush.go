@@ -127,7 +127,7 @@ func (m *Manager) pushByServer(ctx context.Context, cfg Config, path string) err
 	if err != nil {
 		return fmt.Errorf("archive %s: %w", name, err)
 	}
-	cfg.signalProcess("archiver", syscall.SIGUSR1)
+	cfg.signalProcess(kindArchiver, syscall.SIGUSR1)
 	for serves() && pause(ctx, 20*time.Millisecond) == nil {
 		if exists(cfg.statusPath(name, statusDone)) {
 			return nil

@@ -475,7 +475,7 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 			return err
 		}
 		w.failing = ""
-		s.cfg.signalProcess("archiver", syscall.SIGUSR1) // after three failures it sleeps for a minute
+		s.cfg.signalProcess(kindArchiver, syscall.SIGUSR1) // after three failures it sleeps for a minute
 	}
 	return nil
 }

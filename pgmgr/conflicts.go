@@ -74,7 +74,7 @@ func (m *Manager) UnblockReplay(ctx context.Context) error {
 }
 
 func (m *Manager) endBlockers(ctx context.Context, conn *pgconn.PgConn, startup int) error {
-	waits := strings.Contains(process{pid: startup}.read("cmdline"), " waiting\x00")
+	waits := strings.HasSuffix(titleOf(startup), " waiting")
 	ended, err := column(ctx, conn, "SELECT "+blockerWords+", pg_catalog.pg_terminate_backend(a.pid)"+blockersSQL, fmt.Sprint(waits))
 	if err != nil {
 		return fmt.Errorf("terminate the sessions that block replay: %w", err)

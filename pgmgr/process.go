@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"regexp"
@@ -34,9 +35,7 @@ var (
 func serverProcesses(dataDir string) []process {
 	var all []process
 	for _, pid := range processesIn(dataDir) {
-		p := process{pid: pid}
-		p.title = strings.TrimSpace(strings.ReplaceAll(p.read("cmdline"), "\x00", " "))
-		all = append(all, p)
+		all = append(all, process{pid: pid, title: titleOf(pid)})
 	}
 	return all
 }
@@ -123,4 +122,38 @@ func (p process) hasUnsent() bool {
 		}
 	}
 	return false
+}
+
+// titleOf is empty for a process that has ended.
+func titleOf(pid int) string {
+	return strings.TrimSpace(strings.ReplaceAll(process{pid: pid}.read("cmdline"), "\x00", " "))
+}
+
+// processStat is from /proc/PID/stat. The parent of a process that has ended is -1.
+type processStat struct {
+	state         string
+	parent, ticks int
+}
+
+func statOf(pid int) processStat {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+	if len(fields) < 13 {
+		return processStat{parent: -1}
+	}
+	return processStat{state: fields[0], parent: atoi(fields[1]), ticks: atoi(fields[11]) + atoi(fields[12])}
+}
+
+// auxiliary finds the server's one process of a kind, without a session; 0: there is none.
+func (c Config) auxiliary(kind string) int {
+	for _, p := range ofKind(serverProcesses(c.DataDir), kind) {
+		return p.pid
+	}
+	return 0
+}
+
+func (c Config) signalProcess(kind string, signal syscall.Signal) {
+	if pid := c.auxiliary(kind); pid != 0 {
+		_ = syscall.Kill(pid, signal) // gone: nothing to wake
+	}
 }

@@ -1,12 +1,8 @@
 package pgmgr
 
 import (
-	"bytes"
-	"fmt"
-	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 )
@@ -46,50 +42,13 @@ func (e *replayEnd) outOfWAL(r monitorRow, dataDir string) bool {
 		return true
 	}
 	for _, pid := range processesIn(dataDir) {
-		if statOf(pid).parent != deref(r.StartupPID) || slices.Contains(e.commands, pid) && !historyName.Match(processTitle(pid)) {
+		if statOf(pid).parent != deref(r.StartupPID) || slices.Contains(e.commands, pid) && !historyName.MatchString(titleOf(pid)) {
 			continue
 		}
 		e.commands = append(e.commands, pid)
-		e.reached = len(e.commands) >= fruitless || historyName.Match(processTitle(pid))
+		e.reached = len(e.commands) >= fruitless || historyName.MatchString(titleOf(pid))
 	}
 	return e.reached
-}
-
-// processTitle is empty for a process that has ended.
-func processTitle(pid int) []byte {
-	title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	return title
-}
-
-// processStat is from /proc/PID/stat. The parent of a process that has ended is -1.
-type processStat struct {
-	state         string
-	parent, ticks int
-}
-
-func statOf(pid int) processStat {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 13 {
-		return processStat{parent: -1}
-	}
-	return processStat{state: fields[0], parent: atoi(fields[1]), ticks: atoi(fields[11]) + atoi(fields[12])}
-}
-
-// auxiliary finds one of the server's own processes by its title, without a session; 0: there is none.
-func (c Config) auxiliary(kind string) int {
-	for _, pid := range processesIn(c.DataDir) {
-		if bytes.HasPrefix(processTitle(pid), []byte("postgres: "+c.Scope+": "+kind)) {
-			return pid
-		}
-	}
-	return 0
-}
-
-func (c Config) signalProcess(kind string, signal syscall.Signal) {
-	if pid := c.auxiliary(kind); pid != 0 {
-		_ = syscall.Kill(pid, signal) // gone: nothing to wake
-	}
 }
 
 // PollsSlowly reports whether a standby waits PostgreSQL's own wal_retrieve_retry_interval before it tries its upstream
@@ -97,4 +56,4 @@ func (c Config) signalProcess(kind string, signal syscall.Signal) {
 func (m *Manager) PollsSlowly() bool { return m.config().standbyRestoreCommand() != "" }
 
 // RetryUpstream has a standby that waits for wal_retrieve_retry_interval try its archive and its upstream now.
-func (m *Manager) RetryUpstream() { m.config().signalProcess("startup", syscall.SIGHUP) }
+func (m *Manager) RetryUpstream() { m.config().signalProcess(kindStartup, syscall.SIGHUP) }

@@ -92,7 +92,7 @@ func (m *Manager) answers(ctx context.Context, up events.Upstream) bool {
 func (c Config) toolActivity(name string) (activity string, busy bool) {
 	for _, pid := range processesIn(c.RunDir) {
 		st := statOf(pid)
-		if st.parent != os.Getpid() || !strings.Contains(string(processTitle(pid)), filepath.Base(c.tool(name))) {
+		if st.parent != os.Getpid() || !strings.Contains(titleOf(pid), filepath.Base(c.tool(name))) {
 			continue
 		}
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
@@ -137,8 +137,8 @@ var anySegment = regexp.MustCompile(`[0-9A-F]{8}([0-9A-F]{16})`)
 // more WAL. Before the first one it syncs the data directory.
 func (w *walWait) stalled(ctx context.Context) error {
 	cfg := w.config()
-	pid := cfg.auxiliary("startup")
-	names, reading := string(processTitle(pid)), false
+	pid := cfg.auxiliary(kindStartup)
+	names, reading := titleOf(pid), false
 	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	for _, fd := range fds {
 		if to, err := os.Readlink(fd); err == nil && segmentName.MatchString(filepath.Base(to)) {
