@@ -99,13 +99,6 @@ func (p process) killed() bool {
 // hasChildren: for an archiver, that it runs archive_command.
 func (p process) hasChildren() bool { return strings.TrimSpace(p.read("children")) != "" }
 
-// streamsFreely reports whether a walsender serves a physical standby that takes what it is sent. Any other may
-// hold up a shutdown: PostgreSQL waits for all of them before it writes its checkpoint.
-func (p process) streamsFreely() bool {
-	state := field(p.read("status"), "State")
-	return strings.Contains(p.title, " streaming ") && state != "T" && state != "t" && !p.hasUnsent()
-}
-
 // hasUnsent reports whether one of the process's TCP connections holds data that the other end hasn't taken.
 func (p process) hasUnsent() bool {
 	dir := fmt.Sprintf("/proc/%d/fd/", p.pid)

@@ -51,7 +51,8 @@ const (
 	controlPoll = 2 * time.Millisecond
 	// archiverGrace is how long the archiver goes on after the shutdown checkpoint. Then it ends with the file that it is at.
 	archiverGrace = 2 * time.Second
-	// restartGrace is how long a restart waits after it for standbys that take no WAL. The others have as long as the archiver.
+	// restartGrace is how long a restart waits for logical consumers, and after that checkpoint for standbys that take
+	// no WAL. The other standbys have as long as the archiver.
 	restartGrace = 500 * time.Millisecond
 	// killGrace is how long killed processes get to end, before they are taken to hang in the kernel.
 	killGrace = 500 * time.Millisecond
@@ -74,10 +75,10 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	if !ks.Alive {
 		return nil
 	}
-	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
-		m.beforePlannedStop(ctx, o)
-	}
 	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.config().DataDir}
+	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
+		s.standbys = m.beforePlannedStop(ctx, o)
+	}
 	for {
 		if err := m.pm.Stop(ctx, s.mode); err != nil {
 			return fromKeeper(op, err)
@@ -102,7 +103,8 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 }
 
 // beforePlannedStop does what can be done while the server still serves. Nothing of it keeps the stop from going on.
-func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) {
+// It returns what physicalSenders does.
+func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys []int) {
 	if !o.Prepared {
 		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
 			m.log.Warn("no checkpoint before the stop", "err", err)
@@ -116,9 +118,11 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) {
 			}
 		}
 	}
+	standbys = m.physicalSenders(ctx)
 	if o.LastCall != nil {
 		o.LastCall(ctx)
 	}
+	return standbys
 }
 
 // dismissArchiver makes the archiver finish its file and begin no other. An immediate stop would kill
@@ -142,7 +146,8 @@ type shutdown struct {
 	work  *activity
 	// checkpointed is when the shutdown checkpoint was seen; zero: not yet.
 	checkpointed time.Time
-	sendersEnded bool
+	// standbys are walsenders that are known to be physical, and ended those that have been terminated.
+	standbys, ended []int
 }
 
 // await waits for the end of the whole server. errEscalate: the next harsher mode is due.
@@ -236,38 +241,29 @@ func (s *shutdown) standsStill() bool {
 		if s.o.Restart && (since >= archiverGrace || min(since, s.work.still()) >= restartGrace) {
 			s.endSenders(senders)
 		}
+	} else if s.o.Restart && time.Since(s.began) >= restartGrace {
+		s.endSenders(slices.DeleteFunc(slices.Clone(senders), s.physical))
 	}
 	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)
 	if timeout == 0 || s.work.still() < timeout {
 		return false
 	}
-	stuck := slices.DeleteFunc(senders, process.streamsFreely)
-	if s.sendersEnded || len(stuck) == 0 {
+	if !s.endSenders(slices.DeleteFunc(senders, s.streamsFreely)) {
 		return true
 	}
-	s.endSenders(stuck)
 	s.work.moved = time.Now()
 	return false
 }
 
 // workers are the processes whose work is progress. A stop that isn't planned is there to end client sessions, so
 // nothing counts while one is left. The archiver never counts: a command that retries for ever looks busy too.
+// Nor does a logical walsender: it reads the same page again and again while it waits for its client to confirm. None is
+// left when the shutdown checkpoint is written.
 func (s *shutdown) workers(all []process) []process {
 	clients := ofKind(all, kindClient)
 	if len(clients) > 0 && !s.o.Checkpoint {
 		return nil
 	}
-	return slices.Concat(clients, ofKind(all, kindCheckpointer), ofKind(all, kindStartup), ofKind(all, kindWALSender))
-}
-
-// endSenders terminates walsenders, once in a stop. Their clients ask again for what they lack.
-func (s *shutdown) endSenders(senders []process) {
-	if s.sendersEnded {
-		return
-	}
-	s.sendersEnded = true
-	for _, p := range senders {
-		s.m.log.Warn("terminating a walsender that holds up the shutdown", "pid", p.pid, "title", p.title)
-		p.terminate()
-	}
+	senders := slices.DeleteFunc(ofKind(all, kindWALSender), func(p process) bool { return s.checkpointed.IsZero() && !s.physical(p) })
+	return slices.Concat(clients, ofKind(all, kindCheckpointer), ofKind(all, kindStartup), senders)
 }

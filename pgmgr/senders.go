@@ -1,0 +1,65 @@
+package pgmgr
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// A fast shutdown waits for walsenders twice. Before its checkpoint, logical ones must have ended, which they do when
+// their clients have confirmed everything. After it, physical ones send the rest of the WAL, which a successor needs.
+
+// sendersWithin is how long a planned stop waits to be told which walsenders are physical.
+const sendersWithin = time.Second
+
+// streamingTitle is that of a physical walsender that has sent something, unless update_process_title is off.
+var streamingTitle = regexp.MustCompile(` streaming [0-9A-F]+/[0-9A-F]+$`)
+
+// physicalSenders asks the server for the pids of its physical walsenders, if their titles don't tell.
+func (m *Manager) physicalSenders(ctx context.Context) (pids []int) {
+	senders := ofKind(serverProcesses(m.config().DataDir), kindWALSender)
+	if !slices.ContainsFunc(senders, func(p process) bool { return !streamingTitle.MatchString(p.title) }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
+	defer cancel()
+	err := m.withLocal(ctx, "list the walsenders", func(conn *pgconn.PgConn) error {
+		found, err := column(ctx, conn, "SELECT pid FROM pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND datid IS NULL")
+		for _, pid := range found {
+			pids = append(pids, atoi(pid))
+		}
+		return err
+	})
+	if err != nil {
+		m.log.Debug("only their titles tell physical walsenders from logical ones", "err", err)
+	}
+	return pids
+}
+
+// physical reports whether a walsender is known to be.
+func (s *shutdown) physical(p process) bool {
+	return streamingTitle.MatchString(p.title) || slices.Contains(s.standbys, p.pid)
+}
+
+// streamsFreely reports whether a walsender serves a physical standby that takes what it is sent. Any other may
+// hold up a shutdown.
+func (s *shutdown) streamsFreely(p process) bool {
+	state := field(p.read("status"), "State")
+	return s.physical(p) && state != "T" && state != "t" && !p.hasUnsent()
+}
+
+// endSenders terminates walsenders, each once, and reports whether there was any. Their clients ask again for what they lack.
+func (s *shutdown) endSenders(senders []process) bool {
+	before := len(s.ended)
+	for _, p := range senders {
+		if !slices.Contains(s.ended, p.pid) {
+			s.m.log.Warn("terminating a walsender that holds up the shutdown", "pid", p.pid, "title", p.title)
+			p.terminate()
+			s.ended = append(s.ended, p.pid)
+		}
+	}
+	return len(s.ended) > before
+}
