@@ -150,7 +150,7 @@ func wake(startup int) {
 }
 
 // awaitPromotion returns the timeline as soon as the server has left recovery. Queries that block the replay of the
-// remaining WAL are terminated.
+// remaining WAL are terminated, and a pause is ended.
 func (m *Manager) awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (events.Timeline, error) {
 	startup, patience, woken, unblocked := 0, firstWake, time.Now(), time.Now()
 	for {
@@ -173,10 +173,20 @@ func (m *Manager) awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (even
 		}
 		if time.Since(unblocked) >= unblockEvery {
 			m.clearReplay(ctx, conn, startup)
+			m.endPause(ctx, conn)
 			unblocked = time.Now()
 		}
 		if err := pause(ctx, promotePoll); err != nil {
 			return 0, err
 		}
+	}
+}
+
+// endPause undoes pg_wal_replay_pause() on PostgreSQL 12. From 13 on a promotion does that by itself.
+func (m *Manager) endPause(ctx context.Context, conn *pgconn.PgConn) {
+	_, err := column(ctx, conn, `SELECT pg_catalog.pg_wal_replay_resume()
+		WHERE pg_catalog.current_setting('server_version_num')::pg_catalog.int4 < 130000 AND pg_catalog.pg_is_in_recovery()`)
+	if err != nil {
+		m.log.Debug("replay could not be resumed", "err", err) // recovery may have ended meanwhile
 	}
 }
