@@ -26,7 +26,7 @@ const (
 // new stream. On a server that is down only the files are written.
 //
 // PostgreSQL 12 reads the setting at its start only, so it is restarted for another upstream, as is a server that was
-// started with other configuration files. ErrRefused: the server is a primary, or one of those two is to be detached.
+// started with other configuration files or pinned to a timeline. ErrRefused: the server is a primary, or one of the first two is to be detached.
 func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 	return m.follow(ctx, upstream, awaitUpstream)
 }
@@ -49,7 +49,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 	err = m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		r, err := row(ctx, conn, `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
 			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
-			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz`, m.othersSince())
+			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, `+pinnedSQL, m.othersSince())
 		if err != nil {
 			return fmt.Errorf("ask for the role: %w", err)
 		}
@@ -59,7 +59,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		}
 		want := m.configFor(upstream).of(RoleReplica).recovery(version, RoleReplica, upstream)
 		same := r[2] == want["primary_conninfo"] && r[3] == want["primary_slot_name"]
-		if (version < 130000 || r[4] == "t") && !same {
+		if (version < 130000 || r[4] == "t" || r[5] == "t" && upstream != nil) && !same {
 			if restart = upstream != nil; restart {
 				return nil
 			}

@@ -67,9 +67,23 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
 	}
+	if err = m.launch(ctx, o, 0); errors.Is(err, ErrUnavailable) {
+		if pin := m.timelineToPin(ctx, o, err); pin != 0 {
+			return m.launch(ctx, o, pin)
+		}
+	}
+	return err
+}
+
+// launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
+func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline) error {
+	const op = "start PostgreSQL"
 	req, err := m.prepareStart(ctx, o)
 	if err != nil {
 		return err
+	}
+	if pin != 0 {
+		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}
 	logged := fileSize(req.LogFile)
 	if _, err := m.pm.Start(ctx, req); err != nil {
