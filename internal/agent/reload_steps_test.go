@@ -36,6 +36,7 @@ func untouched() []string {
 		"postgresql.rewind", "postgresql.bin_name.pg_rewind", "postgresql.authentication.rewind",
 		// They take a second cluster: TestAStandbyClusterOnAnArchive and TestLifeOfAStandbyCluster in internal/ctl/livetest.
 		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
+		"regent.archive_keep_size", // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
 		"postgresql.pg_ctl_timeout",
 		"postgresql.listen", // TestAChangedPortCountsAfterTheRestart
 	}
@@ -98,6 +99,7 @@ func (w *pair) machine() []step {
 			go1(func(s events.Settings) bool {
 				return s.TakeoverAfter == 8*time.Second && s.RaceBackoff == 4*time.Second
 			})},
+		{map[string]any{"regent.stall_timeout": 40}, go1(func(s events.Settings) bool { return s.StallTimeout == 40*time.Second })},
 		{map[string]any{"regent.takeover": "lease"}, go1(func(s events.Settings) bool { return s.TakeoverAfter == 0 })},
 		{map[string]any{"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2, "maximum_lag_on_syncnode": 5000000}, func() string {
 			_, body := w.replica.get("/patroni")
