@@ -145,7 +145,7 @@ func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePee
 		s.ledger = ledger{Cluster: s.ledger.Cluster}
 		err = s.dropReceived(^events.LSN(0))
 	case seen.recovering:
-		err = s.asStandby(ctx, peers, seen.mode == "always")
+		err = errors.Join(s.asStandby(ctx, peers, seen.mode == "always"), s.unblockStandby(ctx, seen.mode == "always"))
 	default:
 		err = s.asPrimary(ctx, peers, seen.mode == "always")
 	}
@@ -153,7 +153,6 @@ func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePee
 }
 
 func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool) error {
-	s.archive.watch.failing = ""
 	l := &s.ledger
 	if peers.Sound {
 		if err := s.queueLeftovers(ctx, always); err != nil {
@@ -478,4 +477,18 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 		s.cfg.signalProcess(kindArchiver, syscall.SIGUSR1) // after three failures it sleeps for a minute
 	}
 	return nil
+}
+
+// unblockStandby is unblock for archive_mode=always: in an archive that the members share, the primary's copy mostly
+// comes first. Other standbys run no archiver.
+func (s *survey) unblockStandby(ctx context.Context, always bool) error {
+	if !always {
+		s.archive.watch.failing = ""
+		return nil
+	}
+	ready, err := s.cfg.readyFiles()
+	if err != nil {
+		return err
+	}
+	return s.unblock(ctx, ready)
 }
