@@ -80,9 +80,11 @@ func startLogical(t *testing.T, parameters string) *cluster {
 
 // The consumer's walsender is terminated and the standby's is not, so the shutdown is clean and the standby has its end.
 func TestAConsumerThatConfirmsNothingHoldsUpNoPlannedStop(t *testing.T) {
-	testset.OnlyAll(t)
 	for _, titles := range []string{"on", "off"} {
 		t.Run("update_process_title="+titles, func(t *testing.T) {
+			if titles == "off" {
+				testset.OnlyAll(t)
+			}
 			c := startLogical(t, `, "update_process_title": "`+titles+`"`)
 			w := c.write()
 			ends := func(want string, args ...string) {
