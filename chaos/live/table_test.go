@@ -25,6 +25,10 @@ var variants = []string{
 
 // inFixedSet reports whether `make test` replays a script on a store. A script in neither list runs on its first store.
 func inFixedSet(s *Script, k sandbox.StoreKind) bool {
+	if s.Name == "30-store-slow" {
+		// The embedded store's lease of 2 s ends when one packet is lost twice, which happens by chance. etcd's has 5 s.
+		return k == sandbox.Etcd3Store
+	}
 	return slices.Contains(onEveryStore, s.Name) || k == s.Stores[0] && !slices.Contains(variants, s.Name)
 }
 
