@@ -71,6 +71,15 @@ func (s *State) awaits(p events.Peer) (bool, string) {
 	return true, fmt.Sprintf("%s %s: it is waited for until %s UTC, or until an operator fails over to a member by name", p.Name, why, until)
 }
 
+// noteAwaited remembers who is waited for by its own answer. A host that is busy starting PostgreSQL may miss the next probe.
+func (s *State) noteAwaited() {
+	for _, p := range s.Race.Peers {
+		if waits, _ := s.awaits(p); waits && p.Answered && !slices.Contains(s.Race.Awaited, p.Name) {
+			s.Race.Awaited = append(slices.Clone(s.Race.Awaited), p.Name)
+		}
+	}
+}
+
 // waitsForSilence: it isn't what others have that keeps this member from leading, but what isn't known of them.
 func (s *State) waitsForSilence() bool {
 	few, _ := s.bereft()
@@ -93,6 +102,8 @@ func (s *State) patienceWith(p events.Peer) (time.Duration, string) {
 		return s.recoveryWait(), fmt.Sprintf("has all that the last leader wrote, up to %s, and this member doesn't", f.LSN)
 	case known && s.forgotten():
 		return s.recoveryWait(), "doesn't say what it has, and the store has forgotten the cluster"
+	case !p.Reachable && !p.Answered && s.lasted() && s.registered(p.Name) && slices.Contains(s.Race.Awaited, p.Name):
+		return s.comebackWait(), "was on its way back a moment ago, and is alive by its key in the store"
 	case !p.Reachable && !p.Answered && (!known || s.lasted()):
 		return 0, ""
 	case !p.Reachable && !p.Answered && s.registered(p.Name):

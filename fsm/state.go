@@ -293,6 +293,8 @@ type RaceWork struct {
 	Orphan   events.NodeName `json:"orphan,omitempty"` // a primary that answered in the last round
 	RetryAt  events.Instant  `json:"retry_at,omitempty"`
 	Deferred bool            `json:"deferred,omitempty"` // a peer of equal rank was given its head start
+	// Awaited are the peers that answered in the last rounds, and were waited for.
+	Awaited []events.NodeName `json:"awaited,omitempty"`
 	// Sync is the version of the sync key when the peers were asked.
 	Sync events.Revision `json:"sync,omitempty"`
 	// Former is the upstream that was left for the race.

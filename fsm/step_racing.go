@@ -116,6 +116,7 @@ func racingRules() []rule {
 			do: func(e *effects) {
 				_, e.Race.Verdict = e.betterThanMe()
 				e.Race.Waits = e.waitsForSilence() || e.awaitsPlannedEnd()
+				e.noteAwaited()
 				e.Race.Orphan = e.alivePrimary()
 				e.Race.Stage, e.Race.RetryAt = raceWait, e.Now.Add(min(max(raceRetry, e.freeFor()/20), time.Second))
 				if lacks, _ := e.lacksVotes(); lacks && e.phaseAge() < raceRetry {
