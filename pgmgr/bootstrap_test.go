@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // secured makes an empty node with passwords for everybody.
@@ -92,7 +93,7 @@ func (n *node) wantNoSecrets() {
 	conf := n.readConf()
 	for _, secret := range []string{"s3cret", "r:e", "w4", "SCRAM-SHA"} {
 		for what, text := range map[string]string{"the server's log": string(server), "the log": n.logs.String(), "postgresql.conf": conf} {
-			if strings.Contains(text, secret) {
+			if strings.Contains(strings.ReplaceAll(text, pgtest.Root(n.t), ""), secret) { // a random name may hold a short one
 				n.t.Errorf("%s of %s contains %q", what, n.name, secret)
 			}
 		}

@@ -98,9 +98,11 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 		b.wantClass("follow nobody", b.Follow(b.ctx(), nil), ErrRefused)
 		return
 	}
-	// Only the startup process ends a walreceiver.
-	startup := atoi(b.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
-	b.must("stop it", syscall.Kill(startup, syscall.SIGSTOP))
+	receiver := atoi(b.sql("SELECT pid FROM pg_stat_wal_receiver"))
+	if receiver == 0 {
+		t.Fatal("there is no walreceiver")
+	}
+	b.must("stop it", syscall.Kill(receiver, syscall.SIGSTOP))
 	ctx, giveUp := context.WithCancel(b.ctx())
 	defer giveUp()
 	followed := make(chan error, 1)
@@ -114,7 +116,7 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 	}
 	giveUp()
 	err := <-followed
-	b.must("continue it", syscall.Kill(startup, syscall.SIGCONT))
+	b.must("continue it", syscall.Kill(receiver, syscall.SIGCONT))
 	b.wantClass("follow nobody while the walreceiver lives", err, ErrUnknown)
 	b.must("follow nobody", b.Follow(b.ctx(), nil))
 	if st := b.observe(); st.Upstream != "" {
