@@ -40,6 +40,13 @@ func (p *postmaster) stands(pid int) (still pgmgr.Standstill, long bool) {
 	return p.last, p.last.Why != "" && p.asked.Sub(p.since) >= hangsAfter
 }
 
+// forget makes the next question go to the kernel.
+func (p *postmaster) forget() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.asked = time.Time{}
+}
+
 // hangs waits until a standstill has ended or is long.
 func (p *postmaster) hangs(ctx context.Context, pid int) bool {
 	first, long := p.stands(pid)

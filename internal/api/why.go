@@ -26,6 +26,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 			return inText(http.StatusBadRequest, "at must be a time like 2026-11-23T03:22:35Z, or seconds since 1970")
 		}
 	} else {
+		s.postmaster.forget()                                          // a health check may have asked just before the standstill began
 		s.postmaster.hangs(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief to know
 	}
 	done, refusal := s.turnAtJournal(ctx)
