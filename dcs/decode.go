@@ -73,25 +73,6 @@ func toLSN(n int64) events.LSN {
 	return events.LSN(n)
 }
 
-func decodeSync(kv KV) events.Sync {
-	out := events.Sync{Version: kv.Version}
-	doc := ofRaw(kv.Value)
-	leader := doc.get("leader").str()
-	if leader == "" {
-		return out // without a leader the rest says nothing
-	}
-	out.Leader = events.NodeName(leader)
-	for _, name := range strings.Split(doc.get("sync_standby").str(), ",") {
-		if name = strings.TrimSpace(name); name != "" {
-			out.Standbys = append(out.Standbys, events.NodeName(name))
-		}
-	}
-	if n, ok := doc.get("quorum").integer(); ok && n > 0 && n <= int64(len(kv.Value)) {
-		out.Quorum = int(n)
-	}
-	return out
-}
-
 func decodeFailover(kv KV) events.FailoverRequest {
 	out := events.FailoverRequest{Version: kv.Version}
 	doc, err := parse(kv.Value)

@@ -35,6 +35,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		if doc.has(fieldArchive) && json.Unmarshal(doc.get(fieldArchive).bytes(), &m.Archive) != nil {
 			m.Archive = events.Archiving{}
 		}
+		m.DataID, m.Impostors = events.DataID(doc.get(fieldDataID).str()), doc.get(fieldImpostors).str()
 		m.Stranded = doc.get(fieldStranded).str()
 		m.StandbyCluster = doc.get(fieldCluster).str() == "standby"
 		m.Unfit, m.Unfenced = doc.get(fieldUnfit).str(), doc.get(fieldUnfenced).str()

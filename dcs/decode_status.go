@@ -36,6 +36,7 @@ func decodeStatus(v View) events.Status {
 		sort.Strings(out.RetainSlots)
 	}
 	out.Slots = decodeSlots(doc.get("slots"))
+	out.SyncData = decodeSyncData(doc.get(fieldSyncData))
 	out.Final = decodeFinal(doc.get(fieldFinal), out.Optime)
 	return out
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"sort"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -41,6 +40,10 @@ type MemberData struct {
 	HandOff events.LeaseID
 	// Takeover: the member takes part in takeovers before the end of a lease (safety rule S32).
 	Takeover bool
+	// DataID identifies the member's data directory (safety rule S36).
+	DataID events.DataID
+	// Impostors are members under whose name something else streams from this one.
+	Impostors string
 	// Unfit says why the member's last promotion failed, Unfenced why its primary runs
 	// without a fence deadline.
 	Unfit, Unfenced string
@@ -101,6 +104,8 @@ func EncodeMember(m MemberData) []byte {
 	withText(v, fieldRegent, m.Regent)
 	withText(v, fieldHandOff, string(m.HandOff))
 	withFlag(v, fieldTakeover, m.Takeover)
+	withText(v, fieldDataID, string(m.DataID))
+	withText(v, fieldImpostors, m.Impostors)
 	withText(v, fieldUnfit, m.Unfit)
 	withText(v, fieldUnfenced, m.Unfenced)
 	withText(v, fieldBarred, m.Barred)
@@ -130,6 +135,8 @@ const (
 	fieldRegent     = "regent"
 	fieldHandOff    = "regent_lease"
 	fieldTakeover   = "regent_takeover"
+	fieldDataID     = "regent_data_id"
+	fieldImpostors  = "regent_impostors"
 	fieldUnfit      = "regent_unfit"
 	fieldUnfenced   = "regent_unfenced"
 	fieldBarred     = "regent_barred"
@@ -207,6 +214,8 @@ type StatusData struct {
 	RetainSlots []string
 	// Final says that the holder has stopped at Optime, for good; nil: the key doesn't say so any more.
 	Final *events.FinalPosition
+	// SyncData has the positions of the members in the sync key; nil leaves the field as it is, and empty removes it.
+	SyncData []events.SyncData
 }
 
 // fieldFinal of the status key is ours. Who doesn't know it may leave it there, so it counts only
@@ -244,10 +253,11 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 		v.set("retain_slots", old.get("retain_slots"))
 	}
 	for i, key := range old.keys {
-		if !v.has(key) && key != fieldFinal {
+		if !v.has(key) && key != fieldFinal && (key != fieldSyncData || s.SyncData == nil) {
 			v.set(key, old.items[i])
 		}
 	}
+	withSyncData(v, s.SyncData)
 	if f := s.Final; f != nil {
 		holders := value{kind: list}
 		for _, name := range f.Holders {
@@ -268,23 +278,6 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 // EncodeOptime writes KeyOptime's value, for members older than Patroni 2.1.
 func EncodeOptime(lsn events.LSN) []byte {
 	return strconv.AppendUint(nil, uint64(lsn), 10)
-}
-
-// EncodeSync writes the sync key's value; standbys are sorted and joined.
-func EncodeSync(leader events.NodeName, quorum int, standbys []events.NodeName) []byte {
-	names := make([]string, len(standbys))
-	for i, name := range standbys {
-		names[i] = string(name)
-	}
-	sort.Strings(names)
-	joined := value{}
-	if len(names) > 0 {
-		joined = ofString(strings.Join(names, ","))
-	}
-	return object().
-		with("leader", ofString(string(leader))).
-		with("quorum", ofInt(int64(quorum))).
-		with("sync_standby", joined).bytes()
 }
 
 // EncodeFailover writes the failover key's value. The zero request is "{}", which

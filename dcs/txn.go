@@ -100,7 +100,7 @@ func Seize(from events.Leader, lease events.LeaseID, sync events.Sync, config ev
 		},
 		Writes: []Write{
 			{Key: KeyLeader, Value: []byte(sync.Leader), Lease: lease},
-			Put(KeySync, EncodeSync(sync.Leader, sync.Quorum, sync.Standbys)),
+			Put(KeySync, EncodeSyncKey(sync)),
 		},
 	}
 }

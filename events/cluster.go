@@ -97,6 +97,10 @@ type Member struct {
 	ScheduledRestart json.RawMessage `json:"scheduled_restart,omitempty"`
 	// Takeover: the member takes part in takeovers before the end of a lease (S32).
 	Takeover bool `json:"takeover,omitempty"`
+	// DataID identifies its data directory.
+	DataID DataID `json:"data_id,omitempty"`
+	// Impostors are the members under whose name something else streams from this primary, separated by commas.
+	Impostors string `json:"impostors,omitempty"`
 	// Unfit says why the member's last promotion failed; empty: it did not. Others
 	// need not wait for it in a race.
 	Unfit string `json:"unfit,omitempty"`

@@ -272,6 +272,13 @@ type Peer struct {
 	Barred bool `json:"barred,omitempty"`
 	// Detached is the version of the sync key under which it has promised to confirm nothing beyond Position (S31); nil: it hasn't.
 	Detached *Revision `json:"detached,omitempty"`
+	// DataID identifies its data directory.
+	DataID DataID `json:"data_id,omitempty"`
+	// NoData: its data directory is empty.
+	NoData bool `json:"no_data,omitempty"`
+	// SyncSeen is the newest version of the sync key that it remembers, in the store that the move Arrived led to.
+	SyncSeen Revision `json:"sync_seen,omitempty"`
+	Arrived  string   `json:"arrived,omitempty"`
 }
 
 // MayLead reports whether the peer, if it answers, is one to whom the lead may go.

@@ -96,6 +96,8 @@ type DataDir struct {
 	Content  string   `json:"content"`
 	Problem  string   `json:"problem,omitempty"`
 	SystemID SystemID `json:"system_id,omitempty"`
+	// ID is empty until a server has run on this data, also after a restore, a copy or a rewind.
+	ID DataID `json:"id,omitempty"`
 	// Standby: standby.signal or recovery.signal is in place.
 	Standby bool `json:"standby,omitempty"`
 	// Recovering: it is to recover what was restored, and to end recovery by itself then.

@@ -9,6 +9,8 @@ type Status struct {
 	Final *FinalPosition `json:"final,omitempty"`
 	// Slots are the positions of the writer's slots, sorted by name. They outlast its leadership.
 	Slots []SlotAt `json:"slots,omitempty"`
+	// SyncData has newer positions for the sync key's Data.
+	SyncData []SyncData `json:"sync_data,omitempty"`
 }
 
 // SlotAt is a slot's position: confirmed_flush_lsn of a logical one, restart_lsn of a physical one.

@@ -7,4 +7,16 @@ type Sync struct {
 	Standbys []NodeName `json:"standbys,omitempty"`
 	// Quorum is how many of the standbys may lack a commit that was acknowledged.
 	Quorum int `json:"quorum,omitempty"`
+	// Data is the data that the names stand for, sorted by name. A name without an entry stands for whatever data the member has.
+	Data []SyncData `json:"data,omitempty"`
 }
+
+// SyncData says which data directory a name in the sync key stands for, and how far its WAL is known to go (S36).
+type SyncData struct {
+	Member NodeName `json:"member"`
+	ID     DataID   `json:"id"`
+	LSN    LSN      `json:"lsn,omitempty"`
+}
+
+// DataID tells a member's data directory from every copy and backup of it. Empty: it isn't known.
+type DataID string

@@ -15,6 +15,8 @@ type Upstream struct {
 	// Remote: it is outside of the cluster. Recovering: it may be a standby for good, and is compared with as it is.
 	Remote     bool `json:"remote,omitempty"`
 	Recovering bool `json:"recovering,omitempty"`
+	// NoSlot: it may keep no replication slot for this member, so none is asked for.
+	NoSlot bool `json:"no_slot,omitempty"`
 }
 
 // Upstream is where the member's PostgreSQL listens, from its conn_url

@@ -47,7 +47,12 @@ func (s *State) observe(p events.PostgresState) {
 	if s.Prepare.Since != 0 && seenAt > s.Prepare.Since {
 		s.Prepare.Before = was.Position
 	}
+	if s.Race.Source != "" && s.position() > max(was.Received, was.Replayed) {
+		s.Race.Gained = s.Now
+	}
 	s.noticeLingering()
+	s.noteConfirmations(was.Standbys)
+	s.noteImpostors()
 	switch { // what else goes wrong between the agent and it says neither
 	case !p.Running || p.Ready || p.Refused:
 		s.Postgres.Silent = 0

@@ -177,10 +177,11 @@ type WriteConfig struct {
 
 // WriteStatus publishes the holder's position and the slots to keep.
 type WriteStatus struct {
-	Optime      events.LSN     `json:"optime"`
-	Slots       []SlotPosition `json:"slots,omitempty"`
-	RetainSlots []string       `json:"retain_slots,omitempty"`
-	Lease       events.LeaseID `json:"lease"`
+	Optime      events.LSN        `json:"optime"`
+	Slots       []SlotPosition    `json:"slots,omitempty"`
+	RetainSlots []string          `json:"retain_slots,omitempty"`
+	SyncData    []events.SyncData `json:"sync_data,omitempty"`
+	Lease       events.LeaseID    `json:"lease"`
 }
 
 // SlotPosition is a slot's position as published in the status key.
@@ -213,6 +214,7 @@ type RequestFailover struct {
 type WriteSync struct {
 	Standbys []events.NodeName `json:"standbys,omitempty"`
 	Quorum   int               `json:"quorum,omitempty"`
+	Data     []events.SyncData `json:"data,omitempty"`
 	Delete   bool              `json:"delete,omitempty"`
 	Version  events.Revision   `json:"version,omitempty"` // 0: sync must be absent
 	Lease    events.LeaseID    `json:"lease"`
@@ -250,7 +252,9 @@ type StartStandby struct {
 
 // StartPrimary starts PostgreSQL writable, armed first (S3).
 type StartPrimary struct {
-	Fence Fence `json:"fence"`
+	// Data is the identity that the data directory must have (S36); empty: any.
+	Data  events.DataID `json:"data,omitempty"`
+	Fence Fence         `json:"fence"`
 }
 
 // Stop stops PostgreSQL; done means that the whole server is down (S1).

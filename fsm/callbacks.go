@@ -63,7 +63,7 @@ func (e *effects) keepCalls() {
 	case !e.Postgres.Known || e.Phase == Init || e.Phase == Bootstrapping:
 	case w.PID != 0 && e.gone():
 		e.callStopped()
-	case !p.Running || !p.Ready || e.Demote.Shut || p.PID == w.PID && w.Role == e.toldRole():
+	case !p.Running || !p.Ready || e.Demote.Shut || e.Demote.CutOff || p.PID == w.PID && w.Role == e.toldRole():
 	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // a rogue, about to be stopped
 	default:
 		e.callServing(e.toldRole())
@@ -84,7 +84,7 @@ func (s *State) gone() bool {
 	case Restarting, Reviving, Leading, Promoting:
 		return false
 	case Demoting, Stopping:
-		return s.Demote.Shut || !s.pg().Running
+		return s.Demote.Shut || s.Demote.CutOff || !s.pg().Running
 	default:
 		crashed := s.Postgres.Down != nil && !s.Postgres.Down.Ours
 		return !s.pg().Running && (s.Calls.Role == rolePrimary || !crashed)

@@ -22,11 +22,21 @@ func (s *State) peerUpstream(n events.NodeName) (events.Upstream, bool) {
 	return m.Upstream()
 }
 
-// sparesFirst: the peer will not lead, and what it has is to be got from it, for as long as any member
-// that may have more is waited for.
+// passedOver reports that the peer will not lead: it may not, or an operator has chosen this member in synchronous mode.
+func (s *State) passedOver(p events.Peer) bool { return !p.MayLead() || s.chosen() && s.syncActive() }
+
+// sparesFirst: the peer will not lead, and what it has is to be got from it. That is given up when nothing has come for as long as
+// any member that may have more is waited for.
 func (s *State) sparesFirst(p events.Peer) (bool, string) {
-	if p.MayLead() || !s.spare(p) || s.freeFor() >= s.comebackWait() {
+	idle := min(s.freeFor(), s.Now.Sub(s.Race.Gained))
+	if s.chosen() {
+		idle = min(idle, s.Now.Sub(s.Store.AskedAt))
+	}
+	if !s.passedOver(p) || !s.spare(p) || idle >= s.comebackWait() {
 		return false, ""
+	}
+	if p.MayLead() {
+		return true, fmt.Sprintf("%s has WAL up to %s, which is got from it first", p.Name, p.Position)
 	}
 	return true, fmt.Sprintf("%s may not lead, and has WAL up to %s, which is got from it first", p.Name, p.Position)
 }
@@ -36,7 +46,7 @@ func (s *State) sparesFirst(p events.Peer) (bool, string) {
 func (e *effects) catchUp() {
 	var from events.Peer
 	for _, p := range e.Race.Peers {
-		idle := !p.MayLead() || e.Race.Ahead != 0 && e.Now.Sub(e.Race.Ahead) >= e.comebackWait()/4
+		idle := e.passedOver(p) || e.Race.Ahead != 0 && e.Now.Sub(e.Race.Ahead) >= e.comebackWait()/4
 		if idle && e.spare(p) && p.Position > from.Position {
 			from = p
 		}
@@ -45,8 +55,16 @@ func (e *effects) catchUp() {
 		return
 	}
 	up, _ := e.peerUpstream(from.Name)
-	e.Race.Source = from.Name
+	e.Race.Source, up.NoSlot = from.Name, true // a standby need not keep slots for the others
 	e.operate(Follow{Upstream: &up, Timeline: e.pg().Timeline})
+}
+
+// endRace ends a race that was not won. A member that was streamed from is left: should it lead, it is followed with a slot.
+func (e *effects) endRace() {
+	if e.Race.Source != "" {
+		e.operate(Follow{})
+	}
+	e.Race = RaceWork{}
 }
 
 // caughtUpRule leaves the member that was streamed from, as every upstream is left before a vote.

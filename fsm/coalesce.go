@@ -113,7 +113,7 @@ func varies(path []string) bool {
 		"postgres.state.data.checkpoint_lsn", "postgres.state.data.redo_lsn", "prepare.before", "prepare.least_lag", "prepare.gained", "postgres.state.data.min_recovery_lsn",
 		"publish.member.xlog_location", "publish.member.receive_lsn", "publish.member.replay_lsn",
 		"publish.position", "publish.status", "slots.*.at", "slots.*.lsn",
-		"store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed", "postgres.slots_again",
+		"store.view.status.sync_data.*.lsn", "takeover.heard.*.confirmed", "store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed", "postgres.slots_again",
 		"permanent_slots.advance.id.seq", "permanent_slots.advance.id.index", "permanent_slots.advance.again",
 		"last.seq", "last.at", "last.event", "last.reason.text", "last.reason.rejected.*.why":
 		return true

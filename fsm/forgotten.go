@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 )
@@ -22,6 +23,15 @@ func (s *State) forgets(v events.ClusterView) bool {
 }
 
 func (s *State) forgotten() bool { return s.Store.Known && s.forgets(s.view()) }
+
+// SyncSeen is the version of the sync key that this member remembers; 0: none of this store. A member that was down
+// before the store was put back from a backup learns only from its peers that there was a newer one.
+func (s *State) SyncSeen() events.Revision {
+	if s.Memory.Newest == 0 {
+		return 0
+	}
+	return s.Memory.Sync.Version
+}
 
 // Recall is the shared configuration that counts in the place of a config key that is gone, or that an older copy of
 // the store brought back; nil: there is none. A key that was written since counts.
@@ -45,6 +55,38 @@ func (s *State) recalled(v events.ClusterView) events.ClusterView {
 		v.Sync.Leader, v.Sync.Standbys, v.Sync.Quorum = k.Leader, k.Standbys, k.Quorum
 	}
 	return v
+}
+
+// keyDoubted: the sync key is a remembered one, or one of an older copy of the store. There may have been a newer one, so
+// it may bar a member, but proves nothing for those that it names.
+func (s *State) keyDoubted() bool {
+	sawNewer := func(p events.Peer) bool { return p.Arrived == s.Arrived && p.SyncSeen > s.view().Sync.Version }
+	return s.Settings.Sync && (s.forgotten() || slices.ContainsFunc(s.Race.Peers, sawNewer))
+}
+
+// outdatedKey keeps a member from leading under such a key until every other one has said exactly what it has, and none has more.
+// No timeout ends that: any of them may have been the last synchronous standby, or the last leader.
+func (s *State) outdatedKey() (bool, string) {
+	if !s.keyDoubted() || s.chosen() {
+		return false, ""
+	}
+	const lost = "the store has lost the newest sync key, and "
+	for _, p := range s.Race.Peers {
+		switch {
+		case p.Primary: // that is said in Patroni's words
+		case s.behind(p) || p.Timeline > s.pg().Timeline:
+			return true, fmt.Sprintf(lost+"%s is ahead, at %s on timeline %d", p.Name, p.Position, p.Timeline)
+		case s.unheardOf(p):
+			return true, fmt.Sprintf(lost+"%s has not said what it has; it is waited for, or an operator's failover to a member by name", p.Name)
+		}
+	}
+	return false, ""
+}
+
+// unheardOf reports a member that may have commits which the sync key no longer tells of.
+func (s *State) unheardOf(p events.Peer) bool {
+	told := p.NoData || (p.Reachable || p.Answered) && !p.AtLeast
+	return s.keyDoubted() && !told && s.known(p.Name)
 }
 
 // bereft: the store has forgotten the cluster, and fewer than half of its members answer. Another half may have

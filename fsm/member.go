@@ -25,6 +25,7 @@ func (s *State) Member() events.Member {
 		m.GivenUp = g.String()
 	}
 	m.Takeover, m.Archive = s.takesPart(), p.Archive
+	m.DataID, m.Impostors = p.Data.ID, s.impostors()
 	m.StuckSlots, m.Outage = s.StuckSlots(), s.Holder.Outage
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch

@@ -74,6 +74,7 @@ const (
 	CrashFailover      Trigger = "crash_failover"
 	StartTimedOut      Trigger = "start_timed_out"
 	PrimaryStalled     Trigger = "primary_stalled"
+	PrimaryCutOff      Trigger = "primary_cut_off"
 	DataLost           Trigger = "data_lost"
 	Revived            Trigger = "revived"
 	RoguePrimary       Trigger = "rogue_primary"

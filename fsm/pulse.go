@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // Who hears whom decides when a takeover is tried. Whether that is safe never depends on it.
@@ -16,6 +15,8 @@ type Heard struct {
 	Since events.Instant      `json:"since,omitempty"`
 	// Once: it has been heard. Else it may stream well from behind a firewall.
 	Once bool `json:"once,omitempty"`
+	// Confirmed is when it last confirmed WAL to this primary during a silence.
+	Confirmed events.Instant `json:"confirmed,omitempty"`
 }
 
 // Listens are the members whose pulse is wanted: all by whom the sync key names, the leader's by the others.
@@ -102,11 +103,4 @@ func (s *State) stalePulses() {
 	for i, h := range s.Takeover.Heard {
 		s.Takeover.Heard[i] = Heard{Last: events.PulseChanged{Member: h.Last.Member}, Once: h.Once}
 	}
-}
-
-// CutOff reports that this leader may have been replaced without knowing: standbys that can do so have been silent for as long as
-// that takes, and the store has not taken them out of the sync key. Its commits wait, and clients belong elsewhere.
-func (s *State) CutOff(now events.Instant) bool {
-	silent := s.unheard(now, s.Settings.TakeoverAfter)
-	return len(silent) > 0 && s.holds() && s.takeoverBars() == "" && quorum.Elects(s.syncKey(), silent)
 }

@@ -49,7 +49,7 @@ func (s *State) replayPatience() events.Instant {
 // complete reports whether nobody can have more that was acknowledged: this member has all that the last
 // leader wrote before it stopped in order, or all that its commits waited for.
 func (s *State) complete() bool {
-	return s.hasFinal() || s.syncActive() && s.elected()
+	return s.hasFinal() || s.syncActive() && s.elected() && !s.keyDoubted()
 }
 
 // hasFinal: a position says that only on the leader's history. A server that somebody promoted gets beyond it on WAL of its own.
@@ -84,7 +84,7 @@ func (s *State) noteAwaited() {
 func (s *State) waitsForSilence() bool {
 	few, _ := s.bereft()
 	stray, _ := s.stray()
-	return few || stray || slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool {
+	return few || stray || slices.ContainsFunc(s.Race.Peers, s.unheardOf) || slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool {
 		waits, _ := s.awaits(p)
 		unproven, _ := s.unproven(p)
 		return waits || unproven
@@ -94,7 +94,7 @@ func (s *State) waitsForSilence() bool {
 // patienceWith is how long the peer is waited for, counted from when the leader key became free, and why.
 func (s *State) patienceWith(p events.Peer) (time.Duration, string) {
 	f := s.view().Status.Final
-	known := slices.ContainsFunc(append(slices.Clone(s.view().Members), s.Memory.Members...), func(m events.Member) bool { return m.Name == p.Name })
+	known := s.known(p.Name)
 	switch {
 	case p.Reachable && !p.AtLeast, s.complete(), !p.MayLead(), s.barredByTags(p.Name):
 		return 0, ""
@@ -131,6 +131,11 @@ func (s *State) patienceWith(p events.Peer) (time.Duration, string) {
 // down before has nothing that a replica lacks which streamed on.
 func (s *State) ranUntilTheEnd(n events.NodeName) bool {
 	return n == s.Memory.Leader || slices.ContainsFunc(s.Memory.Members, func(m events.Member) bool { return m.Name == n && m.State == "running" })
+}
+
+// known: the member is one now, or was when the cluster last had a leader.
+func (s *State) known(n events.NodeName) bool {
+	return s.registered(n) || slices.ContainsFunc(s.Memory.Members, func(m events.Member) bool { return m.Name == n })
 }
 
 // registered: the member's key is in the store, so its agent lives, or has died within the ttl. On a busy machine it

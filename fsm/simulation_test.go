@@ -219,9 +219,7 @@ func (w *world) trouble() {
 	case 11:
 		another := slices.ContainsFunc(w.nodes, func(o *node) bool { return o != n && o.pg.data })
 		if another && len(w.nodes) > 2 && !n.pg.writable() && !w.sole(n) {
-			w.note("%s data directory removed", n.name)
-			n.pg.die(false, false)
-			n.pg.data, n.pg.branch, n.pg.system = false, nil, ""
+			n.pg.wipe()
 		}
 	}
 }
@@ -282,6 +280,7 @@ func (w *world) peace() {
 		s.Deliver()
 	}
 	clear(w.cut)
+	clear(w.refused)
 	for _, n := range w.nodes {
 		w.setOffline(n, false)
 	}

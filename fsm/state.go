@@ -289,6 +289,7 @@ type RaceWork struct {
 	Verdict  string          `json:"verdict,omitempty"`
 	Waits    bool            `json:"waits,omitempty"`  // the verdict is to wait for somebody who may have more
 	Source   events.NodeName `json:"source,omitempty"` // a member that is ahead, and streamed from
+	Gained   events.Instant  `json:"gained,omitempty"` // when WAL last came from Source
 	Ahead    events.Instant  `json:"ahead,omitempty"`  // since when nothing but members that are ahead keeps this one from leading
 	Orphan   events.NodeName `json:"orphan,omitempty"` // a primary that answered in the last round
 	RetryAt  events.Instant  `json:"retry_at,omitempty"`
@@ -312,8 +313,10 @@ type DemoteWork struct {
 	HandOff bool           `json:"hand_off,omitempty"` // try to give the lease to a candidate
 	// Offer: the same after a stop that had a reason of its own, if the lease outlives it.
 	Offer bool `json:"offer,omitempty"`
-	// Keep: the leader key stays here, for the standby leader that this member becomes.
+	// Keep: the leader key stays here, for the standby leader that this member becomes, or until it knows that it was not replaced.
 	Keep bool `json:"keep,omitempty"`
+	// CutOff: another member may be the primary by now, so this one's address is released before the shutdown is complete.
+	CutOff bool `json:"cut_off,omitempty"`
 	// Relayed is what a standby leader was last seen to have. Its heir needs that much; the rest is the remote's to send.
 	Relayed events.LSN `json:"relayed,omitempty"`
 	// Planned: an operator stops a primary that works, so nothing may be lost (S34). Written is how far its WAL was

@@ -24,9 +24,10 @@ func (e *effects) keepStatus() {
 	gone := slices.ContainsFunc(v.Status.Slots, func(told events.SlotAt) bool {
 		return !slices.ContainsFunc(slots, func(p SlotPosition) bool { return p.Name == told.Name })
 	})
-	if moved || gone || at != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots) {
+	data := e.currentSyncData()
+	if moved || gone || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots) {
 		e.Publish.Status = true
-		e.order(WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained()})
+		e.order(WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained(), SyncData: data})
 	}
 }
 

@@ -160,7 +160,7 @@ func (e *effects) outcomeConfig(ev events.ActionFinished) {
 func (e *effects) startPrimary() {
 	e.Postgres.Promoted, e.Keeper.Armed = true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.beliefEnd(), e.fence().Revision
-	e.operate(StartPrimary{Fence: e.fence()})
+	e.operate(StartPrimary{Fence: e.fence(), Data: e.dataToServe()})
 }
 
 // outcomeBootstrap moves the bootstrap on when a step of it has ended.

@@ -14,37 +14,38 @@ const patience = 2 * time.Second
 
 // followingRules: a standby, doing well until an edge says otherwise.
 func followingRules() []rule {
-	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(), claimRule(needed), {
-		id: "handed-over", trigger: HandedOver,
-		when: func(s *State) (bool, string) {
-			if !s.believes() {
-				return false, "the leader key is not confirmed as ours"
-			}
-			return true, "the leader key hangs on our lease, confirmed by a renewal"
-		},
-		do: func(e *effects) {
-			if e.view().Failover.Leader != e.Self {
-				e.answerWish()
-			}
-			e.promote()
-		},
-		status: func(*State) string { return "promoted self to leader because I had the session lock" },
-	}, {
-		id: "confirm", when: func(s *State) (bool, string) {
-			if s.leader().Name != s.Self {
-				return false, "leader is " + orNone(string(s.leader().Name))
-			}
-			_, text := s.unsure()
-			return true, text
-		},
-		do:     func(e *effects) { e.lookAgain() },
-		status: secondaryStatus,
-	}, reinitRule(), dropScheduleRule(), {
-		id: "restart", trigger: RestartAccepted,
-		when:   func(s *State) (bool, string) { return s.restartAsked() },
-		do:     func(e *effects) { e.beginRestart() },
-		status: func(*State) string { return "restart initiated" },
-	}}
+	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(),
+		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
+			id: "handed-over", trigger: HandedOver,
+			when: func(s *State) (bool, string) {
+				if !s.believes() {
+					return false, "the leader key is not confirmed as ours"
+				}
+				return true, "the leader key hangs on our lease, confirmed by a renewal"
+			},
+			do: func(e *effects) {
+				if e.view().Failover.Leader != e.Self {
+					e.answerWish()
+				}
+				e.promote()
+			},
+			status: func(*State) string { return "promoted self to leader because I had the session lock" },
+		}, {
+			id: "confirm", when: func(s *State) (bool, string) {
+				if s.leader().Name != s.Self {
+					return false, "leader is " + orNone(string(s.leader().Name))
+				}
+				_, text := s.unsure()
+				return true, text
+			},
+			do:     func(e *effects) { e.lookAgain() },
+			status: secondaryStatus,
+		}, reinitRule(), dropScheduleRule(), {
+			id: "restart", trigger: RestartAccepted,
+			when:   func(s *State) (bool, string) { return s.restartAsked() },
+			do:     func(e *effects) { e.beginRestart() },
+			status: func(*State) string { return "restart initiated" },
+		}}
 	rules = append(append(rules, leaderDeadRule()), upstreamRules()...)
 	return append(rules,
 		rule{

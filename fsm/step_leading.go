@@ -86,7 +86,7 @@ func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)
 	rules = append(rules,
-		dataLostRule(), crashFailoverRule(),
+		cutOffRule(), dataLostRule(), crashFailoverRule(),
 		rule{
 			id: "crashed", trigger: PostgresCrashed,
 			when: func(s *State) (bool, string) {

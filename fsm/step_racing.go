@@ -51,7 +51,7 @@ func racingRules() []rule {
 				dead, _ := s.leaderDead()
 				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(string(s.leader().Name))
 			},
-			do:     func(e *effects) { e.Race = RaceWork{} },
+			do:     func(e *effects) { e.endRace() },
 			status: func(*State) string { return "following new leader after trying and failing to obtain lock" },
 		},
 		{
@@ -63,7 +63,7 @@ func racingRules() []rule {
 				}
 				return true, text
 			},
-			do: func(e *effects) { e.Race = RaceWork{} },
+			do: func(e *effects) { e.endRace() },
 		},
 		voteRule(),
 		{
@@ -188,10 +188,11 @@ func (e *effects) keepOrphan() {
 	up, ok := left.Upstream()
 	switch {
 	case !ok || e.Race.Former != up.Addr():
+	case e.abstains() && e.Vote.Stage != voteAssumed: // only another version of the sync key ends a vote (S31)
 	case e.Race.Kept:
 		e.Race.RetryAt = e.Now.Add(keptRetry)
 	default:
-		e.Race.Kept, e.Vote = true, Vote{} // nobody counts votes while it answers, and maintenance mode has promised nothing
+		e.Race.Kept, e.Vote = true, Vote{} // a standby that had an upstream had given none
 		e.operate(Follow{Upstream: &up})
 	}
 }
@@ -242,6 +243,9 @@ func (s *State) betterThanMe() (bool, string) {
 	if lacks, why := s.lacksPlannedEnd(); lacks {
 		return true, why
 	}
+	if unsure, why := s.outdatedKey(); unsure {
+		return true, why
+	}
 	f, mine := s.wish(), s.position()
 	// A failover may cost what the candidate doesn't have: the operator said so. A
 	// switchover promises that nothing is lost, so positions count above its wish.
@@ -260,7 +264,9 @@ func (s *State) betterThanMe() (bool, string) {
 		spares, why := s.sparesFirst(p)
 		unproven, what := s.unproven(p)
 		switch {
-		case !p.Primary && (s.excluded(p.Name) || s.formerLeader(p) || s.outvoted(p)):
+		case spares && s.chosen() && s.syncActive():
+			return true, why
+		case !p.Primary && (s.excluded(p.Name) || s.peerReplaced(p) || s.formerLeader(p) || s.outvoted(p)):
 			// It can't lead, or what it has beyond ours was never acknowledged.
 		case waits && !(word && f.Candidate == s.Self):
 			return true, until
@@ -348,7 +354,7 @@ func (s *State) behind(p events.Peer) bool {
 // failover_priority, then whose replay no query blocks, then by name.
 func (s *State) outranked() (bool, string) {
 	for _, p := range s.Race.Peers {
-		if !p.Reachable || p.Primary || !p.MayLead() || s.excluded(p.Name) || p.Position != s.position() || p.Timeline != s.pg().Timeline {
+		if !p.Reachable || p.Primary || !p.MayLead() || s.excluded(p.Name) || s.peerReplaced(p) || p.Position != s.position() || p.Timeline != s.pg().Timeline {
 			continue
 		}
 		if s.unfit(p.Name) && s.Unfit.Count == 0 {

@@ -29,7 +29,7 @@ const reviveTries = 3
 func revivingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(needed)...)
 	return append(rules,
-		givingUpRule(), letGoRule(),
+		givingUpRule(), letGoRule(), replacedRule(),
 		rule{
 			id: "revived", trigger: Revived,
 			when: func(s *State) (bool, string) {

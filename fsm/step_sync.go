@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -24,8 +25,14 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the cluster is changing to another store, with the synchronous standby that it has"}
 	case s.Store.DownSince != 0:
 		return quorum.Step{Why: "the store doesn't answer"}
+	case s.Settings.Sync && s.awaitsArrival():
+		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this store"}
 	case s.Settings.Sync:
-		return q.Next()
+		step := q.Next()
+		if !step.Write && step.Set == nil && s.unrecorded() {
+			return quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum, Why: "the sync key is to say which data its members have"}
+		}
+		return step
 	case s.unrevoked():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
@@ -36,6 +43,17 @@ func (s *State) nextSyncStep() quorum.Step {
 	default:
 		return quorum.Step{Set: &events.SyncNames{Own: true}, Why: "synchronous mode is off: commits wait for whom the configuration says"}
 	}
+}
+
+// awaitsArrival: after a move the leader's agent is in the new store before the others. Their missing member keys are no reason to
+// stop waiting for standbys that stream on.
+func (s *State) awaitsArrival() bool {
+	named := s.syncKey().Standbys
+	absent := func(n events.NodeName) bool { return !s.registered(n) }
+	gone := func(n events.NodeName) bool {
+		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.fallenSilent(), n)
+	}
+	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
 // syncLook is how often: for that long commits may wait for a standby that was killed.
@@ -101,7 +119,8 @@ func claimRule(due func(*State) bool) rule {
 		},
 		do: func(e *effects) {
 			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
-				e.Sync.Before, e.Sync.BeforeQuorum = quorum.Passed(k, e.Self).Standbys, k.Quorum
+				before := quorum.Passed(k, e.Self)
+				e.Sync.Before, e.Sync.BeforeQuorum, e.Sync.BeforeData = before.Standbys, k.Quorum, e.syncData(before)
 			}
 			e.writeSync(WriteSync{})
 		},
@@ -148,7 +167,7 @@ func unclaimRule() rule {
 			if e.Postgres.At <= e.Demote.StageAt {
 				e.order(ObservePostgres{})
 			} else {
-				e.writeSync(WriteSync{Standbys: e.Sync.Before, Quorum: e.Sync.BeforeQuorum})
+				e.writeSync(WriteSync{Standbys: e.Sync.Before, Quorum: e.Sync.BeforeQuorum, Data: e.Sync.BeforeData})
 			}
 		},
 	}

@@ -26,6 +26,7 @@ type SyncWork struct {
 	// not happened they have everything, but for BeforeQuorum of them.
 	Before       []events.NodeName `json:"before,omitempty"`
 	BeforeQuorum int               `json:"before_quorum,omitempty"`
+	BeforeData   []events.SyncData `json:"before_data,omitempty"`
 	// Asked is what was last to be put in force, in the server of that PID. Since when it
 	// was: each commit beyond that position waits for the names; 0: not known.
 	Asked events.SyncNames `json:"asked"`
@@ -34,6 +35,8 @@ type SyncWork struct {
 	// Again holds back the next attempt after one that failed; Why is its reason.
 	Again events.Instant `json:"again,omitempty"`
 	Why   string         `json:"why,omitempty"`
+	// Suspect is since when something else seems to stream under a member's name; 0: nothing does.
+	Suspect events.Instant `json:"suspect,omitempty"`
 	// Said is Patroni's line for the last step.
 	Said string `json:"said,omitempty"`
 	// LeaveUntil: this standby asks to be released from being synchronous, and waits for
@@ -62,8 +65,13 @@ func (s *State) inSync(n events.NodeName) bool {
 // syncBars tells whether synchronous mode keeps this member from leading. An operator's
 // failover to it does not ask: it may cost what was acknowledged.
 func (s *State) syncBars() (bool, string) {
-	f := s.wish()
-	if !s.syncActive() || s.inSync(s.Self) || f.Candidate == s.Self && f.Leader == "" {
+	if !s.syncActive() || s.chosen() {
+		return false, ""
+	}
+	if replaced, why := s.replaced(); replaced {
+		return true, why + "; it waits for a leader, or for an operator's failover to it"
+	}
+	if s.inSync(s.Self) {
 		return false, ""
 	}
 	k := s.view().Sync
@@ -109,6 +117,9 @@ func (e *effects) writeSync(w WriteSync) {
 	}
 	before := len(e.out)
 	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID
+	if !w.Delete && w.Data == nil {
+		w.Data = e.syncData(events.Sync{Standbys: w.Standbys})
+	}
 	e.once(w)
 	if len(e.out) == before {
 		return // not now
@@ -116,7 +127,7 @@ func (e *effects) writeSync(w WriteSync) {
 	e.Sync.Settled = false
 	e.Sync.Writing = events.Sync{}
 	if !w.Delete {
-		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: w.Standbys, Quorum: w.Quorum}
+		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: w.Standbys, Quorum: w.Quorum, Data: w.Data}
 	}
 }
 

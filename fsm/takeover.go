@@ -144,7 +144,7 @@ func (s *State) deserts() bool { return s.abstains() || s.Misses() != "" && s.in
 func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
-	a.Sync.Version = v.Sync.Version
+	a.Sync.Version, a.Sync.Data = v.Sync.Version, e.syncData(a.Sync)
 	if e.once(a); e.InFlight(a) {
 		e.Takeover.Sent = &a
 	}
@@ -194,5 +194,5 @@ func (s *State) takeoverDeadlines() []SetTimer {
 	if since := s.Hears(s.leader().Name).Since; since != 0 {
 		d = append(d, SetTimer{"takeover", since.Add(s.Settings.TakeoverAfter)}, SetTimer{"takeover", since.Add(s.aloneAfter())})
 	}
-	return d
+	return append(d, s.cutOffDeadlines()...)
 }

@@ -30,6 +30,7 @@ func upkeep(e *effects) {
 	e.refuseRestarts()
 	e.keepSyncLeave()
 	e.keepTakeover()
+	e.keepContact()
 	e.keepCalls()
 	e.keepPreparing()
 	if e.Phase == Stopping && e.Demote.Stage == demoteDone {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -39,7 +40,7 @@ func (s *State) abstains() bool { return s.Vote.Stage != "" }
 
 // Detached is the version of the sync key under which this member's position is a vote; nil: it is none.
 func (s *State) Detached() *events.Revision {
-	if s.Vote.Stage != voteGiven {
+	if replaced, _ := s.replaced(); s.Vote.Stage != voteGiven || replaced {
 		return nil
 	}
 	return new(s.Vote.Sync)
@@ -78,8 +79,18 @@ func (s *State) called() bool {
 		return may || s.voter()
 	}
 	// A primary may go on without the key, rightly, and needs its standbys then.
-	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Now < s.Failsafe.Promise.Until || s.moveBars() != "" || s.backsOff() || s.Race.Kept
+	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Now < s.Failsafe.Promise.Until || s.moveBars() != "" || s.backsOff() || s.orphanMayLive()
 	return s.Settings.Sync && s.voter() && s.unlocked() && s.Store.DownSince == 0 && !serves
+}
+
+// orphanMayLive: maintenance mode has left a primary without its agent, and this member's race has not found it gone. A standby
+// that reaches it follows it again, which it could not do after a vote.
+func (s *State) orphanMayLive() bool {
+	if may, _ := s.mayRace(); s.Pause.Left == nil || !may {
+		return false
+	}
+	asked := slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == s.Pause.Left.Name })
+	return !asked || s.Race.Kept || s.alivePrimary() != ""
 }
 
 // voteRule detaches the standby for a promise, also one that may not lead itself.
@@ -124,6 +135,9 @@ func (e *effects) outcomeVote(ev events.ActionFinished) {
 // elected reports whether this member has all that was acknowledged, by the sync key and the answers of the race.
 func (s *State) elected() bool {
 	k := s.view().Sync
+	if replaced, _ := s.replaced(); replaced {
+		return false
+	}
 	if k.Quorum == 0 || quorum.Same(k.Leader, s.Self) {
 		return s.inSync(s.Self)
 	}
@@ -140,7 +154,7 @@ func (s *State) votes() (out []events.NodeName) {
 		m, known := s.peer(p.Name)
 		// The key's leader is a standby by this answer. A Patroni promises nothing, and is believed as Patronis believe each other.
 		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && s.Race.Sync == k.Version || known && m.Regent == ""
-		if binds && p.Reachable && !p.Primary && !p.AtLeast && p.Timeline == timeline && p.Position <= s.position() {
+		if binds && p.Reachable && !p.Primary && !p.AtLeast && p.Timeline == timeline && p.Position <= s.position() && !s.peerReplaced(p) {
 			out = append(out, p.Name)
 		}
 	}
@@ -149,8 +163,8 @@ func (s *State) votes() (out []events.NodeName) {
 
 // lacksVotes tells whether a quorum keeps this member from leading. An operator's failover to it does not ask, once the lease is over.
 func (s *State) lacksVotes() (bool, string) {
-	k, f := s.view().Sync, s.wish()
-	if !s.syncActive() || k.Quorum == 0 || s.elected() || s.unlocked() && (s.complete() || f.Candidate == s.Self && f.Leader == "") {
+	k := s.view().Sync
+	if !s.syncActive() || k.Quorum == 0 || s.elected() || s.unlocked() && (s.complete() || s.chosen()) {
 		return false, ""
 	}
 	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and have no more than this member; known of: %s. "+

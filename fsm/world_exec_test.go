@@ -100,7 +100,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 			return refused()
 		}
 		p.fresh = true
-		p.data, p.branch, p.lsn, p.vouched = true, &branch{number: 1}, 100, 100
+		p.id, p.data, p.branch, p.lsn, p.vouched = "", true, &branch{number: 1}, 100, 100
 		p.system = events.SystemID(fmt.Sprintf("70000000000%08d", n.w.pick(1e8)))
 	case PostBootstrap:
 		if !p.writable() {
@@ -115,7 +115,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		p.point(a.Upstream)
 		p.start(true)
 	case StartPrimary:
-		if p.running || !p.data || past(a.Fence) {
+		if p.running || !p.data || past(a.Fence) || a.Data != "" && a.Data != p.id {
 			return refused()
 		}
 		p.upstream, p.armed, p.fresh = nil, a.Fence, false
@@ -181,6 +181,10 @@ func (n *node) learn(o Ordered) (events.Class, events.Result) {
 		from = a.Upstream
 	}
 	p := n.pg
+	if from.Name == "" && n.w.backup != nil && !p.running {
+		p.copyFrom(n.w.backup)
+		return events.Done, events.Result{}
+	}
 	for _, other := range n.w.servers() {
 		up := other.pg
 		if other.name != from.Name || n.w.apart(n, other) || !up.running || !up.ready || other.frozen {
@@ -227,7 +231,7 @@ func (n *node) execute(o Ordered) {
 			n.askFailsafe(o, a)
 		case PrepareStop:
 			n.prepareStop(o)
-		case Checkpoint, SyncSlots, Configure:
+		case Checkpoint, SyncSlots, Configure, Call:
 			n.finished(o, events.Done, events.Result{})
 		default:
 			if n.executeMove(o, sent, way) {
@@ -327,7 +331,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 	mine := func(lease events.LeaseID) dcs.Guard { return n.asHeld(lease, 0) }
 	same := func(key string, v events.Revision) dcs.Guard { return dcs.Guard{Key: key, Absent: v == 0, Version: v} }
 	status := func(lsn events.LSN, final *events.FinalPosition) dcs.Write {
-		return dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final}))
+		return dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final, SyncData: n.s.view().Status.SyncData}))
 	}
 	if t, ok := n.markMove(action); ok {
 		return t
@@ -366,6 +370,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState, StandbyCluster: m.StandbyCluster,
+			DataID: m.DataID,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
@@ -377,7 +382,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 	case WriteConfig:
 		return one(same(dcs.KeyConfig, a.Version), dcs.Put(dcs.KeyConfig, []byte(a.JSON)))
 	case WriteStatus:
-		return one(mine(a.Lease), status(a.Optime, nil))
+		return one(mine(a.Lease), dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: a.Optime, SyncData: a.SyncData})))
 	case WriteHistory:
 		var lines []events.HistoryLine
 		for b := n.pg.branch; b != nil && b.parent != nil; b = b.parent {
@@ -391,7 +396,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 	case WriteSync:
 		w := dcs.Write{Key: dcs.KeySync, Delete: true}
 		if !a.Delete {
-			w = dcs.Put(dcs.KeySync, dcs.EncodeSync(n.name, a.Quorum, a.Standbys))
+			w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: n.name, Quorum: a.Quorum, Standbys: a.Standbys, Data: a.Data}))
 		}
 		t := one(mine(a.Lease), w)
 		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
@@ -437,18 +442,27 @@ func (n *node) extend(o Ordered, a ExtendFence) {
 	n.finished(o, events.Done, events.Result{})
 }
 
-// answer is what a peer says of itself.
-func (n *node) answer(name events.NodeName) events.Peer {
+// answer is what a peer says of itself. With askServer, a primary answers also without its agent.
+func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 	out := events.Peer{Name: name, Why: "no answer"}
 	for _, other := range n.w.nodes {
 		p := other.pg
-		if other.name != name || !other.up || other.frozen || n.w.apart(n, other) {
+		if other.name != name || other.frozen || n.w.apart(n, other) {
 			continue
 		}
-		if p.branch == nil {
-			return events.Peer{Name: name, Answered: true, AtLeast: true, Tags: events.Tags{FailoverPriority: 1}}
+		if !other.up {
+			if askServer && p.writable() {
+				return events.Peer{Name: name, Reachable: true, Primary: true, Timeline: p.branch.number, Position: p.lsn}
+			}
+			continue
 		}
-		out = events.Peer{Name: name, Answered: true, Timeline: p.branch.number, Position: p.lsn, Tags: events.Tags{FailoverPriority: 1}, Detached: other.s.Detached()}
+		out = events.Peer{Name: name, Answered: true, Tags: events.Tags{FailoverPriority: 1, NoFailover: other.set.Tags.NoFailover}}
+		out.SyncSeen, out.Arrived = other.s.SyncSeen(), other.s.Arrived
+		if p.branch == nil {
+			out.AtLeast, out.NoData = true, true
+			return out
+		}
+		out.Timeline, out.Position, out.Detached, out.DataID = p.branch.number, p.lsn, other.s.Detached(), p.id
 		switch {
 		case n.w.busy && n.w.pick(3) == 0: // it had no time for its server
 			out.Position, out.Timeline, out.AtLeast = 0, 0, true
@@ -465,13 +479,13 @@ func (n *node) answer(name events.NodeName) events.Peer {
 
 func (n *node) probe(o Ordered, a ProbePeers) {
 	for _, p := range a.Peers {
-		n.take(events.PeerObserved{ID: o.ID, Peer: n.answer(p.Name)})
+		n.take(events.PeerObserved{ID: o.ID, Peer: n.answer(p.Name, p.Postgres != nil)})
 	}
 	n.finished(o, events.Done, events.Result{})
 }
 
 func (n *node) askPosition(o Ordered, a AskPosition, until events.Instant) {
-	p := n.answer(a.Name)
+	p := n.answer(a.Name, false)
 	switch {
 	case a.Met(p):
 		n.finished(o, events.Done, events.Result{Position: p.Position})

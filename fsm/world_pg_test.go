@@ -22,6 +22,7 @@ type server struct {
 	data      bool
 	fresh     bool // bootstrap has made the data, and no server has run on it
 	system    events.SystemID
+	id        events.DataID // empty: no server has run on this data
 	branch    *branch
 	lsn       events.LSN
 	signal    bool // standby.signal
@@ -126,7 +127,7 @@ func (p *server) flow() {
 		return
 	}
 	switch up := p.reaches(p.upstream); {
-	case up == nil:
+	case up == nil, !p.upstream.NoSlot && up.lacksSlots():
 	case p.namesake(p.upstream):
 		// A promotion by hand changes histories under servers that are pointed at each other already, sooner than an agent can know.
 		// Such a standby is stuck, and has to be healed like any other.
@@ -148,12 +149,15 @@ func (p *server) flow() {
 // reaches is the server of that address, if it answers this one.
 func (p *server) reaches(to *events.Upstream) *server {
 	for _, n := range p.node.w.servers() {
-		if to != nil && n.name == to.Name && !n.w.apart(n, p.node) && n.pg.running && n.pg.ready && !n.frozen {
+		if to != nil && n.name == to.Name && !n.w.apart(p.node, n) && n.pg.running && n.pg.ready && !n.frozen {
 			return n.pg
 		}
 	}
 	return nil
 }
+
+// lacksSlots: a standby that may not lead keeps no slots for the other members.
+func (p *server) lacksSlots() bool { return p.recovery && p.node.set.Tags.NoFailover }
 
 // namesake: it is on another timeline of the same number.
 func (p *server) namesake(to *events.Upstream) bool {
@@ -190,6 +194,9 @@ func (p *server) start(standby bool) {
 	w.pids++
 	p.running, p.ready, p.recovery, p.pid, p.rogue = true, p.vouched == p.lsn, standby, w.pids, 0
 	p.signal, p.caughtUp, p.received = standby, 0, false
+	if p.id == "" {
+		p.id = events.DataID(fmt.Sprint("data-", w.pids))
+	}
 	if p.connections = w.connections; standby {
 		p.connections = max(p.connections, p.asked)
 	} else {
@@ -223,7 +230,7 @@ func (p *server) promote(taken ...events.HistoryLine) {
 
 // copyFrom makes the data directory that of another server.
 func (p *server) copyFrom(up *server) {
-	p.fresh = false
+	p.fresh, p.id = false, ""
 	p.data, p.system, p.branch, p.lsn, p.signal, p.vouched, p.asked = true, up.system, up.branch, up.lsn, true, up.lsn, up.asked
 }
 
@@ -233,7 +240,7 @@ func (p *server) observe() events.PostgresState {
 	if !p.data || p.fresh {
 		return st
 	}
-	st.Data = events.DataDir{Content: events.DataCluster, SystemID: p.system, Standby: p.signal, CanRewind: true}
+	st.Data = events.DataDir{Content: events.DataCluster, SystemID: p.system, ID: p.id, Standby: p.signal, CanRewind: true}
 	st.Data.ControlState = map[bool]string{true: "in archive recovery", false: "in production"}[p.recovery]
 	st.Data.CheckpointLSN, st.Data.CheckpointTimeline = p.vouched, p.branch.number
 	if !p.running && !p.signal && p.vouched == p.lsn {
@@ -271,12 +278,15 @@ func (p *server) observe() events.PostgresState {
 	}
 	for _, n := range p.node.w.nodes {
 		if n.pg.streamsFrom(p) {
-			state := events.StandbyState{Name: n.name, State: "streaming", Flushed: n.pg.lsn, SyncState: "async"}
+			state := events.StandbyState{Name: n.name, State: "streaming", Flushed: n.pg.lsn, Replayed: n.pg.lsn, SyncState: "async"}
 			if quorum.Has(p.names.Names, n.name) {
 				state.SyncState = "sync"
 			}
 			st.Standbys = append(st.Standbys, state)
 		}
+	}
+	if name := p.node.w.impostor; name != "" {
+		st.Standbys = append(st.Standbys, events.StandbyState{Name: name, State: "streaming", Flushed: p.lsn, SyncState: "potential"})
 	}
 	st.SyncNames, st.SyncHeld = p.names.Text(), !p.names.Own
 	return st

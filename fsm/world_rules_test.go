@@ -66,6 +66,7 @@ func lateAfter(change func(w *world, old *node)) func(*world, *node) {
 }
 
 func restartedWhileCutOff(w *world, old *node) {
+	old.trusting = true
 	w.isolate(old, true)
 	w.setOffline(old, true)
 	w.successor(old, 8*time.Second)
@@ -76,6 +77,7 @@ func restartedWhileCutOff(w *world, old *node) {
 // backToAFreeKey: synchronous mode is switched off after a takeover, the successor stops, and the deposed leader comes back.
 func backToAFreeKey(revokesFail bool) func(*world, *node) {
 	return func(w *world, old *node) {
+		old.trusting = true
 		if revokesFail {
 			w.store.Inject(mem.Fault{Op: mem.OpRevoke, Kind: mem.Lose, Times: 1000})
 		}

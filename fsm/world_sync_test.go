@@ -55,6 +55,9 @@ func (p *server) acknowledge() {
 		if n := p.node.w.node(name); n.pg.streamsFrom(p) && n.pg.branch == p.branch {
 			flushed[i] = n.pg.lsn
 		}
+		if name == p.node.w.impostor {
+			flushed[i] = p.lsn
+		}
 	}
 	slices.Sort(flushed)
 	switch {

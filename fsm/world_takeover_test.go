@@ -28,6 +28,8 @@ type hearing struct {
 	heardAt map[events.NodeName]events.Instant
 	// slandered: all others take this member for gone, whatever it does. No safety may rest on what they hear.
 	slandered bool
+	// trusting: it hears all others, whatever becomes of them, so it never takes itself for cut off.
+	trusting bool
 }
 
 func (w *world) node(name events.NodeName) *node {
@@ -35,7 +37,7 @@ func (w *world) node(name events.NodeName) *node {
 }
 
 func (w *world) keys() events.ClusterView {
-	if known, ok := w.decoded[w.store.Revision()]; ok && w.quorum { // such worlds have one store, which forgets nothing
+	if known, ok := w.decoded[w.store.Revision()]; ok && w.quorum && w.generation == 0 { // one store, which has forgotten nothing
 		return known.view
 	}
 	v, _ := w.view(w.nodes[0].watch)
@@ -87,6 +89,8 @@ func (n *node) listen() {
 		n.heardAt[p.Name] = n.w.now
 		switch last := before[p.Name]; {
 		case o.slandered:
+		case n.trusting:
+			ev.Pulse = events.PulseBeats
 		case o.frozen || n.w.apart(n, o):
 			if last != 0 {
 				n.heardAt[p.Name] = last
@@ -165,10 +169,11 @@ func (w *world) modeTrouble() {
 		if p.slandered = kind < 4; !p.slandered {
 			w.isolate(p, true)
 		}
+		p.trusting = w.pick(2) == 0
 		w.note("%s taken for gone: %v, without the store: %v", p.name, p.slandered, kind%2 == 0)
 		w.setOffline(p, kind%2 == 0)
 		w.after(w.between(0, 5*time.Second), func() {
-			p.slandered = false
+			p.slandered, p.trusting = false, false
 			w.isolate(p, false)
 			w.setOffline(p, false)
 		})

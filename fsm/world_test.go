@@ -43,6 +43,12 @@ type world struct {
 	log         []string
 	wrote       events.Instant // when a row was last accepted
 	cut         map[[2]int]bool
+	// refused are the links on which the first can open no connection to the second; the other way works.
+	refused map[[2]int]bool
+	// impostor is a name under which a program streams from whoever is the primary.
+	impostor events.NodeName
+	// backup is what a member restores when there is no leader to copy; nil: there is none.
+	backup *server
 	// safe are the last writes, of each timeline, of which a client was told that they are safe: in synchronous
 	// mode, whoever is promoted has them. reigning is the timeline of the last promotion.
 	safe     []written
@@ -67,7 +73,7 @@ type item struct {
 const worldTick = 10 * time.Millisecond
 
 func newWorld(t testing.TB, seed uint64, members int, a args) *world {
-	w := &world{t: t, now: events.Instant(100 * time.Second), rand: seed, cut: map[[2]int]bool{}, decoded: map[events.Revision]decoded{}}
+	w := &world{t: t, now: events.Instant(100 * time.Second), rand: seed, cut: map[[2]int]bool{}, refused: map[[2]int]bool{}, decoded: map[events.Revision]decoded{}}
 	for i := range w.stores {
 		w.stores[i] = mem.New(func() events.Instant { return w.now })
 	}
@@ -199,9 +205,9 @@ func (w *world) primary() *node {
 	return nil
 }
 
-// apart reports whether two nodes can't talk to each other.
+// apart reports whether a can't open a connection to b.
 func (w *world) apart(a, b *node) bool {
-	return w.cut[[2]int{min(a.index, b.index), max(a.index, b.index)}]
+	return w.cut[[2]int{min(a.index, b.index), max(a.index, b.index)}] || w.refused[[2]int{a.index, b.index}]
 }
 
 func (w *world) note(format string, a ...any) {
@@ -255,6 +261,7 @@ type node struct {
 	revoked  []events.LeaseID
 	missed   []func()
 	offline  bool
+	deaf     events.Instant // its watch brings nothing until then
 	seen     events.Revision
 	lane     []Ordered
 	busy     bool
@@ -326,7 +333,7 @@ func (n *node) later(d time.Duration, do func()) {
 
 // see brings the newest view of the store to the machine.
 func (n *node) see() {
-	if !n.up || n.frozen || n.offline || n.opened != n.w.generation || n.home().Revision() <= n.seen {
+	if !n.up || n.frozen || n.offline || n.w.now < n.deaf || n.opened != n.w.generation || n.home().Revision() <= n.seen {
 		return
 	}
 	v, ok := n.w.view(n.watch)

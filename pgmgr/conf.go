@@ -179,7 +179,7 @@ func (c Config) recovery(version int, role Role, up *events.Upstream) map[string
 	out["primary_conninfo"], out["primary_slot_name"] = "", ""
 	if role == RoleReplica && up != nil {
 		out["primary_conninfo"] = c.primaryConninfo(*up, version)
-		if c.UseSlots {
+		if c.UseSlots && !up.NoSlot {
 			out["primary_slot_name"] = events.SlotName(events.NodeName(c.Name))
 		}
 	}

@@ -69,6 +69,7 @@ type Manager struct {
 	standstills standstills
 	recovery    recoveryWatch
 	control     controlCache
+	served      servedData
 	version     versionCache
 	gauge       gauge
 	replayEnd   replayEnd

@@ -39,6 +39,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 		st.PID = m.strangerPID(ks)
 		st.Running = st.Running || st.PID != 0
 	}
+	st.Data.ID = m.identify(st.Data, st.PID)
 	switch x := ks.LastExit; {
 	case st.Running:
 		m.observeServer(ctx, &st)

@@ -82,6 +82,9 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 	if err != nil {
 		return err
 	}
+	if err := m.config().dropIdentityOfBackup(); err != nil {
+		return classed(ErrUnavailable, op, err)
+	}
 	if pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}

@@ -47,7 +47,7 @@ func (c Claim) String() string {
 // former leader, who has everything too, stands among the standbys.
 func Passed(k events.Sync, to events.NodeName) events.Sync {
 	_, others := among(append([]events.NodeName{k.Leader}, k.Standbys...), []events.NodeName{to, ""})
-	return events.Sync{Leader: to, Standbys: others, Quorum: k.Quorum}
+	return events.Sync{Leader: to, Standbys: others, Quorum: k.Quorum, Data: k.Data}
 }
 
 // Elects reports whether a member has all that was acknowledged if it has all that these members have ever confirmed.

@@ -36,6 +36,11 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 		}
 		return far
 	})
+	if len(able) == 0 && s.Strict && s.mayAwaitReturn() {
+		waits := events.ReadSyncNames(s.InForce)
+		waits.Hold = true
+		return waits, ""
+	}
 	if len(able) == 0 {
 		if not == nil {
 			not = []string{"there is no other member"}
@@ -54,6 +59,20 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 		picked.Any = count
 	}
 	return picked, ""
+}
+
+// mayAwaitReturn reports that commits can go on waiting for the standbys in the key, which are away. In strict mode nothing is
+// acknowledged without them, so they may lead when they are back.
+func (s *Situation) mayAwaitReturn() bool {
+	unwanted := func(n events.NodeName) bool {
+		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
+		if i < 0 {
+			return len(Streams(s.Standbys, n)) > 1
+		}
+		m := s.Members[i]
+		return m.Tags.NoSync || m.State == "running" && s.replaced(m) || Impersonated(s.Standbys, m)
+	}
+	return len(s.Key.Standbys) > 0 && OfNames(events.ReadSyncNames(s.InForce)).same(OfKey(s.Key)) && !slices.ContainsFunc(s.Key.Standbys, unwanted)
 }
 
 // preferred orders candidates, the best first. Whoever is chosen stays so: a change costs a moment without a successor.
@@ -78,6 +97,10 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, string(m.Name)+" does not stream from us")
 		case m.State != "running":
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
+		case Impersonated(s.Standbys, m):
+			not = append(not, "something else streams under the name "+string(m.Name))
+		case s.replaced(m):
+			not = append(not, fmt.Sprintf("the data of %s was replaced", m.Name))
 		case Has(s.Silent, m.Name):
 			not = append(not, "nothing is heard of "+string(m.Name))
 		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):

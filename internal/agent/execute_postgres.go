@@ -71,6 +71,9 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		if err := stillGranted(act.Fence); err != nil {
 			return err
 		}
+		if err := pg.MustHaveIdentity(act.Data); err != nil {
+			return err
+		}
 		g := grantOf(a.Snapshot().Freshest(act.Fence))
 		return pg.Start(ctx, pgmgr.StartOptions{Grant: &g, Timeout: forever})
 	case fsm.Stop:

@@ -312,7 +312,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 			slots[s.Name] = s.LSN
 		}
 		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(
-			dcs.StatusData{Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots})}, nil
+			dcs.StatusData{Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots, SyncData: append([]events.SyncData{}, act.SyncData...)})}, nil
 	case fsm.WriteSync:
 		return a.syncWrite(act), nil
 	case fsm.WriteFailsafe:
@@ -359,7 +359,7 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	mine.Lease = act.Lease
 	w := dcs.Write{Key: dcs.KeySync, Delete: true}
 	if !act.Delete {
-		w = dcs.Put(dcs.KeySync, dcs.EncodeSync(a.opt.Name, act.Quorum, act.Standbys))
+		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
 	}
 	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
 }
@@ -388,6 +388,7 @@ func memberData(m events.Member) dcs.MemberData {
 		CheckpointPending: m.CheckpointPending, Tags: dcs.PublishedTags(m.Tags.Raw), PendingRestart: m.PendingRestart,
 		XLogLocation: m.XLogLocation, ReceiveLSN: m.ReceiveLSN, ReplayLSN: m.ReplayLSN, ReplicationState: m.ReplicationState, Timeline: m.Timeline, Pause: m.Pause,
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit, Unfenced: m.Unfenced,
+		DataID: m.DataID, Impostors: m.Impostors,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, StandbyCluster: m.StandbyCluster, StuckSlots: m.StuckSlots, Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}
 }

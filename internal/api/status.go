@@ -153,6 +153,7 @@ func (s *Server) describeSelf(c *condition) object {
 	if at := st.Detached(); at != nil && c.live {
 		o.unsigned("detached", uint64(*at))
 	}
+	describeTrust(&o, st)
 	if st.Calling() {
 		o.flag("calling", true)
 	}
@@ -172,6 +173,19 @@ func (s *Server) describeSelf(c *condition) object {
 		o.text("journal_degraded", st.Journal)
 	}
 	return o
+}
+
+// describeTrust adds what other members need to check the sync key against this one.
+func describeTrust(o *object, st *fsm.State) {
+	if id := st.Postgres.State.Data.ID; id != "" {
+		o.text("data_id", string(id))
+	}
+	if seen := st.SyncSeen(); seen != 0 {
+		o.unsigned("sync_seen", uint64(seen))
+	}
+	if st.Arrived != "" {
+		o.text("arrived", st.Arrived)
+	}
 }
 
 // scheduledRestart is the restart to come; nil: none.

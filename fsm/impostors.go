@@ -1,0 +1,35 @@
+package fsm
+
+import (
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// impersonated are the members under whose name something else streams from this primary.
+func (s *State) impersonated() (out []events.NodeName) {
+	for _, m := range s.view().Members {
+		if s.primaryUp() && m.Name != s.Self && quorum.Impersonated(s.pg().Standbys, m) {
+			out = append(out, m.Name)
+		}
+	}
+	return out
+}
+
+// noteImpostors keeps since when there are any.
+func (s *State) noteImpostors() {
+	switch {
+	case len(s.impersonated()) == 0:
+		s.Sync.Suspect = 0
+	case s.Sync.Suspect == 0:
+		s.Sync.Suspect = s.Now
+	}
+}
+
+// impostors is what the member key says of them. A standby that has just connected looks like one until its agent has published
+// that, so they are reported after two heartbeats. Commits stop waiting for them at once.
+func (s *State) impostors() string {
+	if s.Sync.Suspect == 0 || s.Now.Sub(s.Sync.Suspect) < 2*s.Settings.LoopWait {
+		return ""
+	}
+	return quorum.Join(s.impersonated(), ",")
+}

@@ -1,0 +1,164 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// The sync key vouches for data, not for a name (S36). Beside each name the leader records the identity of that member's data
+// directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity; a snapshot that is
+// put back keeps it, and falls behind the position. Such a member neither leads nor votes until a leader names it again.
+
+// longRecord is more than any WAL record that is left incomplete by a crash, for all practical purposes. A flushed position may lie
+// inside a record, and a restarted server then reports the end of the record before.
+const longRecord = 16 << 20
+
+// recorded is what is on record of a member's data; without an ID: nothing.
+func (s *State) recorded(n events.NodeName) events.SyncData {
+	d := quorum.DataOf(s.syncKey().Data, n)
+	if newer := quorum.DataOf(s.view().Status.SyncData, n); newer.ID == d.ID {
+		d.LSN = max(d.LSN, newer.LSN)
+	}
+	return d
+}
+
+// replaced reports whether this member's data is not what the sync key names it for.
+func (s *State) replaced() (bool, string) {
+	switch d := s.recorded(s.Self); {
+	case !s.Settings.Sync || d.ID == "" || s.standby():
+		return false, ""
+	case s.pg().Data.ID != d.ID:
+		return true, "the data directory was replaced after the sync key named this member, so it may lack acknowledged commits"
+	case s.pg().Ready && s.position() < d.LSN:
+		return true, fmt.Sprintf("the sync key names this member with WAL up to %s, and it has only %s", d.LSN, s.position())
+	default:
+		return false, ""
+	}
+}
+
+// peerReplaced is the same of a peer, by its answer.
+func (s *State) peerReplaced(p events.Peer) bool {
+	d := s.recorded(p.Name)
+	return s.Settings.Sync && d.ID != "" && p.Reachable && (p.DataID != d.ID || !p.AtLeast && p.Position < d.LSN)
+}
+
+// chosen reports that an operator has asked for a failover to this member by name, whatever that loses.
+func (s *State) chosen() bool {
+	f := s.wish()
+	return f.Candidate == s.Self && f.Leader == ""
+}
+
+// mustNotServe: this holder's data was replaced, and no operator has taken the responsibility for that.
+func (s *State) mustNotServe() (bool, string) {
+	if s.Settings.Pause || s.chosen() {
+		return false, ""
+	}
+	return s.replaced()
+}
+
+// replacedRule gives up a leader key that was taken for other data, before that is started as a primary or promoted.
+func replacedRule() rule {
+	return rule{
+		id: "data-replaced", trigger: DataLost, only: func(s *State) bool { return s.holds() && s.syncActive() && !empty(s) },
+		when: func(s *State) (bool, string) {
+			replaced, why := s.mustNotServe()
+			return told(replaced && !s.unseen() && !s.replaysToRecord(), why, "the data directory is not known to be replaced")
+		},
+		do: func(e *effects) { e.beginDemotion(DemoteWork{Why: "the data directory was replaced", Mode: "kill"}) },
+	}
+}
+
+// replaysToRecord: a standby that is still replaying its own WAL may yet reach the position on record.
+func (s *State) replaysToRecord() bool {
+	return s.pg().Replaying && s.pg().Data.ID == s.recorded(s.Self).ID
+}
+
+// unconfirmedDataRule holds the promotion back until that is known.
+func unconfirmedDataRule() rule {
+	return rule{
+		id: "data-unconfirmed", only: func(s *State) bool { return s.holds() && s.syncActive() },
+		when: func(s *State) (bool, string) {
+			replaced, why := s.mustNotServe()
+			return told(replaced, why+" so far", "the data is what the sync key names this member for")
+		},
+	}
+}
+
+// syncData is the record that goes with the names in k. A standby that stays keeps the identity under which it was named. The primary adds
+// what it sees.
+func (s *State) syncData(k events.Sync) (out []events.SyncData) {
+	for _, n := range append([]events.NodeName{s.Self}, k.Standbys...) {
+		d := s.recorded(n)
+		m, _ := s.view().Member(n)
+		switch {
+		case n == s.Self:
+			d = s.ownData()
+		case s.primaryUp() && (d.ID == "" || d.ID == m.DataID):
+			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n))
+		}
+		if d.Member = n; d.ID != "" {
+			out = append(out, d)
+		}
+	}
+	slices.SortFunc(out, func(a, b events.SyncData) int { return cmp.Compare(a.Member, b.Member) })
+	return out
+}
+
+// ownData is this member's record. After an operator's failover to older data it begins anew.
+func (s *State) ownData() events.SyncData {
+	p, d := s.pg(), s.recorded(s.Self)
+	if p.Data.ID == "" || !p.Ready {
+		return events.SyncData{ID: cmp.Or(p.Data.ID, d.ID)}
+	}
+	at := max(p.Replayed, completeBefore(s.position()))
+	if !p.InRecovery {
+		at = max(at, p.Data.CheckpointLSN)
+	}
+	for _, st := range p.Standbys {
+		if m, _ := s.view().Member(st.Name); m.Timeline == p.Timeline {
+			at = max(at, s.reachedBy(st.Name))
+		}
+	}
+	if d.ID == p.Data.ID && d.LSN <= s.position() {
+		at = max(at, d.LSN)
+	}
+	return events.SyncData{ID: p.Data.ID, LSN: min(at, s.position())}
+}
+
+// reachedBy is a position that the standby reports again after any crash; 0: it doesn't stream from this server.
+func (s *State) reachedBy(n events.NodeName) events.LSN {
+	streams := quorum.Streams(s.pg().Standbys, n)
+	if len(streams) != 1 || streams[0].State != "streaming" || streams[0].Replayed == 0 {
+		return 0
+	}
+	return max(streams[0].Replayed, completeBefore(streams[0].Flushed))
+}
+
+func completeBefore(flushed events.LSN) events.LSN { return max(flushed, longRecord) - longRecord }
+
+// unrecorded reports that the sync key lacks an identity, or has an old one of the primary: another agent has written it,
+// or an operator has replaced the data.
+func (s *State) unrecorded() bool {
+	k := s.syncKey()
+	return slices.ContainsFunc(s.syncData(k), func(d events.SyncData) bool { return quorum.DataOf(k.Data, d.Member).ID != d.ID })
+}
+
+// currentSyncData is what the primary publishes in the status key.
+func (s *State) currentSyncData() []events.SyncData {
+	if k := s.syncKey(); s.Settings.Sync && quorum.Same(k.Leader, s.Self) {
+		return s.syncData(k)
+	}
+	return nil
+}
+
+// dataToServe is the identity that a primary may be started with; empty: any.
+func (s *State) dataToServe() events.DataID {
+	if !s.Settings.Sync || s.Settings.Pause || s.chosen() || s.Phase == Bootstrapping {
+		return ""
+	}
+	return s.recorded(s.Self).ID
+}

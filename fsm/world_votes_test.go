@@ -1,0 +1,129 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// orphan leaves the primary running in maintenance mode without its agent, until the leader key has expired.
+func (w *world) orphan() *node {
+	p := w.primary()
+	w.maintenance(true)
+	w.expect("no deadline", func() bool { return p.pg.waived != nil })
+	w.run(300*time.Millisecond, nil)
+	p.kill()
+	w.expect("a free leader key", func() bool { return !w.keys().Leader.Locked() })
+	return p
+}
+
+// Maintenance mode ends over a primary without an agent. One standby reaches it, the other doesn't, and they hear of the end at
+// different times. The first must not both vote and confirm commits (S31).
+func TestNothingAcknowledgedIsLostWhenMaintenanceEndsInAFault(t *testing.T) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 4, false: 24}[testing.Short()]) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, 120000+seed, 3, modes{count: 1, quorum: seed%4 != 3}, "2s", 0)
+			old := w.orphan()
+			cutOff := w.nodes[(old.index+1+seed%2)%3]
+			w.refused[[2]int{cutOff.index, old.index}] = true
+			w.stepped = func(n *node, before, after State, _ events.Entry, _ Decision) {
+				if before.Vote.Stage == voteGiven && after.Vote.Stage == "" && after.view().Sync.Version == before.Vote.Sync {
+					w.fail("%s takes its vote back", n.name)
+				}
+			}
+			w.nodes[w.pick(3)].deaf = w.now.Add(w.between(0, 600*time.Millisecond))
+			w.maintenance(false)
+			w.run(6*time.Second, nil)
+			acked := old.pg.acked
+			if w.run(time.Second, nil); w.quorum && old.pg.acked == acked {
+				w.fail("the primary's commits wait, though a standby reaches it")
+			}
+			old.powerOff()
+			if w.successor(old, 15*time.Second) == nil {
+				w.fail("nobody takes over")
+			}
+			w.peace()
+			old.start()
+			w.keepsAll()
+		})
+	}
+}
+
+// laggingQuorum kills the primary of a quorum while one standby is behind the other.
+func (w *world) laggingQuorum(prepare func(ahead *node)) (behind *node) {
+	old := w.primary()
+	behind, ahead := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
+	behind.pg.slow = w.now.Add(time.Hour)
+	w.run(time.Second, nil)
+	old.powerOff()
+	behind.pg.slow = 0
+	prepare(ahead)
+	return behind
+}
+
+func TestAQuorumCatchesUpFromAStandbyThatMayNotLead(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "2s", 0)
+	behind := w.laggingQuorum(func(ahead *node) {
+		ahead.set.Tags = events.Tags{NoFailover: true}
+		ahead.take(events.ConfigChanged{Settings: ahead.set})
+	})
+	w.expect("a successor", behind.pg.writable)
+}
+
+func TestAnOperatorsCandidateCatchesUpFirst(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "2s", 0)
+	behind := w.laggingQuorum(func(*node) {})
+	behind.take(events.FailoverRequested{ID: "f", To: behind.name})
+	w.expect("the candidate", behind.pg.writable)
+}
+
+// In strict mode nothing is acknowledged without the standby, so it may lead when it returns.
+func TestStrictModeKeepsItsLastStandby(t *testing.T) {
+	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
+	w.strict = true
+	w.maintenance(false)
+	w.run(time.Second, nil)
+	old, standby := w.primary(), w.named()[0]
+	standby.powerOff()
+	w.run(5*time.Second, nil)
+	old.powerOff()
+	standby.start()
+	w.expect("the standby", standby.pg.writable)
+}
+
+// Commits don't wait for a name that something else streams under, so no takeover rests on it.
+func TestANameThatSomethingElseStreamsUnderIsNotWaitedFor(t *testing.T) {
+	for _, member := range []string{"streams", "does not stream"} {
+		t.Run("the member "+member, func(t *testing.T) {
+			w := syncWorld(t, 1, 3, modes{count: 1}, "30s", 0)
+			old, standby := w.primary(), w.named()[0]
+			w.impostor = standby.name
+			w.refused[[2]int{standby.index, old.index}] = member != "streams"
+			w.expect("another synchronous standby", func() bool { return len(w.named()) == 1 && w.named()[0] != standby })
+			w.expect("a report", func() bool { return old.s.Member().Impostors == string(standby.name) })
+			w.impostor = ""
+			w.expect("the end of the report", func() bool { return old.s.Member().Impostors == "" })
+		})
+	}
+}
+
+func TestCommitsWaitForAStandbyAllThroughAMove(t *testing.T) {
+	for seed := range 6 {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, seed, 2+seed%2, modes{count: 1}, "2s", 0)
+			primary := w.primary()
+			w.command()
+			arrived := w.run(10*time.Second, func() bool {
+				if len(primary.pg.names.Names) == 0 {
+					w.fail("commits wait for nobody")
+				}
+				return w.arrivedAt(1) && w.inSync()
+			})
+			if !arrived {
+				w.fail("the cluster has not arrived")
+			}
+		})
+	}
+}
