@@ -237,14 +237,10 @@ func (e *effects) probe() {
 
 // betterThanMe tells whether this member must leave the key to another, or to nobody.
 func (s *State) betterThanMe() (bool, string) {
-	if lacks, why := s.lacksVotes(); lacks {
-		return true, why
-	}
-	if lacks, why := s.lacksPlannedEnd(); lacks {
-		return true, why
-	}
-	if unsure, why := s.outdatedKey(); unsure {
-		return true, why
+	for _, bars := range []func() (bool, string){s.lacksVotes, s.lacksPlannedEnd, s.outdatedKey} {
+		if barred, why := bars(); barred {
+			return true, why
+		}
 	}
 	f, mine := s.wish(), s.position()
 	// A failover may cost what the candidate doesn't have: the operator said so. A

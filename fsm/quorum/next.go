@@ -111,6 +111,8 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 	switch {
 	case want.Need == 0:
 		return Step{Why: "no standby is synchronous, and nobody else may lead: " + none}
+	case none != "":
+		return Step{Why: fmt.Sprintf("strict mode: commits wait until %s is back, or another standby streams: %s", want, none)}
 	case key.same(want):
 		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", want)}
 	}

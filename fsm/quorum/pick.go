@@ -36,12 +36,11 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 		}
 		return far
 	})
-	if len(able) == 0 && s.Strict && s.mayAwaitReturn() {
-		waits := events.ReadSyncNames(s.InForce)
-		waits.Hold = true
-		return waits, ""
-	}
 	if len(able) == 0 {
+		if s.Strict && s.mayAwaitReturn() {
+			picked = events.ReadSyncNames(s.InForce)
+			picked.Hold = true
+		}
 		if not == nil {
 			not = []string{"there is no other member"}
 		}

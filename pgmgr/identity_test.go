@@ -1,0 +1,51 @@
+package pgmgr
+
+import (
+	"os"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+func (n *node) wantIdentity(when string, want events.DataID) {
+	n.t.Helper()
+	if got := n.observe().Data.ID; got != want {
+		n.t.Errorf("%s, %s has the identity %q, not %q", when, n.name, got, want)
+	}
+}
+
+func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	id := b.observe().Data.ID
+	if id == "" || id == a.observe().Data.ID {
+		t.Fatalf("the replica has the identity %q, the primary %q", id, a.observe().Data.ID)
+	}
+	file, err := os.ReadFile(b.config().identityPath())
+	b.must("read the file", err)
+
+	b.must("remove the file", os.Remove(b.config().identityPath()))
+	b.wantIdentity("without the file", id)
+	b.kill()
+	b.wantIdentity("after a crash", id)
+	b.must("ask for its own identity", b.MustHaveIdentity(id))
+	b.wantClass("ask for another", b.MustHaveIdentity("other"), ErrRefused)
+
+	b.emptied()
+	b.restored(a)
+	b.wantIdentity("after a restore", "")
+	b.must("restore the file, as a snapshot does", os.WriteFile(b.config().identityPath(), file, 0o600))
+	b.wantIdentity("after the restore of a snapshot", "")
+	b.wantClass("ask for the former identity", b.MustHaveIdentity(id), ErrRefused)
+	b.startReplica(a)
+	if got := b.observe().Data.ID; got == "" || got == id {
+		t.Errorf("the restored data has the identity %q; the former had %q", got, id)
+	}
+
+	b.stop()
+	file, err = os.ReadFile(a.config().identityPath())
+	a.must("read the file", err)
+	b.must("copy the primary's file, as pg_rewind does", os.WriteFile(b.config().identityPath(), file, 0o600))
+	b.wantIdentity("with another member's file", "")
+}
