@@ -115,6 +115,10 @@ func (l *lab) try(ctx context.Context, s *Script) (_ Result, blind bool) {
 		}
 	}
 	result.Production = r.verify(ctx, &e)
+	if ctx.Err() != nil { // the checks failed for that reason
+		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
+		return result, false
+	}
 	v := judge.Judge(e)
 	l.forget(v)
 	result.take(v, e)
