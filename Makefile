@@ -69,7 +69,7 @@ setup: ## install what tests and demo need (Debian, as root), or say exactly wha
 
 ##@ Check
 .PHONY: test
-test: ## all that CI runs: setup, lint, architecture, unit, race and live tests (ARGS=section…)
+test: ## all that CI runs: setup, lint, architecture, unit, race, mutation and live tests (ARGS=section…)
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all
@@ -115,6 +115,10 @@ generate: ## rewrite the generated files (documents, tables, diagrams)
 .PHONY: check-generated
 check-generated: ## regenerate, and fail if anything changed
 	@scripts/check-generated.sh
+
+.PHONY: mutants
+mutants: ## do the fast tests notice a wrong condition in the safety rules? Resumable (ARGS=FILE…, ARGS=-sample, ARGS=-list)
+	@go run ./scripts/mutants $(ARGS)
 
 .PHONY: fuzz
 fuzz: ## each fuzz target for FUZZTIME (10s)

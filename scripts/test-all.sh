@@ -26,7 +26,7 @@ tree() {
 # parts prints a line for each part: its name, its section of scripts/test.sh, and the variables that narrow the section.
 parts() {
 	local module packages package name
-	for name in architecture generated race lint; do echo "$name $name"; done
+	for name in architecture generated race lint mutants; do echo "$name $name"; done
 	module=$(go list -m)
 	packages=$(scripts/test.sh --live-packages)
 	for package in $packages; do

@@ -26,7 +26,7 @@ readonly P=${P:-2}
 # Tests of real clusters wait most of the time, for a lease to end or a server to start, and watch the clock.
 readonly LIVE=${LIVE:-3}
 # The section unit has nothing that the others haven't.
-readonly all_sections=(setup build architecture generated race lint live versions)
+readonly all_sections=(setup build architecture generated race lint mutants live versions)
 started=$SECONDS
 failed=()
 
@@ -164,6 +164,7 @@ begin_lint() {
 section_architecture() { tests fail -count=1 ./internal/archtest/; }
 # What a test generates, the same test compares in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
+section_mutants() { go run ./scripts/mutants -sample; }
 section_unit() { tests hide -short -timeout 20m ./...; }
 # What runs beside what in these shows only in their long tests, which all run under the detector
 # and not again without it.

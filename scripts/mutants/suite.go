@@ -1,0 +1,144 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// test is one test or subtest that has no subtests.
+type test struct {
+	Package, Name string
+	// Took is its processor time without a mutant; Reaches are the mutants that change a value in it.
+	Took    time.Duration
+	Reaches []int
+}
+
+// suite is the test programs with all mutants in them.
+type suite struct {
+	dir string
+	// hash tells these programs from all others.
+	hash string
+}
+
+func (s suite) program(pkg string) string {
+	return filepath.Join(s.dir, strings.ReplaceAll(pkg, "/", "-")+".test")
+}
+
+// build compiles the test programs into dir.
+func (t target) build(ctx context.Context, dir string, overlay map[string]string) (s suite, err error) {
+	if s.dir, err = filepath.Abs(dir); err != nil {
+		return s, err
+	}
+	replace := map[string]string{}
+	err = os.MkdirAll(s.dir, 0o755)
+	for file, text := range overlay {
+		replace[file] = filepath.Join(s.dir, strings.ReplaceAll(file, "/", "-")+".txt")
+		err = errors.Join(err, os.WriteFile(replace[file], []byte(text), 0o644))
+	}
+	list := filepath.Join(s.dir, "overlay.json")
+	if err := errors.Join(err, writeJSON(list, map[string]any{"Replace": replace})); err != nil {
+		return s, err
+	}
+	sum := sha256.New()
+	for _, pkg := range t.packages {
+		out, err := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay", list, "-o", s.program(pkg), "./"+pkg).CombinedOutput()
+		if err != nil {
+			return s, fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
+		}
+		data, _ := filepath.Glob(filepath.Join(pkg, "testdata", "scripts", "*")) // the pattern is valid
+		for _, file := range append(data, s.program(pkg)) {
+			content, err := os.ReadFile(file)
+			if err != nil {
+				return s, err
+			}
+			sum.Write(content)
+		}
+	}
+	s.hash = fmt.Sprintf("%x", sum.Sum(nil))
+	return s, nil
+}
+
+// command runs one test, with one more environment variable.
+func (s suite) command(ctx context.Context, t test, variable string, flags ...string) *exec.Cmd {
+	parts := strings.Split(t.Name, "/")
+	for i, part := range parts {
+		parts[i] = "^" + regexp.QuoteMeta(part) + "$"
+	}
+	cmd := exec.CommandContext(ctx, s.program(t.Package), append(flags, "-test.short", "-test.run", strings.Join(parts, "/"))...)
+	cmd.Dir, cmd.Env = t.Package, append(os.Environ(), variable, "GOMAXPROCS=1")
+	return cmd
+}
+
+// tests finds all tests and what each reaches, the quickest first. They must pass without a mutant.
+func (s suite) tests(ctx context.Context, t target, jobs int) ([]test, error) {
+	var all []test
+	for _, pkg := range t.packages {
+		cmd := exec.CommandContext(ctx, s.program(pkg), "-test.short", "-test.v", "-test.skip", t.skip)
+		cmd.Dir = pkg
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w", pkg, err)
+		}
+		for _, passed := range regexp.MustCompile(`(?m)^\s*--- PASS: (\S+)`).FindAllStringSubmatch(string(out), -1) {
+			if !strings.Contains(string(out), "--- PASS: "+passed[1]+"/") {
+				all = append(all, test{Package: pkg, Name: passed[1]})
+			}
+		}
+	}
+	err := each(ctx, len(all), jobs, func(i int) error { return s.trace(ctx, &all[i]) })
+	slices.SortStableFunc(all, func(a, b test) int { return cmp.Compare(a.Took, b.Took) })
+	return all, err
+}
+
+// trace runs a test without a mutant, and notes which ones it reaches.
+func (s suite) trace(ctx context.Context, t *test) error {
+	log, err := os.CreateTemp(s.dir, "reached")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = errors.Join(log.Close(), os.Remove(log.Name())) }()
+	cmd := s.command(ctx, *t, "MUTANTS_REACHED="+log.Name())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s fails by itself, without a mutant: %w\n%s", t.Name, err, out)
+	}
+	t.Took = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	numbers, err := os.ReadFile(log.Name())
+	for number := range strings.FieldsSeq(string(numbers)) {
+		n, _ := strconv.Atoi(number) // the test program writes nothing else
+		t.Reaches = append(t.Reaches, n)
+	}
+	return err
+}
+
+// kills reports whether the test fails with the mutant. One that does not end has failed.
+func (s suite) kills(ctx context.Context, t test, m mutant) (bool, error) {
+	limit := time.Minute + 30*t.Took
+	err := s.command(ctx, t, fmt.Sprint("MUTANT=", m.number), "-test.timeout", limit.String()).Run()
+	if exit, failed := errors.AsType[*exec.ExitError](err); failed && exit.Exited() {
+		return true, nil
+	}
+	return false, err
+}
+
+func writeJSON(path string, v any) error {
+	text, err := json.Marshal(v)
+	if err == nil {
+		err = os.WriteFile(path+".new", text, 0o644)
+	}
+	if err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	return err
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+)
+
+// progress is what is kept between runs.
+type progress struct {
+	// Hash is that of the test programs for which Tests and Killers hold.
+	Hash  string
+	Tests []test
+	// Killers has the test that failed for each mutant that was tried, or nothing for one that survived.
+	Killers map[string]string
+	// Hints are the killers of all runs so far. They are tried first.
+	Hints map[string]string
+}
+
+// try returns the killers of the mutants. It keeps its files in dir.
+func (t target) try(ctx context.Context, dir string, overlay map[string]string, mutants []mutant, jobs int) (map[string]string, error) {
+	s, err := t.build(ctx, dir, overlay)
+	if err != nil {
+		return nil, err
+	}
+	file, p := filepath.Join(dir, "progress.json"), progress{Hints: map[string]string{}}
+	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &p) != nil {
+		return nil, fmt.Errorf("%s can't be read: remove it to begin anew", file)
+	}
+	if p.Hash != s.hash {
+		p.Hash, p.Killers = s.hash, map[string]string{}
+		if p.Tests, err = s.tests(ctx, t, jobs); err != nil {
+			return nil, err
+		}
+	}
+	var left []mutant
+	var hints []string
+	for _, m := range mutants {
+		if _, tried := p.Killers[m.name]; !tried {
+			left, hints = append(left, m), append(hints, p.Hints[m.name])
+		}
+	}
+	var mu sync.Mutex
+	err = each(ctx, len(left), jobs, func(i int) error {
+		by, err := s.killer(ctx, p.Tests, left[i], hints[i])
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		p.Killers[left[i].name], p.Hints[left[i].name] = by, by
+		return writeJSON(file, p)
+	})
+	return p.Killers, err
+}
+
+// killer is the first test that fails with the mutant; empty: none does.
+func (s suite) killer(ctx context.Context, tests []test, m mutant, hint string) (string, error) {
+	tests = slices.DeleteFunc(slices.Clone(tests), func(t test) bool { return !slices.Contains(t.Reaches, m.number) })
+	if i := slices.IndexFunc(tests, func(t test) bool { return t.Name == hint }); i > 0 {
+		tests = slices.Concat(tests[i:i+1], tests[:i], tests[i+1:])
+	}
+	for _, t := range tests {
+		if killed, err := s.kills(ctx, t, m); killed || err != nil {
+			return t.Name, err
+		}
+	}
+	return "", nil
+}
+
+// each calls do for 0 to n-1, jobs at a time, until one call fails.
+func each(ctx context.Context, n, jobs int, do func(i int) error) error {
+	next, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	slots := make(chan struct{}, jobs)
+	var all sync.WaitGroup
+	for i := 0; i < n && next.Err() == nil; i++ {
+		slots <- struct{}{}
+		all.Go(func() {
+			if err := do(i); err != nil {
+				stop(err)
+			}
+			<-slots
+		})
+	}
+	all.Wait()
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return errors.New("interrupted; the next run goes on from here")
+	}
+	return context.Cause(next)
+}
