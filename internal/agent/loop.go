@@ -217,6 +217,7 @@ func (a *Agent) tell(before fsm.State, d fsm.Decision) {
 	}
 	a.said = d.Status
 	a.tellSlots(&before)
+	a.tellImpostors(&before)
 }
 
 // carryOut starts an action. It never blocks: what takes time runs beside the loop.

@@ -229,6 +229,10 @@ func footers(c cluster) string {
 			b.WriteString(" Logical slots that hold WAL on the standby " + string(m.Name) + " for nobody: " + m.StuckSlots +
 				"; dropped after member_slots_ttl\n")
 		}
+		if m.Impostors != "" {
+			b.WriteString(" Something else streams under the name of " + m.Impostors + ": find it in pg_stat_replication on " + string(m.Name) +
+				", and give it another application_name\n")
+		}
 	}
 	if f := c.Failover; f.ScheduledAt != "" {
 		b.WriteString(" Switchover scheduled at: " + f.ScheduledAt + "\n")

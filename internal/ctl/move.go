@@ -127,6 +127,7 @@ func (s *session) complete(ctx context.Context, c cluster, m *move) error {
 	if m.action == "switchover" {
 		return s.completeTime(ctx, c, m)
 	}
+	s.warnOfLoss(c, *m)
 	if !m.force && c.synchronous() && c.Sync.Leader != "" && !c.inSync(events.NodeName(m.candidate)) &&
 		!strings.EqualFold(string(c.Sync.Leader), m.candidate) && !s.legacy {
 		sure, err := s.app.confirm(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?")

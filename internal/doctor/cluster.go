@@ -50,6 +50,10 @@ func (e *exam) membership() string {
 		case why != "":
 			e.say(Warning, "%s %s", m.Name, why).then("regent why --member %s", m.Name)
 		}
+		if m.Impostors != "" {
+			e.say(Warning, "something else streams under the name of %s, which can't be a synchronous standby meanwhile", m.Impostors).
+				then("find it in pg_stat_replication on %s, and give it another application_name", m.Name)
+		}
 	}
 	for _, slot := range e.view.Status.RetainSlots {
 		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) {

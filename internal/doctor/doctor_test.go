@@ -138,6 +138,7 @@ var troubles = []struct {
 	{"members", Critical, "nobody leads", func(w ward) { w.view.Leader.Name = "" }},
 	{"members", Critical, "agent of pg2 can't be asked", func(w ward) { w.members[1].agentErr = errSilent }},
 	{"members", Warning, "pg2 doesn't stream", func(w ward) { w.members[1].ReplicationState = "" }},
+	{"members", Warning, "something else streams under the name of pg2", func(w ward) { w.members[0].Impostors = "pg2" }},
 	{"members", Warning, "pg2 is 8 MB behind", func(w ward) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
 	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w ward) {
 		w.change = changeover.Change{Kind: changeover.Restore, Phase: changeover.Building, Primary: "pg2"}

@@ -1,0 +1,40 @@
+package ctl
+
+import (
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// warnOfLoss says what a failover gives up of the promise of synchronous mode. It goes to stderr: scripts read stdout as
+// patronictl's. A request that names the leader is a switchover, which loses nothing.
+func (s *session) warnOfLoss(c cluster, m move) {
+	if m.leader != "" || !c.synchronous() || c.standbyCluster() {
+		return
+	}
+	candidate, _ := c.member(events.NodeName(m.candidate))
+	if why := c.mayLack(candidate.Member); why != "" {
+		s.app.errorf("Warning: %s may lack acknowledged commits: %s. What it can't get from a running member first is lost.\n", printable(m.candidate), why)
+	}
+}
+
+// mayLack says why a member is not known to have every acknowledged commit; empty: it has.
+func (c cluster) mayLack(m events.Member) string {
+	named := quorum.DataOf(c.Sync.Data, m.Name)
+	if newer := quorum.DataOf(c.Status.SyncData, m.Name); newer.ID == named.ID {
+		named.LSN = max(named.LSN, newer.LSN)
+	}
+	led := quorum.Same(c.Sync.Leader, m.Name)
+	switch {
+	case !led && !c.inSync(m.Name):
+		return "it is not a synchronous standby"
+	case named.ID != "" && named.ID != m.DataID:
+		return "its data directory was replaced"
+	case m.XLogLocation != 0 && m.XLogLocation < named.LSN && m.ReplicationState != "streaming": // else its key is just older than the record
+		return fmt.Sprintf("it had WAL up to %s, and now has only %s", named.LSN, m.XLogLocation)
+	case !led && c.Sync.Quorum > 0:
+		return fmt.Sprintf("commits wait for any %d of %d quorum standbys", len(c.Sync.Standbys)-c.Sync.Quorum, len(c.Sync.Standbys))
+	}
+	return ""
+}
