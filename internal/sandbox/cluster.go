@@ -36,7 +36,7 @@ type Options struct {
 	Store string
 	// StoreOf, when set, is Store for each node, by its number from 0.
 	StoreOf func(node int) string
-	// Hosts, when set, gives the machine that a node runs on, by its name; otherwise all run here.
+	// Hosts, when set, gives the machine that a node or a witness runs on, by its name; otherwise all run here.
 	Hosts func(name string) (Machine, error)
 	// Disks, when set, gives the folder in which a node keeps what belongs on a disk of its own, by
 	// the node's name; empty: where it lies otherwise.
@@ -136,10 +136,15 @@ func (c *Cluster) lay() error {
 		}
 	}
 	for i := range c.opt.Witnesses {
-		w := &Witness{c: c, name: fmt.Sprintf("w%d", i+1)}
+		w := &Witness{c: c, name: fmt.Sprintf("w%d", i+1), machine: here{}}
 		w.dir = filepath.Join(c.opt.Dir, w.name)
 		c.witnesses = append(c.witnesses, w)
 		var err error
+		if c.opt.Hosts != nil {
+			if w.machine, err = c.opt.Hosts(w.name); err != nil {
+				return fmt.Errorf("find the host of %s: %w", w.name, err)
+			}
+		}
 		if w.port, err = c.ports.take(); err != nil {
 			return err
 		}

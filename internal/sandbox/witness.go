@@ -10,16 +10,19 @@ import (
 	"syscall"
 )
 
-// Witness is a voter of the embedded store without PostgreSQL. It always runs on this host, and
-// isn't started again when it ends.
+// Witness is a voter of the embedded store without PostgreSQL. It isn't started again when it ends.
 type Witness struct {
 	c         *Cluster
 	name, dir string
+	machine   Machine
 	port      int
 	process   *os.Process // nil until PowerOn
 }
 
-func (w *Witness) addr() string { return at(here{}, w.port) }
+// Name is the voter's name.
+func (w *Witness) Name() string { return w.name }
+
+func (w *Witness) addr() string { return at(w.machine, w.port) }
 
 // configuration needs the ports of all.
 func (w *Witness) configuration() string {
@@ -61,7 +64,7 @@ func (w *Witness) powerOn() error {
 	cmd.Dir, cmd.Env = w.dir, agentEnvironment()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
+	if err := w.machine.Start(cmd); err != nil {
 		return fmt.Errorf("start witness %s: %w", w.name, err)
 	}
 	w.process = cmd.Process

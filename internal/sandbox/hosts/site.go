@@ -105,11 +105,14 @@ func (s *Site) Host(name string) *Host {
 	return s.Net.find(name)
 }
 
-// Names are those of all hosts: the nodes, then the store's servers.
+// Names are those of all hosts: the nodes, then the witnesses or the store's servers.
 func (s *Site) Names() []string {
 	var names []string
 	for _, n := range s.Cluster.Nodes() {
 		names = append(names, n.Name())
+	}
+	for _, w := range s.Cluster.Witnesses() {
+		names = append(names, w.Name())
 	}
 	if s.Stores != nil {
 		for _, m := range s.Stores.Members {
