@@ -15,8 +15,9 @@ import (
 
 // identityFile holds the data directory's identity and the member's name (S36). It lies in pg_wal for two reasons: backups
 // and base backups leave that directory out, and data that has lost its WAL is not the same data any more.
-// PostgreSQL ignores the file. pg_rewind brings the source's, which the name tells apart.
-const identityFile = "regent.id"
+// PostgreSQL ignores the file. pg_rewind brings the source's, which the name tells apart. It is in archive_status, which goes as a
+// whole where a WAL directory is emptied for a new copy: any other stranger there stops the copy, also under an older release.
+const identityFile = "archive_status/regent.id"
 
 // servedData is what the server with that process id runs on.
 type servedData struct {
