@@ -253,8 +253,10 @@ type StartStandby struct {
 // StartPrimary starts PostgreSQL writable, armed first (S3).
 type StartPrimary struct {
 	// Data is the identity that the data directory must have (S36); empty: any.
-	Data  events.DataID `json:"data,omitempty"`
-	Fence Fence         `json:"fence"`
+	Data events.DataID `json:"data,omitempty"`
+	// Reach is a position that its WAL must reach. A refusal for that has the position that it does reach as its result.
+	Reach events.LSN `json:"reach,omitempty"`
+	Fence Fence      `json:"fence"`
 }
 
 // Stop stops PostgreSQL; done means that the whole server is down (S1).

@@ -385,6 +385,8 @@ type ReviveWork struct {
 	Tries    int            `json:"tries,omitempty"`
 	RetryAt  events.Instant `json:"retry_at,omitempty"`
 	Why      string         `json:"why,omitempty"`
+	// Short: the start was refused, because the WAL ends before the position on record (S36).
+	Short bool `json:"short,omitempty"`
 }
 
 // RestartWork is an operator's restart.

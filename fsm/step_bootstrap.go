@@ -160,7 +160,8 @@ func (e *effects) outcomeConfig(ev events.ActionFinished) {
 func (e *effects) startPrimary() {
 	e.Postgres.Promoted, e.Keeper.Armed = true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.beliefEnd(), e.fence().Revision
-	e.operate(StartPrimary{Fence: e.fence(), Data: e.dataToServe()})
+	data := e.dataToServe()
+	e.operate(StartPrimary{Fence: e.fence(), Data: data.ID, Reach: data.LSN})
 }
 
 // outcomeBootstrap moves the bootstrap on when a step of it has ended.

@@ -121,7 +121,7 @@ func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
 		return
 	}
 	if e.Phase == Reviving {
-		e.Revive.Why = ev.Why
+		e.Revive.Why, e.Revive.Short = ev.Why, ev.Class == events.Refused && ev.Result.Position != 0
 		e.Revive.RetryAt = e.Now.Add(e.backoff(e.Revive.Tries))
 	}
 }

@@ -65,6 +65,9 @@ func replacedRule() rule {
 	return rule{
 		id: "data-replaced", trigger: DataLost, only: func(s *State) bool { return s.holds() && s.syncActive() && !empty(s) },
 		when: func(s *State) (bool, string) {
+			if s.Revive.Short && !s.Settings.Pause {
+				return true, s.Revive.Why
+			}
 			replaced, why := s.mustNotServe()
 			return told(replaced && !s.unseen() && !s.replaysToRecord(), why, "the data directory is not known to be replaced")
 		},
@@ -155,10 +158,10 @@ func (s *State) currentSyncData() []events.SyncData {
 	return nil
 }
 
-// dataToServe is the identity that a primary may be started with; empty: any.
-func (s *State) dataToServe() events.DataID {
+// dataToServe is the data that a primary may be started with; empty: any.
+func (s *State) dataToServe() events.SyncData {
 	if !s.Settings.Sync || s.Settings.Pause || s.chosen() || s.Phase == Bootstrapping {
-		return ""
+		return events.SyncData{}
 	}
-	return s.recorded(s.Self).ID
+	return s.recorded(s.Self)
 }

@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -73,6 +74,20 @@ func (m *Manager) MustHaveIdentity(want events.DataID) error {
 		return classed(ErrRefused, "start PostgreSQL", cmp.Or(err, errors.New("the data directory is not the one that the sync key names this member for")))
 	}
 	return nil
+}
+
+// MustReach refuses stopped data whose WAL is not known to reach a position, and then returns how far it is known to go. It can't be
+// asked afterwards: a primary writes at once, and soon has passed any position with WAL of its own.
+func (m *Manager) MustReach(ctx context.Context, want events.LSN) (events.LSN, error) {
+	if want == 0 {
+		return 0, nil
+	}
+	cfg := m.config()
+	held, err := ReadHeld(ctx, cfg, cfg.DataDir)
+	if held.End >= want {
+		return 0, nil
+	}
+	return held.End, classed(ErrRefused, "start PostgreSQL", cmp.Or(err, fmt.Errorf("the sync key names this member with WAL up to %s, and it has only %s", want, held.End)))
 }
 
 // readIdentity returns none where the file is missing, or another member's.

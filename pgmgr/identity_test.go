@@ -14,6 +14,22 @@ func (n *node) wantIdentity(when string, want events.DataID) {
 	}
 }
 
+func TestWALMustReachThePositionOnRecord(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	a.sql("CREATE TABLE t AS SELECT 1")
+	a.sql("SELECT pg_switch_wal()") // a standby then reports the beginning of the next segment
+	at := a.observe().Position
+	a.kill()
+	_, err := a.MustReach(a.ctx(), at)
+	a.must("ask for what was flushed", err)
+	end, err := a.MustReach(a.ctx(), at+1<<20)
+	a.wantClass("ask for more", err, ErrRefused)
+	if end < at {
+		t.Errorf("the WAL is said to end at %s, before %s", end, at)
+	}
+}
+
 func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

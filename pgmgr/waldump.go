@@ -79,8 +79,12 @@ func parseWALRecord(out string, c ControlData) (walRecord, error) {
 	if err != nil {
 		return walRecord{}, classed(ErrBroken, "read WAL", err)
 	}
+	end := c.recordEnd(start, total)
+	if size := events.LSN(c.WALSegmentSize); match[1] == "XLOG" && match[4] == "SWITCH" { // it takes the rest of its segment
+		end = (end + size - 1) / size * size
+	}
 	return walRecord{
-		start: start, end: c.recordEnd(start, total),
+		start: start, end: end,
 		shutdown: match[1] == "XLOG" && strings.HasPrefix(match[4], "CHECKPOINT_SHUTDOWN"),
 	}, nil
 }

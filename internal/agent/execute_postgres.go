@@ -68,14 +68,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	case fsm.StartStandby:
 		return pg.StartFollowing(ctx, pgmgr.StartOptions{Standby: true, Upstream: act.Upstream, Timeout: forever})
 	case fsm.StartPrimary:
-		if err := stillGranted(act.Fence); err != nil {
-			return err
-		}
-		if err := pg.MustHaveIdentity(act.Data); err != nil {
-			return err
-		}
-		g := grantOf(a.Snapshot().Freshest(act.Fence))
-		return pg.Start(ctx, pgmgr.StartOptions{Grant: &g, Timeout: forever})
+		return a.startPrimary(ctx, act, r)
 	case fsm.Stop:
 		return a.stop(ctx, o.ID, act, r)
 	case fsm.Promote:
@@ -152,4 +145,20 @@ func (a *Agent) primary() *events.Upstream {
 	}
 	at.Recovering = m.Role == events.RoleStandbyLeader
 	return &at
+}
+
+// startPrimary starts only the data that the sync key names this member for.
+func (a *Agent) startPrimary(ctx context.Context, act fsm.StartPrimary, r *events.Result) (err error) {
+	pg := a.opt.Postgres
+	if err := stillGranted(act.Fence); err != nil {
+		return err
+	}
+	if err := pg.MustHaveIdentity(act.Data); err != nil {
+		return err
+	}
+	if r.Position, err = pg.MustReach(ctx, act.Reach); err != nil {
+		return err
+	}
+	g := grantOf(a.Snapshot().Freshest(act.Fence))
+	return pg.Start(ctx, pgmgr.StartOptions{Grant: &g, Timeout: forever})
 }
