@@ -102,6 +102,8 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 			d = s.ownData()
 		case s.primaryUp() && (d.ID == "" || d.ID == m.DataID):
 			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n))
+		case s.primaryUp() && !s.registered(n): // whatever has confirmed commits under its name, it must have them
+			d.LSN = max(d.LSN, s.reachedBy(n))
 		}
 		if d.Member = n; d.ID != "" {
 			out = append(out, d)

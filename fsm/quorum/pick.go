@@ -66,7 +66,9 @@ func (s *Situation) mayAwaitReturn() bool {
 	unwanted := func(n events.NodeName) bool {
 		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
 		if i < 0 {
-			return len(Streams(s.Standbys, n)) > 1
+			// Its PostgreSQL may stream on without the agent. What confirms WAL and replays none is no standby.
+			streams := Streams(s.Standbys, n)
+			return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
 		}
 		m := s.Members[i]
 		return m.Tags.NoSync || m.State == "running" && s.replaced(m) || Impersonated(s.Standbys, m)
