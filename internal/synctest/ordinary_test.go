@@ -1,0 +1,69 @@
+package synctest
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/testset"
+)
+
+// After each of these the member that has every commit leads by itself. pg_wal is a link to another disk.
+func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
+	testset.OnlyAll(t)
+	o := onEtcd(t, sandbox.Options{Nodes: 2})
+	o.Disks, o.Room = []sandbox.Disk{sandbox.WALDisk}, 256<<20
+	c := start(t, o)
+	// The former primary is rewound afterwards.
+	standbyTakesOver := func(after string) {
+		t.Helper()
+		t.Log("after " + after)
+		leader, named, _ := c.roles()
+		c.kill(leader)
+		c.goesOn(named)
+		c.must(leader.PowerOn())
+		c.lostNothing()
+	}
+
+	leader, named, _ := c.roles()
+	before := quorum.DataOf(c.key.Data, events.NodeName(named.Name())).ID
+	c.must(named.Reinitialize(c.ctx))
+	c.await("the new copy is named", func() bool {
+		id := quorum.DataOf(c.view().Sync.Data, events.NodeName(named.Name())).ID
+		return id != "" && id != before
+	})
+	c.whole()
+	standbyTakesOver("a reinit")
+	standbyTakesOver("a rewind")
+
+	for _, onlyLeader := range []bool{true, false} {
+		leader, named, _ = c.roles()
+		c.kill(leader, named)
+		back := map[bool]*sandbox.Node{true: leader, false: named}[onlyLeader]
+		t.Logf("after a power failure %s comes back alone", back.Name())
+		c.must(back.PowerOn())
+		c.goesOn(back)
+		c.must(c.PowerOn())
+		c.lostNothing()
+	}
+
+	c.must(c.StopAll(c.ctx))
+	c.must(c.PowerOn())
+	c.lostNothing()
+	standbyTakesOver("a stop of all")
+}
+
+func TestARestartOfAnAgentLeavesTheSyncKeyAlone(t *testing.T) {
+	testset.OnlyAll(t)
+	c, _ := startWithCalls(t, onEtcd(t, sandbox.Options{Nodes: 2}))
+	leader, named, _ := c.roles()
+	for _, n := range []*sandbox.Node{named, leader} {
+		runs, _ := n.Runs()
+		c.must(n.KillAgent())
+		c.await("the agent is back", func() bool { now, _ := n.Runs(); return now > runs })
+		c.must(n.AwaitHealthy(c.ctx))
+		c.throughout(c.TTL()/10, "the sync key is as it was", func() bool { return c.view().Sync.Version == c.key.Version })
+	}
+	c.lostNothing()
+}
