@@ -106,7 +106,7 @@ func when(s *State, ev events.Event) events.Instant {
 	return at
 }
 
-//go:generate env REGENT_GENERATE=1 go test -count 1 -run ^TestScripts$ .
+//go:generate env REGENT_GENERATE=1 go test -count 1 -run ^TestScriptsLeaveNoEventUnhandled$ .
 
 // ReportMarkdown is docs/dev/fsm-events.md: the survey as one table per phase.
 func ReportMarkdown(cells []Handled) string {

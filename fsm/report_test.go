@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-func TestScripts(t *testing.T) {
+func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 	visited := runScripts(t)
 	if t.Failed() {
 		return

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,22 +20,36 @@ import (
 // decided, with its reason, and what it ordered. Run `go test ./fsm -rewrite` after
 // a change, and read the diff before you keep it.
 
-// runScripts plays every script and returns the states that were visited.
-func runScripts(t *testing.T) []State {
-	var visited []State
-	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		e := newEnv(t)
-		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			e.out.Reset()
-			e.t = t
-			e.run(d)
-			return e.out.String()
-		})
-		if e.s.Defects != 0 {
-			t.Errorf("%s: the machine counted %d defects", path, e.s.Defects)
-		}
-		visited = append(visited, e.visited...)
+const scripts = "testdata/scripts"
+
+func TestScripts(t *testing.T) {
+	datadriven.Walk(t, scripts, func(t *testing.T, path string) { playScript(t, path) })
+}
+
+// playScript returns the states that were visited.
+func playScript(t *testing.T, path string) []State {
+	e := newEnv(t)
+	datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+		e.out.Reset()
+		e.t = t
+		e.run(d)
+		return e.out.String()
 	})
+	if e.s.Defects != 0 {
+		t.Errorf("%s: the machine counted %d defects", path, e.s.Defects)
+	}
+	return e.visited
+}
+
+// runScripts plays every script and returns the states that were visited.
+func runScripts(t *testing.T) (visited []State) {
+	paths, err := filepath.Glob(scripts + "/*")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("no scripts: %v", err)
+	}
+	for _, path := range paths {
+		visited = append(visited, playScript(t, path)...)
+	}
 	return visited
 }
 

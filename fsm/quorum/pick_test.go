@@ -35,3 +35,32 @@ func TestWhomCommitsWaitFor(t *testing.T) {
 		}
 	}
 }
+
+// The sync key and the setting name a, and no standby can be chosen.
+func TestWhenStrictModeWaitsForAStandbyThatIsAway(t *testing.T) {
+	stream := events.StandbyState{Name: "a", State: "streaming", Flushed: 5, Replayed: 5}
+	for name, c := range map[string]struct {
+		change func(*Situation)
+		waits  bool
+	}{
+		"it is down":                       {func(*Situation) {}, true},
+		"it has no member key":             {func(s *Situation) { s.Members = nil }, true},
+		"it streams without its agent":     {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream} }, true},
+		"two stream under its name":        {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream, stream} }, false},
+		"another streams while it is down": {func(s *Situation) { s.Standbys = []events.StandbyState{stream} }, false},
+		"it is tagged nosync":              {func(s *Situation) { s.Members[0].Tags.NoSync = true }, false},
+		"it runs, and does not stream":     {func(s *Situation) { s.Members[0].State = "running" }, true},
+		"it runs on other data":            {func(s *Situation) { s.Members[0].State, s.Members[0].DataID = "running", "restored" }, false},
+		"commits wait for another":         {func(s *Situation) { s.InForce = "b" }, false},
+		"the mode is not strict":           {func(s *Situation) { s.Strict = false }, false},
+	} {
+		s := &Situation{
+			Self: "leader", Strict: true, InForce: "a", Members: []events.Member{{Name: "a", State: "stopped", DataID: "A"}},
+			Key: events.Sync{Leader: "leader", Standbys: []events.NodeName{"a"}, Data: []events.SyncData{{Member: "a", ID: "A"}}},
+		}
+		c.change(s)
+		if got, _ := s.Pick(); (got.Text() == "a") != c.waits {
+			t.Errorf("%s: commits are to wait for %q", name, got.Text())
+		}
+	}
+}

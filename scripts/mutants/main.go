@@ -28,13 +28,17 @@ const equivalents = "scripts/mutants/equivalent.txt"
 // sampleShare is the part of the mutants that -sample tries. They are chosen by their names, so the same commit has the same sample.
 const sampleShare = 40
 
+// unused are tests whose failure says nothing about a mutant: the stories of the first differ from run to run, and the second compares a
+// generated page.
+const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
+
 func project() target {
-	t := target{packages: []string{"fsm/quorum", "fsm"}, skip: "^TestAnyStoryIsHandled$"} // its stories differ from run to run
+	t := target{packages: []string{"fsm/quorum", "fsm"}, skip: unused}
 	for name := range strings.FieldsSeq(`
 		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
 		vote takeover cutoff step_racing step_following silence forgotten planned catchup candidates
 		belief fence lease_ttl given failsafe
-		step_rejoining step_clone reinit removal`) {
+		step_rejoining step_clone reinit`) {
 		t.files = append(t.files, "fsm/"+name+".go")
 	}
 	return t

@@ -1,0 +1,192 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Single conditions that no script or world turns on. `make mutants` finds them.
+
+func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*State)
+		ends   bool
+	}{
+		"nothing has changed":           {func(*State) {}, false},
+		"another version":               {func(s *State) { s.Store.View.Sync.Version++ }, true},
+		"the mode is off":               {func(s *State) { s.Settings.Sync = false }, false},
+		"the key names nobody":          {func(s *State) { s.Store.View.Sync.Leader = "" }, false},
+		"the mode is off, with no key":  {func(s *State) { s.Settings.Sync, s.Store.View.Sync.Leader = false, "" }, true},
+		"another version, not yet read": {func(s *State) { s.Store.View.Sync.Version, s.Store.Read = 10, 0 }, false},
+	} {
+		s := election()
+		s.Store.Read = 1
+		c.change(s)
+		if s.reviewVote(); s.abstains() == c.ends {
+			t.Errorf("%s: the vote stands: %v", name, s.abstains())
+		}
+	}
+}
+
+// A member that may not lead asks nobody, so it would never find the primary gone.
+func TestWhoDoesNotRaceVotesWithoutAskingAnOrphan(t *testing.T) {
+	s := election()
+	s.Lease.ID, s.Pause.Left = "L", &events.Member{Name: "a"}
+	if s.called() {
+		t.Error("a candidate votes before it has asked the former primary")
+	}
+	if s.Settings.Tags.NoFailover = true; !s.called() {
+		t.Error("a member that is tagged nofailover gives no vote")
+	}
+}
+
+func TestAnOperatorOverridesVotesOnlyWhenTheLeaseIsOver(t *testing.T) {
+	s := election()
+	s.Race.Peers, s.Store.View.Failover = nil, events.FailoverRequest{Version: 3, Candidate: "b"}
+	if lacks, why := s.lacksVotes(); lacks {
+		t.Errorf("with a free leader key: %s", why)
+	}
+	s.Store.View.Leader = events.Leader{Name: "a", Version: 2, Lease: "L"}
+	if lacks, _ := s.lacksVotes(); !lacks {
+		t.Error("it takes over from a leader that may live, without votes")
+	}
+}
+
+func TestAnOperatorsCandidateGivesNoHeadStart(t *testing.T) {
+	s := election()
+	s.Race.Peers[0].Tags.FailoverPriority = 5
+	if first, _ := s.outranked(); !first {
+		t.Error("a higher failover_priority does not go first")
+	}
+	s.Store.View.Failover = events.FailoverRequest{Version: 3, Candidate: "b"}
+	if first, why := s.outranked(); first {
+		t.Error(why)
+	}
+}
+
+// What a member outside the sync key has beyond those in it was never acknowledged.
+func TestNobodyCatchesUpFromAnOutsiderUnasked(t *testing.T) {
+	s := election()
+	s.Store.View.Sync.Standbys, s.Store.View.Sync.Quorum = []events.NodeName{"d"}, 0
+	s.Store.View.Members[1].ConnURL = "postgres://c:5432/postgres"
+	s.Race.Peers[0].Position, s.Race.Peers[0].Tags.NoFailover = 200, true
+	if waits, why := s.betterThanMe(); waits {
+		t.Error(why)
+	}
+	s.Store.View.Failover = events.FailoverRequest{Version: 3, Candidate: "b"}
+	if waits, _ := s.betterThanMe(); !waits {
+		t.Error("an operator's candidate leaves what it could get")
+	}
+}
+
+func TestCatchingUpInterruptsNoOperation(t *testing.T) {
+	for _, busy := range []bool{false, true} {
+		e := &effects{State: election()}
+		e.Store.View.Members[1].ConnURL = "postgres://c:5432/postgres"
+		e.Race.Peers[0].Position, e.Race.Peers[0].Tags.NoFailover = 200, true
+		if busy {
+			e.operate(Follow{Certain: true})
+		}
+		if e.catchUp(); (e.Race.Source == "") != busy {
+			t.Errorf("with an operation under way (%v) it streams from %q", busy, e.Race.Source)
+		}
+	}
+}
+
+func TestAJudgementHoldsForOneLeadership(t *testing.T) {
+	s := election()
+	s.Store.View.Leader, s.Store.View.History.Lines = events.Leader{Name: "a", Version: 2}, []events.HistoryLine{{Timeline: 1, LSN: 90}}
+	s.Postgres.Compared, s.Store.LeaderSince = 5, 5
+	if forked, why := s.forked(); forked {
+		t.Errorf("against the judgement: %s", why)
+	}
+	s.Store.LeaderSince = 6
+	if forked, _ := s.forked(); !forked {
+		t.Error("the judgement against a former leader counts")
+	}
+}
+
+func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
+	s := election()
+	s.gain(12)
+	s.Store.View.Revision, s.Store.View.Leader = 11, events.Leader{Name: "a", Version: 2}
+	if s.reconcileHolder(); !s.holds() {
+		t.Error("an older view has ended it")
+	}
+	s.Store.View.Revision = 13
+	if s.reconcileHolder(); s.holds() {
+		t.Error("a newer view has not")
+	}
+}
+
+func TestOnlyAPrimaryAsksForPromises(t *testing.T) {
+	s := &State{Phase: Restarting, Settings: events.Settings{Failsafe: true}, Holder: Holder{Revision: 2}}
+	for _, primary := range []bool{false, true} {
+		if s.Restart.Primary = primary; s.mayAsk() != primary {
+			t.Errorf("in the restart of a primary (%v) it asks: %v", primary, s.mayAsk())
+		}
+	}
+}
+
+func TestOnlyALeaderStaysForItsStandbys(t *testing.T) {
+	for _, phase := range []Phase{Leading, Following} {
+		s := &State{Phase: phase, Shutdown: "SIGTERM"}
+		if stays := slices.ContainsFunc(s.waitDeadlines(), func(d SetTimer) bool { return d.Name == "stay" }); stays != (phase == Leading) {
+			t.Errorf("%s: it waits for the end of its stay: %v", phase, stays)
+		}
+	}
+}
+
+func TestOnlyDataWithHintsOrChecksumsIsRewound(t *testing.T) {
+	s := &State{Settings: events.Settings{UsePgRewind: true}, Rejoin: RejoinWork{Verdict: &events.Divergence{Verdict: events.VerdictRewind}}}
+	for _, can := range []bool{false, true} {
+		if s.Postgres.State.Data.CanRewind = can; s.rewindable() != can {
+			t.Errorf("with wal_log_hints %v it is rewound: %v", can, s.rewindable())
+		}
+	}
+}
+
+func TestABackupIsRestoredAfterATTLWithoutALeader(t *testing.T) {
+	s := &State{Settings: events.Settings{Restores: true, TTL: time.Second}, Memory: Memory{Free: 1}}
+	s.Store.Known, s.Store.View.Initialize.SystemID, s.Postgres.State.Data.Content = true, "7000000000000000001", events.DataEmpty
+	for free, want := range map[time.Duration]bool{time.Second - 1: false, time.Second: true} {
+		s.Now = s.Memory.Free.Add(free)
+		if got, why := s.restorable(); got != want {
+			t.Errorf("after %s: %s", free, why)
+		}
+	}
+}
+
+func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
+	for name, c := range map[string]struct {
+		change       func(*State)
+		own, standby events.SyncData
+	}{
+		"what was replayed": {func(*State) {}, events.SyncData{ID: "B", LSN: 90}, events.SyncData{ID: "C", LSN: 90}},
+		"a standby that has gone": {func(s *State) { s.Postgres.State.Standbys, s.Postgres.State.Position = nil, 80 },
+			events.SyncData{ID: "B", LSN: 80}, events.SyncData{ID: "C", LSN: 80}},
+		"a standby with other data stays as it was named": {func(s *State) { s.Store.View.Members[1].DataID = "restored" },
+			events.SyncData{ID: "B", LSN: 90}, events.SyncData{ID: "C", LSN: 80}},
+		"one that had no record gets one": {func(s *State) { s.Store.View.Sync.Data = nil }, events.SyncData{ID: "B", LSN: 90}, events.SyncData{ID: "C", LSN: 90}},
+		"a standby whose replay lags": {func(s *State) {
+			s.Postgres.State.Position, s.Postgres.State.Standbys[0].Flushed = 2*longRecord, longRecord+95
+		},
+			events.SyncData{ID: "B", LSN: longRecord}, events.SyncData{ID: "C", LSN: 95}},
+		"after a failover to older data": {func(s *State) {
+			s.Postgres.State.Standbys, s.Postgres.State.Position, s.Postgres.State.Data.CheckpointLSN = nil, 70, 60
+		}, events.SyncData{ID: "B", LSN: 60}, events.SyncData{ID: "C", LSN: 80}},
+	} {
+		s := election()
+		s.Store.View.Members[1].DataID, s.Store.View.Members[1].Timeline = "C", 1
+		s.Postgres.State = events.PostgresState{Running: true, Ready: true, Timeline: 1, Position: 100, Data: events.DataDir{ID: "B"},
+			Standbys: []events.StandbyState{{Name: "c", State: "streaming", Flushed: 100, Replayed: 90}}}
+		c.change(s)
+		c.own.Member, c.standby.Member = "b", "c"
+		if got := s.syncData(events.Sync{Standbys: []events.NodeName{"c"}}); !slices.Equal(got, []events.SyncData{c.own, c.standby}) {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
