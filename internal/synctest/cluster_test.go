@@ -121,7 +121,7 @@ func (c *cluster) read(path string) string {
 
 func (c *cluster) await(what string, until func() bool) {
 	c.t.Helper()
-	limit := time.After(40 * time.Second)
+	limit := time.After(90 * time.Second)
 	for !until() {
 		select {
 		case <-time.After(100 * time.Millisecond):

@@ -73,7 +73,7 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 	since := func(at time.Time) time.Duration { return at.Sub(began).Round(10 * time.Millisecond) }
 	t.Logf("after the cut: the old primary ended its sessions at %v and ran its callback at %v; the new one served at %v and ran its callback at %v; overlap %v",
 		since(stopped), since(released), since(promoted), since(taken), max(0, since(stopped)-since(promoted)))
-	// The lease was renewed at most loop_wait before the cut.
+	// The lease was renewed at most loop_wait before the cut, so it lasts longer.
 	if limit := c.TTL() / 2; since(stopped) > limit || since(released) > limit {
 		t.Errorf("the old primary went on for more than %v", limit)
 	}

@@ -88,7 +88,9 @@ func TestCommitsWaitForAStandbyThroughoutAMoveBetweenStores(t *testing.T) {
 			out = c.regent(leader, "dcs", "move", "--force", "demo")
 			return !strings.Contains(out, "nothing was changed")
 		})
-		t.Log(out)
+		if !strings.Contains(out, "Success") {
+			t.Fatal(out)
+		}
 		for _, n := range c.Nodes() {
 			c.must(n.NameStores(to(n), ""))
 		}

@@ -11,7 +11,6 @@ import (
 
 // After each of these the member that has every commit leads by itself. pg_wal is a link to another disk.
 func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
-	testset.OnlyAll(t)
 	o := onEtcd(t, sandbox.Options{Nodes: 2})
 	o.Disks, o.Room = []sandbox.Disk{sandbox.WALDisk}, 256<<20
 	c := start(t, o)

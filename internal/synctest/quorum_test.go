@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/hosts"
@@ -39,7 +40,9 @@ func TestWALIsFetchedFromAStandbyThatMayNotLead(t *testing.T) {
 func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 	failOver := func(t *testing.T, dead bool) {
 		testset.OnlyAll(t)
-		c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}}, func(c *cluster) {
+		c := start(t, hosts.Options{Cluster: sandbox.Options{
+			Shared: quorumMode, TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
+		}}, func(c *cluster) {
 			for _, n := range c.Nodes() { // or the other standby leads before the operator has spoken
 				c.must(n.AmendConfig("    maximum_lag_on_failover:", "    regent: {takeover: lease}\n    maximum_lag_on_failover:"))
 			}
@@ -50,12 +53,10 @@ func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 			c.kill(leader)
 		}
 		out := c.regent(behind, "failover", "--candidate", behind.Name(), "--force")
-		t.Log(out)
 		if !strings.Contains(out, "may lack acknowledged commits") {
-			t.Error("the command gave no warning")
+			t.Errorf("the command gave no warning: %s", out)
 		}
-		c.await("somebody else leads", func() bool { return !c.serves(leader) && !c.nobodyServes() })
-		t.Logf("the candidate leads: %v", c.serves(behind))
+		c.goesOn(behind)
 		c.must(leader.PowerOn())
 		c.lostNothing()
 		c.awaitSlotsInUse()

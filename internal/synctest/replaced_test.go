@@ -91,14 +91,21 @@ func TestAStandbyFromASnapshotLeadsOnlyByAnOperatorsWord(t *testing.T) {
 
 // The leader is back before its lease ends, and before the standby that has more.
 func TestALeaderFromASnapshotDoesNotServe(t *testing.T) {
-	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2, TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}))
 	leader, named, _ := c.roles()
 	putBack := c.snapshot(leader)
 	c.kill(leader, named)
 	putBack()
 	c.must(leader.PowerOn())
-	c.throughout(c.TTL()+3*time.Second, "nobody leads", c.nobodyServes)
+	c.await("it gives the leader key up", func() bool {
+		if c.serves(leader) {
+			t.Fatal("the old data is served")
+		}
+		v := c.view()
+		return v.Revision != 0 && !v.Leader.Locked()
+	})
+	c.awaitWords(leader, "and it has only", "why")
+	c.throughout(3*time.Second, "nobody leads", c.nobodyServes)
 	c.must(named.PowerOn())
 	c.lostNothing()
 }
