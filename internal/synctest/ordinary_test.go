@@ -25,7 +25,7 @@ func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
 		c.lostNothing()
 	}
 
-	leader, named, _ := c.roles()
+	_, named, _ := c.roles()
 	before := quorum.DataOf(c.key.Data, events.NodeName(named.Name())).ID
 	c.must(named.Reinitialize(c.ctx))
 	c.await("the new copy is named", func() bool {
@@ -37,7 +37,7 @@ func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
 	standbyTakesOver("a rewind")
 
 	for _, onlyLeader := range []bool{true, false} {
-		leader, named, _ = c.roles()
+		leader, named, _ := c.roles()
 		c.kill(leader, named)
 		back := map[bool]*sandbox.Node{true: leader, false: named}[onlyLeader]
 		t.Logf("after a power failure %s comes back alone", back.Name())
