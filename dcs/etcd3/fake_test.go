@@ -292,3 +292,29 @@ func TestVersionsThatEndLeasesEarly(t *testing.T) {
 		}
 	}
 }
+
+// An etcd that was emptied keeps its cluster id, and may come to the revision of the former one. Its keys are never mixed with those.
+func TestAnEtcdThatBeganAnewIsNotMixedWithTheFormer(t *testing.T) {
+	for name, watched := range map[string][]change{
+		"at the same revision":     nil,
+		"behind what a watch told": {{kv: dcs.KV{Key: dcs.KeyStatus, Version: 12}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := serve(t, &fake{read: func(n int) (*pb.RangeResponse, error) {
+				if n == 0 {
+					return held(5, 0xaa), nil
+				}
+				return &pb.RangeResponse{Header: header(5, 10)}, nil
+			}})
+			if _, err := s.View(t.Context(), dcs.Linearizable); err != nil {
+				t.Fatal(err)
+			}
+			s.mirror.apply(watched)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if v, err := s.View(ctx, dcs.Linearizable); !errors.Is(err, dcs.ErrReplaced) {
+				t.Errorf("%+v, %v", v, err)
+			}
+		})
+	}
+}

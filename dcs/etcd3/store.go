@@ -230,6 +230,7 @@ func (s snapshot) attached(id events.LeaseID) []string {
 // read reads linearizably, from whichever server is quick, and refreshes the mirror.
 func (s *Store) read(ctx context.Context) (snapshot, error) {
 	floor, asked := s.guard.floor(), s.cfg.now()
+	floor.revision = max(floor.revision, s.mirror.reached()) // a watch tells only what is committed
 	r, _, err := hedged(ctx, s, func(ctx context.Context, e *endpoint) (*pb.RangeResponse, error) {
 		r, err := e.get(ctx, s.cfg.Prefix, clientv3.WithPrefix())
 		if err == nil {
@@ -242,6 +243,8 @@ func (s *Store) read(ctx context.Context) (snapshot, error) {
 	}
 	s.guard.note(r.Header)
 	now := snapshot{revision: events.Revision(r.Header.Revision), term: r.Header.RaftTerm, kvs: s.entries(r), asked: asked}
-	s.mirror.install(now)
+	if err := s.mirror.install(now); err != nil {
+		return snapshot{}, err
+	}
 	return now, nil
 }

@@ -30,10 +30,20 @@ type mirror struct {
 	changed chan struct{}
 }
 
-// install takes in a whole state.
-func (m *mirror) install(now snapshot) {
+// reached is the newest revision that was read or watched.
+func (m *mirror) reached() events.Revision {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.revision
+}
+
+// install takes in a whole state. Other keys at a revision that is known already are those of another etcd, or of a backup.
+func (m *mirror) install(now snapshot) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.loaded && now.revision == m.revision && !sameKeys(m.kvs, now.kvs) {
+		return fmt.Errorf("%w: %w: revision %d had other keys before", dcs.ErrUnavailable, dcs.ErrReplaced, now.revision)
+	}
 	if !m.loaded || now.revision > m.revision {
 		fresh := !m.loaded || !sameKeys(m.kvs, now.kvs)
 		m.loaded, m.revision, m.kvs = true, now.revision, now.kvs
@@ -42,6 +52,7 @@ func (m *mirror) install(now snapshot) {
 		}
 	}
 	m.confirmed = max(m.confirmed, now.asked)
+	return nil
 }
 
 // sameKeys: a key's version changes exactly when the key does.
