@@ -52,7 +52,8 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 // that lack what was acknowledged. Its version stays that of the store, by which writes are guarded.
 func (s *State) recalled(v events.ClusterView) events.ClusterView {
 	if k := s.Memory.Sync; k.Leader != "" && s.forgets(v) {
-		v.Sync.Leader, v.Sync.Standbys, v.Sync.Quorum = k.Leader, k.Standbys, k.Quorum
+		k.Version = v.Sync.Version
+		v.Sync = k
 	}
 	return v
 }

@@ -5,10 +5,12 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// impersonated are the members under whose name something else streams from this primary.
+// impersonated are the members under whose name something else streams from this primary. A member whose server doesn't
+// answer its agent, or waits for a restart, may stream without saying so.
 func (s *State) impersonated() (out []events.NodeName) {
 	for _, m := range s.view().Members {
-		if s.primaryUp() && m.Name != s.Self && quorum.Impersonated(s.pg().Standbys, m) {
+		unsure := (m.State == "starting" || m.PendingRestart) && len(quorum.Streams(s.pg().Standbys, m.Name)) < 2
+		if s.primaryUp() && m.Name != s.Self && !unsure && quorum.Impersonated(s.pg().Standbys, m) {
 			out = append(out, m.Name)
 		}
 	}

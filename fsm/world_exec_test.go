@@ -118,6 +118,9 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if p.running || !p.data || past(a.Fence) || a.Data != "" && a.Data != p.id {
 			return refused()
 		}
+		if p.lsn < a.Reach {
+			return events.Refused, events.Result{Position: p.lsn}
+		}
 		p.upstream, p.armed, p.fresh = nil, a.Fence, false
 		p.start(false)
 		p.firstCommits()

@@ -148,6 +148,9 @@ func TestAHolderDoesNotStartReplacedData(t *testing.T) {
 				old.pg.die(false, false)
 				old.replace(strings.Replace(way, "machine", "volume", 1), before)
 				old.start()
+				if w.run(time.Second, old.pg.writable) {
+					w.fail("%s serves its older data", old.name)
+				}
 				if w.successor(old, time.Minute) == nil {
 					w.fail("the standby does not take over")
 				}

@@ -47,8 +47,6 @@ func TestARememberedSyncKeyHidesNoMemberThatIsAhead(t *testing.T) {
 	c.must(stale.PowerOn())
 	c.await("it leads, with what it has got from the others", func() bool { return c.serves(stale) })
 	c.hasAllRows(stale)
-	c.must(leader.KillAgent()) // how a running agent finds its way to a new store is not tried here
-	c.must(third.KillAgent())
 	c.must(link.Heal())
 	c.lostNothing()
 }
