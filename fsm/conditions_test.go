@@ -190,3 +190,14 @@ func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
 		}
 	}
 }
+
+// A leader key that names this member may hang on its old lease, also before a renewal has confirmed that.
+func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
+	for leader, want := range map[events.NodeName]events.LeaseID{"a": "new", "b": "old"} {
+		e := &effects{State: election()}
+		e.Lease, e.Store.View.Leader = Lease{ID: "old", Next: &Lease{ID: "new"}}, events.Leader{Name: leader, Lease: "old", Version: 2}
+		if e.moveLease(); e.Lease.ID != want {
+			t.Errorf("while the leader key names %s, b has the %s lease", leader, e.Lease.ID)
+		}
+	}
+}
