@@ -248,7 +248,10 @@ func (s *shutdown) standsStill() bool {
 	if timeout == 0 || s.work.still() < timeout {
 		return false
 	}
-	if !s.endSenders(slices.DeleteFunc(senders, s.streamsFreely)) {
+	if s.checkpointed.IsZero() { // afterwards one that has sent everything waits for a client that doesn't confirm it
+		senders = slices.DeleteFunc(senders, s.streamsFreely)
+	}
+	if !s.endSenders(senders) {
 		return true
 	}
 	s.work.moved = time.Now()
