@@ -201,3 +201,25 @@ func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 		}
 	}
 }
+
+// The holder is a standby, short of the position on record. It is never promoted like that.
+func TestAHolderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
+	for name, c := range map[string]struct {
+		change  func(*State)
+		givesUp bool
+	}{
+		"it replays":          {func(*State) {}, false},
+		"it stands still":     {func(s *State) { s.Now = s.Now.Add(s.hungPatience()) }, true},
+		"it is at its end":    {func(s *State) { s.Postgres.State.Replaying = false }, true},
+		"it has other data":   {func(s *State) { s.Postgres.State.Data.ID = "restored" }, true},
+		"it has just started": {func(s *State) { s.Now = s.Now.Add(time.Hour); s.Postgres.UpAt = s.Now }, false},
+	} {
+		s := election()
+		s.Postgres.State.Replaying, s.Postgres.State.Replayed = true, 79
+		c.change(s)
+		givesUp, why := replacedRule().when(s)
+		if held, _ := unconfirmedDataRule().when(s); givesUp != c.givesUp || !held {
+			t.Errorf("%s: it gives up: %v (%s); its promotion is held back: %v", name, givesUp, why, held)
+		}
+	}
+}

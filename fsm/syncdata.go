@@ -75,9 +75,10 @@ func replacedRule() rule {
 	}
 }
 
-// replaysToRecord: a standby that is still replaying its own WAL may yet reach the position on record.
+// replaysToRecord: a standby that is still replaying its own WAL may yet reach the position on record, unless that stands still.
 func (s *State) replaysToRecord() bool {
-	return s.pg().Replaying && s.pg().Data.ID == s.recorded(s.Self).ID
+	still := s.Now.Sub(max(s.Postgres.ReplayedAt, s.Postgres.UpAt))
+	return s.pg().Replaying && s.pg().Data.ID == s.recorded(s.Self).ID && still < s.hungPatience()
 }
 
 // unconfirmedDataRule holds the promotion back until that is known.
