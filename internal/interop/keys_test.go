@@ -346,7 +346,7 @@ func TestRegentWritesPatronisBytes(t *testing.T) {
 }
 
 // newer are the fields that Patroni 3.0.2 didn't have, and those that are Regent's own.
-var newer = regexp.MustCompile(`,"(?:replay_lsn|receive_lsn)":\d+|,"(?:replication_state|regent|regent_lease|regent_outage|regent_unfenced)":"[^"]*"` +
+var newer = regexp.MustCompile(`,"(?:replay_lsn|receive_lsn)":\d+|,"(?:replication_state|regent|regent_lease|regent_outage|regent_unfenced|regent_data_id)":"[^"]*"` +
 	`|,"(?:pending_restart_reason|slots)":\{[^}]*\}+|,"retain_slots":\[[^]]*\]|,"regent_takeover":true`)
 
 // schedule are the fields of a scheduled restart, whose order is that of the request in Patroni.
@@ -360,7 +360,7 @@ func asOldPatroni(t *testing.T, key, value string) string {
 	if key == "config" {
 		return value
 	}
-	value = newer.ReplaceAllString(value, "")
+	value = newer.ReplaceAllString(syncData.ReplaceAllString(value, ""), "")
 	value = schedule.ReplaceAllString(value, "${1}${3},${2}")
 	return strings.NewReplacer(`"role":"primary"`, `"role":"master"`, `"version":"4.1.4"`, `"version":"3.0.2"`, `"quorum":0,`, "").Replace(value)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -101,6 +102,9 @@ func (w syncStory) pair() (leader, standby *sandbox.Node) {
 	return nil, nil
 }
 
+// syncData is Regent's own field of the sync key.
+var syncData = regexp.MustCompile(`,"regent_data":\{("\w+":\{"id":"\w+","lsn":\d+\},?)+\}`)
+
 // paired waits until the leader has the other program's member as its synchronous standby: in
 // the bytes that its program writes, and in what both programs' commands read in them.
 func (w syncStory) paired() error {
@@ -110,7 +114,7 @@ func (w syncStory) paired() error {
 		want = fmt.Sprintf(`{"leader":"%s","quorum":0,"sync_standby":"%s"}`, leader.Name(), standby.Name())
 	}
 	_, err := w.AwaitKeys(w.ctx, func(keys map[string]string) error {
-		if keys["sync"] != want {
+		if syncData.ReplaceAllString(keys["sync"], "") != want {
 			return fmt.Errorf("/sync is %s, not %s", keys["sync"], want)
 		}
 		return nil
