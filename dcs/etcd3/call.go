@@ -118,6 +118,10 @@ type outcome[R any] struct {
 	err   error
 }
 
+// lastWordWithin is how long requests may take after their context's end to say whether they were sent. The caller's deadline
+// must not depend on etcd's client heeding it.
+const lastWordWithin = 250 * time.Millisecond
+
 // round asks each server at most once. Who is still silent when one has answered is
 // told to stop.
 func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoint, error) {
@@ -145,8 +149,17 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 	defer hedge.Stop()
 	next()
 	var worst error
-	for pending > 0 {
+	var abandon <-chan time.Time
+	for over := ctx.Done(); pending > 0; {
 		select {
+		case <-over:
+			over, abandon = nil, time.After(lastWordWithin)
+		case <-abandon:
+			err := fmt.Errorf("%w: a request has not ended: %w", dcs.ErrUnknown, context.Cause(ctx))
+			if _, reads := any(none).(*pb.RangeResponse); reads {
+				err = asRead(err)
+			}
+			return none, nil, err
 		case <-hedge.C:
 			next()
 			hedge.Reset(delay)

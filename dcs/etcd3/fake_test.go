@@ -318,3 +318,17 @@ func TestAnEtcdThatBeganAnewIsNotMixedWithTheFormer(t *testing.T) {
 		})
 	}
 }
+
+func TestARequestThatIgnoresItsDeadlineIsNotWaitedFor(t *testing.T) {
+	s, stuck := serve(t, &fake{}), make(chan struct{})
+	defer close(stuck)
+	ctx, cancel := context.WithCancel(t.Context())
+	_, _, err := hedged(ctx, s, func(context.Context, *endpoint) (*pb.TxnResponse, error) {
+		cancel()
+		<-stuck
+		return nil, context.Canceled
+	})
+	if !errors.Is(err, dcs.ErrUnknown) {
+		t.Errorf("it ends with %v", err)
+	}
+}
