@@ -11,7 +11,8 @@ import (
 
 // The sync key vouches for data, not for a name (S36). Beside each name the leader records the identity of that member's data
 // directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity; a snapshot that is
-// put back keeps it, and falls behind the position. Such a member neither leads nor votes until a leader names it again.
+// put back keeps it, and falls behind the position. Such a member neither leads nor votes: with another identity until a leader names it
+// again, and behind the position until its WAL has got there.
 
 // longRecord is more than any WAL record that is left incomplete by a crash, for all practical purposes. A flushed position may lie
 // inside a record, and a restarted server then reports the end of the record before.
@@ -114,7 +115,7 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 	return out
 }
 
-// ownData is this member's record. After an operator's failover to older data it begins anew.
+// ownData is this member's record. After an operator's failover to older data the former position is dropped.
 func (s *State) ownData() events.SyncData {
 	p, d := s.pg(), s.recorded(s.Self)
 	if p.Data.ID == "" || !p.Ready {
