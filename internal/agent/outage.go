@@ -51,8 +51,9 @@ func (l *lifeSigns) see(s *fsm.State) (from events.NodeName, until events.Instan
 
 func (l *lifeSigns) seeOther(s *fsm.State) {
 	view := &s.Store.View
+	l.noteSilence(s.Now, s.Settings.TTL)
 	if s.Store.DownSince == 0 {
-		l.look(s.Now, s.Settings.TTL)
+		l.looked = s.Now
 	}
 	switch leader, _ := view.Member(view.Leader.Name); {
 	case leader.Role == events.RoleStandbyLeader:
@@ -71,15 +72,14 @@ func (l *lifeSigns) seeOther(s *fsm.State) {
 	}
 }
 
-// look notes an answer of the store. One that was away, or that a frozen agent hasn't asked, gives every lease its whole time anew,
-// and shows a primary that has long been stopped.
-func (l *lifeSigns) look(now events.Instant, ttl time.Duration) {
+// noteSilence notes that the store has not answered for long. A store that was away, or that a frozen agent hasn't asked, gives every
+// lease its whole time anew, and shows a primary that has long been stopped. The first thing that a thawed agent learns may be a failed request.
+func (l *lifeSigns) noteSilence(now events.Instant, ttl time.Duration) {
 	if l.looked != 0 && now.Sub(l.looked) > ttl/2 {
 		if l.doubted = now.Add(2 * ttl); l.seems {
 			l.seems, l.sure = false, l.looked
 		}
 	}
-	l.looked = now
 }
 
 // measureOutage tells the machine what clients saw, if this step has ended an outage.

@@ -24,6 +24,7 @@ func TestAnOutageBeginsWithTheLastSignOfLife(t *testing.T) {
 		// What the store shows after its silence, or this agent's, is old, until it has lasted.
 		"follows blind blind follows follows told leads":                                   "a 120",
 		"follows frozen frozen follows follows expired leads":                              "a 110",
+		"follows frozen frozen blind follows expired leads":                                "a 110",
 		"follows blind follows follows follows follows follows follows follows told leads": "a 200",
 	} {
 		var signs lifeSigns

@@ -35,6 +35,7 @@ func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 	next, err := l.c.AwaitPrimary(l.ctx)
 	l.must(err)
 	var told time.Duration
+	defer func() { t.Logf("%s tells an outage of %s, the client saw %s", next.Name(), told, saw) }()
 	l.await("the metric", func() bool {
 		samples, err := next.Metrics(l.ctx)
 		l.must(err)
@@ -43,5 +44,4 @@ func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 		}
 		return (told - saw).Abs() <= 1500*time.Millisecond // on a busy machine
 	})
-	t.Logf("%s tells an outage of %s, the client saw %s", next.Name(), told, saw)
 }
