@@ -45,6 +45,8 @@ type PostgresState struct {
 	ReplayedAt string `json:"replayed_at,omitempty"`
 	// ReplayBlockedBy names the session that the standby's replay waits for; empty: none.
 	ReplayBlockedBy string `json:"replay_blocked_by,omitempty"`
+	// ReplayDelayed: replay waits for recovery_min_apply_delay to pass.
+	ReplayDelayed bool `json:"replay_delayed,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
 	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
 	Outgrown string `json:"outgrown,omitempty"`

@@ -66,6 +66,9 @@ func (s *State) observe(p events.PostgresState) {
 	if p.Replayed != was.Replayed {
 		s.Postgres.ReplayedAt = s.Now
 	}
+	if !p.Streaming && s.replayHeld() != "" {
+		s.Postgres.HeldAt = s.Now
+	}
 	if p.Ready {
 		s.Yields, s.Takeover.Waits = "", waitsFromTheStart(p.ServerVersion)
 	}

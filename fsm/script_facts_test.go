@@ -103,6 +103,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 		if a.has("blocked") {
 			p.ReplayBlockedBy = "pid 77"
 		}
+		p.ReplayDelayed, p.ReplayPaused = a.has("delayed"), a.has("replay_paused")
 		if a.has("outgrown") {
 			p.ReplayPaused, p.Outgrown = true, "max_connections is 100, and must be 200"
 		}

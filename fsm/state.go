@@ -245,6 +245,8 @@ type Postgres struct {
 	Advanced events.Instant `json:"advanced,omitempty"`
 	// ReplayedAt is when the replay of WAL was last seen to go on.
 	ReplayedAt events.Instant `json:"replayed_at,omitempty"`
+	// HeldAt is when replay was last seen to be held up while there was no stream.
+	HeldAt events.Instant `json:"held_at,omitempty"`
 }
 
 // Keeper is the keeper as the agent knows it.

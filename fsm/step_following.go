@@ -206,6 +206,8 @@ func upstreamRules() []rule {
 					return false, "the leader's PostgreSQL is not a primary yet"
 				case s.deserts():
 					return false, "a successor may be needed"
+				case s.replayHeld() != "":
+					return false, s.replayHeld()
 				case s.Now < s.patienceEnd():
 					return false, "it has not been without a stream for long"
 				default:
@@ -272,7 +274,22 @@ func (s *State) stranded() bool {
 
 // lastProgress: a standby that replays without a stream has WAL from elsewhere, an archive for example.
 func (s *State) lastProgress() events.Instant {
-	return max(s.Postgres.StreamedAt, s.Postgres.ReplayedAt, s.Since, s.Store.LeaderSince)
+	return max(s.Postgres.StreamedAt, s.Postgres.ReplayedAt, s.Postgres.HeldAt, s.Since, s.Store.LeaderSince)
+}
+
+// replayHeld says what holds up replay by the user's own settings, or is empty. PostgreSQL asks for a stream only when it has
+// replayed all WAL that it can find by itself, so the lack of one then says nothing about the data or the upstream.
+func (s *State) replayHeld() string {
+	switch p := s.pg(); {
+	case p.ReplayBlockedBy != "":
+		return "replay waits for the query of " + p.ReplayBlockedBy
+	case p.ReplayDelayed:
+		return "replay waits for recovery_min_apply_delay"
+	case p.ReplayPaused && p.Outgrown == "":
+		return "replay is paused"
+	default:
+		return ""
+	}
 }
 
 // noWatchdog bars a member from leading before it has won and its keeper refuses.

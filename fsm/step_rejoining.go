@@ -243,12 +243,10 @@ func ladderRules() []rule {
 		},
 		{
 			id: "judge", when: func(s *State) (bool, string) {
-				switch s.verdict() {
-				case "", events.VerdictWait:
+				if v := s.verdict(); v == "" || v == events.VerdictWait && !s.awaitsCheckpoint() {
 					return true, "comparing our history with that of " + string(s.leader().Name)
-				default:
-					return false, "judged: " + s.Rejoin.Verdict.Why
 				}
+				return false, "judged: " + s.Rejoin.Verdict.Why
 			},
 			do:     func(e *effects) { e.judge() },
 			status: rejoinStatus,
@@ -275,11 +273,10 @@ func ladderRules() []rule {
 		},
 		{
 			id: "await-checkpoint", when: func(s *State) (bool, string) {
-				m, _ := s.view().Member(s.leader().Name)
-				if !s.rewindable() || !m.CheckpointPending {
+				if !s.awaitsCheckpoint() {
 					return false, "no rewind waits for a checkpoint"
 				}
-				return true, "waiting for the first checkpoint of " + string(m.Name) + " on its new timeline"
+				return true, "waiting for the first checkpoint of " + string(s.leader().Name) + " on its new timeline"
 			},
 			status: func(s *State) string {
 				return "Waiting for checkpoint on " + string(s.leader().Name) + " before rewind"
@@ -305,6 +302,13 @@ func ladderRules() []rule {
 // rewindable: the verdict asks for a rewind, and it may still help.
 func (s *State) rewindable() bool {
 	return s.verdict() == events.VerdictRewind && s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds
+}
+
+// awaitsCheckpoint reports that a rewind must wait for the leader's first checkpoint, which can take an hour. The leader's
+// member key tells when it is over, so the histories need not be compared again and again.
+func (s *State) awaitsCheckpoint() bool {
+	m, _ := s.view().Member(s.leader().Name)
+	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
 }
 
 // needsClone: is only a full copy left, and is it allowed?
@@ -375,7 +379,9 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 			e.Rejoin.Gone = e.Rejoin.Verdict != nil && e.Rejoin.Verdict.Gone
 			switch e.verdict() {
 			case events.VerdictWait:
-				e.Rejoin.NotBefore, e.Rejoin.Why = e.Now.Add(200*time.Millisecond), e.Rejoin.Verdict.Why
+				if !e.awaitsCheckpoint() {
+					e.Rejoin.NotBefore, e.Rejoin.Why = e.Now.Add(200*time.Millisecond), e.Rejoin.Verdict.Why
+				}
 			case events.VerdictFollow:
 				e.Postgres.Wrote, e.Postgres.Judged, e.Postgres.Compared = false, e.Rejoin.Since, e.Rejoin.Since
 			}

@@ -112,6 +112,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = deref(r.ReplayPaused), deref(r.ReplayedAt)
 	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
+	st.ReplayDelayed = deref(r.StartupWaits) == "RecoveryApplyDelay"
 	if mayConflict(deref(r.StartupWaits)) {
 		st.ReplayBlockedBy = m.monitor.replayBlocker(ctx)
 	}

@@ -36,12 +36,13 @@ func (p *Profile) pgbenchWorks(ctx context.Context) error {
 	return holds(ctx, p.cluster.DSN(), "it has committed nothing for 2 s", `SELECT EXISTS (SELECT FROM pgbench_history WHERE mtime > localtimestamp - interval '2 s')`)
 }
 
-// longQuery holds a snapshot and a lock on the accounts on the first standby.
+// longQuery holds a snapshot and a lock on the accounts on the first standby that streams, which is where a load balancer would send it.
+// One that still replays from the archive would never catch up: there PostgreSQL grants queries their delay anew for every segment.
 func (p *Profile) longQuery(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Sizes.Query+5*time.Second)
 	defer cancel()
 	for _, n := range p.cluster.Nodes() {
-		if holds(ctx, n.DSN(), "it is the primary", `SELECT pg_is_in_recovery()`) == nil {
+		if holds(ctx, n.DSN(), "it doesn't stream", `SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')`) == nil {
 			return execute(ctx, n.DSN(), fmt.Sprintf(`SELECT pg_sleep(%f) AS long_query FROM pgbench_accounts WHERE aid = 1`, p.Sizes.Query.Seconds()))
 		}
 	}

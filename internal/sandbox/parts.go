@@ -60,7 +60,7 @@ func (p process) is(part Part) bool {
 	title := strings.Join(p.args, " ")
 	switch part {
 	case Backend: // postgres: [cluster: ]user database host(port) what it does
-		return strings.HasPrefix(title, "postgres: ") && ofAClient.MatchString(title)
+		return strings.HasPrefix(title, "postgres: ") && ofAClient.MatchString(title) && !strings.Contains(title, " walsender ")
 	case WalReceiver:
 		return strings.HasPrefix(title, "postgres: ") && strings.Contains(title, "walreceiver")
 	default:

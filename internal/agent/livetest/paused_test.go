@@ -17,3 +17,22 @@ func TestAStandbyWithPausedReplayIsPromoted(t *testing.T) {
 	c.regent("Successfully switched over", "switchover", "--force", "--candidate", standby.Name())
 	w.lostNothing(standby)
 }
+
+// After a start PostgreSQL asks for no stream until it has replayed its own WAL, which a delayed standby does an hour later.
+func TestADelayedStandbyWithoutAStreamIsLeftAlone(t *testing.T) {
+	c := start(t, sandbox.Options{Nodes: 2})
+	standby := c.standbys()[0]
+	delay := func(value string) {
+		c.must(c.primary.PatchConfig(c.ctx, `{"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "`+value+`"}}}`))
+		c.must(standby.AwaitSetting(c.ctx, "recovery_min_apply_delay", value))
+	}
+	delay("1h")
+	c.write().goesOn()
+	c.await("the standby has WAL that it may not replay yet", func() bool {
+		return c.holds(standby, "SELECT wait_event = 'RecoveryApplyDelay' FROM pg_stat_activity WHERE backend_type = 'startup'")
+	})
+	c.regent("Success", "restart", "--force", "demo", standby.Name())
+	c.awaitWhy(standby, "replay waits for recovery_min_apply_delay")
+	delay("0")
+	c.whole()
+}

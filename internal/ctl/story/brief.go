@@ -137,11 +137,15 @@ func memberTrouble(s *fsm.State) (why, do string) {
 		return me.Stranded, "Bring back what it needs, or have it copied anew: " + reinit + "."
 	case s.Phase == fsm.Leading && pg.SyncNames != "" && len(pg.Standbys) == 0:
 		return "commits wait for a standby, and none is connected", "Bring a standby back, or switch synchronous_mode_strict off."
-	case rule == "judge-later", s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" && !s.Settings.Pause:
-		return "", "If the leader is dead, wait: another one takes over when its lease ends. Else look at the network to it, and at PostgreSQL's log here."
 	case pg.ReplayBlockedBy != "":
 		return "replay waits for the query of " + pg.ReplayBlockedBy,
 			"Let the query finish, or end it with pg_terminate_backend. It is terminated if a change of primary needs this member."
+	case pg.ReplayDelayed && !pg.Streaming:
+		return "replay waits for recovery_min_apply_delay", "Nothing. PostgreSQL streams again when it has replayed the WAL that it has."
+	case pg.ReplayPaused && !pg.Streaming && pg.Outgrown == "":
+		return "replay is paused, and PostgreSQL asks for no stream meanwhile", "Resume it with pg_wal_replay_resume()."
+	case rule == "judge-later", s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" && !s.Settings.Pause:
+		return "", "If the leader is dead, wait: another one takes over when its lease ends. Else look at the network to it, and at PostgreSQL's log here."
 	case me.Barred != "":
 		return me.Barred, "Mend the watchdog: until then this member can't become the primary."
 	case s.Journal != "":
