@@ -56,6 +56,18 @@ func (s *State) awaitsArrival() bool {
 	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
+// syncFirstFor is how long a new primary waits for a synchronous standby before it hurries its first checkpoint.
+const syncFirstFor = 5 * time.Second
+
+// syncComesFirst reports that the first checkpoint is not to be hurried yet. A checkpointer that hurries reads no configuration,
+// and until it has, no commit waits for a standby. On a large database that would leave commits unprotected for an hour.
+func (s *State) syncComesFirst() bool {
+	mayBeNamed := func(m events.Member) bool {
+		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync
+	}
+	return s.Settings.Sync && len(s.syncKey().Standbys) == 0 && s.phaseAge() < syncFirstFor && slices.ContainsFunc(s.view().Members, mayBeNamed)
+}
+
 // syncLook is how often: for that long commits may wait for a standby that was killed.
 const syncLook = 250 * time.Millisecond
 

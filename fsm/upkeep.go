@@ -212,7 +212,7 @@ func (e *effects) keepCluster() {
 	if p.Timeline > 1 && v.History.Timeline() != p.Timeline {
 		e.once(WriteHistory{Timeline: p.Timeline, Version: v.History.Version})
 	}
-	if p.Timeline > 1 && p.CheckpointTimeline < p.Timeline && e.Now >= e.Postgres.CheckpointAgain {
+	if p.Timeline > 1 && p.CheckpointTimeline < p.Timeline && e.Now >= e.Postgres.CheckpointAgain && !e.syncComesFirst() {
 		e.once(Checkpoint{})
 	}
 	// What brought this member here has been answered, and is cleared until it is gone.
