@@ -13,7 +13,7 @@ import (
 func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 	l := startWith(t, sandbox.Options{TTL: 4 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	began := time.Now()
-	w, stop := l.writes(began)
+	w, _ := l.writes(began) // until the end: the successor measures up to the first write that it sees itself
 	l.must(w.Await(l.ctx, 100, 0))
 	var frozen []*sandbox.Frozen
 	for _, n := range l.replicas() {
@@ -30,7 +30,6 @@ func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 		f.Thaw()
 	}
 	l.must(w.Await(l.ctx, 20, time.Since(began)))
-	stop()
 	saw := w.Log().LongestGap(0, time.Since(began)).Length()
 	next, err := l.c.AwaitPrimary(l.ctx)
 	l.must(err)
