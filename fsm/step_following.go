@@ -273,6 +273,7 @@ func (s *State) stranded() bool {
 }
 
 // lastProgress: a standby that replays without a stream has WAL from elsewhere, an archive for example.
+// The time in which its replay was held up doesn't count against it.
 func (s *State) lastProgress() events.Instant {
 	return max(s.Postgres.StreamedAt, s.Postgres.ReplayedAt, s.Postgres.HeldAt, s.Since, s.Store.LeaderSince)
 }

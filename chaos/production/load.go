@@ -37,7 +37,7 @@ func (p *Profile) pgbenchWorks(ctx context.Context) error {
 }
 
 // longQuery holds a snapshot and a lock on the accounts on the first standby that streams, which is where a load balancer would send it.
-// One that still replays from the archive would never catch up: there PostgreSQL grants queries their delay anew for every segment.
+// One that still replays from the archive would never catch up: max_standby_archive_delay applies to each segment separately.
 func (p *Profile) longQuery(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Sizes.Query+5*time.Second)
 	defer cancel()

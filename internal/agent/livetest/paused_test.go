@@ -19,7 +19,7 @@ func TestAStandbyWithPausedReplayIsPromoted(t *testing.T) {
 }
 
 // After a start PostgreSQL asks for no stream until it has replayed its own WAL, which a delayed standby does an hour later.
-func TestADelayedStandbyWithoutAStreamIsLeftAlone(t *testing.T) {
+func TestADelayedStandbyWithoutAStreamSaysWhy(t *testing.T) {
 	c := start(t, sandbox.Options{Nodes: 2})
 	standby := c.standbys()[0]
 	delay := func(value string) {
