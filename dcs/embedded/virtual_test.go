@@ -219,6 +219,9 @@ func TestTheTimeWithoutALeaderCounts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// The leader's first tick must not be the last entry. It changes nothing, so followers
+		// apply it only with raft's next repetition, and the time until then doesn't count.
+		synctest.Wait()
 		written, err := v.any(0).Commit(t.Context(), dcs.Txn{Writes: []dcs.Write{{Key: "leader", Lease: lease.ID}}})
 		if err != nil {
 			t.Fatal(err)
