@@ -266,6 +266,7 @@ func TestClosingALeaderHandsLeadershipOn(t *testing.T) {
 			leader := v.leading()
 			began := time.Now()
 			v.close(leader)
+			synctest.Wait() // no time passes; a write that is sent to the old leader meanwhile ends unknown
 			put(leader + 1)
 			if took := time.Since(began); took >= 150*time.Millisecond {
 				t.Errorf("closing the leader and the next write took %v, as long as an election", took)
