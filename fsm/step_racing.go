@@ -248,7 +248,7 @@ func (s *State) betterThanMe() (bool, string) {
 	word := f.Leader == ""
 	for _, p := range s.Race.Peers {
 		complete := p.Position >= mine && p.Timeline >= s.pg().Timeline
-		if !word && (s.excluded(p.Name) || s.outvoted(p)) || s.unfit(p.Name) {
+		if !word && (s.excluded(p.Name) || s.outvoted(p) || s.peerReplaced(p)) || s.unfit(p.Name) {
 			continue // it can't have what it was asked for
 		}
 		if f.Candidate == p.Name && p.Name != s.Self && p.Reachable && p.MayLead() && (word || complete) {

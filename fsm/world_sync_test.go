@@ -156,7 +156,7 @@ func TestNothingAcknowledgedIsLostInSynchronousMode(t *testing.T) {
 	if testing.Short() {
 		seeds = 6
 	}
-	for _, seed := range chosenSeeds(seeds) {
+	for _, seed := range chosenSeeds(seeds, 1800) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t, uint64(seed), 2+seed%3, args{})
 			w.strict = seed%4 == 3
