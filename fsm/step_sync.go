@@ -29,10 +29,18 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this store"}
 	case s.Settings.Sync:
 		step := q.Next()
-		if !step.Write && step.Set == nil && s.unrecorded() {
-			return quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum, Why: "the sync key is to say which data its members have"}
+		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}
+		switch {
+		case step.Write || step.Set != nil:
+			return step
+		case s.unrecorded():
+			again.Why = "the sync key is to say which data its members have"
+		case s.endsVotes():
+			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
+		default:
+			return step
 		}
-		return step
+		return again
 	case s.unrevoked():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":

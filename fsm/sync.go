@@ -17,6 +17,8 @@ type SyncWork struct {
 	Wrote   events.Sync     `json:"wrote"`
 	At      events.Revision `json:"at,omitempty"`
 	Writing events.Sync     `json:"writing"`
+	// TriedAt is when the last write was sent.
+	TriedAt events.Instant `json:"tried_at,omitempty"`
 	// Settled: the last write is known to have happened, and none before it can happen
 	// any more, since each is guarded by the version that it was to replace.
 	Settled bool `json:"settled,omitempty"`
@@ -124,7 +126,7 @@ func (e *effects) writeSync(w WriteSync) {
 	if len(e.out) == before {
 		return // not now
 	}
-	e.Sync.Settled = false
+	e.Sync.Settled, e.Sync.TriedAt = false, e.Now
 	e.Sync.Writing = events.Sync{}
 	if !w.Delete {
 		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: w.Standbys, Quorum: w.Quorum, Data: w.Data}

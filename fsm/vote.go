@@ -72,6 +72,13 @@ func (s *State) reviewVote() {
 	}
 }
 
+// endsVotes reports that this leader is to write the sync key again as it is. In strict mode the key goes on naming standbys that
+// have left, and those that left to vote would wait for ever. Which did is not known here, so it is repeated while one is away.
+func (s *State) endsVotes() bool {
+	mayHaveVoted := func(n events.NodeName) bool { return s.registered(n) && len(quorum.Streams(s.pg().Standbys, n)) == 0 }
+	return s.Settings.SyncStrict && s.Now.Sub(s.Sync.TriedAt) >= s.Settings.LoopWait && slices.ContainsFunc(s.syncKey().Standbys, mayHaveVoted)
+}
+
 // called reports whether a successor is looked for who needs this member's promise.
 func (s *State) called() bool {
 	if dead, _ := s.leaderDead(); dead {

@@ -93,6 +93,33 @@ func TestStrictModeKeepsItsLastStandby(t *testing.T) {
 	w.expect("the standby", standby.pg.writable)
 }
 
+// The standbys vote, and the takeover fails. The sync key goes on naming them, so only a new version of it ends their votes.
+func TestAStrictPrimaryThatSurvivesAVoteGetsItsStandbysBack(t *testing.T) {
+	for _, quorum := range []bool{false, true} {
+		t.Run(fmt.Sprint("quorum ", quorum), func(t *testing.T) {
+			w := syncWorld(t, 1, map[bool]int{false: 2, true: 3}[quorum], modes{count: 1, quorum: quorum}, "30s", 2*time.Second)
+			w.strict = true
+			w.maintenance(false)
+			w.run(time.Second, nil)
+			old, standbys := w.primary(), w.named()
+			old.slandered = true
+			for _, n := range standbys {
+				w.expect("a vote", n.s.abstains)
+				w.setOffline(n, true)
+			}
+			old.slandered = false
+			w.run(3*time.Second, nil)
+			for _, n := range standbys {
+				w.setOffline(n, false)
+			}
+			w.expect("that all stream again", w.inSync)
+			if w.primary() != old {
+				w.fail("the takeover has not failed")
+			}
+		})
+	}
+}
+
 // Commits don't wait for a name that something else streams under, so no takeover rests on it.
 func TestANameThatSomethingElseStreamsUnderIsNotWaitedFor(t *testing.T) {
 	for _, member := range []string{"streams", "does not stream"} {

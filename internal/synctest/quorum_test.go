@@ -97,3 +97,20 @@ func TestAVoteIsNotTakenBackForAPrimaryWithoutItsAgent(t *testing.T) {
 	c.must(link.Heal())
 	c.lostNothing()
 }
+
+// The primary is back within its lease. Its only standby has voted meanwhile, and strict mode leaves the sync key as it is.
+func TestAStandbyThatVotedInVainStreamsAgainInStrictMode(t *testing.T) {
+	c := start(t, onEtcd(t, sandbox.Options{Shared: quorumMode, TTL: 40 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}),
+		func(c *cluster) {
+			for _, n := range c.Nodes() {
+				c.must(n.AmendConfig("    maximum_lag_on_failover:", "    synchronous_mode_strict: true\n    maximum_lag_on_failover:"))
+			}
+		})
+	leader, voter, third := c.roles()
+	c.kill(leader, third)
+	c.awaitWords(voter, "must be detached", "why")
+	c.must(leader.PowerOn())
+	c.goesOn(leader)
+	c.must(third.PowerOn())
+	c.lostNothing()
+}
