@@ -16,7 +16,7 @@ type strain struct {
 	begin, end string
 	// hard: a primary that it hits may lose what no standby had, in asynchronous mode.
 	hard bool
-	// only are the members that it makes sense for; none: any.
+	// only are the members that it makes sense for; none: any; "": the store.
 	only []string
 	// needs is what the cluster must have.
 	needs Need
@@ -24,6 +24,10 @@ type strain struct {
 	first, alone bool
 	// rogue: it makes a second primary for a moment, which may also take writes that no mode saves.
 	rogue bool
+	// standby: it is not for the primary. nobody: it hits neither a member nor the store.
+	standby, nobody bool
+	// sync: it is for synchronous mode only.
+	sync bool
 	// setting is one that it needs, store the only one that it is for.
 	setting string
 	store   sandbox.StoreKind
@@ -45,7 +49,7 @@ func strains() []strain {
 		{begin: "freeze keeper of X", end: "thaw keeper of X", hard: true},
 		{begin: "freeze postmaster of X", end: "thaw postmaster of X", hard: true},
 		{begin: "freeze node of X", end: "thaw node of X", hard: true},
-		{begin: "ask for a switchover from primary to X", only: []string{"replica", "other"}},
+		{begin: "ask for a switchover from primary to X", standby: true},
 		{begin: "stop the store", end: "start the store", hard: true, only: []string{""}},
 		{begin: "move the leader of the store", only: []string{""}, hard: true, needs: Servers},
 		{begin: "lose a minority of the store", end: "restore the store", only: []string{""}, needs: Servers},
@@ -57,26 +61,34 @@ func strains() []strain {
 		{begin: "slow X to the store by 40ms losing 3 percent", end: "heal X", hard: true, needs: Cables},
 		{begin: "make starts of X fail; crash postgres of X", end: "let X start again", hard: true},
 		{begin: "make starts of X hang; crash postgres of X", end: "let X start again", hard: true, only: []string{"primary"}, setting: "primary_start_timeout=3"},
-		{begin: "promote X behind the agent's back writing 3 rows", only: []string{"replica", "other"}, first: true, alone: true, rogue: true},
-		{begin: "kill walreceiver of X", only: []string{"replica", "other"}, first: true},
-		{begin: "freeze walreceiver of X", end: "thaw walreceiver of X", only: []string{"replica", "other"}, first: true},
+		{begin: "promote X behind the agent's back writing 3 rows", standby: true, first: true, alone: true, rogue: true},
+		{begin: "kill walreceiver of X", standby: true, first: true},
+		{begin: "freeze walreceiver of X", end: "thaw walreceiver of X", standby: true, first: true},
 		{begin: "kill backend of X", hard: true, first: true},
 		{begin: "restart postgres of X", hard: true, first: true},
-		{begin: "reinit X", only: []string{"replica", "other"}, first: true},
+		{begin: "reinit X", standby: true, first: true},
 		{begin: "pause the cluster; kill agent of X", end: "start agent of X; resume the cluster", hard: true, first: true, alone: true},
 		{begin: "fill the disk under journal of X", end: "free the disk under journal of X", needs: SmallDisks},
 		{begin: "fill the disk under raft of X", end: "free the disk under raft of X", hard: true, needs: SmallDisks, store: sandbox.RaftStore},
+		// Data is replaced only while the cluster is whole: later the member may have the last copy.
+		{begin: "kill node of X; remove the data of X", end: "start agent of X", hard: true, first: true},
+		// A snapshot of the last loop_wait can't be told from the data (docs/guarantees.md).
+		{begin: "take a snapshot of X; wait 3s; kill node of X; put the snapshot of X back", end: "start agent of X", hard: true, first: true},
+		{begin: "tag X with nosync", end: "take the tag nosync from X"},
+		{begin: "tag X with nofailover", end: "take the tag nofailover from X"},
+		// A gust takes the settings of its header back.
+		{begin: "ask to set synchronous_mode=quorum", nobody: true, sync: true},
+		{begin: "ask to set synchronous_mode=true", nobody: true, sync: true},
+		{begin: "ask to set synchronous_node_count=2", nobody: true, sync: true, setting: "synchronous_node_count=1"},
 	}
 }
 
-// members are those that strains hit; the store is nobody, "".
-var members = []string{"primary", "replica", "other"}
-
 // gust writes a script of up to three faults that overlap. The same seed and number write the
-// same, on clusters that have the same. mode is synchronous_mode; empty: off.
-func gust(seed, number uint64, store sandbox.StoreKind, mode string, lacks func(Need) error) string {
+// same, on clusters that have the same.
+func (o StormOptions) gust(number uint64, lacks func(Need) error) string {
+	seed, store, mode, members := o.Seed, o.Store, o.mode(), memberNames(o.members())
 	rng, synchronous := rand.New(rand.NewPCG(seed, number)), mode != ""
-	g := &draft{rng: rng, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
+	g := &draft{rng: rng, members: members, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
 	if synchronous {
 		g.settings = []string{"synchronous_mode=" + mode}
 	}
@@ -89,7 +101,7 @@ func gust(seed, number uint64, store sandbox.StoreKind, mode string, lacks func(
 		settings = "settings  " + strings.Join(g.settings, " ") + "\n"
 	}
 	fmt.Fprintf(&out, "row       storm\nwhere     everywhere\nscenario  gust %d of storm %d\naction    –\n"+
-		"asserts   never two primaries, and it heals by itself\n%sstores    %s\n\n", number, seed, settings, store)
+		"asserts   never two primaries, and it heals by itself\nmembers   %d\n%sstores    %s\n\n", number, seed, len(members), settings, store)
 	if g.mayBeTwo {
 		fmt.Fprintln(&out, "allow     two primaries")
 	}
@@ -119,8 +131,10 @@ func gust(seed, number uint64, store sandbox.StoreKind, mode string, lacks func(
 type draft struct {
 	rng         *rand.Rand
 	store       sandbox.StoreKind
+	members     []string
 	free        []string // whom nothing has hit yet
 	calm        bool     // the store was hit already
+	closed      bool     // nothing may follow
 	began, ends []string
 	settings    []string
 	most        string // time with two primaries
@@ -139,7 +153,7 @@ func (g *draft) do(out *strings.Builder, steps string) {
 // fits reports that a strain can be the next, whomever it hits.
 func (g *draft) fits(s strain, lacks func(Need) error) bool {
 	return (s.needs == NoNeed || lacks(s.needs) == nil) && (s.store == "" || s.store == g.store) &&
-		!(s.first && len(g.began) > 0) && !(s.rogue && g.synchronous)
+		!(s.first && len(g.began) > 0) && !(s.rogue && g.synchronous) && (!s.sync || g.synchronous) && !g.closed
 }
 
 // blow adds a fault, if one is found for whom is left.
@@ -150,20 +164,24 @@ func (g *draft) blow(lacks func(Need) error) {
 		if !g.fits(s, lacks) {
 			continue
 		}
+		if s.nobody {
+			g.add(s, "", "")
+			return
+		}
 		if len(s.only) == 1 && s.only[0] == "" { // the store
-			// The embedded store is in the agents of both replicas.
-			if g.calm || g.store == sandbox.RaftStore && len(g.free) < len(members) {
+			// The embedded store is in the agents.
+			if g.calm || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
 				continue
 			}
 			if g.calm = true; g.store == sandbox.RaftStore {
-				g.free = nil
+				g.closed = true
 			}
 			g.add(s, "", "")
 			return
 		}
 		var fit []string
 		for _, m := range g.free {
-			if len(s.only) == 0 || slices.Contains(s.only, m) {
+			if (len(s.only) == 0 || slices.Contains(s.only, m)) && !(s.standby && m == "primary") {
 				fit = append(fit, m)
 			}
 		}
@@ -171,15 +189,13 @@ func (g *draft) blow(lacks func(Need) error) {
 			continue
 		}
 		x := fit[g.rng.IntN(len(fit))]
-		others := slices.DeleteFunc(slices.Clone(members), func(m string) bool { return m == x })
+		others := slices.DeleteFunc(slices.Clone(g.members), func(m string) bool { return m == x })
 		g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == x })
 		if strings.HasPrefix(s.begin, "ask for a switchover") {
 			// Who was primary isn't any more, perhaps: nothing else is to hit it under that name.
 			g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == "primary" })
 		}
-		if s.alone {
-			g.free, g.calm = nil, true
-		}
+		g.closed = s.alone
 		g.add(s, x, others[g.rng.IntN(len(others))])
 		return
 	}
@@ -191,14 +207,14 @@ func (g *draft) add(s strain, x, y string) {
 	if s.end != "" {
 		g.ends = append(g.ends, words.Replace(s.end))
 	}
-	if s.setting != "" {
+	if s.setting != "" && !slices.Contains(g.settings, s.setting) {
 		g.settings = append(g.settings, s.setting)
 	}
 	if s.rogue {
 		g.mayBeTwo, g.mayLose, g.most = true, true, maxRogue.String()
 	}
 	// With two faults at once, whoever is hit may be the primary by then.
-	g.mayLose = g.mayLose || s.hard && x != "replica" && x != "other" || len(g.began) > 1
+	g.mayLose = g.mayLose || s.hard && (x == "primary" || x == "") || len(g.began) > 1
 }
 
 // span draws a time between nothing and so many leases.

@@ -13,8 +13,9 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 	for _, store := range sandbox.StoreKinds() {
 		var told strings.Builder
 		for n := range uint64(300) {
-			text := gust(7, n, store, []string{"true", "", "quorum", ""}[n%4], all)
-			if again := gust(7, n, store, []string{"true", "", "quorum", ""}[n%4], all); again != text {
+			o := StormOptions{Seed: 7, Store: store, Sync: n%4 == 0, Quorum: n%4 == 2, Members: []int{3, 3, 5}[n%3]}
+			text := o.gust(n, all)
+			if again := o.gust(n, all); again != text {
 				t.Fatalf("gust %d is another one the second time:\n%s\n%s", n, text, again)
 			}
 			if _, err := Parse("gust", text); err != nil {
@@ -24,11 +25,14 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 			if strings.Contains(text, "behind the agent's back") && (strings.Contains(text, "synchronous_mode") || strings.Count(text, "\ndo ") != 1) {
 				t.Errorf("a second primary beside another fault, or where nothing may be lost:\n%s", text)
 			}
-			// The agents of both replicas are the embedded store: nothing else happens then.
+			// The agents are the embedded store: nothing else happens then.
 			faults := strings.Count(text, "\ndo ") - strings.Count(text, "\ndo        wait ")
 			if store == sandbox.RaftStore && strings.Contains(text, "stop the store") && faults != 2 {
 				t.Errorf("the embedded store is stopped, and something else is done:\n%s", text)
 			}
+		}
+		if !strings.Contains(told.String(), "of fifth") {
+			t.Errorf("%s: no gust hits the fifth member", store)
 		}
 		for _, s := range strains() {
 			if s.store != "" && s.store != store {
@@ -45,7 +49,7 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 
 func TestAGustWithoutCablesCutsNone(t *testing.T) {
 	for n := range uint64(200) {
-		text := gust(7, n, sandbox.Etcd3Store, "", func(need Need) error {
+		text := StormOptions{Seed: 7, Store: sandbox.Etcd3Store}.gust(n, func(need Need) error {
 			if need == Cables {
 				return errNoHosts
 			}

@@ -21,6 +21,7 @@ import (
 type labKey struct {
 	store   sandbox.StoreKind
 	fencing string
+	members int
 	servers int // of the store; 0: the embedded one
 	disks   disks
 	program sandbox.Program
@@ -85,7 +86,7 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 func newLab(ctx context.Context, key labKey, o Options, dir string) (*lab, error) {
 	l := &lab{key: key, dir: dir, links: map[string][]*hosts.Link{}}
 	ttl, loopWait, retryTimeout := o.timings(key.store)
-	l.opt = sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout}
+	l.opt = sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout}
 	if key.program == sandbox.Patroni {
 		l.opt.Patroni = o.Patroni
 	}

@@ -11,7 +11,7 @@ import (
 
 // Parse reads a script. An error lists every line that is wrong, as name.txt:LINE: what.
 func Parse(name, text string) (*Script, error) {
-	p := parser{s: &Script{Name: name, Fencing: "keeper", Stores: sandbox.StoreKinds()}, seen: map[string]int{}}
+	p := parser{s: &Script{Name: name, Fencing: "keeper", Members: usualMembers, Stores: sandbox.StoreKinds()}, seen: map[string]int{}}
 	for i, line := range strings.Split(text, "\n") {
 		p.line = i + 1
 		line = strings.TrimSpace(line)
@@ -79,6 +79,14 @@ func (p *parser) header(word string) func(string) {
 			if p.s.Fencing = v; v != "keeper" && v != "off" {
 				p.wrong("fencing is keeper or off, not %q", v)
 			}
+		}
+	case "members":
+		return func(v string) {
+			if v != "3" && v != "5" {
+				p.wrong("members are 3 or 5, not %q", v)
+				return
+			}
+			p.s.Members = count(v)
 		}
 	case "settings":
 		return p.settings
@@ -151,6 +159,11 @@ func (p *parser) step(line string) {
 		return
 	}
 	p.limits(s)
+	for _, name := range memberNames(maxMembers)[p.s.Members:] {
+		if slices.Contains(s.args, name) {
+			p.wrong("there is no %s member; the header can say \"members 5\"", name)
+		}
+	}
 	p.s.Steps = append(p.s.Steps, s)
 }
 

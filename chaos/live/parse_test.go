@@ -51,7 +51,9 @@ func TestWhatIsWrongIsNamedWithItsLine(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{header + "do kil agent of primary\n" + good, `x.txt:6: "do kil agent of primary" is no step`},
 		{header + "do kill agent from primary\n" + good, `x.txt:6: "do kill agent from primary" is no step; the nearest is: do kill PART of NODE`},
-		{header + "do kill agent of secondary\n" + good, `x.txt:6: do kill PART of NODE: "secondary" is none of primary, replica, other, leader`},
+		{header + "do kill agent of secondary\n" + good, `x.txt:6: do kill PART of NODE: "secondary" is none of primary, replica, other, fourth, fifth, leader`},
+		{header + "do kill agent of fifth\n" + good, `x.txt:6: there is no fifth member; the header can say "members 5"`},
+		{header + "members 4\n" + good, `x.txt:6: members are 3 or 5, not "4"`},
 		{header + "do kill agent of\n" + good, `x.txt:6: "do kill agent of" is no step; the nearest is: do kill PART of NODE`},
 		{header + "do kill agent of primary now\n" + good, `x.txt:6: "do kill agent of primary now" is no step; the nearest is: do kill PART of NODE`},
 		{header + "do replica is primary\n" + good, `x.txt:6: "do replica is primary" is no step`},

@@ -79,7 +79,7 @@ func (r *run) excuse(s Step) {
 	switch form := s.verb.Form; {
 	case form == "reinit NODE" && n != nil:
 		p.Excuse(n)
-	case form == "stop agent of NODE" && r.lab.stores == nil && r.agents() <= 2:
+	case form == "stop agent of NODE" && r.lab.stores == nil && r.agents() <= r.script.Members/2+1:
 		p.Excuse() // the embedded store loses its majority, and the primary its lease
 	case !slices.Contains(plannedForms(), form):
 		p.Excuse()

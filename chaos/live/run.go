@@ -140,15 +140,17 @@ func (r *run) settle(ctx context.Context) error {
 		if len(names) != r.script.standbys() {
 			return fmt.Errorf("the synchronous standbys are %v", names)
 		}
-		if slices.Equal(names, []string{rest[1].Name()}) {
-			slices.Reverse(rest)
+		if i := slices.IndexFunc(rest, func(n *sandbox.Node) bool { return slices.Contains(names, n.Name()) }); i > 0 {
+			rest[0], rest[i] = rest[i], rest[0]
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	r.names = map[string]*sandbox.Node{"primary": primary, "replica": rest[0], "other": rest[1]}
+	for i, n := range slices.Insert(rest, 0, primary) {
+		r.names[memberNames(r.script.Members)[i]] = n
+	}
 	if profile != nil {
 		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.lab.wholeNow)); err != nil {
 			return err

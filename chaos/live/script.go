@@ -43,6 +43,8 @@ type Script struct {
 	Asserts string
 	// Fencing is keeper or off.
 	Fencing string
+	// Members is the size of the cluster.
+	Members int
 	// Stores are those that it is for.
 	Stores []sandbox.StoreKind
 	// Settings are the dynamic settings that it needs, as NAME=VALUE.
@@ -68,10 +70,20 @@ type Step struct {
 // Synchronous reports that it wants synchronous mode.
 func (s *Script) Synchronous() bool { return s.standbys() > 0 }
 
-// standbys is how many of the two the sync key is to name.
+// The sizes that a cluster can have.
+const usualMembers, maxMembers = 3, 5
+
+// memberNames are what scripts call the members of a cluster of that size.
+func memberNames(size int) []string {
+	return []string{"primary", "replica", "other", "fourth", "fifth"}[:size]
+}
+
+// standbys is how many the sync key is to name.
 func (s *Script) standbys() int {
 	switch has := func(setting string) bool { return slices.Contains(s.Settings, setting) }; {
-	case has("synchronous_mode=quorum"), has("synchronous_mode=true") && has("synchronous_node_count=2"):
+	case has("synchronous_mode=quorum"):
+		return s.Members - 1
+	case has("synchronous_mode=true") && has("synchronous_node_count=2"):
 		return 2
 	case has("synchronous_mode=true"):
 		return 1

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -47,30 +48,38 @@ func (s servers) moveLeader(ctx context.Context) error {
 	return err
 }
 
-// lose kills the servers that the replicas' agents would ask first: with Consul, member i asks
-// server i alone.
+// lose spares the server that the primary's agent would ask first: with Consul, each member asks one server alone.
 func (s servers) lose(_ context.Context, share string) error {
-	names := []string{"other"}
-	if share == "majority" {
-		names = []string{"replica", "other"}
+	all := s.r.lab.stores.Members
+	serverOf := func(name string) *sandbox.StoreServer {
+		return all[slices.Index(s.r.lab.cluster.Nodes(), s.r.names[name])%len(all)]
 	}
-	for _, name := range names {
-		n, err := s.r.node(name)
-		if err != nil {
+	for _, name := range standbysFromTheLast(s.r.script.Members) {
+		server := serverOf(name)
+		if server == serverOf("primary") || slices.Contains(s.r.lostServers, server) || len(s.r.lostServers) == shareOf(share, len(all)) {
+			continue
+		}
+		if err := server.Kill(); err != nil {
 			return err
 		}
-		for i, m := range s.r.lab.cluster.Nodes() {
-			if m != n {
-				continue
-			}
-			server := s.r.lab.stores.Members[i]
-			if err := server.Kill(); err != nil {
-				return err
-			}
-			s.r.lostServers = append(s.r.lostServers, server)
-		}
+		s.r.lostServers = append(s.r.lostServers, server)
 	}
 	return nil
+}
+
+// shareOf is the largest minority, or the smallest majority, of an odd number.
+func shareOf(share string, all int) int {
+	if share == "majority" {
+		return all/2 + 1
+	}
+	return all / 2
+}
+
+// standbysFromTheLast has the synchronous standby last, so that a minority does not include it.
+func standbysFromTheLast(members int) []string {
+	names := memberNames(members)[1:]
+	slices.Reverse(names)
+	return names
 }
 
 func (s servers) restore(ctx context.Context) error {
@@ -94,15 +103,19 @@ func (v voters) stop(ctx context.Context) error { return v.lose(ctx, "majority")
 func (v voters) run(ctx context.Context) error  { return v.restore(ctx) }
 
 func (v voters) lose(ctx context.Context, share string) error {
-	err := kill(ctx, v.r, []string{string(sandbox.Agent), "other"})
-	if share == "majority" {
-		err = errors.Join(err, kill(ctx, v.r, []string{string(sandbox.Agent), "replica"}))
+	var err error
+	for _, name := range standbysFromTheLast(v.r.script.Members)[:shareOf(share, v.r.script.Members)] {
+		err = errors.Join(err, kill(ctx, v.r, []string{string(sandbox.Agent), name}))
 	}
 	return err
 }
 
 func (v voters) restore(ctx context.Context) error {
-	return errors.Join(startAgent(ctx, v.r, []string{"replica"}), startAgent(ctx, v.r, []string{"other"}))
+	var err error
+	for _, name := range memberNames(v.r.script.Members)[1:] {
+		err = errors.Join(err, startAgent(ctx, v.r, []string{name}))
+	}
+	return err
 }
 
 // moveLeader kills the agent that leads raft, which is started again; the others elect.

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ type StormOptions struct {
 	Store sandbox.StoreKind
 	// Sync: synchronous mode, in which nothing acknowledged may be lost, whatever comes. Quorum: the same by a quorum.
 	Sync, Quorum bool
+	// Members is the size of the cluster, 3 or 5; zero: 3.
+	Members int
 	// Seed decides the faults. Gust is the first one's number, Gusts how many there are, For how
 	// long they may begin; zero: no limit.
 	Seed        uint64
@@ -34,6 +37,7 @@ type StormResult struct {
 	Store   sandbox.StoreKind `json:"store"`
 	Sync    bool              `json:"synchronous"`
 	Quorum  bool              `json:"quorum,omitempty"`
+	Members int               `json:"members"`
 	TTL     time.Duration     `json:"ttl"`
 	Began   time.Time         `json:"began"`
 	Took    time.Duration     `json:"took"`
@@ -49,7 +53,10 @@ const maxUnwatched = 5
 // its limits or the first broken promise. The result is valid whatever the error is, and the
 // error is not about broken promises: they are in the result.
 func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) {
-	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.mode() != "", Quorum: o.Quorum, Began: time.Now()}
+	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.mode() != "", Quorum: o.Quorum, Members: o.members(), Began: time.Now()}
+	if o.members() != usualMembers && o.members() != maxMembers {
+		return result, fmt.Errorf("a storm has 3 or 5 members, not %d", o.Members)
+	}
 	if err := judge.SelfTest(); err != nil {
 		return result, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
@@ -59,7 +66,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		err = errors.Join(err, w.leave(o.Keep))
 		result.Took = time.Since(result.Began)
 	}()
-	key := labKey{store: o.Store, program: sandbox.Regent, fencing: "keeper", disks: agentDisks}
+	key := labKey{store: o.Store, program: sandbox.Regent, fencing: "keeper", members: o.members(), disks: agentDisks}
 	if o.Store != sandbox.RaftStore {
 		key.servers = 3
 	}
@@ -75,7 +82,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		if err := w.enter(ctx, key); err != nil {
 			return result, err
 		}
-		text := gust(o.Seed, n, o.Store, o.mode(), w.lab.lacks)
+		text := o.gust(n, w.lab.lacks)
 		script, err := Parse(fmt.Sprintf("gust-%d", n), text)
 		if err != nil {
 			return result, fmt.Errorf("a gust is no script: %w", err)
@@ -102,6 +109,8 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		}
 	}
 }
+
+func (o StormOptions) members() int { return cmp.Or(o.Members, usualMembers) }
 
 // mode is synchronous_mode; empty: off.
 func (o StormOptions) mode() string {
@@ -155,8 +164,8 @@ func (r StormResult) Text(w io.Writer) {
 	if r.Sync {
 		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
 	}
-	tell(w, "\n%d gusts in %s on %s, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results), short(r.Took), r.Store,
-		r.TTL, mode, r.Seed, len(kept), having(r.Results, NotRun), having(r.Results, Broken))
+	tell(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results), short(r.Took), r.Store,
+		r.Members, r.TTL, mode, r.Seed, len(kept), having(r.Results, NotRun), having(r.Results, Broken))
 	tell(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; %d primaries were thawed under a client that had stayed, and went on beside another one for %s at most\n",
 		short(outages[len(outages)/2]), short(outages[len(outages)-1]), short(streaming), lost, thaws, short(window))
 	if r.Script != "" {

@@ -61,7 +61,8 @@ func Arguments() []Argument {
 	}
 	return []Argument{
 		{"NODE", "`primary`, `replica` or `other`: what that member was when the story began, in synchronous mode with `replica` as the " +
-			"synchronous standby; `leader`: whichever is primary at that moment", oneOf("primary", "replica", "other", "leader")},
+			"synchronous standby; `fourth` and `fifth` with five members; `leader`: whichever is primary at that moment",
+			oneOf(append(memberNames(maxMembers), "leader")...)},
 		{"PART", "`" + strings.Join(parts, "`, `") + "`; a node is all that runs on it", oneOf(parts...)},
 		{"ROLE", "`primary`, `replica` or `down`, as PostgreSQL itself answers", oneOf("primary", "replica", "down")},
 		{"STORE", "`store`, `peers` (the other members' PostgreSQL, REST and raft), or `everything`", oneOf("store", "peers", "everything")},
@@ -113,7 +114,7 @@ func argument(word string) *Argument {
 
 // Verbs is the language.
 func Verbs() []Verb {
-	return slices.Concat(processVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(), figureVerbs())
+	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

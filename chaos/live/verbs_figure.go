@@ -113,7 +113,7 @@ func (s *Script) needs() []Need {
 
 // labOn is the cluster that it is replayed on.
 func (s *Script) labOn(k sandbox.StoreKind) labKey {
-	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, disks: s.disks()}
+	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks()}
 	switch {
 	case k == sandbox.RaftStore:
 	case slices.Contains(s.needs(), Servers):

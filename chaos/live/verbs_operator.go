@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// operatorVerbs are what an operator types. All of them run the command line.
+// operatorVerbs are what an operator types.
 func operatorVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
@@ -19,11 +21,7 @@ func operatorVerbs() []Verb {
 			do: func(ctx context.Context, r *run, a []string) error { return r.switchover(ctx, a[0], a[1]) }},
 		{Kinds: on, Form: "ask for a switchover from NODE to NODE", Doc: "The same, whatever the command's end: it may be part of the story that it fails.",
 			do: func(ctx context.Context, r *run, a []string) error {
-				err := r.switchover(ctx, a[0], a[1])
-				if _, refused := errors.AsType[*refusal](err); refused {
-					return nil
-				}
-				return err
+				return unlessRefused(r.switchover(ctx, a[0], a[1]))
 			}},
 		{Kinds: on, Form: "failover to NODE", Doc: "`regent failover`, for which the primary needn't live.",
 			do: func(ctx context.Context, r *run, a []string) error {
@@ -59,6 +57,12 @@ func operatorVerbs() []Verb {
 			do: func(ctx context.Context, r *run, _ []string) error { return r.regent(ctx, "resume", scope) }},
 		{Kinds: on, Form: "set NAME=VALUE", Doc: "`regent edit-config`: one dynamic setting.",
 			do: func(ctx context.Context, r *run, a []string) error { return r.set(ctx, a[0]) }},
+		{Kinds: on, Form: "ask to set NAME=VALUE", Doc: "The same, whatever the command's end.",
+			do: func(ctx context.Context, r *run, a []string) error { return unlessRefused(r.set(ctx, a[0])) }},
+		{Kinds: on, Form: "tag NODE with TEXT", Doc: "Sets that tag to true in the member's file, and has its agent reload. One tag at a time.",
+			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[0], untagged, tagged(a[1])) }},
+		{Kinds: on, Form: "take the tag TEXT from NODE", Doc: "The opposite.",
+			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[1], tagged(a[0]), untagged) }},
 	}
 }
 
@@ -73,6 +77,31 @@ type refusal struct {
 
 func (e *refusal) Error() string {
 	return fmt.Sprintf("regent %s: %v: %s", e.command, e.cause, strings.TrimSpace(e.said))
+}
+
+func unlessRefused(err error) error {
+	if _, refused := errors.AsType[*refusal](err); refused {
+		return nil
+	}
+	return err
+}
+
+// untagged is how a member's file begins without a tag, tagged with one.
+const untagged = "scope: " + scope + "\n"
+
+func tagged(tag string) string { return untagged + "tags: {" + tag + ": true}\n" }
+
+// reload changes a member's file. An agent that doesn't run reads it when it starts.
+func (r *run) reload(name, old, new string) error {
+	return r.at(name, func(n *sandbox.Node) error {
+		if err := n.AmendConfig(old, new); err != nil {
+			return err
+		}
+		if _, runs := n.AgentPID(); !runs {
+			return nil
+		}
+		return n.Signal(sandbox.Agent, unix.SIGHUP)
+	})
 }
 
 // failedWith reports whether a command has ended with an error, and said these words.

@@ -81,7 +81,7 @@ anyway. ` + "`regent-chaos row FILE.txt`" + ` replays a script of your own, or t
 is put into the folder belongs to the table as soon as ` + "`regent-chaos`" + ` is rebuilt.
 
 * The header: ` + "`row`, `where`, `scenario`, `action`, `asserts`" + `, and where they apply the document's cells ` + "`故障位置`, `场景`, `动作`" + `;
-  ` + "`fencing off`" + `; ` + "`settings NAME=VALUE…`" + `, which are in force before the story begins; ` + "`stores raft etcd3 consul`" + `, all when it isn't said.
+  ` + "`fencing off`" + `; ` + "`members 5`" + `; ` + "`settings NAME=VALUE…`" + `, which are in force before the story begins; ` + "`stores raft etcd3 consul`" + `, all when it isn't said.
 * A line: ` + "`[on STORE,STORE] do|wait for|expect|allow` words `[for SPAN] [within SPAN]`" + `. A ` + "`wait for`" + ` needs its ` + "`within`" + `;
   ` + "`for`" + ` says how long an expectation must hold. ` + "`#`" + ` begins a comment. What is wrong is named with its line.
 * After the last step the cluster must be whole again, by itself, within 40 s and two leases.

@@ -23,6 +23,7 @@ type stormFlags struct {
 	liveFlags
 	store        string
 	sync, quorum bool
+	members      int
 	seed         uint64
 	gust, gusts  uint64
 	minutes      float64
@@ -51,6 +52,7 @@ func stormCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.sync, "sync", false, "in synchronous mode: no acknowledged row may be lost, whatever comes")
 	cmd.Flags().BoolVar(&f.quorum, "quorum", false, "the same in quorum mode")
 	cmd.Flags().BoolVar(&f.modes, "long-lease", false, "with a ttl of 10 s at least, so that silent primaries are taken over from before it ends")
+	cmd.Flags().IntVar(&f.members, "members", 3, "the size of the cluster: 3 or 5")
 	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "which gusts (default: random, and printed)")
 	cmd.Flags().Uint64Var(&f.gust, "gust", 1, "the first gust's number")
 	cmd.Flags().Uint64Var(&f.gusts, "gusts", 0, "end after so many gusts")
@@ -61,7 +63,7 @@ func stormCommand() *cobra.Command {
 func (f *stormFlags) storm(ctx context.Context, b *sandbox.Base, kinds []sandbox.StoreKind, named map[string]string) error {
 	o := live.StormOptions{
 		Options: f.options(b, kinds, named), Store: kinds[0], Sync: f.sync, Quorum: f.quorum, Seed: f.seed, Gust: f.gust, Gusts: f.gusts,
-		For: time.Duration(f.minutes * float64(time.Minute)),
+		Members: f.members, For: time.Duration(f.minutes * float64(time.Minute)),
 	}
 	_, _ = fmt.Printf("Storm on %s, seed %d\n", f.store, f.seed)
 	result, err := live.Storm(ctx, o)
@@ -86,6 +88,9 @@ func (f *stormFlags) repeat(gust uint64) string {
 	}
 	if f.quorum {
 		words = append(words, "--quorum")
+	}
+	if f.members > 3 {
+		words = append(words, fmt.Sprint("--members ", f.members))
 	}
 	if f.modes {
 		words = append(words, "--long-lease")
