@@ -125,7 +125,7 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	o := testOptions(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	l, err := newLab(ctx, labKey{store: sandbox.RaftStore, program: sandbox.Regent, fencing: "keeper"}, o, filepath.Join(o.Dir, "lab"))
+	l, err := newLab(ctx, labKey{store: sandbox.RaftStore, program: sandbox.Regent, fencing: "keeper", members: usualMembers}, o, filepath.Join(o.Dir, "lab"))
 	t.Cleanup(func() {
 		if err := l.close(false); err != nil {
 			t.Error(err)
@@ -139,7 +139,7 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 		t.Fatal(err)
 	}
 	asked := map[string]map[bool]bool{}
-	r := newRun(l, &Script{Name: "conditions", Fencing: "keeper"})
+	r := newRun(l, &Script{Name: "conditions", Fencing: "keeper", Members: usualMembers})
 	if err := r.settle(ctx); err != nil {
 		t.Fatal(err)
 	}
