@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -22,7 +23,7 @@ func TestARememberedSyncKeyMakesNobodyComplete(t *testing.T) {
 		for j, m := range []modes{{count: 1}, {count: 1, quorum: true}} {
 			for k, others := range []string{"up", "down"} {
 				if loss == "o" && others == "down" {
-					continue // nobody who knows of the loss is there: see docs/guarantees.md
+					continue // TestABackupOfTheStoreIsBelievedIfNobodyKnowsBetter
 				}
 				t.Run(fmt.Sprintf("%s/quorum=%v/the others are %s", loss, m.quorum, others), func(t *testing.T) {
 					w := syncWorld(t, 100*i+10*j+k, 3, m, "2s", 0)
@@ -49,6 +50,26 @@ func TestARememberedSyncKeyMakesNobodyComplete(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// An exception in docs/guarantees.md: the member that the backup names cannot know that commits went on without it.
+func TestABackupOfTheStoreIsBelievedIfNobodyKnowsBetter(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1}, "2s", 0)
+	w.copy = w.store.Backup()
+	stale := w.staleStandby()
+	for _, n := range w.nodes {
+		if n != stale {
+			n.powerOff()
+		}
+	}
+	acknowledged := w.safe
+	w.safe = nil
+	w.perform(stale, "o")
+	stale.start()
+	w.expect("the promotion of the member that the backup names", stale.pg.writable)
+	if !slices.ContainsFunc(acknowledged, func(x written) bool { return !stale.pg.has(x) }) {
+		w.fail("%s has everything: this is no test of the exception", stale.name)
 	}
 }
 

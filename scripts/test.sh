@@ -196,18 +196,23 @@ live_packages() {
 	go list "${LONG[@]}"
 	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./internal/archtest)"
 }
+# These bound the outage of a loaded database, whose promotion starts pgBackRest six times. Beside other
+# clusters they would measure those, so they run when the others have ended.
+readonly ALONE='TestTheShortProductionProfile.*'
 # scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.
 section_live() {
 	local -a packages
 	mapfile -t packages < <(if [[ -n "${REGENT_TEST_PACKAGE:-}" ]]; then echo "$REGENT_TEST_PACKAGE"; else live_packages; fi)
-	local code=0
+	local code=0 later=$ALONE
+	if [[ -n "${REGENT_TEST_NAME:-}" ]] || ! grep -q '/chaos/live$' < <(printf '%s\n' "${packages[@]}"); then later=''; fi
 	# Linux shares processors out by session. Each package gets its own, and not a part of the compiler's, unless that would keep
 	# a terminal's Ctrl-C from it.
 	local -a apart=(-exec 'env -u GOGC setsid --wait')
 	if (: </dev/tty) 2>/dev/null; then apart=(); fi
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
 		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$TIMEOUT" \
-		-run "^${REGENT_TEST_NAME:-.*}\$" -skip '^TestEveryVersion$' "${packages[@]}" || code=1
+		-run "^${REGENT_TEST_NAME:-.*}\$" -skip "^(TestEveryVersion|$later)\$" "${packages[@]}" || code=1
+	if [[ -n "$later" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run "^$later\$" ./chaos/live || code=1; fi
 	scripts/tables.sh "$TABLES" && return "$code"
 }
 

@@ -28,10 +28,10 @@ func (v *validator) folders() {
 		v.add(Error, "postgresql.data_dir", "is the root folder", "write the data directory's path")
 		return
 	}
-	for _, f := range []struct{ path, dir string }{
-		{"regent.run_dir", v.c.Regent.RunDir},
-		{"regent.journal.dir", v.c.Regent.JournalDir},
-		{"raft.data_dir", v.c.Raft.DataDir},
+	for _, f := range []struct{ path, dir, holds string }{
+		{"regent.run_dir", v.c.Regent.RunDir, "the record of an interrupted copy of the data, and an embedded store that is kept there"},
+		{"regent.journal.dir", v.c.Regent.JournalDir, ""},
+		{"raft.data_dir", v.c.Raft.DataDir, "this member's copy of the embedded store"},
 	} {
 		if f.path != "regent.run_dir" && v.root.at(f.path) == nil {
 			continue // it follows the run folder
@@ -43,9 +43,8 @@ func (v *validator) folders() {
 		if f.dir != "" && f.dir != data && within(data, f.dir) && f.path != "regent.run_dir" {
 			v.add(Error, f.path, "contains the data directory", "choose a folder of its own")
 		}
-		if f.path != "regent.journal.dir" && slices.ContainsFunc(volatile, func(dir string) bool { return f.dir != "" && within(f.dir, dir) }) {
-			v.add(Warning, f.path, "is emptied when the machine starts, and then the embedded store is forgotten, "+
-				"or that a copy of the data was interrupted", "choose a folder on a disk, for example "+data+".regent")
+		if f.holds != "" && slices.ContainsFunc(volatile, func(dir string) bool { return f.dir != "" && within(f.dir, dir) }) {
+			v.add(Warning, f.path, "is emptied when the machine starts, which loses "+f.holds, "choose a folder on a disk, for example "+data+".regent")
 		}
 	}
 	if dir := v.c.Postgres.ConfigDir; dir != data && !filepath.IsAbs(dir) {

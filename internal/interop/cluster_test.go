@@ -40,8 +40,7 @@ const (
 	r = sandbox.Regent
 )
 
-// stories: who lives on what. All of them are `make interop`; go test plays one every other day, and on the days
-// between a migration and a story in synchronous mode.
+// stories: who lives on what. `make test` plays the first, `make interop` and `make test-all` all of them.
 var stories = []struct {
 	store   string
 	members []sandbox.Program
@@ -74,10 +73,10 @@ func TestMixedCluster(t *testing.T) {
 	}
 }
 
-// newStory lays out a cluster for as long as a story may take.
+// newStory lays out a cluster. The deadline only ends a story that hangs: three at once beside another package take eight minutes.
 func newStory(t *testing.T, store string, members []sandbox.Program) (*Cluster, context.Context) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
 	t.Cleanup(cancel)
 	return Start(t, Options{Store: store, Members: members}), ctx
 }

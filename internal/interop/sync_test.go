@@ -22,7 +22,7 @@ type syncStory struct{ *story }
 // In synchronous mode each program understands what the other has written into /sync: who leads
 // makes the other one its synchronous standby, planned changes go to that one by either command,
 // and when the primary's host is killed under a writer that one and nobody else takes over. No
-// row that was acknowledged is lost. `make interop` plays all of them, go test one every other day, in short.
+// row that was acknowledged is lost. `make interop` plays all of them, `make test` the first, in short.
 func TestSynchronousModeInMixedClusters(t *testing.T) {
 	layouts := []struct {
 		store   string

@@ -1,6 +1,7 @@
 package synctest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -65,4 +66,25 @@ func TestARestartOfAnAgentLeavesTheSyncKeyAlone(t *testing.T) {
 		c.throughout(c.TTL()/10, "the sync key is as it was", func() bool { return c.view().Sync.Version == c.key.Version })
 	}
 	c.lostNothing()
+}
+
+// Commits wait for nobody until the agent has seen the change. From then on the guarantee holds again.
+func TestStandbyNamesThatWereChangedByHandArePutBack(t *testing.T) {
+	testset.OnlyAll(t)
+	c := start(t, onEtcd(t, sandbox.Options{Nodes: 3}))
+	for _, names := range []string{"", "nobody"} {
+		leader, _, _ := c.roles()
+		changes := func() int { return strings.Count(c.read(serverLog(leader)), `parameter "synchronous_standby_names"`) }
+		before := changes()
+		c.must(c.exec(leader, "ALTER SYSTEM SET synchronous_standby_names = '"+names+"'", "SELECT pg_reload_conf()"))
+		c.await("the change takes effect", func() bool { return changes() > before })
+		c.await("commits wait for a standby again", func() bool {
+			return c.holds(leader, "SELECT count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
+		})
+		c.lostNothing()
+	}
+	leader, named, _ := c.roles()
+	c.kill(leader)
+	c.goesOn(named)
+	c.hasAllRows(named)
 }
