@@ -1,6 +1,7 @@
 package production
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -138,8 +140,12 @@ func (p *Profile) checkRestore(ctx context.Context, e ending, r *Report) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(s.data())) }()
-	ctx, cancel := context.WithTimeout(ctx, 2*stepWithin+p.Sizes.Slack())
+	// The limit begins anew with each WAL file that recovery fetches: a long run leaves thousands.
+	patience := 2*stepWithin + p.Sizes.Slack()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	limit := time.AfterFunc(patience, cancel)
+	defer limit.Stop()
 	timeline := "current"
 	if e.last.timeline != p.archive.from.timeline {
 		timeline = strconv.FormatUint(uint64(e.last.timeline), 10)
@@ -151,9 +157,17 @@ func (p *Profile) checkRestore(ctx context.Context, e ending, r *Report) (err er
 	if err := p.startServer(ctx, s, "hot_standby=off"); err != nil {
 		return err
 	}
-	for execute(ctx, s.dsn()) != nil {
+	for fetched := 0; execute(ctx, s.dsn()) != nil; {
 		if s.process.PID() == 0 || pause(ctx) != nil {
 			return fmt.Errorf("the restored server does not finish recovery: %s", s.process.Tail(5))
+		}
+		log, err := os.ReadFile(s.process.Log)
+		if err != nil {
+			return err
+		}
+		if now := bytes.Count(log, []byte(`restored log file "`)); now > fetched {
+			fetched = now
+			limit.Reset(patience)
 		}
 	}
 	restored, err := p.keys(ctx, s.dsn())
