@@ -64,6 +64,7 @@ func (e *effects) keepCalls() {
 	case w.PID != 0 && e.gone():
 		e.callStopped()
 	case !p.Running || !p.Ready || e.Demote.Shut || e.Demote.CutOff || p.PID == w.PID && w.Role == e.toldRole():
+	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a session that it left has answered
 	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // a rogue, about to be stopped
 	default:
 		e.callServing(e.toldRole())
