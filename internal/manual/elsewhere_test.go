@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/testset"
 )
 
-const demoEnds = " 0 lost, never two primaries"
+// Replication is asynchronous in the demo, so its first act may lose the last rows. A loss in another act is in its exit code.
+const demoEnds = " lost, never two primaries"
 
 // here runs a script of root's on this machine, in the checkout.
 func here(t *testing.T, script string, environ ...string) string {
