@@ -196,7 +196,7 @@ live_packages() {
 	go list "${LONG[@]}"
 	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./internal/archtest)"
 }
-# These bound the outage of a loaded database, whose promotion starts pgBackRest six times. Beside other
+# These bound the outage of a loaded database, whose promotion starts pgBackRest several times. Beside other
 # clusters they would measure those, so they run when the others have ended.
 readonly ALONE='TestTheShortProductionProfile.*'
 # scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.

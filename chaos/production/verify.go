@@ -140,7 +140,7 @@ func (p *Profile) checkRestore(ctx context.Context, e ending, r *Report) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(s.data())) }()
-	// The limit begins anew with each WAL file that recovery fetches: a long run leaves thousands.
+	// Each WAL file that recovery restores resets the timeout: a long run archives thousands.
 	patience := 2*stepWithin + p.Sizes.Slack()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
