@@ -1,0 +1,174 @@
+package fsm
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+// forgottenStore is raceSync in a store that has lost its keys. The sync key is the one that b remembers.
+func forgottenStore() *State {
+	s := raceSync()
+	v := &s.Store.View
+	s.Memory.System, s.Memory.Newest, s.Memory.Config = testSystemID, 50, json.RawMessage(`{"ttl":10}`)
+	s.Memory.Sync, s.Memory.Members = v.Sync, v.Members
+	v.Revision, v.Initialize, v.Sync.Version, s.Race.Peers[0].SyncSeen = 3, events.Initialize{}, 0, 0
+	return s
+}
+
+// forgottenOlderCopy turns that store into one that was restored from a backup.
+func forgottenOlderCopy(s *State, _ *events.Peer) {
+	v := &s.Store.View
+	v.Revision, v.Initialize = 30, events.Initialize{Version: 1, SystemID: testSystemID}
+	v.Config = events.DynamicConfig{Version: 20, Raw: json.RawMessage(`{"ttl":30}`)}
+}
+
+// forgottenUpstream is a standby that remembers nothing, in an empty store. Its upstream does not answer.
+func forgottenUpstream() *State {
+	s := raceAsync()
+	s.Store.View.Initialize, s.Store.View.Members = events.Initialize{}, nil
+	s.Pause.Left, s.Race.Peers = &events.Member{Name: "x:5432", ConnURL: "postgres://x:5432"}, []events.Peer{{Name: "x:5432"}}
+	return s
+}
+
+func TestWhenAStoreHasForgottenTheCluster(t *testing.T) {
+	raceCases{
+		"it is empty":           {raceUnchanged, true},
+		"it is an older copy":   {forgottenOlderCopy, true},
+		"it is as last seen":    {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.View.Revision = 50 }, false},
+		"it has not been read":  {func(s *State, _ *events.Peer) { s.Store = StoreState{} }, false},
+		"somebody leads":        {func(s *State, _ *events.Peer) { s.Store.View.Leader = events.Leader{Name: "c", Version: 2} }, false},
+		"b's data is another's": {func(s *State, _ *events.Peer) { s.Postgres.State.Data.SystemID = "7000000000000000002" }, false},
+		"it has another cluster": {func(s *State, _ *events.Peer) {
+			s.Store.View.Initialize = events.Initialize{Version: 1, SystemID: "7000000000000000002"}
+		}, false},
+	}.check(t, forgottenStore, "the cluster is forgotten", (*State).forgotten)
+}
+
+func TestASyncKeysVersionIsNotReportedInAnotherStore(t *testing.T) {
+	s := forgottenStore()
+	if got := s.SyncSeen(); got != 9 {
+		t.Errorf("in the same store it reports %d", got)
+	}
+	if s.Memory = s.Memory.begun(true, false); s.SyncSeen() != 0 {
+		t.Errorf("in another store it reports %d", s.SyncSeen())
+	}
+}
+
+func TestWhenTheRememberedConfigurationCounts(t *testing.T) {
+	leads := func(s *State, n events.NodeName) { s.Store.View.Leader = events.Leader{Name: n, Version: 2} }
+	raceCases{
+		"the store is empty":           {raceUnchanged, true},
+		"it is an older copy":          {forgottenOlderCopy, true},
+		"the same, by a local read":    {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.Read = 0 }, false},
+		"the key was written since":    {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Memory.Older = 19 }, false},
+		"the older key says the same":  {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.View.Config.Raw = s.Memory.Config }, false},
+		"the key is not a mapping":     {func(s *State, _ *events.Peer) { s.Store.View.Config.Broken = 2 }, false},
+		"b leads, and has to write it": {func(s *State, _ *events.Peer) { leads(s, "b") }, true},
+		"another member leads":         {func(s *State, _ *events.Peer) { leads(s, "c") }, false},
+		"b leads with a new data directory": {func(s *State, _ *events.Peer) {
+			leads(s, "b")
+			s.Postgres.State.Data.SystemID = "7000000000000000002"
+		}, false},
+		"b leads, and an operator has changed the key": {func(s *State, _ *events.Peer) {
+			leads(s, "b")
+			s.Store.View.Revision, s.Store.View.Config = 51, events.DynamicConfig{Version: 51, Raw: json.RawMessage(`{"ttl":20}`)}
+		}, false},
+	}.check(t, forgottenStore, "it counts", func(s *State) bool { return s.Recall(s.view()) != nil })
+}
+
+func TestAnOlderSyncKeyStaysUnlessANewerOneIsRemembered(t *testing.T) {
+	s := forgottenStore()
+	forgottenOlderCopy(s, nil)
+	s.Store.View.Sync = events.Sync{Version: 5, Leader: "c"}
+	if k := s.recalled(s.view()).Sync; k.Leader != "a" || k.Version != 5 {
+		t.Errorf("with a remembered key: %+v", k)
+	}
+	s.Memory.Sync = events.Sync{}
+	if k := s.recalled(s.view()).Sync; k.Leader != "c" {
+		t.Errorf("without one: %+v", k)
+	}
+}
+
+func TestUnderALostSyncKeyNobodyLeadsWhileAPeerMayHaveMore(t *testing.T) {
+	raceCases{
+		"c has the same":              {raceUnchanged, false},
+		"c is ahead":                  {func(_ *State, c *events.Peer) { c.Position++ }, true},
+		"c is on a newer timeline":    {func(_ *State, c *events.Peer) { c.Timeline++ }, true},
+		"synchronous mode is off":     {func(s *State, c *events.Peer) { c.Position++; s.Settings.Sync = false }, false},
+		"an operator fails over to b": {func(s *State, c *events.Peer) { c.Position++; raceRequest(s, "", "b") }, false},
+	}.check(t, forgottenStore, "b is barred", raceAnswer((*State).outdatedKey))
+}
+
+func TestWhoHasNotSaidWhatItHasUnderALostSyncKey(t *testing.T) {
+	raceCases{
+		"a standby that has answered":   {raceUnchanged, false},
+		"one that still replays":        {func(_ *State, c *events.Peer) { c.AtLeast = true }, true},
+		"one that does not answer":      {func(_ *State, c *events.Peer) { *c = events.Peer{Name: "c"} }, true},
+		"the same, if it was no member": {func(_ *State, c *events.Peer) { *c = events.Peer{Name: "d"} }, false},
+		"one after a clean shutdown":    {func(_ *State, c *events.Peer) { c.Reachable = false }, false},
+		"one without data": {func(_ *State, c *events.Peer) {
+			*c = events.Peer{Name: "c", Answered: true, AtLeast: true, NoData: true}
+		}, false},
+		"a primary without an agent": {func(_ *State, c *events.Peer) { c.Answered, c.Primary = false, true }, false},
+	}.check(t, forgottenStore, "it is waited for", raceOfPeer((*State).unheardOf))
+}
+
+func TestHalfOfAForgottenClusterMustAnswer(t *testing.T) {
+	base := func() *State {
+		s := forgottenStore()
+		s.Memory.Members = append(s.Memory.Members, raceMember("d"))
+		return s
+	}
+	raceCases{
+		"two of four answer":           {raceUnchanged, false},
+		"only c's agent answers":       {func(_ *State, c *events.Peer) { c.Reachable = false }, false},
+		"only c's server answers":      {func(_ *State, c *events.Peer) { c.Answered, c.Primary = false, true }, false},
+		"nobody answers":               {func(_ *State, c *events.Peer) { *c = events.Peer{Name: "c"} }, true},
+		"only a new member is present": {func(_ *State, c *events.Peer) { c.Name = "e" }, true},
+	}.check(t, base, "too few answer", raceAnswer((*State).bereft))
+}
+
+func TestAnUpstreamThatDoesNotAnswerMattersOnlyIfNoClusterIsKnown(t *testing.T) {
+	raceCases{
+		"nothing is known":            {raceUnchanged, true},
+		"the upstream answers":        {func(_ *State, x *events.Peer) { x.Reachable = true }, false},
+		"it is another peer":          {func(_ *State, x *events.Peer) { x.Name = "c" }, false},
+		"the store knows the cluster": {func(s *State, _ *events.Peer) { s.Store.View.Initialize = raceAsync().view().Initialize }, false},
+		"b remembers the cluster":     {func(s *State, _ *events.Peer) { s.Memory.System = testSystemID }, false},
+	}.check(t, forgottenUpstream, "it may be another cluster's primary", raceOfPeer(func(s *State, p events.Peer) bool {
+		unproven, _ := s.unproven(p)
+		return unproven
+	}))
+}
+
+func TestAStandbyOfAnUnnamedServerIsNotPromotedInAnEmptyStore(t *testing.T) {
+	base := func() *State {
+		s := raceAsync()
+		s.Store.View.Initialize, s.Pause.Origin = events.Initialize{}, originStray
+		return s
+	}
+	raceCases{
+		"nothing is known":        {raceUnchanged, true},
+		"b remembers the cluster": {func(s *State, _ *events.Peer) { s.Memory.System = testSystemID }, false},
+		"in a standby cluster":    {func(s *State, _ *events.Peer) { s.Settings.Standby = &events.StandbyCluster{} }, false},
+	}.check(t, base, "b is barred", raceAnswer((*State).stray))
+}
+
+func TestWhenAnAgentStartsOverWithAReplacedStore(t *testing.T) {
+	base := func() *State {
+		s := raceAsync()
+		s.Store.ReplacedAt = s.Now.Add(-s.Settings.TTL)
+		return s
+	}
+	raceCases{
+		"after a ttl":                   {raceUnchanged, true},
+		"just before":                   {func(s *State, _ *events.Peer) { s.Now-- }, false},
+		"its lease is still valid":      {func(s *State, _ *events.Peer) { s.gain(12) }, false},
+		"its primary still runs":        {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery = false }, false},
+		"the same, in maintenance mode": {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery, s.Settings.Pause = false, true }, true},
+		"an operation is under way":     {func(s *State, _ *events.Peer) { raceUnderWay(s, Follow{}) }, false},
+		"the agent is shutting down":    {func(s *State, _ *events.Peer) { s.Shutdown = "SIGTERM" }, false},
+	}.check(t, base, "it starts over", func(s *State) bool { return len(raceOrders[BeginAnew](s, (*effects).keepStore)) > 0 })
+}

@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+// plannedStop is raceAsync after a planned stop of a, which alone has the end of its WAL.
+func plannedStop() *State {
+	s := raceAsync()
+	s.Store.View.Status.Final = &events.FinalPosition{LSN: 200, End: 200, Timeline: 1, Holders: []events.NodeName{"a"}, Planned: true}
+	return s
+}
+
+func TestWhoMayLeadAfterAPlannedStop(t *testing.T) {
+	raceCases{
+		"b lacks the end":          {raceUnchanged, true},
+		"the stop was not planned": {func(s *State, _ *events.Peer) { s.Store.View.Status.Final.Planned = false }, false},
+		"b has got the end since":  {func(s *State, _ *events.Peer) { s.Postgres.State.Received = 200 }, false},
+		"b was the leader, and could not read its end": {func(s *State, _ *events.Peer) {
+			s.Store.View.Status.Final.Holders[0], s.Store.View.Status.Final.Open = "b", true
+		}, false},
+		"a failover to b":           {func(s *State, _ *events.Peer) { raceRequest(s, "", "b") }, false},
+		"a failover to c":           {func(s *State, _ *events.Peer) { raceRequest(s, "", "c") }, true},
+		"a switchover to b":         {func(s *State, _ *events.Peer) { raceRequest(s, "a", "b") }, true},
+		"a answers with more":       {func(_ *State, p *events.Peer) { *p = raceStandby("a", 200) }, true},
+		"a answers with no more":    {func(_ *State, p *events.Peer) { *p = raceStandby("a", 100) }, false},
+		"a does not answer":         {func(_ *State, p *events.Peer) { *p = events.Peer{Name: "a"} }, true},
+		"a has not replayed it all": {func(_ *State, p *events.Peer) { *p = raceStandby("a", 100); p.AtLeast = true }, true},
+	}.check(t, plannedStop, "b is barred", raceAnswer((*State).lacksPlannedEnd))
+}
+
+func TestTheEndOfAPlannedStopIsAwaitedOnlyWhileNobodyOffersIt(t *testing.T) {
+	raceCases{
+		"only c answers": {raceUnchanged, true},
+		"a answers":      {func(_ *State, p *events.Peer) { *p = raceStandby("a", 200) }, false},
+	}.check(t, plannedStop, "b waits for an answer", (*State).awaitsPlannedEnd)
+	if got := raceAsync().answeringHolders(); len(got) > 0 {
+		t.Errorf("after a crash these are said to have all WAL: %v", got)
+	}
+}
+
+func TestTheReasonNamesTheFinalPositionOnlyIfItIsKnown(t *testing.T) {
+	for _, open := range []bool{false, true} {
+		s := plannedStop()
+		f := s.Store.View.Status.Final
+		f.Open = open
+		if _, why := s.lacksPlannedEnd(); strings.Contains(why, f.LSN.String()) == open {
+			t.Errorf("with an unknown end (%v): %s", open, why)
+		}
+	}
+}

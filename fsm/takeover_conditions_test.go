@@ -1,0 +1,143 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// takeoverDue is raceQuorum while a still has the leader key. Neither b nor c has heard of it for exactly takeover_after.
+func takeoverDue() *State {
+	s := raceQuorum()
+	s.Settings.TakeoverAfter, s.Memory.Free = 3*time.Second, 0
+	v := &s.Store.View
+	v.Leader = events.Leader{Name: "a", Version: 2, Lease: "A"}
+	v.Members[0].Role, v.Members[0].Takeover, v.Members[1].Takeover = "primary", true, true
+	s.Takeover.Heard = []Heard{
+		{Last: events.PulseChanged{Member: "a", Pulse: events.PulseSilent}, Since: s.Now.Add(-s.Settings.TakeoverAfter), Once: true},
+		{Last: events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"}, Once: true},
+	}
+	return s
+}
+
+// takeoverDone is the state right after b has taken both keys from a.
+func takeoverDone() *State {
+	e := &effects{State: takeoverDue()}
+	e.seize()
+	e.gain(12)
+	v := &e.Store.View
+	v.Revision, v.Leader = 12, events.Leader{Name: "b", Version: 12, Lease: "L"}
+	v.Sync = events.Sync{Version: 12, Leader: "b", Standbys: []events.NodeName{"a", "c"}, Quorum: 1}
+	e.Flight = nil
+	return e.State
+}
+
+// The minor releases of May 2025 were the first in which commits wait before the checkpointer has read synchronous_standby_names.
+func TestWhichServersWaitForStandbysFromTheirStart(t *testing.T) {
+	for _, first := range []int{130021, 140018, 150013, 160009, 170005} {
+		if waitsFromTheStart(first-1) || !waitsFromTheStart(first) {
+			t.Errorf("%d is not the first of its major version", first)
+		}
+	}
+	if waitsFromTheStart(120022) || !waitsFromTheStart(180000) {
+		t.Error("no release of 12 does, and every release of 18")
+	}
+}
+
+func TestWhoTakesPartInTakeovers(t *testing.T) {
+	raceCases{
+		"a standby of any version": {raceUnchanged, true},
+		"a recent primary":         {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery, s.Takeover.Waits = false, true }, true},
+		"an old primary":           {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery = false }, false},
+		"synchronous mode is off":  {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
+		"takeovers are off":        {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, false},
+		"fencing is off":           {func(s *State, _ *events.Peer) { s.Settings.FencingOff = true }, false},
+	}.check(t, takeoverDue, "b takes part", (*State).takesPart)
+}
+
+func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
+	raceCases{
+		"after takeover_after": {raceUnchanged, true},
+		"just before":          {func(s *State, _ *events.Peer) { s.Now-- }, false},
+		"it is heard again": {func(s *State, _ *events.Peer) {
+			s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
+		}, false},
+		"failsafe mode is on":            {func(s *State, _ *events.Peer) { s.Settings.Failsafe = true }, false},
+		"a failsafe key is left":         {func(s *State, _ *events.Peer) { s.Store.View.Failsafe.Version = 4 }, false},
+		"the store is being changed":     {func(s *State, _ *events.Peer) { s.Store.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, false},
+		"it is not promoted yet":         {func(s *State, _ *events.Peer) { s.Store.View.Members[0].Role = "replica" }, false},
+		"the sync key is another's work": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Leader = "d" }, false},
+	}.check(t, takeoverDue, "the leader counts as dead", raceAnswer((*State).leaderDead))
+}
+
+func TestWhoKeepsItsDataAsItIsForASuccessor(t *testing.T) {
+	raceCases{
+		"a voter, even if it hears the leader":   {func(s *State, _ *events.Peer) { s.Takeover.Heard = nil }, true},
+		"a synchronous standby that misses it":   {func(s *State, _ *events.Peer) { s.Vote = Vote{} }, true},
+		"a synchronous standby that hears it":    {func(s *State, _ *events.Peer) { s.Vote, s.Takeover.Heard = Vote{}, nil }, false},
+		"an asynchronous standby that misses it": {func(s *State, _ *events.Peer) { s.Vote, s.Store.View.Sync.Standbys[0] = Vote{}, "d" }, false},
+	}.check(t, takeoverDue, "b does not follow the leader", (*State).deserts)
+}
+
+func TestATakeoverIsRememberedOnlyIfItWasSent(t *testing.T) {
+	raceCases{
+		"it is sent":                          {raceUnchanged, true},
+		"a call to the store has just failed": {func(s *State, _ *events.Peer) { s.Store.RetryAt = s.Now + 1 }, false},
+	}.check(t, takeoverDue, "it is remembered", func(s *State) bool { (&effects{State: s}).seize(); return s.Takeover.Sent != nil })
+}
+
+func TestALateConfirmationOfASupersededTakeoverMakesNoLeader(t *testing.T) {
+	e := &effects{State: takeoverDue()}
+	e.seize()
+	e.Store.View.Leader, e.Store.View.Sync = events.Leader{Name: "c", Version: 14}, events.Sync{Version: 15, Leader: "c"}
+	e.keepTakeover()
+	if e.outcomeSeize(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}}); e.holds() {
+		t.Error("b holds the leader key that c has taken since")
+	}
+}
+
+func TestTheDeposedLeadersLeaseIsRevokedUntilItIsOver(t *testing.T) {
+	superseded := func(s *State) { s.Holder, s.Store.View.Sync = Holder{}, events.Sync{Version: 15, Leader: "c"} }
+	for name, c := range map[string]struct {
+		change             func(*State)
+		revokes, remembers bool
+	}{
+		"right after the takeover":        {func(*State) {}, true, true},
+		"an attempt has just failed":      {func(s *State) { s.Takeover.Again = s.Now + 1 }, false, true},
+		"the next attempt is due":         {func(s *State) { s.Takeover.Again = s.Now }, true, true},
+		"b's own lease is not confirmed":  {func(s *State) { s.Lease.Sent = s.Now.Add(-s.Settings.TTL) }, false, true},
+		"almost a ttl later":              {func(s *State) { s.Holder.Since = s.Now.Add(1 - s.Settings.TTL) }, true, true},
+		"a ttl later":                     {func(s *State) { s.Holder.Since = s.Now.Add(-s.Settings.TTL) }, false, false},
+		"the transaction may yet arrive":  {func(s *State) { s.Holder, s.Store = Holder{}, takeoverDue().Store }, false, true},
+		"it has arrived, unconfirmed":     {func(s *State) { s.Holder = Holder{} }, false, true},
+		"a restarted agent has not read":  {func(s *State) { s.Holder, s.Store = Holder{}, StoreState{} }, false, true},
+		"another member has the sync key": {superseded, false, false},
+		"the same, right after a reboot":  {func(s *State) { superseded(s); s.Now = events.Instant(time.Second) }, false, false},
+	} {
+		s := takeoverDone()
+		c.change(s)
+		revokes := slices.Contains(raceOrders[RevokeDeposed](s, (*effects).keepTakeover), RevokeDeposed{Lease: "A"})
+		if remembers := s.Takeover.Sent != nil; revokes != c.revokes || remembers != c.remembers {
+			t.Errorf("%s: it revokes the lease: %v, and remembers the takeover: %v", name, revokes, remembers)
+		}
+	}
+}
+
+func TestOnlyAConfirmedRevocationEndsATakeover(t *testing.T) {
+	for _, class := range []events.Class{events.Done, events.Refused, events.Unavailable, events.Unknown} {
+		e := &effects{State: takeoverDone()}
+		if e.outcomeRevokeDeposed(events.ActionFinished{Class: class}); e.unrevoked() == (class == events.Done) {
+			t.Errorf("after the outcome %q the deposed leader may have its lease: %v", class, e.unrevoked())
+		}
+	}
+}
+
+func TestAStandbyWakesUpWhenATakeoverIsDue(t *testing.T) {
+	s := takeoverDue()
+	due := SetTimer{"takeover", s.Now}
+	if s.Now = s.Now.Add(-time.Second); !slices.Contains(s.takeoverDeadlines(), due) {
+		t.Errorf("the deadlines %v lack %v", s.takeoverDeadlines(), due)
+	}
+}

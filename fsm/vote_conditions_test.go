@@ -1,0 +1,154 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// voteNotGiven is raceQuorum before b has detached.
+func voteNotGiven() *State {
+	s := raceQuorum()
+	s.Vote = Vote{}
+	return s
+}
+
+func TestOnlyADetachedStandbyReportsAVote(t *testing.T) {
+	for _, stage := range []VoteStage{"", voteAssumed, voteLeaving, voteGiven} {
+		s := election()
+		if s.Vote.Stage = stage; (s.Detached() != nil) != (stage == voteGiven) {
+			t.Errorf("at the stage %q it reports a vote: %v", stage, s.Detached() != nil)
+		}
+	}
+}
+
+func TestOnlyAMemberOfAQuorumAssumesAVoteAfterAStart(t *testing.T) {
+	raceCases{
+		"commits wait for any of b and c": {raceUnchanged, true},
+		"they wait for both":              {func(s *State, _ *events.Peer) { s.Store.View.Sync.Quorum = 0 }, false},
+		"they wait for any of two others": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Standbys[0] = "d" }, false},
+	}.check(t, voteNotGiven, "b assumes a vote", func(s *State) bool { s.assumeVote(); return s.abstains() })
+}
+
+func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
+	base := func() *State {
+		s := takeoverDue()
+		s.Vote.Stage, s.Postgres.State.ConfiguredUpstream = voteAssumed, "a:5432"
+		return s
+	}
+	raceCases{
+		"the files name the leader":     {raceUnchanged, false},
+		"they name nobody":              {func(s *State, _ *events.Peer) { s.Postgres.State.ConfiguredUpstream = "" }, true},
+		"the standby is just detaching": {func(s *State, _ *events.Peer) { s.Vote.Stage = voteLeaving }, true},
+	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
+}
+
+func TestWhenAStrictLeaderRewritesTheSyncKeyToEndVotes(t *testing.T) {
+	base := func() *State {
+		s := voteNotGiven()
+		s.Settings.SyncStrict, s.Sync.TriedAt = true, s.Now.Add(-s.Settings.LoopWait)
+		s.Phase, s.Store.View.Sync = Leading, events.Sync{Version: 9, Leader: "b", Standbys: []events.NodeName{"c"}}
+		return s
+	}
+	raceCases{
+		"c has been away for a loop_wait": {raceUnchanged, true},
+		"the last write is more recent":   {func(s *State, _ *events.Peer) { s.Sync.TriedAt++ }, false},
+		"c has no agent":                  {func(s *State, _ *events.Peer) { s.Store.View.Members = s.Store.View.Members[:1] }, false},
+		"c streams":                       {func(s *State, _ *events.Peer) { s.Postgres.State.Standbys = []events.StandbyState{{Name: "c"}} }, false},
+		"the mode is not strict":          {func(s *State, _ *events.Peer) { s.Settings.SyncStrict = false }, false},
+	}.check(t, base, "the key is written again", (*State).endsVotes)
+}
+
+func TestNobodyVotesWhileAPrimaryMayServeWithoutTheLeaderKey(t *testing.T) {
+	leftGone := func(s *State, p *events.Peer) { s.Pause.Left, *p = new(raceMember("a")), events.Peer{Name: "a"} }
+	raceCases{
+		"the leader key is free":     {raceUnchanged, true},
+		"synchronous mode is off":    {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
+		"the store does not answer":  {func(s *State, _ *events.Peer) { s.Store.DownSince = s.Now }, false},
+		"maintenance mode is on":     {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, false},
+		"c has not heard of its end": {func(s *State, _ *events.Peer) { s.Store.ResumedAt, s.Store.View.Members[1].Pause = s.Now, true }, false},
+		"a failsafe promise binds":   {func(s *State, _ *events.Peer) { s.Failsafe.Promise = FailsafePromise{To: "a", Until: s.Now + 1} }, false},
+		"the store is being changed": {func(s *State, _ *events.Peer) { s.Store.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, false},
+		"primary_race_backoff is not over": {func(s *State, _ *events.Peer) {
+			s.Phase, s.Settings.RaceBackoff, s.Postgres.State.Streaming = Following, time.Second, true
+		}, false},
+		"a primary without an agent is gone": {leftGone, true},
+		"the same, but it is still followed": {func(s *State, p *events.Peer) { leftGone(s, p); s.Race.Kept = true }, false},
+	}.check(t, voteNotGiven, "b's vote is called for", (*State).called)
+}
+
+func TestAStandbyThatMayNotLeadVotesInATakeoverOnlyForAQuorum(t *testing.T) {
+	raceCases{
+		"commits wait for any of b and c": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover = true }, true},
+		"they wait for both":              {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover, s.Store.View.Sync.Quorum = true, 0 }, false},
+	}.check(t, takeoverDue, "b's vote is called for", (*State).called)
+}
+
+func TestWhenAStandbyIsDetachedForAVote(t *testing.T) {
+	raceCases{
+		"its vote is needed":          {raceUnchanged, true},
+		"it has voted":                {func(s *State, _ *events.Peer) { s.Vote.Stage = voteGiven }, false},
+		"its vote is not needed":      {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, false},
+		"the same, once it has begun": {func(s *State, _ *events.Peer) { s.Settings.Pause, s.Vote.Stage = true, voteLeaving }, true},
+		"an operation is under way":   {func(s *State, _ *events.Peer) { raceUnderWay(s, Follow{}) }, false},
+		"PostgreSQL does not answer":  {func(s *State, _ *events.Peer) { s.Postgres.State.Ready = false }, false},
+		"an attempt has just failed":  {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now + 1} }, false},
+		"the next attempt is due":     {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now} }, true},
+	}.check(t, voteNotGiven, "b is detached", raceAnswer(voteRule().when))
+}
+
+func TestOnlyTheOutcomeOfItsOwnDetachingGivesAVote(t *testing.T) {
+	own, other, now := events.ActionID{Seq: 7}, events.ActionID{Seq: 6}, raceQuorum().Now
+	leaving, given := Vote{Stage: voteLeaving, By: own}, Vote{Stage: voteGiven, By: own}
+	for name, c := range map[string]struct {
+		before  Vote
+		outcome events.ActionFinished
+		after   Vote
+	}{
+		"it has succeeded":             {leaving, events.ActionFinished{ID: own, Class: events.Done}, given},
+		"it may have failed":           {leaving, events.ActionFinished{ID: own, Class: events.Unknown}, Vote{Stage: voteLeaving, By: own, Again: now.Add(raceRetry)}},
+		"another action has succeeded": {leaving, events.ActionFinished{ID: other, Class: events.Done}, leaving},
+		"a second outcome arrives":     {given, events.ActionFinished{ID: own, Class: events.Unknown}, given},
+	} {
+		e := &effects{State: raceQuorum()}
+		e.Vote = c.before
+		if e.outcomeVote(c.outcome); e.Vote != c.after {
+			t.Errorf("%s: the vote is %+v, want %+v", name, e.Vote, c.after)
+		}
+	}
+}
+
+func TestWhoHasAllAcknowledgedCommitsByTheSyncKey(t *testing.T) {
+	raceCases{
+		"its leader, without any vote": {func(s *State, _ *events.Peer) {
+			s.Vote, s.Store.View.Sync.Leader, s.Store.View.Sync.Standbys[0] = Vote{}, "b", "a"
+		}, true},
+		"a member that it does not name, even with its leader's vote": {func(s *State, p *events.Peer) {
+			s.Store.View.Sync.Standbys[0], *p = "d", raceStandby("a", 100)
+		}, false},
+		"a standby on a timeline that the history key lacks": {func(s *State, c *events.Peer) { s.Postgres.State.Timeline, c.Timeline = 2, 2 }, true},
+	}.check(t, raceQuorum, "b is elected", (*State).elected)
+}
+
+func TestAFreeLeaderKeyDoesNotReplaceVotes(t *testing.T) {
+	raceCases{
+		"c has voted":                         {raceUnchanged, false},
+		"c has not":                           {func(_ *State, c *events.Peer) { c.Detached = nil }, true},
+		"the same, with synchronous mode off": {func(s *State, c *events.Peer) { c.Detached, s.Settings.Sync = nil, false }, false},
+	}.check(t, raceQuorum, "b lacks votes", raceAnswer((*State).lacksVotes))
+}
+
+func TestOnlyAQuorumOverrulesAPeerOnAnotherTimeline(t *testing.T) {
+	d := raceStandby("d", 100)
+	d.Timeline = 2
+	raceCases{
+		"b has the votes":       {raceUnchanged, true},
+		"b lacks them":          {func(_ *State, c *events.Peer) { c.Detached = nil }, false},
+		"all share a timeline":  {func(s *State, c *events.Peer) { s.Postgres.State.Timeline, c.Timeline = 2, 2 }, false},
+		"commits wait for both": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Quorum = 0 }, false},
+		"the mode is off, and b has the leader's final position": {func(s *State, _ *events.Peer) {
+			s.Settings.Sync, s.Store.View.Status.Final = false, &events.FinalPosition{LSN: 100, End: 100, Timeline: 1}
+		}, false},
+	}.check(t, raceQuorum, "d is outvoted", func(s *State) bool { return s.outvoted(d) })
+}
