@@ -139,8 +139,11 @@ func absorbDown(e *effects, ev events.PostgresDown) {
 	}
 	down := ev
 	e.Postgres.Down = &down
-	e.serverGone()
-	e.order(ObservePostgres{}) // for the control file
+	// After a start whose server has not been seen yet, this may be late news of the server before it. Only a look tells.
+	if e.pg().Running || e.Postgres.At >= e.Postgres.After {
+		e.serverGone()
+	}
+	e.order(ObservePostgres{}) // also for the control file
 }
 
 // serverGone takes in the proof that no process of the server is left. It is as
