@@ -1,0 +1,101 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// cutOffPrimary has heard nothing from the store, b or c for just takeover_after. Its commits wait for any one of b and c.
+func cutOffPrimary() *effects {
+	e := leasedPrimary()
+	e.Settings.Sync, e.Settings.TakeoverAfter = true, 3*time.Second
+	e.Now = leasedAt.Add(e.Settings.TakeoverAfter)
+	e.Store.View.Members = []events.Member{{Name: "a", Role: "primary", Takeover: true}, {Name: "b", Takeover: true}, {Name: "c", Takeover: true}}
+	e.Store.View.Sync = events.Sync{Version: 8, Leader: "a", Standbys: []events.NodeName{"b", "c"}, Quorum: 1}
+	for _, n := range e.Store.View.Sync.Standbys {
+		e.Takeover.Heard = append(e.Takeover.Heard, Heard{Last: events.PulseChanged{Member: n, Pulse: events.PulseSilent}, Since: leasedAt, Once: true})
+	}
+	return e
+}
+
+func cutOffHearsC(s *State) {
+	s.absorbPulse(events.PulseChanged{Member: "c", Pulse: events.PulseBeats})
+}
+
+// S37.
+func TestWhenAPrimaryMayHaveBeenReplaced(t *testing.T) {
+	leasedCases[bool]{
+		"nobody has answered for takeover_after": {func(*State) {}, true},
+		"the store answered a moment later":      {func(s *State) { s.Store.Read++ }, false},
+		"c answered a moment later":              {func(s *State) { s.Takeover.Heard[1].Since++ }, false},
+		"c confirmed WAL a moment later":         {func(s *State) { s.Takeover.Heard[1].Confirmed = leasedAt + 1 }, false},
+		"c answers, and b alone is no quorum":    {func(s *State) { cutOffHearsC(s); s.Now = leasedAt.Add(10 * time.Second) }, false},
+		"maintenance mode allows no takeover":    {leasedPause, false},
+		"it does not lead any more":              {func(s *State) { s.lose(events.LossExpired) }, false},
+	}.check(t, cutOffPrimary, func(e *effects) bool { return e.CutOff(e.Now) })
+}
+
+func TestOnlySynchronousStandbysCountAsUnreachable(t *testing.T) {
+	e := cutOffPrimary()
+	e.Store.View.Sync.Standbys, e.Store.View.Sync.Quorum = []events.NodeName{"b"}, 0
+	if got := e.unreached(e.Now, 0); !slices.Equal(got, []events.NodeName{"b"}) {
+		t.Errorf("the sync key names b, and %v count", got)
+	}
+}
+
+// The primary is at position 100, and looks at pg_stat_replication twice.
+func TestWhatShowsThatAnUnreachableStandbyStillStreams(t *testing.T) {
+	at := func(flushed events.LSN) []events.StandbyState {
+		return []events.StandbyState{{Name: "b", State: "streaming", Flushed: flushed}}
+	}
+	unreachable, neverReached, answers := Heard{Since: leasedAt, Once: true}, Heard{Since: leasedAt}, Heard{Once: true}
+	for name, c := range map[string]struct {
+		heard         Heard
+		before, after []events.StandbyState
+		noted         bool
+	}{
+		"it has flushed more":                 {unreachable, at(80), at(90), true},
+		"it has everything, as before":        {unreachable, at(100), at(100), false},
+		"it has only just connected":          {unreachable, nil, at(90), false},
+		"it has disconnected":                 {unreachable, at(80), nil, false},
+		"never reached, with nothing to do":   {neverReached, at(100), at(100), true},
+		"never reached, and stuck behind":     {neverReached, at(99), at(99), false},
+		"one that answers needs no such sign": {answers, at(80), at(90), false},
+	} {
+		e := cutOffPrimary()
+		c.heard.Last.Member = "b"
+		e.Takeover.Heard = []Heard{c.heard}
+		e.Postgres.State.Position, e.Postgres.State.Standbys = 100, c.after
+		if e.noteConfirmations(c.before); (e.Hears("b").Confirmed == e.Now) != c.noted {
+			t.Errorf("%s: a confirmation is noted: %v", name, !c.noted)
+		}
+	}
+}
+
+func TestAPrimaryWithoutItsStandbysReadsTheStoreEveryThirdOfTakeoverAfter(t *testing.T) {
+	leasedCases[string]{
+		"just before a third":  {func(s *State) { s.Now = leasedAt.Add(time.Second - 1) }, ""},
+		"after a third":        {func(s *State) { s.Now = leasedAt.Add(time.Second) }, "refresh-view"},
+		"not while it demotes": {func(s *State) { s.Phase = Demoting }, ""},
+	}.check(t, cutOffPrimary, func(e *effects) string {
+		e.keepContact()
+		return leasedOrders(e)
+	})
+}
+
+func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testing.T) {
+	leasedCases[events.Instant]{
+		"c confirmed WAL a second later":       {func(*State) {}, leasedAt.Add(4 * time.Second)},
+		"not while it demotes":                 {func(s *State) { s.Phase = Demoting }, 0},
+		"not when b alone could not take over": {cutOffHearsC, 0},
+	}.check(t, cutOffPrimary, func(e *effects) (last events.Instant) {
+		e.Takeover.Heard[1].Confirmed = leasedAt.Add(time.Second)
+		for _, d := range e.cutOffDeadlines() {
+			last = max(last, d.At)
+		}
+		return last
+	})
+}

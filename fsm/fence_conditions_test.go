@@ -1,0 +1,80 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+func TestTheLastRevisionOfTheFormerStoreIsOldButNotAbsent(t *testing.T) {
+	k := Keeper{Base: 1000}
+	if got := k.fromKeeper(1000); got != 1 {
+		t.Errorf("it is revision %d here", got)
+	}
+}
+
+// The operation was ordered with a deadline that is a second old.
+func TestAWaitingOperationGetsLaterDeadlinesOfItsOwnLeadershipOnly(t *testing.T) {
+	ordered := leasedPrimary().fence()
+	leasedCases[events.Instant]{
+		"the same leadership": {func(*State) {}, ordered.Deadline.Add(time.Second)},
+		"a later leadership":  {func(s *State) { s.gain(12) }, ordered.Deadline},
+	}.check(t, leasedPrimary, func(e *effects) events.Instant {
+		e.Now, e.Lease.Sent = leasedAt.Add(time.Second), leasedAt.Add(time.Second)
+		return e.Freshest(ordered).Deadline
+	})
+}
+
+func TestWhenTheKeeperIsSentADeadline(t *testing.T) {
+	renewed := func(s *State) { s.Now, s.Lease.Sent = leasedAt+1, leasedAt+1 }
+	leasedCases[string]{
+		"it has this one already":        {func(*State) {}, ""},
+		"after a renewal":                {renewed, "extend-fence"},
+		"the key has a new revision":     {func(s *State) { s.gain(12) }, "extend-fence"},
+		"not when it is not armed":       {func(s *State) { renewed(s); s.Keeper.Armed = false }, ""},
+		"not while it is being disarmed": {func(s *State) { renewed(s); leasedInFlight(Disarm{})(s) }, ""},
+	}.check(t, leasedPrimary, func(e *effects) string {
+		e.extendFence()
+		return leasedOrders(e)
+	})
+}
+
+// The leader key has moved to another lease. The keeper may not get the message about that.
+func TestAFormerDeadlineIsRememberedOnlyIfItIsLater(t *testing.T) {
+	leasedCases[events.Instant]{
+		"the new lease ends sooner":       {func(s *State) { s.Lease.Sent-- }, leasedPrimary().Keeper.Sent},
+		"the new lease ends just as late": {func(*State) {}, 0},
+	}.check(t, leasedPrimary, func(e *effects) events.Instant {
+		e.gain(12)
+		e.extendFence()
+		return e.Keeper.Earlier
+	})
+}
+
+// The keeper has refused a deadline of the leadership at revision 7, under version 3 of the config key.
+func TestWhichRefusalOfTheKeeperMeansThatTheStoreWasReplaced(t *testing.T) {
+	ahead := events.KeeperMarks{Leader: 400, Armed: true, Config: 300}
+	for name, c := range map[string]struct {
+		change   func(*State)
+		keeper   events.KeeperMarks
+		replaced bool
+	}{
+		"it knows a later leadership":             {func(*State) {}, ahead, true},
+		"the store has not been read":             {func(s *State) { s.Store.Read = 0 }, ahead, false},
+		"the leadership has ended since":          {func(s *State) { s.Holder, s.Keeper.Revision = Holder{}, 0 }, ahead, false},
+		"another leadership has begun since":      {func(s *State) { s.gain(12) }, ahead, false},
+		"maintenance mode, and it is still armed": {leasedPause, ahead, true},
+		"maintenance mode, and it is disarmed":    {leasedPause, events.KeeperMarks{Leader: 7, Waived: 8}, false},
+		"there is no config key, and no waiver":   {func(s *State) { s.Pause.Armable = 0 }, events.KeeperMarks{Leader: 7, Armed: true}, false},
+		"it was disarmed at an older version":     {func(*State) {}, events.KeeperMarks{Leader: 7, Waived: 2}, false},
+		"it was disarmed at the same version":     {func(*State) {}, events.KeeperMarks{Leader: 7, Waived: 3}, true},
+	} {
+		e := leasedPrimary()
+		e.Pause.Armable = 3
+		c.change(e.State)
+		if got := e.countsOn(&c.keeper); got != c.replaced || (e.Keeper.Base != 0) != c.replaced {
+			t.Errorf("%s: replaced: %v; revisions count from %d", name, got, e.Keeper.Base)
+		}
+	}
+}

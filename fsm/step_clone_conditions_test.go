@@ -1,0 +1,121 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+func TestACopyIsCancelledOnlyWhenItsSourceIsGoneAndReplaced(t *testing.T) {
+	copying := func(s *State) { s.Phase, s.Rejoin = Cloning, RejoinWork{Stage: rejoinClone, Leader: "a", Source: "a"} }
+	succeeded := func(s *State) { s.Store.View.Leader.Name = "c" }
+	trioCases[bool]{
+		"it is gone, and another member leads": {func(s *State) { trioWithout("a")(s); succeeded(s) }, true},
+		"it is still a member":                 {succeeded, false},
+		"it still has the leader lock":         {trioWithout("a"), false},
+	}.check(t, trioWith(trioEmptied, copying, trioDoing(Clone{})), trioApplies("source-gone"))
+}
+
+func trioStarting(s *State) { s.Phase, s.Rejoin.Stage = Starting, rejoinStartAlone }
+
+func TestAStandbyIsUpOnlyWhenSeenAfterItsStart(t *testing.T) {
+	trioCases[bool]{
+		"it was seen since":      {trioAsIs, true},
+		"the start is under way": {trioDoing(StartStandby{}), false},
+	}.check(t, trioWith(trioStarting), trioApplies("up"))
+}
+
+func TestAStandbyThatHangsWithoutAnUpstreamIsStoppedWhenThereIsALeader(t *testing.T) {
+	trioCases[bool]{
+		"it does not answer":       {trioNoAnswer, true},
+		"it answers":               {trioAsIs, false},
+		"it is down":               {trioStopped, false},
+		"nobody leads":             {func(s *State) { trioNoAnswer(s); trioNoLeader(s) }, false},
+		"it was given an upstream": {func(s *State) { trioNoAnswer(s); s.Rejoin.Stage = rejoinStart }, false},
+	}.check(t, trioWith(trioStarting), trioApplies("leader-appeared"))
+}
+
+func TestAStartHasNotFailedWhilePostgreSQLRuns(t *testing.T) {
+	trioCases[bool]{
+		"it runs, and does not answer yet": {trioNoAnswer, true},
+		"it is down":                       {trioStopped, false},
+	}.check(t, trioWith(trioStarting), trioApplies("coming-up"))
+}
+
+func TestAPrimaryThatTheAgentPromotedIsStoppedWithoutAValidLease(t *testing.T) {
+	trioCases[bool]{
+		"the lease is valid": {trioAsIs, false},
+		"it has run out":     {func(s *State) { s.Now = s.Now.Add(s.Settings.TTL) }, true},
+	}.check(t, trioWith(trioSyncPrimary, func(s *State) { s.Phase, s.Postgres.Promoted = Following, true }), trioApplies("rogue-primary"))
+}
+
+func TestABackupIsRestoredOnlyIntoAClusterWithoutALeader(t *testing.T) {
+	restores := func(s *State) { s.Settings.Restores, s.Memory.Free = true, s.Now.Add(-time.Hour) }
+	trioCases[bool]{
+		"nobody has led for an hour": {trioNoLeader, true},
+		"there is a leader again":    {trioAsIs, false},
+		"there is no cluster":        {func(s *State) { trioNoLeader(s); s.Store.View.Initialize = events.Initialize{} }, false},
+	}.check(t, trioWith(trioEmptied, restores), trioYes((*State).restorable))
+}
+
+func TestWhenACopyIsTakenFromAReplicaTaggedClonefrom(t *testing.T) {
+	notPromoted := func(s *State) { s.Store.View.Members[0].Role = "replica" }
+	trioCases[events.NodeName]{
+		"the first try":                  {trioAsIs, "c"},
+		"the second try":                 {func(s *State) { s.Rejoin.Clones = 1 }, "c"},
+		"the third is from the leader":   {func(s *State) { s.Rejoin.Clones = 2 }, "a"},
+		"the leader is not promoted yet": {notPromoted, "c"},
+		"the same in synchronous mode":   {func(s *State) { notPromoted(s); trioSynchronous(s); s.Store.View.Sync.Standbys = nil }, ""},
+	}.check(t, trioWith(trioEmptied, func(s *State) { s.Store.View.Members[2].Tags.CloneFrom = true }), func(s *State) events.NodeName {
+		return trioNameOf(s.cloneSource())
+	})
+}
+
+func trioNameOf(up *events.Upstream) events.NodeName {
+	if up == nil {
+		return ""
+	}
+	return up.Name
+}
+
+func TestACopyRemovesDataOnlyIfThatWasAllowed(t *testing.T) {
+	trioCases[bool]{
+		"nobody allowed it":      {trioAsIs, false},
+		"the configuration does": {func(s *State) { s.Settings.RemoveDataDir = true }, true},
+		"an operator does":       {trioReinit, true},
+	}.check(t, trioWith(trioStopped), func(s *State) bool {
+		e := &effects{State: s}
+		e.beginClone()
+		return e.out[0].Action.(Clone).Replace
+	})
+}
+
+func TestACascadingStandbyHasAnUpstreamOnlyUnderAnotherLeader(t *testing.T) {
+	type servers struct{ upstream, primary events.NodeName }
+	trioCases[servers]{
+		"another member leads":     {trioAsIs, servers{"c", "a"}},
+		"nobody leads":             {trioNoLeader, servers{}},
+		"it leads itself":          {trioLocked, servers{}},
+		"it voted for a successor": {trioVoted, servers{}},
+	}.check(t, trioWith(func(s *State) { s.Settings.Tags.ReplicateFrom = "c" }), func(s *State) servers {
+		return servers{trioNameOf(s.upstream()), trioNameOf(s.primary())}
+	})
+}
+
+func TestAFailsafePrimaryIsNamedInTheStatusUntilThePromiseEnds(t *testing.T) {
+	trioCases[string]{
+		"it is nearly over": {func(s *State) { s.Failsafe.Promise.Until = s.Now + 1 }, "no action. I am (b), a secondary, and following a leader (a)"},
+		"it is over":        {func(s *State) { s.Failsafe.Promise.Until = s.Now }, "no action. I am (b)"},
+	}.check(t, trioWith(trioNoLeader, func(s *State) { s.Failsafe.Promise.To = "a" }), secondaryStatus)
+}
+
+func TestWhyAReinitIsRefused(t *testing.T) {
+	const leads = "I am the leader, can not reinitialize"
+	trioCases[string]{
+		"a replica is not refused":            {trioAsIs, ""},
+		"b took the lock after the last view": {func(s *State) { trioNoLeader(s); s.gain(11) }, leads},
+		"b's lock is not confirmed yet":       {func(s *State) { s.Store.View.Leader.Name = "b" }, leads},
+		"the first copy is under way":         {func(s *State) { trioEmptied(s); s.Phase = Cloning }, "reinitialize already in progress"},
+	}.check(t, trioReplica, func(s *State) string { return s.refuseReinit(false) })
+}

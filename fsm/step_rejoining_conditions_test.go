@@ -1,0 +1,215 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// trioRejoining: b's standby runs without a stream, and its history is to be compared with a's.
+func trioRejoining(s *State) {
+	trioNoStream(s)
+	s.Phase, s.Rejoin = Rejoining, RejoinWork{Leader: "a", Since: s.Store.LeaderSince, Timeline: 1}
+	s.Settings.UsePgRewind, s.Settings.RemoveDataDir, s.Postgres.State.Data.CanRewind = true, true, true
+}
+
+func trioVerdict(v events.Verdict) func(*State) {
+	return func(s *State) { s.Rejoin.Verdict = &events.Divergence{Verdict: v} }
+}
+
+func trioReinit(s *State) { s.Rejoin.Reinit = true }
+
+func TestAComparisonIsCancelledForAStandbyThatMayTakeOver(t *testing.T) {
+	trioCases[bool]{
+		"the leader is silent":       {trioAsIs, true},
+		"it is heard again":          {func(s *State) { s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseBeats}) }, false},
+		"PostgreSQL is down":         {trioStopped, false},
+		"the data is to be replaced": {trioReinit, false},
+	}.check(t, trioWith(trioRejoining, trioDoing(Judge{}), trioLeaderSilent), trioApplies("judge-void"))
+}
+
+func TestALeaderLockWithoutDataIsReleased(t *testing.T) {
+	trioCases[bool]{
+		"b has the lock":     {trioLocked, true},
+		"another member has": {trioAsIs, false},
+	}.check(t, trioWith(trioRejoining, trioEmptied), trioApplies("release-without-server"))
+}
+
+func TestRemovedWALIsBlamedForAFailedStartOnlyIfPostgreSQLIsDown(t *testing.T) {
+	trioCases[string]{
+		"it is down": {trioStopped, "failed to start postgres: " + walGone},
+		"it runs":    {trioAsIs, "pausing after a failed attempt: a timeout"},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Gone, s.Rejoin.Why = true, "a timeout" }), trioStatus("pause-after-failure"))
+}
+
+func TestWhenAStreamEndsTheRejoining(t *testing.T) {
+	streams := func(s *State) { s.Postgres.State.Streaming, s.Postgres.State.Upstream = true, "a:5432" }
+	trioCases[bool]{
+		"it has begun to stream":            {trioAsIs, true},
+		"it needs a rewind":                 {trioVerdict(events.VerdictRewind), false},
+		"it needs a new copy":               {trioVerdict(events.VerdictClone), false},
+		"the last try after broken streams": {func(s *State) { s.Rejoin.Stalls = maxStalls }, true},
+		"too many streams have broken":      {func(s *State) { s.Rejoin.Stalls = maxStalls + 1 }, false},
+		"it is to be reinitialized":         {trioReinit, false},
+		"the same, while nobody leads":      {func(s *State) { trioReinit(s); trioNoLeader(s) }, true},
+	}.check(t, trioWith(trioRejoining, streams), trioApplies("up"))
+}
+
+func TestWhyAStandbyThatHasVotedStopsRejoining(t *testing.T) {
+	trioCases[string]{
+		"the leader has its lock": {trioAsIs, "a successor may be needed, and PostgreSQL runs as a standby"},
+		"the lock is free":        {trioNoLeader, "nobody leads, and PostgreSQL runs as a standby"},
+	}.check(t, trioWith(trioRejoining, trioVoted), trioReason("up"))
+}
+
+func TestAMissingStreamCountsOnlyAgainstAnUpstreamThatWasFollowed(t *testing.T) {
+	trioCases[int]{
+		"it followed the leader already": {trioAsIs, 1},
+		"it was started just now":        {func(s *State) { s.Rejoin.Stage = rejoinStart }, 0},
+		"it had another upstream so far": {func(s *State) { s.Postgres.State.ConfiguredUpstream = "c:5432" }, 0},
+	}.check(t, trioWith(trioRejoining, trioVerdict(events.VerdictFollow)), func(s *State) int {
+		trioCarryOut(s, "up")
+		return s.Rejoin.Stalls
+	})
+}
+
+func TestWithoutALeaderAStoppedServerIsStartedAlone(t *testing.T) {
+	trioCases[bool]{
+		"it is down":       {trioStopped, true},
+		"it is starting":   {trioNoAnswer, false},
+		"there is no data": {trioEmptied, false},
+	}.check(t, trioWith(trioRejoining, trioNoLeader), trioApplies("start-alone"))
+}
+
+func TestAFormerPrimaryThatIsStartedAloneIsRememberedAsOne(t *testing.T) {
+	trioCases[bool]{
+		"a standby's data": {trioAsIs, false},
+		"a primary's data": {func(s *State) { s.Postgres.State.Data.ControlState = "shut down" }, true},
+	}.check(t, trioWith(trioRejoining, trioNoLeader, trioStopped), func(s *State) bool {
+		trioCarryOut(s, "start-alone")
+		return s.Postgres.Wrote
+	})
+}
+
+func TestAReinitDoesNotWaitForAStart(t *testing.T) {
+	trioCases[bool]{
+		"the server is kept":        {trioAsIs, true},
+		"it is to be reinitialized": {trioReinit, false},
+	}.check(t, trioWith(trioRejoining, trioNoAnswer), trioApplies("still-starting"))
+}
+
+func TestRejoiningWaitsForAPrimaryThatItCanUse(t *testing.T) {
+	trioCases[bool]{
+		"the leader is a primary": {trioAsIs, false},
+		"it has no member key":    {trioWithout("a"), true},
+		"it published no address": {func(s *State) { s.Store.View.Members[0].ConnURL = "" }, true},
+		"b has voted against it":  {trioVoted, true},
+	}.check(t, trioWith(trioRejoining, trioStopped), trioApplies("wait-for-primary"))
+}
+
+func TestAStandbyIsStoppedOnlyForACopyThatCanBegin(t *testing.T) {
+	trioCases[bool]{
+		"a copy is due":          {trioAsIs, true},
+		"a rewind will do":       {trioVerdict(events.VerdictRewind), false},
+		"the leader is stopping": {func(s *State) { s.Store.View.Members[0].State = "stopping" }, false},
+	}.check(t, trioWith(trioRejoining, trioVerdict(events.VerdictClone)), trioApplies("stop-to-clone"))
+}
+
+func TestTheStatusSaysWhyACopyIsMade(t *testing.T) {
+	trioCases[string]{
+		"an operator asked":      {trioReinit, "trying to bootstrap from leader 'a'"},
+		"the histories diverged": {trioVerdict(events.VerdictClone), "reinitializing due to diverged timelines"},
+	}.check(t, trioWith(trioRejoining, trioStopped), func(s *State) string {
+		trioCarryOut(s, "clone")
+		return trioStatus("clone")(s)
+	})
+}
+
+func TestNothingIsRewoundWithoutUsePgRewind(t *testing.T) {
+	trioCases[bool]{
+		"it is on":  {trioAsIs, true},
+		"it is off": {func(s *State) { s.Settings.UsePgRewind = false }, false},
+	}.check(t, trioWith(trioRejoining, trioStopped, trioVerdict(events.VerdictRewind)), trioApplies("rewind"))
+}
+
+func TestWhoWaitsForTheLeadersFirstCheckpoint(t *testing.T) {
+	trioCases[bool]{
+		"who needs a rewind":        {trioVerdict(events.VerdictRewind), true},
+		"who can't be compared yet": {trioVerdict(events.VerdictWait), true},
+		"not who can follow":        {trioVerdict(events.VerdictFollow), false},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Store.View.Members[0].CheckpointPending = true }), (*State).awaitsCheckpoint)
+}
+
+func TestDataIsReplacedOnlyAfterAllTriesAndOnlyOnce(t *testing.T) {
+	trioCases[bool]{
+		"WAL is gone, and a try is left": {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls }, false},
+		"WAL is gone, and none is left":  {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls+1 }, true},
+		"one more start is left":         {func(s *State) { s.Rejoin.Starts = maxStarts }, false},
+		"no start is left":               {func(s *State) { s.Rejoin.Starts = maxStarts + 1 }, true},
+		"a copy does not start either":   {func(s *State) { s.Rejoin.Starts, s.Rejoin.Copied = maxStarts+1, true }, false},
+	}.check(t, trioWith(trioRejoining), trioYes((*State).needsClone))
+}
+
+func TestWhichFailuresANewComparisonForgets(t *testing.T) {
+	type failures struct{ rewinds, comparisons int }
+	trioCases[failures]{
+		"none under the same leader":  {trioAsIs, failures{1, 2}},
+		"it has taken the lock again": {func(s *State) { s.Store.LeaderSince = s.Now }, failures{1, 0}},
+		"they were against another":   {func(s *State) { s.Rejoin.Leader = "c" }, failures{1, 0}},
+		"all on a new timeline":       {trioForkAt(100), failures{}},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Unanswered = 1, 2 }), func(s *State) failures {
+		trioCarryOut(s, "judge")
+		return failures{s.Rejoin.Rewinds, s.Rejoin.Unanswered}
+	})
+}
+
+func trioOutcome(a Action, class events.Class, result events.Result) func(*State) {
+	return func(s *State) {
+		(&effects{State: s}).outcomeRejoin(events.ActionFinished{Action: a.Kind(), Class: class, Why: string(class), Result: result})
+	}
+}
+
+func TestOnlyAFailureReplacesTheLastError(t *testing.T) {
+	trioCases[string]{
+		"a failure": {trioOutcome(Rewind{}, events.Refused, events.Result{}), "refused"},
+		"a success": {trioOutcome(Rewind{}, events.Done, events.Result{}), "an earlier error"},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Why = "an earlier error" }), func(s *State) string { return s.Rejoin.Why })
+}
+
+func TestAComparisonWithoutAVerdictIsRepeated(t *testing.T) {
+	s := trioWith(trioRejoining, trioOutcome(Judge{}, events.Done, events.Result{}))()
+	if !trioApplies("judge")(s) || s.Rejoin.Gone {
+		t.Errorf("something was concluded from it: %+v", s.Rejoin)
+	}
+}
+
+func TestOnlyAFailedChangeOfUpstreamDelaysTheNext(t *testing.T) {
+	failed := trioOutcome(Follow{}, events.Unavailable, events.Result{})
+	trioCases[time.Duration]{
+		"it failed":           {failed, 500 * time.Millisecond},
+		"it succeeded":        {trioOutcome(Follow{}, events.Done, events.Result{}), 0},
+		"it failed in a race": {func(s *State) { trioRacing(s); failed(s) }, 0},
+	}.check(t, trioReplica, func(s *State) time.Duration { return max(s.Rejoin.NotBefore.Sub(s.Now), 0) })
+}
+
+func TestWhichFailedRewindsCount(t *testing.T) {
+	after := func(putOff int, class events.Class, result events.Result) func(*State) {
+		return func(s *State) { s.Rejoin.PutOff = putOff; trioOutcome(Rewind{}, class, result)(s) }
+	}
+	trioCases[int]{
+		"pg_rewind failed":              {after(0, events.Refused, events.Result{}), 1},
+		"the source was away":           {after(maxPutOff-1, events.Unavailable, events.Result{}), 0},
+		"it was away too often":         {after(maxPutOff, events.Unavailable, events.Result{}), 1},
+		"unarchived WAL, however often": {after(maxPutOff, events.Unavailable, events.Result{Backlog: true}), 0},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Rewinds = 1 }), func(s *State) int { return s.Rejoin.Rewinds })
+}
+
+func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T) {
+	const failing = "comparing our history with that of a fails, and is tried again: a timeout"
+	trioCases[string]{
+		"between two tries":   {trioAsIs, failing},
+		"during the next":     {trioDoing(Judge{}), failing},
+		"it is started alone": {trioDoing(StartStandby{}), "starting as a secondary"},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Unanswered, s.Rejoin.Why = 1, "a timeout" }), rejoinStatus)
+}
