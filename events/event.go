@@ -244,6 +244,8 @@ type PulseChanged struct {
 	Pulse  Pulse    `json:"pulse"`
 	// Misses is the leader of whom that member, by its heartbeats, hears nothing.
 	Misses NodeName `json:"misses,omitempty"`
+	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
+	Leads Revision `json:"leads,omitempty"`
 }
 
 // Peer is what a member says of itself over its REST API.

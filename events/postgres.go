@@ -47,6 +47,8 @@ type PostgresState struct {
 	ReplayBlockedBy string `json:"replay_blocked_by,omitempty"`
 	// ReplayDelayed: replay waits for recovery_min_apply_delay to pass.
 	ReplayDelayed bool `json:"replay_delayed,omitempty"`
+	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.
+	PinnedTo Timeline `json:"pinned_to,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
 	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
 	Outgrown string `json:"outgrown,omitempty"`

@@ -55,19 +55,33 @@ func (s *State) takeoverWait(now events.Instant) time.Duration {
 // storeContact is when the last request was sent that the store has answered for certain.
 func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease.Sent) }
 
-// CutOff reports that this leader may have been replaced without knowing: for as long as a takeover takes, it has reached neither
+// heardSuccessor is a member whose heartbeats say that it took the leader key after this one; empty: there is none. A firewall that
+// rejects what comes in lets the primary hear the others, while to them it is gone.
+func (s *State) heardSuccessor() events.NodeName {
+	for _, h := range s.Takeover.Heard {
+		if h.Last.Leads > s.Holder.Revision && s.holds() && s.takeoverBars() == "" {
+			return h.Last.Member
+		}
+	}
+	return ""
+}
+
+// CutOff reports that this leader has heard of a successor, or may have been replaced without knowing: for as long as a takeover takes, it has reached neither
 // the store nor the standbys that can take over. Its commits wait, and clients belong elsewhere.
 func (s *State) CutOff(now events.Instant) bool {
 	wait := s.takeoverWait(now)
-	return s.replaceable(now, wait) && now.Sub(s.storeContact()) >= wait
+	return s.heardSuccessor() != "" || s.replaceable(now, wait) && now.Sub(s.storeContact()) >= wait
 }
 
 // cutOffRule stops the primary, and gives up the belief in the lease but not the leader key. If the next renewal shows that
 // nobody took over, the member is promoted again.
 func cutOffRule() rule {
 	return rule{
-		id: "cut-off", trigger: PrimaryCutOff, only: func(s *State) bool { return s.replaceable(s.Now, 0) },
+		id: "cut-off", trigger: PrimaryCutOff, only: func(s *State) bool { return s.replaceable(s.Now, 0) || s.heardSuccessor() != "" },
 		when: func(s *State) (bool, string) {
+			if next := s.heardSuccessor(); next != "" {
+				return true, "the heartbeats of " + string(next) + " say that it has taken over"
+			}
 			return told(s.CutOff(s.Now), fmt.Sprintf("neither the store nor %s has answered for %s, so another member may have taken over",
 				quorum.Join(s.unreached(s.Now, 0), " nor "), s.takeoverWait(s.Now)), "the store or the synchronous standbys answered a moment ago")
 		},

@@ -99,3 +99,28 @@ func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testi
 		return last
 	})
 }
+
+// The primary hears both standbys, and has led since revision 7.
+func TestAPrimaryStopsWhenItHearsOfASuccessor(t *testing.T) {
+	leads := func(rev events.Revision) func(*State) {
+		return func(s *State) { s.absorbPulse(events.PulseChanged{Member: "b", Pulse: events.PulseBeats, Leads: rev}) }
+	}
+	leasedCases[string]{
+		"b took the key later":                  {leads(12), "the heartbeats of b say that it has taken over"},
+		"b still believes in an earlier key":    {leads(5), ""},
+		"the same revision is of another store": {leads(7), ""},
+		"maintenance mode allows no takeover":   {func(s *State) { leads(12)(s); leasedPause(s) }, ""},
+		"it has given the key up itself":        {func(s *State) { leads(12)(s); s.lose(events.LossTaken) }, ""},
+	}.check(t, cutOffPrimary, func(e *effects) string {
+		cutOffHearsC(e.State)
+		rule := cutOffRule()
+		stops, why := rule.when(e.State)
+		if stops != rule.only(e.State) || stops != e.CutOff(e.Now) {
+			t.Errorf("the rule and the health checks disagree: %s", why)
+		}
+		if !stops {
+			return ""
+		}
+		return why
+	})
+}

@@ -34,6 +34,8 @@ func outgrownRule() rule {
 
 func (s *State) outgrown() (bool, string) {
 	switch why := s.pg().Outgrown; {
+	case s.outlivedPin():
+		return true, "PostgreSQL was pinned to a timeline, and follows the leader's later one only after a restart"
 	case why == "" && s.standbyUp() && len(s.pg().SlotCopies) > 0:
 		return s.copyRestart()
 	case why == "" || !s.standbyUp():

@@ -204,7 +204,8 @@ func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	info := c.Replication.toolConninfo(up.Host, up.Port, c.database(), events.StandbyName(events.NodeName(c.Name)), passFile, version).
 		add("connect_timeout", "5").add("keepalives_idle", "5").add("keepalives_interval", "2").add("keepalives_count", "3").
 		add("tcp_user_timeout", silence)
-	if c.Parameters["wal_sender_timeout"] == "" {
+	// In synchronous mode a standby that confirms nothing would hold all commits up for ever without one.
+	if timeout := c.Parameters["wal_sender_timeout"]; timeout == "" || timeout == "0" && c.Sync {
 		info = info.add("options", "-c wal_sender_timeout="+silence+" -c tcp_user_timeout="+silence)
 	}
 	return c.toRemote(info, up).String()

@@ -87,7 +87,7 @@ func (m *Manager) restartFollowing(ctx context.Context, upstream *events.Upstrea
 	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout}); err != nil {
 		return err
 	}
-	return m.Start(ctx, StartOptions{Standby: true, Upstream: upstream})
+	return m.Start(ctx, StartOptions{Standby: true, Upstream: upstream, Timeline: m.knownControl().Timeline()})
 }
 
 // awaitUpstream returns when the setting is in force and no walreceiver of another

@@ -72,6 +72,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.current_setting('primary_conninfo') AS conninfo,
   pg_catalog.current_setting('` + gucSyncNames + `') AS sync_names,
   pg_catalog.current_setting('` + gucSyncHeld + `', true) AS sync_held,
+  pg_catalog.current_setting('recovery_target_timeline') AS target_timeline,
   pg_catalog.current_setting('synchronous_commit') AS sync_commit,
   pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
   (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
@@ -110,6 +111,7 @@ type monitorRow struct {
 	Conninfo           string          `json:"conninfo"`
 	SyncNames          string          `json:"sync_names"`
 	SyncHeld           *string         `json:"sync_held"`
+	TargetTimeline     string          `json:"target_timeline"`
 	SyncCommit         string          `json:"sync_commit"`
 	SyncsSlots         *string         `json:"syncs_slots"`
 	Receiver           *struct {

@@ -123,6 +123,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	if st.SlotCopies = cfg.fetchedSlots(); len(st.SlotCopies) > 0 {
 		st.PendingRestart, st.PendingReason = true, pending.and(changes{"slots": {New: strings.Join(st.SlotCopies, ",")}}).document()
 	}
+	st.PinnedTo = events.Timeline(atoi(r.TargetTimeline)) // "latest" is none
 	st.ConfiguredUpstream = hostPort(r.Conninfo)
 	if r.Receiver != nil {
 		st.Upstream, st.Streaming = hostPort(deref(r.Receiver.Conninfo)), r.Receiver.Status == "streaming"

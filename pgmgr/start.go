@@ -32,6 +32,8 @@ type StartOptions struct {
 	// as a primary, which needs a Grant.
 	Standby  bool
 	Upstream *events.Upstream
+	// Timeline is the cluster's last one: a standby follows no later one from the archive. 0: it isn't known.
+	Timeline events.Timeline
 	// Grant arms the keeper before the server is started (S3).
 	Grant *keeper.Grant
 	// Timeout until the server accepts connections; 0: Config.StartTimeout.
@@ -67,7 +69,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
 	}
-	if err = m.launch(ctx, o, 0); errors.Is(err, ErrUnavailable) {
+	if err = m.launch(ctx, o, m.pinBeforeStart(ctx, o)); errors.Is(err, ErrUnavailable) {
 		if pin := m.timelineToPin(ctx, o, err); pin != 0 {
 			return m.launch(ctx, o, pin)
 		}

@@ -2,19 +2,64 @@ package pgmgr
 
 import (
 	"context"
+	"os"
 	"regexp"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
 
-// A standby that somebody promotes by hand archives the history file of its timeline before it is fenced. Every standby
-// with a restore_command then takes that timeline for the latest, and refuses to start. The archive can't be cleaned from
+// A restore of a backup that archives into the cluster's repository, or a standby that somebody promotes by hand, leaves a timeline
+// in the archive that is not the cluster's. A standby with a restore_command takes that for the latest when it starts. It replays it in
+// place of the cluster's WAL if its last restartpoint is before the fork, and otherwise refuses to start. The archive can't be cleaned from
 // here, so such a standby is pinned to the cluster's timeline. The next failover makes a higher one, and ends that.
+
+// strayLookTimeout bounds the question to the archive. Without an answer the standby is pinned, which at worst costs a restart.
+const strayLookTimeout = 5 * time.Second
 
 var notAChild = regexp.MustCompile(`requested timeline (\d+) (is not a child of this server's history|does not contain minimum recovery point)`)
 
 // pinnedSQL tells whether the running server was started so. It can follow no other timeline without a restart.
 const pinnedSQL = `(SELECT source = 'command line' FROM pg_catalog.pg_settings WHERE name = 'recovery_target_timeline')`
+
+// pinBeforeStart is the timeline to start on because the archive has a later one than the cluster; 0: it hasn't.
+func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Timeline {
+	cfg, pin := m.config(), o.Timeline
+	command := cfg.standbyRestoreCommand()
+	if !o.Standby || pin == 0 || command == "" || cfg.Standby != nil {
+		return 0
+	}
+	files, _ := os.ReadDir(cfg.dataPath("pg_wal")) // PostgreSQL says so if it can't be read
+	for _, f := range files {
+		if len(f.Name()) == 24 { // WAL that it has written or received may hold acknowledged commits, whatever the store says
+			pin = max(pin, parseTimelineHex(f.Name()[:8]))
+		}
+	}
+	within, cancel := context.WithTimeout(ctx, strayLookTimeout)
+	defer cancel()
+	path := cfg.spool("RECOVERYHISTORY")
+	defer func() { _ = os.Remove(path) }()
+	if err := cfg.runOnWAL(within, command, historyFile(pin+1), path); (err != nil || !exists(path)) && within.Err() == nil {
+		return 0
+	}
+	if o.Upstream != nil {
+		if up, err := m.identifyUpstream(ctx, cfg, *o.Upstream); err == nil && up.timeline > pin {
+			o.Timeline = up.timeline // it is the cluster's after all
+			return m.pinBeforeStart(ctx, o)
+		}
+	}
+	if within.Err() != nil {
+		m.log.Warn("restore_command does not say whether the archive has a later timeline than the cluster", "starting_on_timeline", uint32(pin))
+	} else {
+		m.tellOfStray(pin+1, pin)
+	}
+	return pin
+}
+
+func (m *Manager) tellOfStray(stray, pin events.Timeline) {
+	m.log.Warn("the archive has a timeline that is not the cluster's, and a restore would follow it; move its files out of the archive",
+		"file", historyFile(stray), "starting_on_timeline", uint32(pin))
+}
 
 // timelineToPin is the timeline to start on after a start that failed like this; 0: a pin doesn't help.
 func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure error) events.Timeline {
@@ -33,7 +78,6 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure err
 	if pin >= stray {
 		return 0 // it is the cluster's, and this member has diverged from it
 	}
-	m.log.Warn("the archive has a timeline that is not the cluster's, and a restore would follow it; move its files out of the archive",
-		"file", historyFile(stray), "starting_on_timeline", uint32(pin))
+	m.tellOfStray(stray, pin)
 	return pin
 }

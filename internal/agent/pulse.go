@@ -24,6 +24,12 @@ type pulseTarget struct {
 	apiURL, postgres string
 }
 
+// heartbeat is a line of GET /pulse.
+type heartbeat struct {
+	Name, Misses events.NodeName
+	Leads        events.Revision
+}
+
 // watchPulses listens to the members that the machine wants to hear.
 func (a *Agent) watchPulses(ctx context.Context) {
 	var listeners sync.WaitGroup
@@ -62,26 +68,26 @@ func (a *Agent) heard(ev events.PulseChanged) {
 // listen tells of a member's pulse, again and again, until ctx ends. Its PostgreSQL is only asked while no heartbeats come: a
 // primary whose agent is being restarted lives.
 func listen(ctx context.Context, client *http.Client, t pulseTarget, tell func(events.PulseChanged)) {
-	say := func(p events.Pulse, misses events.NodeName) {
+	say := func(p events.Pulse, said heartbeat) {
 		if ctx.Err() == nil {
-			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: misses})
+			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Leads: said.Leads})
 		}
 	}
 	const soon = 5 * time.Millisecond // the parts of a dying machine don't end at the same instant
 	last, pause := time.Now(), soon
 	for ctx.Err() == nil {
-		agent := heartbeats(ctx, client, t, func(misses events.NodeName) {
+		agent := heartbeats(ctx, client, t, func(said heartbeat) {
 			last, pause = time.Now(), soon
-			say(events.PulseBeats, misses)
+			say(events.PulseBeats, said)
 		})
 		switch server := knock(ctx, t.postgres); {
 		case server == nil:
 			last = time.Now()
-			say(events.PulseServes, "")
+			say(events.PulseServes, heartbeat{})
 		case errors.Is(agent, syscall.ECONNREFUSED) && errors.Is(server, syscall.ECONNREFUSED):
-			say(events.PulseGone, "")
+			say(events.PulseGone, heartbeat{})
 		case time.Since(last) >= events.PulseLate:
-			say(events.PulseSilent, "")
+			say(events.PulseSilent, heartbeat{})
 		}
 		routines.Pause(ctx, pause)
 		pause = min(2*pause, events.PulseEvery)
@@ -89,7 +95,7 @@ func listen(ctx context.Context, client *http.Client, t pulseTarget, tell func(e
 }
 
 // heartbeats reads them from one connection, until one is overdue. Far members get longer for the first, which takes handshakes.
-func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat func(misses events.NodeName)) error {
+func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat func(heartbeat)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	overdue := time.AfterFunc(events.PulseLate, cancel)
@@ -109,12 +115,12 @@ func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat fu
 	}
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
-		var said struct{ Name, Misses events.NodeName }
+		var said heartbeat
 		if json.Unmarshal(lines.Bytes(), &said) != nil || said.Name != t.name {
 			break // the address may be another's by now
 		}
 		overdue.Reset(events.PulseLate / 2)
-		beat(said.Misses)
+		beat(said)
 	}
 	return fmt.Errorf("listen to %s: %w", t.name, io.ErrUnexpectedEOF)
 }

@@ -22,10 +22,14 @@ func (s *Server) pulse(context.Context, *request) *reply {
 	return &reply{code: http.StatusOK, kind: "application/x-ndjson", stream: func(ctx context.Context, conn net.Conn) {
 		defer func() { <-s.listening }()
 		for ctx.Err() == nil && conn.SetWriteDeadline(time.Now().Add(writeWithin)) == nil {
-			misses := s.agent.Snapshot().Misses()
+			state := s.agent.Snapshot()
+			misses := state.Misses()
 			var o object
 			o.text("name", string(s.opt.Name))
 			o.textOrNull("misses", string(misses))
+			if leads := state.Holder.Revision; leads != 0 {
+				o.unsigned("leads", uint64(leads))
+			}
 			if _, err := conn.Write(append(o.bytes(), '\n')); err != nil {
 				return
 			}

@@ -1,0 +1,30 @@
+package fsm
+
+import "github.com/pgregent/regent/events"
+
+// The archive may have a timeline that is not the cluster's. A standby that replayed it would seem to be ahead, and lack
+// acknowledged commits. So it is told the cluster's last timeline when it starts, and is pinned to that if the archive has a later one (S38).
+
+// LastTimeline is the cluster's last timeline; 0: it may have a later one than this member knows, which the archive then supplies.
+func (s *State) LastTimeline() events.Timeline {
+	v := s.view()
+	_, last := s.pg().Data.End()
+	for _, m := range s.Memory.Members {
+		if m.Name == s.Memory.Leader && m.IsPrimary() {
+			last = max(last, m.Timeline)
+		}
+	}
+	// Without the store's word a later timeline may be the cluster's. In synchronous mode a member is not promoted without that one's commits.
+	confirmed := s.Store.Read != 0 && v.Initialize.SystemID.Valid() && v.Status.Version != 0 && s.Memory.Returned == 0
+	if v.History.Timeline() > last || s.pg().Data.Restored || !confirmed && s.Memory.Sync.Leader == "" {
+		return 0
+	}
+	return last
+}
+
+// outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
+func (s *State) outlivedPin() bool {
+	leader, _ := s.view().Member(s.leader().Name)
+	p, up := s.pg(), s.upstream()
+	return p.PinnedTo != 0 && s.standbyUp() && !s.Settings.Pause && leader.IsPrimary() && leader.Timeline > p.PinnedTo && up != nil && up.Addr() == p.ConfiguredUpstream
+}
