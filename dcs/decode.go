@@ -88,7 +88,7 @@ func decodeFailover(kv KV) events.FailoverRequest {
 	out.Leader = events.NodeName(doc.get("leader").str())
 	out.Candidate = events.NodeName(doc.get("member").str())
 	if out.Pending() {
-		out.ScheduledAt = doc.get("scheduled_at").str()
+		out.ScheduledAt, out.DropSlots = doc.get("scheduled_at").str(), doc.get(fieldDropSlots).truthy()
 	}
 	return out
 }

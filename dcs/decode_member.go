@@ -30,7 +30,9 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.Takeover = doc.get(fieldTakeover).truthy()
 		m.Barred, m.Orphan = doc.get(fieldBarred).str(), events.NodeName(doc.get(fieldOrphan).str())
 		m.Move, m.GivenUp = doc.get(fieldMemberMove).str(), doc.get(fieldGivenUp).str()
-		m.StuckSlots = doc.get(fieldStuckSlots).str()
+		m.StuckSlots, m.Slots = doc.get(fieldStuckSlots).str(), listOf[events.SlotReport](doc, fieldSlots)
+		m.AwaitsDelay = doc.get(fieldAwaits).truthy()
+		m.ApplyDelay, _ = time.ParseDuration(doc.get(fieldApplyDelay).str())
 		m.Outage, _ = time.ParseDuration(doc.get(fieldOutage).str()) // unreadable: none
 		if doc.has(fieldArchive) && json.Unmarshal(doc.get(fieldArchive).bytes(), &m.Archive) != nil {
 			m.Archive = events.Archiving{}

@@ -37,6 +37,7 @@ func decodeStatus(v View) events.Status {
 	}
 	out.Slots = decodeSlots(doc.get("slots"))
 	out.SyncData = decodeSyncData(doc.get(fieldSyncData))
+	out.SlotLosses = listOf[events.SlotLoss](doc, fieldSlotLosses)
 	out.Final = decodeFinal(doc.get(fieldFinal), out.Optime)
 	return out
 }

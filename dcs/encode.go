@@ -57,6 +57,11 @@ type MemberData struct {
 	Outage time.Duration
 	// StuckSlots are logical slots that hold WAL on a standby for nobody.
 	StuckSlots string
+	// Slots are the permanent slots, as the member has them.
+	Slots []events.SlotReport
+	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay: the member doesn't stream because of it.
+	ApplyDelay  time.Duration
+	AwaitsDelay bool
 	// Archive is what the member knows of the WAL archive, and has yet to put there.
 	Archive events.Archiving
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
@@ -112,6 +117,11 @@ func EncodeMember(m MemberData) []byte {
 	withText(v, fieldOrphan, string(m.Orphan))
 	withText(v, fieldGivenUp, m.GivenUp)
 	withText(v, fieldStuckSlots, m.StuckSlots)
+	withList(v, fieldSlots, m.Slots)
+	if m.ApplyDelay > 0 {
+		withText(v, fieldApplyDelay, m.ApplyDelay.String())
+	}
+	withFlag(v, fieldAwaits, m.AwaitsDelay)
 	if m.Outage > 0 {
 		withText(v, fieldOutage, m.Outage.String())
 	}
@@ -143,6 +153,9 @@ const (
 	fieldOrphan     = "regent_orphan"
 	fieldGivenUp    = "regent_given_up"
 	fieldStuckSlots = "regent_stuck_slots"
+	fieldSlots      = "regent_slots"
+	fieldApplyDelay = "regent_apply_delay"
+	fieldAwaits     = "regent_awaits_delay"
 	fieldArchive    = "regent_archive"
 	fieldOutage     = "regent_outage"
 	fieldStranded   = "regent_stranded"
@@ -153,6 +166,22 @@ func withText(v *value, key, s string) {
 	if s != "" {
 		v.set(key, ofString(s))
 	}
+}
+
+// withList writes records of words and numbers, unless there are none.
+func withList[T any](v *value, key string, items []T) {
+	if len(items) > 0 {
+		raw, _ := json.Marshal(items)
+		withRaw(v, key, raw)
+	}
+}
+
+// listOf reads what withList wrote. What can't be read counts as not there.
+func listOf[T any](doc value, key string) (items []T) {
+	if !doc.has(key) || json.Unmarshal(doc.get(key).bytes(), &items) != nil {
+		return nil
+	}
+	return items
 }
 
 func withFlag(v *value, key string, on bool) {
@@ -216,7 +245,14 @@ type StatusData struct {
 	Final *events.FinalPosition
 	// SyncData has the positions of the members in the sync key; nil leaves the field as it is, and empty removes it.
 	SyncData []events.SyncData
+	// SlotLosses likewise.
+	SlotLosses []events.SlotLoss
 }
+
+const (
+	fieldSlotLosses = "regent_slot_losses" // of the status key
+	fieldDropSlots  = "regent_drop_slots"  // of the failover key
+)
 
 // fieldFinal of the status key is ours. Who doesn't know it may leave it there, so it counts only
 // while the position beside it is its own.
@@ -253,11 +289,12 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 		v.set("retain_slots", old.get("retain_slots"))
 	}
 	for i, key := range old.keys {
-		if !v.has(key) && key != fieldFinal && (key != fieldSyncData || s.SyncData == nil) {
+		if !v.has(key) && key != fieldFinal && (key != fieldSyncData || s.SyncData == nil) && (key != fieldSlotLosses || s.SlotLosses == nil) {
 			v.set(key, old.items[i])
 		}
 	}
 	withSyncData(v, s.SyncData)
+	withList(v, fieldSlotLosses, s.SlotLosses)
 	if f := s.Final; f != nil {
 		holders := value{kind: list}
 		for _, name := range f.Holders {
@@ -287,6 +324,7 @@ func EncodeFailover(f events.FailoverRequest) []byte {
 	withText(v, "leader", string(f.Leader))
 	withText(v, "member", string(f.Candidate))
 	withText(v, "scheduled_at", f.ScheduledAt)
+	withFlag(v, fieldDropSlots, f.DropSlots)
 	return v.bytes()
 }
 

@@ -118,6 +118,11 @@ type Member struct {
 	Outage time.Duration `json:"outage,omitempty"`
 	// StuckSlots are the logical slots that hold WAL on this standby for nobody, separated by commas.
 	StuckSlots string `json:"stuck_slots,omitempty"`
+	// Slots are the permanent slots, as this member has them. Patroni and older releases publish none.
+	Slots []SlotReport `json:"slots,omitempty"`
+	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay: it doesn't stream, because it has yet to replay the WAL that it has.
+	ApplyDelay  time.Duration `json:"apply_delay,omitempty"`
+	AwaitsDelay bool          `json:"awaits_delay,omitempty"`
 	// Archive is what the member knows of the WAL archive, and has yet to put there.
 	Archive Archiving `json:"archive,omitzero"`
 	// Stranded is why a replica doesn't stream, when waiting doesn't help; empty: it does, or may.
@@ -132,6 +137,16 @@ type Member struct {
 
 // IsPrimary reports whether the member published that its PostgreSQL is a primary.
 func (m Member) IsPrimary() bool { return m.Role == "primary" || m.Role == "master" }
+
+// Slot is what the member says of a permanent slot, if it says anything.
+func (m Member) Slot(name string) (SlotReport, bool) {
+	for _, r := range m.Slots {
+		if r.Name == name {
+			return r, true
+		}
+	}
+	return SlotReport{}, false
+}
 
 // Tags of a member, decoded. Raw keeps them as published, sorted by key.
 type Tags struct {
@@ -165,6 +180,8 @@ type FailoverRequest struct {
 	Candidate NodeName `json:"candidate,omitempty"` // "member" in the key
 	// ScheduledAt is the wish's time as written, RFC 3339; empty: now.
 	ScheduledAt string `json:"scheduled_at,omitempty"`
+	// DropSlots allows a switchover to a member that lacks logical slots.
+	DropSlots bool `json:"drop_slots,omitempty"`
 }
 
 // Pending reports whether there is a request.

@@ -312,6 +312,8 @@ type SwitchoverRequested struct {
 	To   NodeName `json:"to,omitempty"`
 	// ScheduledAt is when, RFC 3339; empty: now.
 	ScheduledAt string `json:"scheduled_at,omitempty"`
+	// DropSlots allows a candidate that lacks logical slots.
+	DropSlots bool `json:"drop_slots,omitempty"`
 }
 
 // FailoverRequested: an operator wants the candidate to lead, primary alive or not.

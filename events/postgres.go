@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // PostgresState is one whole observation of the PostgreSQL on this host. It is
@@ -49,6 +50,8 @@ type PostgresState struct {
 	ReplayDelayed bool `json:"replay_delayed,omitempty"`
 	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.
 	PinnedTo Timeline `json:"pinned_to,omitempty"`
+	// ApplyDelay is recovery_min_apply_delay of a standby.
+	ApplyDelay time.Duration `json:"apply_delay,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
 	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
 	Outgrown string `json:"outgrown,omitempty"`

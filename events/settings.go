@@ -32,6 +32,8 @@ type Settings struct {
 	MemberSlotsTTL      time.Duration `json:"member_slots_ttl,omitempty"`
 	// Slots outlive a fail-over.
 	Slots []PermanentSlot `json:"slots,omitempty"`
+	// HoldConsumers is manage_synchronized_standby_slots: logical decoding waits for the synchronous standbys.
+	HoldConsumers bool `json:"hold_consumers,omitempty"`
 	// IgnoreSlots are never dropped.
 	IgnoreSlots []SlotMatch `json:"ignore_slots,omitempty"`
 	Pause       bool        `json:"pause,omitempty"`

@@ -21,6 +21,10 @@ type SlotState struct {
 	Synced bool `json:"synced,omitempty"`
 	// Failover: standbys that synchronize slots themselves are to have it (since 17).
 	Failover bool `json:"failover,omitempty"`
+	// TwoPhase: prepared transactions are decoded when they are prepared (since 14).
+	TwoPhase bool `json:"two_phase,omitempty"`
+	// Consumer is the application_name and address of the replication connection that reads from it, if one does.
+	Consumer string `json:"consumer,omitempty"`
 	// Confirmed is up to where the consumer of a logical slot has everything; 0 while the slot is being made.
 	Confirmed LSN `json:"confirmed,omitempty"`
 	// HoldsRows: it has an xmin or a catalog_xmin, so that vacuum leaves rows for it.
@@ -68,3 +72,26 @@ func (p PermanentSlot) Logical() bool { return p.Plugin != "" }
 func (p PermanentSlot) Fits(s SlotState) bool {
 	return s.Name == p.Name && s.Database == p.Database && s.Plugin == p.Plugin
 }
+
+// SlotReport is what a member publishes of one permanent slot.
+type SlotReport struct {
+	Name    string `json:"name"`
+	Logical bool   `json:"logical,omitempty"`
+	// Lacks says why the slot's consumer could not go on here; empty: it could.
+	Lacks string `json:"lacks,omitempty"`
+	// TwoPhase and Failover are the properties that a consumer can change after the slot was copied.
+	TwoPhase bool `json:"two_phase,omitempty"`
+	Failover bool `json:"failover,omitempty"`
+}
+
+// SlotLoss records that the consumer of a logical slot has missed changes, or has some that the cluster lost.
+type SlotLoss struct {
+	Name string `json:"name"`
+	Why  string `json:"why"`
+	// At is when the primary noticed it, RFC 3339.
+	At string `json:"at"`
+}
+
+// CanHoldConsumers reports whether a version of PostgreSQL has a synchronized_standby_slots that Regent can manage. Before 17.7
+// and 18.1 it refuses the name of a slot that doesn't exist, and strict mode has no other way to wait for nobody in particular.
+func CanHoldConsumers(version int) bool { return version >= 170007 && version != 180000 }

@@ -11,6 +11,8 @@ type Status struct {
 	Slots []SlotAt `json:"slots,omitempty"`
 	// SyncData has newer positions for the sync key's Data.
 	SyncData []SyncData `json:"sync_data,omitempty"`
+	// SlotLosses stay until an operator acknowledges them.
+	SlotLosses []SlotLoss `json:"slot_losses,omitempty"`
 }
 
 // SlotAt is a slot's position: confirmed_flush_lsn of a logical one, restart_lsn of a physical one.

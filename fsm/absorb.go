@@ -99,6 +99,9 @@ func absorbPeer(e *effects, ev events.PeerObserved) {
 // void (S10, S20), and the world is observed anew.
 func absorbStart(s *State, ev events.AgentStarted) {
 	old := *s
+	if old.Scope != "" && old.Scope != ev.Scope { // it joins another cluster: only what is true of its data still is
+		old = State{Seq: old.Seq, Now: old.Now, Wall: old.Wall, Defects: old.Defects, Postgres: Postgres{Wrote: old.Postgres.Wrote}}
+	}
 	*s = State{
 		Schema: StateSchema, Seq: old.Seq, Now: old.Now, Wall: old.Wall, Boot: ev.Boot,
 		Self: ev.Node, Scope: ev.Scope, Version: ev.Version, Settings: ev.Settings,
@@ -339,7 +342,7 @@ func absorbRequest(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.SwitchoverRequested:
 		r = Request{ID: ev.ID, Kind: "switchover", From: ev.From, To: ev.To}
-		r.Written = e.order(RequestFailover{From: ev.From, To: ev.To, At: ev.ScheduledAt})
+		r.Written = e.order(RequestFailover{From: ev.From, To: ev.To, At: ev.ScheduledAt, DropSlots: ev.DropSlots})
 	case events.FailoverRequested:
 		r = Request{ID: ev.ID, Kind: "failover", To: ev.To}
 		r.Written = e.order(RequestFailover{To: ev.To})

@@ -181,6 +181,7 @@ type WriteStatus struct {
 	Slots       []SlotPosition    `json:"slots,omitempty"`
 	RetainSlots []string          `json:"retain_slots,omitempty"`
 	SyncData    []events.SyncData `json:"sync_data,omitempty"`
+	SlotLosses  []events.SlotLoss `json:"slot_losses,omitempty"`
 	Lease       events.LeaseID    `json:"lease"`
 }
 
@@ -207,6 +208,8 @@ type RequestFailover struct {
 	To   events.NodeName `json:"to,omitempty"`
 	// At is when, as the request key has it; empty: now.
 	At string `json:"at,omitempty"`
+	// DropSlots allows a candidate that lacks logical slots.
+	DropSlots bool `json:"drop_slots,omitempty"`
 }
 
 // WriteSync puts the sync key, with this member as the leader, or deletes it: in one

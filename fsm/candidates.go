@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // candidates are the members that could take over, best first, by what they have
@@ -35,13 +36,14 @@ func (s *State) able(standbys []events.StandbyState) []events.NodeName {
 		unfit        bool
 		at, replayed events.LSN
 		priority     int
+		missingSlots int
 	}
 	var list []ranked
 	var furthest events.LSN
 	for _, m := range s.view().Members {
 		if at, why := s.standing(m, standbys); m.Name != s.Self && why == "" {
 			replayed := cmp.Or(replayedBy(m, standbys), at)
-			list, furthest = append(list, ranked{m.Name, m.Unfit != "", at, replayed, m.Tags.FailoverPriority}), max(furthest, replayed)
+			list, furthest = append(list, ranked{m.Name, m.Unfit != "", at, replayed, m.Tags.FailoverPriority, succession.MissingSlots(m)}), max(furthest, replayed)
 		}
 	}
 	// Whoever is handed the leader lock has received everything by then. What differs is how much is left to replay.
@@ -52,7 +54,7 @@ func (s *State) able(standbys []events.StandbyState) []events.NodeName {
 		return furthest - r.replayed
 	}
 	slices.SortFunc(list, func(a, b ranked) int {
-		return cmp.Or(compareFlags(a.unfit, b.unfit), cmp.Compare(backlog(a), backlog(b)), cmp.Compare(b.at, a.at),
+		return cmp.Or(compareFlags(a.unfit, b.unfit), cmp.Compare(a.missingSlots, b.missingSlots), cmp.Compare(backlog(a), backlog(b)), cmp.Compare(b.at, a.at),
 			cmp.Compare(b.priority, a.priority), cmp.Compare(b.replayed, a.replayed), cmp.Compare(a.name, b.name))
 	})
 	out := make([]events.NodeName, len(list))
@@ -60,6 +62,12 @@ func (s *State) able(standbys []events.StandbyState) []events.NodeName {
 		out[i] = r.name
 	}
 	return out
+}
+
+// missingSlots counts the logical slots that a member's key says it lacks. All members read the same keys, and so agree on the order.
+func (s *State) missingSlots(n events.NodeName) int {
+	m, _ := s.view().Member(n)
+	return succession.MissingSlots(m)
 }
 
 // replayedBy is how far a member has replayed, by its key or its walreceiver; 0: it isn't known.

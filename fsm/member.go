@@ -26,7 +26,7 @@ func (s *State) Member() events.Member {
 	}
 	m.Takeover, m.Archive = s.takesPart(), p.Archive
 	m.DataID, m.Impostors = p.Data.ID, s.impostors()
-	m.StuckSlots, m.Outage = s.StuckSlots(), s.Holder.Outage
+	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
 	}
@@ -37,6 +37,7 @@ func (s *State) Member() events.Member {
 		m.XLogLocation, m.Timeline = s.position(), p.Timeline
 		if p.InRecovery {
 			m.ReceiveLSN, m.ReplayLSN = p.Received, p.Replayed
+			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, p.ReplayDelayed && !p.Streaming
 		}
 	}
 	m.Stranded, m.StandbyCluster = s.relayTrouble(), s.Memory.Kind == kindStandby

@@ -186,7 +186,7 @@ func (e *env) view(a args) events.ClusterView {
 	if f := a["failover"]; f != "" {
 		from, to, _ := strings.Cut(f, ">")
 		v.Failover = events.FailoverRequest{Version: v.Revision, Leader: events.NodeName(from), Candidate: events.NodeName(to)}
-		v.Failover.ScheduledAt = a["scheduled"]
+		v.Failover.ScheduledAt, v.Failover.DropSlots = a["scheduled"], a.has("drop_slots")
 		if a.has("asked") {
 			v.Failover.Version = events.Revision(a.num("asked"))
 		}
@@ -256,6 +256,12 @@ func member(spec string, a args) events.Member {
 			m.Unfit = "exit status 1"
 		case "nostream":
 			m.Tags.NoStream = true
+		case "slot", "twophase":
+			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, TwoPhase: k == "twophase"}}
+		case "delayed":
+			m.AwaitsDelay, m.ReplayLSN = true, events.LSN(n)
+		case "noslot":
+			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 		case "pending":
 			m.PendingRestart = true
 		case "stopped", "starting", "stopping":

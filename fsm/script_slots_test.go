@@ -31,7 +31,7 @@ func (a args) slots(lsn events.LSN) (out []events.SlotState) {
 	return out
 }
 
-// scriptedSlot is NAME[:logical][:POSITION][:stands][:synced][:failover][:xmin].
+// scriptedSlot is NAME[:logical][:POSITION][:stands][:synced][:failover][:xmin][:twophase][:renamed].
 func scriptedSlot(spec string, lsn events.LSN) events.SlotState {
 	f := strings.Split(spec, ":")
 	s := events.SlotState{Name: f[0], Type: events.SlotPhysical, RestartLSN: lsn}
@@ -45,6 +45,10 @@ func scriptedSlot(spec string, lsn events.LSN) events.SlotState {
 			s.Synced = true
 		case "failover":
 			s.Failover = true
+		case "twophase":
+			s.TwoPhase = true
+		case "renamed":
+			s.Database = "store"
 		case "xmin":
 			s.HoldsRows = true
 		default:
@@ -57,11 +61,14 @@ func scriptedSlot(spec string, lsn events.LSN) events.SlotState {
 	return s
 }
 
-// positions of the status key: positions=(NAME:POSITION,…), the leader's own unless they are stale.
+// positions of the status key: positions=(NAME:POSITION,…), the leader's own unless they are stale; and losses=(NAME,…).
 func (a args) positions(v *events.ClusterView) {
 	for _, spec := range a.list("positions") {
 		s := scriptedSlot(spec, 0)
 		v.Status.Slots = append(v.Status.Slots, events.SlotAt{Name: s.Name, LSN: s.RestartLSN})
+	}
+	for _, name := range a.list("losses") {
+		v.Status.SlotLosses = append(v.Status.SlotLosses, events.SlotLoss{Name: name})
 	}
 	if a.has("positions") && !a.has("stale") {
 		v.Status.Version = v.Leader.Version + 1

@@ -24,10 +24,13 @@ func (e *effects) keepSlots() {
 	e.planPermanent(&plan, members)
 	e.planCopies(&plan)
 	e.noteAhead()
+	if e.recordLosses() {
+		plan.logical.Create = nil // once it is there again, nothing else would tell of the loss
+	}
 	keep, logical := plan.keep, plan.logical
 	e.slotJob(&w.Keep, keep, plan.missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
 	e.slotJob(&w.Advance, SyncSlots{Advance: plan.advance}, len(plan.advance) > 0)
-	if e.slotJob(&w.Logical, logical, len(logical.Create)+len(logical.Fetch) > 0 || logical.Check != "") {
+	if e.slotJob(&w.Logical, logical, len(logical.Create)+len(logical.Enlist)+len(logical.Fetch) > 0 || logical.Check != "") {
 		w.Checked = logical.Check
 	}
 	e.wakeSlots(e.copyTurn())
@@ -129,19 +132,29 @@ func (e *effects) planMembers(plan *slotPlan, members memberSlots) {
 		case s.Permanent:
 		case !over(s):
 			e.planPhysical(plan, s.Name, members, e.readerAt(s.Name))
+			e.followDelayed(plan, s.Name, members)
 		case have.Type == events.SlotPhysical:
 			e.planDrop(plan, *have)
 		}
 	}
 }
 
+// followDelayed advances the slot of a delayed replica that doesn't stream yet. With a restore_command it may never.
+func (e *effects) followDelayed(plan *slotPlan, name string, members memberSlots) {
+	m, _ := e.slotMember(name)
+	have, to := e.slot(name), min(m.ReplayLSN, e.releasable())
+	if m.AwaitsDelay && slices.Contains(members.fed, name) && have != nil && !have.Active && have.Position() != 0 && laterSegment(to, have.RestartLSN) {
+		plan.move(*have, to)
+	}
+}
+
 // planPhysical keeps a physical slot. One whose reader streams from another member follows that reader's position.
 func (e *effects) planPhysical(plan *slotPlan, name string, members memberSlots, reader events.LSN) {
 	have := e.slot(name)
-	spare := slices.Contains(members.spare, name) || !e.holds() && !slices.Contains(members.fed, name)
+	spare := slices.Contains(members.spare, name) || slices.Contains(members.unwanted, name) || !e.holds() && !slices.Contains(members.fed, name)
 	if have != nil && have.Type == events.SlotPhysical {
 		// Only a reader moves an xmin, which a standby's feedback would hold up on the primary for ever.
-		useless := have.Lost || spare && (have.HoldsRows || have.RestartLSN == 0)
+		useless := have.Lost || spare && (have.HoldsRows && !e.awaitsReader(name, reader) || have.RestartLSN == 0)
 		if have.Lost {
 			e.noteSlot(SlotLost, name, "")
 		}
@@ -154,6 +167,11 @@ func (e *effects) planPhysical(plan *slotPlan, name string, members memberSlots,
 	}
 	plan.keep.Want = append(plan.keep.Want, name)
 	plan.missing = plan.missing || have == nil
+}
+
+// awaitsReader reports whether a permanent slot keeps WAL for its reader that a new slot would not: that begins at the last restartpoint.
+func (s *State) awaitsReader(slot string, reader events.LSN) bool {
+	return s.seenSlot(slot).Permanent && reader <= s.pg().Data.RedoLSN
 }
 
 // laterSegment reports whether a may lie in a later file of the WAL than b; the smallest have a megabyte. A physical slot
@@ -246,11 +264,11 @@ func (e *effects) seeSlots(members memberSlots) {
 	e.Slots = seen
 }
 
-// comes reports whether the member of a slot is being copied or started: it is about to need
+// comes reports whether the member of a slot is being copied or started, or waits for its recovery_min_apply_delay: it will need
 // the WAL since then.
 func (s *State) comes(slot string) bool {
 	return slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
-		return SlotName(m.Name) == slot && (m.State == "creating replica" || m.State == "starting")
+		return SlotName(m.Name) == slot && (m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay)
 	})
 }
 

@@ -103,6 +103,8 @@ func (e *effects) planCopies(plan *slotPlan) {
 type copyQuestions struct {
 	fetch []events.PermanentSlot
 	check []string
+	// seed: PostgreSQL's own synchronization can't make one of the copies, or hasn't for long. It can't while the consumer is behind.
+	seed bool
 }
 
 // planCopy returns what keeps the copy from being safe; empty: nothing.
@@ -116,20 +118,22 @@ func (e *effects) planCopy(plan *slotPlan, ask *copyQuestions, p events.Permanen
 		if e.leaderSlot(p.Name) == 0 {
 			return "the leader doesn't say that it has the slot"
 		}
-		ask.fetch = append(ask.fetch, p)
+		ask.fetch, ask.seed = append(ask.fetch, p), ask.seed || !c.Safe && e.Now.Sub(c.Since) > copyGrace
 		return "there is no copy here yet"
-	case !p.Fits(*have):
+	case !e.fits(p, *have):
 		return "another slot has its name here"
 	case have.Lost:
 		e.noteSlot(SlotLost, p.Name, "")
 		e.planDrop(plan, *have)
 		return "PostgreSQL has given the copy up"
 	case have.Synced:
-		return ""
-	case have.Failover && e.syncsSlots() && e.leaderSlot(p.Name) != 0 && e.planDrop(plan, *have):
-		return "a former primary's slot stands in the way of PostgreSQL's own synchronization"
+		return e.slotReport(p).Lacks
 	}
 	e.advanceCopy(plan, *have)
+	if why := e.outdatedCopy(*have); why != "" { // it stays until the new copy takes its place
+		ask.fetch, ask.seed = append(ask.fetch, p), true
+		return why
+	}
 	switch c.From = from; {
 	case from == 0:
 		ask.check = append(ask.check, p.Name)
@@ -141,6 +145,19 @@ func (e *effects) planCopy(plan *slotPlan, ask *copyQuestions, p events.Permanen
 	}
 }
 
+// outdatedCopy says why a copy has to be replaced; empty: it needn't.
+func (s *State) outdatedCopy(have events.SlotState) string {
+	switch original, known := s.original(have.Name); {
+	case s.leaderSlot(have.Name) == 0:
+		return ""
+	case known && (original.TwoPhase != have.TwoPhase || original.Failover != have.Failover):
+		return "two_phase or failover was changed on the primary after the copy was made"
+	case have.Failover && s.syncsSlots():
+		return "the copy stands in the way of PostgreSQL's own synchronization"
+	}
+	return ""
+}
+
 // planQuestions asks the primary, while this member streams its history.
 func (e *effects) planQuestions(plan *slotPlan, ask copyQuestions) {
 	if len(ask.fetch)+len(ask.check) == 0 || !e.pg().Streaming || !e.onLeadersTimeline() || e.primary() == nil {
@@ -148,7 +165,7 @@ func (e *effects) planQuestions(plan *slotPlan, ask copyQuestions) {
 	}
 	plan.logical.From = e.primary()
 	if e.Now >= e.Permanent.RestartAfter {
-		plan.logical.Fetch, plan.logical.Native = ask.fetch, e.syncsSlots()
+		plan.logical.Fetch, plan.logical.Native, plan.logical.Seed = ask.fetch, e.syncsSlots(), ask.seed && e.syncsSlots()
 	}
 	if len(ask.check) > 0 { // in turns, so that one which fails holds up no other
 		next := (slices.Index(ask.check, e.Permanent.Checked) + 1) % len(ask.check)
@@ -190,7 +207,7 @@ func (s *State) noteAhead() {
 	}
 	for _, at := range s.Permanent.Inherited {
 		if fork := h.Lines[len(h.Lines)-1].LSN; at.LSN > fork {
-			s.noteSlot(SlotAhead, at.Name, fmt.Sprintf("it had confirmed %s, and this member took over at %s", at.LSN, fork))
+			s.noteSlot(SlotAhead, at.Name, fmt.Sprintf("its consumer had confirmed %s, and %s took over at %s", at.LSN, s.Self, fork))
 		}
 	}
 	s.Permanent.Inherited = nil

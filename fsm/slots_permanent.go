@@ -24,7 +24,14 @@ func (s *State) permanent() []events.PermanentSlot {
 func (s *State) clashes(p events.PermanentSlot) bool {
 	_, taken := s.slotMember(p.Name)
 	have := s.slot(p.Name)
-	return p.Logical() && taken && (have == nil || !p.Fits(*have))
+	return p.Logical() && taken && (have == nil || !s.fits(p, *have))
+}
+
+// fits reports whether a slot is the one that an entry means. It still is when its database was renamed: only a change
+// of the entry asks for a slot in another database.
+func (s *State) fits(p events.PermanentSlot, have events.SlotState) bool {
+	agreed := s.seenSlot(p.Name).Database
+	return p.Fits(have) || p.Logical() && p.Plugin == have.Plugin && (agreed == "" || agreed == p.Database)
 }
 
 func named(slots []events.PermanentSlot, name string) bool {
@@ -113,6 +120,11 @@ func (e *effects) seePermanent() {
 			seen = append(seen, SlotSeen{Name: p.Name, At: e.Now, LSN: e.lastKnown(p.Name), Permanent: true})
 		}
 	}
+	for i, s := range seen {
+		if have := e.slot(s.Name); have != nil && slices.ContainsFunc(e.Settings.Slots, func(p events.PermanentSlot) bool { return p.Fits(*have) }) {
+			seen[i].Database = have.Database
+		}
+	}
 	e.Slots = seen
 }
 
@@ -137,18 +149,28 @@ func (e *effects) planPermanent(plan *slotPlan, members memberSlots) {
 			e.noteAnew(p, have)
 		}
 		switch {
-		case have != nil && (!p.Fits(*have) || have.Lost && e.holds()):
+		case have != nil && (!e.fits(p, *have) || have.Lost && e.holds()):
 			e.planDrop(plan, *have)
 		case p.Logical():
-			if have == nil && e.primaryUp() {
-				plan.logical.Create, plan.logical.Native = append(plan.logical.Create, p), e.pg().SyncsSlots
-			}
+			e.planOriginal(plan, p, have)
 		case e.holds() || e.readerAt(p.Name) != 0 || !e.statusIsLeaders():
 			e.planPhysical(plan, p.Name, members, e.readerAt(p.Name))
 		case have != nil || members.wants(p.Name):
 			// Patroni before 3.2 never says where it is, and it must not fill this disk.
 			e.planPhysical(plan, p.Name, members, e.position())
 		}
+	}
+}
+
+// planOriginal gives a primary the logical slot.
+func (e *effects) planOriginal(plan *slotPlan, p events.PermanentSlot, have *events.SlotState) {
+	held := e.Settings.HoldConsumers && events.CanHoldConsumers(e.pg().ServerVersion)
+	switch {
+	case !e.primaryUp():
+	case have == nil:
+		plan.logical.Create, plan.logical.Native = append(plan.logical.Create, p), e.pg().SyncsSlots || held
+	case held && !have.Failover && have.Confirmed != 0 && p.Fits(*have) && !e.Settings.Pause:
+		plan.logical.Enlist = append(plan.logical.Enlist, p)
 	}
 }
 
@@ -169,11 +191,14 @@ func (e *effects) planUnsure(plan *slotPlan, members memberSlots) {
 func (e *effects) noteAnew(p events.PermanentSlot, have *events.SlotState) {
 	switch {
 	case have == nil && e.lastKnown(p.Name) != 0:
-		e.noteSlot(SlotAnew, p.Name, "the cluster had it, and this member doesn't")
+		e.noteSlot(SlotAnew, p.Name, "the cluster had it, and "+string(e.Self)+" doesn't")
 	case have == nil:
 	case have.Lost:
-		e.noteSlot(SlotAnew, p.Name, "PostgreSQL has given it up, as a rule for max_slot_wal_keep_size")
-	case !p.Fits(*have):
+		e.noteSlot(SlotAnew, p.Name, "PostgreSQL has invalidated it, usually for max_slot_wal_keep_size")
+	case !e.fits(p, *have):
 		e.noteSlot(SlotAnew, p.Name, "its type, database or plugin isn't what slots says")
+	case !p.Fits(*have):
+		e.noteSlot(SlotFailed, p.Name, "the slot "+p.Name+" is in the database "+have.Database+", and slots says "+p.Database+
+			": it is kept, but not copied to new standbys until the two agree")
 	}
 }

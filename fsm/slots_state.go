@@ -22,6 +22,8 @@ type PermanentWork struct {
 	RestartAfter events.Instant `json:"restart_after,omitempty"`
 	// Inherited is where consumers were under the predecessor, until that has been compared with the fork.
 	Inherited []events.SlotAt `json:"inherited,omitempty"`
+	// Unrecorded are losses that the status key doesn't show yet.
+	Unrecorded []events.SlotLoss `json:"unrecorded,omitempty"`
 	// Notes are what an operator is to know now. The agent says each one when it appears.
 	Notes []SlotNote `json:"notes,omitempty"`
 }
@@ -72,6 +74,8 @@ type SlotSeen struct {
 	// LSN is where it was last known to be. Of a permanent one 0 means that no member is known to have had it.
 	LSN       events.LSN `json:"lsn,omitempty"`
 	Permanent bool       `json:"permanent,omitempty"`
+	// Database is that of the entry in "slots" when the slot last agreed with it.
+	Database string `json:"database,omitempty"`
 	// Removed: its member is gone for good, so that member_slots_ttl isn't waited for.
 	Removed bool `json:"removed,omitempty"`
 }
@@ -100,9 +104,13 @@ type SyncSlots struct {
 	// Create are logical slots to make on a primary, Fetch those to copy From the primary for the next start.
 	Create []events.PermanentSlot `json:"create,omitempty"`
 	Fetch  []events.PermanentSlot `json:"fetch,omitempty"`
+	// Enlist are logical slots on a primary that are to get the failover property.
+	Enlist []events.PermanentSlot `json:"enlist,omitempty"`
 	From   *events.Upstream       `json:"from,omitempty"`
-	// Native: PostgreSQL synchronizes slots itself. They are created for that, and such ones aren't fetched.
+	// Native: slots are created with the failover property, and such ones aren't fetched: PostgreSQL synchronizes them itself.
 	Native bool `json:"native,omitempty"`
+	// Seed: such ones are fetched all the same, for PostgreSQL to keep them up from then on.
+	Seed bool `json:"seed,omitempty"`
 	// Check is a copy for which the primary is to keep the catalog's rows, by its physical slot Through. The
 	// outcome's Position is from where on it does; 0: it doesn't.
 	Check   string `json:"check,omitempty"`

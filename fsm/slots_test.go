@@ -46,8 +46,6 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 		copied + "positions=cdc:900; done sync-slots lsn=901":                                      nil,
 		copied + "positions=cdc:900; done sync-slots; advance 62s renewing":                        {SlotUnsafe},
 		copied + "positions=cdc:900" + takesOver:                                                   {SlotUnsafe},
-		copied + "positions=cdc:2000" + takesOver + forksAt + "1999":                               {SlotAhead},
-		copied + "positions=cdc:2000" + takesOver + forksAt + "2000":                               nil,
 	} {
 		var got []SlotNews
 		for _, n := range played(t, script).s.Permanent.Notes {
@@ -55,6 +53,12 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", script, got, want)
+		}
+	}
+	for fork, ahead := range map[string]bool{"1999": true, "2000": false} {
+		losses := played(t, copied+"positions=cdc:2000"+takesOver+forksAt+fork).s.SlotLosses()
+		if (len(losses) > 0) != ahead {
+			t.Errorf("the consumer was at 2000, and the new timeline begins at %s: %v", fork, losses)
 		}
 	}
 }
@@ -94,4 +98,57 @@ func TestAdvancingSlotsIsQuiet(t *testing.T) {
 	p := e.s.pg()
 	p.Slots = args{"idle": "pg01,pg03,cdc:logical:800"}.slots(900)
 	quiet(events.PostgresObserved{State: p, Began: e.now})
+}
+
+func TestAFailoverPrefersAMemberWithTheSlots(t *testing.T) {
+	lacking := []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
+	for _, lacks := range []events.NodeName{"b", "c"} {
+		s := election()
+		s.Race.Peers[0].Position, s.Race.Peers[0].Timeline = s.position(), s.pg().Timeline
+		s.Store.View.Members = []events.Member{{Name: lacks, Slots: lacking}}
+		if lacks != s.Self {
+			s.Race.Peers[0].Tags.FailoverPriority = 5
+		}
+		if waits, why := s.outranked(); waits != (lacks == s.Self) {
+			t.Errorf("%s lacks the slot: %s", lacks, why)
+		}
+	}
+}
+
+// Each script ends in the step that decides.
+func TestWhatIsDoneToASlot(t *testing.T) {
+	const (
+		leader  = "primary slots=(pg02,pg03) permanent=cdc:logical idle=cdc:logical; "
+		renamed = "postgres primary lsn=900 slots=(pg02,pg03) idle=cdc:logical:renamed"
+		copied  = "replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical) positions=cdc:900; done sync-slots lsn=900; advance 1100ms renewing; "
+		told    = "cluster rev=20 leader=pg01/L-pg01@10 positions=cdc:900 members=(pg02,pg03,pg01:primary:"
+		former  = "replica slots permanent=backup idle=(pg01,pg03,backup:700) positions=backup:700; postgres standby upstream=pg01 lsn=900 idle=(pg01,pg03,backup:700:xmin) "
+		behind  = "primary slots=(pg02,pg03) slots_ttl=0s permanent=pg03; postgres primary lsn=9000000 slots=pg02 idle=pg03:100; " +
+			"cluster rev=20 leader=pg01/L-pg01@5 optime=9000000 members=(pg01:primary,pg02,pg03:replica:replicatefrom=pg02)"
+		delayed = "primary slots=(pg02,pg03) slots_ttl=1m; postgres primary lsn=9000000 slots=pg02 idle=pg03:100; " +
+			"cluster rev=20 leader=pg01/L-pg01@5 optime=9000000 members=(pg01:primary,pg02,pg03:replica:"
+		unsynced = "replica slots permanent=cdc:logical syncs_slots idle=(pg01,pg03) positions=cdc:800; done sync-slots; advance "
+	)
+	for name, c := range map[string]struct {
+		script, done string
+		want         bool
+	}{
+		"its database is renamed":                {leader + renamed, `"remove"`, false},
+		"its entry names another database":       {leader + "config slots permanent=cdc:logical:renamed", `"remove":["cdc"]`, true},
+		"the entry follows the renamed database": {leader + renamed + "; config slots permanent=cdc:logical:renamed", `"remove"`, false},
+		"a copy is like its original":            {copied + told + "slot)", `"fetch"`, false},
+		"the original has got two_phase":         {copied + told + "twophase)", `"fetch"`, true},
+		"its reader is before the restartpoint":  {former + "redo=800", `"drop"`, false},
+		"its reader is past the restartpoint":    {former + "redo=600", `"drop":["backup"]`, true},
+		"its member streams from another":        {behind, `"advance":{"":[{"name":"pg03","lsn":9000000}]}`, true},
+		"its member doesn't stream":              {delayed + "lsn=100); advance 70s renewing", `"drop":["pg03"]`, true},
+		"its member waits for its delay":         {delayed + "delayed=100); advance 70s renewing", `"drop"`, false},
+		"that member replays from an archive":    {delayed + "delayed=5000000)", `"advance":{"":[{"name":"pg03","lsn":5000000}]}`, true},
+		"PostgreSQL may yet synchronize it":      {unsynced + "30s renewing", `"seed"`, false},
+		"PostgreSQL has not for a minute":        {unsynced + "62s renewing; done sync-slots; advance 2s renewing", `"seed":true`, true},
+	} {
+		if out := played(t, c.script).out.String(); strings.Contains(out, c.done) != c.want {
+			t.Errorf("%s: %s: %v\n%s", name, c.done, !c.want, out)
+		}
+	}
 }

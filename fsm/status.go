@@ -25,9 +25,9 @@ func (e *effects) keepStatus() {
 		return !slices.ContainsFunc(slots, func(p SlotPosition) bool { return p.Name == told.Name })
 	})
 	data := e.currentSyncData()
-	if moved || gone || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots) {
+	if moved || gone || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots) {
 		e.Publish.Status = true
-		e.order(WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained(), SyncData: data})
+		e.order(WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained(), SyncData: data, SlotLosses: e.SlotLosses()})
 	}
 }
 

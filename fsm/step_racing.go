@@ -346,8 +346,8 @@ func (s *State) behind(p events.Peer) bool {
 	return p.Position > s.position() && p.Timeline >= s.pg().Timeline
 }
 
-// outranked tells whether a peer with the same position goes first: whoever has much less to replay, then by
-// failover_priority, then whose replay no query blocks, then by name.
+// outranked tells whether a peer with the same position goes first: whoever lacks fewer logical slots, then whoever has much
+// less to replay, then by failover_priority, then whose replay no query blocks, then by name.
 func (s *State) outranked() (bool, string) {
 	for _, p := range s.Race.Peers {
 		if !p.Reachable || p.Primary || !p.MayLead() || s.excluded(p.Name) || s.peerReplaced(p) || p.Position != s.position() || p.Timeline != s.pg().Timeline {
@@ -358,6 +358,7 @@ func (s *State) outranked() (bool, string) {
 		}
 		order := cmp.Or(
 			cmp.Compare(s.Unfit.Count, 0), // whoever failed lets the others go first
+			cmp.Compare(s.missingSlots(s.Self), s.missingSlots(p.Name)),
 			servesSooner(p.Replayed, s.pg().Replayed),
 			cmp.Compare(p.Tags.FailoverPriority, s.Settings.Tags.FailoverPriority),
 			compareFlags(s.pg().ReplayBlockedBy != "", p.ReplayBlocked),

@@ -11,6 +11,7 @@ import (
 // The ladder's bounds: how often a rung is tried against one timeline of the
 // upstream before the next one. A server that doesn't start may suffer from its
 // configuration, which a copy doesn't cure: two minutes of pauses come before it.
+// Failing to start or to stream is never enough for a copy: the data must have diverged, or its WAL be gone (S45).
 const (
 	maxStarts  = 8
 	maxRewinds = 2
@@ -104,11 +105,11 @@ func rejoiningRules() []rule {
 				return true, "a successor may be needed, and PostgreSQL runs as a standby"
 			case s.verdict() == events.VerdictRewind || s.verdict() == events.VerdictClone:
 				return false, "its history has forked off, so no stream lasts"
-			case s.pg().Streaming && !s.unjudged() && (s.Postgres.Lasts || s.Rejoin.Stalls <= maxStalls):
+			case s.pg().Streaming && !s.unjudged() && (s.Postgres.Lasts || !s.cannotStream()):
 				return true, "PostgreSQL runs as a standby, and streams"
 			case !s.otherLeads():
 				return true, "nobody leads, and PostgreSQL runs as a standby"
-			case s.verdict() == events.VerdictFollow && s.Rejoin.Stalls <= maxStalls:
+			case s.verdict() == events.VerdictFollow && !s.cannotStream():
 				return true, "our history is a prefix of the upstream's: it can be followed"
 			default:
 				return false, "its history is to be judged first"
@@ -311,6 +312,12 @@ func (s *State) awaitsCheckpoint() bool {
 	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
 }
 
+// cannotStream reports that following has failed several times, and that the cause is known to be in the data: the upstream has
+// removed its WAL, or it had diverged and pg_rewind has not helped. Any other standby keeps trying.
+func (s *State) cannotStream() bool {
+	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewinds > 0)
+}
+
 // needsClone: is only a full copy left, and is it allowed?
 func (s *State) needsClone() (bool, string) {
 	r := s.Rejoin
@@ -326,12 +333,12 @@ func (s *State) needsClone() (bool, string) {
 		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
 	case r.Copied:
 		return false, "a copy has been made already, and another would not help: " + orNone(r.Why)
-	case r.Stalls > maxStalls && r.Gone:
+	case s.cannotStream() && r.Gone:
 		text = walGone
-	case r.Stalls > maxStalls:
-		text = fmt.Sprintf("followed %d times, and it never streamed", r.Stalls)
-	case r.Starts > maxStarts:
-		text = fmt.Sprintf("started %d times, and it never came up: %s", r.Starts, r.Why)
+	case s.cannotStream():
+		text = fmt.Sprintf("followed %d times after pg_rewind, and it never streamed", r.Stalls)
+	case r.Starts > maxStarts && r.Rewinds > 0:
+		text = fmt.Sprintf("started %d times after pg_rewind, and it never came up: %s", r.Starts, r.Why)
 	default:
 		return false, "other rungs are left"
 	}
@@ -393,7 +400,9 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Rewind{}.Kind():
 		// Whatever pg_rewind says, the histories are compared again (S23).
 		e.Rejoin.Stage, e.Rejoin.Verdict = "", nil
-		if !done {
+		if done {
+			e.Rejoin.Starts, e.Rejoin.Stalls = 0, 0 // those were of the data before it
+		} else {
 			e.rewindFailed(ev)
 		}
 	case Clone{}.Kind():

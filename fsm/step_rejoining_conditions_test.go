@@ -49,8 +49,9 @@ func TestWhenAStreamEndsTheRejoining(t *testing.T) {
 		"it has begun to stream":            {trioAsIs, true},
 		"it needs a rewind":                 {trioVerdict(events.VerdictRewind), false},
 		"it needs a new copy":               {trioVerdict(events.VerdictClone), false},
-		"the last try after broken streams": {func(s *State) { s.Rejoin.Stalls = maxStalls }, true},
-		"too many streams have broken":      {func(s *State) { s.Rejoin.Stalls = maxStalls + 1 }, false},
+		"the last try after broken streams": {func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone = maxStalls, true }, true},
+		"many, for no known cause":          {func(s *State) { s.Rejoin.Stalls = maxStalls + 1 }, true},
+		"too many streams have broken":      {func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone = maxStalls+1, true }, false},
 		"it is to be reinitialized":         {trioReinit, false},
 		"the same, while nobody leads":      {func(s *State) { trioReinit(s); trioNoLeader(s) }, true},
 	}.check(t, trioWith(trioRejoining, streams), trioApplies("up"))
@@ -145,9 +146,12 @@ func TestDataIsReplacedOnlyAfterAllTriesAndOnlyOnce(t *testing.T) {
 	trioCases[bool]{
 		"WAL is gone, and a try is left": {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls }, false},
 		"WAL is gone, and none is left":  {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls+1 }, true},
-		"one more start is left":         {func(s *State) { s.Rejoin.Starts = maxStarts }, false},
-		"no start is left":               {func(s *State) { s.Rejoin.Starts = maxStarts + 1 }, true},
-		"a copy does not start either":   {func(s *State) { s.Rejoin.Starts, s.Rejoin.Copied = maxStarts+1, true }, false},
+		"it never streams":               {func(s *State) { s.Rejoin.Stalls = 1000 }, false},
+		"it never starts":                {func(s *State) { s.Rejoin.Starts = 1000 }, false},
+		"rewound, and it never streams":  {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Stalls = 1, maxStalls+1 }, true},
+		"rewound, and a start is left":   {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts = 1, maxStarts }, false},
+		"rewound, and no start is left":  {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts = 1, maxStarts+1 }, true},
+		"a copy does not start either":   {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts, s.Rejoin.Copied = 1, maxStarts+1, true }, false},
 	}.check(t, trioWith(trioRejoining), trioYes((*State).needsClone))
 }
 

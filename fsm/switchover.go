@@ -118,7 +118,25 @@ func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	case no == succession.NotSynchronous:
 		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s", word, f.Candidate, quorum.Join(v.Sync.Standbys, ",")), ""
 	}
-	return s.chooseHeir(able)
+	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return f.Candidate != "" && n != f.Candidate })
+	keeping := slices.DeleteFunc(slices.Clone(able), func(n events.NodeName) bool { return s.wouldLoseSlots(n) != "" })
+	switch {
+	case len(keeping) > 0 || len(able) == 0:
+		return s.chooseHeir(keeping)
+	case s.Now < s.wishedAt().Add(streamWait):
+		return false, fmt.Sprintf("%s: waiting for %s to copy the logical slots", word, able[0]), able[0]
+	}
+	return false, fmt.Sprintf("%s: %s lacks the logical slot %s, whose consumer would miss changes; `regent slots` shows who has it, and --drop-slots overrides this",
+		word, able[0], s.wouldLoseSlots(able[0])), ""
+}
+
+// wouldLoseSlots names the logical slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by asking for a failover.
+func (s *State) wouldLoseSlots(n events.NodeName) string {
+	if f := s.view().Failover; f.DropSlots || f.Leader == "" {
+		return ""
+	}
+	m, _ := s.view().Member(n)
+	return succession.LostSlots(s.SlotReports(), m)
 }
 
 // requestWord is Patroni's word for the request.
@@ -133,7 +151,6 @@ func (s *State) requestWord() string {
 // the end of its WAL: that would be an outage, and then another leader than was asked for.
 func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to events.NodeName) {
 	f, word := s.view().Failover, s.requestWord()
-	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return f.Candidate != "" && n != f.Candidate })
 	i := slices.IndexFunc(able, s.fed)
 	if i < 0 && len(able) > 0 {
 		if s.Now < s.wishedAt().Add(streamWait) {

@@ -74,6 +74,7 @@ func (m *Manager) writeFiles(ctx context.Context, role Role, upstream *events.Up
 			return false, err
 		}
 	}
+	held.slots = held.on && cfg.HoldConsumers && events.CanHoldConsumers(version)
 	content, err := m.generateConf(ctx, cfg, version, role, upstream, held)
 	if err != nil {
 		return false, err
@@ -262,7 +263,7 @@ func (c Config) cleanAutoConf(held heldNames) (changed bool, err error) {
 	for line := range strings.Lines(string(b)) {
 		name, _, _ := strings.Cut(line, "=")
 		name = strings.ToLower(strings.TrimSpace(name))
-		if !slices.Contains(recoveryGUCs(), name) && !(held.on && name == gucSyncNames) {
+		if !slices.Contains(recoveryGUCs(), name) && !(held.on && name == gucSyncNames) && !(held.slots && name == gucSyncSlots) {
 			kept.WriteString(line)
 		}
 	}

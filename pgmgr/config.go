@@ -55,6 +55,10 @@ type Config struct {
 	Primary, Replica Own
 	// Standby is nil in a cluster that has a primary of its own.
 	Standby *StandbyCluster
+	// SyncsSlots: as a standby it streams from the primary itself, and sync_replication_slots is on.
+	SyncsSlots bool
+	// HoldConsumers: synchronized_standby_slots follows synchronous_standby_names while that is ours.
+	HoldConsumers bool
 
 	// Parameters are the merged server parameters, values as PostgreSQL spells them.
 	// Those of the command line (CommandLineGUCs) must come from the store only.

@@ -74,9 +74,10 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.current_setting('` + gucSyncHeld + `', true) AS sync_held,
   pg_catalog.current_setting('recovery_target_timeline') AS target_timeline,
   pg_catalog.current_setting('synchronous_commit') AS sync_commit,
+  (EXTRACT(epoch FROM pg_catalog.current_setting('recovery_min_apply_delay')::pg_catalog.interval) * 1000)::pg_catalog.int8 AS apply_delay_ms,
   pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
   (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
-  (SELECT pg_catalog.json_agg(s) FROM (SELECT usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
+  (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
      FROM pg_catalog.pg_stat_replication ORDER BY application_name, pid) s) AS standbys,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT *
      FROM pg_catalog.pg_replication_slots WHERE NOT temporary ORDER BY slot_name) s) AS slots,
@@ -113,6 +114,7 @@ type monitorRow struct {
 	SyncHeld           *string         `json:"sync_held"`
 	TargetTimeline     string          `json:"target_timeline"`
 	SyncCommit         string          `json:"sync_commit"`
+	ApplyDelayMS       int64           `json:"apply_delay_ms"`
 	SyncsSlots         *string         `json:"syncs_slots"`
 	Receiver           *struct {
 		Status      string           `json:"status"`
@@ -120,6 +122,7 @@ type monitorRow struct {
 		Conninfo    *string          `json:"conninfo"`
 	} `json:"receiver"`
 	Standbys []struct {
+		PID          int     `json:"pid"`
 		User         *string `json:"usename"`
 		Name         string  `json:"application_name"`
 		Addr         *string `json:"client_addr"`
@@ -138,6 +141,8 @@ type monitorRow struct {
 		Plugin      *string `json:"plugin"`
 		Synced      bool    `json:"synced"`
 		Failover    bool    `json:"failover"`
+		TwoPhase    bool    `json:"two_phase"`
+		ActivePID   int     `json:"active_pid"`
 		Confirmed   lsnText `json:"confirmed_flush_lsn"`
 		Xmin        *string `json:"xmin"`
 		CatalogXmin *string `json:"catalog_xmin"`

@@ -94,14 +94,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 			Flushed: events.LSN(s.Flushed), Replayed: events.LSN(s.Replayed), SyncState: deref(s.SyncState), SyncPriority: deref(s.SyncPriority),
 		})
 	}
-	for _, s := range r.Slots {
-		st.Slots = append(st.Slots, events.SlotState{
-			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: deref(s.WALStatus) == "lost",
-			Database: deref(s.Database), Plugin: deref(s.Plugin), Synced: s.Synced, Failover: s.Failover,
-			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
-		})
-	}
-	st.SyncsSlots = deref(r.SyncsSlots) == "on"
+	st.Slots, st.SyncsSlots = r.slots(), deref(r.SyncsSlots) == "on"
 	if !r.Recovering {
 		st.Position = events.LSN(r.Flushed)
 		st.Timeline = parseTimelineHex(deref(r.TimelineHex))
@@ -112,7 +105,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = deref(r.ReplayPaused), deref(r.ReplayedAt)
 	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
-	st.ReplayDelayed = deref(r.StartupWaits) == "RecoveryApplyDelay"
+	st.ReplayDelayed, st.ApplyDelay = deref(r.StartupWaits) == "RecoveryApplyDelay", time.Duration(r.ApplyDelayMS)*time.Millisecond
 	if mayConflict(deref(r.StartupWaits)) {
 		st.ReplayBlockedBy = m.monitor.replayBlocker(ctx)
 	}

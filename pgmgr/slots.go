@@ -7,11 +7,30 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
 )
+
+// slots are the server's, as the monitor saw them.
+func (r monitorRow) slots() (out []events.SlotState) {
+	for _, s := range r.Slots {
+		slot := events.SlotState{
+			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: deref(s.WALStatus) == "lost",
+			Database: deref(s.Database), Plugin: deref(s.Plugin), Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
+			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
+		}
+		for _, sender := range r.Standbys {
+			if s.Active && sender.PID == s.ActivePID {
+				slot.Consumer = strings.TrimSpace(sender.Name + " " + deref(sender.Addr))
+			}
+		}
+		out = append(out, slot)
+	}
+	return out
+}
 
 // SyncSlots brings physical slots in line, on a replica too:
 // those of want that are missing are created, reserving WAL from now on, and those
@@ -114,6 +133,26 @@ func (m *Manager) CreateLogicalSlot(ctx context.Context, slot events.PermanentSl
 		}
 		return err
 	})
+}
+
+// EnableFailover gives a logical slot on the primary the failover property, without which synchronized_standby_slots doesn't
+// apply to it. PostgreSQL changes no slot that is in use, so its consumer is disconnected.
+func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot) error {
+	op, cfg := "enable failover for slot "+slot.Name, m.config()
+	s := cfg.local(appVerb)
+	s.database, s.params = slot.Database, map[string]string{"replication": "database"}
+	conn, err := cfg.connectLocal(ctx, s)
+	if err != nil {
+		return orClassed(ErrUnavailable, op, err)
+	}
+	defer hangUp(conn)
+	// A replication connection takes no parameters; a slot's name has only letters, digits and underscores.
+	_, err = conn.Exec(ctx, `SELECT pg_catalog.pg_terminate_backend(active_pid, 5000) FROM pg_catalog.pg_replication_slots
+		WHERE slot_name = '`+slot.Name+`' AND active AND NOT failover`).ReadAll()
+	if err == nil {
+		_, err = conn.Exec(ctx, `ALTER_REPLICATION_SLOT "`+slot.Name+`" (FAILOVER true)`).ReadAll()
+	}
+	return orClassed(ErrUnavailable, op, err)
 }
 
 // AdvanceSlots moves slots of one database forward, physical ones if that is empty. It leaves those that are in use, gone or

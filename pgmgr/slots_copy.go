@@ -1,13 +1,10 @@
 package pgmgr
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -42,48 +39,6 @@ func (c Config) fetchedSlots() (names []string) {
 	return names
 }
 
-// slotFile is pg_replslot/NAME/state, PostgreSQL's ReplicationSlotOnDisk.
-type slotFile []byte
-
-// Places in a slotFile. Up to restart_lsn they are the same in all versions; the last two are those since 17.
-const (
-	slotChecksumAt    = 4
-	slotSummedFrom    = 8
-	slotPersistencyAt = 84
-	slotRestartAt     = 96
-	slotPluginAt      = 129
-	slotSyncedAt      = slotPluginAt + 64
-)
-
-func (f slotFile) sum() uint32 {
-	return crc32.Checksum(f[slotSummedFrom:], crc32.MakeTable(crc32.Castagnoli))
-}
-
-// check: PostgreSQL doesn't start with a damaged one.
-func (f slotFile) check() error {
-	switch {
-	case len(f) < slotRestartAt+8 || binary.NativeEndian.Uint32(f[slotChecksumAt:]) != f.sum():
-		return errors.New("its file is damaged")
-	case binary.NativeEndian.Uint32(f[slotPersistencyAt:]) != 0 || f.restart() == 0:
-		return errors.New("it is unfinished, or was given up")
-	}
-	return nil
-}
-
-func (f slotFile) restart() events.LSN {
-	return events.LSN(binary.NativeEndian.Uint64(f[slotRestartAt:]))
-}
-
-// unsync takes away the mark that a promoted server keeps on what it had synchronized: with it no standby may advance the slot.
-func (f slotFile) unsync(plugin string) error {
-	if len(f) <= slotSyncedAt || !bytes.HasPrefix(f[slotPluginAt:], []byte(plugin+"\x00")) || f[slotSyncedAt] != 1 {
-		return errors.New("it was synchronized by PostgreSQL, and its file has an unknown form")
-	}
-	f[slotSyncedAt] = 0
-	binary.NativeEndian.PutUint32(f[slotChecksumAt:], f.sum())
-	return nil
-}
-
 // primarySlot is a logical slot as read from the primary.
 type primarySlot struct {
 	state slotFile
@@ -97,16 +52,29 @@ type primarySlot struct {
 	snapshotName string
 }
 
+// FailoverSlots says what FetchSlot does with a slot that has the failover property.
+type FailoverSlots int
+
+// The choices.
+const (
+	CopyThem  FailoverSlots = iota // PostgreSQL synchronizes none here
+	LeaveThem                      // to PostgreSQL
+	SeedThem                       // copy them, for PostgreSQL to keep them up
+)
+
 // FetchSlot reads a logical slot from the primary, as the user of rewinds, and lays it ready for the next start of this
 // standby. It does so only when the standby has all WAL from where the slot begins to where its consumer is: a slot that
-// is ahead would leave out the first changes after a promotion. With native, one that PostgreSQL synchronizes is left to it.
-func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, native bool) error {
+// is ahead would leave out the first changes after a promotion.
+func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, failover FailoverSlots) error {
 	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		o, err := readSlot(ctx, there, slot)
 		for try := 0; try < 3 && errors.Is(err, errSlotMoved); try++ {
 			o, err = readSlot(ctx, there, slot)
 		}
-		if err != nil || native && o.failover {
+		if err == nil && o.failover && failover == SeedThem {
+			err = o.state.setSynced(true)
+		}
+		if err != nil || o.failover && failover == LeaveThem {
 			return err
 		}
 		if err := awaitReceived(ctx, here, o.confirmed, o.timeline); err != nil {
@@ -201,7 +169,7 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 		o.snapshot, err = readRemote(ctx, conn, snapshotsDir+"/"+o.snapshotName)
 	}
 	if err == nil && r[3] == "t" {
-		err = o.state.unsync(slot.Plugin)
+		err = o.state.setSynced(false)
 	}
 	return o, err
 }

@@ -49,7 +49,7 @@ func TestACopyDecodesAllThatTheConsumerHasNotConfirmed(t *testing.T) {
 	}
 	a.sql("INSERT INTO changes VALUES (2)")
 	for range 2 {
-		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
 	}
 	if st := b.observe(); len(st.SlotCopies) != 1 || !st.PendingRestart || len(st.Slots) != 0 {
 		t.Fatalf("the copy doesn't wait for a restart: %+v", st)
@@ -88,9 +88,9 @@ func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
 	}
 	other := cdc
 	other.Plugin = "pgoutput"
-	refused(b.FetchSlot(b.ctx(), a.upstream(), other, false), "another database or plugin")
+	refused(b.FetchSlot(b.ctx(), a.upstream(), other, CopyThem), "another database or plugin")
 
-	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
 	path := filepath.Join(b.config().fetchedPath("cdc"), "state")
 	state, err := os.ReadFile(path)
 	b.must("read", err)
@@ -111,7 +111,7 @@ func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
 	b.stop()
 	b.must("start", b.Start(b.ctx(), StartOptions{Standby: true}))
 	b.wantSlots("a")
-	refused(b.FetchSlot(b.ctx(), a.upstream(), cdc, false), "doesn't stream")
+	refused(b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem), "doesn't stream")
 	if left := b.observe().SlotCopies; len(left) > 0 {
 		t.Errorf("%v would have the standby restarted again", left)
 	}
@@ -140,14 +140,14 @@ func TestACopyOfACopyCanBeAdvanced(t *testing.T) {
 			return nil
 		})
 	} else {
-		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, false))
+		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
 		b.stop()
 		b.startReplica(a).awaitStreaming(a)
 	}
 	a.stop()
 	b.promote()
 	a.startReplica(b).awaitStreaming(b)
-	a.eventually("fetch", func() error { return a.FetchSlot(a.ctx(), b.upstream(), cdc, false) })
+	a.eventually("fetch", func() error { return a.FetchSlot(a.ctx(), b.upstream(), cdc, CopyThem) })
 	a.stop()
 	a.startReplica(b).awaitReplayed(b)
 	to := a.observe().Replayed

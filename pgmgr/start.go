@@ -174,6 +174,9 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	if o.Standby && control.WasStandby() {
 		m.installSlots(control, params)
 	}
+	if o.Standby && cfg.SyncsSlots && cfg.Standby == nil {
+		m.yieldSlots()
+	}
 	args, raised := cfg.commandLine(params, control, o.Standby)
 	if len(raised) > 0 {
 		m.log.Warn("parameters of the control file are higher than configured, a restart is pending", "raised", string(raised.document()))

@@ -20,7 +20,8 @@ const (
 	gucSyncNames = "synchronous_standby_names"
 	// gucSyncHeld marks a configuration whose synchronous_standby_names is ours and not the
 	// user's. It is in the configuration so that a restarted agent, or server, has both.
-	gucSyncHeld = "regent.synchronous_mode"
+	gucSyncHeld  = "regent.synchronous_mode"
+	gucSyncSlots = "synchronized_standby_slots"
 
 	// syncLoad bounds the wait for all who go by the setting to have read it, syncProof the
 	// wait for a commit that waits.
@@ -34,6 +35,8 @@ const (
 type heldNames struct {
 	on   bool
 	text string
+	// slots: synchronized_standby_slots is ours as well.
+	slots bool
 }
 
 // heldFor is what a configuration for that role holds. On a primary it is kept as it is:
@@ -71,7 +74,24 @@ func (h heldNames) lines() string {
 	if !h.on {
 		return ""
 	}
-	return fmt.Sprintf("\n# synchronous mode\n%s = 'on'\n%s = %s\n", gucSyncHeld, gucSyncNames, quoteGUC(h.text))
+	out := fmt.Sprintf("\n# synchronous mode\n%s = 'on'\n%s = %s\n", gucSyncHeld, gucSyncNames, quoteGUC(h.text))
+	if h.slots {
+		out += fmt.Sprintf("%s = %s\n", gucSyncSlots, quoteGUC(h.standbySlots()))
+	}
+	return out
+}
+
+// standbySlots are the slots of all standbys that commits may wait for. What logical decoding sends after they all have it
+// meets the condition of an acknowledged commit, so the order in which the names change protects consumers too (S30, S46).
+func (h heldNames) standbySlots() string {
+	var slots []string
+	for _, name := range events.ReadSyncNames(h.text).Names {
+		slots = append(slots, events.SlotName(name))
+	}
+	if len(slots) == 0 && h.text != "" {
+		return events.SyncHolder // no slot has that name
+	}
+	return strings.Join(slots, ",")
 }
 
 // SetSyncNames puts synchronous_standby_names in force on the running primary, and

@@ -311,8 +311,10 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 		for _, s := range act.Slots {
 			slots[s.Name] = s.LSN
 		}
-		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(
-			dcs.StatusData{Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots, SyncData: append([]events.SyncData{}, act.SyncData...)})}, nil
+		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(dcs.StatusData{
+			Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots,
+			SyncData: append([]events.SyncData{}, act.SyncData...), SlotLosses: append([]events.SlotLoss{}, act.SlotLosses...),
+		})}, nil
 	case fsm.WriteSync:
 		return a.syncWrite(act), nil
 	case fsm.WriteFailsafe:
@@ -324,7 +326,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 		}, nil
 	case fsm.RequestFailover:
 		return dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(
-			events.FailoverRequest{Leader: act.From, Candidate: act.To, ScheduledAt: act.At}))}}, nil
+			events.FailoverRequest{Leader: act.From, Candidate: act.To, ScheduledAt: act.At, DropSlots: act.DropSlots}))}}, nil
 	case fsm.ClaimMove, fsm.SwitchStore, fsm.WithdrawMove, fsm.SettleMove:
 		return a.moveTransaction(act)
 	default:
@@ -388,7 +390,7 @@ func memberData(m events.Member) dcs.MemberData {
 		CheckpointPending: m.CheckpointPending, Tags: dcs.PublishedTags(m.Tags.Raw), PendingRestart: m.PendingRestart,
 		XLogLocation: m.XLogLocation, ReceiveLSN: m.ReceiveLSN, ReplayLSN: m.ReplayLSN, ReplicationState: m.ReplicationState, Timeline: m.Timeline, Pause: m.Pause,
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit, Unfenced: m.Unfenced,
-		DataID: m.DataID, Impostors: m.Impostors,
+		DataID: m.DataID, Impostors: m.Impostors, Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, StandbyCluster: m.StandbyCluster, StuckSlots: m.StuckSlots, Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}
 }

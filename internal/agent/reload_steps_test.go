@@ -99,6 +99,7 @@ func (w *pair) machine() []step {
 			go1(func(s events.Settings) bool {
 				return s.TakeoverAfter == 8*time.Second && s.RaceBackoff == 4*time.Second
 			})},
+		{map[string]any{"manage_synchronized_standby_slots": true}, go1(func(s events.Settings) bool { return s.HoldConsumers })},
 		{map[string]any{"regent.stall_timeout": 40}, go1(func(s events.Settings) bool { return s.StallTimeout == 40*time.Second })},
 		{map[string]any{"regent.takeover": "lease"}, go1(func(s events.Settings) bool { return s.TakeoverAfter == 0 })},
 		{map[string]any{"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2, "maximum_lag_on_syncnode": 5000000}, func() string {

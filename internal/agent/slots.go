@@ -45,8 +45,11 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 	for _, slot := range act.Create {
 		errs = append(errs, pg.CreateLogicalSlot(ctx, slot, act.Native))
 	}
+	for _, slot := range act.Enlist {
+		errs = append(errs, pg.EnableFailover(ctx, slot))
+	}
 	for _, slot := range act.Fetch {
-		errs = append(errs, pg.FetchSlot(ctx, *act.From, slot, act.Native))
+		errs = append(errs, pg.FetchSlot(ctx, *act.From, slot, failoverSlots(act)))
 	}
 	var result events.Result
 	if act.Check != "" {
@@ -55,6 +58,16 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 	}
 	err := errors.Join(errs...)
 	a.finished(o, pgmgr.ClassOf(err), err, result)
+}
+
+func failoverSlots(act fsm.SyncSlots) pgmgr.FailoverSlots {
+	switch {
+	case act.Seed:
+		return pgmgr.SeedThem
+	case act.Native:
+		return pgmgr.LeaveThem
+	}
+	return pgmgr.CopyThem
 }
 
 // tellSlots logs what is new about slots. It comes before the step's actions, so no slot is made anew unsaid.
@@ -93,6 +106,9 @@ func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config
 	if slices.ContainsFunc(slots, events.PermanentSlot.Logical) && !set.Tags.NoFailover && !set.Tags.NoStream || syncsSlots(server) {
 		forceFeedback(server)
 	}
+	set.HoldConsumers = d.HoldConsumers && set.UseSlots
+	server.HoldConsumers = set.HoldConsumers
+	server.SyncsSlots = syncsSlots(server) && set.UseSlots && set.Tags.ReplicateFrom == "" && !set.Tags.NoStream
 	return problems
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,6 +24,7 @@ type wish struct {
 	leader    events.NodeName
 	candidate events.NodeName
 	scheduled string
+	dropSlots bool
 }
 
 // title is the action's name at the beginning of a sentence.
@@ -91,7 +93,7 @@ func (s *Server) schedule(ctx context.Context, w wish) *reply {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.storePatience()+2*time.Second)
 	defer cancel()
-	ev := events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, ScheduledAt: w.scheduled}
+	ev := events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, ScheduledAt: w.scheduled, DropSlots: w.dropSlots}
 	if ok, text, err := s.opt.Ask(ctx, id, ev); !ok || err != nil {
 		s.log.Warn("the request for another leader was not confirmed", "reason", text, "err", err)
 		return s.notWritten(w)
@@ -111,6 +113,11 @@ func readWish(body fields, action string) (wish, bool) {
 		w.candidate = events.NodeName(alias)
 	}
 	w.scheduled = text("scheduled_at")
+	for _, f := range body {
+		if f.key == "drop_slots" {
+			ok = ok && json.Unmarshal(f.value, &w.dropSlots) == nil
+		}
+	}
 	return w, ok
 }
 
@@ -185,7 +192,7 @@ func (s *Server) carryOut(ctx context.Context, w wish, before events.ClusterView
 	}
 	var ev events.Event = events.FailoverRequested{ID: id, To: w.candidate}
 	if w.leader != "" {
-		ev = events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate}
+		ev = events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, DropSlots: w.dropSlots}
 	}
 	asking, enough := context.WithTimeout(ctx, s.storePatience()+2*time.Second)
 	defer enough()

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-func TestHeartbeatsSayWhoIsMissed(t *testing.T) {
+func TestHeartbeatsSayWhoLeadsAndWhoIsMissed(t *testing.T) {
 	w := newWorld(t)
 	w.run()
 	l := w.listen("/pulse")
@@ -20,10 +20,10 @@ func TestHeartbeatsSayWhoIsMissed(t *testing.T) {
 		}
 		t.Fatalf("no heartbeat %s: %v", line, l.in.Err())
 	}
-	await(`{"name": "pg00", "misses": null}`)
-	await(`{"name": "pg00", "misses": null}`)
+	await(`{"name": "pg00", "misses": null, "leads": 7}`)
+	await(`{"name": "pg00", "misses": null, "leads": 7}`)
 	w.agent.change(func(s *fsm.State) {
-		s.Store.View.Leader.Name = "pg01"
+		s.Store.View.Leader.Name, s.Holder = "pg01", fsm.Holder{}
 		s.Takeover.Heard = []fsm.Heard{{Last: events.PulseChanged{Member: "pg01", Pulse: events.PulseGone}, Since: 1}}
 	})
 	await(`{"name": "pg00", "misses": "pg01"}`)

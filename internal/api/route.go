@@ -46,6 +46,7 @@ var telling = map[string]handler{
 	"GET failsafe":  (*Server).failsafe,
 	"GET metrics":   (*Server).metrics,
 	"GET pulse":     (*Server).pulse,
+	"GET slots":     (*Server).slots,
 	"GET why":       (*Server).why,
 	"GET chronicle": (*Server).chronicle,
 	"GET ui":        (*Server).ui,

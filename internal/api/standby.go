@@ -27,8 +27,17 @@ func (s *Server) demoteCluster(ctx context.Context, r *request) *reply {
 	if !events.SaysStandby(patch) {
 		return inText(http.StatusBadRequest, "At least host, port or restore_command should be specified")
 	}
-	if _, refusal := s.mayTurn(ctx, true); refusal != nil {
+	leader, refusal := s.mayTurn(ctx, true)
+	if refusal != nil {
 		return refusal
+	}
+	m, _ := s.agent.Snapshot().Store.View.Member(leader)
+	if accepted, _ := r.param("drop_slots"); accepted != "true" {
+		for _, slot := range m.Slots {
+			if slot.Logical && slot.Lacks == "" {
+				return inText(http.StatusConflict, "A standby cluster keeps no logical slots, and the consumer of "+slot.Name+" would miss changes; --drop-slots overrides this")
+			}
+		}
 	}
 	return s.turn(ctx, patch, "demotion started")
 }

@@ -37,6 +37,8 @@ type Dynamic struct {
 	StandbyCluster, Slots, IgnoreSlots json.RawMessage
 	MemberSlotsTTL                     time.Duration
 	UseSlots                           bool
+	// HoldConsumers is manage_synchronized_standby_slots.
+	HoldConsumers bool
 
 	// ArchiveKeepSize is regent.archive_keep_size, in bytes.
 	ArchiveKeepSize int64
@@ -157,6 +159,7 @@ func decodeDynamic(t *tree) Dynamic {
 		IgnoreSlots:           ignored,
 		MemberSlotsTTL:        r.seconds("member_slots_ttl"),
 		UseSlots:              r.boolean("postgresql.use_slots"),
+		HoldConsumers:         r.boolean("manage_synchronized_standby_slots"),
 		ArchiveKeepSize:       r.number("regent.archive_keep_size"),
 		StopWait:              r.seconds("regent.stop_wait"),
 		StallTimeout:          r.stallTimeout(),

@@ -57,6 +57,8 @@ restart shop --pending --force  # where a changed parameter needs it
 restart shop pg2 --scheduled 2030-01-31T03:00
 resume --wait
 show-config
+slots
+slots --acknowledge orders  # its consumer was loaded afresh
 switchover  # asks to whom, and when
 switchover --candidate pg2 --force
 switchover --scheduled 2030-01-31T03:00 --force

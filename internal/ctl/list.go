@@ -220,6 +220,13 @@ func footers(c cluster) string {
 		if m.Barred != "" {
 			b.WriteString(" Cannot be the primary: " + string(m.Name) + ": " + m.Barred + "\n")
 		}
+		if m.ApplyDelay > 0 {
+			b.WriteString(" Delayed replica: " + string(m.Name) + " replays " + m.ApplyDelay.String() + " late")
+			if m.AwaitsDelay {
+				b.WriteString(", and streams again when it has replayed the WAL that it has")
+			}
+			b.WriteString("\n")
+		}
 		if m.Stranded != "" {
 			b.WriteString(" Not replicating: " + string(m.Name) + ": " + m.Stranded + "\n")
 		}
@@ -234,6 +241,7 @@ func footers(c cluster) string {
 				", and give it another application_name\n")
 		}
 	}
+	b.WriteString(lossFooter(c.Status.SlotLosses))
 	if f := c.Failover; f.ScheduledAt != "" {
 		b.WriteString(" Switchover scheduled at: " + f.ScheduledAt + "\n")
 		for _, line := range []struct{ word, name string }{{"from", string(f.Leader)}, {"to", string(f.Candidate)}} {

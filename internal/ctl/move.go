@@ -23,6 +23,7 @@ type move struct {
 	candidate string
 	scheduled string
 	force     bool
+	dropSlots bool
 }
 
 func (a *App) switchover() *cobra.Command {
@@ -40,6 +41,7 @@ func (a *App) switchover() *cobra.Command {
 	f.StringVar(&m.leader, "primary", "", "the same as --leader")
 	f.StringVar(&m.leader, "master", "", "the same as --leader")
 	f.StringVar(&m.scheduled, "scheduled", "", "`TIME` of the switchover; now, when it isn't given")
+	f.BoolVar(&m.dropSlots, "drop-slots", false, "also if the candidate lacks logical slots, whose consumers then miss changes")
 	moveFlags(cmd, &m)
 	a.Target(cmd)
 	return cmd
@@ -128,6 +130,7 @@ func (s *session) complete(ctx context.Context, c cluster, m *move) error {
 		return s.completeTime(ctx, c, m)
 	}
 	s.warnOfLoss(c, *m)
+	s.warnOfSlots(c, *m)
 	if !m.force && c.synchronous() && c.Sync.Leader != "" && !c.inSync(events.NodeName(m.candidate)) &&
 		!strings.EqualFold(string(c.Sync.Leader), m.candidate) && !s.legacy {
 		sure, err := s.app.confirm(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?")
@@ -246,6 +249,9 @@ func (m move) body() []byte {
 	if m.scheduled != "" {
 		v.Set("scheduled_at", pyfmt.String(m.scheduled))
 	}
+	if m.dropSlots {
+		v.Set("drop_slots", pyfmt.Bool(true))
+	}
 	return []byte(v.JSON())
 }
 
@@ -314,7 +320,7 @@ func answerTimeout(c cluster) time.Duration {
 func (s *session) writeRequest(ctx context.Context, c cluster, m move) error {
 	s.app.println(s.app.timestamp() + " Could not " + m.action + " using Patroni api, falling back to DCS")
 	wish := events.FailoverRequest{
-		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), ScheduledAt: m.scheduled,
+		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), ScheduledAt: m.scheduled, DropSlots: m.dropSlots,
 	}
 	guard := dcs.Guard{Key: dcs.KeyFailover, Absent: c.Failover.Version == 0, Version: c.Failover.Version}
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)

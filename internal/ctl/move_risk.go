@@ -19,6 +19,16 @@ func (s *session) warnOfLoss(c cluster, m move) {
 	}
 }
 
+// warnOfSlots names the logical slots that a failover gives up. A switchover is refused for them.
+func (s *session) warnOfSlots(c cluster, m move) {
+	candidate, _ := c.member(events.NodeName(m.candidate))
+	for _, slot := range candidate.Slots {
+		if m.leader == "" && slot.Logical && slot.Lacks != "" {
+			s.app.errorf("Warning: the consumer of the slot %s may miss changes on %s: %s.\n", printable(slot.Name), printable(m.candidate), printable(slot.Lacks))
+		}
+	}
+}
+
 // mayLack says why a member is not known to have every acknowledged commit; empty: it has.
 func (c cluster) mayLack(m events.Member) string {
 	named := quorum.DataOf(c.Sync.Data, m.Name)

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/config"
@@ -139,5 +140,6 @@ func endpoint(apiURL, path string) (string, error) {
 	if err != nil || u.Host == "" {
 		return "", fmt.Errorf("%w: the member publishes no address of its REST API", ErrUnreachable)
 	}
-	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/" + path}).String(), nil
+	path, query, _ := strings.Cut(path, "?")
+	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/" + path, RawQuery: query}).String(), nil
 }

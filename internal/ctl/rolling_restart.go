@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 const rollingHelp = `With --rolling each standby has to stream and catch up before the next is restarted, within --timeout (300 seconds). The
@@ -149,7 +150,7 @@ func (m member) lowered() string {
 	return ""
 }
 
-// successors could take the lead. Best is a synchronous standby, then one of those that are restarted, then by priority.
+// successors could take the lead. Best is one with all logical slots, then a synchronous standby, then one of those that are restarted, then by priority.
 func (n round) successors(restarted []events.NodeName) []member {
 	able := slices.DeleteFunc(slices.Clone(n.members), func(m member) bool {
 		barred := m.Tags.NoFailover || m.Tags.NoStream || m.Barred != "" || n.synchronous() && m.Tags.NoSync
@@ -165,7 +166,7 @@ func (n round) successors(restarted []events.NodeName) []member {
 		return points
 	}
 	slices.SortStableFunc(able, func(a, b member) int {
-		return cmp.Or(rank(b)-rank(a), cmp.Compare(b.Tags.FailoverPriority, a.Tags.FailoverPriority))
+		return cmp.Or(succession.MissingSlots(a.Member)-succession.MissingSlots(b.Member), rank(b)-rank(a), cmp.Compare(b.Tags.FailoverPriority, a.Tags.FailoverPriority))
 	})
 	return able
 }

@@ -24,7 +24,7 @@ func (a *App) Root() *cobra.Command {
 		a.restart(), a.reload(), a.reinit(), a.flush(), a.history(), a.showConfig(), a.editConfig(), a.dsn(), a.version(),
 		a.journalGroup(), a.why(), a.incident(), a.supportBundle(), a.fsmGroup(), a.configGroup(), a.raftGroup(), a.dcsGroup(), a.docs(),
 	)
-	root.AddCommand(a.query(), a.remove(), a.doctor(), a.pgUpgrade(), a.restore())
+	root.AddCommand(a.query(), a.remove(), a.doctor(), a.slots(), a.pgUpgrade(), a.restore())
 	a.inherit(root)
 	return root
 }

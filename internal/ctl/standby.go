@@ -19,9 +19,11 @@ import (
 type turning struct {
 	verb, noun string
 	// body is the request's; for a demotion it is the section standby_cluster.
-	body    map[string]any
-	force   bool
-	seconds int
+	body  map[string]any
+	force bool
+	// dropSlots allows the demotion of a cluster with logical slots.
+	dropSlots bool
+	seconds   int
 }
 
 func (t *turning) demotes() bool { return t.verb == "demote" }
@@ -31,6 +33,7 @@ func (a *App) demoteCluster() *cobra.Command {
 	cmd := a.turnCommand(t, "Demote cluster to a standby cluster",
 		"Make this a standby cluster: the primary is stopped cleanly, and comes back as the standby leader, which follows the remote.")
 	f := cmd.Flags()
+	f.BoolVar(&t.dropSlots, "drop-slots", false, "give the logical slots up: a standby cluster has none")
 	given := map[string]*string{
 		"host":              f.String("host", "", "the remote's `HOST`, or several with commas"),
 		"port":              f.String("port", "", "its `PORT`, or one for each host"),
@@ -112,6 +115,9 @@ func (s *session) requestTurn(ctx context.Context, leader member, t *turning) er
 		return err
 	}
 	method, path, body := http.MethodPost, t.verb+"-cluster", t.body
+	if t.dropSlots {
+		path += "?drop_slots=true"
+	}
 	if leader.Regent == "" {
 		method, path, body = http.MethodPatch, "config", map[string]any{"standby_cluster": t.body}
 		if !t.demotes() {

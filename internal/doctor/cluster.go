@@ -79,7 +79,7 @@ func (f *facts) unwell(m events.Member) string {
 		return ""
 	case m.Stranded != "":
 		return "doesn't replicate: " + m.Stranded
-	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream: // older Patronis don't tell
+	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream && !m.AwaitsDelay: // older Patronis don't tell
 		return "doesn't stream"
 	case behind > f.shared.MaximumLagOnFailover && !m.Tags.NoFailover:
 		return "is " + size(behind) + " behind, more than maximum_lag_on_failover"

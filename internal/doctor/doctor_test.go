@@ -163,6 +163,16 @@ var troubles = []struct {
 	{"slots", Warning, "pins 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
 	{"slots", Critical, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 60 << 30})},
 	{"slots", Note, "spare slot", func(w ward) { w.members[1].server.Slots = []slot{{Name: "pg3", Kept: 2 << 30}} }},
+	{"slots", Critical, "cdc has missed changes", func(w ward) { w.view.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }},
+	{"slots", Note, "can be ahead", func(w ward) { w.members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}} }},
+	{"slots", Warning, "can be ahead", func(w ward) {
+		w.members[0].Slots, w.shared.HoldConsumers = []events.SlotReport{{Name: "cdc", Logical: true}}, true
+	}},
+	{"slots", Warning, "a failover to pg2 would lose the logical slot cdc", func(w ward) {
+		w.view.Members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
+		w.view.Members[1].Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
+	}},
+	{"slots", Warning, "the subscription orders doesn't wait", func(w ward) { w.server().Unwaited = []string{"orders"} }},
 	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
 	{"slots", Note, "not checked on pg1", func(w ward) { w.members[0].serverErr = errSilent }},

@@ -20,6 +20,8 @@ type serverReport struct {
 	// Refused are the lines of its files with which it would not start.
 	Refused []string
 	Slots   []slot
+	// Unwaited are the subscriptions whose commits wait for no standby.
+	Unwaited []string
 	// Failing is the WAL file that could not be archived, if none was since. Waiting files are there, one for Oldest seconds.
 	Failing         string
 	Waiting, Oldest int64
@@ -47,6 +49,7 @@ const serverQuery = `SELECT json_build_object(
  'slots', (SELECT json_agg(json_build_object('name', slot_name, 'active', active, 'lost', to_jsonb(s)->>'wal_status' = 'lost',
    'kept', (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - restart_lsn)::int8,
    'age', greatest(age(s.xmin), age(catalog_xmin))) ORDER BY slot_name) FROM pg_replication_slots s),
+ 'unwaited', ARRAY(SELECT subname FROM pg_subscription WHERE lower(subsynccommit) IN ('off', 'local', 'false', 'no', '0') ORDER BY 1),
  'failing', (SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > COALESCE(last_archived_time, '-infinity')),
  'waiting', count(*), 'oldest', extract(epoch FROM now() - min(modification))::int8)
 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`
@@ -98,7 +101,10 @@ func (e *exam) answering() (out []*member) {
 }
 
 func (e *exam) slots() string {
+	e.consumers()
 	for _, m := range e.answering() {
+		e.consumersAhead(m)
+		e.subscriptions(m)
 		// Up to max_wal_size the disk has to hold anyway.
 		usual := m.server.number("max_wal_size") << 20
 		for _, s := range m.server.Slots {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -100,10 +101,15 @@ type slotStory struct {
 	t    *testing.T
 	ctx  context.Context
 	stop func()
+	// stopped: the consumer reads nothing.
+	stopped atomic.Bool
 
 	mu   sync.Mutex
 	seen map[string]int
 }
+
+// copiedByRegent in the place of the tags leaves sync_replication_slots off.
+const copiedByRegent = "copied by Regent"
 
 // newSlotStory gives each member the tag in its place. Where the options ask for PostgreSQL 17, that synchronizes the slots itself.
 func newSlotStory(t *testing.T, o Options, tags ...string) *slotStory {
@@ -112,14 +118,15 @@ func newSlotStory(t *testing.T, o Options, tags ...string) *slotStory {
 		t.Skip("real clusters are left out of -short")
 	}
 	w := &slotStory{Cluster: Start(t, o), t: t, ctx: t.Context(), seen: map[string]int{}}
-	parameters := "        wal_level: logical\n        wal_receiver_status_interval: 1s\n        wal_retrieve_retry_interval: 500ms\n"
-	if o.Postgres >= 17 {
+	parameters := "        wal_level: logical\n        wal_receiver_status_interval: 1s\n        wal_retrieve_retry_interval: 500ms\n" +
+		"        max_prepared_transactions: 4\n"
+	if o.Postgres >= 17 && !slices.Contains(tags, copiedByRegent) {
 		parameters += "        sync_replication_slots: 'on'\n"
 	}
 	for i, n := range w.Nodes() {
 		w.must(n.AmendConfig("        shared_buffers:", parameters+"        shared_buffers:"))
 		w.must(n.AmendConfig("  dcs:\n", "  dcs:\n    slots: {backup: {type: physical}, cdc: {type: logical, database: postgres, plugin: test_decoding}}\n"))
-		if i < len(tags) {
+		if i < len(tags) && tags[i] != copiedByRegent {
 			w.must(n.AmendConfig("\nrestapi:", "\ntags: {"+tags[i]+"}\nrestapi:"))
 		}
 		w.must(n.PowerOn())
@@ -171,6 +178,9 @@ func (w *slotStory) work() {
 
 // consume confirms what it has taken in, and only that.
 func (w *slotStory) consume(ctx context.Context, conn *pgconn.PgConn) error {
+	if w.stopped.Load() {
+		return nil
+	}
 	got := conn.ExecParams(ctx, "SELECT lsn, data FROM pg_logical_slot_peek_changes('cdc', NULL, NULL)", nil, nil, nil, nil).Read()
 	if got.Err != nil || len(got.Rows) == 0 {
 		return got.Err
@@ -291,6 +301,11 @@ func (w *slotStory) switchover() {
 	if to == from {
 		to = w.Nodes()[1]
 	}
+	w.moveLead(from, to)
+}
+
+func (w *slotStory) moveLead(from, to *sandbox.Node) {
+	w.t.Helper()
 	w.await("switch over", func() error {
 		if w.isTrue(to.DSN(), "SELECT NOT pg_is_in_recovery()") == nil {
 			return nil

@@ -245,7 +245,7 @@ func TestReferenceOfMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := metrics.NewPage()
-	metrics.New("0", nil).Write(page, &fsm.State{}, 0)
+	metrics.New("0", nil).Write(page, &fsm.State{Postgres: fsm.Postgres{State: events.PostgresState{Ready: true, Slots: []events.SlotState{{RestartLSN: 1}}}}}, 0)
 	var b strings.Builder
 	b.WriteString("# Metrics\n\nGenerated from what an agent says; `make generate` rewrites it. They are at `GET /metrics`, with the labels `scope` and `name`. " +
 		"Beside these there are `regent_journal_bytes`, `regent_journal_records_total`, `regent_journal_epoch`, and the histogram " +

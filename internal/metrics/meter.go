@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/slots"
 )
 
 // Meter holds one agent's counters. It is safe for concurrent use and never blocks for
@@ -76,6 +77,10 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 		"How much longer this member may lead without another renewal of its lease, 0 if it doesn't lead.", Seconds(left))
 	m.writeJournal(p, s)
 	writeArchive(p, s.Postgres.State.Archive, time.Now())
+	writeSlots(p, slots.Of(s))
+	pg := s.Postgres.State
+	p.Add(Gauge, "regent_apply_delay_seconds", "recovery_min_apply_delay of a delayed replica, 0 otherwise.", Seconds(pg.ApplyDelay))
+	p.Add(Gauge, "regent_replay_delayed", "Value is 1 if replay waits for that delay to pass, 0 otherwise.", Flag(pg.ReplayDelayed))
 	p.Add(Gauge, "regent_postgres_stalled", "Value is 1 if a volume of PostgreSQL hangs or it takes no new session, 0 otherwise.",
 		Flag(s.Stall.Cause != "" && s.Stall.Cause != events.StallFull))
 	p.Add(Gauge, "regent_connections_full", "Value is 1 if max_connections is used up, 0 otherwise.", Flag(s.Stall.Cause == events.StallFull))

@@ -39,14 +39,14 @@ groups:
           summary: "The store doesn't answer {{ $labels.instance }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentstoresilent
       - alert: RegentNotStreaming
-        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        expr: patroni_replica == 1 and patroni_postgres_streaming == 0 unless regent_replay_delayed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The replica {{ $labels.instance }} doesn't stream"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnotstreaming
       - alert: RegentLagging
-        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right () (patroni_xlog_replayed_location > 0) > 2 ^ 30
+        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right () (patroni_xlog_replayed_location > 0 unless regent_replay_delayed == 1) > 2 ^ 30
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -107,6 +107,26 @@ groups:
         annotations:
           summary: "The WAL archive of {{ $labels.scope }} may have a gap"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivegap
+      - alert: RegentSlotLostChanges
+        expr: max by (scope) (regent_slot_losses) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A logical consumer of {{ $labels.scope }} has missed changes"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotlostchanges
+      - alert: RegentSlotWouldBeLost
+        expr: max by (scope) (regent_slot_risks) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of {{ $labels.scope }} may lose a logical slot"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotwouldbelost
+      - alert: RegentSlotRetainsWAL
+        expr: regent_slot_retained_bytes > 2 ^ 32
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The slot {{ $labels.slot }} keeps over 4 GB of WAL on {{ $labels.instance }}"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotretainswal
       - alert: RegentDefect
         expr: increase(regent_defects_total[1h]) > 0
         labels: {severity: warning}

@@ -24,7 +24,7 @@ func BriefOf(s *fsm.State) Brief {
 		return Brief{What: s.Last.Status, Why: s.Last.Reason.Text, Do: "Wait: it goes on by itself. That command with `--resume` watches, and with `--revert` goes back."}
 	}
 	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: Plain(s.Last.Reason.Text)}
-	for _, of := range []func(*fsm.State) (string, string){clusterTrouble, memberTrouble} {
+	for _, of := range []func(*fsm.State) (string, string){clusterTrouble, memberTrouble, consumerTrouble} {
 		if why, do := of(s); do != "" {
 			if why != "" && !strings.Contains(b.Why, why) {
 				b.Why = why + "; " + b.Why
@@ -90,6 +90,15 @@ func doing(s *fsm.State) string {
 	default:
 		return words
 	}
+}
+
+// consumerTrouble is a loss that no operator has acknowledged.
+func consumerTrouble(s *fsm.State) (why, do string) {
+	losses := s.SlotLosses()
+	if len(losses) == 0 {
+		return "", ""
+	}
+	return "the consumer of the slot " + losses[0].Name + " has missed changes", "Load it afresh, then `regent slots --acknowledge " + losses[0].Name + "`."
 }
 
 // clusterTrouble is what keeps the cluster from having a primary, and its remedy. No why: the decision's own reason says it.

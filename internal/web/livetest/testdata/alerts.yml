@@ -113,3 +113,31 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}
       - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentDefect"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_losses{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentSlotLostChanges"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_risks{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 24m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotWouldBeLost"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_retained_bytes{job="j",scope="s",instance="a",slot="cdc"}', values: 4000000000x9 5000000000x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 24m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotRetainsWAL"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_replica{job="j",scope="s",instance="b"}', values: 1x40}
+      - {series: 'patroni_postgres_streaming{job="j",scope="s",instance="b"}', values: 0x40}
+      - {series: 'patroni_xlog_location{job="j",scope="s",instance="a"}', values: 5000000000x40}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="b"}', values: 1x40}
+      - {series: 'regent_replay_delayed{job="j",scope="s",instance="b"}', values: 1x19 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 19m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentNotStreaming"}', value: 1}]}

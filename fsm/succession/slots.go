@@ -1,0 +1,38 @@
+package succession
+
+import (
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Lacks says why the consumer of one of the primary's slots could not go on at a member; empty: it could. Of a member that
+// publishes nothing about the slot, that is not known.
+func Lacks(m events.Member, original events.SlotReport) (why string, known bool) {
+	r, known := m.Slot(original.Name)
+	if known && r.Lacks == "" && r.TwoPhase != original.TwoPhase {
+		return "its copy is from before two_phase was changed", true
+	}
+	return r.Lacks, known
+}
+
+// LostSlots names the logical slots of the primary that a member is known to lack, with the reasons; empty: none.
+func LostSlots(primary []events.SlotReport, m events.Member) string {
+	var lost []string
+	for _, original := range primary {
+		if why, _ := Lacks(m, original); original.Logical && original.Lacks == "" && why != "" {
+			lost = append(lost, original.Name+" ("+why+")")
+		}
+	}
+	return strings.Join(lost, ", ")
+}
+
+// MissingSlots counts the logical slots that a member says it lacks. It ranks candidates, also when no primary is left to compare with.
+func MissingSlots(m events.Member) (n int) {
+	for _, r := range m.Slots {
+		if r.Logical && r.Lacks != "" {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,143 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/slots"
+)
+
+func (a *App) slots() *cobra.Command {
+	format, acknowledged := "pretty", ""
+	cmd := &cobra.Command{
+		Use:   "slots [OPTIONS] [CLUSTER_NAME]",
+		Short: "Show the replication slots, and who would keep them",
+		Long: "Show each replication slot of the leader: its consumer, how far that is behind, the WAL that it keeps, and on which\n" +
+			"members it would survive a failover. Below them stand the slots whose consumers have missed changes.",
+		Args: atMostOne,
+		RunE: a.on(func(ctx context.Context, s *session) error {
+			if acknowledged != "" {
+				return s.acknowledgeLoss(ctx, acknowledged)
+			}
+			return s.showSlots(ctx, format)
+		}),
+	}
+	cmd.Flags().VarP(choice{&format, []string{"pretty", "json"}, "FORMAT"}, "format", "f", "output format: pretty or json")
+	cmd.Flags().StringVar(&acknowledged, "acknowledge", "", "end the alarm for this `SLOT`, whose consumer has missed changes")
+	a.Target(cmd)
+	return cmd
+}
+
+func (s *session) showSlots(ctx context.Context, format string) error {
+	c, err := s.look(ctx)
+	if err != nil {
+		return err
+	}
+	leader, ok := c.member(c.Leader.Name)
+	if !ok {
+		return fail("Cluster %s has no leader", s.name)
+	}
+	caller, err := s.app.env.Dial(s.cfg.Ctl)
+	if err != nil {
+		return err
+	}
+	var o slots.Overview
+	switch r := s.call(ctx, caller, leader, http.MethodGet, "slots", nil, shortPatience); {
+	case r.status != http.StatusOK:
+		return fail("The leader %s doesn't tell its slots: %s", leader.Name, r.text)
+	case json.Unmarshal([]byte(r.text), &o) != nil || o.Member == "": // to those it is a health check
+		return fail("The leader %s doesn't tell its slots: it runs Patroni, or an older release", leader.Name)
+	}
+	if format == "json" {
+		text, err := json.MarshalIndent(o, "", "  ")
+		s.app.printf("%s\n", text)
+		return err
+	}
+	s.app.printf("%s%s", slotTable(o), lossFooter(o.Losses))
+	return nil
+}
+
+func slotTable(o slots.Overview) string {
+	size := func(n *uint64) string {
+		if n == nil {
+			return ""
+		}
+		return events.Size(int64(*n))
+	}
+	t := table{
+		title:  "Slots on " + string(o.Member),
+		header: []string{"Slot", "Type", "Database", "State", "Consumer", "Lag", "Retained", "Survives on"},
+		right:  []bool{false, false, false, false, false, true, true, false},
+	}
+	var below strings.Builder
+	for _, slot := range o.Slots {
+		var keeping []string
+		for _, next := range slot.Successors {
+			switch {
+			case next.Keeps == nil:
+				keeping = append(keeping, string(next.Member)+" (unknown)")
+			case next.Loses():
+				below.WriteString(printable(fmt.Sprintf(" A failover to %s would lose %s: %s", next.Member, slot.Name, next.Why)) + "\n")
+			default:
+				keeping = append(keeping, string(next.Member))
+			}
+		}
+		switch {
+		case slot.Permanent && len(keeping) == 0:
+			keeping = []string{"no member"}
+		case !slot.Permanent && slot.Type == events.SlotLogical:
+			keeping = []string{"(not in slots)"}
+		}
+		t.rows = append(t.rows, []string{slot.Name, slot.Type, slot.Database, slot.State, slot.Consumer, size(slot.Lag), size(slot.Retained), strings.Join(keeping, ", ")})
+	}
+	return t.String() + below.String()
+}
+
+func lossFooter(losses []events.SlotLoss) string {
+	var b strings.Builder
+	for _, l := range losses {
+		b.WriteString(printable(fmt.Sprintf(" The consumer of the slot %s has missed changes (%s): %s. Load it afresh, then: regent slots --acknowledge %[1]s", l.Name, l.At, l.Why)) + "\n")
+	}
+	return b.String()
+}
+
+// acknowledgeLoss takes a loss out of the status key. The leader writes that key each loop_wait, so it may take several tries.
+func (s *session) acknowledgeLoss(ctx context.Context, slot string) error {
+	for range 10 {
+		c, err := s.view(ctx)
+		if err != nil {
+			return err
+		}
+		rest := slices.DeleteFunc(append([]events.SlotLoss{}, c.Status.SlotLosses...), func(l events.SlotLoss) bool { return l.Name == slot })
+		switch {
+		case len(rest) == len(c.Status.SlotLosses):
+			return fail("No loss is recorded for the slot %s", slot)
+		case !c.Leader.Locked() || c.Status.Version <= c.Leader.Version: // a write would make the former leader's positions look current
+			return fail("The leader is changing. Try again when it has")
+		}
+		old, _ := c.stored.Get(dcs.KeyStatus)
+		within, cancel := context.WithTimeout(ctx, viewTimeout)
+		_, err = s.store.Commit(within, dcs.Txn{
+			Guards: []dcs.Guard{{Key: dcs.KeyStatus, Version: c.Status.Version}, {Key: dcs.KeyLeader, Version: c.Leader.Version}},
+			Writes: []dcs.Write{dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(old.Value, dcs.StatusData{Optime: c.Status.Optime, SlotLosses: rest}))},
+		})
+		cancel()
+		switch {
+		case err == nil:
+			s.app.println("The loss of the slot " + printable(slot) + " is acknowledged")
+			return nil
+		case !errors.Is(err, dcs.ErrRefused):
+			return fail("The store did not confirm the change (%v). `regent slots` shows whether it was made", err)
+		}
+	}
+	return fail("The status key kept changing. Try again")
+}

@@ -1,0 +1,52 @@
+package doctor
+
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// consumers checks what logical replication from this cluster has missed, or would in a failover.
+func (e *exam) consumers() {
+	for _, l := range e.view.Status.SlotLosses {
+		e.say(Critical, "the consumer of the slot %s has missed changes (%s): %s", l.Name, l.At, l.Why).
+			then("load it afresh, then: regent slots --acknowledge %s", l.Name)
+	}
+	leader, _ := e.view.Member(e.view.Leader.Name)
+	for _, m := range e.view.Members {
+		if lost := succession.LostSlots(leader.Slots, m); lost != "" && !m.Tags.NoFailover {
+			e.say(Warning, "a failover to %s would lose the logical slot %s", m.Name, lost).then("if it doesn't pass, see that member's log and docs/slots.md")
+		}
+	}
+}
+
+// consumersAhead checks whether the primary sends consumers what no standby has yet.
+func (e *exam) consumersAhead(m *member) {
+	if m.server.Standby || !slices.ContainsFunc(m.Slots, func(r events.SlotReport) bool { return r.Logical }) {
+		return
+	}
+	const risk = "a logical consumer can be ahead of the standbys: after a failover it has rows that the cluster lacks, and a subscription skips others"
+	level := Note
+	if e.shared.HoldConsumers {
+		level = Warning // it was asked for, and has no effect
+	}
+	switch {
+	case !events.CanHoldConsumers(int(m.server.number("server_version_num"))):
+		e.say(level, risk).then("compare its data with the cluster's after a failover; PostgreSQL 17.7 and 18.1 can prevent it (docs/slots.md)")
+	case e.shared.SynchronousMode == "off" || !e.shared.HoldConsumers:
+		e.say(level, risk).then("regent edit-config -s synchronous_mode=on -s manage_synchronized_standby_slots=true")
+	}
+}
+
+// subscriptions checks logical replication into this cluster. The publisher forgets what a subscription has confirmed, so
+// commits that no standby has are lost for good in a failover.
+func (e *exam) subscriptions(m *member) {
+	if m.server.Standby || e.shared.SynchronousMode == "off" {
+		return
+	}
+	for _, name := range m.server.Unwaited {
+		e.say(Warning, "the subscription %s doesn't wait for synchronous standbys: a failover loses rows that the publisher won't send again", name).
+			then("ALTER SUBSCRIPTION %s SET (synchronous_commit = on)", name)
+	}
+}
