@@ -32,8 +32,10 @@ type StartOptions struct {
 	// as a primary, which needs a Grant.
 	Standby  bool
 	Upstream *events.Upstream
-	// Timeline is the cluster's last one: a standby follows no later one from the archive. 0: it isn't known.
+	// Timeline is the cluster's last one, and Position how far that is known to go: a standby follows no timeline from the archive
+	// that would give some of this up. 0: they aren't known.
 	Timeline events.Timeline
+	Position events.LSN
 	// Grant arms the keeper before the server is started (S3).
 	Grant *keeper.Grant
 	// Timeout until the server accepts connections; 0: Config.StartTimeout.

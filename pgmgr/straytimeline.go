@@ -42,6 +42,9 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 	if err := cfg.runOnWAL(within, command, historyFile(pin+1), path); (err != nil || !exists(path)) && within.Err() == nil {
 		return 0
 	}
+	if history, _ := os.ReadFile(path); o.Upstream == nil && continues(history, pin, o.Position) {
+		return 0
+	}
 	if o.Upstream != nil {
 		if up, err := m.identifyUpstream(ctx, cfg, *o.Upstream); err == nil && up.timeline > pin {
 			o.Timeline = up.timeline // it is the cluster's after all
@@ -54,6 +57,14 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 		m.tellOfStray(pin+1, pin)
 	}
 	return pin
+}
+
+// continues reports whether a history leaves the timeline no earlier than that position. It gives up nothing that is known then, and may
+// be the cluster's after all: a store that was recovered from a member which had been down doesn't know of later failovers.
+func continues(history []byte, tl events.Timeline, from events.LSN) bool {
+	l, _ := parseHistory(string(history)) // one that can't be read has no fork
+	fork, found := l.forkOf(tl)
+	return found && fork >= from
 }
 
 func (m *Manager) tellOfStray(stray, pin events.Timeline) {

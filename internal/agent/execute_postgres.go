@@ -66,7 +66,11 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		}
 		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Primary: a.primary()})
 	case fsm.StartStandby:
-		return pg.StartFollowing(ctx, pgmgr.StartOptions{Standby: true, Upstream: act.Upstream, Timeline: a.Snapshot().LastTimeline(), Timeout: forever})
+		s := a.Snapshot()
+		return pg.StartFollowing(ctx, pgmgr.StartOptions{
+			Standby: true, Upstream: act.Upstream, Timeout: forever,
+			Timeline: s.LastTimeline(), Position: max(s.Store.View.Status.Optime, s.Memory.Position),
+		})
 	case fsm.StartPrimary:
 		return a.startPrimary(ctx, act, r)
 	case fsm.Stop:
