@@ -58,7 +58,7 @@ func (e *effects) keepCalls() {
 		m, _ := e.view().Member(l)
 		w.Leader = PeerAddr{Name: l, APIURL: m.APIURL}
 	}
-	w.Restarts = w.Restarts || e.Phase == Restarting
+	w.Restarts = w.Restarts || e.Phase == Restarting && e.Restart.Stage == restartStop
 	switch {
 	case !e.Postgres.Known || e.Phase == Init || e.Phase == Bootstrapping:
 	case w.PID != 0 && e.gone():
