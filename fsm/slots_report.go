@@ -29,6 +29,8 @@ func (s *State) slotReport(p events.PermanentSlot) events.SlotReport {
 	switch have, reader := s.slot(p.Name), s.leaderSlot(p.Name); {
 	case !s.pg().Ready:
 		r.Lacks = "its PostgreSQL does not answer"
+	case slices.Contains(s.pg().SlotCopies, p.Name) && s.pg().ServerVersion >= 160000: // which may invalidate it at once
+		r.Lacks = "its copy waits for a restart"
 	case slices.Contains(s.pg().SlotCopies, p.Name): // it is restarted for the copy before a promotion
 		r.TwoPhase, r.Failover = original.TwoPhase, original.Failover
 	case have == nil && !named(s.permanent(), p.Name):

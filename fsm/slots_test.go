@@ -152,3 +152,14 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 		}
 	}
 }
+
+// From PostgreSQL 16 on, replaying a vacuum of the catalog invalidates a copy that was not protected yet.
+func TestWhenAFetchedCopyCounts(t *testing.T) {
+	s := played(t, "replica slots permanent=cdc:logical idle=(pg01,pg03) fetched=cdc positions=cdc:900").s
+	for version, counts := range map[int]bool{150018: true, 160000: false} {
+		s.Postgres.State.ServerVersion, s.Postgres.State.SlotCopies = version, []string{"cdc"}
+		if got := s.SlotReports(); (got[0].Lacks == "") != counts {
+			t.Errorf("%d: %+v", version, got)
+		}
+	}
+}

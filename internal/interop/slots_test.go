@@ -108,7 +108,8 @@ type slotStory struct {
 	seen map[string]int
 }
 
-// copiedByRegent in the place of the tags leaves sync_replication_slots off.
+// copiedByRegent in the place of the tags leaves sync_replication_slots off, and the catalog alone: from PostgreSQL 16 on, a vacuum
+// of it while a standby restarts for its copy invalidates that, and the next try is a minute later.
 const copiedByRegent = "copied by Regent"
 
 // newSlotStory gives each member the tag in its place. Where the options ask for PostgreSQL 17, that synchronizes the slots itself.
@@ -140,12 +141,12 @@ func newSlotStory(t *testing.T, o Options, tags ...string) *slotStory {
 	w.await("the table is made", func() error {
 		return w.isTrue(w.DSN(), "CREATE TABLE IF NOT EXISTS changes (id text DEFAULT md5(random()::text || clock_timestamp())); SELECT true")
 	})
-	w.work()
+	w.work(!slices.Contains(tags, copiedByRegent))
 	return w
 }
 
 // work starts the writers and the consumer.
-func (w *slotStory) work() {
+func (w *slotStory) work(vacuumsCatalog bool) {
 	ctx, cancel := context.WithCancel(w.ctx)
 	var all sync.WaitGroup
 	w.stop = func() { cancel(); all.Wait() }
@@ -172,7 +173,11 @@ func (w *slotStory) work() {
 	const insert = "INSERT INTO changes DEFAULT VALUES"
 	repeat(10*time.Millisecond, run(insert))
 	repeat(time.Millisecond, run(insert+"; SELECT pg_sleep(0.3)"))
-	repeat(time.Second, run("CREATE TABLE brief AS SELECT 1 AS n", "DROP TABLE brief", "VACUUM pg_class, pg_attribute", "CHECKPOINT"))
+	if vacuumsCatalog {
+		repeat(time.Second, run("CREATE TABLE brief AS SELECT 1 AS n", "DROP TABLE brief", "VACUUM pg_class, pg_attribute", "CHECKPOINT"))
+	} else {
+		repeat(time.Second, run("CHECKPOINT"))
+	}
 	repeat(200*time.Millisecond, func(conn *pgconn.PgConn) error { return w.consume(ctx, conn) })
 }
 
