@@ -217,3 +217,20 @@ func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T
 		"it is started alone": {trioDoing(StartStandby{}), "starting as a secondary"},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Unanswered, s.Rejoin.Why = 1, "a timeout" }), rejoinStatus)
 }
+
+func TestWhatIsSaidOfAStandbyThatCannotStream(t *testing.T) {
+	trioCases[string]{
+		"its WAL is gone": {func(s *State) { s.Rejoin.Gone = true }, walGone},
+		"it was rewound":  {func(s *State) { s.Rejoin.Rewinds = 1 }, "followed 4 times after pg_rewind, and it never streamed"},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Settings.RemoveDataDir = maxStalls+1, true }), func(s *State) string {
+		_, why := s.needsClone()
+		return why
+	})
+}
+
+func TestOnlyAStartThatWaitedForWALCountsAsOneWithoutAStream(t *testing.T) {
+	trioCases[int]{
+		"it waited in vain": {trioOutcome(StartStandby{}, events.Unavailable, events.Result{Stalled: true}), 1},
+		"it ended":          {trioOutcome(StartStandby{}, events.Unavailable, events.Result{}), 0},
+	}.check(t, trioWith(trioRejoining), func(s *State) int { return s.Rejoin.Stalls })
+}

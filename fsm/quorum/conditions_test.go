@@ -141,6 +141,8 @@ func TestWhoseReturnStrictModeMayAwait(t *testing.T) {
 		"one that has not reported a position yet": {func(s *Situation) { s.Standbys[0].Flushed, s.Standbys[0].Replayed = 0, 0 }, true},
 		"pg_receivewal under its name":             {func(s *Situation) { s.Standbys[0].Replayed = 0 }, false},
 		"a stopped one that publishes no identity": {func(s *Situation) { s.Standbys, s.Members = nil, []events.Member{{Name: "a", State: "stopped"}} }, true},
+		"one of a quorum of two, waited for alone": {func(s *Situation) { s.Key.Standbys, s.Key.Quorum = names[:2], 1 }, true},
+		"not if commits wait for another one":      {func(s *Situation) { s.InForce = "b" }, false},
 		"nobody, if the key names no standby":      {func(s *Situation) { s.Key, s.InForce = events.Sync{Leader: "p"}, events.SyncHolder }, false},
 	} {
 		s := waitingFor("a")
