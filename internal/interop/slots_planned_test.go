@@ -59,7 +59,7 @@ func (w *slotStory) fallBehind(leader *sandbox.Node) {
 	}
 }
 
-// PostgreSQL can't synchronize a slot anew while its consumer is behind, so the former primary's slot has to stay.
+// PostgreSQL can't begin to synchronize a slot while its consumer is behind, so the former primary's slot has to stay.
 func TestAStoppedConsumerSurvivesASwitchoverAndBack(t *testing.T) {
 	t.Parallel()
 	w := newSlotStory(t, threeRegents(17))
