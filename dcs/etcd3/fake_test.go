@@ -23,6 +23,9 @@ import (
 type fake struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer
+	pb.UnimplementedClusterServer
+	members []*pb.Member
+
 	renew func(n int) (*pb.LeaseKeepAliveResponse, error)
 	read  func(n int) (*pb.RangeResponse, error)
 	write func(n int) (*pb.TxnResponse, error)
@@ -54,6 +57,10 @@ func (f *fake) Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return r, err
 }
 
+func (f *fake) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	return &pb.MemberListResponse{Header: header(1, 1), Members: f.members}, nil
+}
+
 // serve runs a fake and opens a store on it.
 func serve(t *testing.T, f *fake) *Store {
 	t.Helper()
@@ -64,6 +71,7 @@ func serve(t *testing.T, f *fake) *Store {
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, f)
 	pb.RegisterLeaseServer(server, f)
+	pb.RegisterClusterServer(server, f)
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(l) }()
 	t.Cleanup(func() {
@@ -330,5 +338,18 @@ func TestARequestThatIgnoresItsDeadlineIsNotWaitedFor(t *testing.T) {
 	})
 	if !errors.Is(err, dcs.ErrUnknown) {
 		t.Errorf("it ends with %v", err)
+	}
+}
+
+// Otherwise the server would stay unknown for minutes.
+func TestTheMemberListIsNotWholeWhileAServerStarts(t *testing.T) {
+	for _, starting := range []bool{false, true} {
+		f := &fake{members: []*pb.Member{{ID: 1, IsLearner: true}}}
+		if starting {
+			f.members = append(f.members, &pb.Member{ID: 2})
+		}
+		if whole := serve(t, f).refreshMembers(); whole == starting {
+			t.Errorf("a server starts: %v; the list is whole: %v", starting, whole)
+		}
 	}
 }

@@ -46,19 +46,20 @@ func (s *Store) keepMembers() {
 	}
 }
 
-// refreshMembers reports whether the list could be had.
-func (s *Store) refreshMembers() bool {
+// refreshMembers reports whether the whole list could be had. A server that is still starting has no client URL in it yet.
+func (s *Store) refreshMembers() (whole bool) {
 	ctx, cancel := context.WithTimeout(s.life, membersMax)
 	defer cancel()
 	r, err := s.memberList(ctx)
 	if err != nil {
 		return false
 	}
-	urls := slices.Clone(s.cfg.Endpoints)
+	urls, whole := slices.Clone(s.cfg.Endpoints), true
 	for _, m := range r.Members {
 		if m.IsLearner {
 			continue // it answers no linearizable read
 		}
+		whole = whole && len(m.ClientURLs) > 0
 		for _, raw := range m.ClientURLs {
 			if u, err := normalEndpoint(raw); err == nil {
 				urls = append(urls, u)
@@ -68,7 +69,7 @@ func (s *Store) refreshMembers() bool {
 	if err := s.pool.set(urls); err != nil {
 		s.log.Warn("a server of etcd's member list can't be used", "err", err)
 	}
-	return true
+	return whole
 }
 
 func (s *Store) memberList(ctx context.Context) (*pb.MemberListResponse, error) {
