@@ -12,13 +12,17 @@ import (
 // the loop: one that hangs gives no sign of life and is ended by the watchdog, and the
 // keeper stops a primary when its lease ends.
 type Service struct {
-	n        *Notifier
-	log      *slog.Logger
-	ready    bool
-	stopping bool
-	hopeless bool // the stop won't end: PostgreSQL's processes can't be killed
-	status   string
-	failed   string // the last failure to send, logged once
+	n   *Notifier
+	log *slog.Logger
+	// now is how the agent is doing, told what the service manager has received of that. The difference goes with the next datagram.
+	now, told news
+	hopeless  bool   // the stop won't end: PostgreSQL's processes can't be killed
+	failed    string // the last failure to send, logged once
+}
+
+type news struct {
+	ready, stopping bool
+	status          string
 }
 
 // NewService returns the service of an agent that has not begun.
@@ -46,7 +50,7 @@ func (s *Service) Every() time.Duration {
 
 // Beat is the loop's sign of life.
 func (s *Service) Beat() {
-	if s.ready && !s.stopping || s.hopeless {
+	if s.now.ready && !s.now.stopping || s.hopeless {
 		s.send("WATCHDOG=1")
 		return
 	}
@@ -57,21 +61,13 @@ func (s *Service) Beat() {
 
 // Stepped takes in what the loop came to.
 func (s *Service) Stepped(st *fsm.State) {
-	var out []string
-	if !s.ready && joined(st) {
-		s.ready = true
-		out = append(out, "READY=1")
-	}
-	if !s.stopping && (st.Shutdown != "" || st.Phase == fsm.Stopping) {
-		s.stopping = true
-		out = append(out, "STOPPING=1")
+	s.now = news{
+		ready:    s.now.ready || joined(st),
+		stopping: s.now.stopping || st.Shutdown != "" || st.Phase == fsm.Stopping,
+		status:   st.Last.Status,
 	}
 	s.hopeless = st.Unkillable()
-	if status := st.Last.Status; status != s.status {
-		s.status = status
-		out = append(out, "STATUS="+status)
-	}
-	s.send(out...)
+	s.send()
 }
 
 // joined: PostgreSQL is up in its place, or a heartbeat found nothing under way: the agent
@@ -85,10 +81,21 @@ func joined(s *fsm.State) bool {
 }
 
 func (s *Service) send(assignments ...string) {
-	err := s.n.Send(assignments...)
-	switch {
+	if s.now.ready && !s.told.ready {
+		assignments = append(assignments, "READY=1")
+	}
+	if s.now.stopping && !s.told.stopping {
+		assignments = append(assignments, "STOPPING=1")
+	}
+	if s.now.status != s.told.status {
+		assignments = append(assignments, "STATUS="+s.now.status)
+	}
+	if len(assignments) == 0 {
+		return
+	}
+	switch err := s.n.Send(assignments...); {
 	case err == nil:
-		s.failed = ""
+		s.told, s.failed = s.now, ""
 	case s.failed != err.Error():
 		s.failed = err.Error()
 		s.log.Warn("the service manager isn't told how the agent is doing", "err", err)

@@ -204,3 +204,19 @@ func TestWaitingIsReady(t *testing.T) {
 		t.Errorf("a beat every %s for nobody", every)
 	}
 }
+
+// Without READY=1 the service manager would end a healthy agent when the time for its start is over.
+func TestWhatCouldNotBeSentGoesWithTheNextDatagram(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "n")
+	n, err := New([]string{"NOTIFY_SOCKET=" + name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := NewService(n, slog.New(slog.DiscardHandler))
+	s.Stepped(state(fsm.Init, events.KindTick, "waiting"))
+	m := listen(t, name)
+	s.Beat()
+	m.wants("WATCHDOG=1\nREADY=1\nSTATUS=waiting\n")
+	s.Beat()
+	m.wants("WATCHDOG=1\n")
+}
