@@ -293,6 +293,8 @@ type FailsafeAsked struct {
 	From NodeName `json:"from"`
 	// TTL is for how long; 0: for this member's own ttl, which is all that a Patroni asks for.
 	TTL time.Duration `json:"ttl,omitempty"`
+	// Slots are those of the primary that asks; nil: it doesn't say. The pointer keeps the event comparable.
+	Slots *SlotPositions `json:"slots,omitempty"`
 }
 
 // FailsafeAnswered is what a member answered to this primary, or that it didn't.
@@ -301,6 +303,8 @@ type FailsafeAnswered struct {
 	Member   NodeName `json:"member"`
 	Accepted bool     `json:"accepted,omitempty"`
 	Why      string   `json:"why,omitempty"` // if it wasn't
+	// Position is how much WAL the member has; 0: it doesn't say.
+	Position LSN `json:"position,omitempty"`
 }
 
 // ---- operators ----

@@ -43,6 +43,9 @@ func (s SlotState) Position() LSN {
 	}
 }
 
+// SlotPositions are where a primary's slots are.
+type SlotPositions []SlotAt
+
 // SlotMatch names slots by their properties. An empty one matches any.
 type SlotMatch struct {
 	Name     string `json:"name,omitempty"`
@@ -90,6 +93,24 @@ type SlotLoss struct {
 	Why  string `json:"why"`
 	// At is when the primary noticed it, RFC 3339.
 	At string `json:"at"`
+	// Unsure: the cluster has lost changes, and nobody knows whether the consumer had read them.
+	Unsure bool `json:"unsure,omitempty"`
+}
+
+// Finding says what happened, as the rest of a sentence that begins with "the".
+func (l SlotLoss) Finding() string {
+	if l.Unsure {
+		return "consumer of the slot " + l.Name + " may have missed changes"
+	}
+	return "consumer of the slot " + l.Name + " has missed changes"
+}
+
+// Remedy says what to do before the loss is acknowledged, as a sentence without its full stop.
+func (l SlotLoss) Remedy() string {
+	if l.Unsure {
+		return "Compare its data with the cluster's"
+	}
+	return "Copy its data again"
 }
 
 // CanHoldConsumers reports whether a version of PostgreSQL has a synchronized_standby_slots that Regent can manage. Before 17.7

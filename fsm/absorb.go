@@ -53,7 +53,9 @@ func absorb(e *effects) {
 		e.absorbPulse(ev)
 	case events.FailsafeAsked:
 		e.absorbAsked(ev)
+		e.notePrimarySlots(ev)
 	case events.FailsafeAnswered:
+		e.noteStandbyPosition(ev)
 		e.absorbAnswer(ev)
 	case events.SwitchoverRequested, events.FailoverRequested, events.RestartRequested,
 		events.RestartWithdrawn, events.ReinitRequested, events.RemovalRequested:
@@ -162,6 +164,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	old := e.leader()
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
+	e.noteDivergedWAL(e.view(), v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

@@ -182,7 +182,9 @@ type WriteStatus struct {
 	RetainSlots []string          `json:"retain_slots,omitempty"`
 	SyncData    []events.SyncData `json:"sync_data,omitempty"`
 	SlotLosses  []events.SlotLoss `json:"slot_losses,omitempty"`
-	Lease       events.LeaseID    `json:"lease"`
+	// Version is the one that the status key must still have; 0: any. Operators write the key too, to acknowledge a loss.
+	Version events.Revision `json:"version,omitempty"`
+	Lease   events.LeaseID  `json:"lease"`
 }
 
 // SlotPosition is a slot's position as published in the status key.

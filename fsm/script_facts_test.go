@@ -260,6 +260,8 @@ func member(spec string, a args) events.Member {
 			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, TwoPhase: k == "twophase"}}
 		case "delayed":
 			m.AwaitsDelay, m.ReplayLSN = true, events.LSN(n)
+		case "gave_up":
+			m.GivenUp = val + " bytes of WAL"
 		case "noslot":
 			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 		case "pending":

@@ -25,10 +25,16 @@ func failsafeKey(spec string) events.Failsafe {
 func (e *env) failsafe(d *datadriven.TestData, a args) {
 	switch d.Cmd {
 	case "asked":
-		e.step(events.FailsafeAsked{ID: "q1", From: events.NodeName(a["from"]), TTL: a.dur("ttl", 0)})
+		ev := events.FailsafeAsked{ID: "q1", From: events.NodeName(a["from"]), TTL: a.dur("ttl", 0)}
+		if a.has("positions") {
+			var told events.ClusterView
+			a.positions(&told)
+			ev.Slots = new(events.SlotPositions(told.Status.Slots))
+		}
+		e.step(ev)
 	case "answer":
 		ev := events.FailsafeAnswered{ID: e.last["ask-failsafe"], Member: events.NodeName(a["name"]), Why: a["no"]}
-		ev.Accepted = !a.has("no")
+		ev.Accepted, ev.Position = !a.has("no"), events.LSN(a.num("lsn"))
 		e.step(ev)
 	case "promises":
 		f := e.s.Failsafe

@@ -199,7 +199,7 @@ func (e *env) describe(action Action) string {
 		return fmt.Sprintf("publish-member %s %s%s", a.Member.Role, a.Member.State, found(a.Member))
 	case WriteStatus:
 		if len(a.SlotLosses) > 0 {
-			return fmt.Sprintf("write-status %d loss=%s", a.Optime, a.SlotLosses[0].Name)
+			return fmt.Sprintf("write-status %d loss=%s version=%d", a.Optime, a.SlotLosses[0].Name, a.Version)
 		}
 		return fmt.Sprintf("write-status %d", a.Optime)
 	case Cancel:

@@ -200,7 +200,7 @@ func (s *State) readerAt(slot string) events.LSN {
 		return at
 	}
 	m, _ := s.slotMember(slot)
-	return m.XLogLocation
+	return max(m.XLogLocation, s.failsafeReader(slot))
 }
 
 // slotMember is the member whose slot has that name.

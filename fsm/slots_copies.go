@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -196,21 +195,6 @@ func (s *State) inheritCopies() {
 			s.noteSlot(SlotUnsafe, c.Name, "it takes over before the copy was found safe: decoding what the consumer has already may fail")
 		}
 	}
-}
-
-// noteAhead names the consumers that had read beyond where this leader took over. Only the history tells where that
-// was: the last look at the standby may have been a heartbeat old.
-func (s *State) noteAhead() {
-	h := s.view().History
-	if !s.primaryUp() || len(h.Lines) == 0 || h.Timeline() != s.pg().Timeline {
-		return
-	}
-	for _, at := range s.Permanent.Inherited {
-		if fork := h.Lines[len(h.Lines)-1].LSN; at.LSN > fork {
-			s.noteSlot(SlotAhead, at.Name, fmt.Sprintf("its consumer had confirmed %s, and %s took over at %s", at.LSN, s.Self, fork))
-		}
-	}
-	s.Permanent.Inherited = nil
 }
 
 // seeCalm keeps the times that standbys take their turns by.

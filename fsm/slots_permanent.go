@@ -164,7 +164,7 @@ func (e *effects) planPermanent(plan *slotPlan, members memberSlots) {
 
 // planOriginal gives a primary the logical slot.
 func (e *effects) planOriginal(plan *slotPlan, p events.PermanentSlot, have *events.SlotState) {
-	held := e.Settings.HoldConsumers && events.CanHoldConsumers(e.pg().ServerVersion)
+	held := e.holdsConsumers()
 	switch {
 	case !e.primaryUp():
 	case have == nil:

@@ -2,13 +2,12 @@ package fsm
 
 import (
 	"slices"
-	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
-// Every member publishes which permanent slots it has, so that they count in the choice of a primary. The primary records in
-// the status key which consumers have missed changes.
+// Every member publishes which permanent slots it has, so that they count in the choice of a primary.
 
 // SlotReports says for each permanent slot whether its consumer could go on here. Members' slots are left out.
 func (s *State) SlotReports() (out []events.SlotReport) {
@@ -42,7 +41,7 @@ func (s *State) slotReport(p events.PermanentSlot) events.SlotReport {
 	case !p.Logical() && reader != 0 && laterSegment(have.RestartLSN, reader):
 		r.Lacks = "its copy begins after the position of the reader"
 	case known && original.TwoPhase != have.TwoPhase:
-		r.Lacks = "its copy is from before two_phase was changed"
+		r.Lacks = succession.OtherTwoPhase
 	default:
 		r.TwoPhase, r.Failover = have.TwoPhase, have.Failover
 	}
@@ -54,37 +53,4 @@ func (s *State) original(name string) (events.SlotReport, bool) {
 	leader, _ := s.view().Member(s.leader().Name)
 	r, known := leader.Slot(name)
 	return r, known && r.Lacks == "" && s.otherLeads()
-}
-
-// SlotLosses are the losses that no operator has acknowledged yet.
-func (s *State) SlotLosses() []events.SlotLoss {
-	all := slices.Clone(s.view().Status.SlotLosses)
-	for _, loss := range s.Permanent.Unrecorded {
-		if !hasLoss(all, loss.Name) {
-			all = append(all, loss)
-		}
-	}
-	return all
-}
-
-func hasLoss(all []events.SlotLoss, slot string) bool {
-	return slices.ContainsFunc(all, func(l events.SlotLoss) bool { return l.Name == slot })
-}
-
-// recordLosses puts what the notes say of logical slots into the status key, and reports whether some of it isn't there yet.
-// The reader of a physical slot needs no record: it gets an error.
-func (e *effects) recordLosses() bool {
-	w := &e.Permanent
-	w.Unrecorded = slices.DeleteFunc(slices.Clone(w.Unrecorded), func(l events.SlotLoss) bool { return hasLoss(e.view().Status.SlotLosses, l.Name) })
-	for _, n := range w.Notes {
-		logical := slices.ContainsFunc(e.Settings.Slots, func(p events.PermanentSlot) bool { return p.Name == n.Slot && p.Logical() })
-		if (n.Kind == SlotAnew || n.Kind == SlotAhead) && logical && !hasLoss(e.SlotLosses(), n.Slot) {
-			w.Unrecorded = append(w.Unrecorded, events.SlotLoss{Name: n.Slot, Why: n.Why, At: time.Unix(0, e.Wall).UTC().Format(time.RFC3339)})
-			e.Publish.Status = false // not only with the next heartbeat
-		}
-	}
-	if len(w.Unrecorded) > 0 && e.primaryUp() {
-		e.keepStatus()
-	}
-	return len(w.Unrecorded) > 0
 }

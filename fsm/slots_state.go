@@ -24,6 +24,8 @@ type PermanentWork struct {
 	Inherited []events.SlotAt `json:"inherited,omitempty"`
 	// Unrecorded are losses that the status key doesn't show yet.
 	Unrecorded []events.SlotLoss `json:"unrecorded,omitempty"`
+	// Failsafe has the positions that came with failsafe mode's last questions and answers.
+	Failsafe FailsafeSlots `json:"failsafe,omitzero"`
 	// Notes are what an operator is to know now. The agent says each one when it appears.
 	Notes []SlotNote `json:"notes,omitempty"`
 }

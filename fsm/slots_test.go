@@ -127,6 +127,11 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 			"cluster rev=20 leader=pg01/L-pg01@5 optime=9000000 members=(pg01:primary,pg02,pg03:replica:replicatefrom=pg02)"
 		delayed = "primary slots=(pg02,pg03) slots_ttl=1m; postgres primary lsn=9000000 slots=pg02 idle=pg03:100; " +
 			"cluster rev=20 leader=pg01/L-pg01@5 optime=9000000 members=(pg01:primary,pg02,pg03:replica:"
+		cutOff = "replica slots failsafe_mode failsafe=4/pg01,pg02,pg03 permanent=cdc:logical idle=(pg01,pg03,cdc:logical:700) positions=cdc:700; " +
+			"done sync-slots lsn=700; "
+		expired  = cutOff + "asked from=pg01; cluster rev=20 members=(pg02,pg03) failsafe=4/pg01,pg02,pg03"
+		vouching = "primary failsafe_mode ttl=10s loop_wait=1s failsafe=4/pg01,pg02,pg03 slots=pg02 idle=pg03:100 " +
+			"members=(pg01:primary,pg02,pg03:replica:lsn=100:replicatefrom=pg02); postgres primary lsn=9000000 slots=pg02 idle=pg03:100; advance 5s; answer name=pg02; "
 		unsynced = "replica slots permanent=cdc:logical syncs_slots idle=(pg01,pg03) positions=cdc:800; done sync-slots; advance "
 	)
 	for name, c := range map[string]struct {
@@ -144,6 +149,12 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 		"its member doesn't stream":              {delayed + "lsn=100); advance 70s renewing", `"drop":["pg03"]`, true},
 		"its member waits for its delay":         {delayed + "delayed=100); advance 70s renewing", `"drop"`, false},
 		"that member replays from an archive":    {delayed + "delayed=5000000)", `"advance":{"":[{"name":"pg03","lsn":5000000}]}`, true},
+		"a primary without the store tells":      {cutOff + "asked from=pg01 positions=cdc:800", `"cdc","lsn":800`, true},
+		"it tells of more than was replayed":     {cutOff + "asked from=pg01 positions=cdc:5000", `"cdc","lsn":900`, true},
+		"another member tells":                   {cutOff + "asked from=pg03 positions=cdc:800", `"advance"`, false},
+		"its leader key has expired":             {expired + "; asked from=pg01 positions=cdc:800", `"cdc","lsn":800`, true},
+		"it is on another timeline":              {expired + " history=2; asked from=pg01 positions=cdc:800", `"advance"`, false},
+		"its member answers in failsafe mode":    {vouching + "answer name=pg03 lsn=5000000", `"pg03","lsn":5000000`, true},
 		"PostgreSQL may yet synchronize it":      {unsynced + "30s renewing", `"seed"`, false},
 		"PostgreSQL has not for a minute":        {unsynced + "62s renewing; done sync-slots; advance 2s renewing", `"seed":true`, true},
 	} {
@@ -160,6 +171,45 @@ func TestWhenAFetchedCopyCounts(t *testing.T) {
 		s.Postgres.State.ServerVersion, s.Postgres.State.SlotCopies = version, []string{"cdc"}
 		if got := s.SlotReports(); (got[0].Lacks == "") != counts {
 			t.Errorf("%d: %+v", version, got)
+		}
+	}
+}
+
+// A write that was decided before an operator's acknowledgement must not bring the loss back.
+func TestTheStatusKeyIsGuardedWhileItHasALoss(t *testing.T) {
+	out := played(t, "primary slots=(pg02,pg03) permanent=cdc:logical idle=cdc:logical; "+
+		"cluster rev=20 leader=pg01/L-pg01@5 members=(pg01:primary,pg02,pg03) positions=cdc:800 losses=cdc; advance 11s renewing").out.String()
+	if !strings.Contains(out, "loss=cdc version=6") {
+		t.Error(out)
+	}
+}
+
+func TestWALThatAMemberGivesUpRaisesTheAlarm(t *testing.T) {
+	const (
+		leader = "primary slots=(pg02,pg03) permanent=cdc:logical idle=cdc:logical:failover; "
+		view   = "cluster rev=30 leader=pg01/L-pg01@5 members=(pg01:primary,pg02"
+		gaveUp = view + ",pg03:replica:gave_up=100)"
+	)
+	for name, c := range map[string]struct{ script, want string }{
+		"it rejoins":                    {leader + gaveUp, "may have missed"},
+		"it had done so before it came": {leader + view + "); " + gaveUp, ""},
+		"the alarm was acknowledged":    {leader + gaveUp + "; " + gaveUp + " losses=cdc; " + gaveUp, ""},
+		"it does so again":              {leader + view + "); " + gaveUp + "; " + view + ",pg03:replica:gave_up=200)", "may have missed"},
+		"the slot is lost as well":      {leader + gaveUp + "; postgres primary lsn=900 slots=(pg02,pg03) lost=cdc:logical", "has missed"},
+		"a standby sees it":             {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical); " + gaveUp, ""},
+		"there are only physical slots": {"primary slots=(pg02,pg03) permanent=backup idle=backup; " + gaveUp, ""},
+	} {
+		losses := played(t, c.script).s.SlotLosses()
+		if len(losses) != min(len(c.want), 1) || c.want != "" && !strings.Contains(losses[0].Finding(), c.want) {
+			t.Errorf("%s: %+v, want %q", name, losses, c.want)
+		}
+	}
+	for _, sync := range []bool{false, true} {
+		s := played(t, leader+view+",pg03)").s
+		s.Settings.HoldConsumers, s.Settings.Sync, s.Postgres.State.ServerVersion = true, sync, 180001
+		s.noteDivergedWAL(s.view(), events.ClusterView{Members: []events.Member{{Name: "pg03", GivenUp: "100 bytes"}}})
+		if alarm := len(s.SlotLosses()) > 0; alarm == sync {
+			t.Errorf("consumers are held back: %v; alarm: %v", sync, alarm)
 		}
 	}
 }

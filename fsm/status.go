@@ -27,7 +27,11 @@ func (e *effects) keepStatus() {
 	data := e.currentSyncData()
 	if moved || gone || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime || !slices.Equal(e.retained(), v.Status.RetainSlots) {
 		e.Publish.Status = true
-		e.order(WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained(), SyncData: data, SlotLosses: e.SlotLosses()})
+		write := WriteStatus{Optime: at, Lease: e.Lease.ID, Slots: slots, RetainSlots: e.retained(), SyncData: data, SlotLosses: e.SlotLosses()}
+		if len(v.Status.SlotLosses) > 0 {
+			write.Version = v.Status.Version
+		}
+		e.order(write)
 	}
 }
 

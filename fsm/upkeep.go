@@ -46,6 +46,7 @@ func upkeep(e *effects) {
 	if e.Phase == Following && e.otherLeads() && e.standbyUp() {
 		e.keepSlots()
 	}
+	e.followFailsafeSlots()
 	e.keepRelay()
 	e.noteAbsence()
 	e.keepLooking()

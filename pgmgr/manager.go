@@ -74,6 +74,7 @@ type Manager struct {
 	gauge       gauge
 	replayEnd   replayEnd
 	archive     archiving
+	holds       catalogHolds
 }
 
 // New returns a Manager. It touches neither disk nor network, except that it
@@ -116,8 +117,11 @@ func (m *Manager) Reconfigure(cfg Config) error {
 	return nil
 }
 
-// Close closes the monitoring connection. The server is left alone.
-func (m *Manager) Close(ctx context.Context) { m.monitor.close(ctx) }
+// Close closes the Manager's connections. The server is left alone.
+func (m *Manager) Close(ctx context.Context) {
+	m.monitor.close(ctx)
+	m.holds.close()
+}
 
 // config is the configuration in force.
 func (m *Manager) config() Config {

@@ -67,44 +67,72 @@ const (
 // is ahead would leave out the first changes after a promotion.
 func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, failover FailoverSlots) error {
 	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
-		o, err := readSlot(ctx, there, slot)
-		for try := 0; try < 3 && errors.Is(err, errSlotMoved); try++ {
-			o, err = readSlot(ctx, there, slot)
-		}
-		if err == nil && o.failover && failover == SeedThem {
-			err = o.state.setSynced(true)
-		}
-		if err != nil || o.failover && failover == LeaveThem {
-			return err
-		}
-		if err := awaitReceived(ctx, here, o.confirmed, o.timeline); err != nil {
+		o, err := m.usableSlot(ctx, here, there, slot, failover)
+		if o == nil {
 			return err
 		}
 		cfg := m.config()
-		control, err := m.Control(ctx)
+		if cfg.dataVersion() < 16 || o.failover && failover == SeedThem {
+			return cfg.stageSlot(slot.Name, o)
+		}
+		hold, err := cfg.holdCatalog(ctx, primary, there, slot.Name)
 		if err != nil {
+			m.log.Warn("the primary can't keep catalog rows for the copy of a logical slot: a vacuum may invalidate it", "slot", slot.Name, "err", err)
+		}
+		// Only what is read after the hold began is protected by it.
+		if o, err = m.usableSlot(ctx, here, there, slot, failover); o == nil {
+			hangUp(hold)
 			return err
 		}
-		params, _ := cfg.serverParameters(cfg.dataVersion() * 10000)
-		if err := cfg.takesSlot(slot.Name, o.state, control, params); err != nil {
-			return err
-		}
-		dir := cfg.fetchedPath(slot.Name)
-		// Not MkdirAll: a data directory that is being removed must not come back.
-		if err := os.Mkdir(filepath.Dir(dir), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
-			return err
-		}
-		if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
-			return err
-		}
-		if o.snapshot != nil {
-			if _, err := writeFile(filepath.Join(dir, o.snapshotName), o.snapshot, 0o600); err != nil {
-				return err
-			}
-		}
-		_, err = writeFile(filepath.Join(dir, "state"), o.state, 0o600)
-		return err
+		m.holds.keep(slot.Name, hold)
+		return cfg.stageSlot(slot.Name, o)
 	})
+}
+
+// usableSlot reads the slot, and checks that this standby could start with it. Without an error, nil means that it is left to PostgreSQL.
+func (m *Manager) usableSlot(ctx context.Context, here, there *pgconn.PgConn, slot events.PermanentSlot, failover FailoverSlots) (*primarySlot, error) {
+	o, err := readSlot(ctx, there, slot)
+	for try := 0; try < 3 && errors.Is(err, errSlotMoved); try++ {
+		o, err = readSlot(ctx, there, slot)
+	}
+	if err == nil && o.failover && failover == SeedThem {
+		err = o.state.setSynced(true)
+	}
+	if err != nil || o.failover && failover == LeaveThem {
+		return nil, err
+	}
+	if err := awaitReceived(ctx, here, o.confirmed, o.timeline); err != nil {
+		return nil, err
+	}
+	cfg := m.config()
+	control, err := m.Control(ctx)
+	if err != nil {
+		return nil, err
+	}
+	params, _ := cfg.serverParameters(cfg.dataVersion() * 10000)
+	if err := cfg.takesSlot(slot.Name, o.state, control, params); err != nil {
+		return nil, err
+	}
+	return &o, nil
+}
+
+// stageSlot writes a copy to where the next start finds it.
+func (c Config) stageSlot(name string, o *primarySlot) error {
+	dir := c.fetchedPath(name)
+	// Not MkdirAll: a data directory that is being removed must not come back.
+	if err := os.Mkdir(filepath.Dir(dir), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
+		return err
+	}
+	if o.snapshot != nil {
+		if _, err := writeFile(filepath.Join(dir, o.snapshotName), o.snapshot, 0o600); err != nil {
+			return err
+		}
+	}
+	_, err := writeFile(filepath.Join(dir, "state"), o.state, 0o600)
+	return err
 }
 
 // withPrimary runs f with a session on this standby and one on the primary, for a limited time.
@@ -238,6 +266,7 @@ func (m *Manager) installSlots(control ControlData, params map[string]string) {
 	for _, name := range cfg.fetchedSlots() {
 		if err := cfg.installSlot(name, control, params); err != nil {
 			m.log.Warn("the copy of a logical slot can't be used", "slot", name, "err", err)
+			m.holds.keep(name, nil)
 			continue
 		}
 		m.log.Info("a logical slot was copied from the primary", "slot", name)
@@ -285,6 +314,7 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 		if err != nil || len(needed) == 0 || xidBefore(needed[0], kept[0]) {
 			return err
 		}
+		m.holds.keep(slot, nil)
 		at, err := column(ctx, there, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots
 			WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL AND NOT pg_catalog.pg_is_in_recovery()`, slot)
 		if err == nil && len(at) > 0 {

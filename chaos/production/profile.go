@@ -24,12 +24,14 @@ type Profile struct {
 	Sizes Sizes
 
 	dir, pgBin string
+	regent     string // the binary
 	disk       *slowdisk.Disk
 	archive    *archive
 	subscriber *server
 	cluster    *sandbox.Cluster
 	rows       Table
 	row        row
+	differs    difference // after the last row
 
 	stop context.CancelFunc // ends the load
 	load sync.WaitGroup
@@ -40,6 +42,7 @@ type row struct {
 	primary  *sandbox.Node
 	timeline uint32
 	backlog  int
+	faulted  bool // it isn't all planned changes
 	logs     map[*sandbox.Node]*logPart
 }
 
@@ -60,6 +63,7 @@ func New(ctx context.Context, s Sizes, dir, pgBin string) (p *Profile, err error
 
 // Configure adds the profile's settings to those of a cluster that is about to be made.
 func (p *Profile) Configure(o *sandbox.Options) {
+	p.regent = filepath.Join(o.Bin, "regent")
 	o.SmallSegments = true
 	o.SharedBuffers = int(p.Sizes.Bytes()>>20)*5/4 + 32 // all of it can be dirty
 	o.Parameters = slices.Concat(o.Parameters, []string{
@@ -174,7 +178,7 @@ func (p *Profile) Begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.row.backlog = backlog(p.row.primary)
+	p.row.backlog, p.row.faulted = backlog(p.row.primary), false
 	p.row.logs = map[*sandbox.Node]*logPart{}
 	for _, n := range p.cluster.Nodes() {
 		p.row.logs[n] = logFromNow(n)
@@ -186,8 +190,9 @@ func (p *Profile) Begin(ctx context.Context) error {
 const switchWAL = `SELECT pg_walfile_name(pg_switch_wal() - 1) FROM pg_logical_emit_message(false, 'regent.switch', '')`
 
 // Excuse says that a fault is about to hit these members, or all if none is named: from now until
-// the next Begin, their PostgreSQL may end in any way.
+// the next Begin, their PostgreSQL may end in any way. Only a fault that may hit all excuses a subscriber that misses rows.
 func (p *Profile) Excuse(members ...*sandbox.Node) {
+	p.row.faulted = p.row.faulted || len(members) == 0
 	for n, log := range p.row.logs {
 		if len(members) == 0 || slices.Contains(members, n) {
 			log.end()

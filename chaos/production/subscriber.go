@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"time"
 )
 
 // slot is the name of the permanent slot, the publication and the subscription.
@@ -60,34 +59,4 @@ func (p *Profile) copyDefinition(table string) func(context.Context) error {
 func (p *Profile) subscriberStreams(ctx context.Context) error {
 	return holds(ctx, p.cluster.DSN(), "it does not stream from the primary: "+p.subscriber.process.Tail(3),
 		`SELECT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = '`+slot+`' AND state = 'streaming')`)
-}
-
-// subscriberPatience is how long the subscriber is given to catch up.
-const subscriberPatience = 10 * time.Second
-
-// countSubscribed compares the subscriber's rows with the cluster's. Only a subscriber that can't be read is an error.
-func (p *Profile) countSubscribed(ctx context.Context, keys []int64, r *Report) error {
-	for began := time.Now(); ; {
-		has, err := p.keys(ctx, p.subscriber.dsn())
-		if err != nil {
-			return fmt.Errorf("the subscriber can't be read: %w", err)
-		}
-		caughtUp := len(keys) == 0 || len(has) > 0 && has[len(has)-1] >= keys[len(keys)-1]
-		if caughtUp || time.Since(began) > subscriberPatience {
-			r.SubscriberLacks = len(without(keys, has))
-			r.SubscriberExtra = upTo(has, keys) - (len(keys) - r.SubscriberLacks)
-			return nil
-		}
-		if err := pause(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// upTo counts the rows that are not newer than the last of the keys.
-func upTo(rows, keys []int64) (n int) {
-	for len(keys) > 0 && n < len(rows) && rows[n] <= keys[len(keys)-1] {
-		n++
-	}
-	return n
 }

@@ -27,15 +27,20 @@ type Report struct {
 	// CleanStops counts the planned stops that were clean.
 	CleanStops int `json:"clean_stops"`
 	// SubscriberLacks counts the Rows that the subscriber does not have. SubscriberExtra counts its duplicates, and its rows
-	// that the cluster lost. Neither is a violation.
-	SubscriberLacks int `json:"subscriber_lacks"`
-	SubscriberExtra int `json:"subscriber_extra"`
+	// that the cluster lost. Both include those of earlier rows. SubscriberAlarm: the cluster reported a loss for its slot.
+	SubscriberLacks int  `json:"subscriber_lacks"`
+	SubscriberExtra int  `json:"subscriber_extra"`
+	SubscriberAlarm bool `json:"subscriber_alarm,omitempty"`
 }
 
 // String gives the figures in one line.
 func (r Report) String() string {
-	return fmt.Sprintf("archive %d files behind, %d checked · %d of %d rows restored · %d clean stops · subscriber has %d of these rows and %d others",
+	text := fmt.Sprintf("archive %d files behind, %d checked · %d of %d rows restored · %d clean stops · subscriber has %d of these rows and %d others",
 		r.Backlog, r.Files, r.Restored, r.Rows, r.CleanStops, r.Rows-r.SubscriberLacks, r.SubscriberExtra)
+	if r.SubscriberAlarm {
+		text += ", with an alarm"
+	}
+	return text
 }
 
 // note records the error of a check.
@@ -62,16 +67,17 @@ func (p *Profile) Verify(ctx context.Context) Report {
 	r.note("unlogged table", p.checkUnlogged(end))
 	r.note("archive", p.checkArchive(ctx, end, &r))
 	r.note("restore", p.checkRestore(ctx, end, &r))
-	r.note("subscriber", p.countSubscribed(ctx, end.keys, &r))
+	r.note("subscriber", p.checkSubscriber(ctx, end, &r))
 	r.note("profile", p.steps(ctx, step{"take a backup", p.backup}))
 	return r
 }
 
-// ending is what the primary has after a row. All of it lies in the WAL up to last.
+// ending is what the primary has after a row. All of it lies in the WAL up to lsn, in the segments up to last.
 type ending struct {
 	primary  *sandbox.Node
 	keys     []int64
 	unlogged int
+	lsn      string
 	last     segment
 	history  string
 }
@@ -85,6 +91,9 @@ func (p *Profile) readEnding(ctx context.Context, e *ending) (err error) {
 		return err
 	}
 	if e.unlogged, err = value[int](ctx, dsn, `SELECT count(*) FROM `+unloggedTable); err != nil {
+		return err
+	}
+	if e.lsn, err = value[string](ctx, dsn, `SELECT pg_current_wal_flush_lsn()::text`); err != nil {
 		return err
 	}
 	name, err := value[string](ctx, dsn, switchWAL)

@@ -117,6 +117,11 @@ func TestEachCheckPassesAndCanFail(t *testing.T) {
 		r.awaitReplaced(n, old)
 	}, "planned stop", "unlogged table")
 
+	r.row("a fault after which the subscriber silently has a row too many", func(*sandbox.Node) {
+		r.p.Excuse()
+		r.must(execute(r.ctx, r.p.subscriber.dsn(), `INSERT INTO acked VALUES (-1)`))
+	}, "subscriber")
+
 	r.p.archive.patience = 5 * time.Second // from here on something is missing anyway
 	report = r.row("a lost segment and a damaged subscriber", func(*sandbox.Node) {
 		r.must(r.p.steps(r.ctx, step{"delete a row of the subscriber", func(ctx context.Context) error {
@@ -129,7 +134,7 @@ func TestEachCheckPassesAndCanFail(t *testing.T) {
 		lost.number++
 		r.losing("*" + lost.String())
 		r.sql(tenRows, switchWAL)
-	}, "archive", "restore")
+	}, "archive", "restore", "subscriber")
 	if report.Restored >= report.Rows || report.SubscriberLacks == 0 {
 		t.Errorf("after a lost segment: %s", report)
 	}

@@ -6,12 +6,15 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
+// OtherTwoPhase is why a copy is of no use that differs from its original in that property.
+const OtherTwoPhase = "its copy is from before two_phase was changed"
+
 // Lacks says why the consumer of one of the primary's slots could not go on at a member; empty: it could. Of a member that
 // publishes nothing about the slot, that is not known.
 func Lacks(m events.Member, original events.SlotReport) (why string, known bool) {
 	r, known := m.Slot(original.Name)
 	if known && r.Lacks == "" && r.TwoPhase != original.TwoPhase {
-		return "its copy is from before two_phase was changed", true
+		return OtherTwoPhase, true
 	}
 	return r.Lacks, known
 }

@@ -307,14 +307,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 			Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(act.JSON))},
 		}, nil
 	case fsm.WriteStatus:
-		slots := map[string]events.LSN{}
-		for _, s := range act.Slots {
-			slots[s.Name] = s.LSN
-		}
-		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(dcs.StatusData{
-			Optime: act.Optime, Slots: slots, RetainSlots: act.RetainSlots,
-			SyncData: append([]events.SyncData{}, act.SyncData...), SlotLosses: append([]events.SlotLoss{}, act.SlotLosses...),
-		})}, nil
+		return a.statusWrite(act), nil
 	case fsm.WriteSync:
 		return a.syncWrite(act), nil
 	case fsm.WriteFailsafe:
@@ -364,6 +357,18 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
 	}
 	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
+}
+
+// statusWrite is the holder's only, and sets every field that Regent keeps in the status key.
+func (a *Agent) statusWrite(act fsm.WriteStatus) dcs.Txn {
+	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(dcs.StatusData{
+		Optime: act.Optime, Slots: positionsByName(act.Slots), RetainSlots: act.RetainSlots,
+		SyncData: append([]events.SyncData{}, act.SyncData...), SlotLosses: append([]events.SlotLoss{}, act.SlotLosses...),
+	})}
+	if act.Version != 0 {
+		t.Guards = append(t.Guards, versionGuard(dcs.KeyStatus, act.Version))
+	}
+	return t
 }
 
 // statusWrites keep the fields of the status key that they don't set. While there is a Patroni from

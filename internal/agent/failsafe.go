@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
@@ -35,19 +36,16 @@ type FailsafeDetails struct {
 
 // askFailsafe asks all members at once (S12). Each is asked once; the machine asks again.
 func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFailsafe) {
-	slots := map[string]events.LSN{}
-	for _, s := range act.Slots {
-		slots[s.Name] = s.LSN
-	}
+	slots := positionsByName(act.Slots)
 	var asked sync.WaitGroup
 	for _, m := range act.Members {
 		asked.Go(func() {
 			ev := events.FailsafeAnswered{ID: o.ID, Member: m.Name}
-			err := a.postFailsafe(ctx, m.APIURL, FailsafeRequest{
+			position, err := a.postFailsafe(ctx, m.APIURL, FailsafeRequest{
 				Name: a.opt.Name, ConnURL: act.ConnURL, APIURL: act.APIURL, Slots: slots,
 				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds()},
 			})
-			if ev.Accepted = err == nil; err != nil {
+			if ev.Accepted, ev.Position = err == nil, position; err != nil {
 				ev.Why = err.Error()
 			}
 			a.mail.put(ev)
@@ -57,20 +55,20 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 	a.finished(o, events.Done, nil, events.Result{})
 }
 
-// postFailsafe puts the question to one member. Nothing but its consent is no error.
-func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRequest) error {
+// postFailsafe puts the question to one member, and returns its WAL position if it gives one. Any answer but its consent is an error.
+func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRequest) (events.LSN, error) {
 	to, err := url.Parse(apiURL)
 	if err != nil || to.Host == "" {
-		return fmt.Errorf("its address %q is none", apiURL)
+		return 0, fmt.Errorf("its address %q is none", apiURL)
 	}
 	raw, err := json.Marshal(body)
 	if err != nil {
-		return fmt.Errorf("encode the question: %w", err)
+		return 0, fmt.Errorf("encode the question: %w", err)
 	}
 	to.Path, to.RawQuery = "/failsafe", ""
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), bytes.NewReader(raw))
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", to.Host, err)
+		return 0, fmt.Errorf("ask %s: %w", to.Host, err)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	if a.opt.Credentials != nil {
@@ -80,19 +78,23 @@ func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRe
 	}
 	resp, err := a.opt.Peers.Do(req)
 	if err != nil {
-		return fmt.Errorf("ask %s: %w", to.Host, err)
+		return 0, fmt.Errorf("ask %s: %w", to.Host, err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 200))
 	switch {
 	case err != nil:
-		return fmt.Errorf("read the answer of %s: %w", to.Host, err)
+		return 0, fmt.Errorf("read the answer of %s: %w", to.Host, err)
 	case resp.StatusCode == http.StatusBadGateway:
-		return fmt.Errorf("its failsafe mode is off (%s)", resp.Status)
+		return 0, fmt.Errorf("its failsafe mode is off (%s)", resp.Status)
 	case resp.StatusCode != http.StatusOK || string(text) != "Accepted":
-		return fmt.Errorf("%s: %.200s", resp.Status, text)
+		return 0, fmt.Errorf("%s: %.200s", resp.Status, text)
 	}
-	return nil
+	position, err := strconv.ParseUint(resp.Header.Get("lsn"), 10, 64)
+	if err != nil {
+		return 0, nil // Patroni sends it only since 4.0
+	}
+	return events.LSN(position), nil
 }
 
 // giveDurably answers when what led to the answer is on disk: a promise that this member could

@@ -25,6 +25,7 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 	replies := map[string]func(http.ResponseWriter, *http.Request){
 		"accepts": func(w http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(r.Body)
+			w.Header().Set("lsn", "77")
 			var q FailsafeRequest
 			name, password, _ := r.BasicAuth()
 			if err != nil || json.Unmarshal(body, &q) != nil || r.Method != http.MethodPost || r.URL.Path != "/failsafe" ||
@@ -66,7 +67,7 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 		if !answered {
 			continue // the outcome
 		}
-		if ev.Accepted != want[ev.Member] || ev.Accepted == (ev.Why != "") || ev.ID.Seq != 9 {
+		if ev.Accepted != want[ev.Member] || ev.Accepted == (ev.Why != "") || ev.Accepted != (ev.Position == 77) || ev.ID.Seq != 9 {
 			t.Errorf("%+v", ev)
 		}
 		delete(want, ev.Member)

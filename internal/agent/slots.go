@@ -60,6 +60,14 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 	a.finished(o, pgmgr.ClassOf(err), err, result)
 }
 
+func positionsByName(slots []fsm.SlotPosition) map[string]events.LSN {
+	out := map[string]events.LSN{}
+	for _, s := range slots {
+		out[s.Name] = s.LSN
+	}
+	return out
+}
+
 func failoverSlots(act fsm.SyncSlots) pgmgr.FailoverSlots {
 	switch {
 	case act.Seed:

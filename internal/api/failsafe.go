@@ -3,7 +3,9 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -40,6 +42,7 @@ func (s *Server) vouch(ctx context.Context, r *request) *reply {
 	}
 	var asked struct {
 		Name   events.NodeName `json:"name"`
+		Slots  json.RawMessage `json:"slots"`
 		Regent *struct {
 			Scope  string          `json:"scope"`
 			Member events.NodeName `json:"member"`
@@ -57,7 +60,7 @@ func (s *Server) vouch(ctx context.Context, r *request) *reply {
 		s.log.Error("no id for a request", "err", err)
 		return page(http.StatusInternalServerError)
 	}
-	ev := events.FailsafeAsked{ID: id, From: asked.Name}
+	ev := events.FailsafeAsked{ID: id, From: asked.Name, Slots: slotPositions(asked.Slots)}
 	if d := asked.Regent; d != nil {
 		if d.Scope != s.opt.Scope || !strings.EqualFold(string(d.Member), string(s.opt.Name)) {
 			return inText(http.StatusMisdirectedRequest, "This is "+string(s.opt.Name)+" of "+s.opt.Scope)
@@ -83,4 +86,17 @@ func (s *Server) vouch(ctx context.Context, r *request) *reply {
 		out.headers = append(out.headers, [2]string{"lsn", strconv.FormatUint(uint64(max(p.Received, p.Replayed)), 10)})
 	}
 	return out
+}
+
+// slotPositions reads the slots of a failsafe request. If they are invalid they are ignored, and the promise is given all the same.
+func slotPositions(raw json.RawMessage) *events.SlotPositions {
+	var byName map[string]uint64
+	if json.Unmarshal(raw, &byName) != nil || len(byName) == 0 {
+		return nil
+	}
+	var out events.SlotPositions
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		out = append(out, events.SlotAt{Name: name, LSN: events.LSN(byName[name])})
+	}
+	return &out
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ func TestAPrimaryWithoutTheStoreIsAnswered(t *testing.T) {
 	}{
 		"Patroni asks":               {body: byPatroni, ok: true, text: "Accepted", code: 200, want: "Accepted"},
 		"Regent asks":                {body: byRegent, ok: true, text: "Accepted", code: 200, want: "Accepted", ttl: 5 * time.Second},
+		"its slots are invalid":      {body: strings.Replace(byPatroni, "83886080", "-1", 1), ok: true, text: "Accepted", code: 200, want: "Accepted"},
 		"we are a primary":           {body: byPatroni, text: "Running as a leader", code: 500, want: "Running as a leader"},
 		"the mode is off":            {body: byPatroni, off: true, code: 502},
 		"the machine doesn't answer": {body: byPatroni, err: errors.New("busy"), code: 503},
@@ -62,6 +64,8 @@ func TestAPrimaryWithoutTheStoreIsAnswered(t *testing.T) {
 					t.Errorf("the machine was asked: %+v", asked)
 				case heard && (asked.From != "pg01" || asked.TTL != c.ttl):
 					t.Errorf("the machine was asked %+v", asked)
+				case heard && (c.body == byPatroni) != reflect.DeepEqual(asked.Slots, &events.SlotPositions{{Name: "pg00", LSN: 83886080}}):
+					t.Errorf("the machine was told of the slots %+v", asked.Slots)
 				}
 			})
 		})

@@ -105,7 +105,7 @@ func slotTable(o slots.Overview) string {
 func lossFooter(losses []events.SlotLoss) string {
 	var b strings.Builder
 	for _, l := range losses {
-		b.WriteString(printable(fmt.Sprintf(" The consumer of the slot %s has missed changes (%s): %s. Load it afresh, then: regent slots --acknowledge %[1]s", l.Name, l.At, l.Why)) + "\n")
+		b.WriteString(printable(fmt.Sprintf(" The %s (%s): %s. %s, then: regent slots --acknowledge %s", l.Finding(), l.At, l.Why, l.Remedy(), l.Name)) + "\n")
 	}
 	return b.String()
 }

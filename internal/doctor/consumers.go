@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
@@ -10,8 +11,8 @@ import (
 // consumers checks what logical replication from this cluster has missed, or would in a failover.
 func (e *exam) consumers() {
 	for _, l := range e.view.Status.SlotLosses {
-		e.say(Critical, "the consumer of the slot %s has missed changes (%s): %s", l.Name, l.At, l.Why).
-			then("load it afresh, then: regent slots --acknowledge %s", l.Name)
+		e.say(Critical, "the %s (%s): %s", l.Finding(), l.At, l.Why).
+			then("%s, then: regent slots --acknowledge %s", strings.ToLower(l.Remedy()), l.Name)
 	}
 	leader, _ := e.view.Member(e.view.Leader.Name)
 	for _, m := range e.view.Members {

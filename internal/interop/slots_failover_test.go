@@ -44,6 +44,7 @@ func TestAHeldConsumerIsNeverAheadOfTheSuccessor(t *testing.T) {
 			if extra := len(w.seen) - len(slices.DeleteFunc(rows, func(id string) bool { return w.seen[id] == 0 })); extra > 0 {
 				t.Errorf("the consumer has %d rows that the cluster lacks", extra)
 			}
+			w.losses(w.ready(), 0)
 		})
 	}
 }

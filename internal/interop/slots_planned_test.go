@@ -192,7 +192,7 @@ func TestASubscriptionSurvivesChangesOfItsSlot(t *testing.T) {
 	w.prints(next, "has missed changes", false, "list")
 }
 
-// A change may be refused, but none may cost the consumer a row, whether it runs or is stopped meanwhile.
+// A change may be refused, but none may cost the consumer a row, whether it runs, is slow or is stopped meanwhile.
 func TestRandomPlannedChangesLoseNoChange(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -206,26 +206,34 @@ func TestRandomPlannedChangesLoseNoChange(t *testing.T) {
 			w := newSlotStory(t, threeRegents(c.postgres), c.tags...)
 			w.copied()
 			random, refused := rand.New(rand.NewPCG(uint64(c.postgres), uint64(len(c.tags)))), 0
-			for range 50 {
+			for made := 0; made < 50; {
 				leader := w.ready()
-				standby := w.others(leader)[random.IntN(2)].Name()
-				if w.stopped.Store(false); random.IntN(3) == 0 {
+				standby, pace := w.others(leader)[random.IntN(2)].Name(), random.IntN(3)
+				w.slow.Store(pace == 1)
+				if w.stopped.Store(false); pace == 2 {
 					w.fallBehind(leader)
 				}
 				command := [][]string{
 					{"switchover"}, {"switchover", "--candidate", standby}, {"switchover", "--candidate", standby},
 					{"restart", "demo", leader.Name()}, {"restart", "demo", standby}, {"reinit", "demo", standby, "--wait"},
-				}[random.IntN(6)]
+					{"restart", "demo", "--rolling"},
+				}[random.IntN(7)]
 				// A standby may be restarting for its copy, and refuse too.
-				if out, err := w.Regent(w.ctx, leader, append(command, "--force")...); err != nil {
-					refused++
-					t.Logf("%v: %s", command, out[strings.LastIndex(strings.TrimSpace(out), "\n")+1:])
+				out, err := w.Regent(w.ctx, leader, append(command, "--force")...)
+				if err == nil {
+					made++
+					continue
+				}
+				t.Logf("%v: %s", command, out[strings.LastIndex(strings.TrimSpace(out), "\n")+1:])
+				if refused++; refused > 50 {
+					t.Fatalf("%d changes were refused, and %d made", refused, made)
 				}
 			}
-			if w.stopped.Store(false); refused > 25 {
-				t.Errorf("%d of 50 changes were refused", refused)
-			}
+			t.Logf("50 changes were made, and %d refused", refused)
+			w.stopped.Store(false)
+			w.slow.Store(false)
 			w.judge()
+			w.losses(w.ready(), 0)
 		})
 	}
 }

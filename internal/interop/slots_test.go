@@ -101,15 +101,14 @@ type slotStory struct {
 	t    *testing.T
 	ctx  context.Context
 	stop func()
-	// stopped: the consumer reads nothing.
-	stopped atomic.Bool
+	// stopped: the consumer reads nothing. slow: it reads less than is written.
+	stopped, slow atomic.Bool
 
 	mu   sync.Mutex
 	seen map[string]int
 }
 
-// copiedByRegent in the place of the tags leaves sync_replication_slots off, and the catalog alone: from PostgreSQL 16 on, a vacuum
-// of it while a standby restarts for its copy invalidates that, and the next try is a minute later.
+// copiedByRegent in the place of the tags leaves sync_replication_slots off.
 const copiedByRegent = "copied by Regent"
 
 // newSlotStory gives each member the tag in its place. Where the options ask for PostgreSQL 17, that synchronizes the slots itself.
@@ -141,12 +140,12 @@ func newSlotStory(t *testing.T, o Options, tags ...string) *slotStory {
 	w.await("the table is made", func() error {
 		return w.isTrue(w.DSN(), "CREATE TABLE IF NOT EXISTS changes (id text DEFAULT md5(random()::text || clock_timestamp())); SELECT true")
 	})
-	w.work(!slices.Contains(tags, copiedByRegent))
+	w.work()
 	return w
 }
 
 // work starts the writers and the consumer.
-func (w *slotStory) work(vacuumsCatalog bool) {
+func (w *slotStory) work() {
 	ctx, cancel := context.WithCancel(w.ctx)
 	var all sync.WaitGroup
 	w.stop = func() { cancel(); all.Wait() }
@@ -173,11 +172,7 @@ func (w *slotStory) work(vacuumsCatalog bool) {
 	const insert = "INSERT INTO changes DEFAULT VALUES"
 	repeat(10*time.Millisecond, run(insert))
 	repeat(time.Millisecond, run(insert+"; SELECT pg_sleep(0.3)"))
-	if vacuumsCatalog {
-		repeat(time.Second, run("CREATE TABLE brief AS SELECT 1 AS n", "DROP TABLE brief", "VACUUM pg_class, pg_attribute", "CHECKPOINT"))
-	} else {
-		repeat(time.Second, run("CHECKPOINT"))
-	}
+	repeat(time.Second, run("CREATE TABLE brief AS SELECT 1 AS n", "DROP TABLE brief", "VACUUM pg_class, pg_attribute", "CHECKPOINT"))
 	repeat(200*time.Millisecond, func(conn *pgconn.PgConn) error { return w.consume(ctx, conn) })
 }
 
@@ -186,7 +181,11 @@ func (w *slotStory) consume(ctx context.Context, conn *pgconn.PgConn) error {
 	if w.stopped.Load() {
 		return nil
 	}
-	got := conn.ExecParams(ctx, "SELECT lsn, data FROM pg_logical_slot_peek_changes('cdc', NULL, NULL)", nil, nil, nil, nil).Read()
+	atMost := "NULL"
+	if w.slow.Load() {
+		atMost = "5"
+	}
+	got := conn.ExecParams(ctx, "SELECT lsn, data FROM pg_logical_slot_peek_changes('cdc', NULL, "+atMost+")", nil, nil, nil, nil).Read()
 	if got.Err != nil || len(got.Rows) == 0 {
 		return got.Err
 	}

@@ -111,7 +111,7 @@ groups:
         expr: max by (scope) (regent_slot_losses) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A logical consumer of {{ $labels.scope }} has missed changes"
+          summary: "A logical consumer of {{ $labels.scope }} has missed changes, or may have"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotlostchanges
       - alert: RegentSlotWouldBeLost
         expr: max by (scope) (regent_slot_risks) > 0

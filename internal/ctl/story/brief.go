@@ -98,7 +98,7 @@ func consumerTrouble(s *fsm.State) (why, do string) {
 	if len(losses) == 0 {
 		return "", ""
 	}
-	return "the consumer of the slot " + losses[0].Name + " has missed changes", "Load it afresh, then `regent slots --acknowledge " + losses[0].Name + "`."
+	return "the " + losses[0].Finding(), losses[0].Remedy() + ", then `regent slots --acknowledge " + losses[0].Name + "`."
 }
 
 // clusterTrouble is what keeps the cluster from having a primary, and its remedy. No why: the decision's own reason says it.

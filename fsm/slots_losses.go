@@ -1,0 +1,95 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// The primary records in the status key which consumers have missed changes. The reader of a physical slot needs no record:
+// it gets an error.
+
+// SlotLosses are the losses that no operator has acknowledged yet.
+func (s *State) SlotLosses() []events.SlotLoss {
+	all := slices.Clone(s.view().Status.SlotLosses)
+	for _, loss := range s.Permanent.Unrecorded {
+		if !covers(all, loss) {
+			all = append(slices.DeleteFunc(all, func(unsure events.SlotLoss) bool { return unsure.Name == loss.Name }), loss)
+		}
+	}
+	return all
+}
+
+// covers reports whether the list has a loss of that slot that is at least as certain.
+func covers(all []events.SlotLoss, loss events.SlotLoss) bool {
+	return slices.ContainsFunc(all, func(l events.SlotLoss) bool { return l.Name == loss.Name && (!l.Unsure || loss.Unsure) })
+}
+
+func (s *State) addLoss(loss events.SlotLoss) {
+	logical := slices.ContainsFunc(s.Settings.Slots, func(p events.PermanentSlot) bool { return p.Name == loss.Name && p.Logical() })
+	if logical && !covers(s.SlotLosses(), loss) {
+		loss.At = time.Unix(0, s.Wall).UTC().Format(time.RFC3339)
+		s.Permanent.Unrecorded = append(slices.Clone(s.Permanent.Unrecorded), loss)
+		s.Publish.Status = false // not only with the next heartbeat
+	}
+}
+
+// recordLosses puts what the notes say into the status key, and reports whether some of it isn't there yet. What a former
+// leader could not record, its successor finds out for itself.
+func (e *effects) recordLosses() bool {
+	w := &e.Permanent
+	w.Unrecorded = slices.DeleteFunc(slices.Clone(w.Unrecorded), func(l events.SlotLoss) bool {
+		return !e.holds() || covers(e.view().Status.SlotLosses, l)
+	})
+	for _, n := range w.Notes {
+		if n.Kind == SlotAnew || n.Kind == SlotAhead {
+			e.addLoss(events.SlotLoss{Name: n.Slot, Why: n.Why})
+		}
+	}
+	if len(w.Unrecorded) > 0 && e.primaryUp() {
+		e.keepStatus()
+	}
+	return len(w.Unrecorded) > 0
+}
+
+// noteAhead names the consumers that had read beyond where this leader took over. Only the history tells where that
+// was: the last look at the standby may have been a heartbeat old.
+func (s *State) noteAhead() {
+	h := s.view().History
+	if !s.primaryUp() || len(h.Lines) == 0 || h.Timeline() != s.pg().Timeline {
+		return
+	}
+	for _, at := range s.Permanent.Inherited {
+		if fork := h.Lines[len(h.Lines)-1].LSN; at.LSN > fork {
+			s.noteSlot(SlotAhead, at.Name, fmt.Sprintf("its consumer had confirmed %s, and %s took over at %s", at.LSN, s.Self, fork))
+		}
+	}
+	s.Permanent.Inherited = nil
+}
+
+// noteDivergedWAL raises the alarm when a member is seen to give up WAL. A primary that was cut off could not publish how far
+// its consumers had read, so any of them may have that WAL, unless they were held back. A member that comes with such a report
+// in its key has it from an earlier time.
+func (s *State) noteDivergedWAL(before, now events.ClusterView) {
+	if !s.holds() {
+		return
+	}
+	for _, m := range now.Members {
+		if was, there := before.Member(m.Name); !there || m.GivenUp == "" || m.GivenUp == was.GivenUp {
+			continue
+		}
+		for _, p := range s.permanent() {
+			if have := s.slot(p.Name); have == nil || !have.Failover || !s.holdsConsumers() || !s.Settings.Sync {
+				why := fmt.Sprintf("it may have read WAL that the cluster lost (%s: %s)", m.Name, m.GivenUp)
+				s.addLoss(events.SlotLoss{Name: p.Name, Why: why, Unsure: true})
+			}
+		}
+	}
+}
+
+// holdsConsumers reports whether Regent manages synchronized_standby_slots here.
+func (s *State) holdsConsumers() bool {
+	return s.Settings.HoldConsumers && events.CanHoldConsumers(s.pg().ServerVersion)
+}

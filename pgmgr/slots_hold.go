@@ -1,0 +1,125 @@
+package pgmgr
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/events"
+)
+
+// From PostgreSQL 16 on, a standby invalidates a logical slot when it replays a vacuum of catalog rows that the slot needs.
+// Its feedback protects a copy only after the restart, and the consumer moves the original on meanwhile. So for that time
+// a temporary physical slot on the primary holds the rows. It retains no WAL, and ends with its connection.
+
+// holdAtMost ends a hold whose copy is never found protected. The primary's catalog isn't vacuumed while it lasts.
+const holdAtMost = time.Hour
+
+// catalogHolds are the connections that keep such slots, by the name of the copy.
+type catalogHolds struct {
+	mu  sync.Mutex
+	all map[string]catalogHold
+}
+
+type catalogHold struct {
+	conn  *pgconn.PgConn
+	timer *time.Timer
+}
+
+// keep replaces the copy's hold; nil ends it.
+func (h *catalogHolds) keep(slot string, conn *pgconn.PgConn) {
+	h.mu.Lock()
+	old := h.all[slot]
+	delete(h.all, slot)
+	if conn != nil {
+		if h.all == nil {
+			h.all = map[string]catalogHold{}
+		}
+		h.all[slot] = catalogHold{conn, time.AfterFunc(holdAtMost, func() { hangUp(conn) })}
+	}
+	h.mu.Unlock()
+	old.end()
+}
+
+func (h *catalogHolds) close() {
+	h.mu.Lock()
+	all := h.all
+	h.all = nil
+	h.mu.Unlock()
+	for _, hold := range all {
+		hold.end()
+	}
+}
+
+func (h catalogHold) end() {
+	if h.timer != nil && h.timer.Stop() {
+		hangUp(h.conn)
+	}
+}
+
+// holdCatalog makes the primary keep the catalog rows that its logical slot needs now, until the returned connection is closed.
+// The session there reads the slot; the hold is made as the replication user.
+func (c Config) holdCatalog(ctx context.Context, primary events.Upstream, there *pgconn.PgConn, slot string) (*pgconn.PgConn, error) {
+	r, err := row(ctx, there, `SELECT catalog_xmin, pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())
+		FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL`, slot)
+	if err != nil {
+		return nil, fmt.Errorf("read the slot's catalog_xmin: %w", err)
+	}
+	xmin, _ := strconv.ParseUint(r[0], 10, 32)
+	next, _ := strconv.ParseUint(r[1], 10, 64)
+	conn, err := c.upstreamSession(primary, c.Replication, true).connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := fmt.Sprintf("regent_hold_%d", conn.PID())
+	id, err := identifySystem(ctx, conn)
+	if err == nil {
+		_, err = replicationCommand(ctx, conn, "CREATE_REPLICATION_SLOT "+name+" TEMPORARY PHYSICAL")
+	}
+	if err == nil {
+		err = sendFeedback(ctx, conn, name, id.lsn, withEpoch(uint32(xmin), next))
+	}
+	if err != nil {
+		hangUp(conn)
+		return nil, err
+	}
+	return conn, nil
+}
+
+// withEpoch extends a transaction id to 64 bits, given a later one that has them.
+func withEpoch(xid uint32, later uint64) uint64 { return later - uint64(uint32(later)-xid) }
+
+// sendFeedback gives a physical slot a catalog_xmin, by streaming just long enough for one hot standby feedback message.
+func sendFeedback(ctx context.Context, conn *pgconn.PgConn, slot string, from events.LSN, catalogXmin uint64) error {
+	feedback := make([]byte, 1+8+4+4, 1+8+4+4+4+4) // no time, and no xmin for users' tables
+	feedback[0] = 'h'
+	feedback = binary.BigEndian.AppendUint32(feedback, uint32(catalogXmin))
+	feedback = binary.BigEndian.AppendUint32(feedback, uint32(catalogXmin>>32))
+
+	out := conn.Frontend()
+	out.Send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %s", slot, from)})
+	for {
+		if err := out.Flush(); err != nil {
+			return err
+		}
+		msg, err := conn.ReceiveMessage(ctx)
+		if err != nil {
+			return err
+		}
+		switch msg := msg.(type) {
+		case *pgproto3.CopyBothResponse:
+			out.Send(&pgproto3.CopyData{Data: feedback})
+			out.Send(&pgproto3.CopyDone{})
+		case *pgproto3.ErrorResponse:
+			return pgconn.ErrorResponseToPgError(msg)
+		case *pgproto3.ReadyForQuery:
+			return nil
+		}
+	}
+}
