@@ -115,6 +115,7 @@ func varies(path []string) bool {
 		"publish.position", "publish.status", "slots.*.at", "slots.*.lsn",
 		"store.view.status.sync_data.*.lsn", "takeover.heard.*.confirmed", "store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed", "postgres.slots_again",
 		"permanent_slots.advance.id.seq", "permanent_slots.advance.id.index", "permanent_slots.advance.again",
+		"permanent_slots.touched", "permanent_slots.copies.*.lsn", "permanent_slots.copies.*.moved",
 		"last.seq", "last.at", "last.event", "last.reason.text", "last.reason.rejected.*.why":
 		return true
 	default:

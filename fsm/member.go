@@ -37,7 +37,7 @@ func (s *State) Member() events.Member {
 		m.XLogLocation, m.Timeline = s.position(), p.Timeline
 		if p.InRecovery {
 			m.ReceiveLSN, m.ReplayLSN = p.Received, p.Replayed
-			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, p.ReplayDelayed && !p.Streaming
+			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, (p.ReplayDelayed || p.ApplyDelay > 0 && s.replayHeld() != "") && !p.Streaming
 		}
 	}
 	m.Stranded, m.StandbyCluster = s.relayTrouble(), s.Memory.Kind == kindStandby

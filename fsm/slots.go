@@ -29,7 +29,10 @@ func (e *effects) keepSlots() {
 	}
 	keep, logical := plan.keep, plan.logical
 	e.slotJob(&w.Keep, keep, plan.missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
-	e.slotJob(&w.Advance, SyncSlots{Advance: plan.advance}, len(plan.advance) > 0)
+	touches := e.planTouches(&plan)
+	if e.slotJob(&w.Advance, SyncSlots{Advance: plan.advance}, len(plan.advance) > 0) && touches {
+		w.Touched = e.Now
+	}
 	if e.slotJob(&w.Logical, logical, len(logical.Create)+len(logical.Enlist)+len(logical.Fetch) > 0 || logical.Check != "") {
 		w.Checked = logical.Check
 	}
@@ -48,6 +51,28 @@ func (p *slotPlan) move(have events.SlotState, to events.LSN) {
 		p.advance = map[string][]events.SlotAt{}
 	}
 	p.advance[have.Database] = append(p.advance[have.Database], events.SlotAt{Name: have.Name, LSN: to})
+}
+
+// touchEvery is well below any sensible idle_replication_slot_timeout.
+const touchEvery = 30 * time.Second
+
+// planTouches advances idle slots to where they are, and reports whether it is time for that. PostgreSQL 18 would invalidate them for
+// being idle: the copy of a slot whose consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary is left to
+// that timeout, and a member's slot ends by member_slots_ttl.
+func (e *effects) planTouches(plan *slotPlan) bool {
+	if e.pg().ServerVersion < 180000 || e.Now.Sub(e.Permanent.Touched) < touchEvery {
+		return false
+	}
+	for _, seen := range e.Slots {
+		have := e.slot(seen.Name)
+		if have == nil || have.Active || have.Synced || have.Position() == 0 || seen.Permanent && !e.pg().InRecovery {
+			continue
+		}
+		if !slices.ContainsFunc(plan.advance[have.Database], func(at events.SlotAt) bool { return at.Name == have.Name }) {
+			plan.move(*have, have.Position())
+		}
+	}
+	return true
 }
 
 // slotJob orders work that is needed when its time has come, and reports whether it did.

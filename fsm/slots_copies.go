@@ -126,6 +126,7 @@ func (e *effects) planCopy(plan *slotPlan, ask *copyQuestions, p events.Permanen
 		e.planDrop(plan, *have)
 		return "PostgreSQL has given the copy up"
 	case have.Synced:
+		e.watchSynced(ask, p, c, *have)
 		return e.slotReport(p).Lacks
 	}
 	e.advanceCopy(plan, *have)
@@ -141,6 +142,21 @@ func (e *effects) planCopy(plan *slotPlan, ask *copyQuestions, p events.Permanen
 		return "the copy has not been advanced to where the primary keeps the catalog's rows for it"
 	default:
 		return ""
+	}
+}
+
+// watchSynced notices a copy that PostgreSQL doesn't keep up. It stays usable, but retains WAL. One that is ahead of the original,
+// as a former primary's can be until the consumer reads again, stops the synchronization of the other slots too, and is replaced.
+func (e *effects) watchSynced(ask *copyQuestions, p events.PermanentSlot, c *SlotCopy, have events.SlotState) {
+	original := e.leaderSlot(p.Name)
+	switch {
+	case original == 0 || original == have.Confirmed || c.LSN != have.Confirmed || !e.pg().Streaming:
+		c.LSN, c.Moved = have.Confirmed, e.Now
+	case e.Now.Sub(c.Moved) < 2*copyGrace: // its worker sleeps for up to half a minute
+	case have.Confirmed > original:
+		ask.fetch, ask.seed = append(ask.fetch, p), true
+	default:
+		e.noteSlot(SlotFailed, p.Name, "PostgreSQL doesn't synchronize the slot "+p.Name+", which retains WAL here: its log says why")
 	}
 }
 
@@ -189,6 +205,12 @@ func (s *State) inheritCopies() {
 	}
 	for _, p := range s.copied() {
 		s.Permanent.Inherited = append(s.Permanent.Inherited, events.SlotAt{Name: p.Name, LSN: max(s.lastKnown(p.Name), s.seenSlot(p.Name).LSN)})
+	}
+	// After the promotion may be too late to see that: some consumers create a missing slot themselves.
+	for _, r := range s.SlotReports() {
+		if have := s.slot(r.Name); (have == nil || have.Lost) && !slices.Contains(s.pg().SlotCopies, r.Name) && s.lastKnown(r.Name) != 0 {
+			s.addLoss(events.SlotLoss{Name: r.Name, Why: "the cluster had it, and " + string(s.Self) + " took over without a usable copy"})
+		}
 	}
 	for _, c := range s.Permanent.Copies {
 		if !c.Safe && s.slot(c.Name) != nil {

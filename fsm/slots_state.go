@@ -12,6 +12,8 @@ type PermanentWork struct {
 	// Copies are those that this standby is to have, as found under the leadership Under (its LeaderSince).
 	Copies []SlotCopy     `json:"copies,omitempty"`
 	Under  events.Instant `json:"under,omitempty"`
+	// Touched is when idle slots were last used, so that they don't time out.
+	Touched events.Instant `json:"touched,omitempty"`
 	// Checked is the copy that was last asked about.
 	Checked string `json:"checked,omitempty"`
 	// Fetched is since when copies wait for a restart, Calm since when no other member is in one; 0: that isn't so.
@@ -46,6 +48,9 @@ type SlotCopy struct {
 	// From is the position from which on the primary keeps the catalog's rows for the copy; 0: it isn't known to.
 	From events.LSN `json:"from,omitempty"`
 	Safe bool       `json:"safe,omitempty"`
+	// LSN is where a copy is that PostgreSQL synchronizes. Moved is when it last moved, or had no need to.
+	LSN   events.LSN     `json:"lsn,omitempty"`
+	Moved events.Instant `json:"moved,omitempty"`
 }
 
 // SlotNote is something to be said of a slot.

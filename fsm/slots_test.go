@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 
@@ -37,15 +38,16 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 		leader + "positions=cdc:800": {SlotAnew},
 		leader + "lost=cdc:logical":  {SlotAnew},
 		leader + "idle=cdc":          {SlotAnew},
-		leader + "idle=cdc:logical; postgres primary lsn=900 slots=(pg02,pg03)":                    {SlotAnew},
-		leader + "; unavailable sync-slots":                                                        {SlotFailed},
-		"primary slots=(pg02,pg03) permanent=pg02:logical":                                         {SlotFailed},
-		standby + "positions=cdc:800" + takesOver + "; done promote postgres=primary tl=2 lsn=960": {SlotAnew},
-		standby + "positions=cdc:800; advance 62s renewing":                                        {SlotUnsafe},
-		copied + "positions=cdc:900; done sync-slots lsn=900":                                      {SlotSafe},
-		copied + "positions=cdc:900; done sync-slots lsn=901":                                      nil,
-		copied + "positions=cdc:900; done sync-slots; advance 62s renewing":                        {SlotUnsafe},
-		copied + "positions=cdc:900" + takesOver:                                                   {SlotUnsafe},
+		leader + "idle=cdc:logical; postgres primary lsn=900 slots=(pg02,pg03)":                      {SlotAnew},
+		leader + "; unavailable sync-slots":                                                          {SlotFailed},
+		"primary slots=(pg02,pg03) permanent=pg02:logical":                                           {SlotFailed},
+		standby + "positions=cdc:800" + takesOver + "; done promote postgres=primary tl=2 lsn=960":   {SlotAnew},
+		standby + "positions=cdc:800; advance 62s renewing":                                          {SlotUnsafe},
+		copied + "positions=cdc:900; done sync-slots lsn=900":                                        {SlotSafe},
+		copied + "positions=cdc:900; done sync-slots lsn=901":                                        nil,
+		copied + "positions=cdc:900; done sync-slots; advance 62s renewing":                          {SlotUnsafe},
+		standby + "syncs_slots idle=cdc:logical:700:synced positions=cdc:900; advance 125s renewing": {SlotFailed, SlotSafe},
+		copied + "positions=cdc:900" + takesOver:                                                     {SlotUnsafe},
 	} {
 		var got []SlotNews
 		for _, n := range played(t, script).s.Permanent.Notes {
@@ -132,6 +134,7 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 		expired  = cutOff + "asked from=pg01; cluster rev=20 members=(pg02,pg03) failsafe=4/pg01,pg02,pg03"
 		vouching = "primary failsafe_mode ttl=10s loop_wait=1s failsafe=4/pg01,pg02,pg03 slots=pg02 idle=pg03:100 " +
 			"members=(pg01:primary,pg02,pg03:replica:lsn=100:replicatefrom=pg02); postgres primary lsn=9000000 slots=pg02 idle=pg03:100; advance 5s; answer name=pg02; "
+		synced   = "replica slots permanent=cdc:logical syncs_slots idle=(pg01,pg03,cdc:logical:800:synced) positions=cdc:"
 		unsynced = "replica slots permanent=cdc:logical syncs_slots idle=(pg01,pg03) positions=cdc:800; done sync-slots; advance "
 	)
 	for name, c := range map[string]struct {
@@ -155,6 +158,9 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 		"its leader key has expired":             {expired + "; asked from=pg01 positions=cdc:800", `"cdc","lsn":800`, true},
 		"it is on another timeline":              {expired + " history=2; asked from=pg01 positions=cdc:800", `"advance"`, false},
 		"its member answers in failsafe mode":    {vouching + "answer name=pg03 lsn=5000000", `"pg03","lsn":5000000`, true},
+		"a synchronized copy stays ahead":        {synced + "700; advance 125s renewing", `"seed":true`, true},
+		"its consumer may read again soon":       {synced + "700; advance 60s renewing", `"seed"`, false},
+		"it is where its original is":            {synced + "800; advance 125s renewing", `"seed"`, false},
 		"PostgreSQL may yet synchronize it":      {unsynced + "30s renewing", `"seed"`, false},
 		"PostgreSQL has not for a minute":        {unsynced + "62s renewing; done sync-slots; advance 2s renewing", `"seed":true`, true},
 	} {
@@ -210,6 +216,64 @@ func TestWALThatAMemberGivesUpRaisesTheAlarm(t *testing.T) {
 		s.noteDivergedWAL(s.view(), events.ClusterView{Members: []events.Member{{Name: "pg03", GivenUp: "100 bytes"}}})
 		if alarm := len(s.SlotLosses()) > 0; alarm == sync {
 			t.Errorf("consumers are held back: %v; alarm: %v", sync, alarm)
+		}
+	}
+}
+
+// Debezium, for one, creates a slot that it doesn't find.
+func TestALossIsNoticedAlthoughTheConsumerRecreatesTheSlot(t *testing.T) {
+	const (
+		standby = "replica slots permanent=cdc:logical positions=cdc:800 "
+		leads   = "; cluster rev=20 leader=pg02/L-pg02 members=(pg02,pg03); renewed leader; done promote postgres=primary tl=2 lsn=960 idle=cdc:logical"
+	)
+	for has, loses := range map[string]bool{"idle=pg01": true, "lost=cdc:logical": true, "idle=cdc:logical:800": false} {
+		if losses := played(t, standby+has+leads).s.SlotLosses(); (len(losses) > 0) != loses {
+			t.Errorf("%s: %v", has, losses)
+		}
+	}
+}
+
+// If the primary died before the loss is recorded, a successor's copy would have skipped changes without an alarm.
+func TestCopiesAreNotAdvancedPastAnUnrecordedLoss(t *testing.T) {
+	s := played(t, "primary slots=(pg02,pg03) permanent=cdc:logical positions=cdc:500").s
+	s.Permanent.Unrecorded = nil
+	if got := s.slotPositions()[0]; got != (SlotPosition{"cdc", 500}) {
+		t.Error(got)
+	}
+}
+
+func TestIdleSlotsAreKeptFromTimingOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		script  string
+		version int
+		want    []string
+	}{
+		"a standby":        {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical,other) positions=cdc:900", 180000, []string{"pg01", "pg03", "cdc"}},
+		"the primary":      {"primary slots=pg02 permanent=cdc:logical idle=(pg03,cdc:logical)", 180000, []string{"pg03"}},
+		"an older standby": {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical) positions=cdc:900", 170009, nil},
+	} {
+		s := played(t, c.script).s
+		s.Postgres.State.ServerVersion, s.Now = c.version, s.Now.Add(touchEvery)
+		var plan slotPlan
+		(&effects{State: &s}).planTouches(&plan)
+		var got []string
+		for _, at := range slices.Concat(plan.advance[""], plan.advance["shop"]) {
+			if got = append(got, at.Name); at.LSN != s.slot(at.Name).Position() {
+				t.Errorf("%s: %s is moved to %s", name, at.Name, at.LSN)
+			}
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestADelayedReplicaThatIsPausedStillAwaitsItsDelay(t *testing.T) {
+	s := played(t, "replica").s
+	s.Postgres.State.Streaming, s.Postgres.State.ReplayPaused = false, true
+	for _, delay := range []time.Duration{0, time.Hour} {
+		if s.Postgres.State.ApplyDelay = delay; s.Member().AwaitsDelay != (delay > 0) {
+			t.Errorf("with a delay of %s: %+v", delay, s.Member())
 		}
 	}
 }

@@ -156,7 +156,8 @@ func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot)
 	return orClassed(ErrUnavailable, op, err)
 }
 
-// AdvanceSlots moves slots of one database forward, physical ones if that is empty. It leaves those that are in use, gone or
+// AdvanceSlots moves slots of one database forward, physical ones if that is empty; a slot that is at its position already only
+// counts as used. It leaves those that are in use, gone or
 // further already, and logical ones on a primary, which are their consumers' to move. A copy whose WAL turns out to be
 // missing is dropped: PostgreSQL doesn't always show it as lost, and it would keep all later WAL.
 func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events.SlotAt) error {
@@ -164,7 +165,7 @@ func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events
 		var errs []error
 		for _, at := range to {
 			_, err := column(ctx, conn, `SELECT pg_catalog.pg_replication_slot_advance(slot_name, $2) FROM pg_catalog.pg_replication_slots
-				WHERE slot_name = $1 AND NOT active AND COALESCE(confirmed_flush_lsn, restart_lsn) < $2
+				WHERE slot_name = $1 AND NOT active AND COALESCE(confirmed_flush_lsn, restart_lsn) <= $2
 				AND (slot_type = 'physical' OR pg_catalog.pg_is_in_recovery())`, at.Name, at.LSN.String())
 			code := sqlCode(err)
 			if err == nil || code == codeObjectInUse || code == codeUndefinedObject {

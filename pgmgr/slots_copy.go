@@ -19,6 +19,7 @@ import (
 const (
 	slotsDir     = "pg_replslot"
 	snapshotsDir = "pg_logical/snapshots"
+	mappingsDir  = "pg_logical/mappings"
 	// fetchedDir holds copies until the next start. PostgreSQL removes what ends in .tmp there when it starts, and rewinds
 	// and base backups leave it out, so that no copy outlives the history that it was checked against.
 	fetchedDir = slotsDir + "/regent.tmp"
@@ -42,14 +43,14 @@ func (c Config) fetchedSlots() (names []string) {
 // primarySlot is a logical slot as read from the primary.
 type primarySlot struct {
 	state slotFile
-	// confirmed is at least what the file says.
-	confirmed events.LSN
-	timeline  events.Timeline
-	failover  bool
-	// snapshot is what decoding begins with, if the primary has one. Without it decoding would wait for the
-	// transactions that ran at restart_lsn to end, and silently leave out all that commit meanwhile.
-	snapshot     []byte
-	snapshotName string
+	// reaches is the latest position that the slot or one of its files refers to.
+	reaches  events.LSN
+	timeline events.Timeline
+	failover bool
+	// files are what decoding needs besides the WAL, by their paths. Without the snapshot to begin with, it would wait for the
+	// transactions that ran at restart_lsn to end, and silently leave out all that commit meanwhile. Without the mappings, which a standby
+	// that has no logical slot removes, it would fail after a VACUUM FULL of a catalog.
+	files map[string][]byte
 }
 
 // FailoverSlots says what FetchSlot does with a slot that has the failover property.
@@ -72,7 +73,7 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 			return err
 		}
 		cfg := m.config()
-		if cfg.dataVersion() < 16 || o.failover && failover == SeedThem {
+		if o.failover && failover == SeedThem { // nobody would end the hold
 			return cfg.stageSlot(slot.Name, o)
 		}
 		hold, err := cfg.holdCatalog(ctx, primary, there, slot.Name)
@@ -101,7 +102,7 @@ func (m *Manager) usableSlot(ctx context.Context, here, there *pgconn.PgConn, sl
 	if err != nil || o.failover && failover == LeaveThem {
 		return nil, err
 	}
-	if err := awaitReceived(ctx, here, o.confirmed, o.timeline); err != nil {
+	if err := awaitReceived(ctx, here, o.reaches, o.timeline); err != nil {
 		return nil, err
 	}
 	cfg := m.config()
@@ -126,8 +127,8 @@ func (c Config) stageSlot(name string, o *primarySlot) error {
 	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
 		return err
 	}
-	if o.snapshot != nil {
-		if _, err := writeFile(filepath.Join(dir, o.snapshotName), o.snapshot, 0o600); err != nil {
+	for path, content := range o.files {
+		if _, err := writeFile(filepath.Join(dir, filepath.Base(path)), content, 0o600); err != nil {
 			return err
 		}
 	}
@@ -169,6 +170,10 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 	if err != nil {
 		return o, fmt.Errorf("list the primary's snapshots: %w", err)
 	}
+	mappings, err := column(ctx, conn, "SELECT pg_catalog.pg_ls_dir($1, false, false)", mappingsDir)
+	if err != nil {
+		return o, fmt.Errorf("list the primary's mappings: %w", err)
+	}
 	r, err := row(ctx, conn, `SELECT confirmed_flush_lsn, restart_lsn, pg_catalog.to_jsonb(r)->>'failover', `+slotSynced+`,
 		pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 1, 8) FROM pg_catalog.pg_replication_slots r
 		WHERE slot_name = $1 AND database = $2 AND plugin = $3 AND pg_catalog.to_jsonb(r)->>'wal_status' IS DISTINCT FROM 'lost'`,
@@ -183,23 +188,38 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 		return o, errSlotMoved
 	}
 	o.failover, o.timeline = r[2] == "true", parseTimelineHex(r[4])
-	if o.confirmed, err = events.ParseLSN(r[0]); err != nil {
+	if o.reaches, err = events.ParseLSN(r[0]); err != nil {
 		return o, err
 	}
-	first := o.confirmed + 1
-	for _, name := range snapshots {
-		at, err := events.ParseLSN(strings.Replace(strings.TrimSuffix(name, ".snap"), "-", "/", 1))
-		if err == nil && at >= o.state.restart() && at < first {
-			first, o.snapshotName = at, name
+	o.files = map[string][]byte{}
+	for _, path := range o.choose(snapshots, mappings) {
+		if o.files[path], err = readRemote(ctx, conn, path); err != nil {
+			return o, err
 		}
 	}
-	if o.snapshotName != "" {
-		o.snapshot, err = readRemote(ctx, conn, snapshotsDir+"/"+o.snapshotName)
-	}
-	if err == nil && r[3] == "t" {
+	if r[3] == "t" {
 		err = o.state.setSynced(false)
 	}
 	return o, err
+}
+
+// choose returns the paths of the first snapshot that the slot can begin with, and of the mappings from its restart_lsn on.
+func (o *primarySlot) choose(snapshots, mappings []string) (paths []string) {
+	first := o.reaches + 1
+	for _, name := range snapshots {
+		at, err := events.ParseLSN(strings.Replace(strings.TrimSuffix(name, ".snap"), "-", "/", 1))
+		if err == nil && at >= o.state.restart() && at < first {
+			first, paths = at, []string{snapshotsDir + "/" + name}
+		}
+	}
+	for _, name := range mappings {
+		var database, relation, high, low uint32
+		_, err := fmt.Sscanf(name, "map-%x-%x-%X_%X-", &database, &relation, &high, &low)
+		if at := events.LSN(high)<<32 | events.LSN(low); err == nil && at >= o.state.restart() {
+			o.reaches, paths = max(o.reaches, at), append(paths, mappingsDir+"/"+name)
+		}
+	}
+	return paths
 }
 
 // awaitReceived returns when the standby has flushed that timeline's WAL up to the position.
@@ -225,7 +245,8 @@ func (c Config) takesSlot(name string, state slotFile, control ControlData, para
 	if err := state.check(); err != nil {
 		return err
 	}
-	if !strings.EqualFold(params["wal_level"], "logical") {
+	// Since 19 a standby decodes if its primary does, whatever its own wal_level.
+	if !strings.EqualFold(params["wal_level"], "logical") && c.dataVersion() < 19 {
 		return errors.New("wal_level isn't logical")
 	}
 	slots, err := os.ReadDir(c.dataPath(slotsDir))
@@ -287,11 +308,15 @@ func (c Config) installSlot(name string, control ControlData, params map[string]
 		return err
 	}
 	for _, f := range files {
-		if strings.HasSuffix(f.Name(), ".snap") {
-			err = errors.Join(err, os.Rename(filepath.Join(from, f.Name()), filepath.Join(c.DataDir, snapshotsDir, f.Name())))
+		staged, mapping := filepath.Join(from, f.Name()), filepath.Join(c.DataDir, mappingsDir, f.Name())
+		switch {
+		case strings.HasSuffix(f.Name(), ".snap"):
+			err = errors.Join(err, os.Rename(staged, filepath.Join(c.DataDir, snapshotsDir, f.Name())))
+		case strings.HasPrefix(f.Name(), "map-") && fileSize(staged) > fileSize(mapping): // replay may have written more of it since
+			err = errors.Join(err, os.Rename(staged, mapping))
 		}
 	}
-	if err = errors.Join(err, syncDir(c.dataPath(snapshotsDir))); err != nil {
+	if err = errors.Join(err, syncDir(c.dataPath(snapshotsDir)), syncDir(c.dataPath(mappingsDir))); err != nil {
 		return err
 	}
 	if exists(to) { // in one step as well: PostgreSQL doesn't start with a slot's folder that lacks its state

@@ -163,3 +163,54 @@ func TestTransactionIDsGetTheirEpoch(t *testing.T) {
 		t.Error("the primary would ignore the feedback")
 	}
 }
+
+// The consumer reads on and the catalog is vacuumed while the standby restarts.
+func TestThePrimaryKeepsCatalogRowsUntilTheCopyIsProtected(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	const holds = "SELECT count(*) FROM pg_replication_slots WHERE temporary AND catalog_xmin IS NOT NULL AND xmin IS NULL AND restart_lsn IS NULL"
+	a.sql("CREATE TABLE brief (n int)")
+	a.sql("INSERT INTO brief VALUES (1)")
+	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
+	if got := a.sql(holds); got != "1" {
+		t.Fatalf("%s slots hold the catalog", got)
+	}
+	b.stop()
+	a.sql("DROP TABLE brief")
+	for range 3 {
+		a.sql("INSERT INTO changes VALUES (1)")
+		a.sql("CHECKPOINT")
+		a.sql(readCDC)
+	}
+	a.sql("VACUUM pg_class, pg_attribute, pg_type")
+	b.startReplica(a).awaitReplayed(a)
+	b.eventually("the hold ends", func() error {
+		if from, err := b.CopyProtectedFrom(b.ctx(), a.upstream(), "cdc", "b"); from == 0 || a.sql(holds) != "0" {
+			return fmt.Errorf("it doesn't: %v", err)
+		}
+		return nil
+	})
+	b.promote()
+	if got := b.sql(readCDC); got != "4" {
+		t.Errorf("the copy decodes %s of 4 rows", got)
+	}
+}
+
+func TestACopyDecodesPastARewriteOfTheCatalog(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	b.sqlSlots(a) // keeps its WAL
+	a.sql("CREATE TABLE t (n int); INSERT INTO t VALUES (1); ALTER TABLE t ADD m int; INSERT INTO t VALUES (2, 2); ALTER TABLE t DROP n; INSERT INTO t VALUES (3)")
+	a.sql("VACUUM FULL pg_class, pg_attribute")
+	a.sql("CHECKPOINT")
+	b.awaitReplayed(a)
+	b.sql("CHECKPOINT")
+	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
+	b.stop()
+	b.startReplica(a).awaitReplayed(a)
+	b.promote()
+	const all = "SELECT string_agg(data, ';') FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"
+	if got, want := b.sql(all), a.sql(all); got != want {
+		t.Errorf("the copy decodes %q, and the original %q", got, want)
+	}
+}

@@ -30,10 +30,15 @@ func (f slotFile) sum() uint32 {
 	return crc32.Checksum(f[slotVersionAt:], crc32.MakeTable(crc32.Castagnoli))
 }
 
-// check: PostgreSQL doesn't start with a damaged one.
+// damaged: PostgreSQL doesn't start with such a file.
+func (f slotFile) damaged() bool {
+	return len(f) < slotRestartAt+8 || binary.NativeEndian.Uint32(f[slotChecksumAt:]) != f.sum()
+}
+
+// check says why the slot is not worth copying.
 func (f slotFile) check() error {
 	switch {
-	case len(f) < slotRestartAt+8 || binary.NativeEndian.Uint32(f[slotChecksumAt:]) != f.sum():
+	case f.damaged():
 		return errors.New("its file is damaged")
 	case binary.NativeEndian.Uint32(f[slotPersistencyAt:]) != 0 || f.restart() == 0:
 		return errors.New("it is unfinished, or was given up")
@@ -63,14 +68,14 @@ func (f slotFile) setSynced(synced bool) error {
 }
 
 // yieldSlots hands the failover slots of a former primary, which is down, to PostgreSQL's slot synchronization. As they are
-// they would stop it for all slots. Dropping them would lose them: it can't make a slot whose consumer is behind.
+// they would stop it for all slots, invalid ones too. Dropping them would lose them: it can't make a slot whose consumer is behind.
 func (m *Manager) yieldSlots() {
 	dir := m.config().dataPath(slotsDir)
 	slots, _ := os.ReadDir(dir) // PostgreSQL says so if it can't be read
 	for _, slot := range slots {
 		path := filepath.Join(dir, slot.Name(), "state")
 		content, err := os.ReadFile(path)
-		if f := slotFile(content); err == nil && f.check() == nil && f.hasSyncFlags() && f[slotFailoverAt] == 1 && f[slotSyncedAt] == 0 {
+		if f := slotFile(content); err == nil && !f.damaged() && f.hasSyncFlags() && f[slotFailoverAt] == 1 && f[slotSyncedAt] == 0 {
 			if err = f.setSynced(true); err == nil {
 				_, err = writeFile(path, f, 0o600)
 			}

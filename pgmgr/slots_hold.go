@@ -14,9 +14,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// From PostgreSQL 16 on, a standby invalidates a logical slot when it replays a vacuum of catalog rows that the slot needs.
-// Its feedback protects a copy only after the restart, and the consumer moves the original on meanwhile. So for that time
-// a temporary physical slot on the primary holds the rows. It retains no WAL, and ends with its connection.
+// A logical slot needs old rows of the catalog. From PostgreSQL 16 on, a standby that replays their vacuum invalidates the slot;
+// before that, decoding fails. The standby's feedback protects a copy only after the restart, and the consumer moves the original
+// on meanwhile. So for that time a temporary physical slot on the primary holds the rows. It retains no WAL, and ends with
+// its connection.
 
 // holdAtMost ends a hold whose copy is never found protected. The primary's catalog isn't vacuumed while it lasts.
 const holdAtMost = time.Hour
@@ -66,7 +67,7 @@ func (h catalogHold) end() {
 // holdCatalog makes the primary keep the catalog rows that its logical slot needs now, until the returned connection is closed.
 // The session there reads the slot; the hold is made as the replication user.
 func (c Config) holdCatalog(ctx context.Context, primary events.Upstream, there *pgconn.PgConn, slot string) (*pgconn.PgConn, error) {
-	r, err := row(ctx, there, `SELECT catalog_xmin, pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())
+	r, err := row(ctx, there, `SELECT catalog_xmin, pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot())
 		FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL`, slot)
 	if err != nil {
 		return nil, fmt.Errorf("read the slot's catalog_xmin: %w", err)
@@ -84,6 +85,11 @@ func (c Config) holdCatalog(ctx context.Context, primary events.Upstream, there 
 	}
 	if err == nil {
 		err = sendFeedback(ctx, conn, name, id.lsn, withEpoch(uint32(xmin), next))
+	}
+	if err == nil { // the primary ignores feedback that it finds implausible
+		if _, err = row(ctx, there, "SELECT FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL", name); err != nil {
+			err = fmt.Errorf("check that the feedback has arrived: %w", err)
+		}
 	}
 	if err != nil {
 		hangUp(conn)

@@ -114,7 +114,7 @@ func checkSlots(t *tree, prefix string) (problems []Problem) {
 			continue
 		}
 		if slot.Logical() && (level.isNull() || !strings.EqualFold(level.text, "logical")) {
-			problems = append(problems, problemAt(e.pos, Warning, path, "can't be made unless wal_level is logical",
+			problems = append(problems, problemAt(e.pos, Warning, path, "can't be made before PostgreSQL 19 unless wal_level is logical",
 				"set postgresql.parameters.wal_level to logical, and restart the members"))
 		}
 		if e.val.isNull() {
