@@ -94,9 +94,12 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 
 // discard empties a directory that a failed verb has half filled, so that the
 // failure leaves no garbage, and returns that verb's error. When wiping fails or is
-// cut short the marker stays and the next call wipes.
+// cut short the marker stays and the next call wipes. Files that pg_basebackup or initdb
+// did not write stay: they may be why it failed.
 func (m *Manager) discard(ctx context.Context, op string, cause error) error {
-	if ctx.Err() == nil {
+	if k, _ := m.marked(); k.unread != "" || k.strange && (k.Verb == verbClone || k.Verb == verbBootstrap) {
+		m.log.Warn("the data directory is left as it is after a failure", "reason", k.describe())
+	} else if ctx.Err() == nil {
 		if err := m.wipe(ctx, op); err != nil {
 			m.log.Warn("the half-made data directory can't be emptied yet", "err", err)
 		}

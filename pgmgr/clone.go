@@ -66,7 +66,7 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if !empty && (!marked || k.strange || k.Verb == verbRecover) {
 		m.keepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
 	}
-	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal})
+	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
 }
 
 // Restore is Clone while no member can be copied from: an operator's method makes the replica from a backup, which has to

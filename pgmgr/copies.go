@@ -16,6 +16,7 @@ type copying struct {
 	systemID    events.SystemID // empty: any
 	tablespaces []string        // where the copy's will be
 	wal         string          // the folder outside for the WAL, or ""
+	replace     bool            // what the data directory holds may be removed
 }
 
 // copyAnyhow tries the configured ways in their order.
@@ -31,13 +32,26 @@ func (m *Manager) copyAnyhow(ctx context.Context, cfg Config, c copying) error {
 		return classed(ErrRefused, "clone", errors.New("no method is configured that does without a leader"))
 	}
 	for i, method := range methods {
+		if err := m.mayFill(c); err != nil {
+			return err
+		}
 		err := m.copyBy(ctx, cfg, method, c)
+		c.replace = c.replace || method.Command != "" // nobody knows what an operator's method leaves
 		if err == nil || ctx.Err() != nil || i == len(methods)-1 {
 			return err
 		}
 		m.log.Warn("a way to make this replica failed; the next one is tried", "method", method.Name, "next", methods[i+1].Name, "err", err)
 	}
 	return nil
+}
+
+// mayFill looks again before anything is removed: a volume may have been mounted while the upstream was asked.
+func (m *Manager) mayFill(c copying) error {
+	empty, err := m.IsDataDirEmpty()
+	if k, _ := m.marked(); err == nil && !empty && !c.replace && !k.disposable() {
+		return classed(ErrRefused, "clone", fmt.Errorf("%s isn't empty", m.config().DataDir))
+	}
+	return err
 }
 
 // copyBy fills the data directory in one way. What a failure leaves is removed, unless the method would go on with it.

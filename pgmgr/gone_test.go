@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"errors"
+	"os"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -57,4 +58,21 @@ func TestASlotThatWasGivenUpIsSeen(t *testing.T) {
 	if s := a.observe().Slots; len(s) != 1 || !s[0].Lost {
 		t.Errorf("slots %+v, want one that is lost", s)
 	}
+}
+
+func TestWALThatIsNotSentProvesNoDivergence(t *testing.T) {
+	t.Parallel()
+	a, b := newNode(t, "a"), newNode(t, "b") // b is an old copy of a
+	a.startPrimary()
+	control, err := b.Control(b.ctx())
+	b.must("read the control file", err)
+	a.insert(10)
+	a.sql("SELECT pg_switch_wal()")
+	a.insert(10)
+	segment := a.config().walPath(control.walFile(control.CheckpointTL, control.CheckpointLSN))
+	a.must("make the segment unreadable", os.Truncate(segment, 0))
+	_, err = b.Judge(b.ctx(), a.upstream())
+	b.wantClass("compare with WAL that is not sent", err, ErrUnavailable)
+	a.must("remove the segment", os.Remove(segment))
+	b.wantVerdict(a, events.VerdictRewind)
 }

@@ -44,9 +44,13 @@ type upstreamPosition struct {
 // and its first checkpoint on its timeline isn't there yet.
 //
 // Judge against the primary, also when another replica will be followed.
-// ErrUnavailable: the upstream doesn't answer. ErrBroken: it is another cluster.
+// ErrUnavailable: the upstream doesn't answer. ErrBroken: it is another cluster, or there is a marker that
+// may not be about this data.
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
-	if k, ok := m.marked(); ok && k.Verb != verbRecover {
+	switch k, ok := m.marked(); {
+	case k.strange || k.unread != "": // nothing shows that this data is damaged (S45)
+		return events.Divergence{}, classed(ErrBroken, "judge divergence", fmt.Errorf("the data directory was %s", k.describe()))
+	case ok && k.Verb != verbRecover:
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.describe()}, nil
 	}
 	upstream, err := m.oneOf(ctx, upstream)

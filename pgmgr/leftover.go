@@ -48,6 +48,12 @@ func (k marker) made(dir string) bool {
 	}
 }
 
+// holdsBackup recognizes a backup that was restored over an interrupted rewind. pg_rewind copies no backup_label, and writes its own last.
+func holdsBackup(dir string) bool {
+	b, err := os.ReadFile(filepath.Join(dir, backupLabel))
+	return err == nil && bytes.Contains(b, []byte("\nLABEL: "))
+}
+
 const labelStart = "regent clone "
 
 // label names the clone in its backup_label, which is the first file of a copy and goes

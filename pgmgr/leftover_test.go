@@ -3,6 +3,7 @@ package pgmgr
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -155,5 +156,44 @@ func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 				t.Errorf("left by the interrupted %s: %t, want %t", c.verb, got, c.want)
 			}
 		})
+	}
+}
+
+// The verdict "clone" lets the agent remove the data where the settings allow it.
+func TestAMarkerAloneCondemnsNoData(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := emptyNode(t, "b")
+	b.restored(a)
+	for what, mark := range map[string]func() error{
+		"of a copy":            func() error { return b.mark(verbClone) },
+		"of a rewind":          func() error { return b.mark(verbRewind) },
+		"that can't be read":   func() error { return os.WriteFile(b.markerPath(), []byte("{"), 0o600) },
+		"of another directory": func() error { return b.writeMarker(marker{Verb: verbRewind, DataDir: "/elsewhere"}) },
+	} {
+		b.must("mark", mark())
+		d, err := b.Judge(b.ctx(), a.upstream())
+		if !errors.Is(err, ErrBroken) || !strings.Contains(err.Error(), b.markerPath()) {
+			t.Errorf("a restored backup under a marker %s: verdict %q, error %v; want an error with the way out", what, d.Verdict, err)
+		}
+	}
+	b.must("reinitialize", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
+	b.wantVerdict(a, events.VerdictFollow)
+}
+
+// The data volume is mounted over a directory that was found empty.
+func TestDataThatAppearsDuringACopyIsKept(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	volume, b := newNode(t, "volume").config().DataDir, emptyNode(t, "b")
+	dir := b.config().DataDir
+	b.wrapped("pg_basebackup", `case "$*" in *--pgdata*) /bin/mkdir -p `+dir+`; /bin/cp -a `+volume+`/. `+dir+`;; esac; exec $REAL "$@"`)
+	b.wantClass("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}), ErrUnavailable)
+	b.unwrapped()
+	// The same while the upstream was being asked, before there is a marker.
+	b.must("unmark", b.unmark())
+	b.wantClass("copy", b.fill(b.ctx(), b.config(), copying{upstream: a.upstream()}), ErrRefused)
+	if !exists(filepath.Join(dir, "global", "pg_control")) {
+		t.Error("the data is gone")
 	}
 }

@@ -27,7 +27,9 @@ type marker struct {
 
 	// strange: the directory holds something else than what the verb left.
 	strange bool
-	path    string
+	// unread is why the marker says nothing about this directory; empty: it does.
+	unread string
+	path   string
 }
 
 // The verbs that leave a directory unusable when interrupted.
@@ -57,6 +59,8 @@ func (k marker) remakes() bool {
 
 func (k marker) describe() string {
 	switch {
+	case k.unread != "":
+		return "found with a marker of an interrupted operation that " + k.unread + " (if the data is whole, delete " + k.path + ")"
 	case k.Whole:
 		return "created and never started"
 	case k.strange:
@@ -86,11 +90,15 @@ func (m *Manager) marked() (k marker, ok bool) {
 	if err == nil {
 		err = json.Unmarshal(b, &k)
 	}
-	if err != nil || k.DataDir != m.config().DataDir {
-		return marker{Verb: verbRewind, DataDir: m.config().DataDir}, true
+	if dir := m.config().DataDir; err != nil || k.DataDir != dir {
+		why := "names " + k.DataDir
+		if err != nil {
+			why = "can't be read: " + err.Error()
+		}
+		return marker{Verb: verbRewind, DataDir: dir, unread: why, path: m.markerPath()}, true
 	}
 	k.path = m.markerPath()
-	k.strange = k.remakes() && !k.made(k.DataDir)
+	k.strange = k.remakes() && !k.made(k.DataDir) || k.Verb == verbRewind && holdsBackup(k.DataDir)
 	if k.Whole && k.strange {
 		return marker{}, false // somebody else has started it, or put a cluster in its place
 	}

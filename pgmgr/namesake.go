@@ -53,6 +53,8 @@ func (m *Manager) twin(ctx context.Context, local localPosition, upstream events
 	switch {
 	case err != nil:
 		return "", err
+	case !there && !m.walRemoved(ctx, upstream, r.start-r.start%events.LSN(max(c.WALSegmentSize, 1)), c.CheckpointTL):
+		return "", fmt.Errorf("%s did not send its WAL at %s to compare", upstream.Name, r.start) // a timeout proves nothing (S45)
 	case !there:
 		return fmt.Sprintf("both were primaries on timeline %d, and %s no longer has the WAL at %s to compare", local.timeline, upstream.Name, r.start), nil
 	case !same:

@@ -28,7 +28,7 @@ func (m *Manager) ownTablespaces() []string {
 	if marked && !k.strange {
 		own = k.Tablespaces
 	}
-	worked := marked && !k.remakes() && !k.Started.IsZero() // pg_rewind or recovery wrote there
+	worked := marked && !k.remakes() && !k.strange && !k.Started.IsZero() // pg_rewind or recovery wrote there
 	if worked || c.ranOrCopiedHere() {
 		own = slices.Concat(own, tablespacesOf(c.DataDir))
 	}
