@@ -133,6 +133,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Slots[i].At = s.Now // nobody looked meanwhile, and instants of another boot mean nothing (S9)
 	}
 	s.Rejoin.Stage, s.Rejoin.Verdict, s.Rejoin.Unanswered, s.Rejoin.JudgeAfter = "", nil, 0, 0
+	s.Rejoin.Rewound = false // the data may be another by now
 	s.Revive.RetryAt = 0
 	s.Lease.Former = old.Lease.all()
 	if old.Move.Lease != "" {

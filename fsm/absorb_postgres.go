@@ -84,6 +84,7 @@ func (s *State) observe(p events.PostgresState) {
 	case p.Streaming, was.Streaming: // it has ended since the last look
 		s.Postgres.StreamEnd = s.Now
 	}
+	s.noteReplay(was)
 	s.weighStream(was)
 	s.seeRelay()
 	if p.Running && p.Streaming {

@@ -369,6 +369,10 @@ type RejoinWork struct {
 	Stalls    int             `json:"stalls,omitempty"` // followed, but never streamed
 	Gone      bool            `json:"gone,omitempty"`   // the leader has removed the WAL that is needed next
 	NotBefore events.Instant  `json:"not_before,omitempty"`
+	// Rewound: pg_rewind has changed the data in this run of the agent, and it has not been seen to replay since.
+	Rewound bool `json:"rewound,omitempty"`
+	// Via is the member that the last start was to stream from in place of the leader; empty: there was none.
+	Via events.NodeName `json:"via,omitempty"`
 	// Unanswered counts judgements in a row that failed, as a rule because the leader
 	// can't be reached; JudgeAfter holds back the next one.
 	Unanswered int            `json:"unanswered,omitempty"`

@@ -208,7 +208,8 @@ func (e *effects) beginClone() {
 	from := e.cloneSource()
 	e.Rejoin.Stage, e.Rejoin.Leader, e.Rejoin.Source = rejoinClone, e.leader().Name, from.Name
 	e.Rejoin.Clones++
-	e.operate(Clone{From: *from, Replace: e.Settings.RemoveDataDir || e.Rejoin.Reinit})
+	// A directory that was seen empty may have data by now: its volume may have been mounted since.
+	e.operate(Clone{From: *from, Replace: e.Rejoin.Reinit || !empty(e.State)})
 }
 
 // upstream is whom this member is to follow. Nil: nobody.

@@ -79,12 +79,12 @@ func trioNameOf(up *events.Upstream) events.NodeName {
 	return up.Name
 }
 
-func TestACopyRemovesDataOnlyIfThatWasAllowed(t *testing.T) {
+func TestACopyRemovesOnlyDataThatWasSeenOrThatAnOperatorGaveUp(t *testing.T) {
 	trioCases[bool]{
-		"nobody allowed it":      {trioAsIs, false},
-		"the configuration does": {func(s *State) { s.Settings.RemoveDataDir = true }, true},
-		"an operator does":       {trioReinit, true},
-	}.check(t, trioWith(trioStopped), func(s *State) bool {
+		"the data was found useless": {trioAsIs, true},
+		"the directory seemed empty": {trioEmptied, false},
+		"the same, for a reinit":     {func(s *State) { trioEmptied(s); trioReinit(s) }, true},
+	}.check(t, trioWith(trioStopped, func(s *State) { s.Settings.RemoveDataDir = true }), func(s *State) bool {
 		e := &effects{State: s}
 		e.beginClone()
 		return e.out[0].Action.(Clone).Replace

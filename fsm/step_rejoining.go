@@ -182,9 +182,9 @@ func rejoiningRules() []rule {
 	})
 }
 
-// verdict of the last judgement, if it was made against the holder of today.
+// verdict of the last judgement, if it was made against the current leader, since it last took the leader lock.
 func (s *State) verdict() events.Verdict {
-	if s.Rejoin.Verdict == nil || s.Rejoin.Leader != s.leader().Name {
+	if s.Rejoin.Verdict == nil || !s.sameLeadership() {
 		return ""
 	}
 	return s.Rejoin.Verdict.Verdict
@@ -259,6 +259,7 @@ func ladderRules() []rule {
 			do: func(e *effects) {
 				e.Rejoin.Stage = rejoinStart
 				e.Rejoin.Starts++
+				e.Rejoin.Via = e.cascadedFrom()
 				e.operate(StartStandby{Upstream: e.upstream()})
 			},
 			status: func(*State) string { return "starting as a secondary" },
@@ -310,42 +311,6 @@ func (s *State) rewindable() bool {
 func (s *State) awaitsCheckpoint() bool {
 	m, _ := s.view().Member(s.leader().Name)
 	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
-}
-
-// cannotStream reports that following has failed several times, and that the cause is known to be in the data: the upstream has
-// removed its WAL, or it had diverged and pg_rewind has not helped. Any other standby keeps trying.
-func (s *State) cannotStream() bool {
-	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewinds > 0)
-}
-
-// needsClone: is only a full copy left, and is it allowed?
-func (s *State) needsClone() (bool, string) {
-	r := s.Rejoin
-	var text string
-	switch {
-	case r.Reinit:
-		return true, "an operator asked for a new copy"
-	case empty(s):
-		return true, "no data here"
-	case s.verdict() == events.VerdictClone:
-		text = "pg_rewind can't help: " + r.Verdict.Why
-	case s.verdict() == events.VerdictRewind && !s.rewindable():
-		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
-	case r.Copied:
-		return false, "a copy has been made already, and another would not help: " + orNone(r.Why)
-	case s.cannotStream() && r.Gone:
-		text = walGone
-	case s.cannotStream():
-		text = fmt.Sprintf("followed %d times after pg_rewind, and it never streamed", r.Stalls)
-	case r.Starts > maxStarts && r.Rewinds > 0:
-		text = fmt.Sprintf("started %d times after pg_rewind, and it never came up: %s", r.Starts, r.Why)
-	default:
-		return false, "other rungs are left"
-	}
-	if !s.Settings.RemoveDataDir {
-		return false, text + "; a full copy would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
-	}
-	return true, text
 }
 
 // judge starts a judgement, always against the primary: a standby that is to be
@@ -402,6 +367,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 		e.Rejoin.Stage, e.Rejoin.Verdict = "", nil
 		if done {
 			e.Rejoin.Starts, e.Rejoin.Stalls = 0, 0 // those were of the data before it
+			e.Rejoin.Rewound = true
 		} else {
 			e.rewindFailed(ev)
 		}
@@ -409,7 +375,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 		e.Rejoin.Stage = rejoinClone
 		if done {
 			e.Rejoin.Stage, e.Rejoin.Why, e.Rejoin.Reinit = rejoinCloned, "", false
-			e.Rejoin.Copied, e.Rejoin.Gone = true, false
+			e.Rejoin.Copied, e.Rejoin.Gone, e.Rejoin.Rewound, e.Rejoin.Via = true, false, false, ""
 			e.Postgres.Wrote = false
 		}
 	case StartStandby{}.Kind():
@@ -444,6 +410,8 @@ func (e *effects) startFailed(result events.Result) {
 	case result.Backlog:
 		r.Starts, r.PutOff = max(r.Starts-1, 0), r.PutOff+1
 		r.NotBefore = e.Now.Add(e.backoff(r.PutOff))
+	case result.Stalled && r.Via != "":
+		e.stalled(r.Via) // the leader may have the WAL that this member lacks
 	case result.Gone:
 		r.Stalls, r.Gone = max(r.Stalls, maxStalls+1), true
 	case result.Stalled:

@@ -144,14 +144,16 @@ func TestWhoWaitsForTheLeadersFirstCheckpoint(t *testing.T) {
 
 func TestDataIsReplacedOnlyAfterAllTriesAndOnlyOnce(t *testing.T) {
 	trioCases[bool]{
-		"WAL is gone, and a try is left": {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls }, false},
-		"WAL is gone, and none is left":  {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls+1 }, true},
-		"it never streams":               {func(s *State) { s.Rejoin.Stalls = 1000 }, false},
-		"it never starts":                {func(s *State) { s.Rejoin.Starts = 1000 }, false},
-		"rewound, and it never streams":  {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Stalls = 1, maxStalls+1 }, true},
-		"rewound, and a start is left":   {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts = 1, maxStarts }, false},
-		"rewound, and no start is left":  {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts = 1, maxStarts+1 }, true},
-		"a copy does not start either":   {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Starts, s.Rejoin.Copied = 1, maxStarts+1, true }, false},
+		"WAL is gone, and a try is left":   {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls }, false},
+		"WAL is gone, and none is left":    {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls+1 }, true},
+		"WAL was gone from another leader": {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls, s.Rejoin.Since = true, maxStalls+1, 1 }, false},
+		"a rewind was only tried":          {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Stalls, s.Rejoin.Starts = 1, 1000, 1000 }, false},
+		"it never streams":                 {func(s *State) { s.Rejoin.Stalls = 1000 }, false},
+		"it never starts":                  {func(s *State) { s.Rejoin.Starts = 1000 }, false},
+		"rewound, and it never streams":    {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Stalls = true, maxStalls+1 }, true},
+		"rewound, and a start is left":     {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts }, false},
+		"rewound, and no start is left":    {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts+1 }, true},
+		"a copy does not start either":     {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts, s.Rejoin.Copied = true, maxStarts+1, true }, false},
 	}.check(t, trioWith(trioRejoining), trioYes((*State).needsClone))
 }
 
@@ -221,7 +223,7 @@ func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T
 func TestWhatIsSaidOfAStandbyThatCannotStream(t *testing.T) {
 	trioCases[string]{
 		"its WAL is gone": {func(s *State) { s.Rejoin.Gone = true }, walGone},
-		"it was rewound":  {func(s *State) { s.Rejoin.Rewinds = 1 }, "followed 4 times after pg_rewind, and it never streamed"},
+		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "followed 4 times after pg_rewind, and it never streamed"},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Settings.RemoveDataDir = maxStalls+1, true }), func(s *State) string {
 		_, why := s.needsClone()
 		return why
@@ -233,4 +235,62 @@ func TestOnlyAStartThatWaitedForWALCountsAsOneWithoutAStream(t *testing.T) {
 		"it waited in vain": {trioOutcome(StartStandby{}, events.Unavailable, events.Result{Stalled: true}), 1},
 		"it ended":          {trioOutcome(StartStandby{}, events.Unavailable, events.Result{}), 0},
 	}.check(t, trioWith(trioRejoining), func(s *State) int { return s.Rejoin.Stalls })
+}
+
+func TestWhatWithdrawsTheEvidenceAgainstAStandby(t *testing.T) {
+	type evidence struct {
+		stalls        int
+		gone, rewound bool
+	}
+	stands := evidence{2, true, true}
+	next := func(change func(was, now *events.PostgresState)) func(*State) {
+		return func(s *State) {
+			now := s.pg()
+			change(&s.Postgres.State, &now)
+			s.observe(now)
+		}
+	}
+	trioCases[evidence]{
+		"nothing is replayed":            {next(func(_, _ *events.PostgresState) {}), stands},
+		"replay advances":                {next(func(_, now *events.PostgresState) { now.Replayed++ }), evidence{}},
+		"replay is delayed":              {next(func(_, now *events.PostgresState) { now.ReplayDelayed = true }), evidence{}},
+		"it replays again after a start": {next(func(_, now *events.PostgresState) { now.Replayed++; now.PID++ }), stands},
+		"it answers again":               {next(func(was, _ *events.PostgresState) { was.Ready, was.Replayed = false, 0 }), stands},
+	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone, s.Rejoin.Rewound = 2, true, true }), func(s *State) evidence {
+		return evidence{s.Rejoin.Stalls, s.Rejoin.Gone, s.Rejoin.Rewound}
+	})
+}
+
+func TestWhenDataCountsAsRewound(t *testing.T) {
+	rewound := trioWith(trioRejoining, trioStopped, trioOutcome(Rewind{}, events.Done, events.Result{}), func(s *State) { s.Postgres.State.Data.ID = "d" })
+	trioCases[bool]{
+		"it has lost its identity":  {func(s *State) { s.Postgres.State.Data.ID = "" }, true},
+		"it has kept it":            {trioAsIs, false},
+		"a server runs on it":       {func(s *State) { s.Postgres.State.Running = true }, true},
+		"a server failed to start":  {func(s *State) { s.Rejoin.Starts = 1 }, true},
+		"a server failed to stream": {func(s *State) { s.Rejoin.Stalls = 1 }, true},
+		"the agent was restarted":   {func(s *State) { s.Rejoin.Stalls = 1; absorbStart(s, events.AgentStarted{Scope: s.Scope}) }, false},
+	}.check(t, rewound, func(s *State) bool {
+		s.observe(s.pg())
+		return s.Rejoin.Rewound
+	})
+}
+
+func TestWALThatOnlyACascadingReplicaLacksCondemnsNoData(t *testing.T) {
+	cascades := func(s *State) { s.Settings.Tags.ReplicateFrom = "c" }
+	fails := func(r events.Result, before ...func(*State)) func(*State) {
+		return func(s *State) {
+			for _, change := range before {
+				change(s)
+			}
+			trioCarryOut(s, "follow")
+			trioOutcome(StartStandby{}, events.Unavailable, r)(s)
+		}
+	}
+	gone := events.Result{Stalled: true, Gone: true}
+	trioCases[int]{
+		"the leader lacks it":         {fails(gone), maxStalls + 1},
+		"another replica lacks it":    {fails(gone, cascades), 1},
+		"it failed for another cause": {fails(events.Result{}, cascades), 0},
+	}.check(t, trioWith(trioRejoining, trioStopped), func(s *State) int { return s.Rejoin.Stalls })
 }

@@ -99,7 +99,8 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if p.data && !p.fresh {
 			return refused()
 		}
-		p.fresh = true
+		n.checkReplacement(nil)
+		p.fresh, p.harm = true, harm{}
 		p.id, p.data, p.branch, p.lsn, p.vouched = "", true, &branch{number: 1}, 100, 100
 		p.system = events.SystemID(fmt.Sprintf("70000000000%08d", n.w.pick(1e8)))
 	case PostBootstrap:
@@ -109,7 +110,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 	case Clone, Rewind, Judge:
 		return n.learn(o)
 	case StartStandby:
-		if p.running || !p.data || p.fresh {
+		if p.running || !p.data || p.fresh || p.halfRewound || p.noStart {
 			return refused()
 		}
 		p.point(a.Upstream)
@@ -170,49 +171,6 @@ func (n *node) stop(a Stop) events.Result {
 	}
 	p.die(true, false)
 	return r
-}
-
-// learn are the operations that need another server.
-func (n *node) learn(o Ordered) (events.Class, events.Result) {
-	var from events.Upstream
-	switch a := o.Action.(type) {
-	case Clone:
-		from = a.From
-	case Rewind:
-		from = a.Upstream
-	case Judge:
-		from = a.Upstream
-	}
-	p := n.pg
-	if from.Name == "" && n.w.backup != nil && !p.running {
-		p.copyFrom(n.w.backup)
-		return events.Done, events.Result{}
-	}
-	for _, other := range n.w.servers() {
-		up := other.pg
-		if other.name != from.Name || n.w.apart(n, other) || !up.running || !up.ready || other.frozen {
-			continue
-		}
-		if o.Action.Kind() == (Judge{}).Kind() {
-			d := events.Divergence{Verdict: events.VerdictRewind, Why: "forked off"}
-			if from.Recovering {
-				d.LocalTimeline, d.UpstreamTimeline = p.observe().CheckpointTimeline, up.branch.number
-			}
-			switch {
-			case up.recovery && !from.Recovering:
-				d.Verdict = events.VerdictWait
-			case p.contained(up), up.recovery && up.contained(p):
-				d.Verdict = events.VerdictFollow
-			}
-			return events.Done, events.Result{Divergence: &d}
-		}
-		if p.running || up.recovery && o.Action.Kind() == (Rewind{}).Kind() {
-			return events.Refused, events.Result{}
-		}
-		p.copyFrom(up)
-		return events.Done, events.Result{}
-	}
-	return events.Unavailable, events.Result{}
 }
 
 // execute carries out what isn't an operation on PostgreSQL. The request is on its way

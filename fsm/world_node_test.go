@@ -54,6 +54,7 @@ type node struct {
 	down     bool // the store has been told to be silent
 	hearing
 	broken bool // its server can't be promoted
+	removals
 }
 
 // patience is how long a rogue may live beside an agent: one that has just started has
@@ -219,6 +220,7 @@ func (n *node) carryOut(o Ordered) {
 		}
 	case Respond:
 		n.said[a.ID] = a
+		n.reinitAsked = n.reinitAsked || a.Text == "reinitialize started"
 	case ChangeStore:
 		n.changeStore(a)
 	case BeginAnew:
@@ -228,6 +230,7 @@ func (n *node) carryOut(o Ordered) {
 		n.w.after(n.w.between(5*time.Millisecond, 200*time.Millisecond), n.start)
 	default:
 		if Operation(o.Action) {
+			n.checkOrder(o.Action)
 			n.lane = append(n.lane, o)
 			n.operate()
 			return
@@ -258,6 +261,9 @@ func (n *node) look() {
 
 // finished reports an outcome.
 func (n *node) finished(o Ordered, class events.Class, r events.Result) {
+	if o.Action.Kind() == (Clone{}).Kind() && class == events.Done {
+		n.reinitAsked = false
+	}
 	n.take(events.ActionFinished{ID: o.ID, Action: o.Action.Kind(), Class: class, Why: "told by the world", Result: r})
 }
 

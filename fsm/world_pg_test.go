@@ -49,6 +49,10 @@ type server struct {
 	received bool // since it was started
 	// connections is max_connections as it is in force, asked what the WAL says that the primary had.
 	connections, asked int
+	// oldest is where the WAL begins that it can send.
+	oldest events.LSN
+	harm
+	applyDelay
 }
 
 // replaying: the standby has not come to the end of its own WAL yet.
@@ -123,7 +127,7 @@ func (p *server) flow() {
 	}
 	was := p.streaming
 	p.streaming = false
-	if p.upstream == nil || !was && w.now < p.redials {
+	if p.upstream == nil || !was && w.now < p.redials || p.noStream || p.awaitsDelay() {
 		return
 	}
 	switch up := p.reaches(p.upstream); {
@@ -135,13 +139,14 @@ func (p *server) flow() {
 			w.fail("%s streams timeline %d from %s, whose timeline of that number is another one: its WAL is overwritten",
 				p.node.name, p.branch.number, up.node.name)
 		}
-	case p.contained(up):
+	case p.contained(up) && p.lsn >= up.oldest:
 		p.streaming, p.received = true, true
 		if w.pick(3) > 0 && !p.stalls() {
 			p.branch, p.lsn, p.asked = up.branch, max(p.lsn, up.lsn), up.asked
 		}
 	}
 	if was && !p.streaming {
+		p.beginDelay()
 		p.node.later(time.Millisecond, func() { p.node.take(events.WalReceiverEnded{}) })
 	}
 }
@@ -165,7 +170,12 @@ func (p *server) namesake(to *events.Upstream) bool {
 	return up != nil && up.branch != p.branch && up.branch.number == p.branch.number
 }
 
-func (p *server) point(to *events.Upstream) { p.upstream, p.unlooked = to, p.namesake(to) }
+func (p *server) point(to *events.Upstream) {
+	if p.delay != 0 && (p.streaming || !p.running) {
+		p.beginDelay()
+	}
+	p.upstream, p.unlooked = to, p.namesake(to)
+}
 
 // arm gives a running server a deadline. A rogue is its agent's primary from then on, and is judged as one.
 func (p *server) arm(f Fence) {
@@ -230,7 +240,7 @@ func (p *server) promote(taken ...events.HistoryLine) {
 
 // copyFrom makes the data directory that of another server.
 func (p *server) copyFrom(up *server) {
-	p.fresh, p.id = false, ""
+	p.fresh, p.id, p.harm = false, "", harm{}
 	p.data, p.system, p.branch, p.lsn, p.signal, p.vouched, p.asked = true, up.system, up.branch, up.lsn, true, up.lsn, up.asked
 }
 
@@ -241,6 +251,9 @@ func (p *server) observe() events.PostgresState {
 		return st
 	}
 	st.Data = events.DataDir{Content: events.DataCluster, SystemID: p.system, ID: p.id, Standby: p.signal, CanRewind: true}
+	if p.halfRewound {
+		st.Data.Content = events.DataBroken
+	}
 	st.Data.ControlState = map[bool]string{true: "in archive recovery", false: "in production"}[p.recovery]
 	st.Data.CheckpointLSN, st.Data.CheckpointTimeline = p.vouched, p.branch.number
 	if !p.running && !p.signal && p.vouched == p.lsn {
@@ -263,6 +276,9 @@ func (p *server) observe() events.PostgresState {
 		}
 		if p.received {
 			st.Received = p.lsn
+		}
+		if p.delay != 0 {
+			st.Replayed, st.ApplyDelay, st.ReplayDelayed = p.applied, p.delay, p.applied < p.lsn
 		}
 		if p.replaying() {
 			st.Received, st.Replayed, st.Replaying = 0, p.vouched, true

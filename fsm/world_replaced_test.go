@@ -16,7 +16,7 @@ import (
 func (p *server) wipe() {
 	p.node.w.note("%s data directory removed", p.node.name)
 	p.die(false, false)
-	p.data, p.branch, p.system, p.id = false, nil, "", ""
+	p.data, p.branch, p.system, p.id, p.harm = false, nil, "", "", harm{}
 }
 
 // snapshot is a member's disks at one moment.

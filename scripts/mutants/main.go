@@ -38,7 +38,7 @@ func project() target {
 		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
 		vote takeover cutoff step_racing step_following silence forgotten planned catchup candidates
 		belief fence lease_ttl given failsafe
-		step_rejoining step_clone reinit`) {
+		step_rejoining evidence step_clone reinit`) {
 		t.files = append(t.files, "fsm/"+name+".go")
 	}
 	return t

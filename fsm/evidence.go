@@ -1,0 +1,68 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Data is replaced only on evidence about the data, never for lack of progress alone (S45).
+
+// cannotStream reports that following has failed several times, and that the cause is known to be in the data: the leader has
+// removed its WAL, or pg_rewind has changed it and it has replayed nothing since. Any other standby keeps trying.
+func (s *State) cannotStream() bool {
+	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewound)
+}
+
+// needsClone: is only a full copy left, and is it allowed?
+func (s *State) needsClone() (bool, string) {
+	r := s.Rejoin
+	var text string
+	switch {
+	case r.Reinit:
+		return true, "an operator asked for a new copy"
+	case empty(s):
+		return true, "no data here"
+	case s.verdict() == events.VerdictClone:
+		text = "pg_rewind can't help: " + r.Verdict.Why
+	case s.verdict() == events.VerdictRewind && !s.rewindable():
+		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
+	case r.Copied:
+		return false, "a copy has been made already, and another would not help: " + orNone(r.Why)
+	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
+		return false, "other rungs are left"
+	case s.cannotStream() && r.Gone:
+		text = walGone
+	case s.cannotStream():
+		text = fmt.Sprintf("followed %d times after pg_rewind, and it never streamed", r.Stalls)
+	case r.Starts > maxStarts && r.Rewound:
+		text = fmt.Sprintf("started %d times after pg_rewind, and it never came up: %s", r.Starts, r.Why)
+	default:
+		return false, "other rungs are left"
+	}
+	if !s.Settings.RemoveDataDir {
+		return false, text + "; a full copy would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
+	}
+	return true, text
+}
+
+// noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own settings.
+// It has the WAL that it needs next, from an archive or in pg_wal, whatever the leader has removed.
+func (s *State) noteReplay(was events.PostgresState) {
+	p := s.pg()
+	advanced := was.Ready && was.PID == p.PID && p.Replayed > was.Replayed
+	if advanced || s.replayHeld() != "" {
+		s.Rejoin.Stalls, s.Rejoin.Gone, s.Rejoin.Rewound = 0, false, false
+	}
+	if !p.Running && s.Rejoin.Starts == 0 && s.Rejoin.Stalls == 0 && p.Data.ID != "" {
+		s.Rejoin.Rewound = false // it has kept its identity, so it needed no rewind after all
+	}
+}
+
+// cascadedFrom is the member that this one streams from in place of the leader; empty: there is none.
+func (s *State) cascadedFrom() events.NodeName {
+	if up := s.upstream(); up != nil && up.Name != s.leader().Name {
+		return up.Name
+	}
+	return ""
+}

@@ -1,0 +1,180 @@
+package fsm
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// allTries is longer than a standby without a stream, or one that doesn't start, takes to use up its tries.
+const allTries = 80 * time.Second
+
+func calmWorld(t testing.TB, seed int, a args) *world {
+	w := newWorld(t, uint64(seed), 3, a)
+	w.calm = true
+	w.expect("a healthy cluster", w.healthy)
+	w.run(time.Second, nil)
+	return w
+}
+
+// diverged has the primary lose power with WAL that no standby has, and come back under another leader.
+func (w *world) diverged(before func(*node)) *node {
+	old := w.primary()
+	for _, n := range w.nodes {
+		n.pg.slow = w.now.Add(150 * time.Millisecond)
+	}
+	w.run(100*time.Millisecond, nil)
+	w.perform(old, "k")
+	w.expect("a failover", w.settledDown)
+	before(old)
+	w.perform(old, "s")
+	return old
+}
+
+// leftBehind keeps a standby from streaming until the primary has removed the WAL that it needs next.
+func (w *world) leftBehind(n *node) *node {
+	n.pg.streaming, n.pg.redials = false, w.now.Add(time.Second)
+	w.run(900*time.Millisecond, nil)
+	w.primary().pg.oldest = n.pg.lsn + 1
+	return n
+}
+
+// removalStories return the member whose data is at stake. The cluster is healthy again after each.
+var removalStories = []struct {
+	name string
+	args args
+	play func(w *world) *node
+	want []removal
+}{
+	{"a former primary has more WAL", nil, func(w *world) *node { return w.diverged(func(*node) {}) }, []removal{rowRewind}},
+	{"use_pg_rewind is off", args{"no_rewind": ""}, func(w *world) *node { return w.diverged(func(*node) {}) }, []removal{rowDiverged}},
+	{"pg_rewind fails", nil, func(w *world) *node { return w.diverged(func(n *node) { n.rewindFails = true }) }, []removal{rowDiverged}},
+	{"pg_rewind breaks off", nil, func(w *world) *node {
+		return w.diverged(func(n *node) { n.nextRewind.halfRewound = true })
+	}, []removal{rowRewind, rowHalfRewound}},
+	{"rewound data does not start", nil, func(w *world) *node {
+		return w.diverged(func(n *node) { n.nextRewind.noStart = true })
+	}, []removal{rowRewind, rowRewound}},
+	{"rewound data does not stream", nil, func(w *world) *node {
+		return w.diverged(func(n *node) { n.nextRewind.noStream = true })
+	}, []removal{rowRewind, rowRewound}},
+	{"the WAL is gone", nil, func(w *world) *node { return w.leftBehind(w.byRole()[1]) }, []removal{rowTooOld}},
+	{"a reinit breaks off", args{"keep_data": ""}, func(w *world) *node {
+		n := w.byRole()[1]
+		n.nextCopy.halfCopied = true
+		n.take(events.ReinitRequested{ID: "i"})
+		return n
+	}, []removal{rowReinit, rowLeftover}},
+
+	{"a standby gets no stream", nil, func(w *world) *node {
+		n := w.byRole()[1]
+		n.pg.streaming, n.pg.redials = false, w.now.Add(allTries)
+		return n
+	}, nil},
+	{"the WAL is gone, and the next leader has it", nil, func(w *world) *node {
+		old, next, n := w.byRole()[0], w.byRole()[1], w.leftBehind(w.byRole()[2])
+		w.expect("the last try", func() bool { return n.s.cannotStream() })
+		old.take(events.SwitchoverRequested{ID: "s", From: old.name, To: next.name})
+		return n
+	}, nil},
+	{"the WAL is gone, and an operator restores a backup", nil, func(w *world) *node {
+		n := w.leftBehind(w.byRole()[1])
+		w.expect("the last try", func() bool { return n.s.cannotStream() })
+		w.perform(n, "t")
+		n.pg.copyFrom(w.primary().pg)
+		w.perform(n, "s")
+		return n
+	}, nil},
+	{"the volume is mounted after the agent has seen it empty", nil, func(w *world) *node {
+		n := w.byRole()[1]
+		w.perform(n, "t")
+		volume := n.snapshot()
+		n.pg.wipe()
+		w.perform(n, "s")
+		w.expect("a copy", func() bool { return n.s.doing(Clone{}) })
+		n.putBack(volume, false)
+		return n
+	}, nil},
+}
+
+func TestDataIsRemovedOnlyOnEvidence(t *testing.T) {
+	for _, story := range removalStories {
+		t.Run(story.name, func(t *testing.T) {
+			for _, seed := range chosenSeeds(1) {
+				w := calmWorld(t, seed, story.args)
+				n := story.play(w)
+				w.run(time.Second, nil)
+				if w.expect("a healthy cluster", w.healthy); !slices.Equal(n.removed, story.want) {
+					w.fail("seed %d: %s %q, want %q", seed, n.name, n.removed, story.want)
+				}
+			}
+		})
+	}
+}
+
+// The table in SAFETY.md names the test above for exactly the rows that its stories reach.
+func TestEachRowOfTheRemovalTableIsReached(t *testing.T) {
+	page, err := os.ReadFile("../docs/dev/SAFETY.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var listed, reached []removal
+	for line := range strings.Lines(string(page)) {
+		if cells := strings.Split(line, "|"); len(cells) == 5 && strings.Contains(cells[3], "`TestDataIsRemovedOnlyOnEvidence`") {
+			listed = append(listed, removal(strings.TrimSpace(cells[1])))
+		}
+	}
+	for _, story := range removalStories {
+		reached = append(reached, story.want...)
+	}
+	slices.Sort(listed)
+	if slices.Sort(reached); !slices.Equal(listed, slices.Compact(reached)) {
+		t.Errorf("the table lists %q, and the worlds reach %q", listed, slices.Compact(reached))
+	}
+}
+
+// The delay is longer than every timeout, and the settings allow to remove data. Slots keep only the WAL that the replica has not
+// received, so after a restart it seems to need WAL that is gone.
+func TestADelayedReplicaKeepsItsData(t *testing.T) {
+	for _, seed := range chosenSeeds(2) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := calmWorld(t, seed, args{"start_timeout": "30s"})
+			late := w.byRole()[2]
+			late.set.Tags = aside(events.Tags{})
+			late.take(events.ConfigChanged{Settings: late.set})
+			late.pg.delay, late.pg.applied = allTries+w.between(0, 20*time.Second), late.pg.lsn
+			w.run(time.Second, nil)
+			data, others := late.pg.id, w.byRole()[:2]
+			w.primary().pg.oldest = min(late.pg.lsn, others[1].pg.lsn)
+			others[1].pg.oldest = w.primary().pg.oldest
+			w.perform(late, []string{"r", "k", "t"}[seed%3])
+			w.perform(late, "s")
+			for i := range 4 {
+				old := w.primary()
+				if (seed+i)%2 == 0 {
+					old.take(events.SwitchoverRequested{ID: "s", From: old.name})
+				} else {
+					w.perform(old, "k")
+					w.after(w.between(4*time.Second, 8*time.Second), func() { w.perform(old, "s") })
+				}
+				w.expect("another primary", func() bool { p := w.primary(); return p != nil && p != old })
+				w.expect("a standby that may lead", func() bool { return old.pg.streaming && old.s.Phase == Following })
+				if i == 1 {
+					w.expect("the end of the delay", w.healthy)
+				}
+				w.run(w.between(time.Second, 5*time.Second), nil)
+			}
+			if late.pg.streaming {
+				w.fail("%s streams before its delay has passed", late.name)
+			}
+			if w.expect("the end of the delay", w.healthy); late.pg.id != data || len(late.removed) > 0 {
+				w.fail("%s %q", late.name, late.removed)
+			}
+		})
+	}
+}
