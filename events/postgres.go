@@ -210,4 +210,6 @@ type Divergence struct {
 	ForkLSN          LSN      `json:"fork_lsn,omitempty"`
 	// Gone: the upstream has removed the WAL that we need next. Only an archive may still have it.
 	Gone bool `json:"gone,omitempty"`
+	// Unreplayed: a delayed replica has only received what lies beyond the fork. Its rewind removes that WAL, and needs no pg_rewind.
+	Unreplayed bool `json:"unreplayed,omitempty"`
 }

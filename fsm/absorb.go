@@ -165,7 +165,6 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	old := e.leader()
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
-	e.noteDivergedWAL(e.view(), v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}
@@ -180,6 +179,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	}
 	e.reconcileHolder()
 	e.noteGone()
+	e.noteDivergedWAL(v.Members)
 }
 
 // noteOusted watches whether the leader loses its lease early. One that died was silent for about its

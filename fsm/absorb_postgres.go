@@ -12,6 +12,9 @@ func absorbPostgres(e *effects) {
 			return
 		}
 		e.observe(ev.State)
+		if ev.Began >= e.Permanent.Unseen {
+			e.Permanent.Unseen = 0
+		}
 	case events.PostgresUp:
 		e.order(ObservePostgres{})
 	case events.PostgresDown:

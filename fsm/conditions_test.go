@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -146,6 +147,20 @@ func TestOnlyDataWithHintsOrChecksumsIsRewound(t *testing.T) {
 		if s.Postgres.State.Data.CanRewind = can; s.rewindable() != can {
 			t.Errorf("with wal_log_hints %v it is rewound: %v", can, s.rewindable())
 		}
+	}
+}
+
+func TestADelayedReplicaIsNotReplacedForUnreplayedWAL(t *testing.T) {
+	for _, unreplayed := range []bool{false, true} {
+		verdict := &events.Divergence{Verdict: events.VerdictRewind, Unreplayed: unreplayed}
+		s := &State{Settings: events.Settings{RemoveDataDir: true}, Rejoin: RejoinWork{Verdict: verdict, Rewinds: maxRewinds}}
+		s.Postgres.State.Data.Content = events.DataCluster
+		if replaced, why := s.needsClone(); replaced == unreplayed || strings.Contains(rewindStatus(s), "pg_rewind") == unreplayed {
+			t.Errorf("unreplayed: %v: %s; %s", unreplayed, why, rewindStatus(s))
+		}
+	}
+	if got := rewindStatus(&State{}); !strings.Contains(got, "pg_rewind") {
+		t.Errorf("without a verdict: %s", got)
 	}
 }
 

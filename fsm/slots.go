@@ -150,7 +150,7 @@ func (e *effects) planMembers(plan *slotPlan, members memberSlots) {
 	}
 	// One whose time is over is remembered until it is seen to be gone.
 	e.Slots = slices.DeleteFunc(slices.Clone(e.Slots), func(s SlotSeen) bool {
-		return !s.Permanent && e.slot(s.Name) == nil && (over(s) || !e.holds() && !members.wants(s.Name))
+		return !s.Permanent && e.absent(s.Name) && (over(s) || !e.holds() && !members.wants(s.Name))
 	})
 	for _, s := range e.Slots {
 		switch have := e.slot(s.Name); {
@@ -258,6 +258,13 @@ func (s *State) slot(name string) *events.SlotState {
 	return &s.pg().Slots[i]
 }
 
+// absent reports whether a slot is known not to exist: no job may have made it since the last look.
+func (s *State) absent(name string) bool {
+	w := &s.Permanent
+	making := slices.ContainsFunc(s.Flight, func(f Flight) bool { return f.ID == w.Keep.ID || f.ID == w.Logical.ID })
+	return s.slot(name) == nil && !making && w.Unseen == 0
+}
+
 // seeSlots notes which slots are of use now, and which others there are that are members'.
 func (e *effects) seeSlots(members memberSlots) {
 	seen := slices.Clone(e.Slots)
@@ -336,6 +343,9 @@ func (e *effects) outcomeSlots(ev events.ActionFinished) {
 	}
 	if ev.Class == events.Done && (job != &w.Logical || ev.Result.Position != 0) {
 		again = min(again, time.Second)
+	}
+	if job != &w.Advance {
+		w.Unseen = e.Now
 	}
 	*job = SlotJob{Again: e.Now.Add(again), Failed: ev.Why}
 	e.order(ObservePostgres{})

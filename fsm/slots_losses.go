@@ -69,19 +69,30 @@ func (s *State) noteAhead() {
 	s.Permanent.Inherited = nil
 }
 
+// GaveUp is what a member's key last said of the WAL that it has given up.
+type GaveUp struct {
+	Member events.NodeName `json:"member"`
+	What   string          `json:"what,omitempty"`
+}
+
 // noteDivergedWAL raises the alarm when a member is seen to give up WAL. A primary that was cut off could not publish how far
-// its consumers had read, so any of them may have that WAL, unless they were held back. A member that comes with such a report
-// in its key has it from an earlier time.
-func (s *State) noteDivergedWAL(before, now events.ClusterView) {
-	if !s.holds() {
-		return
-	}
-	for _, m := range now.Members {
-		if was, there := before.Member(m.Name); !there || m.GivenUp == "" || m.GivenUp == was.GivenUp {
+// its consumers had read, so any of them may have that WAL, unless they were held back. What a member reports when it is first seen
+// is from an earlier time.
+func (s *State) noteDivergedWAL(members []events.Member) {
+	w := &s.Permanent
+	for _, m := range members {
+		i := slices.IndexFunc(w.GaveUp, func(g GaveUp) bool { return g.Member == m.Name })
+		if i < 0 {
+			w.GaveUp = append(slices.Clone(w.GaveUp), GaveUp{m.Name, m.GivenUp})
+		}
+		if i < 0 || m.GivenUp == "" || m.GivenUp == w.GaveUp[i].What {
 			continue
 		}
+		w.GaveUp = slices.Clone(w.GaveUp)
+		w.GaveUp[i].What = m.GivenUp
 		for _, p := range s.permanent() {
-			if have := s.slot(p.Name); have == nil || !have.Failover || !s.holdsConsumers() || !s.Settings.Sync {
+			have := s.slot(p.Name)
+			if held := have != nil && have.Failover && s.holdsConsumers() && s.Settings.Sync; s.holds() && !held {
 				why := fmt.Sprintf("it may have read WAL that the cluster lost (%s: %s)", m.Name, m.GivenUp)
 				s.addLoss(events.SlotLoss{Name: p.Name, Why: why, Unsure: true})
 			}

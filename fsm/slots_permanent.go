@@ -98,7 +98,7 @@ func (e *effects) seePermanent() {
 		}
 		have := e.slot(s.Name)
 		_, member := e.slotMember(s.Name)
-		return have == nil || member && have.Type == events.SlotPhysical && e.Settings.UseSlots
+		return e.absent(s.Name) || have != nil && member && have.Type == events.SlotPhysical && e.Settings.UseSlots
 	})
 	for _, p := range e.Settings.Slots {
 		i := slices.IndexFunc(seen, func(s SlotSeen) bool { return s.Name == p.Name })

@@ -12,6 +12,8 @@ type PermanentWork struct {
 	// Copies are those that this standby is to have, as found under the leadership Under (its LeaderSince).
 	Copies []SlotCopy     `json:"copies,omitempty"`
 	Under  events.Instant `json:"under,omitempty"`
+	// Unseen is when a job ended that may have made slots, until PostgreSQL has been looked at since.
+	Unseen events.Instant `json:"unseen,omitempty"`
 	// Touched is when idle slots were last used, so that they don't time out.
 	Touched events.Instant `json:"touched,omitempty"`
 	// Checked is the copy that was last asked about.
@@ -26,6 +28,8 @@ type PermanentWork struct {
 	Inherited []events.SlotAt `json:"inherited,omitempty"`
 	// Unrecorded are losses that the status key doesn't show yet.
 	Unrecorded []events.SlotLoss `json:"unrecorded,omitempty"`
+	// GaveUp has an entry for each member that this run has seen.
+	GaveUp []GaveUp `json:"gave_up,omitempty"`
 	// Failsafe has the positions that came with failsafe mode's last questions and answers.
 	Failsafe FailsafeSlots `json:"failsafe,omitzero"`
 	// Notes are what an operator is to know now. The agent says each one when it appears.

@@ -161,8 +161,10 @@ func TestWhatIsDoneToASlot(t *testing.T) {
 		"a synchronized copy stays ahead":        {synced + "700; advance 125s renewing", `"seed":true`, true},
 		"its consumer may read again soon":       {synced + "700; advance 60s renewing", `"seed"`, false},
 		"it is where its original is":            {synced + "800; advance 125s renewing", `"seed"`, false},
-		"PostgreSQL may yet synchronize it":      {unsynced + "30s renewing", `"seed"`, false},
-		"PostgreSQL has not for a minute":        {unsynced + "62s renewing; done sync-slots; advance 2s renewing", `"seed":true`, true},
+		"it is taken out of slots while it is made": {"primary slots=(pg02,pg03) permanent=backup; config slots; done sync-slots; advance 1100ms renewing; " +
+			"postgres primary lsn=900 slots=(pg02,pg03) idle=backup", `"drop":["backup"]`, true},
+		"PostgreSQL may yet synchronize it": {unsynced + "30s renewing", `"seed"`, false},
+		"PostgreSQL has not for a minute":   {unsynced + "62s renewing; done sync-slots; advance 2s renewing", `"seed":true`, true},
 	} {
 		if out := played(t, c.script).out.String(); strings.Contains(out, c.done) != c.want {
 			t.Errorf("%s: %s: %v\n%s", name, c.done, !c.want, out)
@@ -198,9 +200,11 @@ func TestWALThatAMemberGivesUpRaisesTheAlarm(t *testing.T) {
 	)
 	for name, c := range map[string]struct{ script, want string }{
 		"it rejoins":                    {leader + gaveUp, "may have missed"},
-		"it had done so before it came": {leader + view + "); " + gaveUp, ""},
+		"it had done so before it came": {leader + view + ",pg04:replica:gave_up=100)", ""},
+		"its key was gone meanwhile":    {leader + view + "); " + gaveUp, "may have missed"},
+		"its agent was restarted":       {leader + gaveUp + " losses=cdc; " + gaveUp + " losses=cdc; " + view + "); " + gaveUp, ""},
 		"the alarm was acknowledged":    {leader + gaveUp + "; " + gaveUp + " losses=cdc; " + gaveUp, ""},
-		"it does so again":              {leader + view + "); " + gaveUp + "; " + view + ",pg03:replica:gave_up=200)", "may have missed"},
+		"it does so again":              {leader + gaveUp + "; " + gaveUp + " losses=cdc; " + view + ",pg03:replica:gave_up=200)", "may have missed"},
 		"the slot is lost as well":      {leader + gaveUp + "; postgres primary lsn=900 slots=(pg02,pg03) lost=cdc:logical", "has missed"},
 		"a standby sees it":             {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical); " + gaveUp, ""},
 		"there are only physical slots": {"primary slots=(pg02,pg03) permanent=backup idle=backup; " + gaveUp, ""},
@@ -213,7 +217,7 @@ func TestWALThatAMemberGivesUpRaisesTheAlarm(t *testing.T) {
 	for _, sync := range []bool{false, true} {
 		s := played(t, leader+view+",pg03)").s
 		s.Settings.HoldConsumers, s.Settings.Sync, s.Postgres.State.ServerVersion = true, sync, 180001
-		s.noteDivergedWAL(s.view(), events.ClusterView{Members: []events.Member{{Name: "pg03", GivenUp: "100 bytes"}}})
+		s.noteDivergedWAL([]events.Member{{Name: "pg03", GivenUp: "100 bytes"}})
 		if alarm := len(s.SlotLosses()) > 0; alarm == sync {
 			t.Errorf("consumers are held back: %v; alarm: %v", sync, alarm)
 		}

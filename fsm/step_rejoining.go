@@ -296,14 +296,15 @@ func ladderRules() []rule {
 				e.Rejoin.Rewinds++
 				e.operate(Rewind{Upstream: e.rewindSource()})
 			},
-			status: func(s *State) string { return "running pg_rewind from " + string(s.leader().Name) },
+			status: rewindStatus,
 		},
 	}
 }
 
-// rewindable: the verdict asks for a rewind, and it may still help.
+// rewindable: the verdict asks for a rewind, and it may still help. Data that has not diverged yet is never given up for a copy.
 func (s *State) rewindable() bool {
-	return s.verdict() == events.VerdictRewind && s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds
+	return s.verdict() == events.VerdictRewind &&
+		(s.Rejoin.Verdict.Unreplayed || s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds)
 }
 
 // awaitsCheckpoint reports that a rewind must wait for the leader's first checkpoint, which can take an hour. The leader's
@@ -439,12 +440,19 @@ func rejoinStatus(s *State) string {
 	case s.Rejoin.Unanswered > 0 && s.sameLeadership() && (s.Op == nil || s.doing(Judge{})):
 		return s.unanswered()
 	case s.doing(Rewind{}):
-		return "running pg_rewind from " + string(s.Rejoin.Leader)
+		return rewindStatus(s)
 	case s.doing(Clone{}):
 		return cloneStatus(s)
 	default:
 		return "starting as a secondary"
 	}
+}
+
+func rewindStatus(s *State) string {
+	if v := s.Rejoin.Verdict; v != nil && v.Unreplayed {
+		return "removing unreplayed WAL that " + string(s.Rejoin.Leader) + " doesn't have"
+	}
+	return "running pg_rewind from " + string(s.Rejoin.Leader)
 }
 
 // dropFailed removes candidates that have been tried.

@@ -217,6 +217,9 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 func (m *Manager) remedy(ctx context.Context, d events.Divergence, local localPosition, up upstreamPosition, upstream events.Upstream) (events.Divergence, error) {
 	cfg := m.config()
 	switch {
+	case cfg.onlyUnreplayed(local, up):
+		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; this delayed replica has replayed none of that"
+		return d, nil
 	case !cfg.UsePgRewind:
 		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind isn't allowed (use_pg_rewind)"
 		return d, nil

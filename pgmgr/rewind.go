@@ -52,6 +52,10 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	if err := m.saveBacklog(ctx, &upstream); err != nil {
 		return err
 	}
+	if d.Unreplayed {
+		m.keepGivenUp(ctx, d)
+		return orClassed(ErrUnavailable, op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
+	}
 	if err := m.recoverForRewind(ctx); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
@@ -75,4 +76,27 @@ func TestADelayedReplicaKeepsDeletedRowsThroughChangesOfThePrimary(t *testing.T)
 	w.must(err)
 	w.holds(late, "SELECT pg_wal_replay_resume(); SELECT count(*) = 0 FROM precious")
 	w.holds(late, "SELECT status = 'streaming' FROM pg_stat_wal_receiver")
+}
+
+// Without the store nothing would tell the standbys where the consumer is, nor the primary where a cascading standby is.
+func TestSlotsFollowInFailsafeMode(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	o := threeRegents(0)
+	o.Store = "etcd3"
+	w := newSlotStory(t, o, "", "", "replicatefrom: n2")
+	leader := w.ready()
+	w.must(leader.PatchConfig(w.ctx, `{"failsafe_mode":true}`))
+	_, err := w.AwaitKeys(w.ctx, has("failsafe", `"n1"`, `"n2"`, `"n3"`))
+	w.must(err)
+	w.safe(leader, "cdc")
+	w.must(w.Store.(etcdStore).server.Signal(0, syscall.SIGSTOP))
+	defer func() { w.must(w.Store.(etcdStore).server.Signal(0, syscall.SIGCONT)) }()
+	w.says(leader, "failsafe mode is enabled")
+	end, err := w.ask(leader.DSN(), "SELECT pg_switch_wal()")
+	w.must(err)
+	for _, n := range w.Nodes() {
+		w.holds(n, "SELECT confirmed_flush_lsn > '"+end[0]+"' FROM pg_replication_slots WHERE slot_name = 'cdc'")
+		w.holds(n, "SELECT count(*) = 2 FROM pg_replication_slots WHERE slot_name LIKE 'n_' AND restart_lsn > '"+end[0]+"'")
+	}
 }

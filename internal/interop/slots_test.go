@@ -36,6 +36,7 @@ func TestAConsumerMissesNoChange(t *testing.T) {
 		w.failover()
 	}
 	w.judge()
+	w.prints(w.ready(), "missed changes", true, "list") // it has read what the killed leaders lost
 	w.releases()
 	w.must(w.ready().PatchConfig(w.ctx, `{"slots":null}`))
 	for _, n := range w.Nodes() {

@@ -1,0 +1,75 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A delayed replica receives WAL at once, so after a failover it may have more of the old timeline than the new primary. pg_rewind
+// would have it replay all of that first, and with it the mistake that it is there to survive. Its data has not diverged yet:
+// it is enough to take that WAL away.
+
+// delays reports whether recovery_min_apply_delay is configured.
+func (c Config) delays() bool {
+	delay := c.of(RoleReplica).recovery(c.dataVersion()*10000, RoleReplica, nil)["recovery_min_apply_delay"]
+	return strings.ContainsAny(delay, "123456789")
+}
+
+// onlyUnreplayed reports whether all that a delayed replica has beyond the fork is WAL on the timeline that it replays. No page on
+// its disk is newer than the minimum recovery point.
+func (c Config) onlyUnreplayed(local localPosition, up upstreamPosition) bool {
+	fork, ancestor := up.lineage.forkOf(local.timeline)
+	control := local.control
+	return c.delays() && ancestor && lineageConflict(c, local, up) == "" && !local.writable && control.WasStandby() &&
+		control.Timeline() == local.timeline && control.CheckpointLSN < fork && control.MinRecoveryLSN <= fork && control.WALSegmentSize > 0
+}
+
+// dropUnreplayed ends a stopped standby's WAL of that timeline at the fork. It goes backwards, so an interruption leaves no hole.
+func (m *Manager) dropUnreplayed(ctx context.Context, timeline events.Timeline, fork events.LSN) error {
+	control, err := m.Control(ctx)
+	if err != nil {
+		return err
+	}
+	cfg := m.config()
+	names, err := cfg.walFrom(control, fork)
+	if err != nil {
+		return err
+	}
+	size := int64(control.WALSegmentSize)
+	for _, name := range slices.Backward(names) {
+		if parseTimelineHex(name[:8]) != timeline {
+			continue
+		}
+		for _, state := range []string{".ready", ".done"} {
+			if err := os.Remove(filepath.Join(cfg.DataDir, "pg_wal", "archive_status", name+state)); err != nil && !errors.Is(err, os.ErrNotExist) {
+				return err
+			}
+		}
+		path := filepath.Join(cfg.DataDir, "pg_wal", name)
+		if kept := int64(fork) % size; name == control.walFile(timeline, fork) && kept > 0 {
+			err = zeroFrom(path, kept, size)
+		} else {
+			err = removeSegment(path)
+		}
+		if err != nil {
+			return fmt.Errorf("remove the WAL after %s: %w", fork, err)
+		}
+	}
+	return nil
+}
+
+func zeroFrom(path string, from, size int64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, size-from), from)
+	return errors.Join(err, f.Sync(), f.Close())
+}
