@@ -50,6 +50,8 @@ type PostgresState struct {
 	ReplayDelayed bool `json:"replay_delayed,omitempty"`
 	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.
 	PinnedTo Timeline `json:"pinned_to,omitempty"`
+	// SlotTimeout is idle_replication_slot_timeout (since 18); 0: slots may be idle for ever.
+	SlotTimeout time.Duration `json:"slot_timeout,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a standby.
 	ApplyDelay time.Duration `json:"apply_delay,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby

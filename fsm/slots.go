@@ -53,14 +53,12 @@ func (p *slotPlan) move(have events.SlotState, to events.LSN) {
 	p.advance[have.Database] = append(p.advance[have.Database], events.SlotAt{Name: have.Name, LSN: to})
 }
 
-// touchEvery is well below any sensible idle_replication_slot_timeout.
-const touchEvery = 30 * time.Second
-
-// planTouches advances idle slots to where they are, and reports whether it is time for that. PostgreSQL 18 would invalidate them for
-// being idle: the copy of a slot whose consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary is left to
-// that timeout, and a member's slot ends by member_slots_ttl.
+// planTouches advances idle slots to where they are, and reports whether it is time for that. Otherwise idle_replication_slot_timeout
+// would invalidate the copy of a slot whose consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary
+// is left to that timeout, and a member's slot ends by member_slots_ttl.
 func (e *effects) planTouches(plan *slotPlan) bool {
-	if e.pg().ServerVersion < 180000 || e.Now.Sub(e.Permanent.Touched) < touchEvery {
+	due := e.Permanent.Touched.Add(e.pg().SlotTimeout / 3)
+	if e.wakeSlots(due); e.pg().SlotTimeout == 0 || e.Now < due {
 		return false
 	}
 	for _, seen := range e.Slots {

@@ -249,15 +249,15 @@ func TestCopiesAreNotAdvancedPastAnUnrecordedLoss(t *testing.T) {
 func TestIdleSlotsAreKeptFromTimingOut(t *testing.T) {
 	for name, c := range map[string]struct {
 		script  string
-		version int
+		timeout time.Duration
 		want    []string
 	}{
-		"a standby":        {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical,other) positions=cdc:900", 180000, []string{"pg01", "pg03", "cdc"}},
-		"the primary":      {"primary slots=pg02 permanent=cdc:logical idle=(pg03,cdc:logical)", 180000, []string{"pg03"}},
-		"an older standby": {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical) positions=cdc:900", 170009, nil},
+		"a standby":         {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical,other) positions=cdc:900", time.Minute, []string{"pg01", "pg03", "cdc"}},
+		"the primary":       {"primary slots=pg02 permanent=cdc:logical idle=(pg03,cdc:logical)", time.Minute, []string{"pg03"}},
+		"without a timeout": {"replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical) positions=cdc:900", 0, nil},
 	} {
 		s := played(t, c.script).s
-		s.Postgres.State.ServerVersion, s.Now = c.version, s.Now.Add(touchEvery)
+		s.Postgres.State.SlotTimeout, s.Now = c.timeout, s.Now.Add(c.timeout/3)
 		var plan slotPlan
 		(&effects{State: &s}).planTouches(&plan)
 		var got []string

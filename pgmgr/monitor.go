@@ -75,6 +75,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.current_setting('recovery_target_timeline') AS target_timeline,
   pg_catalog.current_setting('synchronous_commit') AS sync_commit,
   (EXTRACT(epoch FROM pg_catalog.current_setting('recovery_min_apply_delay')::pg_catalog.interval) * 1000)::pg_catalog.int8 AS apply_delay_ms,
+  (EXTRACT(epoch FROM pg_catalog.current_setting('idle_replication_slot_timeout', true)::pg_catalog.interval))::pg_catalog.int8 AS slot_timeout_s,
   pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
   (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
@@ -115,6 +116,7 @@ type monitorRow struct {
 	TargetTimeline     string          `json:"target_timeline"`
 	SyncCommit         string          `json:"sync_commit"`
 	ApplyDelayMS       int64           `json:"apply_delay_ms"`
+	SlotTimeoutS       int64           `json:"slot_timeout_s"`
 	SyncsSlots         *string         `json:"syncs_slots"`
 	Receiver           *struct {
 		Status      string           `json:"status"`

@@ -95,6 +95,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		})
 	}
 	st.Slots, st.SyncsSlots = r.slots(), deref(r.SyncsSlots) == "on"
+	st.SlotTimeout = time.Duration(r.SlotTimeoutS) * time.Second
 	if !r.Recovering {
 		st.Position = events.LSN(r.Flushed)
 		st.Timeline = parseTimelineHex(deref(r.TimelineHex))

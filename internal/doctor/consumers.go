@@ -40,6 +40,21 @@ func (e *exam) consumersAhead(m *member) {
 	}
 }
 
+// slotSync checks what sync_replication_slots and the feedback that it needs cost on a standby.
+func (e *exam) slotSync(m *member) {
+	if !m.server.Standby || m.server.Settings["sync_replication_slots"] != "on" {
+		return
+	}
+	if m.server.number("recovery_min_apply_delay") > 0 {
+		e.say(Warning, "%s is delayed and synchronizes slots: its feedback holds up vacuum on the primary for as long as its delay", m.Name).
+			then("set sync_replication_slots: off in its own file, then: regent reinit, which removes its synchronized slots")
+	}
+	if v := m.server.number("server_version_num"); v < 170010 || v >= 180000 && v < 180004 {
+		e.say(Warning, "slot synchronization can block the promotion of %s while it waits for a dead primary", m.Name).
+			then("update PostgreSQL to 17.10, 18.4 or later")
+	}
+}
+
 // subscriptions checks logical replication into this cluster. The publisher forgets what a subscription has confirmed, so
 // commits that no standby has are lost for good in a failover.
 func (e *exam) subscriptions(m *member) {

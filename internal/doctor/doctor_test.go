@@ -172,6 +172,15 @@ var troubles = []struct {
 		w.view.Members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
 		w.view.Members[1].Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 	}},
+	{"slots", Warning, "pg2 is delayed and synchronizes slots", func(w ward) {
+		set(1, "sync_replication_slots", "on")(w)
+		set(1, "server_version_num", "170010")(w)
+		set(1, "recovery_min_apply_delay", "3600000")(w)
+	}},
+	{"slots", Warning, "can block the promotion of pg2", func(w ward) {
+		set(1, "sync_replication_slots", "on")(w)
+		set(1, "server_version_num", "180003")(w)
+	}},
 	{"slots", Warning, "the subscription orders doesn't wait", func(w ward) { w.server().Unwaited = []string{"orders"} }},
 	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},

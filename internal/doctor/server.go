@@ -104,6 +104,7 @@ func (e *exam) slots() string {
 	e.consumers()
 	for _, m := range e.answering() {
 		e.consumersAhead(m)
+		e.slotSync(m)
 		e.subscriptions(m)
 		// Up to max_wal_size the disk has to hold anyway.
 		usual := m.server.number("max_wal_size") << 20

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,9 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/slots"
 	"github.com/pgregent/regent/internal/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func threeRegents(postgres int) Options {
@@ -190,6 +194,37 @@ func TestASubscriptionSurvivesChangesOfItsSlot(t *testing.T) {
 	w.run(sub, "ALTER SUBSCRIPTION orders ENABLE")
 	inSub("SELECT array_agg(id ORDER BY id) = '{1,2}' FROM orders")
 	w.prints(next, "has missed changes", false, "list")
+}
+
+// pg_upgrade takes a slot along only if its consumer has read everything.
+func TestAMajorUpgradeLosesNoChange(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	w := newSlotStory(t, threeRegents(17), copiedByRegent)
+	leader := w.copied()
+	upgrade := []string{"pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 18), "--force"}
+	w.fallBehind(leader)
+	if out, err := w.Regent(w.ctx, leader, upgrade...); err == nil || !strings.Contains(out, "slot") {
+		t.Fatalf("the upgrade was not refused for the slot: %s", out)
+	}
+	w.stopped.Store(false)
+	leader = w.copied()
+	w.stop()
+	w.await("the consumer reads the rest", func() error {
+		conn, err := pgconn.Connect(w.ctx, leader.DSN())
+		if err != nil {
+			return err
+		}
+		return errors.Join(w.consume(w.ctx, conn), conn.Close(w.ctx), w.isTrue(leader.DSN(),
+			"SELECT count(*) = 0 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL)"))
+	})
+	_, err := w.Regent(w.ctx, leader, upgrade...)
+	w.must(err)
+	w.holds(w.ready(), "SELECT current_setting('server_version_num')::int >= 180000")
+	w.work()
+	w.switchover()
+	w.judge()
+	w.losses(w.ready(), 0)
 }
 
 // A change may be refused, but none may cost the consumer a row, whether it runs, is slow or is stopped meanwhile.
