@@ -203,13 +203,14 @@ func TestAMajorUpgradeLosesNoChange(t *testing.T) {
 	w := newSlotStory(t, threeRegents(17), copiedByRegent)
 	leader := w.copied()
 	upgrade := []string{"pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 18), "--force"}
-	w.fallBehind(leader)
-	if out, err := w.Regent(w.ctx, leader, upgrade...); err == nil || !strings.Contains(out, "slot") {
-		t.Fatalf("the upgrade was not refused for the slot: %s", out)
-	}
-	w.stopped.Store(false)
-	leader = w.copied()
 	w.stop()
+	// PostgreSQL 17.12 gives columns an option that 18.6 doesn't know.
+	w.run(leader.DSN(), "UPDATE pg_attribute SET attoptions = NULL WHERE attoptions::text ~ 'pg_attver'", "INSERT INTO changes DEFAULT VALUES")
+	out, err := w.Regent(w.ctx, leader, upgrade...)
+	if t.Log(out); err == nil || !strings.Contains(out, "WAL") {
+		t.Fatal("the upgrade was not taken back for the unread WAL")
+	}
+	leader = w.ready()
 	w.await("the consumer reads the rest", func() error {
 		conn, err := pgconn.Connect(w.ctx, leader.DSN())
 		if err != nil {
@@ -218,7 +219,7 @@ func TestAMajorUpgradeLosesNoChange(t *testing.T) {
 		return errors.Join(w.consume(w.ctx, conn), conn.Close(w.ctx), w.isTrue(leader.DSN(),
 			"SELECT count(*) = 0 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL)"))
 	})
-	_, err := w.Regent(w.ctx, leader, upgrade...)
+	_, err = w.Regent(w.ctx, leader, upgrade...)
 	w.must(err)
 	w.holds(w.ready(), "SELECT current_setting('server_version_num')::int >= 180000")
 	w.work()
