@@ -50,6 +50,8 @@ type AgentStarted struct {
 	Arrived string `json:"arrived,omitempty"`
 	// KeeperBase is what the stores that were left had reached: the keeper counts on from there.
 	KeeperBase Revision `json:"keeper_base,omitempty"`
+	// Cache is patroni.dynamic.json as it was found; nil: there is no data, or the file can't be read.
+	Cache *ConfigCache `json:"cache,omitempty"`
 }
 
 // Tick is the heartbeat, every loop_wait: it catches what an edge missed.

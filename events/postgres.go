@@ -105,6 +105,8 @@ type DataDir struct {
 	SystemID SystemID `json:"system_id,omitempty"`
 	// ID is empty until a server has run on this data, also after a restore, a copy or a rewind.
 	ID DataID `json:"id,omitempty"`
+	// CacheSum is the hash of the patroni.dynamic.json that this run of the agent last wrote into this data; empty: it wrote none.
+	CacheSum string `json:"cache_sum,omitempty"`
 	// Standby: standby.signal or recovery.signal is in place.
 	Standby bool `json:"standby,omitempty"`
 	// Recovering: it is to recover what was restored, and to end recovery by itself then.

@@ -13,6 +13,7 @@ func absorb(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.AgentStarted:
 		absorbStart(e.State, ev)
+		e.Memory.readCache(ev.Cache)
 	case events.Tick, events.TimerFired, events.Reconsider:
 		// Time is all they bring, and it has been taken in. A timer that fired is gone.
 		e.Timer = SetTimer{}

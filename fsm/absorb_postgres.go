@@ -73,7 +73,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Yields, s.Takeover.Waits = "", waitsFromTheStart(p.ServerVersion)
 	}
 	if s.Phase == Init && p.Data.Restored && !s.Rejoin.Copied {
-		s.Memory = Memory{} // it was somebody's wish to have this copy, whatever there was before
+		s.Memory = Memory{Cache: Cache{File: s.Memory.Cache.File, Restored: true}} // it was somebody's wish to have this copy, whatever there was before
 	}
 	if p.Running && (!was.Running || was.PID != p.PID) {
 		s.Postgres.UpAt = s.Now
@@ -84,6 +84,7 @@ func (s *State) observe(p events.PostgresState) {
 	case p.Streaming, was.Streaming: // it has ended since the last look
 		s.Postgres.StreamEnd = s.Now
 	}
+	s.Memory.noteCached(p.Data)
 	s.noteReplay(was)
 	s.weighStream(was)
 	s.seeRelay()

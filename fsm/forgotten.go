@@ -36,6 +36,9 @@ func (s *State) SyncSeen() events.Revision {
 // Recall is the shared configuration that counts in the place of a config key that is gone, or that an older copy of
 // the store brought back; nil: there is none. A key that was written since counts.
 func (s *State) Recall(v events.ClusterView) json.RawMessage {
+	if cached := s.Cached(v); cached != nil {
+		return cached
+	}
 	m := s.Memory
 	older := m.Older
 	if older == 0 && s.Store.Read != 0 && s.forgets(v) {

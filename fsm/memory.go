@@ -41,6 +41,8 @@ type Memory struct {
 	System events.SystemID `json:"system,omitempty"`
 	// Kind says whether it is a standby cluster, by the last word on that; empty: there was none.
 	Kind string `json:"kind,omitempty"`
+	// Cache is what is known of patroni.dynamic.json.
+	Cache Cache `json:"cache,omitzero"`
 }
 
 // maxDeparted bounds whom is asked beside those that the store knew last.
@@ -87,7 +89,7 @@ func (s *State) remember(v events.ClusterView) {
 	if v.Initialize.SystemID.Valid() {
 		m.System, m.Sync = v.Initialize.SystemID, v.Sync
 		if v.Config.Version != m.Older { // else who leads has not written the newer one back yet
-			m.Config, m.Older = v.Config.Raw, 0
+			m.Config, m.Older, m.Cache.Config = v.Config.Raw, 0, nil
 		}
 	}
 }

@@ -154,6 +154,7 @@ func TestADelayedReplicaKeepsItsData(t *testing.T) {
 			others[1].pg.oldest = w.primary().pg.oldest
 			w.perform(late, []string{"r", "k", "t"}[seed%3])
 			w.perform(late, "s")
+			w.run(2*time.Second, nil) // one that is down in a failover may have WAL that the new primary lacks, and is rewound
 			for i := range 4 {
 				old := w.primary()
 				if (seed+i)%2 == 0 {

@@ -64,6 +64,11 @@ type Manager struct {
 
 	standbyLeader atomic.Bool
 
+	// marking is held while a marker is written, and while a file is written that must not land in a marked directory.
+	marking sync.Mutex
+	// cached is the patroni.dynamic.json that was written last, without its System; nil: none was.
+	cached atomic.Pointer[events.CacheFile]
+
 	// monitor is owned by Observe and has its own lock.
 	monitor     monitor
 	standstills standstills

@@ -111,6 +111,8 @@ func (m *Manager) mark(verb string, tablespaces ...string) error {
 }
 
 func (m *Manager) writeMarker(k marker) error {
+	m.marking.Lock()
+	defer m.marking.Unlock()
 	b, err := json.Marshal(k)
 	if err != nil {
 		return fmt.Errorf("write marker: %w", err)

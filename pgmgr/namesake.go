@@ -136,11 +136,11 @@ func (m *Manager) sameWAL(ctx context.Context, c ControlData, tl events.Timeline
 func readAt(path string, b []byte, off int64) error {
 	f, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("read WAL: %w", err)
+		return fmt.Errorf("read %s: %w", filepath.Base(path), err)
 	}
 	defer func() { _ = f.Close() }()
 	if _, err := io.ReadFull(io.NewSectionReader(f, off, int64(len(b))), b); err != nil {
-		return fmt.Errorf("read WAL: %w", err)
+		return fmt.Errorf("read %s: %w", filepath.Base(path), err)
 	}
 	return nil
 }

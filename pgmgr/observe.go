@@ -40,6 +40,9 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 		st.Running = st.Running || st.PID != 0
 	}
 	st.Data.ID = m.identify(st.Data, st.PID)
+	if file := m.cached.Load(); file != nil && file.Data == st.Data.ID && st.Data.Content == events.DataCluster {
+		st.Data.CacheSum = file.Sum
+	}
 	switch x := ks.LastExit; {
 	case st.Running:
 		m.observeServer(ctx, &st)

@@ -29,7 +29,7 @@ func (a *Agent) Run(whole context.Context) error {
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
 		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses, a.watchStalls,
-		a.watchArchive, a.hurryStandby,
+		a.watchArchive, a.hurryStandby, a.keepCache,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
 	}
@@ -87,11 +87,13 @@ func (a *Agent) loop(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("begin a run: %w", err)
 	}
+	cache := a.readCache(ctx)
 	a.due = mono.Now()
 	a.step(ctx, events.AgentStarted{
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,
-		Run: string(run), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase,
+		Run: string(run), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
 	})
+	a.noticeConfig(ctx, events.ClusterView{})
 	var beat <-chan time.Time
 	if a.opt.BeatEvery > 0 {
 		t := time.NewTicker(a.opt.BeatEvery)

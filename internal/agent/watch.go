@@ -89,8 +89,12 @@ func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 		}
 		a.applyConfig(ctx, v.Config)
 	case raw != nil && a.config.recalled == nil: // without any the file's bootstrap.dcs counts
-		a.log.Error("the store has forgotten this cluster: its last known configuration stays in force, and is written back by whoever leads",
-			"config", string(raw))
+		if a.state.Cached(v) != nil {
+			a.log.Info("the dynamic configuration in patroni.dynamic.json is used until the store has one")
+		} else {
+			a.log.Error("the store has forgotten this cluster: its last known configuration stays in force, and is written back by whoever leads",
+				"config", string(raw))
+		}
 		a.config.recalled, a.config.known = raw, false
 		a.applyConfig(ctx, v.Config)
 	}

@@ -36,7 +36,7 @@ func project() target {
 	t := target{packages: []string{"fsm/quorum", "fsm"}, skip: unused}
 	for name := range strings.FieldsSeq(`
 		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
-		vote takeover cutoff step_racing step_following silence forgotten planned catchup candidates
+		vote takeover cutoff step_racing step_following silence forgotten cache planned catchup candidates
 		belief fence lease_ttl given failsafe
 		step_rejoining evidence step_clone reinit`) {
 		t.files = append(t.files, "fsm/"+name+".go")

@@ -1,0 +1,21 @@
+package events
+
+import "encoding/json"
+
+// CacheFile tells one patroni.dynamic.json from another.
+type CacheFile struct {
+	// System and Data are those of the data directory that it is in.
+	System SystemID `json:"system,omitempty"`
+	Data   DataID   `json:"data,omitempty"`
+	// Sum is a hash of its content; empty: there is no such file.
+	Sum string `json:"sum,omitempty"`
+}
+
+// ConfigCache is patroni.dynamic.json, the copy of the dynamic configuration in the data directory.
+type ConfigCache struct {
+	File CacheFile `json:"file"`
+	// Config is its content, a JSON mapping; nil: it has no setting.
+	Config json.RawMessage `json:"config,omitempty"`
+	// Restored: the directory holds a backup that no server has recovered yet, so the file is the original's.
+	Restored bool `json:"restored,omitempty"`
+}

@@ -1,0 +1,78 @@
+package fsm
+
+import (
+	"encoding/json"
+
+	"github.com/pgregent/regent/events"
+)
+
+// Patroni keeps the dynamic configuration in patroni.dynamic.json, and runbooks read, edit and delete that file. Regent has the
+// journal for this. So the file counts only where the journal knows nothing of the cluster, or somebody else has changed the file.
+
+// Cache is what a member remembers of patroni.dynamic.json.
+type Cache struct {
+	// File is the one that this member last wrote or found.
+	File events.CacheFile `json:"file,omitzero"`
+	// Restored: that one came with a backup, perhaps of another cluster, and doesn't count (S29).
+	Restored bool `json:"restored,omitempty"`
+	// Config was taken from it, and counts until the store has shown a configuration under a leader.
+	Config json.RawMessage `json:"config,omitempty"`
+}
+
+// readCache takes in the file as it is at the agent's start.
+func (m *Memory) readCache(found *events.ConfigCache) {
+	if found == nil {
+		return
+	}
+	known, file := m.Cache.File, found.File
+	m.Cache.File, m.Cache.Restored = file, found.Restored || m.Cache.Restored && known.Sum == file.Sum
+	if known.System != file.System {
+		m.Cache.Config = nil
+	}
+	// A copy, a rewind or an upgrade brings another member's file, or none. A release that never wrote the file leaves Patroni's, or none.
+	sameData := known.Sum != "" && known.System == file.System && known.Data == file.Data
+	remembered := m.System == file.System && m.Config != nil
+	switch {
+	case m.Cache.Restored:
+	case sameData && known.Sum != file.Sum: // it was edited or deleted, or Patroni has run here since
+		m.Config, m.Kind = found.Config, ""
+		m.takeCache(found.Config)
+	case !remembered && found.Config != nil:
+		m.takeCache(found.Config)
+	}
+}
+
+// noteCached remembers the file that the agent has written.
+func (m *Memory) noteCached(d events.DataDir) {
+	if d.CacheSum != "" {
+		m.Cache.File = events.CacheFile{System: d.SystemID, Data: d.ID, Sum: d.CacheSum}
+		m.Cache.Restored = false
+	}
+}
+
+func (m *Memory) takeCache(config json.RawMessage) {
+	if m.Cache.Config = config; events.SaysStandby(config) {
+		m.Kind = kindStandby
+	}
+}
+
+// Cached is the configuration from patroni.dynamic.json if that counts in place of the config key; else nil.
+func (s *State) Cached(v events.ClusterView) json.RawMessage {
+	c := s.Memory.Cache
+	if v.Config.Stored() != 0 || s.Postgres.Known && s.pg().Data.SystemID != c.File.System {
+		return nil
+	}
+	return c.Config
+}
+
+// ToCache is what patroni.dynamic.json is to hold now; nil: it is left as it is. Data has an identity only once a server has run on
+// it, so the file is written anew after a copy, a rewind or an upgrade, and never during one.
+func (s *State) ToCache() json.RawMessage {
+	if d := s.pg().Data; d.Content != events.DataCluster || d.ID == "" || s.Store.Read == 0 || s.foreign() {
+		return nil
+	}
+	if remembered := s.Recall(s.view()); remembered != nil {
+		return remembered
+	}
+	return s.view().Config.Raw
+}

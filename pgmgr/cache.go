@@ -1,0 +1,137 @@
+package pgmgr
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/pgregent/regent/events"
+)
+
+const (
+	// cacheName is the file in the data directory in which Patroni keeps the dynamic configuration.
+	cacheName = "patroni.dynamic.json"
+	// maxCache is more than any store takes as one value.
+	maxCache = 4 << 20
+)
+
+// ReadCache reads patroni.dynamic.json. It returns nil unless the data directory holds a whole cluster. A missing file is no error.
+// The call blocks on a volume that hangs.
+func (m *Manager) ReadCache() (*events.ConfigCache, error) {
+	cfg, system := m.config(), make([]byte, 8) // the control file's first field in every version
+	err := readAt(cfg.dataPath(liveControl), system, 0)
+	if _, marked := m.marked(); marked || errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	id, unread := cfg.readIdentity()
+	if err := errors.Join(err, unread); err != nil {
+		return nil, classed(ErrUnavailable, "identify the data", err)
+	}
+	found := &events.ConfigCache{
+		File:     events.CacheFile{System: events.SystemID(strconv.FormatUint(binary.NativeEndian.Uint64(system), 10)), Data: id},
+		Restored: exists(cfg.dataPath(backupLabel)),
+	}
+	text, err := readCacheFile(cfg.dataPath(cacheName))
+	if errors.Is(err, os.ErrNotExist) {
+		return found, nil
+	}
+	if err == nil {
+		found.File.Sum = cacheSum(text)
+		found.Config, err = parseCache(text)
+	}
+	if err != nil {
+		return nil, classed(ErrBroken, "read "+cfg.dataPath(cacheName), err)
+	}
+	return found, nil
+}
+
+func readCacheFile(path string) ([]byte, error) {
+	switch info, err := os.Stat(path); {
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, errors.New("it is not a regular file")
+	case info.Size() > maxCache:
+		return nil, fmt.Errorf("it has %s, which is too large for a configuration", events.Size(info.Size()))
+	}
+	return os.ReadFile(path)
+}
+
+func cacheSum(text []byte) string {
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:16])
+}
+
+// parseCache returns the mapping without white space, or nil if it has no key.
+func parseCache(text []byte) (json.RawMessage, error) {
+	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // some editors write a byte order mark
+	var all map[string]json.RawMessage
+	var syntax *json.SyntaxError
+	switch err := json.Unmarshal(text, &all); {
+	case len(bytes.Trim(text, " \t\r\n\x00")) == 0:
+		return nil, errors.New("it is empty")
+	case !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0:
+		return nil, errors.New("it is not UTF-8 text")
+	case errors.As(err, &syntax):
+		return nil, fmt.Errorf("line %d is not valid JSON: %w", 1+bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n")), err)
+	case err != nil || all == nil:
+		return nil, errors.New("it is not a JSON object")
+	case len(all) == 0:
+		return nil, nil
+	}
+	var compact bytes.Buffer
+	err := json.Compact(&compact, text)
+	return compact.Bytes(), err
+}
+
+// WriteCache replaces patroni.dynamic.json in one step. Observations tell of it from then on. ErrRefused: the directory doesn't hold the data with
+// that identity any more, or an operation is at work on it. The call blocks on a volume that hangs, and holds up no start or stop then.
+func (m *Manager) WriteCache(data events.DataID, text []byte) error {
+	cfg := m.config()
+	path := cfg.dataPath(cacheName)
+	op := "write " + path
+	m.marking.Lock()
+	defer m.marking.Unlock()
+	id, err := cfg.readIdentity()
+	if err != nil {
+		return classed(ErrUnavailable, op, err)
+	}
+	if _, marked := m.marked(); marked || id == "" || id != data {
+		return classed(ErrRefused, op, errors.New("the data is being replaced"))
+	}
+	dir, err := os.Stat(cfg.DataDir)
+	if err == nil {
+		err = cfg.keepDamagedCache()
+	}
+	if err == nil {
+		_, err = writeFile(path, text, 0o600|dir.Mode().Perm()&0o040)
+	}
+	if err == nil {
+		m.cached.Store(&events.CacheFile{Data: data, Sum: cacheSum(text)})
+	}
+	return classed(ErrUnavailable, op, err)
+}
+
+// keepDamagedCache copies a file that can't be parsed to the run directory: it may be an operator's edit. One that can't be read
+// is not replaced.
+func (c Config) keepDamagedCache() error {
+	old, err := readCacheFile(c.dataPath(cacheName))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the file that is there can't be read, so fix or delete it: %w", err)
+	}
+	if _, damage := parseCache(old); damage != nil && len(old) > 0 {
+		_, err = writeFile(filepath.Join(c.RunDir, cacheName+".damaged"), old, 0o600)
+	}
+	return err
+}

@@ -1,0 +1,88 @@
+package pgmgr
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestWhatIsReadFromTheDynamicConfigurationFile(t *testing.T) {
+	t.Parallel()
+	const want = `{"ttl":30,"a":"é, b"}`
+	for text, want := range map[string]string{
+		`{"ttl": 30, "a": "é, b"}`:                             want,
+		"\xef\xbb\xbf{\r\n\t\"ttl\": 30, \"a\": \"é, b\"}\r\n": want,
+		"{}":                          "",
+		"":                            "it is empty",
+		"\x00\x00\x00":                "it is empty",
+		"{\x00}\x00":                  "it is not UTF-8 text",
+		"{\"a\": \"\xe9\"}":           "it is not UTF-8 text",
+		"null":                        "it is not a JSON object",
+		"[]":                          "it is not a JSON object",
+		"{\n\"ttl\": 30,\n}\n":        "line 3 is not valid JSON: invalid character '}' looking for beginning of object key string",
+		`{"ttl": 30, "postgresql": {`: "line 1 is not valid JSON: unexpected end of JSON input",
+	} {
+		config, err := parseCache([]byte(text))
+		got := string(config)
+		if err != nil {
+			got = err.Error()
+		}
+		if got != want {
+			t.Errorf("%q gives %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestTheDynamicConfigurationIsWrittenOnlyIntoWholeData(t *testing.T) {
+	t.Parallel()
+	const text = `{"ttl": 30}`
+	empty := emptyNode(t, "b")
+	err := empty.WriteCache("", []byte(text))
+	empty.wantClass("write into an empty directory", err, ErrRefused)
+	if found, err := empty.ReadCache(); found != nil || err != nil {
+		t.Errorf("an empty directory has %+v, %v", found, err)
+	}
+
+	n := newNode(t, "a").startPrimary()
+	data, path := n.observe().Data, n.config().dataPath(cacheName)
+	err = n.WriteCache("other", []byte(text))
+	n.wantClass("write into other data", err, ErrRefused)
+	n.must("mark", n.mark(verbRewind))
+	err = n.WriteCache(data.ID, []byte(text))
+	n.wantClass("write during a rewind", err, ErrRefused)
+	if found, err := n.ReadCache(); found != nil || err != nil {
+		t.Errorf("half-rewound data has %+v, %v", found, err)
+	}
+	n.must("unmark", n.unmark())
+	if found, err := n.ReadCache(); err != nil || found.File.Sum != "" {
+		t.Fatalf("before the first write: %+v, %v", found, err)
+	}
+
+	for dirMode, mode := range map[os.FileMode]os.FileMode{0o700: 0o600, 0o750: 0o640} {
+		n.must("chmod", os.Chmod(n.config().DataDir, dirMode))
+		n.must("write", n.WriteCache(data.ID, []byte(text)))
+		sum := n.observe().Data.CacheSum
+		info, err := os.Stat(path)
+		n.must("stat", err)
+		found, err := n.ReadCache()
+		n.must("read", err)
+		if f := found.File; info.Mode() != mode || f.Sum != sum || f.Data != data.ID || f.System != data.SystemID || string(found.Config) != `{"ttl":30}` {
+			t.Errorf("in a directory of mode %o: mode %o, read as %+v", dirMode, info.Mode(), found)
+		}
+	}
+
+	n.must("damage", os.WriteFile(path, []byte("{typo"), 0o600))
+	if _, err := n.ReadCache(); err == nil || !strings.Contains(err.Error(), path) {
+		t.Errorf("a damaged file gives the error %v", err)
+	}
+	n.must("make it unreadable", os.Chmod(path, 0))
+	err = n.WriteCache(data.ID, []byte(text))
+	n.wantClass("write over a file that can't be read", err, ErrUnavailable)
+	n.must("make it readable", os.Chmod(path, 0o600))
+	err = n.WriteCache(data.ID, []byte(text))
+	n.must("write over a damaged file", err)
+	if kept, err := os.ReadFile(filepath.Join(n.config().RunDir, cacheName+".damaged")); string(kept) != "{typo" {
+		t.Errorf("of the damaged file %q is kept: %v", kept, err)
+	}
+}
