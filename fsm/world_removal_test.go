@@ -80,6 +80,9 @@ var removalStories = []struct {
 		old, next, n := w.byRole()[0], w.byRole()[1], w.leftBehind(w.byRole()[2])
 		w.expect("the last try", func() bool { return n.s.cannotStream() })
 		old.take(events.SwitchoverRequested{ID: "s", From: old.name, To: next.name})
+		n.pg.redials = w.now.Add(3 * time.Second)
+		w.run(2*time.Second, nil)
+		n.pg.die(false, false) // it rejoins with what was found out about the former leader
 		return n
 	}, nil},
 	{"the WAL is gone, and an operator restores a backup", nil, func(w *world) *node {
