@@ -52,6 +52,7 @@ func TestWhenAStreamEndsTheRejoining(t *testing.T) {
 		"the last try after broken streams": {func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone = maxStalls, true }, true},
 		"many, for no known cause":          {func(s *State) { s.Rejoin.Stalls = maxStalls + 1 }, true},
 		"too many streams have broken":      {func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone = maxStalls+1, true }, false},
+		"after those, one that lasts":       {func(s *State) { s.Rejoin.Stalls, s.Rejoin.Gone, s.Postgres.Lasts = maxStalls+1, true, true }, true},
 		"it is to be reinitialized":         {trioReinit, false},
 		"the same, while nobody leads":      {func(s *State) { trioReinit(s); trioNoLeader(s) }, true},
 	}.check(t, trioWith(trioRejoining, streams), trioApplies("up"))
@@ -291,6 +292,7 @@ func TestWALThatOnlyACascadingReplicaLacksCondemnsNoData(t *testing.T) {
 	trioCases[int]{
 		"the leader lacks it":         {fails(gone), maxStalls + 1},
 		"another replica lacks it":    {fails(gone, cascades), 1},
+		"it was started alone":        {fails(events.Result{Stalled: true}, cascades, trioVoted), 1},
 		"it failed for another cause": {fails(events.Result{}, cascades), 0},
 	}.check(t, trioWith(trioRejoining, trioStopped), func(s *State) int { return s.Rejoin.Stalls })
 }
