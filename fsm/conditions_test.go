@@ -164,6 +164,17 @@ func TestADelayedReplicaIsNotReplacedForUnreplayedWAL(t *testing.T) {
 	}
 }
 
+func TestAHolderWithReplacedDataDoesNotTakeTheLeaderKeyBack(t *testing.T) {
+	for id, takes := range map[events.DataID]bool{"A": true, "restored": false} {
+		s := &State{Self: "a", Settings: events.Settings{Sync: true}, Holder: Holder{Revision: 5}}
+		s.Store.Known, s.Postgres.State.Data.ID = true, id
+		s.Store.View.Sync = events.Sync{Leader: "a", Data: []events.SyncData{{Member: "a", ID: "A"}}}
+		if got, why := s.keyMissing(); got != takes {
+			t.Errorf("with the data %s: %s", id, why)
+		}
+	}
+}
+
 func TestABackupIsRestoredAfterATTLWithoutALeader(t *testing.T) {
 	s := &State{Settings: events.Settings{Restores: true, TTL: time.Second}, Memory: Memory{Free: 1}}
 	s.Store.Known, s.Store.View.Initialize.SystemID, s.Postgres.State.Data.Content = true, "7000000000000000001", events.DataEmpty

@@ -146,13 +146,12 @@ func (e *effects) planMembers(plan *slotPlan, members memberSlots) {
 		}
 		return !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name) || e.Now.Sub(s.At) > keep
 	}
+	unneeded := func(s SlotSeen) bool { return over(s) || !e.holds() && !members.wants(s.Name) }
 	// One whose time is over is remembered until it is seen to be gone.
-	e.Slots = slices.DeleteFunc(slices.Clone(e.Slots), func(s SlotSeen) bool {
-		return !s.Permanent && e.absent(s.Name) && (over(s) || !e.holds() && !members.wants(s.Name))
-	})
+	e.Slots = slices.DeleteFunc(slices.Clone(e.Slots), func(s SlotSeen) bool { return !s.Permanent && e.absent(s.Name) && unneeded(s) })
 	for _, s := range e.Slots {
 		switch have := e.slot(s.Name); {
-		case s.Permanent:
+		case s.Permanent, have == nil && unneeded(s):
 		case !over(s):
 			e.planPhysical(plan, s.Name, members, e.readerAt(s.Name))
 			e.followDelayed(plan, s.Name, members)

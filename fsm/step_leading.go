@@ -186,6 +186,9 @@ func (s *State) keyMissing() (bool, string) {
 	if !s.holds() || !s.unlocked() || s.Store.View.Revision < s.Store.Floor {
 		return false, "the leader key is there"
 	}
+	if replaced, why := s.replaced(); replaced {
+		return false, "the leader key is not taken back: " + why
+	}
 	if s.Lease.ID == "" {
 		return true, "the leader key has gone with its lease, and nobody else leads; waiting for another lease"
 	}
