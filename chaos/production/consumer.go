@@ -32,10 +32,10 @@ func (p *Profile) checkSubscriber(ctx context.Context, e ending, r *Report) erro
 		return err
 	}
 	found := fmt.Sprintf("it has missed %d rows, and got %d that the cluster lacks", len(lacks), extra)
-	switch differs := len(lacks)+extra > 0; {
-	case !p.row.faulted && r.SubscriberAlarm:
+	switch differs, faulted := len(lacks)+extra > 0, p.row.faulted || e.slotsLimited; {
+	case !faulted && r.SubscriberAlarm:
 		return errors.New("the alarm was raised without a fault: " + found)
-	case !p.row.faulted && differs:
+	case !faulted && differs:
 		return errors.New(found + ", without a fault")
 	case differs && !r.SubscriberAlarm:
 		return errors.New(found + ", and no alarm says so")

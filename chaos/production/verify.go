@@ -80,6 +80,8 @@ type ending struct {
 	lsn      string
 	last     segment
 	history  string
+	// slotsLimited: max_slot_wal_keep_size is set, which allows PostgreSQL to invalidate the subscriber's slot.
+	slotsLimited bool
 }
 
 func (p *Profile) readEnding(ctx context.Context, e *ending) (err error) {
@@ -91,6 +93,9 @@ func (p *Profile) readEnding(ctx context.Context, e *ending) (err error) {
 		return err
 	}
 	if e.unlogged, err = value[int](ctx, dsn, `SELECT count(*) FROM `+unloggedTable); err != nil {
+		return err
+	}
+	if e.slotsLimited, err = value[bool](ctx, dsn, `SELECT COALESCE(current_setting('max_slot_wal_keep_size', true), '-1') <> '-1'`); err != nil {
 		return err
 	}
 	if e.lsn, err = value[string](ctx, dsn, `SELECT pg_current_wal_flush_lsn()::text`); err != nil {

@@ -276,3 +276,44 @@ func TestALossIsRecordedWhenTheConsumerRecreatesItsSlot(t *testing.T) {
 	w.holds(lacking, "SELECT true FROM pg_replication_slots WHERE slot_name = 'cdc'")
 	w.losses(lacking, 1)
 }
+
+// The original is in use and stands still. A slot that is not Regent's shows that the timeout has struck.
+func TestACopyOutlastsTheIdleTimeout(t *testing.T) {
+	testset.OnlyAll(t)
+	w := newSlotStory(t, threeRegents(18), copiedByRegent)
+	leader := w.copied()
+	standby := w.others(leader)[0]
+	w.safe(leader, "cdc")
+	w.stopped.Store(true)
+	w.must(leader.PatchConfig(w.ctx, `{"postgresql":{"parameters":{"idle_replication_slot_timeout":"10s"}}}`))
+	for _, control := range []string{"first", "second"} {
+		w.run(standby.DSN(), "SELECT pg_create_physical_replication_slot('"+control+"', true)")
+		w.await("the slot "+control+" times out", func() error {
+			w.run(leader.DSN(), "SELECT count(*) FROM pg_logical_slot_peek_changes('cdc', NULL, 1)")
+			w.run(standby.DSN(), "CHECKPOINT")
+			return w.isTrue(standby.DSN(), "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = '"+control+"'")
+		})
+	}
+	if w.said(standby, "has given up a slot") > 0 {
+		t.Error("a slot of Regent's has timed out")
+	}
+}
+
+// PostgreSQL stops synchronizing all slots when it meets one of the same name that isn't marked as synchronized.
+func TestAnInvalidSlotOfAFormerPrimaryDoesNotStopSynchronization(t *testing.T) {
+	testset.OnlyAll(t)
+	w := newSlotStory(t, threeRegents(17))
+	leader := w.copied()
+	next := w.others(leader)[0]
+	w.run(leader.DSN(), "SELECT pg_create_logical_replication_slot('idle', 'test_decoding', failover => true)")
+	w.must(leader.PatchConfig(w.ctx, `{"postgresql":{"parameters":{"max_slot_wal_keep_size":"128MB"}}}`))
+	w.await("the slot is invalidated", func() error {
+		w.run(leader.DSN(), "SELECT pg_replication_slot_advance('backup', pg_current_wal_lsn())", "SELECT pg_switch_wal()")
+		w.copied()
+		return w.isTrue(leader.DSN(), "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = 'idle'")
+	})
+	w.moveLead(leader, next)
+	w.ready()
+	w.holds(leader, "SELECT bool_and(synced) FROM pg_replication_slots WHERE failover")
+	w.judge()
+}

@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -119,6 +121,17 @@ func TestASwitchoverThatWouldLoseASlotIsRefused(t *testing.T) {
 	for _, command := range []string{"list", "slots", "doctor", "why"} {
 		w.prints(leader, "onsumer of the slot cdc has missed changes", true, command)
 	}
+	w.await("the page tells of it", func() error {
+		answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(having.RESTURL() + "/ui")
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		if page, err := io.ReadAll(answer.Body); !strings.Contains(string(page), "onsumer of the slot cdc has missed changes") || strings.Contains(string(page), "all is well") {
+			return fmt.Errorf("it doesn't (%v)", err)
+		}
+		return nil
+	})
 	w.losses(having, 1)
 	w.await("acknowledge", func() error {
 		_, err := w.Regent(w.ctx, leader, "slots", "--acknowledge", "cdc")
