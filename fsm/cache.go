@@ -66,7 +66,7 @@ func (s *State) Cached(v events.ClusterView) json.RawMessage {
 }
 
 // ToCache is what patroni.dynamic.json is to hold now; nil: it is left as it is. Data has an identity only once a server has run on
-// it, so the file is written anew after a copy, a rewind or an upgrade, and never during one.
+// it, so the file is written again after a copy, a rewind or an upgrade, and never during one.
 func (s *State) ToCache() json.RawMessage {
 	if d := s.pg().Data; d.Content != events.DataCluster || d.ID == "" || s.Store.Read == 0 || s.foreign() {
 		return nil

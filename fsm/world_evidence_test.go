@@ -14,6 +14,7 @@ type removal string
 
 const (
 	rowRewind      removal = "rewinds"
+	rowUnreplayed  removal = "removes a delayed replica's unreplayed WAL"
 	rowDiverged    removal = "replaces diverged data"
 	rowRewound     removal = "replaces rewound data"
 	rowHalfRewound removal = "replaces what an interrupted rewind has left"
@@ -112,6 +113,8 @@ func (n *node) compare(with events.Upstream) (events.Class, events.Result) {
 	case !p.forkedFrom(up):
 		// As in PostgreSQL, a standby that was restarted doesn't tell of the WAL that it has yet to replay.
 		d.Verdict, d.Gone = events.VerdictFollow, seen.Ready && max(seen.Received, seen.Replayed) < up.oldest
+	default:
+		d.Unreplayed = p.unreplayedFrom(up) != 0
 	}
 	return events.Done, events.Result{Divergence: &d}
 }
@@ -121,11 +124,26 @@ func (p *server) forkedFrom(up *server) bool {
 	return !p.contained(up) && !(up.recovery && up.contained(p))
 }
 
+// unreplayedFrom is where the other's history leaves a delayed replica's, if its replay has not got there yet; else 0.
+func (p *server) unreplayedFrom(up *server) events.LSN {
+	for b := up.branch; b != nil && p.delay != 0; b = b.parent {
+		if b.parent == p.branch && p.applied <= b.fork && b.fork < p.lsn {
+			return b.fork
+		}
+	}
+	return 0
+}
+
 func (n *node) rewind(up *server) events.Class {
 	p := n.pg
 	switch {
 	case up == nil:
 		return events.Unavailable
+	case !p.running && p.unreplayedFrom(up) != 0:
+		n.removes(rowUnreplayed)
+		p.lsn = p.unreplayedFrom(up)
+		p.vouched = min(p.vouched, p.lsn)
+		return events.Done
 	case p.running, up.recovery, n.rewindFails, p.halfRewound:
 		return events.Refused
 	case !p.data || !n.forked && !p.forkedFrom(up):
@@ -170,6 +188,8 @@ func (n *node) checkReplacement(up *server) {
 		n.removes(rowReinit)
 	case !n.set.RemoveDataDir:
 		n.w.fail("%s replaces its data, which no setting allows", n.name)
+	case p.unreplayedFrom(up) != 0:
+		n.w.fail("%s replaces data that has not diverged yet", n.name)
 	case p.halfRewound:
 		n.removes(rowHalfRewound)
 	case n.forked && (!n.set.UsePgRewind || n.rewindsTried >= 2):

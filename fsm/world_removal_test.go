@@ -44,6 +44,15 @@ func (w *world) leftBehind(n *node) *node {
 	return n
 }
 
+// delayed makes a standby a delayed replica.
+func (w *world) delayed(n *node, delay time.Duration) *node {
+	n.set.Tags = aside(events.Tags{})
+	n.take(events.ConfigChanged{Settings: n.set})
+	n.pg.delay, n.pg.applied = delay, n.pg.lsn
+	w.run(time.Second, nil)
+	return n
+}
+
 // removalStories return the member whose data is at stake. The cluster is healthy again after each.
 var removalStories = []struct {
 	name string
@@ -52,6 +61,17 @@ var removalStories = []struct {
 	want []removal
 }{
 	{"a former primary has more WAL", nil, func(w *world) *node { return w.diverged(func(*node) {}) }, []removal{rowRewind}},
+	{"a delayed replica has more WAL, and is down in the failover", args{"no_rewind": ""}, func(w *world) *node {
+		old, next, late := w.byRole()[0], w.byRole()[1], w.delayed(w.byRole()[2], 20*time.Second)
+		next.pg.slow = w.now.Add(150 * time.Millisecond)
+		w.run(100*time.Millisecond, nil)
+		w.perform(late, "k")
+		w.perform(old, "k")
+		w.expect("a failover", func() bool { return w.primary() == next })
+		w.perform(late, "s")
+		w.perform(old, "s")
+		return late
+	}, []removal{rowUnreplayed}},
 	{"use_pg_rewind is off", args{"no_rewind": ""}, func(w *world) *node { return w.diverged(func(*node) {}) }, []removal{rowDiverged}},
 	{"pg_rewind fails", nil, func(w *world) *node { return w.diverged(func(n *node) { n.rewindFails = true }) }, []removal{rowDiverged}},
 	{"pg_rewind breaks off", nil, func(w *world) *node {
@@ -147,17 +167,13 @@ func TestADelayedReplicaKeepsItsData(t *testing.T) {
 	for _, seed := range chosenSeeds(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := calmWorld(t, seed, args{"start_timeout": "30s"})
-			late := w.byRole()[2]
-			late.set.Tags = aside(events.Tags{})
-			late.take(events.ConfigChanged{Settings: late.set})
-			late.pg.delay, late.pg.applied = allTries+w.between(0, 20*time.Second), late.pg.lsn
-			w.run(time.Second, nil)
+			late := w.delayed(w.byRole()[2], allTries+w.between(0, 20*time.Second))
 			data, others := late.pg.id, w.byRole()[:2]
 			w.primary().pg.oldest = min(late.pg.lsn, others[1].pg.lsn)
 			others[1].pg.oldest = w.primary().pg.oldest
 			w.perform(late, []string{"r", "k", "t"}[seed%3])
 			w.perform(late, "s")
-			w.run(2*time.Second, nil) // one that is down in a failover may have WAL that the new primary lacks, and is rewound
+			w.run(2*time.Second, nil) // one that is down in a failover may have WAL that the new primary lacks: another story
 			for i := range 4 {
 				old := w.primary()
 				if (seed+i)%2 == 0 {
