@@ -139,6 +139,8 @@ func (n *node) rewind(up *server) events.Class {
 	switch {
 	case up == nil:
 		return events.Unavailable
+	case !p.data: // it was removed meanwhile
+		return events.Refused
 	case !p.running && p.unreplayedFrom(up) != 0:
 		n.removes(rowUnreplayed)
 		p.lsn = p.unreplayedFrom(up)
@@ -146,7 +148,7 @@ func (n *node) rewind(up *server) events.Class {
 		return events.Done
 	case p.running, up.recovery, n.rewindFails, p.halfRewound:
 		return events.Refused
-	case !p.data || !n.forked && !p.forkedFrom(up):
+	case !n.forked && !p.forkedFrom(up):
 		n.w.fail("%s is rewound, and has nothing that %s lacks", n.name, up.node.name)
 	case !n.set.UsePgRewind:
 		n.w.fail("%s is rewound without use_pg_rewind", n.name)
