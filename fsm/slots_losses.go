@@ -93,7 +93,7 @@ func (s *State) noteDivergedWAL(members []events.Member) {
 		for _, p := range s.permanent() {
 			have := s.slot(p.Name)
 			if held := have != nil && have.Failover && s.holdsConsumers() && s.Settings.Sync; s.holds() && !held {
-				why := fmt.Sprintf("it may have read WAL that the cluster lost (%s: %s)", m.Name, m.GivenUp)
+				why := fmt.Sprintf("it may have read the diverged WAL that %s gave up when it rejoined", m.Name)
 				s.addLoss(events.SlotLoss{Name: p.Name, Why: why, Unsure: true})
 			}
 		}
