@@ -24,20 +24,32 @@ func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 // representatives keeps one or two states for each situation: the same rule in
 // force, the same actions under way.
 func representatives(visited []State) []State {
-	seen := map[string]int{}
-	var out []State
-	for _, s := range visited {
-		var kinds []string
-		for _, f := range s.Flight {
-			kinds = append(kinds, f.Kind)
-		}
-		slices.Sort(kinds)
-		key := fmt.Sprint(s.Phase, s.Last.Reason.Rule, s.holds(), s.Store.DownSince != 0, slices.Compact(kinds))
-		if seen[key]++; seen[key] <= 2 {
-			out = append(out, s)
-		}
+	var kept stateSample
+	for i := range visited {
+		kept.add(&visited[i])
 	}
-	return out
+	return kept.states
+}
+
+// stateSample collects representatives one by one: a script's thousands of states are slow to keep.
+type stateSample struct {
+	seen   map[string]int
+	states []State
+}
+
+func (k *stateSample) add(s *State) {
+	var kinds []string
+	for _, f := range s.Flight {
+		kinds = append(kinds, f.Kind)
+	}
+	slices.Sort(kinds)
+	key := fmt.Sprint(s.Phase, s.Last.Reason.Rule, s.holds(), s.Store.DownSince != 0, slices.Compact(kinds))
+	if k.seen == nil {
+		k.seen = map[string]int{}
+	}
+	if k.seen[key]++; k.seen[key] <= 2 {
+		k.states = append(k.states, *s)
+	}
 }
 
 // samples are canonical events of every kind, fitted to the state: outcomes name

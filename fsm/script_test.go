@@ -26,7 +26,7 @@ func TestScripts(t *testing.T) {
 	datadriven.Walk(t, scripts, func(t *testing.T, path string) { playScript(t, path) })
 }
 
-// playScript returns the states that were visited.
+// playScript returns representatives of the states that were visited.
 func playScript(t *testing.T, path string) []State {
 	e := newEnv(t)
 	datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -38,7 +38,7 @@ func playScript(t *testing.T, path string) []State {
 	if e.s.Defects != 0 {
 		t.Errorf("%s: the machine counted %d defects", path, e.s.Defects)
 	}
-	return e.visited
+	return e.visited.states
 }
 
 // runScripts plays every script and returns the states that were visited.
@@ -68,7 +68,7 @@ type env struct {
 	said    string
 	quiet   bool
 	renews  bool // renewals succeed, and aren't worth a line
-	visited []State
+	visited stateSample
 }
 
 func newEnv(t *testing.T) *env {
@@ -137,7 +137,7 @@ func (e *env) step(ev events.Event) {
 		e.s = s
 		e.report(d)
 		if !d.Fired() {
-			e.visited = append(e.visited, s) // at rest, where events find it
+			e.visited.add(&e.s) // at rest, where events find it
 			return
 		}
 		ev = events.Reconsider{}
