@@ -61,7 +61,7 @@ func (s *State) retained() []string {
 
 // slotPositions are the slots' positions for the status key, the holder's own included. A permanent slot that is to be
 // recreated stays in it, so that whoever creates it knows that there was one. Standbys advance their copies to these positions,
-// so a missing logical slot's moves on only together with the record of its loss.
+// in failsafe mode too, so that of a missing logical slot moves on only once the store has its loss.
 func (s *State) slotPositions() []SlotPosition {
 	out := []SlotPosition{{Name: SlotName(s.Self), LSN: s.position()}}
 	for _, have := range s.pg().Slots {
@@ -72,7 +72,7 @@ func (s *State) slotPositions() []SlotPosition {
 	for _, p := range s.permanent() {
 		switch have := s.slot(p.Name); {
 		case have != nil && have.Position() != 0 || s.lastKnown(p.Name) == 0:
-		case p.Logical() && !covers(s.SlotLosses(), events.SlotLoss{Name: p.Name}):
+		case p.Logical() && !covers(s.view().Status.SlotLosses, events.SlotLoss{Name: p.Name}):
 			out = append(out, SlotPosition{Name: p.Name, LSN: s.lastKnown(p.Name)})
 		default:
 			out = append(out, SlotPosition{Name: p.Name, LSN: s.position()})
