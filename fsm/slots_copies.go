@@ -206,7 +206,7 @@ func (s *State) inheritCopies() {
 	for _, p := range s.copied() {
 		s.Permanent.Inherited = append(s.Permanent.Inherited, events.SlotAt{Name: p.Name, LSN: max(s.lastKnown(p.Name), s.seenSlot(p.Name).LSN)})
 	}
-	// After the promotion may be too late to see that: some consumers create a missing slot themselves.
+	// A missing slot is noted before the promotion, because some consumers then create it themselves.
 	for _, r := range s.SlotReports() {
 		if have := s.slot(r.Name); (have == nil || have.Lost) && !slices.Contains(s.pg().SlotCopies, r.Name) && s.lastKnown(r.Name) != 0 {
 			s.addLoss(events.SlotLoss{Name: r.Name, Why: "the cluster had it, and " + string(s.Self) + " took over without a usable copy"})

@@ -36,8 +36,8 @@ func (s *State) addLoss(loss events.SlotLoss) {
 	}
 }
 
-// recordLosses puts what the notes say into the status key, and reports whether some of it isn't there yet. What a former
-// leader could not record, its successor finds out for itself.
+// recordLosses puts what the notes say into the status key, and reports whether some of it isn't there yet. A former
+// leader forgets what it could not record: a successor notices a missing slot for itself, but not WAL that was given up before its time.
 func (e *effects) recordLosses() bool {
 	w := &e.Permanent
 	w.Unrecorded = slices.DeleteFunc(slices.Clone(w.Unrecorded), func(l events.SlotLoss) bool {

@@ -17,7 +17,8 @@ const nothingToDo = "no rewind required"
 
 // Rewind turns a diverged data directory into one that can follow upstream, by
 // pg_rewind. A directory that can follow already is success. The server has to be
-// down; it must be started as a standby afterwards.
+// down; it must be started as a standby afterwards. A delayed replica that has
+// replayed nothing beyond the fork only loses the WAL from there on.
 //
 // A directory that wasn't stopped cleanly, or whose checkpoint isn't on its own
 // newest timeline, is recovered in single-user mode first; the latter would make

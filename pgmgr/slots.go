@@ -157,9 +157,9 @@ func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot)
 }
 
 // AdvanceSlots moves slots of one database forward, physical ones if that is empty; a slot that is at its position already only
-// counts as used. It leaves those that are in use, gone or
-// further already, and logical ones on a primary, which are their consumers' to move. A copy whose WAL turns out to be
-// missing is dropped: PostgreSQL doesn't always show it as lost, and it would keep all later WAL.
+// counts as used. It leaves those that are in use, gone or further already, and logical ones on a primary, which are their consumers'
+// to move. A copy whose WAL turns out to be missing is dropped:
+// PostgreSQL doesn't always show it as lost, and it would keep all later WAL.
 func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events.SlotAt) error {
 	return m.withDatabase(ctx, "advance slots", database, func(conn *pgconn.PgConn) error {
 		var errs []error

@@ -65,7 +65,7 @@ const (
 
 // FetchSlot reads a logical slot from the primary, as the user of rewinds, and lays it ready for the next start of this
 // standby. It does so only when the standby has all WAL from where the slot begins to where its consumer is: a slot that
-// is ahead would leave out the first changes after a promotion.
+// is ahead would leave out the first changes after a promotion. A connection to the primary stays open to hold the catalog for the copy.
 func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, failover FailoverSlots) error {
 	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		o, err := m.usableSlot(ctx, here, there, slot, failover)

@@ -68,7 +68,7 @@ func (f slotFile) setSynced(synced bool) error {
 }
 
 // yieldSlots hands the failover slots of a former primary, which is down, to PostgreSQL's slot synchronization. As they are
-// they would stop it for all slots, invalid ones too. Dropping them would lose them: it can't make a slot whose consumer is behind.
+// they would stop it for all slots, even if they are invalid. Dropping them would lose them: it can't make a slot whose consumer is behind.
 func (m *Manager) yieldSlots() {
 	dir := m.config().dataPath(slotsDir)
 	slots, _ := os.ReadDir(dir) // PostgreSQL says so if it can't be read
