@@ -137,18 +137,15 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-modes chaos-slow chaos-patroni soak storm walk bench bench-why bench-rest bench-pooler
+.PHONY: sim chaos chaos-modes chaos-production chaos-slow chaos-patroni soak storm walk bench bench-why bench-rest bench-pooler
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
-chaos: build ## the failure table, replayed on real clusters and all stores, into docs/reference/failure-table.md
-	@scripts/setup.sh servers
-	@$(call have,regent-chaos); etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
-	exec bin/regent-chaos live --server etcd3="$$etcd" --server consul="$$consul" \
-		--report docs/reference/failure-table.md --json bin/failure-table.json $(ARGS)
-chaos-modes: build ## each mode of replication under each fault, into docs/reference/failure-table-modes.md
-	@scripts/setup.sh servers
-	@exec bin/regent-chaos live --modes --server etcd3="$$(scripts/etcd-server.sh)" --server consul="$$(scripts/consul-server.sh)" \
-		--report docs/reference/failure-table-modes.md --json bin/failure-table-modes.json $(ARGS)
+chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
+	@$(call failures,table)
+chaos-modes: build ## each mode of replication under each fault, on etcd, into the same page
+	@$(call failures,modes,--modes --store etcd3)
+chaos-production: build ## the failure table on the short production profile, on etcd, into the same page
+	@$(call failures,production,--profile production-short --store etcd3)
 chaos-slow: build ## the failure table with Patroni's default timeouts, ttl 30: hours, into bin/failure-table-slow.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
@@ -175,7 +172,7 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	consul) server=(--server "$$(scripts/consul-server.sh)");; \
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, measured, into docs/reference/performance.md
-	@$(call have,regent-chaos); exec bin/regent-chaos bench --report docs/reference/performance.md $(ARGS)
+	@$(call have,regent-chaos); exec bin/regent-chaos bench --report 'docs/reference/performance.md#bench' $(ARGS)
 bench-rest: setup ## health checks a second, beside their goal of 20,000 with a p99 of 5 ms
 	@go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web
 bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s
@@ -184,15 +181,15 @@ bench-why: ## what an answer of `regent why` takes among a million events, besid
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 
 .PHONY: compare
-compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul), into docs/reference/comparison-STORE.md
+compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul), into docs/reference/performance.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); \
 	case '$(STORE)' in consul) server=$$(scripts/consul-server.sh);; *) server=$$(scripts/etcd-server.sh);; esac; \
-	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'docs/reference/comparison-$(STORE).md' $(ARGS)
+	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'docs/reference/performance.md#compare-$(STORE)' $(ARGS)
 
 .PHONY: compare-takeover
-compare-takeover: ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into docs/reference/comparison-takeover.md
-	@$(MAKE) compare ARGS='--takeover --report docs/reference/comparison-takeover.md $(ARGS)'
+compare-takeover: ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into the same page
+	@$(MAKE) compare ARGS='--takeover --report docs/reference/performance.md#takeover $(ARGS)'
 
 .PHONY: versions
 versions: setup build ## an operator's story on every PostgreSQL from 12 on that can be had, into docs/reference/versions.md (ARGS="12 17": these, printed)
@@ -218,7 +215,7 @@ interop: ## clusters shared with Patroni, on etcd and Consul: who leads, what is
 	@dir=$$(mktemp -d); mkdir -m 1777 "$$dir/interop"; chmod 755 "$$dir"; trap 'rm -rf "$$dir"' EXIT; code=0; \
 	REGENT_TEST_ALL=yes REGENT_INTEROP_TABLE="$$dir/interop" \
 		go test -count=1 -timeout 4h $(ARGS) ./chaos/e2e/interop || code=1; \
-	$(if $(ARGS),,REGENT_TEST_ALL=yes go test -count=1 -timeout 60m -v -run '^TestAMoveBetweenStores' ./chaos || code=1;) \
+	$(if $(ARGS),,REGENT_TEST_ALL=yes go test -count=1 -timeout 60m -v -run '^TestAMoveBetweenStores' ./chaos/e2e/stores || code=1;) \
 	scripts/tables.sh "$$dir" && exit "$$code"
 
 ##@ Tidy
@@ -228,6 +225,11 @@ clean: ## remove what the build wrote
 
 .PHONY: FORCE
 FORCE:
+
+# failures: play rows with the flags $(2), and put the figures into the section $(1) of the page on failures.
+failures = scripts/setup.sh servers; etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
+	exec bin/regent-chaos live $(2) --server etcd3="$$etcd" --server consul="$$consul" \
+	--report 'docs/reference/failures.md\#$(1)' --json bin/failures-$(1).json $(ARGS)
 
 # have: fail with a sentence when a command hasn't been written yet.
 have = [[ -x bin/$(1) ]] || { echo 'cmd/$(1) is not part of this tree yet' >&2; exit 1; }

@@ -1,14 +1,50 @@
-// Package chaos breaks clusters on purpose and has a judge look at what comes of it.
+// Package chaos breaks clusters on purpose and checks what happens. It looks at the product from outside: processes, SQL,
+// HTTP and journals. Nothing in the product imports it.
 //
-//	Arena = sandbox cluster + writer + watcher
-//	  │
-//	  ├── Trial: settle ─▶ strike ─▶ wait until whole ─▶ evidence ─▶ judge ─▶ verdict
-//	  │
-//	  ├── Soak:  random strikes, one trial each, until the first violation; what agents and
-//	  │          keepers use is sampled against budgets, at the end every journal is replayed
-//	  └── Bench: each line of the speed goals, some trials each; p50 and max beside the goal
-//	             and beside the floor, which is the same done to bare PostgreSQL
+//	arena   a cluster with its store, and the clients that load and watch it
+//	live    every fault, as a verb of a script; plays scripts: the failure table, and storms of overlapping faults
+//	soak    plays one random fault at a time, for hours, and samples what the agents use
+//	bench   plays faults repeatedly and reports how long writes stop, also for Patroni
+//	walk    plays every sensible sequence of an operator's steps
+//	judge   decides from what the clients saw whether a guarantee was broken
 //
-// It looks at the product from outside: processes, SQL, HTTP and journals. Nothing of the
-// product leans on it.
+// This package has what their reports share.
 package chaos
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+)
+
+// ErrViolation is wrapped by the error of a run that saw a guarantee broken or a budget exceeded. The cluster's directory
+// is kept then.
+var ErrViolation = errors.New("a guarantee was broken")
+
+// Printf writes a report or progress. A reader that has gone away is no reason to stop, so errors are dropped.
+func Printf(w io.Writer, format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) }
+
+// Seconds formats a duration for a table.
+func Seconds(d time.Duration) string {
+	if d < 10*time.Second {
+		return fmt.Sprintf("%.2f s", d.Seconds())
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}
+
+// Quantity formats a value with its unit.
+func Quantity(v float64, unit string) string {
+	switch {
+	case unit == "ms" && v >= 10_000:
+		return fmt.Sprintf("%.1f s", v/1000)
+	case unit == "ms":
+		return fmt.Sprintf("%.0f ms", v)
+	case unit == "MB":
+		return fmt.Sprintf("%.1f MB", v)
+	case unit == "":
+		return fmt.Sprintf("%.0f", v)
+	default:
+		return fmt.Sprintf("%.2f %s", v, unit)
+	}
+}

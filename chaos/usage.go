@@ -6,44 +6,14 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/pgregent/regent/internal/lab/sandbox"
 )
-
-// usage is what a node's agent and keeper use.
-type usage struct {
-	agentRSS, keeperRSS float64 // MB
-	agentCPU, keeperCPU time.Duration
-}
-
-// usageOf looks at all nodes, in their order.
-func usageOf(c *sandbox.Cluster) ([]usage, error) {
-	var out []usage
-	for _, n := range c.Nodes() {
-		agent, ok1 := n.AgentPID()
-		keeper, ok2 := n.KeeperPID()
-		if !ok1 || !ok2 {
-			return nil, fmt.Errorf("look at what %s uses: agent or keeper isn't running", n.Name())
-		}
-		var u usage
-		var err error
-		if u.agentRSS, _, u.agentCPU, err = usageOfProcess(agent); err != nil {
-			return nil, err
-		}
-		if u.keeperRSS, _, u.keeperCPU, err = usageOfProcess(keeper); err != nil {
-			return nil, err
-		}
-		out = append(out, u)
-	}
-	return out, nil
-}
 
 // clockTick is the unit of processor times in /proc, which Linux fixes for user space.
 const clockTick = 10 * time.Millisecond
 
-// usageOfProcess reads resident memory in MB (1024 · 1024 bytes), the anonymous part of it, which
+// ProcessUsage reads resident memory in MB (1024 · 1024 bytes), the anonymous part of it, which
 // leaves out pages of files that the kernel may drop at any time, and processor time.
-func usageOfProcess(pid int) (rss, anonymous float64, cpu time.Duration, err error) {
+func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, 0, 0, fmt.Errorf("look at what process %d uses: %w", pid, err)

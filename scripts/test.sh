@@ -191,7 +191,7 @@ section_race() {
 }
 # Those that take longest begin first, so that none is left alone at the end. Beside the failure table, whose judge needs a
 # processor, come those that wait most.
-readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/daemon/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/config/stores ./chaos/e2e/manual ./pgmgr ./chaos/hosts ./chaos ./internal/lab/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
+readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/daemon/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/config/stores ./chaos/e2e/manual ./pgmgr ./chaos/hosts ./chaos/soak ./chaos/e2e/stores ./internal/lab/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
 live_packages() {
 	go list "${LONG[@]}"
 	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest)"

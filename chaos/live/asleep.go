@@ -19,10 +19,10 @@ const pressAfterThaw = 500 * time.Millisecond
 // was replaced in its sleep takes writes. The writers of the load have deadlines, and are gone.
 func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	var stale *workload.Stale
-	if r.lab.arena.Watcher.Roles()[n.Name()] == history.Primary {
+	if r.lab.load.Watcher.Roles()[n.Name()] == history.Primary {
 		r.slept++
 		// One that takes no client now is frozen all the same; the figures say that nobody measured.
-		stale, _ = workload.OpenStale(ctx, r.lab.arena.Origin, n.Name(), n.DSN())
+		stale, _ = workload.OpenStale(ctx, r.lab.load.Origin, n.Name(), n.DSN())
 	}
 	f, err := n.Freeze(sandbox.Whole)
 	if err != nil {

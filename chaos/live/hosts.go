@@ -13,10 +13,12 @@ import (
 // lacks is why a row that needs something can't be replayed here.
 func (l *lab) lacks(n Need) error {
 	switch {
-	case n == Cables && l.site == nil:
+	case n == Cables && l.Site == nil:
 		return fmt.Errorf("it needs hosts with cables of their own: %w", errNoHosts)
-	case n == SmallDisks && l.site == nil:
+	case n == SmallDisks && l.Site == nil:
 		return fmt.Errorf("it needs small disks of their own: %w", errNoHosts)
+	case n == Profile && l.Profile == nil:
+		return errors.New("it needs --profile")
 	}
 	return nil
 }
@@ -68,10 +70,10 @@ func hostVerbs() []Verb {
 
 // link changes a cable, and remembers whose it is.
 func (r *run) link(n *sandbox.Node, change func(*hosts.Site) (*hosts.Link, error)) error {
-	if r.lab.site == nil {
+	if r.lab.Site == nil {
 		return errNoHosts
 	}
-	l, err := change(r.lab.site)
+	l, err := change(r.lab.Site)
 	if err == nil {
 		r.lab.links[n.Name()] = append(r.lab.links[n.Name()], l)
 	}
@@ -92,7 +94,7 @@ func slow(_ context.Context, r *run, a []string) error {
 	if err != nil {
 		return err
 	}
-	q := hosts.Quality{Delay: span.Of(r.lab.cluster.TTL()), Loss: float64(count(a[2])) / 100}
+	q := hosts.Quality{Delay: span.Of(r.lab.Cluster.TTL()), Loss: float64(count(a[2])) / 100}
 	return r.at(a[0], func(n *sandbox.Node) error {
 		return r.link(n, func(s *hosts.Site) (*hosts.Link, error) {
 			return s.Slow(hosts.Partition{Hosts: []string{n.Name()}, Traffic: hosts.Store}, q)
@@ -156,10 +158,10 @@ func diskNamed(word string) sandbox.Disk {
 func disk(do func(*hosts.Site, string, sandbox.Disk) error) func(context.Context, *run, []string) error {
 	return func(_ context.Context, r *run, a []string) error {
 		return r.at(a[1], func(n *sandbox.Node) error {
-			if r.lab.site == nil {
+			if r.lab.Site == nil {
 				return errNoHosts
 			}
-			return do(r.lab.site, n.Name(), diskNamed(a[0]))
+			return do(r.lab.Site, n.Name(), diskNamed(a[0]))
 		})
 	}
 }

@@ -11,10 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/workload"
 )
 
 // labKey tells clusters apart that can't take each other's rows.
@@ -24,28 +25,24 @@ type labKey struct {
 	members int
 	servers int // of the store; 0: the embedded one
 	disks   disks
+	volumes bool
 	program sandbox.Program
 }
 
-// lab is a cluster on its store, written to and watched, on which rows are replayed one after the
-// other for as long as every promise is kept.
+// lab is a cluster under load, on which scripts are played one after the other until one fails.
 type lab struct {
-	key     labKey
-	dir     string
-	opt     sandbox.Options
-	cluster *sandbox.Cluster
-	stores  *sandbox.Stores // nil: the embedded store
-	arena   *chaos.Arena
-	site    *hosts.Site         // nil: all are on this host, without cables and disks of their own
-	profile *production.Profile // nil: an empty database
-	links   map[string][]*hosts.Link
+	*arena.Arena
+	key   labKey
+	o     Options
+	load  *arena.Load
+	links map[string][]*hosts.Link
 
-	lost      []int64 // rows that went missing in earlier rows, sorted
+	lost      []int64 // rows that went missing in earlier scripts, sorted
 	witnesses []*witness
 
-	stop   context.CancelFunc // ends the load
-	load   sync.WaitGroup
-	loaded error // how it ended
+	stop    context.CancelFunc // ends the load
+	clients sync.WaitGroup
+	loaded  error // how the load ended
 }
 
 // Pace is which timings the clusters have.
@@ -82,75 +79,47 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 	return ttl, loopWait, retryTimeout
 }
 
-// newLab makes a cluster in a directory, starts it and loads it. Close ends it, also after an error.
-func newLab(ctx context.Context, key labKey, o Options, dir string) (*lab, error) {
-	l := &lab{key: key, dir: dir, links: map[string][]*hosts.Link{}}
-	ttl, loopWait, retryTimeout := o.timings(key.store)
-	l.opt = sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout}
+// newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
+func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
+	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
+	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members}
+	set.TTL, set.LoopWait, set.RetryTimeout = o.timings(key.store)
 	if key.program == sandbox.Patroni {
-		l.opt.Patroni = o.Patroni
+		set.Patroni = o.Patroni
 	}
-	if err := l.addProfile(ctx, o.Profile); err != nil {
+	l.Arena, err = arena.New(ctx, arena.Options{
+		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Server: o.Programs[key.store], Servers: key.servers,
+		Disks: key.disks.list(), Volumes: key.volumes, Profile: o.Profile,
+	})
+	if err != nil {
 		return l, err
 	}
-	raise := l.beside
-	if hosts.Inside() {
-		raise = l.onHosts
-	}
-	if err := raise(ctx, o.Programs[key.store]); err != nil {
-		return l, err
-	}
-	l.opt.Dir = l.cluster.Dir()
-	for _, n := range l.cluster.Nodes() {
-		n.RunAs(key.program)
+	for _, n := range l.Cluster.Nodes() {
 		if err := l.fit(n); err != nil {
 			return l, err
 		}
 	}
-	if l.profile != nil {
-		l.profile.Attach(l.cluster)
+	var writer workload.WriterConfig
+	if o.RemoteWriter > 0 {
+		if l.Site == nil || l.Stores == nil {
+			return l, errors.New("the writer needs the host of a server of the store")
+		}
+		writer.PerHost, writer.Dial = o.RemoteWriter, l.Site.Host(l.Stores.Members[0].Name()).DialContext
 	}
-	l.arena = chaos.NewArena(l.cluster)
-	l.stand()
-	if err := l.cluster.PowerOn(); err != nil {
+	l.load = arena.NewLoad(l.Cluster, writer)
+	if !o.OneWriter {
+		l.stand()
+	}
+	if err := l.Cluster.PowerOn(); err != nil {
 		return l, err
 	}
-	load, stop := context.WithCancel(context.WithoutCancel(ctx))
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l.stop = stop
-	l.load.Go(func() {
-		l.loaded = l.arena.Run(load, l.testify)
-	})
-	return l, l.startProfile(ctx)
-}
-
-// onHosts gives every member and every server of the store a host of its own.
-func (l *lab) onHosts(ctx context.Context, program string) (err error) {
-	l.site, err = hosts.Raise(ctx, hosts.Options{
-		Dir: l.dir, Cluster: l.opt, Store: l.key.store, Program: program, Members: l.key.servers, Disks: l.key.disks.list(), Room: l.room(),
-	})
-	if err == nil {
-		l.cluster, l.stores = l.site.Cluster, l.site.Stores
+	l.clients.Go(func() { l.loaded = l.load.Run(running, l.testify) })
+	if l.Profile == nil {
+		return l, nil
 	}
-	return err
-}
-
-// beside has all of them on this host.
-func (l *lab) beside(ctx context.Context, program string) (err error) {
-	if err := os.Mkdir(l.dir, 0o755); err != nil {
-		return fmt.Errorf("make the row's directory: %w", err)
-	}
-	if l.key.servers > 0 {
-		l.stores, err = sandbox.StartStores(ctx, sandbox.StoreOptions{
-			Kind: l.key.store, Program: program, Dir: filepath.Join(l.dir, "s"), Members: l.key.servers,
-		})
-		if err != nil {
-			return err
-		}
-		l.opt.StoreOf = l.stores.SectionOf
-	}
-	l.opt.Dir = filepath.Join(l.dir, "c")
-	l.cluster, err = sandbox.New(l.opt)
-	return err
+	return l, l.Profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"})
 }
 
 // launchFile is in a node's run directory; the launcher does what it says.
@@ -182,52 +151,31 @@ func (l *lab) fit(n *sandbox.Node) error {
 	if err := os.Mkdir(bin, 0o755); err != nil {
 		return fmt.Errorf("make the launcher of %s: %w", n.Name(), err)
 	}
-	programs, err := os.ReadDir(l.opt.PGBin)
+	programs, err := os.ReadDir(l.o.PGBin)
 	if err != nil {
 		return fmt.Errorf("make the launcher of %s: %w", n.Name(), err)
 	}
 	for _, p := range programs {
 		if p.Name() != "postgres" {
-			err = errors.Join(err, os.Symlink(filepath.Join(l.opt.PGBin, p.Name()), filepath.Join(bin, p.Name())))
+			err = errors.Join(err, os.Symlink(filepath.Join(l.o.PGBin, p.Name()), filepath.Join(bin, p.Name())))
 		}
 	}
 	flag := filepath.Join(n.RunDir(), launchFile)
 	err = errors.Join(err, os.WriteFile(flag, nil, 0o600),
-		os.WriteFile(filepath.Join(bin, "postgres"), fmt.Appendf(nil, launcher, flag, l.opt.PGBin), 0o755))
+		os.WriteFile(filepath.Join(bin, "postgres"), fmt.Appendf(nil, launcher, flag, l.o.PGBin), 0o755))
 	if err != nil {
 		return fmt.Errorf("make the launcher of %s: %w", n.Name(), err)
 	}
-	return n.AmendConfig("  bin_dir: "+l.opt.PGBin+"\n", "  bin_dir: "+bin+"\n")
+	return n.AmendConfig("  bin_dir: "+l.o.PGBin+"\n", "  bin_dir: "+bin+"\n")
 }
 
 // close ends everything. The directory stays when it is to be kept.
-func (l *lab) close(keep bool) (err error) {
-	defer func() { err = errors.Join(err, l.profile.Close(keep)) }()
-	var errs []error
+func (l *lab) close(keep bool) error {
 	if l.stop != nil {
 		l.stop()
-		l.load.Wait()
-		errs = append(errs, l.loaded)
+		l.clients.Wait()
 	}
-	if l.site != nil {
-		if keep {
-			l.site.KeepFolder()
-		}
-		return errors.Join(append(errs, l.site.Close())...)
-	}
-	if l.cluster != nil {
-		if keep {
-			l.cluster.KeepFolder()
-		}
-		errs = append(errs, l.cluster.Close())
-	}
-	if l.stores != nil {
-		errs = append(errs, l.stores.Close())
-	}
-	if !keep {
-		errs = append(errs, os.RemoveAll(l.dir))
-	}
-	return errors.Join(errs...)
+	return errors.Join(l.loaded, l.Close(keep))
 }
 
 // maxBehind is how much WAL a member that streams may lack: what is under way. One whose cable was
@@ -236,21 +184,21 @@ const maxBehind = 256 << 10
 
 // streaming returns the primary and the members that stream from it and keep up.
 func (l *lab) streaming(ctx context.Context) (*sandbox.Node, []string, error) {
-	primary, err := l.cluster.Primary(ctx)
+	primary, err := l.Cluster.Primary(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	var names []string
 	err = primary.Look(ctx, &names, `SELECT coalesce(array_agg(DISTINCT application_name), '{}') FROM pg_stat_replication
 		WHERE state = 'streaming' AND pg_wal_lsn_diff(pg_current_wal_flush_lsn(), flush_lsn) < $1`, maxBehind)
-	names = slices.DeleteFunc(names, func(name string) bool { return l.cluster.Node(name) == nil })
+	names = slices.DeleteFunc(names, func(name string) bool { return l.Cluster.Node(name) == nil })
 	return primary, names, err
 }
 
 // allStream returns why not all members stream.
 func (l *lab) allStream(ctx context.Context) error {
 	primary, names, err := l.streaming(ctx)
-	if err == nil && len(names) != len(l.cluster.Nodes())-1 {
+	if err == nil && len(names) != len(l.Cluster.Nodes())-1 {
 		err = fmt.Errorf("%s is primary, and only %v stream from it and keep up", primary.Name(), names)
 	}
 	return err
@@ -261,7 +209,7 @@ func (l *lab) wholeNow(ctx context.Context) error {
 	if err := l.allStream(ctx); err != nil {
 		return err
 	}
-	for _, n := range l.cluster.Nodes() {
+	for _, n := range l.Cluster.Nodes() {
 		s, err := n.Status(ctx)
 		if err != nil {
 			return err
@@ -270,14 +218,14 @@ func (l *lab) wholeNow(ctx context.Context) error {
 			return fmt.Errorf("the agent of %s says %q (pause: %v)", n.Name(), s.State, s.Pause)
 		}
 	}
-	members, err := l.cluster.Nodes()[0].Published(ctx)
+	members, err := l.Cluster.Nodes()[0].Published(ctx)
 	if err != nil {
 		return err
 	}
-	if len(members) != len(l.cluster.Nodes()) { // a store that was down has ended sessions, and keys with them
+	if len(members) != len(l.Cluster.Nodes()) { // a store that was down has ended sessions, and keys with them
 		return fmt.Errorf("the store has the members %v", members)
 	}
-	if last := l.arena.Writer.Last(); time.Since(l.arena.Origin)-last.Acked > time.Second {
+	if last := l.load.Writer.Last(); l.load.Now()-last.Acked > time.Second {
 		return fmt.Errorf("the latest write was acknowledged at %s", last.Acked.Round(time.Millisecond))
 	}
 	return nil
@@ -285,7 +233,7 @@ func (l *lab) wholeNow(ctx context.Context) error {
 
 // timeline is the one that the primary writes.
 func (l *lab) timeline(ctx context.Context) (uint64, error) {
-	primary, err := l.cluster.Primary(ctx)
+	primary, err := l.Cluster.Primary(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -197,8 +197,8 @@ func TestAWrongVerdictIsCaught(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	w := walker{o: o}
-	result := w.replay(ctx, pair{s, s.labOn(sandbox.RaftStore)}, time.Now())
+	w := NewSession(o)
+	result := w.Play(ctx, s, sandbox.RaftStore, sandbox.Regent)
 	result.line(o.Out)
 	if result.Outcome != Broken {
 		t.Fatalf("%s, with two primaries that nothing allows", result.Outcome)

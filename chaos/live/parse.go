@@ -11,7 +11,7 @@ import (
 
 // Parse reads a script. An error lists every line that is wrong, as name.txt:LINE: what.
 func Parse(name, text string) (*Script, error) {
-	p := parser{s: &Script{Name: name, Fencing: "keeper", Members: usualMembers, Stores: sandbox.StoreKinds()}, seen: map[string]int{}}
+	p := newParser(name)
 	for i, line := range strings.Split(text, "\n") {
 		p.line = i + 1
 		line = strings.TrimSpace(line)
@@ -22,6 +22,25 @@ func Parse(name, text string) (*Script, error) {
 	}
 	p.finish()
 	return p.s, errors.Join(p.errs...)
+}
+
+// Compose makes a script for three members from steps that are separated by "; ". A step without a kind is a `do`, and one may be
+// `settings NAME=VALUE`. The script needs no expectation, since every script is checked for lost rows and two primaries.
+func Compose(name, steps string) (*Script, error) {
+	p := newParser(name)
+	p.s.Row, p.s.English.Scenario = name, name
+	for step := range strings.SplitSeq(steps, "; ") {
+		p.line++
+		if !slices.ContainsFunc([]Kind{WaitFor, Expect, Allow, "settings"}, func(k Kind) bool { return strings.HasPrefix(step, string(k)+" ") }) {
+			step = "do " + step
+		}
+		p.take(step)
+	}
+	return p.s, errors.Join(p.errs...)
+}
+
+func newParser(name string) *parser {
+	return &parser{s: &Script{Name: name, Fencing: "keeper", Members: usualMembers, Stores: sandbox.StoreKinds()}, seen: map[string]int{}}
 }
 
 type parser struct {

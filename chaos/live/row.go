@@ -14,7 +14,6 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/workload"
 )
 
 // Outcome is how a row ended.
@@ -38,6 +37,10 @@ type Result struct {
 	Outcome Outcome           `json:"outcome"`
 	// Why are the violations, or why it couldn't run.
 	Why []string `json:"why,omitempty"`
+	// Unwatched means that nothing went wrong, but the host was too busy to watch closely. It counts as not run, and has figures.
+	Unwatched bool `json:"unwatched,omitempty"`
+	// NotStreaming means that some member did not stream at the end.
+	NotStreaming bool `json:"not_streaming,omitempty"`
 
 	// Outage is from the last acknowledged insert to the next, Two the time with two primaries,
 	// Streaming the time until all members streamed for good. They are valid unless it wasn't run.
@@ -46,6 +49,18 @@ type Result struct {
 	Failed    int           `json:"failed_writes"`
 	Two       time.Duration `json:"two_primaries"`
 	Streaming time.Duration `json:"streaming_again"`
+	// Acked counts the writer's acknowledged rows, and Failovers the new timelines.
+	Acked     int `json:"acknowledged"`
+	Failovers int `json:"failovers"`
+	// Redo is how many bytes of WAL the primary had written since its last checkpoint when the script began.
+	Redo int64 `json:"redo_bytes"`
+	// After a power failure, AfterPowerOn is the time from its end to the first acknowledged insert. On the production
+	// profile, Recovery is how long PostgreSQL alone needs to recover a copy of the primary.
+	AfterPowerOn time.Duration `json:"after_power_on,omitempty"`
+	Recovery     time.Duration `json:"crash_recovery,omitempty"`
+	// StaleAcked counts the rows that frozen primaries acknowledged to clients that stayed connected, StaleLost those that are gone.
+	StaleAcked int `json:"stale_acknowledged,omitempty"`
+	StaleLost  int `json:"stale_lost,omitempty"`
 	// Window is for how long a thawed primary went on, at most. Of Slept whole primaries that were
 	// frozen, Pressed had a client that stayed with them: without one nobody has measured.
 	Window  time.Duration `json:"thaw_window,omitempty"`
@@ -69,7 +84,8 @@ type Result struct {
 }
 
 func (l *lab) result(s *Script) Result {
-	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: l.opt.TTL, Outcome: NotRun}
+	ttl, _, _ := l.o.timings(l.key.store)
+	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: ttl, Outcome: NotRun}
 }
 
 // A row that this host was too busy to watch is replayed that often, and for that long: three tries of a short one fit into a
@@ -80,59 +96,59 @@ const leastTries, leastTrying = 3, 2 * time.Minute
 func (l *lab) row(ctx context.Context, s *Script) Result {
 	began := time.Now()
 	for try := 1; ; try++ {
-		result, blind := l.try(ctx, s)
+		result := l.try(ctx, s)
 		result.Tries, result.Took = try, time.Since(began)
-		if !blind || try >= leastTries && result.Took >= leastTrying {
+		if !result.Unwatched || l.o.Once || try >= leastTries && result.Took >= leastTrying {
 			return result
 		}
 	}
 }
 
-// try replays it once. blind: nothing was found, and the watcher looked too seldom to vouch for that.
-func (l *lab) try(ctx context.Context, s *Script) (_ Result, blind bool) {
+// try plays it once.
+func (l *lab) try(ctx context.Context, s *Script) Result {
 	result := l.result(s)
 	for _, need := range s.needs() {
 		if err := l.lacks(need); err != nil {
 			result.Why = []string{err.Error()}
-			return result, false
+			return result
 		}
 	}
 	r := newRun(l, s)
 	if err := r.settle(ctx); err != nil {
 		result.Why = []string{fmt.Sprintf("before it began: %v", err)}
-		return result, false
+		return result
 	}
 	r.play(ctx)
 	if ctx.Err() != nil {
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
-		return result, false
+		return result
 	}
-	e := r.evidence(ctx)
+	e := r.evidence(ctx, &result)
 	result.Decisions = r.journals(&e)
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = r.lab.arena.Unjournaled(n, r.began)
+			e.Takeovers = r.lab.unjournaled(n, r.began)
 		}
 	}
 	result.Production = r.verify(ctx, &e)
+	r.timePowerFailure(ctx, &e, &result)
 	if ctx.Err() != nil { // the checks failed for that reason
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
-		return result, false
+		return result
 	}
 	v := judge.Judge(e)
 	l.forget(v)
 	result.take(v, e)
 	result.Slept, result.Pressed = r.slept, len(r.stale)
 	if v.Inconclusive() {
-		result.Outcome = NotRun
+		result.Outcome, result.Unwatched = NotRun, true
 	}
 	if v.OK() || v.Inconclusive() {
 		if err := r.takeBack(ctx); err != nil {
-			result.Outcome, result.Why = Broken, []string{fmt.Sprintf("taking its settings back: %v", err)}
-			return result, false
+			result.Outcome, result.Unwatched, result.Why = Broken, false, []string{fmt.Sprintf("taking its settings back: %v", err)}
 		}
 	}
-	return result, v.Inconclusive()
+	return result
 }
 
 func (res *Result) take(v judge.Verdict, e judge.Evidence) {
@@ -158,39 +174,47 @@ func (r *run) takeBack(ctx context.Context) error {
 	var errs []error
 	for _, setting := range r.script.Settings {
 		name, _, _ := strings.Cut(setting, "=")
-		if r.lab.profile == nil || !production.Needs(name) {
+		if r.lab.Profile == nil || !production.Needs(name) {
 			errs = append(errs, r.set(ctx, name+"=null"))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// evidence is what was seen.
-func (r *run) evidence(ctx context.Context) judge.Evidence {
-	a := r.lab.arena
-	e := judge.Evidence{
-		Fault: "row " + r.script.Row, From: r.from, To: r.now(), Freezes: r.freezes,
-		WatcherSpans: a.Watcher.Spans(), WriterSpans: a.Writer.Spans(), Writes: a.Writer.Log(),
-		LostBefore: r.lab.lost, MinRate: minRate, MayLose: r.mayLose && !r.script.Synchronous(),
-		MayBeTwo: r.mayBeTwo, Bounds: r.bounds, Broken: r.broken, Noticed: map[string]time.Duration{},
+// timePowerFailure adds the figures of a power failure, if there was one.
+func (r *run) timePowerFailure(ctx context.Context, e *judge.Evidence, result *Result) {
+	if r.poweredOn > 0 {
+		result.AfterPowerOn = e.Writes.LongestGap(r.poweredOn, r.poweredOn).To - r.poweredOn
 	}
+	if !r.crashedCopy {
+		return
+	}
+	var err error
+	if result.Recovery, err = r.lab.Profile.TimeRecovery(ctx); err != nil {
+		e.Broken = append(e.Broken, fmt.Sprintf("time crash recovery: %v", err))
+	}
+}
+
+// evidence collects what the judge needs. Figures that the judge doesn't need go into the result.
+func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
+	ctx, cancel := context.WithTimeout(ctx, readWithin)
+	defer cancel()
+	a := r.lab.load
+	e := a.Evidence(ctx, r.from)
+	e.Fault, e.Freezes, e.LostBefore, e.MayLose = "row "+r.script.Row, r.freezes, r.lab.lost, r.mayLose && !r.script.Synchronous()
+	e.MayBeTwo, e.Bounds, e.Broken, e.Noticed = r.mayBeTwo, r.bounds, append(r.broken, e.Broken...), map[string]time.Duration{}
+	result.Acked, result.Redo = a.Writer.Acked()-r.acked, r.redo
 	if since := cmp.Or(r.wholeSince, time.Duration(r.streamed.Load())); since > 0 {
 		e.Streaming = since - r.from
 	} else {
-		e.Trouble = "not all members stream"
+		e.Trouble, result.NotStreaming = "not all members stream", true
 	}
 	for _, m := range r.mutes {
 		e.Mute = append(e.Mute, *m)
 	}
-	for _, n := range r.lab.cluster.Nodes() {
-		e.Members = append(e.Members, n.Name())
-	}
-	ctx, cancel := context.WithTimeout(ctx, readWithin)
-	defer cancel()
-	var err error
-	if e.Present, err = workload.Rows(ctx, r.lab.cluster.DSN(), workload.Table); err != nil {
-		e.Unread = true
-		e.Broken = append(e.Broken, err.Error())
+	timeline, err := r.lab.timeline(ctx)
+	if err == nil { // a cluster without a primary fails for that reason
+		result.Failovers = int(timeline - r.timeline)
 	}
 	if e.Others, err = r.lab.testimonies(ctx); err != nil {
 		e.Broken = append(e.Broken, err.Error())
@@ -202,17 +226,14 @@ func (r *run) evidence(ctx context.Context) judge.Evidence {
 	}
 	for _, s := range r.stale {
 		e.WriterSpans = append(e.WriterSpans, s.Spans()...)
-		if !r.script.Synchronous() {
-			continue // what a thawed primary acknowledged may be gone
-		}
-		if lost, err := s.Lost(ctx, r.lab.cluster.DSN()); err != nil {
+		lost, err := s.Lost(ctx, r.lab.Cluster.DSN())
+		result.StaleAcked, result.StaleLost = result.StaleAcked+s.Acked(), result.StaleLost+lost
+		if err != nil {
 			e.Broken = append(e.Broken, err.Error())
-		} else if lost > 0 {
+		} else if lost > 0 && r.script.Synchronous() {
 			e.Broken = append(e.Broken, fmt.Sprintf("a thawed primary acknowledged %d rows that are gone, in synchronous mode", lost))
 		}
 	}
-	// What was written while the rows were read is no row from nowhere.
-	e.Writes.Next = a.Writer.Log().Next
 	e.FailedWrites = len(a.Writer.Log().Unknown) - r.unknown
 	return e
 }
@@ -224,13 +245,13 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 	if r.lab.key.program == sandbox.Patroni {
 		return 0 // it has none
 	}
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		reigns := map[uint32]bool{}
 		report, err := replay.CheckEach(n.JournalDir(), replay.AnyProgram, func(before, after fsm.State, d fsm.Decision) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
-			e.Takeovers = append(e.Takeovers, r.lab.arena.Takeover(after, d)...)
+			e.Takeovers = append(e.Takeovers, r.lab.takeovers(after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

@@ -27,8 +27,6 @@ const (
 	lookWithin = 3 * time.Second
 	// readWithin is how long the rows that are left may take to be read.
 	readWithin = 20 * time.Second
-	// minRate is how often per second every member is looked at, at least.
-	minRate = 100
 )
 
 // run is one script on one lab.
@@ -44,7 +42,9 @@ type run struct {
 	servers  map[string]int
 	logAt    map[string]int
 	timeline uint64
-	unknown  int // inserts without an answer before
+	unknown  int   // inserts without an answer before
+	acked    int   // and those with one
+	redo     int64 // bytes of WAL that a crash would have replayed then
 
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
@@ -57,6 +57,9 @@ type run struct {
 	downAt            map[string]time.Time
 	broken            []string
 	lostServers       []*sandbox.StoreServer
+	unblock           func()        // ends the query that blocks a replay
+	poweredOn         time.Duration // the end of a power failure
+	crashedCopy       bool          // the profile has a copy of the primary's data from that failure
 
 	over  context.Context // ends with the story
 	work  sync.WaitGroup
@@ -77,14 +80,14 @@ func newRun(l *lab, s *Script) *run {
 	}
 }
 
-func (r *run) now() time.Duration { return time.Since(r.lab.arena.Origin) }
+func (r *run) now() time.Duration { return r.lab.load.Now() }
 
 // node resolves a name of the vocabulary.
 func (r *run) node(name string) (*sandbox.Node, error) {
 	if name == "leader" {
-		for member, role := range r.lab.arena.Watcher.Roles() {
+		for member, role := range r.lab.load.Watcher.Roles() {
 			if role == history.Primary {
-				return r.lab.cluster.Node(member), nil
+				return r.lab.Cluster.Node(member), nil
 			}
 		}
 		return nil, sandbox.ErrNoPrimary
@@ -109,9 +112,9 @@ func (r *run) isFrozen(n *sandbox.Node) bool {
 
 // settle applies the settings, waits until the cluster is whole with them, and names the members.
 func (r *run) settle(ctx context.Context) error {
-	profile := r.lab.profile
+	profile := r.lab.Profile
 	if profile != nil {
-		if err := profile.Prepare(ctx, true); err != nil {
+		if err := profile.Prepare(ctx, !r.lab.o.CleanPages); err != nil {
 			return err
 		}
 	}
@@ -125,12 +128,12 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	primary, err := r.lab.cluster.AwaitStreaming(ctx)
+	primary, err := r.lab.Cluster.AwaitStreaming(ctx)
 	if err != nil {
 		return err
 	}
 	var rest []*sandbox.Node
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		if n != primary {
 			rest = append(rest, n)
 		}
@@ -156,7 +159,7 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.lab.arena.Writer.Await(ctx, 40, r.now()); err != nil {
+	if err := r.lab.load.AwaitSteady(ctx); err != nil {
 		return err
 	}
 	return r.remember(ctx)
@@ -165,19 +168,22 @@ func (r *run) settle(ctx context.Context) error {
 // remember notes how everything was before.
 func (r *run) remember(ctx context.Context) (err error) {
 	err = r.look(ctx, func(ctx context.Context) (err error) {
-		r.timeline, err = r.lab.timeline(ctx)
-		return err
+		if r.timeline, err = r.lab.timeline(ctx); err != nil {
+			return err
+		}
+		return query(ctx, r.names["primary"], `SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), redo_lsn)::bigint FROM pg_control_checkpoint()`,
+			&r.redo)
 	})
 	if err != nil {
 		return err
 	}
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		r.servers[n.Name()], _ = n.PostmasterPID()
 		r.logAt[n.Name()] = logSize(n)
 	}
 	r.began, r.from = time.Now(), r.now()
 	r.story = fmt.Sprint(r.script.Name, " ", r.from)
-	r.unknown = len(r.lab.arena.Writer.Log().Unknown)
+	r.unknown, r.acked = len(r.lab.load.Writer.Log().Unknown), r.lab.load.Writer.Acked()
 	return nil
 }
 
@@ -241,7 +247,7 @@ func (r *run) play(ctx context.Context) {
 // startLists has clients append to lists and read them until the story ends: where nothing that was
 // acknowledged may be lost, all answers must be explained by one order of the questions.
 func (r *run) startLists() {
-	c, a := r.lab.cluster, r.lab.arena
+	c, a := r.lab.Cluster, r.lab.load
 	r.lists = workload.NewLists(workload.ListsConfig{DSN: c.DSN(), Nodes: c.PortNames(), Members: c.Targets(), Origin: a.Origin})
 	_ = r.look(r.over, r.lists.Prepare)           // else Run goes on trying
 	r.work.Go(func() { _ = r.lists.Run(r.over) }) // it ends with the story, and has no other error
@@ -249,7 +255,7 @@ func (r *run) startLists() {
 
 func (r *run) step(ctx context.Context, s Step) error {
 	r.stepAt = r.now()
-	ttl := r.lab.cluster.TTL()
+	ttl := r.lab.Cluster.TTL()
 	limit := stepWithin + ttl
 	if s.Within != (Span{}) {
 		limit = s.Within.Of(ttl)
@@ -292,7 +298,7 @@ func (r *run) whole(ctx context.Context) {
 	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.lab.links) > 0 {
 		r.broken = append(r.broken, "the script leaves something frozen, lost or cut")
 	}
-	limit := wholeWithin + 2*r.lab.cluster.TTL() + r.lab.slack()
+	limit := wholeWithin + 2*r.lab.Cluster.TTL() + r.lab.slack()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := r.await(ctx, r.lab.wholeNow); err != nil {

@@ -91,9 +91,6 @@ func (s *Script) standbys() int {
 	}
 }
 
-// beyond reports whether it is no core row. The planned operations, row 12, are one although they have no Chinese text.
-func (s *Script) beyond() bool { return s.Chinese == Text{} && !strings.HasPrefix(s.Row, "12") }
-
 // Span is a length of time that may depend on the lease: so many ttl, and so much more.
 type Span struct {
 	TTLs  float64

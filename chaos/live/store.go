@@ -23,7 +23,7 @@ type storeFaults interface {
 
 // storeFaults is what can be done to the store of this run.
 func (r *run) storeFaults() storeFaults {
-	if r.lab.stores != nil {
+	if r.lab.Stores != nil {
 		return servers{r}
 	}
 	return voters{r}
@@ -34,7 +34,7 @@ type servers struct{ r *run }
 
 func (s servers) each(do func(*sandbox.StoreServer) error) error {
 	var errs []error
-	for _, m := range s.r.lab.stores.Members {
+	for _, m := range s.r.lab.Stores.Members {
 		errs = append(errs, do(m))
 	}
 	return errors.Join(errs...)
@@ -44,15 +44,15 @@ func (s servers) stop(context.Context) error { return s.each((*sandbox.StoreServ
 func (s servers) run(context.Context) error  { return s.each((*sandbox.StoreServer).Thaw) }
 
 func (s servers) moveLeader(ctx context.Context) error {
-	_, _, err := s.r.lab.stores.MoveLeader(ctx)
+	_, _, err := s.r.lab.Stores.MoveLeader(ctx)
 	return err
 }
 
 // lose spares the server that the primary's agent would ask first: with Consul, each member asks one server alone.
 func (s servers) lose(_ context.Context, share string) error {
-	all := s.r.lab.stores.Members
+	all := s.r.lab.Stores.Members
 	serverOf := func(name string) *sandbox.StoreServer {
-		return all[slices.Index(s.r.lab.cluster.Nodes(), s.r.names[name])%len(all)]
+		return all[slices.Index(s.r.lab.Cluster.Nodes(), s.r.names[name])%len(all)]
 	}
 	for _, name := range standbysFromTheLast(s.r.script.Members) {
 		server := serverOf(name)
@@ -92,7 +92,7 @@ func (s servers) restore(ctx context.Context) error {
 		}
 	}
 	s.r.lostServers = nil
-	return s.r.lab.stores.Await(ctx)
+	return s.r.lab.Stores.Await(ctx)
 }
 
 // voters are the agents of the embedded store.
@@ -120,13 +120,51 @@ func (v voters) restore(ctx context.Context) error {
 
 // moveLeader kills the agent that leads raft, which is started again; the others elect.
 func (v voters) moveLeader(ctx context.Context) error {
+	n, err := v.r.raftLeader(ctx)
+	if err != nil {
+		return err
+	}
+	return n.KillAgent()
+}
+
+// raftLeader waits for the end of an election.
+func (r *run) raftLeader(ctx context.Context) (*sandbox.Node, error) {
 	for {
-		n, err := v.r.lab.cluster.RaftLeader(ctx)
+		n, err := r.lab.Cluster.RaftLeader(ctx)
 		if err == nil {
-			return n.KillAgent()
+			return n, nil
 		}
 		if sandbox.Pause(ctx, pollEvery) != nil {
-			return fmt.Errorf("find the leader of raft: %w", err)
+			return nil, fmt.Errorf("find the leader of raft: %w", err)
 		}
+	}
+}
+
+// primaryLeadsRaft switches over until the primary also leads raft. It may take several tries, because the store moves its
+// leader away from the primary (S18).
+func primaryLeadsRaft(ctx context.Context, r *run, _ []string) error {
+	for {
+		// Until a replica streams, only the primary has its latest WAL, and the others would wait for it after a crash.
+		primary, err := r.lab.Cluster.AwaitStreaming(ctx)
+		if err != nil {
+			return err
+		}
+		leader, err := r.raftLeader(ctx)
+		if err != nil {
+			return err
+		}
+		if leader != primary {
+			if _, err := primary.Switchover(ctx, primary.Name(), leader.Name()); err != nil {
+				return err
+			}
+			continue
+		}
+		for name, n := range r.names {
+			if n == primary {
+				r.names[name], r.names["primary"] = r.names["primary"], primary
+				break
+			}
+		}
+		return nil
 	}
 }

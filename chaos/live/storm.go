@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -61,40 +62,40 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		return result, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
 	result.TTL, _, _ = o.timings(o.Store)
-	w := walker{o: o.Options}
+	session := NewSession(o.Options)
 	defer func() {
-		err = errors.Join(err, w.leave(o.Keep))
+		err = errors.Join(err, session.Close(false))
 		result.Took = time.Since(result.Began)
 	}()
 	key := labKey{store: o.Store, program: sandbox.Regent, fencing: "keeper", members: o.members(), disks: agentDisks}
 	if o.Store != sandbox.RaftStore {
 		key.servers = 3
 	}
-	if err := w.enter(ctx, key); err != nil {
+	if err := session.open(ctx, key); err != nil {
 		return result, err
 	}
-	o.lacking(w.lab)
+	o.lacking(session.lab)
 	unwatched := 0
 	for n := max(o.Gust, 1); ; n++ {
 		if done := n - max(o.Gust, 1); o.Gusts > 0 && done >= o.Gusts || o.For > 0 && time.Since(result.Began) >= o.For {
 			return result, nil
 		}
-		if err := w.enter(ctx, key); err != nil {
+		if err := session.open(ctx, key); err != nil {
 			return result, err
 		}
-		text := o.gust(n, w.lab.lacks)
+		text := o.gust(n, session.lab.lacks)
 		script, err := Parse(fmt.Sprintf("gust-%d", n), text)
 		if err != nil {
 			return result, fmt.Errorf("a gust is no script: %w", err)
 		}
-		r := w.replay(ctx, pair{script, key}, result.Began)
+		r := session.play(ctx, pair{script, key})
 		if ctx.Err() != nil {
 			return result, fmt.Errorf("interrupted: %w", context.Cause(ctx))
 		}
 		r.line(o.Out)
 		for _, s := range script.Steps {
 			if s.Kind == Do {
-				tell(o.Out, "         %s\n", s.Text)
+				chaos.Printf(o.Out, "         %s\n", s.Text)
 			}
 		}
 		result.Results = append(result.Results, r)
@@ -127,7 +128,7 @@ func (o StormOptions) mode() string {
 // lacking says which faults this storm is without.
 func (o StormOptions) lacking(l *lab) {
 	if err := l.lacks(Cables); err != nil {
-		tell(o.Out, "no cables are cut in this storm: %v\n", err)
+		chaos.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
 	}
 }
 
@@ -148,7 +149,7 @@ func keepScript(dir, text string) error {
 func (r StormResult) Text(w io.Writer) {
 	kept := slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.Outcome != Kept })
 	if len(kept) == 0 {
-		tell(w, "\nno gust was judged in %s\n", short(r.Took))
+		chaos.Printf(w, "\nno gust was judged in %s\n", short(r.Took))
 		return
 	}
 	var outages []time.Duration
@@ -164,14 +165,14 @@ func (r StormResult) Text(w io.Writer) {
 	if r.Sync {
 		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
 	}
-	tell(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results),
+	chaos.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results),
 		short(r.Took), r.Store,
 		r.Members, r.TTL, mode, r.Seed, len(kept), having(r.Results, NotRun), having(r.Results, Broken))
-	tell(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
+	chaos.Printf(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
 		"%d primaries were thawed under a client that had stayed, and went on beside another one for %s at most\n",
 		short(outages[len(outages)/2]), short(outages[len(outages)-1]), short(streaming), lost, thaws, short(window))
 	if r.Script != "" {
-		tell(w, "\nThe broken gust:\n\n%s\n", r.Script)
+		chaos.Printf(w, "\nThe broken gust:\n\n%s\n", r.Script)
 	}
 }
 

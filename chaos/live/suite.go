@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -38,6 +37,17 @@ type Options struct {
 	// and by Patroni, whose program that is.
 	Pace    Pace
 	Patroni string
+	// TTL, if set, replaces the timings of the pace, together with LoopWait and RetryTimeout.
+	TTL, LoopWait, RetryTimeout time.Duration
+	// OneWriter leaves out the writers on the members' hosts, whose load would lengthen an outage.
+	OneWriter bool
+	// RemoteWriter, if set, puts the writer on the store's host, so that a member that is cut off is cut off from it too. The writer
+	// tries each member for that long.
+	RemoteWriter time.Duration
+	// Once plays a script only once, also if the host was too busy to watch it.
+	Once bool
+	// CleanPages starts scripts on the production profile without making every page dirty.
+	CleanPages bool
 	// Profile, when set, puts every cluster on the production profile with these sizes.
 	Profile *production.Sizes
 	// Earlier is a report whose kept rows are taken over: only the others are replayed.
@@ -156,10 +166,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if err := judge.SelfTest(); err != nil {
 		return report, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
-	scripts, err := Scripts()
-	if o.Pace == Modes {
-		scripts, err = Matrix()
-	}
+	scripts, err := o.Pace.scripts()
 	if err != nil {
 		return report, err
 	}
@@ -170,7 +177,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if len(pairs) == 0 {
 		return report, fmt.Errorf("no script is chosen by row %q, fencing %q and stores %v", o.Row, o.Fencing, o.Stores)
 	}
-	w := walker{o: o}
+	session := NewSession(o)
 	for _, p := range pairs {
 		if kept, ok := o.kept(p); ok {
 			report.Results = append(report.Results, kept)
@@ -179,11 +186,14 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		if o.Earlier != nil {
 			report.Again++
 		}
-		result := w.replay(ctx, p, report.Began)
+		result := session.notRun(p, fmt.Sprintf("there was no time left of %s", o.Budget))
+		if o.Budget <= 0 || time.Since(report.Began) <= o.Budget {
+			result = session.play(ctx, p)
+		}
 		report.Results = append(report.Results, result)
 		result.line(o.Out)
 	}
-	err = w.leave(o.Keep)
+	err = session.Close(false)
 	report.Took = time.Since(report.Began)
 	return report, err
 }
@@ -200,66 +210,4 @@ func (o Options) kept(p pair) (Result, bool) {
 		return Result{}, false
 	}
 	return o.Earlier.Results[i], true
-}
-
-// walker goes from row to row, and from cluster to cluster where it must.
-type walker struct {
-	o    Options
-	lab  *lab
-	dir  string
-	labs int
-}
-
-func (w *walker) replay(ctx context.Context, p pair, began time.Time) Result {
-	none := (&lab{key: p.key}).result(p.script)
-	none.TTL, _, _ = w.o.timings(p.key.store)
-	if ctx.Err() != nil {
-		none.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
-		return none
-	}
-	if w.o.Budget > 0 && time.Since(began) > w.o.Budget {
-		none.Why = []string{fmt.Sprintf("there was no time left of %s", w.o.Budget)}
-		return none
-	}
-	if err := w.enter(ctx, p.key); err != nil {
-		none.Why = []string{fmt.Sprintf("make a cluster on %s: %v", p.key.store, err), fmt.Sprint(w.leave(w.o.Keep))}
-		return none
-	}
-	result := w.lab.row(ctx, p.script)
-	if result.Outcome == Kept && !w.o.Keep {
-		return result
-	}
-	// Nobody knows what a broken row left: the next one gets another cluster. One that merely lacked
-	// something has touched nothing.
-	if result.Outcome == Broken || result.Tries > 1 {
-		result.Folder = w.dir
-		if err := w.leave(true); err != nil {
-			result.Why = append(result.Why, err.Error())
-		}
-	}
-	return result
-}
-
-// enter makes sure that there is a cluster for the rows of that key.
-func (w *walker) enter(ctx context.Context, key labKey) (err error) {
-	if w.lab != nil && w.lab.key == key {
-		return nil
-	}
-	if err := w.leave(w.o.Keep); err != nil {
-		return err
-	}
-	w.labs++
-	w.dir = filepath.Join(w.o.Dir, fmt.Sprintf("l%d", w.labs))
-	w.lab, err = newLab(ctx, key, w.o, w.dir)
-	return err
-}
-
-// leave ends the cluster that there is, and keeps its directory if that is wanted.
-func (w *walker) leave(keep bool) error {
-	if w.lab == nil {
-		return nil
-	}
-	err := w.lab.close(keep)
-	w.lab = nil
-	return err
 }

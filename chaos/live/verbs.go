@@ -45,6 +45,10 @@ const (
 	Servers Need = "servers"
 	// SmallDisks: folders of each node lie on small disks of their own.
 	SmallDisks Need = "disks"
+	// Volumes: each data directory lies on a file system that can hang. That takes root, and no hosts.
+	Volumes Need = "volumes"
+	// Profile: the cluster is on the production profile.
+	Profile Need = "the production profile"
 )
 
 // Argument is a word in capitals in a form.
@@ -117,7 +121,7 @@ func argument(word string) *Argument {
 // Verbs is the language.
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
-		healthVerbs(), figureVerbs())
+		productionVerbs(), healthVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

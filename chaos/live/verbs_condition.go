@@ -102,7 +102,7 @@ func reportVerbs() []Verb {
 func isRole(want bool) condition {
 	return func(ctx context.Context, r *run, a []string) error {
 		return r.at(a[0], func(n *sandbox.Node) error {
-			is, err := r.lab.arena.Watcher.Role(ctx, n.Name(), r.stepAt)
+			is, err := r.lab.load.Watcher.Role(ctx, n.Name(), r.stepAt)
 			if err == nil && (is == history.Role(a[1])) != want {
 				err = fmt.Errorf("%s is %s", n.Name(), is)
 			}
@@ -113,7 +113,7 @@ func isRole(want bool) condition {
 
 func besides(_ context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
-		roles := r.lab.arena.Watcher.Roles()
+		roles := r.lab.load.Watcher.Roles()
 		for member, role := range roles {
 			if member != n.Name() && role == history.Primary {
 				return nil
@@ -128,7 +128,7 @@ func shutDown(ctx context.Context, r *run, a []string) error {
 		if left := n.Servers(); len(left) > 0 {
 			return fmt.Errorf("PostgreSQL of %s runs: processes %v", n.Name(), left)
 		}
-		cmd := exec.CommandContext(ctx, filepath.Join(r.lab.opt.PGBin, "pg_controldata"), n.DataDir())
+		cmd := exec.CommandContext(ctx, filepath.Join(r.lab.o.PGBin, "pg_controldata"), n.DataDir())
 		cmd.Env = append(os.Environ(), "LC_ALL=C")
 		out, err := cmd.Output()
 		if err != nil {
@@ -164,7 +164,7 @@ func allStream(ctx context.Context, r *run, _ []string) error {
 
 func acknowledged(want bool) condition {
 	return func(_ context.Context, r *run, _ []string) error {
-		last := r.lab.arena.Writer.Last()
+		last := r.lab.load.Writer.Last()
 		if (last.Sent > r.stepAt) != want {
 			return fmt.Errorf("the latest acknowledgement was %s ago, by %s", (r.now() - last.Acked).Round(time.Millisecond), last.Node)
 		}
@@ -220,7 +220,7 @@ const (
 
 func storyRows(want bool) condition {
 	return func(ctx context.Context, r *run, a []string) error {
-		leader, err := r.lab.cluster.Primary(ctx)
+		leader, err := r.lab.Cluster.Primary(ctx)
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func named(want bool) condition {
 	return func(ctx context.Context, r *run, a []string) error {
 		return r.at(a[0], func(n *sandbox.Node) error {
 			last := errors.New("no other agent runs")
-			for _, other := range r.lab.cluster.Nodes() {
+			for _, other := range r.lab.Cluster.Nodes() {
 				if _, running := other.AgentPID(); other == n || !running || r.isFrozen(other) {
 					continue
 				}
@@ -323,7 +323,7 @@ func syncStandby(ctx context.Context, r *run, a []string) error {
 
 // standbys are the members that their agents call synchronous; asked is how many agents answered.
 func standbys(ctx context.Context, r *run) (names []string, asked int) {
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		s, err := n.Status(ctx)
 		if err != nil {
 			continue

@@ -87,7 +87,7 @@ func (r *run) resolve(s Step) (judge.Bound, error) {
 		if err != nil {
 			return b, err
 		}
-		b.Value = int64(span.Of(r.lab.cluster.TTL()))
+		b.Value = int64(span.Of(r.lab.Cluster.TTL()))
 	}
 	return b, nil
 }
@@ -115,6 +115,7 @@ func (s *Script) needs() []Need {
 // labOn is the cluster that it is replayed on.
 func (s *Script) labOn(k sandbox.StoreKind) labKey {
 	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks()}
+	key.volumes = slices.Contains(s.needs(), Volumes)
 	switch {
 	case k == sandbox.RaftStore:
 	case slices.Contains(s.needs(), Servers):

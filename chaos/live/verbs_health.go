@@ -151,7 +151,7 @@ func (r *run) wellAgain(ctx context.Context) {
 	if r.script.Fencing == "off" {
 		genuine = append(genuine, health.FencingOff)
 	}
-	if r.lab.profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
+	if r.lab.Profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
 		genuine = append(genuine, health.ArchiveGap, health.SlotLostChanges)
 	}
 	limit := wellWithin + r.lab.slack()

@@ -62,11 +62,29 @@ func operatorVerbs() []Verb {
 			do: func(ctx context.Context, r *run, a []string) error { return r.set(ctx, a[0]) }},
 		{Kinds: on, Form: "ask to set NAME=VALUE", Doc: "The same, whatever the command's end.",
 			do: func(ctx context.Context, r *run, a []string) error { return unlessRefused(r.set(ctx, a[0])) }},
+		{Kinds: on, Form: "set the parameter NAME=VALUE at NODE", do: setParameter,
+			Doc: "`PATCH /config` at that member, for a parameter of PostgreSQL; done when all servers show the value."},
+		{Kinds: on, Form: "make the leader of raft primary", Ours: true, do: primaryLeadsRaft,
+			Doc: "Switches over to the member that leads the embedded store, which is called `primary` from then on. " +
+				"The store moves its leader away within seconds, so the fault must follow at once."},
 		{Kinds: on, Form: "tag NODE with TEXT", Doc: "Sets that tag to true in the member's file, and has its agent reload. One tag at a time.",
 			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[0], untagged, tagged(a[1])) }},
 		{Kinds: on, Form: "take the tag TEXT from NODE", Doc: "The opposite.",
 			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[1], tagged(a[0]), untagged) }},
 	}
+}
+
+func setParameter(ctx context.Context, r *run, a []string) error {
+	name, value, _ := strings.Cut(a[0], "=")
+	err := r.at(a[1], func(n *sandbox.Node) error {
+		return n.PatchConfig(ctx, fmt.Sprintf(`{"postgresql":{"parameters":{%q:%q}}}`, name, value))
+	})
+	for _, n := range r.lab.Cluster.Nodes() {
+		if err == nil {
+			err = n.AwaitSetting(ctx, name, value)
+		}
+	}
+	return err
 }
 
 // scope is the cluster's name.
@@ -118,7 +136,7 @@ func (r *run) pause(ctx context.Context) error {
 	if err := r.regent(ctx, "pause", "--wait", scope); !failedWith(err, "didn't recognized") {
 		return err
 	}
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		if _, running := n.AgentPID(); running && !r.isFrozen(n) {
 			if err := n.AwaitPause(ctx, true); err != nil {
 				return err
@@ -164,7 +182,7 @@ func (r *run) says(ctx context.Context, text string, args ...string) error {
 }
 
 func (r *run) printed(ctx context.Context, args ...string) (string, error) {
-	for _, n := range r.lab.cluster.Nodes() {
+	for _, n := range r.lab.Cluster.Nodes() {
 		if _, running := n.AgentPID(); !running || r.isFrozen(n) {
 			continue
 		}
@@ -186,7 +204,7 @@ func (l *lab) regent(ctx context.Context, n *sandbox.Node, args ...string) (stri
 
 // command is a command of regent with a node's configuration file.
 func (l *lab) command(ctx context.Context, n *sandbox.Node, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(l.opt.Bin, "regent"), append([]string{args[0], "-c", n.ConfigFile()}, args[1:]...)...)
-	cmd.Dir = l.opt.Dir
+	cmd := exec.CommandContext(ctx, filepath.Join(l.o.Bin, "regent"), append([]string{args[0], "-c", n.ConfigFile()}, args[1:]...)...)
+	cmd.Dir = l.Cluster.Dir()
 	return cmd
 }

@@ -62,13 +62,13 @@ func processVerbs() []Verb {
 			Doc: "Ends the two before. A start that hangs goes on hanging until somebody ends it."},
 		{Kinds: on, Form: "keep all cores busy", Doc: "A program for each, until the story ends.",
 			do: func(_ context.Context, r *run, _ []string) error {
-				end, err := sandbox.KeepBusy(r.over, r.lab.cluster.Dir(), runtime.NumCPU())
+				end, err := sandbox.KeepBusy(r.over, r.lab.Cluster.Dir(), runtime.NumCPU())
 				r.undo = append(r.undo, func() error { end(); return nil })
 				return err
 			}},
 		{Kinds: on, Form: "wait SPAN", Doc: "Lets that time pass.", do: func(ctx context.Context, r *run, a []string) error {
 			span, _ := parseSpan(a[0]) // it was checked when it was read
-			return sandbox.Pause(ctx, span.Of(r.lab.cluster.TTL()))
+			return sandbox.Pause(ctx, span.Of(r.lab.Cluster.TTL()))
 		}},
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/chaos"
 )
 
 // Vocabulary writes the reference of the scripts' language, from the table of verbs.
@@ -13,7 +15,7 @@ func Vocabulary(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	tell(w, "%s", vocabularyHead)
+	chaos.Printf(w, "%s", vocabularyHead)
 	for _, part := range []struct {
 		kind  Kind
 		title string
@@ -23,7 +25,7 @@ func Vocabulary(w io.Writer) error {
 		{Expect, "expect: what must hold now, or for a time"},
 		{Allow, "allow: what belongs to the story"},
 	} {
-		tell(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
+		chaos.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
 		for _, v := range Verbs() {
 			if !slices.Contains(v.Kinds, part.kind) || v.bound != nil {
 				continue
@@ -32,23 +34,23 @@ func Vocabulary(w io.Writer) error {
 			if v.Needs != NoNeed && v.Needs != Launcher {
 				doc += fmt.Sprintf(" (Needs %s.)", v.Needs)
 			}
-			tell(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
+			chaos.Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
 		}
 	}
-	tell(w, "\n## expect: figures, which the judge takes over the whole story\n\nTheir place in the script doesn't matter.\n"+
+	chaos.Printf(w, "\n## expect: figures, which the judge takes over the whole story\n\nTheir place in the script doesn't matter.\n"+
 		"\n| Form | Meaning |\n|---|---|\n")
 	for _, v := range Verbs() {
 		if v.bound != nil {
-			tell(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
+			chaos.Printf(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
 		}
 	}
-	tell(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
+	chaos.Printf(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
 	for _, a := range Arguments() {
-		tell(w, "| `%s` | %s |\n", a.Name, a.Doc)
+		chaos.Printf(w, "| `%s` | %s |\n", a.Name, a.Doc)
 	}
-	tell(w, "\n## The scripts\n\n| Script | Row | Where | Scenario |\n|---|---|---|---|\n")
+	chaos.Printf(w, "\n## The scripts\n\n| Script | Row | Where | Scenario |\n|---|---|---|---|\n")
 	for _, s := range scripts {
-		tell(w, "| [%s](../../chaos/live/scenarios/%s.txt) | %s | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Where,
+		chaos.Printf(w, "| [%s](../../chaos/live/scenarios/%s.txt) | %s | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Where,
 			strings.TrimSuffix(s.English.Scenario, "."))
 	}
 	return nil
@@ -58,7 +60,7 @@ const vocabularyHead = `<!-- Generated from chaos/live by ` + "`make generate`" 
 
 # Scenario scripts
 
-A row of the [failure table](../reference/failure-table.md) is a text file in ` + "`chaos/live/scenarios`" +
+A row of the [failure table](../reference/failures.md) is a text file in ` + "`chaos/live/scenarios`" +
 	`: a header, then a line a step. It is
 replayed on three real members, with a writer that inserts a numbered row every 5 ms, two more writers on every
 member's host (one knows that member's PostgreSQL only, the other all members; they are cut off with the host), and a

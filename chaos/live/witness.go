@@ -32,9 +32,9 @@ const (
 // stand puts two writers on every member's host: one knows only the member's own PostgreSQL, the
 // other the DSN with all members.
 func (l *lab) stand() {
-	for _, n := range l.cluster.Nodes() {
+	for _, n := range l.Cluster.Nodes() {
 		own := workload.WriterConfig{DSN: n.DSN(), Own: true, Every: ownEvery, Pause: anyPause}
-		all := workload.WriterConfig{DSN: l.cluster.DSN(), Every: anyEvery, Pause: anyPause}
+		all := workload.WriterConfig{DSN: l.Cluster.DSN(), Every: anyEvery, Pause: anyPause}
 		l.witness("own", n, own)
 		l.witness("any", n, all)
 	}
@@ -42,9 +42,9 @@ func (l *lab) stand() {
 
 func (l *lab) witness(kind string, n *sandbox.Node, cfg workload.WriterConfig) {
 	cfg.Table = fmt.Sprintf(tableName, n.Name(), kind)
-	cfg.Nodes, cfg.Origin = l.cluster.PortNames(), l.arena.Origin
-	if l.site != nil {
-		cfg.Dial = l.site.Host(n.Name()).DialContext
+	cfg.Nodes, cfg.Origin = l.Cluster.PortNames(), l.load.Origin
+	if l.Site != nil {
+		cfg.Dial = l.Site.Host(n.Name()).DialContext
 	}
 	l.witnesses = append(l.witnesses, &witness{
 		who: fmt.Sprintf("on the host of %s (%s)", n.Name(), kind), table: cfg.Table, writer: workload.NewWriter(cfg),
@@ -57,6 +57,7 @@ func (l *lab) testify(ctx context.Context) error {
 	for _, w := range l.witnesses {
 		all.Go(func() { _ = w.writer.Run(ctx) }) // it ends with ctx, and tells no error then
 	}
+	<-ctx.Done() // there may be none
 	all.Wait()
 	return nil
 }
@@ -65,7 +66,7 @@ func (l *lab) testify(ctx context.Context) error {
 func (l *lab) testimonies(ctx context.Context) (out []judge.Testimony, err error) {
 	for _, w := range l.witnesses {
 		t := judge.Testimony{Who: w.who, Writes: w.writer.Log(), Spans: w.writer.Spans(), LostBefore: w.lost}
-		if t.Present, err = workload.Rows(ctx, l.cluster.DSN(), w.table); err != nil {
+		if t.Present, err = workload.Rows(ctx, l.Cluster.DSN(), w.table); err != nil {
 			return nil, fmt.Errorf("the rows of the writer %s: %w", w.who, err)
 		}
 		t.Writes.Next = w.writer.Log().Next // what was written meanwhile is no row from nowhere

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -36,19 +37,14 @@ func newRig(t *testing.T) *rig {
 	}
 	pgtest.Tool(t, "pgbackrest", "/usr/bin/pgbackrest")
 	r, dir := &rig{T: t, ctx: t.Context()}, pgtest.SocketDir(t)
-	o := sandbox.Options{
-		Dir: filepath.Join(dir, "c"), Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t), Nodes: 2,
-		TTL: 30 * time.Second, LoopWait: time.Second, RetryTimeout: 10 * time.Second,
-	}
+	o := testcluster.Options(t, sandbox.Options{Nodes: 2, TTL: 30 * time.Second, LoopWait: time.Second, RetryTimeout: 10 * time.Second})
 	var err error
 	r.p, err = New(r.ctx, Sizes{Scale: 1, FillFactor: 100, Clients: 1, Rate: 10, Backlog: 1, Query: time.Second},
 		filepath.Join(dir, "p"), o.PGBin)
 	t.Cleanup(func() { r.must(r.p.Close(false)) })
 	r.must(err)
 	r.p.Configure(&o)
-	r.c, err = sandbox.New(o)
-	r.must(err)
-	t.Cleanup(func() { r.must(r.c.Close()) })
+	r.c = testcluster.New(t, o)
 	r.p.Attach(r.c)
 	r.must(r.c.PowerOn())
 	r.sql(`CREATE TABLE IF NOT EXISTS acked (id bigserial PRIMARY KEY)`)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/slowdisk"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -33,12 +34,9 @@ func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 	dir := pgtest.SocketDir(t)
 	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
 	must(t, err)
-	c, err := sandbox.New(sandbox.Options{
-		Dir: filepath.Join(dir, "c"), Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t),
+	c := testcluster.New(t, sandbox.Options{
 		Nodes: 1, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second, Env: disk.Env(),
 	})
-	must(t, err)
-	defer func() { must(t, c.Close()) }()
 	run := func(sql string) {
 		t.Helper()
 		conn, err := pgx.Connect(ctx, c.DSN())

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -67,6 +68,7 @@ func (m *member) runs() bool {
 // other for as long as nothing goes wrong.
 type field struct {
 	dir     string
+	arena   *arena.Arena
 	cluster *sandbox.Cluster
 	members []*member
 	store   *sandbox.StoreServer // nil: the embedded one
@@ -85,37 +87,20 @@ const settleWithin = 90 * time.Second
 // newField makes a cluster in a directory and waits until it is whole. Close ends it, also after an error.
 func newField(ctx context.Context, o Options, members int, dir string) (*field, error) {
 	f := &field{dir: dir, next: 1, stored: true}
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return f, fmt.Errorf("make the walk's directory: %w", err)
-	}
-	set := sandbox.Options{
-		Dir: filepath.Join(dir, "c"), Bin: o.Bin, PGBin: o.PGBin, Nodes: members,
-		TTL: o.TTL, LoopWait: time.Second, RetryTimeout: time.Second,
-	}
-	if o.Store == sandbox.RaftStore {
+	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: members, TTL: o.TTL, LoopWait: time.Second, RetryTimeout: time.Second}
+	switch o.Store {
+	case sandbox.RaftStore:
 		set.Witnesses = 1 - members%2 // one of two may stop, as with a store outside
-	} else {
-		var err error
-		if f.store, err = sandbox.StartStore(ctx, o.Store, o.Server, filepath.Join(dir, "s")); err != nil {
-			return f, err
-		}
-		set.Store = f.store.Section()
-	}
-	if o.Store == sandbox.ConsulStore {
+	case sandbox.ConsulStore:
 		set.RetryTimeout = 3 * time.Second
+	case sandbox.Etcd3Store:
 	}
 	var err error
-	if o.Profile != nil {
-		if f.profile, err = production.New(ctx, *o.Profile, filepath.Join(dir, "p"), o.PGBin); err != nil {
-			return f, err
-		}
-		f.profile.Configure(&set)
-	}
-	if f.cluster, err = sandbox.New(set); err != nil {
+	if f.arena, err = arena.New(ctx, arena.Options{Dir: dir, Cluster: set, Store: o.Store, Server: o.Server, Profile: o.Profile}); err != nil {
 		return f, err
 	}
-	if f.profile != nil {
-		f.profile.Attach(f.cluster)
+	if f.cluster, f.profile = f.arena.Cluster, f.arena.Profile; f.arena.Stores != nil {
+		f.store = f.arena.Stores.Members[0]
 	}
 	for _, n := range f.cluster.Nodes() {
 		f.members = append(f.members, &member{Node: n, since: time.Now(), wanted: true})
@@ -236,14 +221,7 @@ func (f *field) close() error {
 		f.stop()
 		f.work.Wait()
 	}
-	var errs []error
-	if f.cluster != nil {
-		errs = append(errs, f.cluster.Close())
-	}
-	if f.store != nil {
-		errs = append(errs, f.store.Close())
-	}
-	return errors.Join(append(errs, f.profile.Close(false), os.RemoveAll(f.dir))...)
+	return f.arena.Close(false)
 }
 
 // keep copies the journals and logs to another directory.

@@ -20,7 +20,7 @@ const (
 )
 
 // observer looks at every member over a connection that it keeps: who is out of recovery, and how
-// far the standbys have flushed.
+// far the standbys have flushed. workload.Watcher would not do: its writes change which member has the most WAL.
 type observer struct {
 	f *field
 

@@ -1,11 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,11 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/bench"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
-
-// reportFile is the report's name in the base.
-const reportFile = "performance.md"
 
 type benchFlags struct {
 	timings
@@ -40,13 +38,12 @@ func benchCommand() *cobra.Command {
 			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
 				return err
 			}
-			f.report = f.speed.reportName(f.report)
 			if f.speed.profile.sizes != nil && !slices.ContainsFunc([]string{"ttl", "loop-wait", "retry-timeout"}, cmd.Flags().Changed) {
 				f.timings = timings{speedTTL, speedLoopWait, speedRetryTimeout}
 			}
-			var outputs map[string]func([]byte) error
-			if f.report != "" {
-				outputs = map[string]func([]byte) error{reportFile: func(text []byte) error { return os.WriteFile(f.report, text, 0o644) }}
+			outputs, err := f.speed.report(f.report, "Performance").outputs()
+			if err != nil {
+				return err
 			}
 			return inBase(f.place, outputs, func(b *sandbox.Base) error { return f.bench(cmd.Context(), b) })
 		},
@@ -56,21 +53,21 @@ func benchCommand() *cobra.Command {
 	cmd.Flags().IntVar(&f.runs, "runs", 5, "trials a line")
 	cmd.Flags().StringVar(&f.only, "only", "", "measure only the lines whose name contains this")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the report as JSON on stdout, progress on stderr")
-	cmd.Flags().StringVar(&f.report, "report", "", "write the report as Markdown to this file")
+	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	return cmd
 }
 
 func (f *benchFlags) bench(ctx context.Context, b *sandbox.Base) error {
-	if f.speed.profile.sizes != nil {
-		return f.speed.measure(ctx, b, options(b, "b", f.timings, f.place), f.runs, f.asJSON, reportFile)
-	}
-	var progress io.Writer = os.Stdout
+	o := options(b, f.timings, f.place)
 	if f.asJSON {
-		progress = os.Stderr
+		o.Out = os.Stderr
 	}
-	machine := chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
-	lines, err := chaos.Bench(ctx, chaos.BenchOptions{Runs: f.runs, Only: f.only, Cluster: options(b, "b", f.timings, f.place), Out: progress})
-	r := chaos.Report{Machine: machine, Runs: f.runs, TTL: f.ttl, Lines: lines}
+	if f.speed.profile.sizes != nil {
+		return f.speed.measure(ctx, b, bench.SpeedOptions{Options: o, Store: sandbox.RaftStore, Runs: f.runs}, f.asJSON)
+	}
+	machine := thisMachine(ctx, b)
+	lines, err := bench.Run(ctx, bench.Options{Options: o, Runs: f.runs, Only: f.only})
+	r := bench.Report{Machine: machine, Runs: f.runs, TTL: f.ttl, Lines: lines}
 	if f.asJSON {
 		enc := json.NewEncoder(os.Stdout)
 		enc.SetIndent("", "  ")
@@ -86,22 +83,9 @@ func (f *benchFlags) bench(ctx context.Context, b *sandbox.Base) error {
 			return fmt.Errorf("%w: %s: %s", chaos.ErrViolation, l.Name, strings.Join(l.Broken, "; "))
 		}
 	}
-	return f.write(b, r)
-}
-
-func (f *benchFlags) write(b *sandbox.Base, r chaos.Report) error {
-	if f.report == "" {
-		return nil
-	}
-	file, err := os.Create(filepath.Join(b.Dir, reportFile))
-	if err != nil {
-		return fmt.Errorf("write the report: %w", err)
-	}
-	r.Markdown(file)
-	if err := file.Close(); err != nil {
-		return fmt.Errorf("write the report: %w", err)
-	}
-	return nil
+	var table bytes.Buffer
+	r.Markdown(&table)
+	return os.WriteFile(filepath.Join(b.Dir, reportFile), table.Bytes(), 0o644)
 }
 
 // programVersion is what a program says of itself.

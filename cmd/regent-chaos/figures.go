@@ -5,57 +5,72 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// The marks between which a document holds what is measured. The rest of it is written by hand.
+// reportFile is the report's name in the sandbox's base.
+const reportFile = "report.md"
+
+// reportUsage is the help of --report.
+const reportUsage = "write the figures as Markdown to this `file`; FILE#NAME replaces only the section NAME of an existing page"
+
+// A page holds measured figures between these marks. The rest of it is written by hand.
 const (
-	figuresBegin = "<!-- figures: begin (make soak writes what is between the marks) -->\n"
+	figuresBegin = "<!-- figures: %s -->\n"
 	figuresEnd   = "<!-- figures: end -->\n"
+	// soakSection is the section that soak replaces if none is named.
+	soakSection = "begin (make soak writes what is between the marks)"
 )
 
-// placeForFigures reports what is wrong with a document that figures are to be put into, before
-// anybody spends an hour on them.
-func placeForFigures(file string) error {
-	text, err := readReport(file)
-	if err == nil {
-		_, err = withFigures(text, nil)
-	}
-	if err != nil {
-		return fmt.Errorf("look for the figures' place in %s: %w", file, err)
-	}
-	return nil
+// report is where figures go.
+type report struct {
+	file, section string
+	// title heads a file that is written whole.
+	title string
 }
 
-// putFigures replaces what is between the marks of a document.
-func putFigures(file string, figures []byte) error {
-	old, err := readReport(file)
-	if err != nil {
-		return fmt.Errorf("put the figures into the report: %w", err)
-	}
-	text, err := withFigures(old, figures)
-	if err != nil {
-		return fmt.Errorf("put the figures into %s: %w", file, err)
-	}
-	if err := os.WriteFile(file, text, 0o644); err != nil {
-		return fmt.Errorf("put the figures into the report: %w", err)
-	}
-	return nil
+func newReport(flag, title string) report {
+	file, section, _ := strings.Cut(flag, "#")
+	return report{file, section, title}
 }
 
-// readReport takes a file that isn't there for one that holds nothing but the marks.
-func readReport(file string) ([]byte, error) {
-	text, err := os.ReadFile(file)
+// outputs has the first run of the sandbox write the report. A section that is missing is an error now, not after an hour
+// of measuring.
+func (r report) outputs() (map[string]func([]byte) error, error) {
+	if r.file == "" || sandbox.Entered() {
+		return map[string]func([]byte) error{}, nil
+	}
+	_, err := r.with(nil)
+	return map[string]func([]byte) error{reportFile: r.write}, err
+}
+
+func (r report) write(figures []byte) error {
+	text, err := r.with(figures)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(r.file, text, 0o644)
+}
+
+// with returns the file's text with these figures.
+func (r report) with(figures []byte) ([]byte, error) {
+	if r.section == "" {
+		return fmt.Appendf(nil, "# %s\n\n%s", r.title, figures), nil
+	}
+	begin := fmt.Sprintf(figuresBegin, r.section)
+	text, err := os.ReadFile(r.file)
 	if errors.Is(err, os.ErrNotExist) {
-		return []byte(figuresBegin + figuresEnd + "\n"), nil
+		text, err = []byte(begin+figuresEnd), nil
 	}
-	return text, err
-}
-
-func withFigures(text, figures []byte) ([]byte, error) {
-	head, rest, begun := bytes.Cut(text, []byte(figuresBegin))
+	if err != nil {
+		return nil, fmt.Errorf("read the page for the figures: %w", err)
+	}
+	head, rest, begun := bytes.Cut(text, []byte(begin))
 	_, tail, ended := bytes.Cut(rest, []byte(figuresEnd))
 	if !begun || !ended {
-		return nil, fmt.Errorf("it lacks the marks %q and %q", figuresBegin, figuresEnd)
+		return nil, fmt.Errorf("%s lacks the marks %q and %q", r.file, begin, figuresEnd)
 	}
-	return bytes.Join([][]byte{head, []byte(figuresBegin), []byte("\n"), figures, []byte("\n"), []byte(figuresEnd), tail}, nil), nil
+	return fmt.Appendf(nil, "%s%s\n%s\n%s%s", head, begin, figures, figuresEnd, tail), nil
 }

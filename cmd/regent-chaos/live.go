@@ -36,11 +36,8 @@ type liveFlags struct {
 	script          *live.Script // nil: those of the suite
 }
 
-// The reports' names in the base.
-const (
-	liveTable = "failure-table.md"
-	liveJSON  = "failure-table.json"
-)
+// liveJSON is the name of the figures in the sandbox's base.
+const liveJSON = "failure-table.json"
 
 func liveCommand() *cobra.Command {
 	var f liveFlags
@@ -49,13 +46,14 @@ func liveCommand() *cobra.Command {
 		Long: "Replay every row of the failure table on real clusters, on every store, and print what came of it. Rows are scripts\n" +
 			"(docs/dev/scenarios.md). A row that couldn't be run counts as broken: nothing is left out without a word.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.report != "" && (f.ci || len(f.stores) > 0 || f.row != "") {
+			whole := f.report != "" && newReport(f.report, "").section == "" // a section says itself what it holds
+			if whole && (f.ci || len(f.stores) > 0 || f.row != "") {
 				if !sandbox.Entered() {
 					_, _ = fmt.Fprintln(os.Stderr, "The report is about all rows on all stores: it isn't written.")
 				}
 				f.report = ""
 			}
-			if f.report != "" && f.profile.sizes != nil {
+			if whole && f.profile.sizes != nil {
 				if !sandbox.Entered() {
 					_, _ = fmt.Fprintln(os.Stderr, "The report is about an empty database: it isn't written. --json has all figures.")
 				}
@@ -82,7 +80,7 @@ func liveCommand() *cobra.Command {
 		"on etcd, by Regent and by Patroni, which is this `program`, with Patroni's shortest timings")
 	cmd.Flags().IntVar(&f.rotation, "rotation", 0, "which sixth --ci replays, and on which stores")
 	cmd.Flags().DurationVar(&f.budget, "budget", 0, "rows for which this leaves no time fail")
-	cmd.Flags().StringVar(&f.report, "report", "", "write the table as Markdown to this file, unless a part of the rows was chosen")
+	cmd.Flags().StringVar(&f.report, "report", "", reportUsage+". A whole file is written only for all rows, on an empty database")
 	return cmd
 }
 
@@ -169,11 +167,12 @@ func (f *liveFlags) enterWith(ctx context.Context,
 	if f.again != "" {
 		f.also = append(f.also, f.again)
 	}
-	outputs := map[string]func([]byte) error{}
-	for name, file := range map[string]string{liveTable: f.report, liveJSON: f.json} {
-		if file != "" {
-			outputs[name] = func(text []byte) error { return os.WriteFile(file, text, 0o644) }
-		}
+	outputs, err := newReport(f.report, "The failure table").outputs()
+	if err != nil {
+		return err
+	}
+	if f.json != "" {
+		outputs[liveJSON] = func(text []byte) error { return os.WriteFile(f.json, text, 0o644) }
 	}
 	return inBase(f.place, outputs, nil)
 }
@@ -249,8 +248,11 @@ func (f *liveFlags) live(ctx context.Context, b *sandbox.Base, kinds []sandbox.S
 			return fmt.Errorf("read the earlier run: %w", err)
 		}
 	}
+	machine := thisMachine(ctx, b)
 	report, err := live.Run(ctx, o)
-	report.Machine = chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
+	if report.Machine = machine; o.Earlier != nil && report.Again == 0 {
+		report.Machine = o.Earlier.Machine // nothing was measured now
+	}
 	report.Text(os.Stdout)
 	err = errors.Join(err, f.write(ctx, b, report))
 	failed := slices.DeleteFunc(report.Failed(), func(x live.Result) bool { return x.Program == sandbox.Patroni }) // its own affair
@@ -272,6 +274,6 @@ func (f *liveFlags) write(ctx context.Context, b *sandbox.Base, report live.Repo
 	if err := errors.Join(markdown(&table), report.JSON(&figures)); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(filepath.Join(b.Dir, liveTable), table.Bytes(), 0o644),
+	return errors.Join(os.WriteFile(filepath.Join(b.Dir, reportFile), table.Bytes(), 0o644),
 		os.WriteFile(filepath.Join(b.Dir, liveJSON), figures.Bytes(), 0o644))
 }

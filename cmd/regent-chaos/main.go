@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -109,9 +110,14 @@ func flags(cmd *cobra.Command, t *timings, p *place) {
 	cmd.Flags().DurationVar(&t.retryTimeout, "retry-timeout", time.Second, "how long calls are tried")
 }
 
-func options(b *sandbox.Base, folder string, t timings, p place) sandbox.Options {
-	return sandbox.Options{
-		Dir: filepath.Join(b.Dir, folder), Bin: b.Bin, PGBin: b.PGBin, Keep: p.keep,
-		TTL: t.ttl, LoopWait: t.loopWait, RetryTimeout: t.retryTimeout,
+// options are those of clusters in the sandbox's base.
+func options(b *sandbox.Base, t timings, p place) live.Options {
+	return live.Options{
+		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Keep: p.keep, TTL: t.ttl, LoopWait: t.loopWait, RetryTimeout: t.retryTimeout, Out: os.Stdout,
 	}
+}
+
+// thisMachine must be called before the run, whose own load it would report otherwise.
+func thisMachine(ctx context.Context, b *sandbox.Base) chaos.Machine {
+	return chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -88,6 +89,8 @@ func (u *untilCounted) Write(p []byte) (int, error) {
 
 func TestFiguresReplaceWhatIsBetweenTheMarksAndNothingElse(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "r.md")
+	figuresBegin := fmt.Sprintf(figuresBegin, "table")
+	putFigures := func(file string, figures []byte) error { return newReport(file+"#table", "").write(figures) }
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -11,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/soak"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -41,12 +42,11 @@ func soakCommand() *cobra.Command {
 			if err := f.findStore(cmd); err != nil {
 				return err
 			}
-			var outputs map[string]func([]byte) error
-			if f.report != "" {
-				if err := placeForFigures(f.report); err != nil && !sandbox.Entered() {
-					return err
-				}
-				outputs = map[string]func([]byte) error{soakFile: func(figures []byte) error { return putFigures(f.report, figures) }}
+			to := newReport(f.report, "")
+			to.section = cmp.Or(to.section, soakSection)
+			outputs, err := to.outputs()
+			if err != nil {
+				return err
 			}
 			return inBase(f.place, outputs, func(b *sandbox.Base) error { return f.soak(cmd.Context(), b) })
 		},
@@ -63,9 +63,6 @@ func soakCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.report, "report", "", "put the figures into this Markdown file, between its marks if it exists")
 	return cmd
 }
-
-// soakFile is the figures' name in the base.
-const soakFile = "soak.md"
 
 // findStore looks for the store's server, and takes the shortest timings that the store allows
 // unless others are asked for.
@@ -84,33 +81,24 @@ func (f *soakFlags) findStore(cmd *cobra.Command) error {
 	return err
 }
 
-func (f *soakFlags) soak(ctx context.Context, b *sandbox.Base) (err error) {
-	section, store := "", "embedded store"
-	server, err := f.start(ctx, b)
-	if err != nil {
-		return err
-	}
-	if server != nil {
-		defer func() { err = errors.Join(err, server.Close()) }()
-		section, store = server.Section(), "one server of "+sandbox.StoreKind(f.store).Program()
-	}
-	o := chaos.SoakOptions{
+func (f *soakFlags) soak(ctx context.Context, b *sandbox.Base) error {
+	o := soak.Options{
+		Options: options(b, f.timings, f.place), Store: sandbox.StoreKind(f.store), Sync: f.sync,
 		Strikes: f.strikes, For: time.Duration(f.minutes * float64(time.Minute)), Seed: f.seed, Only: f.only,
-		Cluster: options(b, "soak", f.timings, f.place), Out: os.Stdout,
 	}
-	o.Cluster.Sync, o.Cluster.Store, o.Store = f.sync, section, store
+	o.Programs = f.binaries(b)
 	if o.Strikes == 0 && o.For == 0 {
 		o.For = 10 * time.Minute
 	}
 	if o.Seed == 0 {
 		o.Seed = rand.Uint64()
 	}
-	machine := chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
-	result, err := chaos.Soak(ctx, o)
-	if f.report == "" || errors.Is(err, chaos.ErrInterrupted) {
+	machine := thisMachine(ctx, b)
+	result, err := soak.Run(ctx, o)
+	if f.report == "" || errors.Is(err, soak.ErrInterrupted) {
 		return err
 	}
 	var figures bytes.Buffer
 	result.Markdown(&figures, machine)
-	return errors.Join(err, os.WriteFile(filepath.Join(b.Dir, soakFile), figures.Bytes(), 0o644))
+	return errors.Join(err, os.WriteFile(filepath.Join(b.Dir, reportFile), figures.Bytes(), 0o644))
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/bench"
 	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -34,7 +34,7 @@ func (f *speedFlags) add(cmd *cobra.Command) {
 	f.profile.add(cmd)
 	cmd.Flags().Float64Var(&f.minutes, "busy-minutes", 30, "how long the row busy lasts, with --profile")
 	cmd.Long += "\n\nWith --profile the speed goals of the production profile are measured instead. --only then takes a list of rows:\n" +
-		strings.Join(chaos.SpeedRows(), ",") + "\nThe row busy runs only if it is named; hung-volume needs root."
+		strings.Join(bench.SpeedRows(), ",") + "\nThe row busy runs only if it is named; hung-volume needs root."
 }
 
 // prepare reads --only, and has the supervisor serve volumes if a row needs them.
@@ -49,51 +49,49 @@ func (f *speedFlags) prepare(only string, runs int, p *place) error {
 		f.rows = strings.Split(only, ",")
 	}
 	for _, row := range f.rows {
-		if !slices.Contains(chaos.SpeedRows(), row) {
-			return fmt.Errorf("--only %s: the rows are %s", row, strings.Join(chaos.SpeedRows(), ", "))
+		if !slices.Contains(bench.SpeedRows(), row) {
+			return fmt.Errorf("--only %s: the rows are %s", row, strings.Join(bench.SpeedRows(), ", "))
 		}
 	}
-	if os.Geteuid() == 0 && (f.rows == nil || slices.Contains(f.rows, chaos.HungVolumeRow)) {
+	if os.Geteuid() == 0 && (f.rows == nil || slices.Contains(f.rows, bench.HungVolumeRow)) {
 		p.beside = volume.Serve
 	}
 	return nil
 }
 
-// measure prints the table, or with asJSON the results, and leaves the table in the base under that name.
-func (f *speedFlags) measure(ctx context.Context, b *sandbox.Base, cluster sandbox.Options, runs int, asJSON bool, name string) error {
-	var progress io.Writer = os.Stdout
-	if asJSON {
-		progress = os.Stderr
-	}
-	sizes := *f.profile.sizes
-	results, err := chaos.Speed(ctx, chaos.SpeedOptions{
-		Sizes: sizes, Only: f.rows, Runs: runs, Busy: time.Duration(f.minutes * float64(time.Minute)), Cluster: cluster, Out: progress,
-	})
-	machine := chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
+// measure prints the table, or with asJSON the results, and leaves the table in the base.
+func (f *speedFlags) measure(ctx context.Context, b *sandbox.Base, o bench.SpeedOptions, asJSON bool) error {
+	o.Profile, o.Only, o.Busy = f.profile.sizes, f.rows, time.Duration(f.minutes*float64(time.Minute))
+	machine := thisMachine(ctx, b)
+	results, err := bench.Speed(ctx, o)
 	var table bytes.Buffer
-	fmt.Fprintf(&table, "# Speed on the production profile\n"+
-		"\nMeasured with `--profile %s` (a slow checkpoint needs %s) on %s, %d cores; %s; ttl %s; trials a row: %d.\n\n",
-		f.profile.text, sizes.Checkpoint().Round(time.Second), machine.CPU, machine.Cores, machine.Postgres, cluster.TTL, runs)
-	chaos.SpeedTable(&table, results)
+	chaos.Printf(&table, "%s The profile is `%s`, the store %s, and the `ttl` %.0f s. Trials for each row: %d.\n\n",
+		machine, f.profile.text, o.Store, o.TTL.Seconds(), o.Runs)
+	bench.SpeedTable(&table, results)
 	if asJSON {
 		err = errors.Join(err, json.NewEncoder(os.Stdout).Encode(results))
 	} else {
 		_, _ = fmt.Printf("\n%s", table.String())
 	}
-	if err := errors.Join(err, os.WriteFile(filepath.Join(b.Dir, name), table.Bytes(), 0o644)); err != nil {
+	if err := errors.Join(err, os.WriteFile(filepath.Join(b.Dir, reportFile), table.Bytes(), 0o644)); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(results, func(r chaos.SpeedResult) bool { return r.Program == sandbox.Regent && len(r.Violations) > 0 }); i >= 0 {
+	if i := slices.IndexFunc(results, func(r bench.SpeedResult) bool { return r.Program == sandbox.Regent && len(r.Violations) > 0 }); i >= 0 {
 		return fmt.Errorf("%w: in the row %s", chaos.ErrViolation, results[i].Row)
 	}
 	return nil
 }
 
-// reportName keeps the figures of the production profile from replacing those of an empty database: x.md becomes x-production.md.
-func (f *speedFlags) reportName(file string) string {
-	if f.profile.sizes == nil || file == "" {
-		return file
+// report keeps the figures of the production profile from replacing those of an empty database. The file x.md becomes
+// x-production.md, and the section x becomes x-production.
+func (f *speedFlags) report(flag, title string) report {
+	r := newReport(flag, title)
+	switch ending := filepath.Ext(r.file); {
+	case f.profile.sizes == nil || r.file == "":
+	case r.section != "":
+		r.section += "-production"
+	default:
+		r.file, r.title = strings.TrimSuffix(r.file, ending)+"-production"+ending, "Speed on the production profile"
 	}
-	ending := filepath.Ext(file)
-	return strings.TrimSuffix(file, ending) + "-production" + ending
+	return r
 }

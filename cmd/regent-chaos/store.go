@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -37,13 +36,9 @@ func (c storeChoice) find() (programs []string, err error) {
 	return programs, nil
 }
 
-// start starts the server in the sandbox; nil: the embedded store has none.
-func (c storeChoice) start(ctx context.Context, b *sandbox.Base) (*sandbox.StoreServer, error) {
-	kind := sandbox.StoreKind(c.store)
-	if kind.Program() == "" {
-		return nil, nil
-	}
-	return sandbox.StartStore(ctx, kind, c.program(b), filepath.Join(b.Dir, "store"))
+// binaries are for live.Options.
+func (c storeChoice) binaries(b *sandbox.Base) map[sandbox.StoreKind]string {
+	return map[sandbox.StoreKind]string{sandbox.StoreKind(c.store): c.program(b)}
 }
 
 // program is the server's copy in the sandbox.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -31,28 +31,11 @@ type cluster struct {
 // prepare lays out a cluster, of which nothing runs yet. Each member's programs find its name in $MEMBER.
 func prepare(t *testing.T, o sandbox.Options, parameters ...string) *cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("real clusters are left out of -short")
-	}
-	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
 	o.TTL, o.LoopWait, o.RetryTimeout = 8*time.Second, time.Second, 3*time.Second
-	made, err := sandbox.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := &cluster{Cluster: testcluster.New(t, o), t: t}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
-	c := &cluster{Cluster: made, t: t, ctx: ctx}
-	t.Cleanup(func() {
-		cancel()
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("%s:\n%s", n.Name(), n.Tail(40))
-			}
-		}
-		if err := c.Close(); err != nil {
-			t.Errorf("close the cluster: %v", err)
-		}
-	})
+	t.Cleanup(cancel)
+	c.ctx = ctx
 	parameters = append(parameters, "wal_keep_size: 16MB", "min_wal_size: 2MB", "shared_buffers:")
 	for _, n := range c.Nodes() {
 		n.SetEnv("MEMBER=" + n.Name())

@@ -1,19 +1,18 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -43,29 +42,10 @@ func startWith(t *testing.T, o sandbox.Options) *live {
 // prepare lays out a cluster, of which nothing runs yet.
 func prepare(t *testing.T, o sandbox.Options) *live {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes a minute: real clusters are left out of -short")
-	}
-	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")),
-		cmp.Or(o.PGBin, pgtest.BinDir(t))
-	c, err := sandbox.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // one, on a machine that isn't slow
-	l := &live{t: t, c: c, ctx: ctx}
-	t.Cleanup(func() {
-		cancel()
-		if t.Failed() {
-			for _, n := range c.Nodes() {
-				t.Logf("%s:\n%s", n.Name(), n.Tail(40))
-			}
-		}
-		if err := c.Close(); err != nil {
-			t.Errorf("close the cluster: %v", err)
-		}
-	})
-	return l
+	t.Cleanup(cancel)
+	return &live{t: t, c: c, ctx: ctx}
 }
 
 func (l *live) powerOn() {

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -79,29 +80,13 @@ func (w *world) startStore(kind sandbox.StoreKind) *sandbox.StoreServer {
 
 func (w *world) startCluster(kind sandbox.StoreKind, store *sandbox.StoreServer, postgres string) {
 	w.Helper()
-	set := sandbox.Options{
-		Dir: filepath.Join(pgtest.SocketDir(w.T), "c"), Bin: filepath.Dir(pgtest.Binary(w.T, "regent")), PGBin: pgtest.BinDir(w.T),
-		Postgres: postgres,
-	}
+	set := sandbox.Options{Postgres: postgres}
 	set.TTL, set.LoopWait, set.RetryTimeout = kind.Timings()
 	if store != nil {
 		set.Store = store.Section()
 	}
-	cluster, err := sandbox.New(set)
-	if err != nil {
-		w.Fatal(err)
-	}
+	cluster := testcluster.New(w.T, set)
 	w.cluster = cluster
-	w.Cleanup(func() {
-		if w.Failed() {
-			for _, n := range cluster.Nodes() {
-				w.Logf("%s said:\n%s", n.Name(), n.Tail(30))
-			}
-		}
-		if err := cluster.Close(); err != nil {
-			w.Error(err)
-		}
-	})
 	if err := cluster.PowerOn(); err != nil {
 		w.Fatal(err)
 	}

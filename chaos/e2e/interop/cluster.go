@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -73,16 +74,12 @@ func Start(tb testing.TB, o Options) *Cluster {
 	if o.Postgres != 0 {
 		postgres = pgtest.BinDirOf(tb, o.Postgres)
 	}
-	var err error
-	c.Cluster, err = sandbox.New(sandbox.Options{
-		Dir: filepath.Join(pgtest.SocketDir(tb), "c"), Bin: bin, PGBin: postgres,
+	c.Cluster = testcluster.New(tb, sandbox.Options{
+		PGBin:   postgres,
 		Former:  former(tb, bin, o.Members),
 		Patroni: program, Nodes: len(o.Members), Store: section, Twin: o.Twin, Shared: o.Shared,
 		TTL: o.TTL, LoopWait: o.LoopWait, RetryTimeout: o.RetryTimeout,
 	})
-	if err != nil {
-		tb.Fatal(err)
-	}
 	tb.Cleanup(c.end)
 	for i, n := range c.Nodes() {
 		n.RunAs(o.Members[i])
@@ -104,14 +101,8 @@ func former(tb testing.TB, bin string, members []sandbox.Program) string {
 	return found[0]
 }
 
-// end shows what the members said when the test failed, and ends everything. REGENT_INTEROP_LOGS
-// names a directory for all that they said, failed or not.
+// end shows the store's keys if the test failed. REGENT_INTEROP_LOGS names a directory for the members' logs, failed or not.
 func (c *Cluster) end() {
-	if c.tb.Failed() {
-		for _, n := range c.Nodes() {
-			c.tb.Logf("%s (%s) said:\n%s", n.Name(), n.Program(), n.Tail(60))
-		}
-	}
 	if c.tb.Failed() && c.Store != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
@@ -123,9 +114,6 @@ func (c *Cluster) end() {
 	}
 	if dir := os.Getenv("REGENT_INTEROP_LOGS"); dir != "" {
 		c.keepLogs(dir)
-	}
-	if err := c.Close(); err != nil {
-		c.tb.Error(err)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -30,22 +31,9 @@ type live struct {
 
 func start(t testing.TB, o sandbox.Options) *live {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("real clusters are left out of -short")
-	}
-	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
-	c, err := sandbox.New(o)
-	must(t, err)
+	c := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	t.Cleanup(func() {
-		cancel()
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("%s:\n%s", n.Name(), n.Tail(15))
-			}
-		}
-		must(t, c.Close())
-	})
+	t.Cleanup(cancel)
 	for _, n := range c.Nodes() {
 		must(t, n.AmendConfig("restapi:\n", "restapi:\n  authentication: {username: dba, password: "+password+"}\n"))
 	}

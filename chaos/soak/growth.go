@@ -1,4 +1,4 @@
-package chaos
+package soak
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -126,7 +127,7 @@ func usageOfNode(ctx context.Context, n *sandbox.Node) (map[string]float64, erro
 		if !running {
 			return nil, fmt.Errorf("look at what %s uses: its %s isn't running", n.Name(), who)
 		}
-		rss, anonymous, _, err := usageOfProcess(pid)
+		rss, anonymous, _, err := chaos.ProcessUsage(pid)
 		if err != nil {
 			return nil, err
 		}

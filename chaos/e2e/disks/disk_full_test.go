@@ -1,4 +1,4 @@
-package chaos
+package disks
 
 import (
 	"context"
@@ -13,8 +13,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
+
+func TestMain(m *testing.M) {
+	pgtest.Prefer()
+	pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper")
+}
 
 // TestFullDiskUnderThePrimary is the story of fsm/testdata/scripts/disk-full on real servers:
 // the disk of the primary's WAL fills up, PostgreSQL panics, three starts end by themselves, a
@@ -27,20 +33,7 @@ func TestFullDiskUnderThePrimary(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	disk, fill := pgtest.SmallDisk(t)
-	c, err := sandbox.New(options(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("log of %s:\n%s", n.Name(), n.Tail(60))
-			}
-		}
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c := testcluster.New(t, sandbox.Options{})
 	for _, n := range c.Nodes() {
 		walOn(t, n, filepath.Join(disk, n.Name()))
 	}
@@ -57,7 +50,7 @@ func TestFullDiskUnderThePrimary(t *testing.T) {
 	had := writeUntilItBreaks(ctx, t, old)
 	t.Logf("%s broke after %v, with %d rows that replicas had", old.Name(), time.Since(began).Round(time.Millisecond), len(had))
 	now, err := c.AwaitPrimary(ctx)
-	for err == nil && now == old && pause(ctx, 10*time.Millisecond) { // it may come up once more, with room for a last record
+	for err == nil && now == old && sandbox.Pause(ctx, 10*time.Millisecond) == nil { // it may come up once more, with room for a last record
 		now, err = c.AwaitPrimary(ctx)
 	}
 	if err != nil {

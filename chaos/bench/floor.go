@@ -1,4 +1,4 @@
-package chaos
+package bench
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/workload"
 )
@@ -21,14 +22,14 @@ const (
 // benchFloor measures what PostgreSQL itself takes for what agents do with it: two bare servers under
 // the same writer and watcher, driven by somebody who needs neither to detect nor to agree nor to
 // fence.
-func (o BenchOptions) benchFloor(ctx context.Context) (lines []Line, err error) {
+func (o Options) benchFloor(ctx context.Context) (lines []Line, err error) {
 	names := slices.DeleteFunc([]string{floorSwitchover, floorStop, floorCrash}, func(name string) bool { return !o.wanted(name) })
 	if len(names) == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1+len(names)*o.Runs)*settleTimeout)
 	defer cancel()
-	bare, err := sandbox.NewBare(ctx, o.options("floor", 0))
+	bare, err := sandbox.NewBare(ctx, o.options("floor"))
 	if err != nil {
 		return nil, err
 	}
@@ -38,9 +39,8 @@ func (o BenchOptions) benchFloor(ctx context.Context) (lines []Line, err error) 
 		}
 		err = errors.Join(err, bare.Close())
 	}()
-	f := floor{BenchOptions: o, origin: time.Now(), bare: bare}
-	f.writer = workload.NewWriter(workload.WriterConfig{DSN: bare.DSN(), Nodes: bare.PortNames(), Origin: f.origin})
-	err = underLoad(ctx, []runner{f.writer, workload.NewWatcher(f.origin, bare.Targets())}, func(ctx context.Context) error {
+	f := floor{Options: o, bare: bare, load: arena.NewLoad(bare, workload.WriterConfig{})}
+	err = f.load.Run(ctx, func(ctx context.Context) error {
 		for _, name := range names {
 			line, err := f.measure(ctx, name)
 			lines = append(lines, line)
@@ -55,10 +55,9 @@ func (o BenchOptions) benchFloor(ctx context.Context) (lines []Line, err error) 
 
 // floor is a measurement of bare servers under load.
 type floor struct {
-	BenchOptions
-	origin time.Time
-	bare   *sandbox.Bare
-	writer *workload.Writer
+	Options
+	bare *sandbox.Bare
+	load *arena.Load
 }
 
 // deed returns what is done to the servers, and what makes them whole again.
@@ -82,17 +81,17 @@ func (f *floor) measure(ctx context.Context, name string) (line Line, err error)
 	defer line.busy()
 	do, heal := f.deed(name)
 	for i := range f.Runs {
-		if err := f.writer.Await(ctx, settled, time.Since(f.origin)); err != nil {
+		if err := f.load.AwaitSteady(ctx); err != nil {
 			return line, err
 		}
-		from := time.Since(f.origin)
+		from := f.load.Now()
 		if err := do(ctx); err != nil {
 			return line, err
 		}
-		if err := f.writer.Await(ctx, settled, time.Since(f.origin)); err != nil {
+		if err := f.load.AwaitSteady(ctx); err != nil {
 			return line, err
 		}
-		outage := f.writer.Log().LongestGap(from, time.Since(f.origin)).Length()
+		outage := f.load.Writer.Log().LongestGap(from, f.load.Now()).Length()
 		line.add(millis(outage))
 		f.say(name, i+1, "outage %s", outage.Round(time.Millisecond))
 		if err := heal(ctx); err != nil {

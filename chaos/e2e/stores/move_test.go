@@ -1,4 +1,4 @@
-package chaos
+package stores
 
 import (
 	"context"
@@ -12,12 +12,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
+
+func TestMain(m *testing.M) {
+	pgtest.Prefer()
+	storetest.Main(m)
+}
 
 // TestAMoveBetweenStoresUnderAWriter moves a real cluster from the embedded store to etcd, to
 // Consul and back while it is written to: no second primary, no lost row, and no longer without
@@ -32,29 +42,16 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	consul := storeServer(t, sandbox.ConsulStore, consultest.Binary(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
-	o := options(t)
-	o.TTL, o.LoopWait, o.RetryTimeout, o.RestartAfter = 5*time.Second, time.Second, time.Second, 100*time.Millisecond
-	c, err := sandbox.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("log of %s:\n%s", n.Name(), n.Tail(80))
-			}
-		}
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c := testcluster.New(t, sandbox.Options{
+		TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second, RestartAfter: 100 * time.Millisecond,
+	})
 	if err := c.PowerOn(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.AwaitStreaming(ctx); err != nil {
 		t.Fatal(err)
 	}
-	a := NewArena(c)
+	load := arena.NewLoad(c, workload.WriterConfig{})
 	regent := pgtest.Binary(t, "regent")
 	raft := func(n *sandbox.Node) string { return n.RaftSection() }
 	at := func(s *sandbox.StoreServer) func(*sandbox.Node) string {
@@ -71,7 +68,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 			leg{name: "consul to etcd3", from: at(consul), to: at(etcd)},
 			leg{name: "etcd3 to raft, the agent of the primary killed", from: at(etcd), to: raft, kill: true})
 	}
-	err = a.Run(ctx, func(ctx context.Context) error {
+	err := load.Run(ctx, func(ctx context.Context) error {
 		for _, l := range legs {
 			if l.sync {
 				if err := c.Nodes()[0].PatchConfig(ctx, `{"synchronous_mode":true}`); err != nil {
@@ -81,17 +78,8 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 					return err
 				}
 			}
-			trial, err := a.Try(ctx, Fault{Name: l.name, MaxOutage: 2 * time.Second, Strike: l.move(t, regent)})
-			if err != nil {
-				return err
-			}
-			t.Logf("%s: %.1f s, longest time without an insert %s, lost %d", l.name, trial.Whole.Seconds(), trial.Verdict.Outage.Length(),
-				len(trial.Verdict.Lost))
-			if !trial.Verdict.OK() && !trial.Verdict.Inconclusive() {
-				t.Errorf("%s: %v", l.name, trial.Verdict.Violations)
-			}
-			if trial.FailedOver() {
-				t.Errorf("%s: the leadership went from %s to %s", l.name, trial.Strike.Primary, trial.Primary)
+			if err := l.check(ctx, t, c, load, regent); err != nil {
+				return fmt.Errorf("%s: %w", l.name, err)
 			}
 		}
 		return nil
@@ -135,65 +123,104 @@ func (l leg) arguments(primary *sandbox.Node) ([]string, error) {
 	return append(args, "--to", l.file), os.WriteFile(l.file, []byte(l.to(primary)), 0o600)
 }
 
-func (l leg) move(t *testing.T, regent string) func(context.Context, *Arena, *sandbox.Node, *Strike) error {
-	return func(ctx context.Context, a *Arena, primary *sandbox.Node, s *Strike) (failed error) {
-		s.Node = primary.Name()
-		for _, n := range a.Cluster.Nodes() {
-			if err := n.NameStores(l.from(n), l.to(n)); err != nil {
-				return err
-			}
-		}
-		file := primary.ConfigFile()
-		if out, err := exec.CommandContext(ctx, regent, "reload", "-c", file, "demo", "--force").CombinedOutput(); err != nil {
-			return fmt.Errorf("reload: %w: %s", err, out)
-		}
-		if l.late {
-			late, back := awayFrom(a, primary)
-			if err := late(ctx); err != nil {
-				return err
-			}
-			defer func() { failed = errors.Join(failed, back(ctx)) }()
-		}
-		args, err := l.arguments(primary)
-		if err != nil {
-			return err
-		}
-		move := func(wait string) (string, error) {
-			out, err := exec.CommandContext(ctx, regent, append(slices.Clip(args), "--wait", wait, "demo")...).CombinedOutput()
-			return string(out), err
-		}
-		// The reload is obeyed after it was answered: until then the members say what they lack.
-		out, err := move("0s")
-		for ; err != nil && strings.Contains(out, "nothing was changed"); out, err = move("0s") {
-			if !pause(ctx, 100*time.Millisecond) {
-				return fmt.Errorf("%w: %s", context.Cause(ctx), out)
-			}
-		}
-		if l.kill {
-			if err := primary.KillAgent(); err != nil {
-				return err
-			}
-		}
-		began := time.Now()
-		out, err = move("60s")
-		t.Logf("%s: the command took %.1f s:\n%s", l.name, time.Since(began).Seconds(), out)
-		if err != nil {
-			return fmt.Errorf("move: %w: %s", err, out)
-		}
-		for _, n := range a.Cluster.Nodes() { // as an operator is told to
-			if l.late && n == replica(a, primary) {
-				continue
-			}
-			if err := n.NameStores(l.to(n), ""); err != nil {
-				return err
-			}
-		}
-		return nil
+// check makes the move between two moments at which the cluster is healthy, and judges what the clients saw.
+func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *arena.Load, regent string) error {
+	before, err := settle(ctx, c, load)
+	if err != nil {
+		return err
 	}
+	from := load.Now()
+	if err := l.move(ctx, t, c, before, regent); err != nil {
+		return err
+	}
+	after, err := settle(ctx, c, load)
+	if err != nil {
+		return err
+	}
+	e := load.Evidence(ctx, from)
+	e.Fault, e.MaxOutage = l.name, 2*time.Second
+	v := judge.Judge(e)
+	t.Logf("%s: %.1f s, longest time without an insert %s, lost %d", l.name, (e.To - from).Seconds(), v.Outage.Length(), len(v.Lost))
+	if !v.OK() && !v.Inconclusive() {
+		t.Errorf("%s: %v", l.name, v.Violations)
+	}
+	if after != before {
+		t.Errorf("%s: the leadership went from %s to %s", l.name, before.Name(), after.Name())
+	}
+	return nil
 }
 
-func replica(a *Arena, primary *sandbox.Node) *sandbox.Node {
-	nodes := a.Cluster.Nodes()
+// settle returns the primary when all agents are healthy, all replicas stream and inserts are acknowledged.
+func settle(ctx context.Context, c *sandbox.Cluster, load *arena.Load) (*sandbox.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, 28*time.Second+c.TTL())
+	defer cancel()
+	for _, n := range c.Nodes() {
+		if err := n.AwaitHealthy(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := load.AwaitSteady(ctx); err != nil {
+		return nil, err
+	}
+	return c.AwaitStreaming(ctx)
+}
+
+func (l leg) move(ctx context.Context, t *testing.T, c *sandbox.Cluster, primary *sandbox.Node, regent string) (failed error) {
+	for _, n := range c.Nodes() {
+		if err := n.NameStores(l.from(n), l.to(n)); err != nil {
+			return err
+		}
+	}
+	file := primary.ConfigFile()
+	if out, err := exec.CommandContext(ctx, regent, "reload", "-c", file, "demo", "--force").CombinedOutput(); err != nil {
+		return fmt.Errorf("reload: %w: %s", err, out)
+	}
+	if l.late {
+		late, back := awayFrom(c, primary)
+		if err := late(ctx); err != nil {
+			return err
+		}
+		defer func() { failed = errors.Join(failed, back(ctx)) }()
+	}
+	args, err := l.arguments(primary)
+	if err != nil {
+		return err
+	}
+	move := func(wait string) (string, error) {
+		out, err := exec.CommandContext(ctx, regent, append(slices.Clip(args), "--wait", wait, "demo")...).CombinedOutput()
+		return string(out), err
+	}
+	// The reload is obeyed after it was answered: until then the members say what they lack.
+	out, err := move("0s")
+	for ; err != nil && strings.Contains(out, "nothing was changed"); out, err = move("0s") {
+		if sandbox.Pause(ctx, 100*time.Millisecond) != nil {
+			return fmt.Errorf("%w: %s", context.Cause(ctx), out)
+		}
+	}
+	if l.kill {
+		if err := primary.KillAgent(); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	out, err = move("60s")
+	t.Logf("%s: the command took %.1f s:\n%s", l.name, time.Since(began).Seconds(), out)
+	if err != nil {
+		return fmt.Errorf("move: %w: %s", err, out)
+	}
+	for _, n := range c.Nodes() { // as an operator is told to
+		if l.late && n == replica(c, primary) {
+			continue
+		}
+		if err := n.NameStores(l.to(n), ""); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func replica(c *sandbox.Cluster, primary *sandbox.Node) *sandbox.Node {
+	nodes := c.Nodes()
 	if last := nodes[len(nodes)-1]; last != primary {
 		return last
 	}
@@ -202,8 +229,8 @@ func replica(a *Arena, primary *sandbox.Node) *sandbox.Node {
 
 // awayFrom takes a replica away, cleanly, and brings it back: the note in the store that was
 // left leads it on.
-func awayFrom(a *Arena, primary *sandbox.Node) (away, back func(context.Context) error) {
-	n := replica(a, primary)
+func awayFrom(c *sandbox.Cluster, primary *sandbox.Node) (away, back func(context.Context) error) {
+	n := replica(c, primary)
 	away = func(ctx context.Context) error { return n.StopAgent(ctx) }
 	back = func(ctx context.Context) error {
 		if err := n.PowerOn(); err != nil {
@@ -221,7 +248,7 @@ func awayFrom(a *Arena, primary *sandbox.Node) (away, back func(context.Context)
 				}
 				return nil
 			}
-			if !pause(ctx, 50*time.Millisecond) {
+			if sandbox.Pause(ctx, 50*time.Millisecond) != nil {
 				return fmt.Errorf("%s was not led on: %w", n.Name(), context.Cause(ctx))
 			}
 		}

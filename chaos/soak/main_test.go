@@ -1,13 +1,12 @@
-package chaos
+package soak
 
 import (
 	"testing"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestMain(m *testing.M) {
 	pgtest.Prefer()
-	storetest.Main(m)
+	pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper")
 }

@@ -1,4 +1,4 @@
-package chaos
+package bench
 
 import (
 	"context"
@@ -7,11 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
 // benchStart measures the way from empty directories.
-func (o BenchOptions) benchStart(ctx context.Context) ([]Line, error) {
+func (o Options) benchStart(ctx context.Context) ([]Line, error) {
 	first := Line{Name: "empty directories → primary takes writes", Goal: "≤ 4 s", Limit: 4000, Unit: "ms"}
 	all := Line{Name: "empty directories → three members stream", Goal: "≤ 10 s", Limit: 10000, Unit: "ms"}
 	if !o.wanted(first.Name) && !o.wanted(all.Name) {
@@ -32,8 +33,8 @@ func (o BenchOptions) benchStart(ctx context.Context) ([]Line, error) {
 	return []Line{first, all}, nil
 }
 
-func (o BenchOptions) oneStart(ctx context.Context, folder string) (primary, streaming time.Duration, err error) {
-	c, err := sandbox.New(o.options(folder, 0))
+func (o Options) oneStart(ctx context.Context, folder string) (primary, streaming time.Duration, err error) {
+	c, err := sandbox.New(o.options(folder))
 	if err != nil {
 		return 0, 0, err
 	}
@@ -53,6 +54,12 @@ func (o BenchOptions) oneStart(ctx context.Context, folder string) (primary, str
 	}
 	return primary, time.Since(began), nil
 }
+
+// settleTimeout is how long a new cluster may take until all members stream.
+const settleTimeout = time.Minute
+
+// calmAfter is how long a new cluster goes on publishing its start and tidying up.
+const calmAfter = 10 * time.Second
 
 // idleFor is how long the idle cluster is measured.
 const idleFor = 30 * time.Second
@@ -101,19 +108,25 @@ func streaming(ctx context.Context, o sandbox.Options) (*sandbox.Cluster, error)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	if err = c.PowerOn(); err == nil {
-		_, err = c.AwaitStreaming(ctx)
-	}
-	if err != nil {
+	if err := powerOn(ctx, c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
+// powerOn returns when all members stream.
+func powerOn(ctx context.Context, c *sandbox.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	if err := c.PowerOn(); err != nil {
+		return err
+	}
+	_, err := c.AwaitStreaming(ctx)
+	return err
+}
+
 // benchIdle measures what agents and keepers use, and ask of the store, when nothing happens.
-func (o BenchOptions) benchIdle(ctx context.Context) (lines []Line, err error) {
+func (o Options) benchIdle(ctx context.Context) (lines []Line, err error) {
 	measures := idleLines()
 	wanted := o.wanted(raftGrowth)
 	for _, m := range measures {
@@ -122,14 +135,13 @@ func (o BenchOptions) benchIdle(ctx context.Context) (lines []Line, err error) {
 	if !wanted {
 		return nil, nil
 	}
-	c, err := streaming(ctx, o.options("idle", 0))
+	c, err := streaming(ctx, o.options("idle"))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	// What is published of the start, and what raft and the servers tidy up after it.
-	if !pause(ctx, 10*time.Second) {
-		return nil, context.Cause(ctx)
+	if err := sandbox.Pause(ctx, calmAfter); err != nil {
+		return nil, err
 	}
 	raft := Line{Name: raftGrowth, Goal: "(raft's own)", Unit: "entries/s"}
 	raft.busy()
@@ -137,8 +149,8 @@ func (o BenchOptions) benchIdle(ctx context.Context) (lines []Line, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if !pause(ctx, idleFor) {
-		return nil, context.Cause(ctx)
+	if err := sandbox.Pause(ctx, idleFor); err != nil {
+		return nil, err
 	}
 	after, entriesAfter, err := idleSamples(ctx, c)
 	if err != nil {
@@ -153,40 +165,40 @@ func (o BenchOptions) benchIdle(ctx context.Context) (lines []Line, err error) {
 	raft.Notes = append(raft.Notes, fmt.Sprintf("the log grew by %.0f entries, and %.0f renewals and writes were asked for, in %s",
 		entriesAfter-entries, asked, idleFor))
 	for _, m := range measures {
-		m.Load, m.Notes = raft.Load, []string{"one value a node"}
+		m.Load = raft.Load
 		for i := range after {
 			m.add(m.value(before[i], after[i]))
 		}
 		lines = append(lines, m.Line)
-		o.say("idle", 1, "%s: %s (most)", m.Name, figure(m.Max, m.Unit))
+		o.say("idle", 1, "%s: %s (most)", m.Name, chaos.Quantity(m.Max, m.Unit))
 	}
 	return append(lines, raft), nil
 }
 
 // benchWitness measures the memory of a witness that beside two members stores their renewals.
-func (o BenchOptions) benchWitness(ctx context.Context) (lines []Line, err error) {
+func (o Options) benchWitness(ctx context.Context) (lines []Line, err error) {
 	l := Line{Name: "witness, RSS", Goal: "≤ 25 MB", Limit: 25, Unit: "MB"}
 	if !o.wanted(l.Name) {
 		return nil, nil
 	}
 	l.busy()
-	opt := o.options("witness", 0)
+	opt := o.options("witness")
 	opt.Nodes, opt.Witnesses = 2, 1
 	c, err := streaming(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if !pause(ctx, idleFor) {
-		return nil, context.Cause(ctx)
+	if err := sandbox.Pause(ctx, idleFor); err != nil {
+		return nil, err
 	}
-	rss, anonymous, _, err := usageOfProcess(c.Witnesses()[0].PID())
+	rss, anonymous, _, err := chaos.ProcessUsage(c.Witnesses()[0].PID())
 	if err != nil {
 		return nil, err
 	}
 	l.busy()
 	l.add(round2(rss))
-	l.Notes = append(l.Notes, fmt.Sprintf("%.1f MB of it are its own, the others are pages of the program", anonymous))
+	l.Notes = append(l.Notes, fmt.Sprintf("%.1f MB of it is anonymous memory; the rest is pages of the binary", anonymous))
 	o.say("witness", 1, "%.1f MB, %.1f MB of it its own", rss, anonymous)
 	return []Line{l}, nil
 }
@@ -233,4 +245,32 @@ func idleSamples(ctx context.Context, c *sandbox.Cluster) (out []idleSample, ent
 		entries = max(entries, float64(s.Applied))
 	}
 	return out, entries, nil
+}
+
+// usage is what a node's agent and keeper use.
+type usage struct {
+	agentRSS, keeperRSS float64 // MB
+	agentCPU, keeperCPU time.Duration
+}
+
+// usageOf looks at all nodes, in their order.
+func usageOf(c *sandbox.Cluster) ([]usage, error) {
+	var out []usage
+	for _, n := range c.Nodes() {
+		agent, ok1 := n.AgentPID()
+		keeper, ok2 := n.KeeperPID()
+		if !ok1 || !ok2 {
+			return nil, fmt.Errorf("look at what %s uses: agent or keeper isn't running", n.Name())
+		}
+		var u usage
+		var err error
+		if u.agentRSS, _, u.agentCPU, err = chaos.ProcessUsage(agent); err != nil {
+			return nil, err
+		}
+		if u.keeperRSS, _, u.keeperCPU, err = chaos.ProcessUsage(keeper); err != nil {
+			return nil, err
+		}
+		out = append(out, u)
+	}
+	return out, nil
 }

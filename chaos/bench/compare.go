@@ -1,0 +1,273 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// Contestant is a program with its timings.
+type Contestant struct {
+	Name                        string          `json:"name"`
+	Program                     sandbox.Program `json:"program"`
+	TTL, LoopWait, RetryTimeout time.Duration
+}
+
+// fastRuns is how many trials those faults get at least that are over in fractions of a second: one
+// alone says little of them.
+const fastRuns = 3
+
+// TakeoverTimeout is how long the writer tries each member when takeovers are measured. With the usual timeout, an outage
+// would say more about the client than about the cluster.
+const TakeoverTimeout = 150 * time.Millisecond
+
+// CompareOptions say what to compare. Each fault gets Runs trials, and a fast one at least three.
+type CompareOptions struct {
+	Options
+	Store       sandbox.StoreKind
+	Contestants []Contestant
+	// Takeover chooses the faults after which synchronous mode need not wait for the lease. They need hosts.
+	Takeover bool
+}
+
+// Cell is what one contestant did under one fault.
+type Cell struct {
+	Outage []time.Duration `json:"outage_ns"`
+	// Lost counts acknowledged rows that are gone, Two is for how long two members were primaries, Whole
+	// how long it took until all streamed again: the most of all runs.
+	Lost  int           `json:"lost_rows"`
+	Two   time.Duration `json:"two_primaries_ns"`
+	Whole time.Duration `json:"whole_ns"`
+	// Deposed is how long a primary ran on after a takeover, acknowledging nothing.
+	Deposed time.Duration `json:"deposed_ns"`
+	// Trouble says what else went wrong in some trial.
+	Trouble string `json:"trouble,omitempty"`
+}
+
+// Comparison is a fault and what each contestant did, in their order.
+type Comparison struct {
+	Fault string `json:"fault"`
+	// Goal is Regent's, in words; empty: none.
+	Goal string `json:"goal,omitempty"`
+	// Floor is what bare PostgreSQL takes for the same on this host, the median; zero: not measured.
+	Floor time.Duration `json:"floor_ns,omitempty"`
+	Cells []Cell        `json:"cells"`
+}
+
+// Traffic is what each contestant asked of the store while nothing happened, by kind, a second.
+type Traffic map[string][]float64
+
+// faults are done to every contestant. Lost rows and two primaries are counted here; they don't end the comparison.
+func (o CompareOptions) faults() []outageLine {
+	const inSync, counted = "settings synchronous_mode=true; ", "allow lost rows; allow two primaries; "
+	if o.Takeover {
+		const soon = "≤ takeover_after + 0.8 s"
+		away := func(begin, end string) string {
+			return inSync + counted + begin + "; " + writes + "; wait 300ms; " + end
+		}
+		return []outageLine{
+			{name: "SIGKILL of the primary's node", goal: "≤ 0.8 s", steps: away("kill node of primary", "start agent of primary")},
+			{name: "freeze of the primary's node", goal: soon, steps: away("freeze node of primary", "thaw node of primary")},
+			{name: "the primary's cable is pulled", goal: soon, steps: away("cut primary from everything", "heal primary")},
+		}
+	}
+	const frozen = counted + "freeze node of primary; wait ttl+10s; thaw node of primary; wait for primary is not primary within 2ttl"
+	return []outageLine{
+		{name: "switchover", goal: "≤ 300 ms", floor: floorSwitchover, steps: counted + switchover},
+		{name: "clean stop of the primary's agent", goal: "≤ 500 ms", floor: floorStop, steps: counted + stopAgent},
+		{name: "SIGKILL of the primary's postmaster", goal: "≤ 1 s", floor: floorCrash, steps: counted + crash},
+		{name: "SIGKILL of the primary's node", goal: "≤ ttl + 1 s", steps: counted + killNode},
+		{name: "SIGKILL of the primary's agent, back after ttl + 15 s", goal: "0 rows lost",
+			steps: counted + "kill agent of primary; wait ttl+15s; start agent of primary"},
+		{name: "a replica promoted behind its agent's back", goal: "two ≤ 1 s, streaming ≤ 15 s",
+			steps: counted + "promote replica behind the agent's back writing 1 rows; wait for replica is not primary within 2ttl+10s"},
+		{name: "freeze of the primary's node for ttl + 10 s", goal: "≤ 20 rows lost", steps: frozen},
+		{name: "the same in synchronous mode", goal: "0 rows lost", steps: inSync + frozen},
+	}
+}
+
+// Compare does every fault to every contestant, one after the other, each on clusters of its own.
+func Compare(ctx context.Context, o CompareOptions) ([]Comparison, Traffic, error) {
+	if err := judge.SelfTest(); err != nil {
+		return nil, nil, fmt.Errorf("the judge fails its self-test: %w", err)
+	}
+	all := slices.DeleteFunc(o.faults(), func(l outageLine) bool { return !o.wanted(l.name) })
+	out := make([]Comparison, len(all))
+	for i, b := range all {
+		out[i] = Comparison{Fault: b.name, Goal: b.goal, Cells: make([]Cell, len(o.Contestants))}
+	}
+	if err := o.floors(ctx, all, out); err != nil {
+		return nil, nil, err
+	}
+	traffic := Traffic{}
+	for i, c := range o.Contestants {
+		err := o.idle(ctx, i, traffic)
+		if err == nil {
+			err = o.play(ctx, i, all, out)
+		}
+		if err != nil {
+			return out, traffic, fmt.Errorf("%s: %w", c.Name, err)
+		}
+	}
+	return out, traffic, nil
+}
+
+// floors measures what bare PostgreSQL takes, where the faults have a floor.
+func (o CompareOptions) floors(ctx context.Context, all []outageLine, out []Comparison) error {
+	if !slices.ContainsFunc(all, func(b outageLine) bool { return b.floor != "" }) {
+		return nil
+	}
+	lines, err := Options{Options: o.Options.Options, Runs: max(o.Runs, fastRuns)}.benchFloor(ctx)
+	for _, l := range lines {
+		for i, b := range all {
+			if b.floor == l.Name {
+				out[i].Floor = time.Duration(l.P50 * float64(time.Millisecond))
+			}
+		}
+	}
+	return err
+}
+
+// of returns the options with a contestant's timings.
+func (o CompareOptions) of(c Contestant) Options {
+	o.TTL, o.LoopWait, o.RetryTimeout = c.TTL, c.LoopWait, c.RetryTimeout
+	if o.Takeover {
+		o.RemoteWriter = TakeoverTimeout
+	}
+	return o.Options
+}
+
+// play does all faults to one contestant.
+func (o CompareOptions) play(ctx context.Context, contestant int, all []outageLine, out []Comparison) (err error) {
+	c := o.Contestants[contestant]
+	s := newSession(o.of(c).Options)
+	defer func() { err = errors.Join(err, s.Close(false)) }()
+	for i, l := range all {
+		runs := o.Runs
+		if l.floor != "" {
+			runs = max(runs, fastRuns)
+		}
+		for range runs {
+			r, err := trial(ctx, s, l.name, l.steps, o.Store, c.Program)
+			if err != nil {
+				return err
+			}
+			out[i].Cells[contestant].add(r)
+			var one Cell
+			one.add(r)
+			chaos.Printf(o.Out, "%-24s %-54s %s\n", c.Name, l.name, strings.Join(slices.Concat(one.lines(), r.Why), "; "))
+		}
+	}
+	return nil
+}
+
+// idle counts the requests that etcd serves while nothing happens. Consul doesn't count them.
+func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffic) (err error) {
+	if o.Store != sandbox.Etcd3Store || o.Takeover || !o.wanted("idle") {
+		return nil
+	}
+	c := o.Contestants[contestant]
+	set := o.of(c).options(fmt.Sprint("idle", contestant))
+	set.Patroni = o.Patroni
+	a, err := arena.New(ctx, arena.Options{Dir: set.Dir, Cluster: set, Program: c.Program, Store: o.Store, Server: o.Programs[o.Store]})
+	defer func() { err = errors.Join(err, a.Close(o.Keep)) }()
+	if err != nil {
+		return err
+	}
+	if err := powerOn(ctx, a.Cluster); err != nil {
+		return err
+	}
+	var counts [2]map[string]float64
+	for i, wait := range []time.Duration{calmAfter, idleFor} {
+		if err := sandbox.Pause(ctx, wait); err != nil {
+			return err
+		}
+		if counts[i], err = a.Stores.Members[0].Requests(ctx); err != nil {
+			return err
+		}
+	}
+	for kind, count := range counts[1] {
+		if len(traffic[kind]) == 0 {
+			traffic[kind] = make([]float64, len(o.Contestants))
+		}
+		traffic[kind][contestant] = round2((count - counts[0][kind]) / idleFor.Seconds())
+	}
+	return nil
+}
+
+func (c *Cell) add(r live.Result) {
+	c.Outage = append(c.Outage, r.Outage)
+	c.Lost, c.Two, c.Whole = max(c.Lost, r.Lost+r.StaleLost), max(c.Two, r.Two, r.Window), max(c.Whole, r.Streaming)
+	c.Deposed = max(c.Deposed, r.Deposed)
+	switch {
+	case r.NotStreaming:
+		c.Trouble = "a member never streamed again"
+	case r.Outcome == live.Broken && c.Lost == 0:
+		c.Trouble = "a check failed"
+	}
+}
+
+// lines are the median outage, then whatever else there is to say.
+func (c Cell) lines() []string {
+	if len(c.Outage) == 0 {
+		return nil
+	}
+	lines := []string{chaos.Seconds(median(c.Outage))}
+	add := func(wanted bool, line string) {
+		if wanted {
+			lines = append(lines, line)
+		}
+	}
+	add(len(c.Outage) > 1, "max: "+chaos.Seconds(slices.Max(c.Outage)))
+	add(c.Lost > 0, fmt.Sprintf("rows lost: %d", c.Lost))
+	add(c.Two > 0, "two primaries: "+chaos.Seconds(c.Two))
+	add(c.Deposed > 0, "old primary ran on: "+chaos.Seconds(c.Deposed))
+	add(c.Trouble != "", "**"+c.Trouble+"**")
+	add(c.Trouble == "" && c.Whole > 0, "all stream: "+chaos.Seconds(c.Whole))
+	return lines
+}
+
+// String is a cell of the table.
+func (c Cell) String() string { return strings.Join(c.lines(), "<br>") }
+
+// ComparisonTable writes the comparison as Markdown.
+func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, traffic Traffic) {
+	chaos.Printf(w, "| Fault | Regent's goal | Bare PostgreSQL |")
+	for _, c := range contestants {
+		chaos.Printf(w, " %s |", c.Name)
+	}
+	chaos.Printf(w, "\n|---|---|---|%s\n", strings.Repeat("---|", len(contestants)))
+	for _, r := range rows {
+		floor := ""
+		if r.Floor != 0 {
+			floor = chaos.Seconds(r.Floor)
+		}
+		chaos.Printf(w, "| %s | %s | %s |", r.Fault, r.Goal, floor)
+		for _, c := range r.Cells {
+			chaos.Printf(w, " %s |", c)
+		}
+		chaos.Printf(w, "\n")
+	}
+	var kinds []string
+	for kind := range traffic {
+		kinds = append(kinds, kind)
+	}
+	slices.Sort(kinds)
+	for _, kind := range kinds {
+		chaos.Printf(w, "| idle: %s a second, three members | | |", kind)
+		for _, v := range traffic[kind] {
+			chaos.Printf(w, " %.2f |", v)
+		}
+		chaos.Printf(w, "\n")
+	}
+}

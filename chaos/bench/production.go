@@ -1,0 +1,189 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// SpeedOptions say what to measure on the production profile.
+type SpeedOptions struct {
+	// Options have the profile and the timings. If they name Patroni, it does the rows that apply to it too.
+	live.Options
+	Store sandbox.StoreKind
+	// Only names the rows (see SpeedRows); none: all but "busy". Runs is how many trials each gets.
+	Only []string
+	Runs int
+	// Busy is how long the row "busy" lasts.
+	Busy time.Duration
+}
+
+// SpeedResult is one row, as one program did it.
+type SpeedResult struct {
+	Row     string          `json:"row"`
+	Program sandbox.Program `json:"program"`
+	// Stopped is for how long writes stopped in each trial.
+	Stopped []time.Duration `json:"writes_stopped_ns"`
+	// Recovery is what PostgreSQL alone needed for crash recovery in each trial, where the goal depends on that.
+	Recovery []time.Duration `json:"crash_recovery_ns,omitempty"`
+	// Failovers counts new timelines in the row "busy".
+	Failovers int `json:"failovers"`
+	// Violations are the judge's and the profile's, and why a trial could not be made.
+	Violations []string `json:"violations,omitempty"`
+	// Load is the highest load average at the end of a trial.
+	Load float64 `json:"load_average"`
+}
+
+// Speed measures each row on a cluster of its own. What goes wrong in a row is in its result, and the other rows go on.
+func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
+	if err := judge.SelfTest(); err != nil {
+		return nil, fmt.Errorf("the judge fails its self-test: %w", err)
+	}
+	var results []SpeedResult
+	for _, row := range speedRows(o.Busy) {
+		if !slices.Contains(o.Only, row.name) && (len(o.Only) > 0 || row.name == BusyRow) {
+			continue
+		}
+		for _, program := range []sandbox.Program{sandbox.Regent, sandbox.Patroni} {
+			if program == sandbox.Patroni && (o.Patroni == "" || row.notPatroni != "") {
+				continue
+			}
+			result, err := o.measure(ctx, row, program)
+			if ctx.Err() != nil {
+				return results, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+			}
+			if err != nil {
+				result.Violations = append(result.Violations, err.Error())
+			}
+			for _, text := range result.Violations {
+				chaos.Printf(o.Out, "%-22s %-8s %s\n", row.name, program, text)
+			}
+			results = append(results, result)
+		}
+	}
+	return results, nil
+}
+
+// measure makes the trials of one row for one program.
+func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox.Program) (result SpeedResult, err error) {
+	result = SpeedResult{Row: row.name, Program: program}
+	if o.CleanPages = !row.dirty; row.name == BusyRow {
+		o.Runs = 1
+	}
+	s := newSession(o.Options)
+	defer func() { err = errors.Join(err, s.Close(false)) }()
+	for i := range o.Runs {
+		r, err := trial(ctx, s, row.name, row.steps, o.Store, program)
+		if err != nil {
+			return result, err
+		}
+		if r.Outcome == live.Broken {
+			result.Violations = append(result.Violations, r.Why...)
+		}
+		if r.NotStreaming {
+			return result, errors.New("the cluster did not recover")
+		}
+		stopped := cmp.Or(r.AfterPowerOn, r.Outage)
+		result.Stopped, result.Load = append(result.Stopped, stopped), max(result.Load, chaos.LoadAverage())
+		if r.Recovery > 0 {
+			result.Recovery = append(result.Recovery, r.Recovery)
+		}
+		if row.name == BusyRow {
+			result.Failovers = r.Failovers
+		}
+		chaos.Printf(o.Out, "%-22s %-8s trial %d: writes stopped for %s, %d rows lost, load %.1f · %s\n",
+			row.name, program, i+1, chaos.Seconds(stopped), r.Lost, result.Load, r.Production)
+	}
+	return result, nil
+}
+
+// median is the upper middle value; zero if there is none.
+func median(values []time.Duration) time.Duration {
+	if len(values) == 0 {
+		return 0
+	}
+	return slices.Sorted(slices.Values(values))[len(values)/2]
+}
+
+// cell is the median (the maximum), and what else the goal asks about.
+func (r SpeedResult) cell() string {
+	if len(r.Stopped) == 0 {
+		return "not measured"
+	}
+	text := fmt.Sprintf("%s (%s)", chaos.Seconds(median(r.Stopped)), chaos.Seconds(slices.Max(r.Stopped)))
+	if len(r.Recovery) > 0 {
+		text += ", crash recovery " + chaos.Seconds(median(r.Recovery))
+	}
+	if r.Row == BusyRow {
+		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, chaos.Seconds(r.Stopped[0]))
+	}
+	if len(r.Violations) > 0 {
+		text += fmt.Sprintf(", **%d violations**", len(r.Violations))
+	}
+	return text
+}
+
+// verdict compares Regent's result with the row's goal. patroni is nil if it wasn't run.
+func (row speedRow) verdict(regent SpeedResult, patroni *SpeedResult) string {
+	if len(regent.Stopped) == 0 || len(regent.Violations) > 0 || regent.Failovers > 0 {
+		return "**no**"
+	}
+	over := slices.Clone(regent.Stopped)
+	for i, recovery := range regent.Recovery {
+		over[i] -= recovery
+	}
+	figure := slices.Max(over)
+	if row.byMedian {
+		figure = median(over)
+	}
+	switch {
+	case row.limit > 0 && figure > row.limit:
+		return "**no**"
+	case row.beatsPatroni && (patroni == nil || len(patroni.Stopped) == 0):
+		return "yes; not compared with Patroni"
+	case row.beatsPatroni && median(regent.Stopped) >= median(patroni.Stopped):
+		return "**no**"
+	default:
+		return "yes"
+	}
+}
+
+// SpeedTable writes each figure beside its goal, as Markdown.
+func SpeedTable(w io.Writer, results []SpeedResult) {
+	find := func(row string, program sandbox.Program) *SpeedResult {
+		if i := slices.IndexFunc(results, func(r SpeedResult) bool { return r.Row == row && r.Program == program }); i >= 0 {
+			return &results[i]
+		}
+		return nil
+	}
+	chaos.Printf(w, "| Production profile | Goal: writes stop for at most | Regent: median (max) | Met | Patroni: median (max) | Load average |\n"+
+		"|---|---|---|---|---|---|\n")
+	for _, row := range speedRows(0) {
+		regent, patroni := find(row.name, sandbox.Regent), find(row.name, sandbox.Patroni)
+		if regent == nil {
+			continue
+		}
+		other := "not run"
+		if row.notPatroni != "" {
+			other = row.notPatroni
+		} else if patroni != nil {
+			other = patroni.cell()
+		}
+		chaos.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other, regent.Load)
+	}
+	for _, r := range results {
+		if len(r.Violations) > 0 {
+			chaos.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package bench
+
+import (
+	"fmt"
+	"time"
+)
+
+// speedRow is one speed goal on the production profile.
+type speedRow struct {
+	name, what, goal string
+	// limit is for the slowest trial, or byMedian for the median; crash recovery doesn't count where it is measured.
+	limit                  time.Duration
+	byMedian, beatsPatroni bool
+	// dirty: a checkpoint would have to write all pages.
+	dirty bool
+	// notPatroni is why the row doesn't apply to Patroni.
+	notPatroni string
+	steps      string // see live.Compose
+}
+
+// The rows that need something of the caller.
+const (
+	// BusyRow runs only when it is named.
+	BusyRow = "busy"
+	// HungVolumeRow needs volume.Serve in the sandbox's base.
+	HungVolumeRow = "hung-volume"
+)
+
+// speedRows lists the rows. The row "busy" lasts for busy.
+func speedRows(busy time.Duration) []speedRow {
+	const (
+		ms, quick, faster = time.Millisecond, "0.6 s (median)", "1.5 s, and less than with Patroni"
+		// The command may time out long before the checkpoint has ended. What counts is that the candidate takes writes.
+		handOver = "ask for a switchover from primary to replica within 120s; wait for replica is primary within 120s; " + writes
+	)
+	return []speedRow{
+		{name: "switchover", what: "switchover under load", goal: quick, limit: 600 * ms, byMedian: true, steps: handOver},
+		{name: "stop", what: "clean stop of the agent under load", goal: quick, limit: 600 * ms, byMedian: true, steps: stopAgent},
+		{name: "switchover-checkpoint", what: "switchover while a checkpoint is slow", goal: faster, limit: 1500 * ms,
+			beatsPatroni: true, dirty: true, steps: handOver},
+		{name: "stop-checkpoint", what: "clean stop of the agent while a checkpoint is slow", goal: faster, limit: 1500 * ms,
+			beatsPatroni: true, dirty: true, steps: stopAgent},
+		{name: "restart", what: "restart of the primary while a checkpoint is slow", goal: "2.5 s, a clean shutdown", limit: 2500 * ms,
+			dirty: true, steps: "restart postgres of primary within 120s"},
+		{name: "blocked-replay", what: "node killed, quorum mode, a query blocking one standby's replay", goal: "1 s", limit: time.Second,
+			notPatroni: "quorum mode needs Patroni 4",
+			steps: "settings synchronous_mode=quorum; block the replay of replica; kill node of primary; " + writes +
+				"; start agent of primary; unblock the replay"},
+		// A node's supervisor ends only after the delay in which it would restart the agent, hence the wait.
+		{name: "power-failure", what: "all members killed and started, with a `restore_command`", goal: "crash recovery + 5 s",
+			limit: 5 * time.Second, dirty: true, steps: "allow lost rows; kill all nodes; wait 2s; start all agents; " + writes},
+		{name: HungVolumeRow, what: "hung volume", goal: "33 s: detection in 30 s, + 3 s", limit: 33 * time.Second,
+			notPatroni: "does not detect it",
+			steps:      "allow lost rows; hang the volume of primary; wait 1s; " + writes + "; release the volume of primary"},
+		{name: BusyRow, what: "all cores busy, one checkpoint after the other, no fault", goal: "0 failovers", dirty: true,
+			notPatroni: "not compared",
+			steps: fmt.Sprintf("keep all cores busy; take checkpoints during %s within %s; ", busy, busy+time.Minute) +
+				"expect timeline is the one it was; expect server of primary is the one it was"},
+	}
+}
+
+// SpeedRows are the names of the rows.
+func SpeedRows() (names []string) {
+	for _, row := range speedRows(0) {
+		names = append(names, row.name)
+	}
+	return names
+}

@@ -1,0 +1,2 @@
+// Package disks has only tests. They fill the disk under a real primary.
+package disks

@@ -1,0 +1,46 @@
+// Package testcluster gives a test a real cluster. The test's package must run under pgtest.Main, with regent and
+// regent-keeper built.
+package testcluster
+
+import (
+	"cmp"
+	"path/filepath"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// Options fills in the directory and the binaries, where o lacks them. It skips the test under -short.
+func Options(tb testing.TB, o sandbox.Options) sandbox.Options {
+	tb.Helper()
+	if testing.Short() {
+		tb.Skip("real clusters are left out of -short")
+	}
+	if o.Dir == "" {
+		o.Dir = filepath.Join(pgtest.SocketDir(tb), "c")
+	}
+	o.Bin, o.PGBin = filepath.Dir(pgtest.Binary(tb, "regent")), cmp.Or(o.PGBin, pgtest.BinDir(tb))
+	return o
+}
+
+// New lays out a cluster, which the test powers on. The cluster ends with the test. If the test has failed, the end of each
+// agent's log is printed.
+func New(tb testing.TB, o sandbox.Options) *sandbox.Cluster {
+	tb.Helper()
+	c, err := sandbox.New(Options(tb, o))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		for _, n := range c.Nodes() {
+			if tb.Failed() {
+				tb.Logf("log of %s (%s):\n%s", n.Name(), n.Program(), n.Tail(60))
+			}
+		}
+		if err := c.Close(); err != nil {
+			tb.Errorf("close the cluster: %v", err)
+		}
+	})
+	return c
+}
