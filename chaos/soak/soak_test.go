@@ -39,7 +39,8 @@ func TestShortSoakKeepsAllPromises(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	var out bytes.Buffer
-	o := Options{Seed: 1, Only: shortKinds(), Options: options(t), Store: sandbox.RaftStore}
+	// With this seed every fault that chooses a member hits the primary.
+	o := Options{Seed: 7, Only: shortKinds(), Options: options(t), Store: sandbox.RaftStore}
 	o.Out = &out
 	o.Strikes = len(o.kinds())
 	result, err := Run(ctx, o)
