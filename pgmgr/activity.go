@@ -12,28 +12,30 @@ import (
 )
 
 const (
-	// activityPoll is the pause between two readings of what a server's processes do.
+	// activityPoll is the interval between two readings of the I/O of a server's processes.
 	activityPoll = 100 * time.Millisecond
-	// leastWork is the size of a page. A process that only wakes up and sleeps again reads a few bytes as well.
+	// leastWork is the least I/O that counts as progress: one page. Even an idle process reads a few bytes when it wakes
+	// up.
 	leastWork = 8192
 )
 
-// activity tells work that advances, however slowly, from work that stands still. A process advances while it reads or
-// writes files. In a long fsync it does neither: then it advances while the kernel keeps waking it, or while the
-// volume completes writes.
+// activity distinguishes slow work from stalled work. A process makes progress while it reads or writes files. During a
+// long fsync it does neither. It then counts as making progress while the kernel keeps waking it, or while the volume
+// completes writes.
 type activity struct {
 	dataDir string
 	last    map[int]effort
-	// moved is when something was last seen to advance; at first, when the watch began.
+	// moved is when progress was last seen. Initially it is when the watch began.
 	moved time.Time
 	// written is what the processes have written since they were first seen.
 	written int64
 }
 
-// effort is what a process had done when it was last seen to advance.
+// ioCounters are the counters of a process when it last made progress.
 type effort struct {
 	read, written int64
-	// inKernel are its wake-ups and the volumes' completed writes while it waits for a disk; empty: it doesn't.
+	// inKernel holds the process's wake-ups and the volumes' completed writes. It is empty unless the process is waiting
+	// for a disk.
 	inKernel string
 }
 
@@ -68,7 +70,7 @@ func (a *activity) note(workers []pgproc.Process) (advanced bool) {
 	return advanced
 }
 
-// still is for how long nothing has advanced.
+// stalledFor returns how long there has been no progress.
 func (a *activity) still() time.Duration { return time.Since(a.moved) }
 
 // volumesOf are the directories that a server writes to: that of the WAL first, then data and tablespaces.
@@ -76,7 +78,7 @@ func volumesOf(dataDir string) []string {
 	return append([]string{dataDir + "/pg_wal", dataDir}, tablespacesOf(dataDir)...)
 }
 
-// deviceOf is the file system that holds a directory; 0: unknown.
+// deviceOf returns the device of the file system that holds a directory, or 0 if it is unknown.
 func deviceOf(dir string) uint64 {
 	var st unix.Stat_t
 	if unix.Stat(dir, &st) != nil {
@@ -85,8 +87,8 @@ func deviceOf(dir string) uint64 {
 	return st.Dev
 }
 
-// completedWrites is a block device's count of them. It is empty for file systems that have no single device, such as
-// NFS, btrfs and ZFS.
+// completedWrites returns a block device's count of completed writes. It is empty for file systems that have no single
+// device, such as NFS, btrfs and ZFS.
 func completedWrites(device uint64) string {
 	const column = 4
 	b, _ := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)))

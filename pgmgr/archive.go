@@ -12,15 +12,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// A primary that ends in the moment of its promotion archives no history file, and its successor takes the next number.
-// PostgreSQL looks no further into an archive than the first number that is missing: a recovery would stop at that
-// promotion, and begin a timeline of the missing number, from which its standbys go on to the former cluster's next one.
+// A primary that fails right at its promotion archives no history file, and its successor takes the next timeline
+// number. That leaves a gap in the archive. PostgreSQL stops searching an archive at the first missing number. So a
+// recovery would stop at that promotion and start a timeline with the missing number. Its standbys would then continue
+// onto the former cluster's next timeline.
 
 // widestGap is how many timelines in a row may be missing in an archive.
 const widestGap = 3
 
-// bridgeGaps asks the archive for the timelines after own, and puts an empty history file into pg_wal for each that is
-// missing before another one. PostgreSQL reads the newest alone; dropBridges takes them away.
+// bridgeGaps asks the archive for the timelines after own. For each missing one that is followed by an existing one, it
+// puts an empty history file into pg_wal. That is safe, because PostgreSQL reads the content of the newest file only.
+// dropBridges removes the files again.
 func (m *Manager) bridgeGaps(ctx context.Context, cfg Config, restoreCommand string, own events.Timeline) error {
 	for tl, found := own+1, own; tl <= found+1+widestGap; tl++ {
 		there, err := m.inArchive(ctx, cfg, restoreCommand, pgdata.HistoryFile(tl))
@@ -31,7 +33,7 @@ func (m *Manager) bridgeGaps(ctx context.Context, cfg Config, restoreCommand str
 			continue
 		}
 		for found++; found < tl; found++ {
-			m.log.Warn("the archive lacks the history of a timeline, and has a later one", "missing", uint32(found), "later", uint32(tl))
+			m.log.Warn("the archive lacks the history file of a timeline, but has that of a later one", "missing", uint32(found), "later", uint32(tl))
 			if err := cfg.bridge(found); err != nil {
 				return err
 			}
@@ -40,7 +42,8 @@ func (m *Manager) bridgeGaps(ctx context.Context, cfg Config, restoreCommand str
 	return nil
 }
 
-// inArchive runs restore_command as PostgreSQL does, for which any failure means that there is no such file.
+// inArchive reports whether restore_command finds a file. As in PostgreSQL, any failure of the command means that the
+// file does not exist.
 func (m *Manager) inArchive(ctx context.Context, cfg Config, restoreCommand, file string) (bool, error) {
 	const into = "pg_wal/RECOVERYHISTORY"
 	lock, err := m.lockMethod(ctx)
@@ -56,7 +59,7 @@ func (m *Manager) inArchive(ctx context.Context, cfg Config, restoreCommand, fil
 	return os.Remove(cfg.dataPath(into)) == nil && failed == nil, nil
 }
 
-// bridge makes PostgreSQL take a timeline's number for given out.
+// bridge creates an empty history file, so that PostgreSQL treats the timeline's number as used.
 func (c Config) bridge(tl events.Timeline) error {
 	if path := c.dataPath("pg_wal/" + pgdata.HistoryFile(tl)); !exists(path) {
 		return writePrivate(path, nil)

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// checkGap forgets a gap as far as it has been closed: by a former primary that came back, or by an operator.
+// checkGap shrinks the recorded archive gap by what has been archived since, by a former primary that came back or by
+// an operator.
 func (s *survey) checkGap(ctx context.Context) error {
 	var g gap
 	if err := s.cfg.readSpooled(spoolGap, &g); err != nil || g.To == 0 {
@@ -29,7 +30,7 @@ func (s *survey) checkGap(ctx context.Context) error {
 		w.gapAt = time.Now().Add(gapEvery)
 	}
 	if g.From >= g.To {
-		s.log.Info("the archive has the WAL that this member could not supply")
+		s.log.Info("the archive now has the WAL that this member could not supply")
 		return os.Remove(s.cfg.spool(spoolGap))
 	}
 	segments := s.history.segment(g.From) + " to " + s.history.segment(g.To-s.history.size)

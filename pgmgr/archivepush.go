@@ -26,11 +26,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// archiveTimeout is how long archive_command or restore_command may take for one file before it is ended, to be run again.
+// archiveTimeout is how long archive_command or restore_command may take for one file. After that it is killed, and
+// retried later.
 const archiveTimeout = 10 * time.Minute
 
-// ArchiveQueued archives the files in the spool, oldest first, and reports how many went. A file that fails doesn't
-// hold up the others, but after three failures the archive is taken to be down.
+// ArchiveQueued archives the files in the spool, oldest first, and returns how many it archived. A file that fails does
+// not hold up the others. After three failures the archive is assumed to be down.
 func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
 	cfg := m.config()
 	names, err := archivableIn(cfg.spool(spoolQueue))
@@ -59,7 +60,7 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 	return archived, failures[0]
 }
 
-// failedLast begins after the file at which the last round gave up, so that each file gets its turn.
+// failedLast rotates names to start after the file at which the last round stopped, so that every file gets its turn.
 func (a *archiving) failedLast(names []string) []string {
 	last := deref(a.resume.Swap(nil))
 	for i, name := range names {
@@ -76,7 +77,7 @@ func (m *Manager) pushQueued(ctx context.Context, cfg Config, name string, waitL
 	if !exists(path) {
 		return nil // another member has archived it
 	}
-	// Some tools archive whatever is marked as ready beside the file, and some nothing else.
+	// Some tools archive all files that are marked as ready in the same directory, and some archive only marked files.
 	status := cfg.spool(spoolQueue, "archive_status", name)
 	if err := errors.Join(cfg.makeSpool(), os.WriteFile(status+statusReady, nil, 0o600)); err != nil {
 		return err
@@ -88,7 +89,7 @@ func (m *Manager) pushQueued(ctx context.Context, cfg Config, name string, waitL
 	return errors.Join(err, os.RemoveAll(status+statusReady), os.RemoveAll(status+statusDone))
 }
 
-// push returns nil when the file is in the archive: archive_command said so, or the archive has the same file already (S42).
+// push archives one file. It succeeds if archive_command does, or if the archive already has the same file (S42).
 func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit time.Duration) error {
 	name := filepath.Base(path)
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
@@ -105,7 +106,7 @@ func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit t
 	case command == "":
 		return fmt.Errorf("archive %s: archive_command is empty", name)
 	case pgdata.IsHistory(name) && m.archivedAlready(ctx, cfg, path):
-		return nil // a copy made from the DCS has other comments than the original
+		return nil // a copy rebuilt from the DCS differs from the original in its comments
 	}
 	if err := cfg.runOnWAL(ctx, command, name, path); err != nil && !m.archivedAlready(ctx, cfg, path) {
 		return fmt.Errorf("archive %s: %w", name, err)
@@ -113,7 +114,7 @@ func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit t
 	return nil
 }
 
-// pushByServer is for archive_library, which only PostgreSQL's archiver can call.
+// pushByServer hands a file to PostgreSQL's archiver, because only the archiver can call archive_library.
 func (m *Manager) pushByServer(ctx context.Context, cfg Config, path string) error {
 	name := filepath.Base(path)
 	serves := func() bool { return m.foreignPostmaster() != 0 && !m.isStandbyDir() }
@@ -123,7 +124,8 @@ func (m *Manager) pushByServer(ctx context.Context, cfg Config, path string) err
 	case !serves():
 		return fmt.Errorf("archive %s: with archive_library only a running primary can archive", name)
 	}
-	// In this order: a checkpoint removes an old segment that is marked as done, and the archiver a mark without a file.
+	// The order matters. A checkpoint removes an old segment that is marked as done, and the archiver removes a .ready
+	// mark that has no file.
 	err := errors.Join(os.RemoveAll(cfg.statusPath(name, statusDone)), cfg.copyWALFile(ctx, path, cfg.walPath(name)))
 	if err == nil {
 		err = os.WriteFile(cfg.statusPath(name, statusReady), nil, 0o600)
@@ -137,13 +139,13 @@ func (m *Manager) pushByServer(ctx context.Context, cfg Config, path string) err
 			return nil
 		}
 		if !exists(cfg.statusPath(name, statusReady)) && !exists(cfg.statusPath(name, statusDone)) {
-			break // a checkpoint was faster, and nobody knows what became of it
+			break // a checkpoint removed the mark, so it is unknown whether the file was archived
 		}
 	}
-	return fmt.Errorf("archive %s: PostgreSQL's archiver has not taken it", name)
+	return fmt.Errorf("archive %s: PostgreSQL's archiver has not archived it", name)
 }
 
-// archiveSetting is a parameter as this member has it as a primary, whether or not a server runs.
+// archiveSetting returns the value that a parameter has when this member is a primary. No server needs to run.
 func (m *Manager) archiveSetting(ctx context.Context, cfg Config, name string) (string, error) {
 	auto, _ := os.ReadFile(cfg.dataPath(autoConf)) // there is none during a reinitialization
 	if value, ok := pgconf.LastSetting(string(auto), name); ok {
@@ -165,8 +167,9 @@ func (m *Manager) archiveSetting(ctx context.Context, cfg Config, name string) (
 // plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.
 var plainPath = regexp.MustCompile(`^[\w./+@:,=-]+$`)
 
-// runOnWAL runs archive_command or restore_command as PostgreSQL does, but in the spool: a process that works in the data
-// directory counts as the server (S1), and the directory may be replaced meanwhile. So %p is an absolute path.
+// runOnWAL runs archive_command or restore_command as PostgreSQL does, but with the spool as its working directory, so
+// %p is an absolute path. It avoids the data directory for two reasons: a process that runs there counts as part of the
+// server (S1), and the directory may be replaced meanwhile.
 func (c Config) runOnWAL(ctx context.Context, command, name, path string) error {
 	if err := c.makeSpool(); err != nil {
 		return err
@@ -183,12 +186,12 @@ func (c Config) runOnWAL(ctx context.Context, command, name, path string) error 
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", expandWAL(command, name, path))
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.spool(), cleanEnv(), out, out
 	if !strings.Contains(command, "--spool-path") {
-		// pgBackRest has one asynchronous process for a stanza, which serves the running server's pg_wal.
+		// pgBackRest runs one asynchronous process per stanza, and that one serves the running server's pg_wal.
 		cmd.Env = append(cmd.Env, "PGBACKREST_ARCHIVE_ASYNC=n")
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = 200 * time.Millisecond // what it leaves running may keep its output open
+	cmd.WaitDelay = 200 * time.Millisecond // background processes that it starts may keep its output open
 	runtime.LockOSThread()                 // the parent-death signal follows the thread
 	defer runtime.UnlockOSThread()
 	switch err := cmd.Run(); {
@@ -207,13 +210,15 @@ func expandWAL(command, name, path string) string {
 	return strings.NewReplacer("%%", "%", "%f", name, "%p", path, "%r", strings.Repeat("0", 24)).Replace(command)
 }
 
-// refusal matches the test by which a command refuses to overwrite. It tells where the archive keeps the file.
+// noOverwriteTest matches the "test ! -f" with which a command avoids overwriting a file. The match shows where the
+// archive keeps the file.
 var refusal = regexp.MustCompile(`(?:^|[;&|]\s*)(?:test|\[) +! +-[fe] +["']?([\w./+@:,=-]*%f[\w.]*)["']? `)
 
-// archivedAlready reports whether the archive has this very file: where archive_command looks for it, or by restore_command.
+// archivedAlready reports whether the archive has an identical file. It checks the path that archive_command tests, and
+// then asks restore_command.
 func (m *Manager) archivedAlready(ctx context.Context, cfg Config, path string) bool {
 	name := filepath.Base(path)
-	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // unknown: the other way is left
+	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // if it is unknown, restore_command is still tried
 	if found := refusal.FindStringSubmatch(command); found != nil {
 		there := expandWAL(found[1], name, "")
 		if !filepath.IsAbs(there) {
@@ -232,7 +237,8 @@ func (m *Manager) archivedAlready(ctx context.Context, cfg Config, path string) 
 	return ok && sameWALFile(path, fetched)
 }
 
-// fetchArchived asks restore_command for a file; the caller removes it. A standby cluster's command reads another cluster's archive.
+// fetchArchived fetches a file with restore_command. The caller removes it. It fetches nothing in a standby cluster,
+// where the command reads another cluster's archive.
 func (m *Manager) fetchArchived(ctx context.Context, cfg Config, name string) (path string, ok bool) {
 	path = cfg.spool("RECOVERYXLOG")
 	command := cfg.standbyRestoreCommand()
@@ -242,18 +248,19 @@ func (m *Manager) fetchArchived(ctx context.Context, cfg Config, name string) (p
 	return path, cfg.runOnWAL(ctx, command, name, path) == nil && exists(path)
 }
 
-// standbyRestoreCommand is the configured one, or that of the file which postgresql.conf includes.
+// standbyRestoreCommand returns the configured restore_command, or else the one in the file that postgresql.conf
+// includes.
 func (c Config) standbyRestoreCommand() string {
 	if command, set := c.of(RoleReplica).recovery(0, RoleReplica, nil)["restore_command"]; set {
 		return command
 	}
-	base, _ := os.ReadFile(orDefault(c.CustomConf, c.baseConf())) // without it there is none
+	base, _ := os.ReadFile(orDefault(c.CustomConf, c.baseConf())) // no file means no command
 	command, _ := pgconf.LastSetting(string(base), "restore_command")
 	return command
 }
 
-// sameWALFile compares a file with its copy in the archive. Recovery never reads a partial segment, and two members that
-// were promoted within one segment have different ones, so any will do.
+// sameWALFile compares a file with its copy in the archive. For a partial segment any copy will do. Recovery never
+// reads one, and two members that were promoted within the same segment have different ones.
 func sameWALFile(path, archived string) bool {
 	switch {
 	case strings.HasSuffix(path, ".partial"):
@@ -291,8 +298,8 @@ func digestOf(path string, limit int64) ([]byte, error) {
 	return sum.Sum(nil), err
 }
 
-// completeCopy finishes what a cp that was killed has left: the file's beginning, which the command would refuse to
-// replace for ever. It writes the bytes that cp would, so one that still runs is not disturbed.
+// completeCopy finishes a copy that a killed cp left incomplete. The command would refuse forever to replace that file.
+// completeCopy writes the same bytes as cp would, so it does no harm if cp is still running.
 func completeCopy(path, archived string) bool {
 	have := fileSize(archived)
 	if have >= fileSize(path) {
@@ -316,7 +323,7 @@ func completeCopy(path, archived string) bool {
 	return errors.Join(err, out.Sync(), out.Close()) == nil
 }
 
-// segmentHeader reads what the first page of a segment says of its cluster.
+// segmentHeader reads the system identifier and the WAL sizes from the first page of a segment.
 func segmentHeader(path string) (pgdata.Control, error) {
 	head := make([]byte, pgdata.WALLongHeader)
 	err := pgdata.ReadAt(path, head, 0)

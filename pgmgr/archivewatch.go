@@ -18,37 +18,38 @@ import (
 
 // ArchivePeers is what the caller knows of the cluster.
 type ArchivePeers struct {
-	// Ready: the local server answered at the last look.
+	// Ready is true if the local server answered the last probe.
 	Ready bool
-	// Sound: this standby leads a standby cluster or streams, so its WAL is part of the cluster's history.
+	// Sound is true if this standby streams or leads a standby cluster, so that its WAL is part of the cluster's history.
 	Sound bool
 	// Known is what the other members know to be archived.
 	Known []events.Archived
-	// Untracked: the primary doesn't tell what it archives. It is a Patroni, or an earlier release.
+	// Untracked is true if the primary does not publish what it has archived, because it runs Patroni or an earlier
+	// release.
 	Untracked bool
 }
 
 // archiveWatch is what one survey remembers for the next.
 type archiveWatch struct {
-	// head is the first file that waits for PostgreSQL's archiver, and ask when to look why it still does.
+	// head is the first file that waits for PostgreSQL's archiver. ask is when to check why it is still waiting.
 	head    string
 	ask     time.Time
 	failing string
 	// gapAt is when to ask the archive for a gap again.
 	gapAt time.Time
-	// full: it was logged that this standby keeps no more.
+	// full is set once it was logged that this standby has no room to keep more segments.
 	full bool
 }
 
-// gap is a stretch of WAL that a new primary could not supply.
+// gap is a range of WAL that a new primary could not supply to the archive.
 type gap struct {
 	From events.LSN `json:"from"`
 	To   events.LSN `json:"to"`
-	// Segments names it for people.
+	// Segments describes the range for the operator.
 	Segments string `json:"segments"`
 }
 
-// survey is one look at a running server's WAL.
+// survey is one check of a running server's WAL against what is known to be archived.
 type survey struct {
 	*Manager
 	cfg     Config
@@ -58,10 +59,11 @@ type survey struct {
 	at events.LSN
 }
 
-// ArchiveReport is the last survey's result, as the next observation will have it.
+// ArchiveReport returns the last survey's result, which the next observation will include.
 func (m *Manager) ArchiveReport() events.Archiving { return deref(m.archive.report.Load()) }
 
-// archiveSight is what a survey needs of an observation. It asks the server nothing itself, so it never holds up the observer.
+// archiveInput is what a survey needs from an observation. The survey does not use the monitor's connection, so it
+// never delays the observer.
 type archiveSight struct {
 	mode       string
 	pid        int
@@ -74,9 +76,9 @@ func sightOf(st events.PostgresState, mode string) *archiveSight {
 	return &archiveSight{mode: mode, pid: st.PID, recovering: st.InRecovery, timeline: st.Timeline, flushed: FlushedLSN(st)}
 }
 
-// SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be, and a new
-// primary queues them. It is to be called about once a second, beside any verb; Observe reports the result. queued is
-// how many files wait for ArchiveQueued.
+// SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be archived,
+// and a new primary queues them. Call it about once a second. It may run concurrently with any operation, and Observe
+// reports the result. queued is how many files wait for ArchiveQueued.
 func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued int, err error) {
 	cfg := m.config()
 	mode := deref(m.archive.seen.Load()).mode
@@ -84,7 +86,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 		m.archive.report.Store(nil)
 		return 0, nil
 	}
-	// While a verb saves the backlog, its files are still counted.
+	// While an operation holds the lock to save the backlog, the files are still counted.
 	stuck := m.ArchiveReport().Failing
 	if m.archive.mu.TryLock() {
 		if peers.Ready {
@@ -115,7 +117,8 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	return len(names), err
 }
 
-// oldestOf is when the first history file or the first segment was written, in seconds since 1970; now without any.
+// oldestOf returns when the first history file or the first segment was written, in Unix seconds. If there is none, it
+// returns the current time.
 func oldestOf(names []string, path func(string) string) int64 {
 	oldest := time.Now()
 	for _, name := range names {
@@ -163,7 +166,7 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 			return err
 		}
 	}
-	if s.cfg.Standby != nil || peers.Untracked { // nobody tells what becomes of the WAL that arrives
+	if s.cfg.Standby != nil || peers.Untracked { // the upstream does not publish what it archives
 		l.Known = events.Archived{}
 		return s.dropReceived(^events.LSN(0))
 	}
@@ -180,12 +183,12 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 	case always:
 		return s.dropReceived(^events.LSN(0))
 	case known.Timeline == 0:
-		return nil // after a start it may not have come to that timeline yet
+		return nil // after a start the standby may not have reached that timeline yet
 	}
 	return errors.Join(s.dropReceived(known.To), s.keepReceived(ctx, known.To))
 }
 
-// queueLeftovers queues what a former primary still has after it was started with nobody to follow.
+// queueLeftovers queues the unarchived WAL of a former primary that was started without an upstream.
 func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 	ready, err := s.cfg.readyFiles()
 	if err == nil && !always {
@@ -202,7 +205,7 @@ func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 	}
 	for _, other := range newer {
 		if fork, ok := other.ForkOf(tl); ok && fork < l.End {
-			l.Last = "" // another cluster has left this timeline earlier
+			l.Last = "" // another cluster forked from this timeline before the segment's end
 			return nil
 		}
 	}
@@ -214,7 +217,7 @@ func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 	return atomicfile.SyncDir(s.cfg.spool(spoolQueue))
 }
 
-// learn adds what others know to be archived, and takes that out of the queue.
+// learn adds what other members know to be archived, and removes those files from the queue.
 func (s *survey) learn(others []events.Archived) error {
 	queued, err := archivableIn(s.cfg.spool(spoolQueue))
 	if err != nil {
@@ -230,7 +233,7 @@ func (s *survey) learn(others []events.Archived) error {
 				Timeline: max(own.Timeline, other.Timeline), From: min(own.From, other.From), To: max(own.To, other.To),
 			}
 		case other.To > own.To && len(queued) == 0 && s.ledger.Led != s.history.timeline:
-			s.ledger.Known = other // what is queued may yet close the distance
+			s.ledger.Known = other // only with an empty queue, since queued files may still close the gap
 		}
 		for _, name := range queued {
 			if s.history.covers(other, name) {
@@ -241,8 +244,9 @@ func (s *survey) learn(others []events.Archived) error {
 	return err
 }
 
-// advance moves the end of what is known to be archived, up to a limit, over WAL that this member answers for: all that
-// it had to supply is queued, and all that it wrote on the timeline is queued, waits for the archiver, or is archived.
+// advance moves the end of the range that is known to be archived forward, at most to limit. It covers only WAL that
+// this member is responsible for. Everything that the member had to supply has been queued. Everything that it wrote on
+// the timeline is queued, waits for the archiver, or is archived.
 func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 	known := s.history.within(s.ledger.Known)
 	queued, err := archivableIn(s.cfg.spool(spoolQueue))
@@ -257,7 +261,7 @@ func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 		return err
 	}
 	for ; known.To < limit; known.To += s.history.size {
-		if lacks.From <= known.To && known.To < lacks.To { // it doesn't answer for these: the range starts over after them
+		if lacks.From <= known.To && known.To < lacks.To { // not this member's responsibility: the range restarts after the gap
 			known.From = known.To + s.history.size
 			continue
 		}
@@ -283,8 +287,9 @@ func (s *survey) dropReceived(before events.LSN) error {
 	return err
 }
 
-// keepReceived copies the segments from a position on before a restartpoint may remove them, within Config.ArchiveKeep.
-// PostgreSQL keeps wal_keep_size in any case, so nothing is copied while the archive is less than half of that behind.
+// keepReceived copies the segments from a position on to the spool, before a restartpoint can remove them. It keeps at
+// most Config.ArchiveKeep. PostgreSQL retains wal_keep_size anyway, so nothing is copied while the archive lags by less
+// than half of that.
 func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
 	params, _ := s.cfg.serverParameters(130000)
 	mb, _ := pgconf.ParseMB(params["wal_keep_size"])
@@ -306,7 +311,7 @@ func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
 		}
 		if room--; room < 0 {
 			if !s.archive.watch.full && s.cfg.ArchiveKeep > 0 {
-				s.log.Warn("the primary's archiving is further behind than regent.archive_keep_size: if it is lost now, the archive may get a gap")
+				s.log.Warn("the primary's archiving lags by more than regent.archive_keep_size; if the primary is lost now, the archive may get a gap")
 			}
 			s.archive.watch.full = true
 			break
@@ -341,7 +346,7 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 	return errors.Join(s.dropReceived(^events.LSN(0)), s.advance(h.floor(s.at), h.timeline), s.unblock(ctx, ready))
 }
 
-// firstKnown is where a primary begins to keep track when nothing is known of the WAL before.
+// firstKnown returns where a primary starts tracking when nothing is known about earlier WAL.
 func (s *survey) firstKnown(ready []string) events.Archived {
 	h := s.history
 	first := events.Archived{Timeline: h.timeline, To: h.floor(s.at)}
@@ -357,7 +362,8 @@ func (s *survey) firstKnown(ready []string) events.Archived {
 	return first
 }
 
-// inherit queues what a new primary has of the WAL before its timeline, as far as that isn't known to be archived.
+// inherit queues the WAL from before a new primary's timeline that is not known to be archived, as far as this member
+// has it.
 func (s *survey) inherit(ctx context.Context, known events.Archived) error {
 	h := s.history
 	for tl := known.Timeline + 1; tl < h.timeline; tl++ {
@@ -411,15 +417,16 @@ func (s *survey) supply(ctx context.Context, name string) (bool, error) {
 }
 
 const (
-	// gapEvery is how often the archive is asked for a gap, and evidenceWithin for how long it is asked at a time.
+	// gapEvery is how often the archive is checked for the segments of a gap. evidenceWithin limits each check.
 	gapEvery       = time.Minute
 	evidenceWithin = 30 * time.Second
-	// stuckAfter is how long a file may be the first to wait before PostgreSQL is asked whether it fails.
+	// stuckAfter is how long a file may be first in the archiver's queue before the agent checks whether the archiver is
+	// failing.
 	stuckAfter = 3 * time.Second
 )
 
-// unblock helps PostgreSQL's archiver past a file that is in the archive already. That happens when the server was
-// stopped after the copy and before it noted it, and a command that overwrites nothing then fails for ever.
+// unblock helps PostgreSQL's archiver past a file that is already in the archive. That happens if the server stopped
+// after copying the file but before marking it as done. A command that refuses to overwrite then fails forever.
 func (s *survey) unblock(ctx context.Context, ready []string) error {
 	w := &s.archive.watch
 	if len(ready) == 0 || ready[0] != w.head {
@@ -435,13 +442,13 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 	ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
 	defer cancel()
 	defer func() { w.ask = time.Now().Add(3 * stuckAfter) }()
-	// Not in the monitoring query: before PostgreSQL 15 this waits for the statistics collector.
+	// This is not part of the monitoring query, because before PostgreSQL 15 it waits for the statistics collector.
 	failed, err := s.askIn(ctx, s.cfg.database(),
 		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
 	if err != nil || len(failed) == 0 || !slices.Contains(ready, failed[0]) {
 		return nil
 	}
-	w.failing = "archive " + failed[0] + ": PostgreSQL's archiver fails; its log says why"
+	w.failing = "archive " + failed[0] + ": PostgreSQL's archiver is failing; see PostgreSQL's log"
 	if !s.archive.pushing.TryLock() {
 		return nil
 	}
@@ -450,7 +457,7 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 		if !s.archivedAlready(ctx, s.cfg, s.cfg.walPath(name)) {
 			break
 		}
-		s.log.Warn("the archive has this file already, and archive_command refused it; it is marked as archived", "file", name)
+		s.log.Warn("archive_command refused a file that is already in the archive; marking it as archived", "file", name)
 		if err := s.cfg.markDone(name); err != nil {
 			return err
 		}
@@ -460,8 +467,8 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 	return nil
 }
 
-// unblockStandby is unblock for archive_mode=always: in an archive that the members share, the primary's copy mostly
-// comes first. Other standbys run no archiver.
+// unblockStandby is unblock for a standby with archive_mode=always. If the members share an archive, the primary
+// usually archives a file first. Other standbys run no archiver.
 func (s *survey) unblockStandby(ctx context.Context, always bool) error {
 	if !always {
 		s.archive.watch.failing = ""

@@ -15,20 +15,21 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// The backlog is the WAL that a former primary has not archived. With archive_mode=on a standby archives nothing and
-// removes such files like any other, and so do pg_rewind and a reinitialization. So they go to the spool first (S40).
+// The backlog is the WAL that a former primary has not archived. With archive_mode=on a standby archives nothing, and
+// removes such files like any others. pg_rewind and a reinitialization remove them too. So the backlog is copied to the
+// spool first (S40).
 
-// ErrBacklog is wrapped by the error of a verb that has not begun, because the backlog could be neither saved nor archived.
+// ErrBacklog means that an operation was not started, because the backlog could be neither saved nor archived.
 var ErrBacklog = errors.New("WAL that is not archived yet would be lost")
 
 func writable(dir string) bool { return unix.Access(dir, unix.W_OK) == nil }
 
-// SaveBacklog comes before a former primary streams from an upstream. The caller has compared the histories: all WAL
-// here is the cluster's. On other members it costs a look into two directories.
+// SaveBacklog must be called before a former primary streams from an upstream. The caller has compared the histories,
+// so all local WAL belongs to the cluster. On other members the call only reads two directories.
 func (m *Manager) SaveBacklog(ctx context.Context) error { return m.saveBacklog(ctx, nil) }
 
-// saveBacklog queues the backlog. With a survivor the data directory is about to be rewound or replaced, and only what
-// belongs to that server's history is queued (S41).
+// saveBacklog queues the backlog. If survivor is not nil, the data directory is about to be rewound or replaced, and
+// only WAL that is part of that server's history is queued (S41).
 func (m *Manager) saveBacklog(ctx context.Context, survivor *events.Upstream) error {
 	cfg := m.config()
 	var l ledger
@@ -43,7 +44,7 @@ func (m *Manager) saveBacklog(ctx context.Context, survivor *events.Upstream) er
 		return nil
 	}
 	if ready, unlisted := cfg.readyFiles(); unlisted == nil && len(ready) == 0 && ctx.Err() == nil {
-		m.log.Warn("no WAL waits for the archive here, but that can't be noted", "err", errors.Join(err, cfg.forgetUnsaved()))
+		m.log.Warn("no local WAL is waiting to be archived, but that could not be recorded", "err", errors.Join(err, cfg.forgetUnsaved()))
 		return nil
 	}
 	m.archive.failure.Store(new(err.Error()))
@@ -62,7 +63,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 	}
 	mode, err := m.archiveSetting(ctx, cfg, "archive_mode")
 	if on, known := pgconf.ParseBool(mode); err == nil && (known && !on || mode == "always" && survivor == nil) {
-		return cfg.forgetUnsaved() // there is no archive, or the standby's own archiver goes on
+		return cfg.forgetUnsaved() // there is no archive, or the standby's own archiver continues
 	}
 	l, err := m.openLedger(cfg, c)
 	if err != nil {
@@ -80,7 +81,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 			return err
 		}
 	}
-	_ = cfg.writeSpooled(spoolLedger, l) // whose files they are; on a full disk they are archived all the same
+	_ = cfg.writeSpooled(spoolLedger, l) // records whose files they are; on a full disk they are archived anyway
 	if err := m.queue(ctx, cfg, names); err != nil {
 		return err
 	}
@@ -88,8 +89,8 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 	return cfg.writeSpooled(spoolLedger, l)
 }
 
-// controlForBacklog reads the control file. If a reinitialization is to replace one that can't be read, the first
-// segment that waits tells what is needed of it: its header has the system identifier and the size of segments.
+// controlForBacklog reads the control file. If it is unreadable and a reinitialization is about to replace it, the
+// header of the first waiting segment supplies what is needed: the system identifier and the segment size.
 func (m *Manager) controlForBacklog(ctx context.Context, survivor *events.Upstream) (pgdata.Control, error) {
 	c, err := m.Control(ctx)
 	switch {
@@ -106,7 +107,8 @@ func (m *Manager) controlForBacklog(ctx context.Context, survivor *events.Upstre
 	return pgdata.Control{}, err
 }
 
-// forgetUnsaved: nothing here tells any more what was archived of the timeline that this member wrote.
+// forgetUnsaved clears the record of the timeline that this member wrote. It is called when no local file shows any
+// more what was archived of it.
 func (c Config) forgetUnsaved() error {
 	var l ledger
 	if err := c.readSpooled(spoolLedger, &l); err != nil || l.Led == 0 || l.Saved {
@@ -116,7 +118,8 @@ func (c Config) forgetUnsaved() error {
 	return c.writeSpooled(spoolLedger, l)
 }
 
-// backlog lists the files that wait, and complete segments without a status: a power failure can lose a .ready file.
+// backlog lists the files that wait for the archiver. It adds complete segments that have no status file, because a
+// power failure can lose a .ready file.
 func (c Config) backlog(control pgdata.Control, l ledger) ([]string, error) {
 	names, err := c.readyFiles()
 	if err != nil || l.Led == 0 || l.Saved {
@@ -131,8 +134,8 @@ func (c Config) backlog(control pgdata.Control, l ledger) ([]string, error) {
 	return names, err
 }
 
-// surviving leaves out what isn't part of the survivor's history. In the archive, a segment that reaches beyond the fork
-// could lead a recovery past it, and a history file could send it to a timeline that was given up.
+// surviving drops the files that are not part of the survivor's history. In the archive, a segment that extends beyond
+// the fork could lead a recovery past the fork, and a history file could lead it onto an abandoned timeline.
 func (m *Manager) surviving(
 	ctx context.Context, cfg Config, c pgdata.Control, survivor events.Upstream, names []string, l *ledger,
 ) ([]string, error) {
@@ -160,7 +163,7 @@ func (m *Manager) surviving(
 	return slices.DeleteFunc(names, func(name string) bool {
 		tl := pgdata.ParseTimelineHex(name[:8])
 		fork, ancestor := up.lineage.ForkOf(tl)
-		if pgdata.IsHistory(name) { // recovery looks for the newest timeline no further than the first number that is missing
+		if pgdata.IsHistory(name) { // recovery stops searching for the newest timeline at the first missing number
 			return up.systemID != c.SystemID || tl >= up.timeline || ancestor && !shared[tl]
 		}
 		at, _ := theirs.start(name[:24])
@@ -182,12 +185,12 @@ func (m *Manager) sharesTimeline(
 	return why == "", err
 }
 
-// queue copies files of pg_wal to the spool. One for which there is no room is archived from where it is.
+// queue copies files from pg_wal to the spool. A file that cannot be copied is archived directly from pg_wal.
 func (m *Manager) queue(ctx context.Context, cfg Config, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	m.log.Info("saving WAL that is not archived yet; it is archived from there", "files", len(names), "directory", cfg.spool(spoolQueue))
+	m.log.Info("copying unarchived WAL to the spool, from where it will be archived", "files", len(names), "directory", cfg.spool(spoolQueue))
 	defer m.gauge.begin("saving unarchived WAL")()
 	var done, total int64
 	for _, name := range names {
@@ -208,8 +211,8 @@ func (m *Manager) queue(ctx context.Context, cfg Config, names []string) error {
 	return nil
 }
 
-// disownBacklog follows pg_rewind, which copies the source's .ready files. They are the source's to archive: after a
-// promotion this server would archive them again.
+// disownBacklog marks all waiting files as archived. It runs after pg_rewind, which copies the source's .ready files.
+// The source archives those, and this server would archive them again after a promotion.
 func (c Config) disownBacklog() error {
 	names, err := c.readyFiles()
 	for _, name := range names {
@@ -218,9 +221,10 @@ func (c Config) disownBacklog() error {
 	return err
 }
 
-// HoldLastSegment comes before a start as a standby. If a primary was shut down because its cluster became a standby
-// cluster, a cluster that follows by the archive needs its shutdown checkpoint, or this one can't follow that one
-// later. The segment is incomplete, so it is queued only when the server is in recovery and can never add to it (S41).
+// HoldLastSegment must be called before a start as a standby. It applies to a primary that was shut down because its
+// cluster became a standby cluster. A cluster that follows it through the archive needs its shutdown checkpoint, or
+// this cluster cannot follow that one later. The segment is incomplete, so it is queued only once the server is in
+// recovery and can never add to it (S41).
 func (m *Manager) HoldLastSegment(ctx context.Context) error {
 	cfg := m.config()
 	if cfg.Standby == nil {
@@ -252,12 +256,12 @@ func (m *Manager) HoldLastSegment(ctx context.Context) error {
 	return cfg.writeSpooled(spoolLedger, l)
 }
 
-// partingTimeout is how long a file may take when the agent ends.
+// finalArchiveTimeout is how long archiving one file may take when the agent shuts down.
 const partingTimeout = 30 * time.Second
 
-// FinishArchiving archives the queue, for an agent that ends. led: the server was the cluster's primary until it was
-// stopped, so after a clean shutdown its backlog is archived too. It goes on while the archive takes files, and leaves the
-// rest for the next start. Beside a running server it does nothing: the next agent is needed there at once.
+// FinishArchiving archives the queue when the agent shuts down. If led is true, the server was the cluster's primary
+// until it stopped, so after a clean shutdown its backlog is archived too. It stops at the first failure and leaves the
+// rest for the next start. It does nothing while a server runs, because that server needs its next agent at once.
 func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 	cfg := m.config()
 	queued, err := archivableIn(cfg.spool(spoolQueue))

@@ -15,16 +15,16 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// Bootstrap makes a new cluster in the empty data directory: initdb with the
-// configured options and the superuser's name and password, bootstrap's pg_hba
-// lines, and the generated configuration of a primary. The server isn't started;
-// Start as a primary and PostBootstrap follow. Until then the directory counts as empty.
-// An operator's method may take initdb's place; what it restores has then recovered.
+// Bootstrap creates a new cluster in the empty data directory. It runs initdb with the configured options and the
+// superuser's name and password, appends bootstrap's pg_hba lines, and writes the configuration of a primary. A custom
+// bootstrap method may replace initdb. Its data has then finished recovery when Bootstrap returns.
 //
-// A directory left by an interrupted bootstrap or clone is re-created. ErrRefused:
-// the directory holds anything else, or a server runs. Each call that succeeds
-// makes a cluster with a system identifier of its own, so the caller must know that
-// nobody else bootstraps.
+// The server is not started. The caller starts it as a primary and then calls PostBootstrap. Until then the directory
+// counts as empty.
+//
+// A directory left by an interrupted bootstrap or clone is re-created. Bootstrap returns ErrRefused if the directory
+// holds anything else, or if a server runs. Each successful call creates a cluster with a new system identifier, so the
+// caller must ensure that no other member bootstraps.
 func (m *Manager) Bootstrap(ctx context.Context) error {
 	const op = "bootstrap"
 	cfg := m.config()
@@ -63,7 +63,7 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 	}
 	if byMethod {
 		if err := m.settle(ctx, cfg, recovery); err != nil {
-			return m.discard(ctx, op, fmt.Errorf("recover what method %s left: %w", cfg.Bootstrap.Name, err))
+			return m.discard(ctx, op, fmt.Errorf("recover the data of method %s: %w", cfg.Bootstrap.Name, err))
 		}
 	}
 	m.forgetControl()
@@ -72,8 +72,8 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 	return m.writeMarker(k)
 }
 
-// takeEmptyDir makes sure that the directory may be filled, wiping what an
-// interrupted verb of ours left, and sets the marker.
+// takeEmptyDir ensures that the directory may be filled, and sets the marker. It wipes what an interrupted operation of
+// this agent left.
 func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces ...string) error {
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 		if !marked || !k.disposable() {
 			return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", m.config().DataDir))
 		}
-		m.log.Info("making the data directory again", "left_by", k.Verb)
+		m.log.Info("re-creating the data directory", "left_by", k.Verb)
 		if err := m.wipe(ctx, op); err != nil {
 			return err
 		}
@@ -95,16 +95,15 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 	return m.mark(verb, tablespaces...)
 }
 
-// discard empties a directory that a failed verb has half filled, so that the
-// failure leaves no garbage, and returns that verb's error. When wiping fails or is
-// cut short the marker stays and the next call wipes. Files that pg_basebackup or initdb
-// did not write stay: they may be why it failed.
+// discard empties a directory that a failed operation has partly filled, and returns that operation's error. If wiping
+// fails or is interrupted, the marker stays and the next call wipes. Files that pg_basebackup or initdb did not write
+// are kept, because they may be the cause of the failure.
 func (m *Manager) discard(ctx context.Context, op string, cause error) error {
 	if k, _ := m.marked(); k.unread != "" || k.strange && (k.Verb == verbClone || k.Verb == verbBootstrap) {
 		m.log.Warn("the data directory is left as it is after a failure", "reason", k.describe())
 	} else if ctx.Err() == nil {
 		if err := m.wipe(ctx, op); err != nil {
-			m.log.Warn("the half-made data directory can't be emptied yet", "err", err)
+			m.log.Warn("the incomplete data directory can't be emptied yet", "err", err)
 		}
 	}
 	return orClassed(ErrUnavailable, op, cause)
@@ -133,14 +132,14 @@ func (m *Manager) initdb(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// authOptions make PostgreSQL before 14, which stores passwords for md5 unless told otherwise, store them
-// for SCRAM where pg_hba asks for that: nobody could log in, the agent included. It is initdb that has to
-// know, since it stores the superuser's; it writes password_encryption into the configuration as well.
+// authOptions makes PostgreSQL before 14 store SCRAM passwords if pg_hba asks for SCRAM. Those versions default to md5,
+// and then no role could log in, not even the agent's. The option goes to initdb, which stores the superuser's password
+// and also writes password_encryption into the configuration.
 func (c Config) authOptions(version int) []Option {
 	const scram = "scram-sha-256"
 	asked := func(line string) bool { return strings.Contains(line, scram) }
 	chosen := func(o Option) bool { return o.Name == "auth" || strings.HasPrefix(o.Name, "auth-") }
-	// initdb's own rules would ask a superuser without a password for one, unless he comes through the socket.
+	// initdb's own rules would ask for a password that the superuser does not have, except over the Unix socket.
 	keptOut := c.Superuser.Password == "" && !c.UseUnixSocket && len(c.PgHBA) == 0
 	none := c.Superuser.Password+c.Replication.Password+c.Rewind.Password == ""
 	if version >= 140000 || none || keptOut || slices.ContainsFunc(c.InitDB, chosen) {
@@ -176,14 +175,14 @@ func (c Config) appendBootstrapHBA() error {
 	if errors.Is(err, os.ErrNotExist) {
 		err = nil // a method may bring no configuration
 	}
-	if err != nil || strings.HasSuffix(string(b), added) { // a file apart from the data outlives the cluster that was to be
+	if err != nil || strings.HasSuffix(string(b), added) { // a file outside the data directory keeps the lines of a failed bootstrap
 		return err
 	}
 	_, err = atomicfile.Update(path, []byte(string(b)+added), 0o600)
 	return err
 }
 
-// rewindFunctions are what a user needs besides reading to be pg_rewind's source.
+// rewindFunctions returns the functions that a role must be allowed to execute on pg_rewind's source.
 func rewindFunctions() []string {
 	return []string{
 		"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
@@ -191,15 +190,14 @@ func rewindFunctions() []string {
 	}
 }
 
-// mute keeps passwords out of the server's log and its statistics, and lets the
-// commits through without a synchronous standby. Settings of extensions that
-// aren't loaded are placeholders.
+// muteLogging keeps passwords out of the server's log and its statistics, and lets commits complete without a
+// synchronous standby. Settings of extensions that are not loaded are harmless placeholders.
 const mute = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_min_error_statement = 'panic';
 SET log_duration = off; SET debug_print_parse = off; SET debug_print_rewritten = off; SET debug_print_plan = off;
 SET "pg_stat_statements.track_utility" = 'off'; SET "pgaudit.log" = 'none'; SET "auto_explain.log_min_duration" = '-1';
 SET synchronous_commit = 'local'; SET statement_timeout = 0; SET client_min_messages = 'error'`
 
-// muteNewer are settings that only some versions have; failing is fine.
+// muteNewer returns the settings that only some versions have. They may fail.
 func muteNewer() []string {
 	return []string{
 		"SET log_transaction_sample_rate = 0", "SET log_min_duration_sample = -1", "SET log_statement_sample_rate = 0",
@@ -243,7 +241,7 @@ func ensureRewindRole(ctx context.Context, conn *pgconn.PgConn, cfg Config) erro
 		grants = append(grants, "GRANT EXECUTE ON FUNCTION pg_catalog."+f+" TO "+pgconf.QuoteIdent(cfg.Rewind.Username))
 	}
 	if _, err := conn.Exec(ctx, strings.Join(grants, ";")).ReadAll(); err != nil {
-		return fmt.Errorf("grant rewinding to %s: %w", cfg.Rewind.Username, err)
+		return fmt.Errorf("grant the privileges for pg_rewind to %s: %w", cfg.Rewind.Username, err)
 	}
 	return nil
 }

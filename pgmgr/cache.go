@@ -21,7 +21,7 @@ import (
 const (
 	// cacheName is the file in the data directory in which Patroni keeps the dynamic configuration.
 	cacheName = "patroni.dynamic.json"
-	// maxCache is more than any store takes as one value.
+	// maxCache is larger than any value that a DCS accepts.
 	maxCache = 4 << 20
 )
 
@@ -94,9 +94,9 @@ func parseCache(text []byte) (json.RawMessage, error) {
 	return compact.Bytes(), err
 }
 
-// WriteCache replaces patroni.dynamic.json in one step. Observations tell of it from then on. ErrRefused:
-// the directory doesn't hold the data with that identity any more, or an operation is at work on it. The
-// call blocks on a volume that hangs, and holds up no start or stop then.
+// WriteCache replaces patroni.dynamic.json atomically. Later observations report the new file. It returns ErrRefused if
+// the directory no longer holds the data with that identity, or if an operation is working on it. The call blocks on a
+// hung volume, but does not delay a start or stop.
 func (m *Manager) WriteCache(data events.DataID, text []byte) error {
 	cfg := m.config()
 	path := cfg.dataPath(cacheName)
@@ -123,15 +123,15 @@ func (m *Manager) WriteCache(data events.DataID, text []byte) error {
 	return classed(ErrUnavailable, op, err)
 }
 
-// keepDamagedCache copies a file that can't be parsed to the run directory: it may be an operator's edit. One that can't be read
-// is not replaced.
+// keepDamagedCache copies a file that cannot be parsed to the run directory, because it may be an operator's edit. It
+// fails for an unreadable file, which is then not replaced.
 func (c Config) keepDamagedCache() error {
 	old, err := readCacheFile(c.dataPath(cacheName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("the file that is there can't be read, so fix or delete it: %w", err)
+		return fmt.Errorf("the existing file can't be read; fix or delete it: %w", err)
 	}
 	if _, damage := parseCache(old); damage != nil && len(old) > 0 {
 		_, err = atomicfile.Update(filepath.Join(c.RunDir, cacheName+".damaged"), old, 0o600)

@@ -18,10 +18,9 @@ const rejectedKept = 4
 // quoted matches the names that PostgreSQL's messages put in quotes.
 const quoted = `"([^"]+)"`
 
-// rejectedIn asks this server's own binary which of the parameters it doesn't
-// take, unknown names and invalid values alike, and returns them with its words.
-// Every version thereby judges by its own rules. The answer is kept until the
-// parameters or the binary change.
+// rejectedIn asks this server's own binary which parameters it rejects, for an unknown name or an invalid value, and
+// returns them with its messages. So every version applies its own rules. The answer is cached until the parameters or
+// the binary change.
 func (m *Manager) rejectedIn(ctx context.Context, cfg Config, params map[string]string) (map[string]string, error) {
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
@@ -50,9 +49,9 @@ func (m *Manager) rejectedIn(ctx context.Context, cfg Config, params map[string]
 	return answer, nil
 }
 
-// askPostgres lets postgres read a file with the parameters, and takes out those
-// it names in its complaints until it has none. If it complains about something
-// else, nothing is rejected: the start will say what is wrong.
+// askPostgres has postgres read a file with the parameters. It removes those that postgres complains about, and repeats
+// until there is no complaint. A complaint about anything else rejects no parameter, and is left for the start to
+// report.
 func (m *Manager) askPostgres(ctx context.Context, cfg Config, params map[string]string) (map[string]string, error) {
 	const op = "check parameters"
 	left, rejected := maps.Clone(params), map[string]string{}

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// shortCheckpoint is a checkpoint after which the one at shutdown has next to nothing left to write.
+// shortCheckpoint is the duration of a checkpoint that leaves almost nothing for the shutdown checkpoint to write.
 const shortCheckpoint = 300 * time.Millisecond
 
 // Checkpoint runs CHECKPOINT and returns when it is complete; on a standby it is a
@@ -23,18 +23,18 @@ func (m *Manager) Checkpoint(ctx context.Context) error {
 	})
 }
 
-// PrepareStop writes out dirty buffers while the server still serves. Clients dirty more meanwhile, so it repeats the
-// checkpoint until one is short, or no longer clearly shorter than the one before.
+// PrepareStop writes out dirty buffers while the server still accepts clients. They dirty more buffers meanwhile, so it
+// repeats the checkpoint until one is short, or no longer clearly shorter than the one before.
 //
-// It takes as long as the disk needs. It fails when the checkpointer stands still for the timeout; 0: never.
-// advanced, if not nil, is called whenever the checkpointer is seen to work.
+// It takes as long as the disk needs. It fails if the checkpointer makes no progress for the timeout. A timeout of 0
+// means no limit. advanced, if not nil, is called whenever the checkpointer makes progress.
 func (m *Manager) PrepareStop(ctx context.Context, timeout time.Duration, advanced func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() { cancel(m.watchCheckpointer(ctx, timeout, advanced)) })
-	// The first may have had to wait for one that was under way, so its time says nothing about the next.
+	// The first checkpoint may have waited for one that was already running, so its duration does not predict the next.
 	for round, before := 1, time.Duration(0); ; round++ {
 		began := time.Now()
 		if err := m.Checkpoint(ctx); err != nil {
@@ -52,7 +52,7 @@ func (m *Manager) PrepareStop(ctx context.Context, timeout time.Duration, advanc
 	}
 }
 
-// watchCheckpointer shows the checkpointer's progress until ctx ends, or until it stands still for the timeout.
+// watchCheckpointer reports the checkpointer's progress until ctx ends, or until it makes none for the timeout.
 func (m *Manager) watchCheckpointer(ctx context.Context, timeout time.Duration, advanced func()) error {
 	dir := m.config().DataDir
 	work := newActivity(dir)

@@ -14,21 +14,21 @@ import (
 
 // CloneOptions say what Clone may do.
 type CloneOptions struct {
-	// Replace allows to wipe a cluster that is in the data directory. Without it only
-	// an empty directory, or one left by an interrupted verb, is filled.
+	// Replace allows wiping a cluster in the data directory. Without it Clone fills only an empty directory, or one left
+	// by an interrupted operation.
 	Replace bool
-	// Primary is whom a cluster that is wiped is compared with, to keep what only it has. Nil: the upstream.
+	// Primary is the server that the old data is compared with before it is wiped, so that diverged WAL can be saved. If
+	// it is nil, the upstream is used.
 	Primary *events.Upstream
 }
 
-// Clone fills the data directory with a base backup of upstream, or by the operator's methods. Nothing is wiped
-// before upstream has answered and proven to be of the same cluster. The new
-// directory has to be started as a standby.
+// Clone fills the data directory with a base backup of upstream, or by the configured replica methods. Nothing is wiped
+// before upstream has answered and has proven to belong to the same cluster. The new directory must be started as a
+// standby.
 //
-// When the call fails or is interrupted, nothing startable is left, and calling
-// again starts over. ErrRefused: there is a cluster and Replace isn't set, or a
-// server runs. ErrBroken: upstream is another cluster than what is here; an
-// operator has to remove the directory.
+// If the call fails or is interrupted, nothing startable is left, and the next call starts over. It returns ErrRefused
+// if a server runs, or if there is a cluster and Replace is not set. It returns ErrBroken if the local data belongs to
+// another cluster than upstream. An operator must then remove the directory.
 func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
 	const op = "clone"
 	cfg := m.config()
@@ -69,8 +69,8 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
 }
 
-// Restore is Clone while no member can be copied from: an operator's method makes the replica from a backup, which has to
-// be the cluster's. Only an empty data directory is filled, or what an interrupted verb left.
+// Restore is Clone for when there is no member to copy from. A replica method creates the replica from a backup, which
+// must be of this cluster. Only an empty data directory is filled, or one left by an interrupted operation.
 func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 	const op = "restore"
 	if err := m.mustBeDown(ctx, op); err != nil {
@@ -90,7 +90,7 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 	return m.fill(ctx, m.config(), copying{systemID: cluster, wal: wal})
 }
 
-// fill copies, and forgets what was noted for the case that it would be cut short.
+// fill copies the data, and then removes the notes that were kept in case of an interruption.
 func (m *Manager) fill(ctx context.Context, cfg Config, c copying) error {
 	if err := m.copyAnyhow(ctx, cfg, c); err != nil {
 		return err
@@ -101,7 +101,8 @@ func (m *Manager) fill(ctx context.Context, cfg Config, c copying) error {
 	return m.unmark()
 }
 
-// keepBeforeClone keeps what only this directory has. Where that can't be told, nothing is.
+// keepBeforeClone saves this directory's diverged WAL. If the comparison with the primary is inconclusive, nothing is
+// saved.
 func (m *Manager) keepBeforeClone(ctx context.Context, primary *events.Upstream) {
 	d, _, _, err := m.compare(ctx, *primary)
 	if err == nil && d.Verdict != "" {
@@ -109,7 +110,7 @@ func (m *Manager) keepBeforeClone(ctx context.Context, primary *events.Upstream)
 	}
 	switch {
 	case err != nil:
-		m.log.Warn("nobody knows whether the new copy takes WAL away that only this member has", "err", err)
+		m.log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "err", err)
 	case d.Why != "":
 		m.keepGivenUp(ctx, d)
 	}
@@ -139,12 +140,12 @@ func (m *Manager) basebackup(ctx context.Context, cfg Config, up events.Upstream
 			continue
 		}
 		if o.Name == "compress" && (version < 150000 || !strings.HasPrefix(o.Value, "server")) {
-			m.log.Warn("an option of pg_basebackup is left out: a data directory can't be made compressed, only sent so, with PostgreSQL 15",
+			m.log.Warn("ignoring an option of pg_basebackup: only server-side compression can be used for a data directory, and it needs PostgreSQL 15",
 				"option", o.arg())
 			continue
 		}
 		if o.Name == "label" {
-			label = o.Value + ", " + label // the copy is known by its end
+			label = o.Value + ", " + label // the end of the label identifies the copy
 			continue
 		}
 		args = append(args, o.arg())
@@ -160,7 +161,7 @@ func (m *Manager) basebackup(ctx context.Context, cfg Config, up events.Upstream
 	return err
 }
 
-// identifyUpstream asks a server over a replication connection who it is.
+// identifyUpstream runs IDENTIFY_SYSTEM on the upstream.
 func (m *Manager) identifyUpstream(ctx context.Context, cfg Config, up events.Upstream) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, cfg.stallTimeout())
 	defer cancel()

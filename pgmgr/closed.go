@@ -17,11 +17,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// With Config.Held a server runs for the operator alone, and nothing leaves it: applications can't log in, no WAL is archived,
-// and no subscription or pg_cron job runs. So its data can be given up without a trace.
+// With Config.Held a server runs only for the operator, and has no outside effects. Applications cannot log in, no WAL
+// is archived, and no subscription or pg_cron job runs. So its data can be discarded without a trace.
 
-// ControlSum is a checksum of a data directory's control file, which PostgreSQL changes before it accepts the first
-// session; empty: it can't be read.
+// ControlSum returns a checksum of a data directory's control file, or "" if it cannot be read. PostgreSQL changes that
+// file before it accepts the first session.
 func ControlSum(dataDir string) string {
 	b, err := os.ReadFile(Config{DataDir: dataDir}.dataPath(liveControl))
 	if err != nil {
@@ -43,7 +43,7 @@ func (c Config) heldParameters() map[string]string {
 	if c.dataVersion() >= 15 {
 		held["archive_library"] = ""
 	}
-	if MayHaveSubscriptions(c.DataDir) { // it takes a restart, so only where it is needed
+	if MayHaveSubscriptions(c.DataDir) { // changing it needs a restart, so set it only where needed
 		held["max_logical_replication_workers"] = "0"
 	}
 	return held
@@ -77,15 +77,15 @@ func (c Config) agentsRoles() []string {
 	})))
 }
 
-// rulesToWrite is what pg_hba.conf has to hold, and whether that is for Regent to write: an operator's own file is touched
-// only to add or remove the rules of a hold.
+// rulesToWrite returns the content that pg_hba.conf must have, and whether Regent should write it. A file that the
+// operator maintains is changed only to add or remove the rules of a hold.
 func (c Config) rulesToWrite() (content string, write bool, err error) {
 	if len(c.PgHBA) > 0 && c.Parameters["hba_file"] == "" {
 		content, write = confHeader+lines(c.PgHBA), true
 	} else {
 		b, err := os.ReadFile(c.hbaFile())
 		if err != nil && c.Held {
-			return "", false, fmt.Errorf("keep applications out: %w", err)
+			return "", false, fmt.Errorf("block application logins: %w", err)
 		}
 		content = pgconf.WithoutHold(string(b))
 		write = c.Held || content != string(b)
@@ -99,7 +99,7 @@ func (c Config) rulesToWrite() (content string, write bool, err error) {
 
 // HoldsClients reports whether pg_hba.conf has the rules of a hold.
 func (m *Manager) HoldsClients() bool {
-	b, _ := os.ReadFile(m.config().of(RolePrimary).hbaFile()) // then it has none
+	b, _ := os.ReadFile(m.config().of(RolePrimary).hbaFile()) // an unreadable file has none
 	return pgconf.HasHold(string(b))
 }
 
@@ -115,7 +115,7 @@ func (m *Manager) CheckHold(f *events.Findings) {
 		}
 	}
 	if _, groups := pgconf.HoldRules(pgconf.WithoutHold(rules), path, cfg.agentsRoles()); len(groups) > 0 {
-		f.Note("pg_hba.conf rules for %s don't count during the hold: %s need rules by name, or for all",
+		f.Note("pg_hba.conf rules for %s don't apply during the hold: %s need rules that name them, or rules for all",
 			strings.Join(groups, ", "), strings.Join(cfg.agentsRoles(), ", "))
 	}
 	auto, _ := os.ReadFile(cfg.dataPath(autoConf)) // there may be none

@@ -13,22 +13,20 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// Config says what this host's PostgreSQL looks like. It is filled from the
-// configuration file and the store's dynamic configuration; nothing in it is
-// interpreted twice. Strings of PostgreSQL (parameters, pg_hba lines) are passed
-// on as they are.
+// Config describes this host's PostgreSQL. It is filled from the configuration file and the dynamic configuration, and
+// its values are final. Strings that are meant for PostgreSQL (parameters, pg_hba lines) are passed on unchanged.
 type Config struct {
-	// BinDir is the directory of PostgreSQL's programs; empty: found in PATH.
+	// BinDir is the directory of PostgreSQL's binaries. If it is empty, they are found in PATH.
 	BinDir string
-	// BinName maps the usual names of these programs to others; only differences.
+	// BinName maps the usual names of these binaries to other names. It lists only those that differ.
 	BinName map[string]string
-	// DataDir is the data directory, absolute. Its parent exists; it may not.
+	// DataDir is the absolute path of the data directory. Its parent must exist, but the directory itself need not.
 	DataDir string
-	// ConfigDir holds postgresql.conf, pg_hba.conf and pg_ident.conf; empty: DataDir. ConfigBaseName is the first's
-	// name without .conf; empty: "postgresql".
+	// ConfigDir holds postgresql.conf, pg_hba.conf and pg_ident.conf, and defaults to DataDir. ConfigBaseName is the name
+	// of the main file without .conf, and defaults to "postgresql".
 	ConfigDir, ConfigBaseName string
-	// RunDir is Regent's own directory beside the data directory, never in it: sockets,
-	// password files, the server's first log, the marker of unfinished work.
+	// RunDir is Regent's own directory, outside the data directory. It holds sockets, password files, the server's startup
+	// log, and the marker of an unfinished operation.
 	RunDir string
 	// Scope is the cluster's name (cluster_name), Name this member's (its
 	// application_name and slot).
@@ -42,7 +40,7 @@ type Config struct {
 	// parameter unix_socket_directories, or libpq's default directory without one;
 	// otherwise they go to the first listen address.
 	UseUnixSocket bool
-	// UseUnixSocketRepl does that for local replication connections, whatever the others do.
+	// UseUnixSocketRepl does the same for local replication connections, regardless of UseUnixSocket.
 	UseUnixSocketRepl bool
 	// LocalHost overrides where local connections go: a host or a socket directory.
 	LocalHost string
@@ -53,21 +51,20 @@ type Config struct {
 	// the superuser is used instead.
 	Superuser, Replication, Rewind Credentials
 
-	// Primary and Replica are what a server has in that role only.
+	// Primary and Replica are the settings that apply only in that role.
 	Primary, Replica Own
 	// Standby is nil in a cluster that has a primary of its own.
 	Standby *StandbyCluster
-	// SyncsSlots: as a standby it streams from the primary itself, and sync_replication_slots is on.
+	// SyncsSlots is true if, as a standby, the server streams directly from the primary and sync_replication_slots is on.
 	SyncsSlots bool
-	// HoldConsumers: synchronized_standby_slots follows synchronous_standby_names while that is ours.
+	// HoldConsumers makes synchronized_standby_slots follow synchronous_standby_names while the agent manages the latter.
 	HoldConsumers bool
 
-	// Held: the server is for the operator alone (closed.go).
+	// Held closes the server to everything but the operator and the agent (closed.go).
 	Held bool
 
-	// Parameters are the merged server parameters, values as PostgreSQL spells them.
-	// Those of the command line (pgconf.CommandLineNames) must come from the store only.
-	// Recovery settings among them are treated as RecoveryConf.
+	// Parameters are the merged server parameters, with values in PostgreSQL's syntax. Those that go on the command line
+	// (pgconf.CommandLineNames) must come only from the DCS. Recovery settings among them are treated as RecoveryConf.
 	Parameters map[string]string
 	// PgHBA and PgIdent, when not empty, are the whole content of the files.
 	PgHBA, PgIdent []string
@@ -85,22 +82,22 @@ type Config struct {
 	// in RunDir. It is overwritten.
 	PgPassFile string
 
-	// UseSlots: members stream through replication slots named after them.
+	// UseSlots makes members stream through replication slots named after them.
 	UseSlots bool
 	// ArchiveKeep bounds, in bytes, the WAL that a standby keeps because it isn't known to be archived.
 	ArchiveKeep int64
 	// UsePgRewind allows pg_rewind; without it a diverged member needs a clone.
 	UsePgRewind bool
 
-	// Sync: synchronous mode is on, so that synchronous_standby_names among Parameters
-	// doesn't count. SyncStrict: no commit without a standby.
+	// Sync is true in synchronous mode, which ignores synchronous_standby_names in Parameters. SyncStrict allows no commit
+	// without a standby.
 	Sync, SyncStrict bool
 
-	// Bootstrap makes a new cluster instead of initdb; without a name, initdb does. Copies make a replica, in this order;
-	// none: base backup does.
+	// Bootstrap is the method that creates a new cluster. If it has no name, initdb is used. Copies are the methods that
+	// create a replica, tried in order. If there are none, pg_basebackup is used.
 	Bootstrap Method
 	Copies    []Method
-	// PostBootstrap is a command line for a new cluster, Users are roles that it begins with.
+	// PostBootstrap is a command line to run on a new cluster. Users are roles to create in it.
 	PostBootstrap string
 	Users         []User
 
@@ -109,9 +106,9 @@ type Config struct {
 	Callbacks              map[string]string
 	PrePromote, BeforeStop string
 
-	// StallTimeout is how long a copy, a rewind or a standby's start may stand still; 0: five minutes.
+	// StallTimeout is how long a copy, a rewind or a standby's start may make no progress. 0 means five minutes.
 	StallTimeout time.Duration
-	// StartTimeout bounds Start when its options don't; 0: one minute.
+	// StartTimeout limits Start if its options do not. 0 means one minute.
 	StartTimeout time.Duration
 }
 
@@ -134,7 +131,7 @@ func (c Credentials) String() string { return c.Username + ":***" }
 // GoString hides it from %#v as well.
 func (c Credentials) GoString() string { return c.String() }
 
-// Options that would break what the verbs rely on.
+// These options are forbidden, because they would break what the operations rely on.
 var (
 	forbiddenInitDB     = []string{"pgdata", "nosync", "no-sync", "pwfile", "sync-only", "version", "help", "username"}
 	forbiddenBasebackup = []string{
@@ -155,13 +152,13 @@ func (c Config) Validate() error {
 		bad("data directory %q isn't an absolute path", c.DataDir)
 	}
 	if c.ConfigDir != "" && !filepath.IsAbs(c.ConfigDir) {
-		bad("directory of configuration files %q isn't an absolute path", c.ConfigDir)
+		bad("configuration directory %q isn't an absolute path", c.ConfigDir)
 	}
 	if !filepath.IsAbs(c.RunDir) {
 		bad("run directory %q isn't an absolute path", c.RunDir)
 	}
 	if within(c.RunDir, c.DataDir) {
-		bad("run directory %s lies in the data directory, where base backup and rewind would delete it", c.RunDir)
+		bad("run directory %s is inside the data directory, where a base backup or a rewind would delete it", c.RunDir)
 	}
 	if c.Name == "" {
 		bad("the member has no name")
@@ -252,7 +249,7 @@ func (c Config) startTimeout() time.Duration {
 	return c.StartTimeout
 }
 
-// rewindCredentials is who reads the upstream for pg_rewind and for judging.
+// rewindCredentials returns the role that reads from the upstream for pg_rewind and for the divergence check.
 func (c Config) rewindCredentials() Credentials {
 	if c.Rewind.Username == "" {
 		return c.Superuser
@@ -260,7 +257,7 @@ func (c Config) rewindCredentials() Credentials {
 	return c.Rewind
 }
 
-// tool is the path of one of PostgreSQL's programs.
+// tool returns the path of one of PostgreSQL's binaries.
 func (c Config) tool(name string) string {
 	name = orDefault(c.BinName[name], name)
 	if c.BinDir == "" {
@@ -269,11 +266,12 @@ func (c Config) tool(name string) string {
 	return filepath.Join(c.BinDir, name)
 }
 
-// logFile receives what the server prints: its log, until or unless its own logging_collector takes that.
+// logFile returns the file for the server's stdout and stderr. That is the server's log, until its own
+// logging_collector takes over.
 func (c Config) logFile() string { return filepath.Join(c.RunDir, "postgresql.log") }
 
-// ssl adds the TLS and authentication options that server and client of that
-// version know. version 0 means: unknown, add only what every version has.
+// ssl adds the TLS and authentication options that the given PostgreSQL version knows. For version 0 (unknown) it adds
+// only those that every version has.
 func (c Credentials) ssl(info pgconf.Conninfo, version int) pgconf.Conninfo {
 	info = info.Add("sslmode", orDefault(c.SSLMode, "prefer")).
 		Add("sslcert", c.SSLCert).Add("sslkey", c.SSLKey)
@@ -294,8 +292,8 @@ func orDefault(s, def string) string {
 	return s
 }
 
-// toolConninfo is the connection string for PostgreSQL's own programs: without
-// the password, which goes through a password file.
+// toolConninfo returns the connection string for PostgreSQL's own tools. It omits the password, which goes into a
+// password file.
 func (c Credentials) toolConninfo(host string, port int, database, app, passFile string, version int) pgconf.Conninfo {
 	info := pgconf.Conninfo{}.Add("dbname", database).Add("user", c.Username).Add("passfile", passFile).
 		Add("host", host).Add("port", strconv.Itoa(port))

@@ -12,16 +12,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// rulesTimeout bounds the question whether PostgreSQL can read pg_hba.conf.
+// rulesTimeout limits the check of whether PostgreSQL can parse pg_hba.conf.
 const rulesTimeout = time.Second
 
-// Configure brings the configuration in effect to the server that runs: the files first, then the signal to
-// read them. It needs no session, so a configuration that keeps the agent out is corrected by the next one.
-// What a standby streams from stays as it is in the files: that is decided by Follow alone. changed says that
-// there was something to write. The server is told each time: a call before this one may have written the
-// files, and not have reached it.
+// Configure applies the current configuration to the running server. It writes the files and then signals a reload. It
+// needs no session, so a configuration that locks the agent out can be corrected by the next one. A standby's upstream
+// stays as it is in the files, because only Follow changes it.
 //
-// ErrRefused: no server runs; the next start brings it.
+// changed reports whether a file was written. The server is signaled in any case, because an earlier call may have
+// written the files and failed to signal.
+//
+// It returns ErrRefused if no server runs. The next start then applies the configuration.
 func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	const op = "apply the configuration"
 	ks, err := m.pm.Status(ctx)
@@ -29,7 +30,7 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	case err != nil:
 		return false, fromKeeper(op, err)
 	case ks.PID == 0:
-		return false, classed(ErrRefused, op, errors.New("no server runs"))
+		return false, classed(ErrRefused, op, errors.New("no server is running"))
 	}
 	if changed, err = m.rewriteConfig(ctx); err != nil {
 		return changed, fmt.Errorf("%s: %w", op, err)
@@ -41,8 +42,8 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	return changed, nil
 }
 
-// rewriteConfig writes the files for the role that the server has. PostgreSQL removes standby.signal before it accepts
-// a write, so the file is proof, and it is never written here: the server may be removing it just now.
+// rewriteConfig writes the files for the server's current role. PostgreSQL removes standby.signal before it accepts a
+// write, so that file proves the role. It is never written here, because the server may be removing it at this moment.
 func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 	cfg, role, conninfo := m.config(), RolePrimary, ""
 	standby, err := m.recovers(ctx)
@@ -52,7 +53,7 @@ func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 	if standby {
 		role = RoleReplica
 		if conninfo, err = cfg.written("primary_conninfo"); err != nil {
-			return false, classed(ErrUnavailable, "find what the standby streams from", err)
+			return false, classed(ErrUnavailable, "find the standby's upstream", err)
 		}
 	}
 	held, err := m.heldFor(cfg, role)
@@ -67,8 +68,8 @@ func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 	return m.writeFiles(ctx, role, upstreamOf(conninfo), held, false)
 }
 
-// recovers reports whether the running server is a standby, or restores a backup. A recovery.signal alone proves nothing: one
-// that lay beside standby.signal outlives a promotion.
+// recovers reports whether the running server is a standby, or is restoring a backup. recovery.signal alone proves
+// nothing: if it existed together with standby.signal, it survives a promotion.
 func (m *Manager) recovers(ctx context.Context) (bool, error) {
 	switch cfg := m.config(); {
 	case exists(cfg.dataPath(standbySignal)):
@@ -77,14 +78,14 @@ func (m *Manager) recovers(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	c, err := m.Control(ctx)
-	return c.WasStandby() || exists(m.config().dataPath(backupLabel)), err // the label goes when recovery has begun
+	return c.WasStandby() || exists(m.config().dataPath(backupLabel)), err // the label is removed once recovery has begun
 }
 
-// dropRecoverySignal removes the file that a restored backup brings. Beside standby.signal PostgreSQL ignores it and never
-// removes it, and the next start of a promoted server would be into recovery.
+// dropRecoverySignal removes the recovery.signal that comes with a restored backup. If standby.signal exists too,
+// PostgreSQL ignores the file and never removes it. The next start after a promotion would then enter recovery.
 func (c Config) dropRecoverySignal() error {
 	if !exists(c.dataPath(recoverySignal)) {
-		return nil // a disk that is read-only refuses to remove even what isn't there
+		return nil // on a read-only disk, removing even a missing file fails
 	}
 	if err := os.Remove(c.dataPath(recoverySignal)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return classed(ErrUnavailable, "remove "+recoverySignal, err)
@@ -92,8 +93,8 @@ func (c Config) dropRecoverySignal() error {
 	return nil
 }
 
-// written is a setting as it stands last in the server's own files, "" if it is in none. What they include is
-// left out: the configurations that we write, and those of Patroni, name what we ask for after it.
+// written returns the last value of a setting in the server's own files, or "" if they do not have it. Included files
+// are not read: Regent and Patroni both write the settings in question after the include.
 func (c Config) written(name string) (string, error) {
 	for _, file := range []string{c.dataPath(autoConf), c.confFile()} {
 		b, err := os.ReadFile(file)
@@ -107,8 +108,8 @@ func (c Config) written(name string) (string, error) {
 	return "", nil
 }
 
-// judgeRules tells of errors in pg_hba.conf, with which a running server keeps its former rules
-// and a stopped one doesn't start.
+// checkHBARules logs errors in pg_hba.conf. With such errors a running server keeps its previous rules, and a stopped
+// server does not start.
 func (m *Manager) judgeRules(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
@@ -125,7 +126,7 @@ func (m *Manager) judgeRules(ctx context.Context) {
 	case err != nil:
 		m.log.Debug("pg_hba.conf could not be checked", "err", err)
 	case errs != "":
-		m.log.Error("PostgreSQL refuses pg_hba.conf: it goes on with the rules that it has, and could not be started again; correct pg_hba",
+		m.log.Error("PostgreSQL refuses pg_hba.conf: it keeps its previous rules and would fail to restart; correct pg_hba",
 			"errors", errs)
 	}
 }

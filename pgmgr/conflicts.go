@@ -11,15 +11,16 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A query on a standby blocks the replay of a record that conflicts with it, for max_standby_streaming_delay or for
-// ever. Meanwhile the startup process neither reads its configuration nor ends recovery.
+// A query on a standby blocks the replay of a conflicting record, for max_standby_streaming_delay or forever. Meanwhile
+// the startup process neither reloads its configuration nor ends recovery.
 
-// unblockEvery is how often a vote or a promotion that is held up looks for such queries.
+// unblockEvery is how often a blocked detach or promotion checks for such queries.
 const unblockEvery = 30 * time.Millisecond
 
-// blockersSQL selects the sessions that replay waits for. PostgreSQL names them only for a lock, and pg_blocking_pids doesn't know
-// the startup process. For a snapshot, a buffer pin or a tablespace, every session with an open transaction is taken. $1: the
-// startup process's title says that it waits, which is all that PostgreSQL 12 tells of a conflict with a snapshot.
+// blockersSQL selects the sessions that replay is waiting for. PostgreSQL identifies them only for a lock conflict, and
+// pg_blocking_pids does not know the startup process. For a snapshot, buffer pin or tablespace conflict, the query
+// selects every session with an open transaction. $1 is whether the startup process's title says "waiting", which is
+// the only sign of a snapshot conflict in PostgreSQL 12.
 const blockersSQL = `
 FROM pg_catalog.pg_stat_activity s, pg_catalog.pg_stat_activity a
 WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
@@ -32,7 +33,8 @@ WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid
       END
 ORDER BY a.xact_start`
 
-// The text of the query is left out: it may hold secrets, and what is said here is served without a login.
+// blockerWords describes a session. It omits the query text, which may hold secrets, because the API serves this
+// without authentication.
 const blockerWords = `pg_catalog.format('pid %s (user %s, application "%s")', a.pid, a.usename, a.application_name)`
 
 // mayConflict reports whether a wait event of the startup process is one of a recovery conflict.
@@ -45,7 +47,8 @@ func mayConflict(waitEvent string) bool {
 	}
 }
 
-// replayBlocker names the oldest session that replay waits for; empty: there is none, or it can't be told.
+// replayBlocker describes the oldest session that replay is waiting for. It returns "" if there is none, or if the
+// query fails.
 func (mo *monitor) replayBlocker(ctx context.Context) string {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
@@ -87,7 +90,8 @@ func (m *Manager) endBlockers(ctx context.Context, conn *pgconn.PgConn, startup 
 	return nil
 }
 
-// clearReplay is endBlockers for a wait that goes on if it fails: a role that isn't a superuser may not terminate every session.
+// clearReplay is endBlockers for callers that keep waiting if it fails. A role that is not a superuser may not
+// terminate every session.
 func (m *Manager) clearReplay(ctx context.Context, conn *pgconn.PgConn, startup int) {
 	if err := m.endBlockers(ctx, conn, startup); err != nil {
 		m.log.Debug("replay could not be unblocked", "err", err)

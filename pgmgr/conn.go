@@ -22,11 +22,11 @@ import (
 const (
 	// connectTimeout bounds a connection attempt, login included.
 	connectTimeout = 3 * time.Second
-	// closeTimeout bounds the farewell; after it the socket is closed anyway.
+	// closeTimeout limits a graceful close. After it the socket is closed anyway.
 	closeTimeout = 500 * time.Millisecond
 
-	// appMonitor and appVerb are the names of our own sessions; views of client
-	// sessions leave them out. The first is what operators' tools know.
+	// appMonitor and appVerb are the application names of the agent's sessions. Lists of client sessions leave them out.
+	// Operators' tools recognize the first.
 	appMonitor = "Patroni heartbeat"
 	appVerb    = "Patroni restapi"
 )
@@ -37,7 +37,7 @@ type session struct {
 	port                int
 	as                  Credentials
 	replication         bool
-	// version is the server's major version, 0 if unknown; superuser: as what as logs in.
+	// version is the server's major version, or 0 if it is unknown. superuser is true if as is the configured superuser.
 	version   int
 	superuser bool
 	// params are server parameters of the session.
@@ -48,7 +48,7 @@ type session struct {
 func (c Config) local(app string) session {
 	host, port := c.localHost(), c.Port
 	if runs := listensAt(c.DataDir); runs.port != 0 {
-		host, port = c.reached(runs), runs.port // others count only after a restart
+		host, port = c.reached(runs), runs.port // a changed address or port takes effect only after a restart
 	}
 	return session{host: host, port: port, database: c.database(), app: app, as: c.Superuser, version: c.dataVersion(), superuser: true}
 }
@@ -62,7 +62,8 @@ func (c Config) dataVersion() int {
 	return atoi(strings.TrimSpace(string(b)))
 }
 
-// reached is where local connections find a server that listens there, whatever is configured by now.
+// reached returns the host for local connections to a server that listens as runs says, even if the configuration has
+// changed since it started.
 func (c Config) reached(runs listening) string {
 	first, _, _ := strings.Cut(c.ListenAddresses, ",")
 	switch {
@@ -75,8 +76,8 @@ func (c Config) reached(runs listening) string {
 	}
 }
 
-// connect opens the session. libpq's environment variables and service files play
-// no part in it, nor do the settings of server, database and role.
+// connect opens the session. It is not affected by libpq's environment variables and service files, nor by the settings
+// of the server, the database or the role.
 func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -86,7 +87,7 @@ func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if s.superuser && sqlCode(err) == codeNotAllowed {
-		s.superuser = false // it isn't one, and may not choose its libraries
+		s.superuser = false // the role is not a real superuser, and may not set the preload libraries
 		return s.connect(ctx)
 	}
 	if err != nil {
@@ -101,8 +102,8 @@ func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	return conn, nil
 }
 
-// unconnected says in one line what pgconn says in one line per attempt, with and without
-// TLS: status lines, logs and the journal carry it.
+// unconnected joins pgconn's error, which has one line per attempt (with and without TLS), into one line for status
+// output, logs and the journal.
 type unconnected struct{ err error }
 
 func (u *unconnected) Error() string {
@@ -120,7 +121,7 @@ func (u *unconnected) Unwrap() error { return u.err }
 func (s session) config() (*pgconn.Config, error) {
 	info := pgconf.Conninfo{}.Add("host", s.host).Add("port", strconv.Itoa(s.port)).Add("user", s.as.Username).
 		Add("password", s.as.Password).Add("dbname", s.database).Add("sslmode", orDefault(s.as.SSLMode, "prefer"))
-	if s.as.SSLMode != "disable" { // libpq doesn't look at the files then, nor does it mind that they are missing
+	if s.as.SSLMode != "disable" { // with sslmode=disable libpq ignores these files, even if they are missing
 		info = info.Add("sslcert", s.as.SSLCert).Add("sslkey", s.as.SSLKey).Add("sslpassword", s.as.SSLPassword).Add("sslrootcert",
 			s.as.SSLRootCert)
 	}
@@ -142,7 +143,7 @@ func (s session) config() (*pgconn.Config, error) {
 		// The parser's message may quote the string, and the string has the password.
 		return nil, errors.New("the credentials or their TLS files can't be used")
 	}
-	// The environment may have put more into these than this session wants.
+	// Overwrite these, because the environment may have added to them.
 	cfg.RuntimeParams, cfg.ValidateConnect = s.own(), nil
 	cfg.RuntimeParams["application_name"] = s.app
 	if s.replication {
@@ -154,9 +155,8 @@ func (s session) config() (*pgconn.Config, error) {
 	return cfg, nil
 }
 
-// connectLocal opens a session on this host's server, and makes sure that it is the
-// one of our data directory: with a port in use by another server, that one would
-// answer instead of ours.
+// connectLocal opens a session on this host's server, and verifies that it serves this member's data directory. If
+// another server has taken the port, that one would answer instead.
 func (c Config) connectLocal(ctx context.Context, s session) (*pgconn.PgConn, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
@@ -164,7 +164,7 @@ func (c Config) connectLocal(ctx context.Context, s session) (*pgconn.PgConn, er
 	}
 	cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", conn.PID()))
 	if err != nil {
-		return conn, nil // another user's process shows nothing; there is no proof against it
+		return conn, nil // another user's process cannot be inspected, so assume it is the right one
 	}
 	dir := c.DataDir
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
@@ -275,8 +275,7 @@ func isConnRefused(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
-// isConnLost recognizes a connection that ended under a statement, with the
-// server's farewell or without.
+// isConnLost reports whether the connection ended during a statement, with or without a FATAL message from the server.
 func isConnLost(err error) bool {
 	var pe *pgconn.PgError
 	if errors.As(err, &pe) {

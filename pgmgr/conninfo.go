@@ -14,7 +14,7 @@ func hostPort(s string) string {
 	return ""
 }
 
-// upstreamOf is where a connection string leads; nil if it names no host.
+// upstreamOf returns the server that a connection string points to, or nil if it names no host.
 func upstreamOf(s string) *events.Upstream {
 	kv, err := pgconf.ParseConninfo(s)
 	if err != nil || kv["host"] == "" {

@@ -27,14 +27,12 @@ type fileID struct {
 	mtime time.Time
 }
 
-// settled is how old a file's modification must be for its identity to be
-// trusted: file systems stamp with the kernel's tick, so two writes within one
-// tick look like one.
+// settled is how old a file's modification time must be for its fileID to be trusted. File systems use the kernel's
+// tick for timestamps, so two writes within one tick look like one.
 const settled = 50 * time.Millisecond
 
-// Control reads the control file with pg_controldata. The file isn't parsed here,
-// because its layout changes with versions; to spare a heartbeat the fork, the last
-// reading is kept as long as the file is the same.
+// Control reads the control file with pg_controldata. The file is not parsed here, because its layout changes between
+// versions. To avoid a fork per observation, the result is cached while the file is unchanged.
 func (m *Manager) Control(ctx context.Context) (pgdata.Control, error) {
 	const op = "read control data"
 	path := filepath.Join(m.config().DataDir, "global", "pg_control")
@@ -56,16 +54,16 @@ func (m *Manager) Control(ctx context.Context) (pgdata.Control, error) {
 	return c, nil
 }
 
-// knownControl is the last reading, however old; zero: there was none. What doesn't change
-// is right in it, and the timeline isn't newer than the file's.
+// knownControl returns the last reading, however old, or the zero value if there was none. Its constant fields are
+// correct, and its timeline is not newer than the file's.
 func (m *Manager) knownControl() pgdata.Control {
 	m.control.mu.Lock()
 	defer m.control.mu.Unlock()
 	return m.control.data
 }
 
-// readControl runs pg_controldata; a server that writes the file at the same
-// moment gives a wrong checksum, which another try heals.
+// readControl runs pg_controldata. It retries on a wrong checksum, which occurs if the server writes the file at the
+// same moment.
 func (m *Manager) readControl(ctx context.Context) (pgdata.Control, error) {
 	const op, tries = "read control data", 5
 	for try := 1; ; try++ {

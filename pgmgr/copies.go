@@ -10,16 +10,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// copying is what a way to make a replica has to know.
+// copying holds the inputs for a method that creates a replica.
 type copying struct {
-	upstream    events.Upstream // nobody: only what needs none is tried
+	upstream    events.Upstream // if zero, only methods that need no upstream are tried
 	systemID    events.SystemID // empty: any
-	tablespaces []string        // where the copy's will be
-	wal         string          // the directory outside for the WAL, or ""
+	tablespaces []string        // the locations of the copy's tablespaces
+	wal         string          // the WAL directory outside the data directory, or ""
 	replace     bool            // what the data directory holds may be removed
 }
 
-// copyAnyhow tries the configured ways in their order.
+// copyByAnyMethod tries the configured methods in order, until one succeeds.
 func (m *Manager) copyAnyhow(ctx context.Context, cfg Config, c copying) error {
 	methods := cfg.Copies
 	if len(methods) == 0 {
@@ -29,23 +29,24 @@ func (m *Manager) copyAnyhow(ctx context.Context, cfg Config, c copying) error {
 		methods = slices.DeleteFunc(slices.Clone(methods), func(m Method) bool { return !m.NoLeader || m.Command == "" })
 	}
 	if len(methods) == 0 {
-		return classed(ErrRefused, "clone", errors.New("no method is configured that does without a leader"))
+		return classed(ErrRefused, "clone", errors.New("no replica method is configured that works without a leader"))
 	}
 	for i, method := range methods {
 		if err := m.mayFill(c); err != nil {
 			return err
 		}
 		err := m.copyBy(ctx, cfg, method, c)
-		c.replace = c.replace || method.Command != "" // nobody knows what an operator's method leaves
+		c.replace = c.replace || method.Command != "" // a custom method may leave anything behind
 		if err == nil || ctx.Err() != nil || i == len(methods)-1 {
 			return err
 		}
-		m.log.Warn("a way to make this replica failed; the next one is tried", "method", method.Name, "next", methods[i+1].Name, "err", err)
+		m.log.Warn("a replica creation method failed; trying the next one", "method", method.Name, "next", methods[i+1].Name, "err", err)
 	}
 	return nil
 }
 
-// mayFill looks again before anything is removed: a volume may have been mounted while the upstream was asked.
+// mayFill checks the directory again before anything is removed. A volume may have been mounted while the upstream was
+// queried.
 func (m *Manager) mayFill(c copying) error {
 	empty, err := m.IsDataDirEmpty()
 	if k, _ := m.marked(); err == nil && !empty && !c.replace && !k.disposable() {
@@ -54,7 +55,8 @@ func (m *Manager) mayFill(c copying) error {
 	return err
 }
 
-// copyBy fills the data directory in one way. What a failure leaves is removed, unless the method would go on with it.
+// copyBy fills the data directory with one method. After a failure it removes the partial data, unless the method has
+// keep_data.
 func (m *Manager) copyBy(ctx context.Context, cfg Config, method Method, c copying) error {
 	const op = "clone"
 	if err := m.makeRoom(ctx, method, c); err != nil {
@@ -84,7 +86,7 @@ func (m *Manager) copyBy(ctx context.Context, cfg Config, method Method, c copyi
 	}
 }
 
-// makeRoom sets the marker, and empties what the method doesn't go on with.
+// makeRoom sets the marker, and empties the directory unless the method has keep_data.
 func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error {
 	const op = "clone"
 	verb := verbClone
@@ -100,7 +102,7 @@ func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error 
 			return err
 		}
 		if err := os.Remove(m.config().dataPath(postmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return classed(ErrUnavailable, op, err) // by it a directory is known that somebody else has put here
+			return classed(ErrUnavailable, op, err) // without this file the data counts as the method's own; see made
 		}
 		return nil
 	}

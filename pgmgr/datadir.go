@@ -21,9 +21,8 @@ const (
 	backupLabel    = "backup_label"
 )
 
-// observeData says what the data directory holds. Content that an interrupted
-// bootstrap, clone or removal left counts as empty, because it may be re-created
-// without asking; Problem says so.
+// observeData reports what the data directory holds. What an interrupted bootstrap, clone or removal left counts as
+// empty, because it may be re-created without asking. Problem then explains that.
 func (m *Manager) observeData(ctx context.Context) events.DataDir {
 	cfg := m.config()
 	d := events.DataDir{GivenUp: m.lastGivenUp()}
@@ -93,11 +92,11 @@ func isEmpty(dir string) (bool, error) {
 	return false, err
 }
 
-// RemoveDataDir empties the data directory, the WAL directory if an option put it
-// elsewhere, and the tablespaces as far as they are known to be this directory's; the
-// directory itself stays. Refused while a process runs in it or when it holds something
-// that isn't PostgreSQL's. The control file goes first, so
-// that what an interruption leaves can't be started; calling again completes it.
+// RemoveDataDir empties the data directory, but keeps the directory itself. It also empties a separate WAL directory
+// that an option names, and the tablespaces that are known to belong to this data directory.
+//
+// It refuses while a process runs in the directory, or if the directory holds no PostgreSQL cluster. The control file
+// is removed first, so an interrupted removal leaves nothing startable. Calling again completes it.
 func (m *Manager) RemoveDataDir(ctx context.Context) error {
 	const op = "remove data directory"
 	empty, err := m.IsDataDirEmpty()
@@ -121,29 +120,27 @@ func looksLikeCluster(dir string) bool {
 	return exists(filepath.Join(dir, "PG_VERSION")) || exists(filepath.Join(dir, "global", "pg_control"))
 }
 
-// mustBeDown refuses unless no process of the data directory is left: neither one
-// the keeper knows, nor one that somebody else started. Tools left over from a
-// killed agent are ended.
+// mustBeDown refuses if any process of the data directory is left, whether or not the keeper knows it. It kills tools
+// left over from a killed agent.
 func (m *Manager) mustBeDown(ctx context.Context, op string) error {
 	st, err := m.pm.Status(ctx)
 	if err != nil {
 		return fromKeeper(op, err)
 	}
 	if st.Alive {
-		return classed(ErrRefused, op, fmt.Errorf("the server runs, or processes of it are left (pid %d)", max(st.PID, st.Foreign)))
+		return classed(ErrRefused, op, fmt.Errorf("the server is running, or some of its processes are left (pid %d)", max(st.PID, st.Foreign)))
 	}
 	if err := m.endLeftovers(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	if pids := pgproc.WorkingIn(m.config().DataDir); len(pids) > 0 {
-		return classed(ErrRefused, op, fmt.Errorf("processes that the keeper doesn't know run in the data directory: %v", pids))
+		return classed(ErrRefused, op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
 	}
 	return nil
 }
 
-// foreignPostmaster is the pid of a server in the data directory that the keeper
-// doesn't know, 0 if there is none. A pid file whose pid belongs to somebody else by
-// now is stale and gives 0.
+// foreignPostmaster returns the pid of the postmaster that runs in the data directory, without asking the keeper. It
+// returns 0 if there is none, or if the pid in postmaster.pid has been reused.
 func (m *Manager) foreignPostmaster() int {
 	pid := pidFile(m.config().DataDir)
 	if pid <= 0 {
@@ -166,8 +163,8 @@ type listening struct {
 	socketDir, address string
 }
 
-// listensAt is where the server of a data directory listens, or did when the machine failed, by its pid file. That
-// differs from the configuration between a reload and the restart that it waits for.
+// listensAt reads from postmaster.pid where the server listens, or listened when the host failed. That differs from the
+// configuration while a restart is pending.
 func listensAt(dir string) listening {
 	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
 	if err != nil {
@@ -202,7 +199,7 @@ func pidFile(dir string) int {
 	return pid
 }
 
-// wipe empties the data directory under a marker. The caller made sure that it may.
+// wipe empties the data directory under a marker. The caller has checked that this is allowed.
 func (m *Manager) wipe(ctx context.Context, op string) error {
 	dir := m.config().DataDir
 	if k, ok := m.marked(); ok && k.Verb == verbMethod && !k.Whole {
@@ -243,7 +240,7 @@ func (m *Manager) wipe(ctx context.Context, op string) error {
 	return m.unmark()
 }
 
-// forgetControl drops the cached control data: the directory is another one now.
+// forgetControl drops the cached control data, after the directory's content was replaced.
 func (m *Manager) forgetControl() {
 	m.control.mu.Lock()
 	defer m.control.mu.Unlock()
@@ -255,9 +252,8 @@ func (m *Manager) forgetControl() {
 const walName = `^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history(\.tmp|\.set-aside-\d+)?|` +
 	`archive_status|summaries|xlogtemp\.\d+|RECOVERYXLOG|RECOVERYHISTORY)$`
 
-// wipeWAL empties a WAL directory that the data directory links to, if it is the
-// one that the options of initdb or base backup name. Another link is left: in a copy
-// that somebody made by hand it leads to the original's files.
+// wipeWAL empties the directory that pg_wal links to, if the options of initdb or pg_basebackup name it. Any other
+// target is left alone: in a data directory that was copied by hand, the link points to the original's WAL.
 func (c Config) wipeWAL() error {
 	link := filepath.Join(c.DataDir, "pg_wal")
 	target, err := os.Readlink(link)

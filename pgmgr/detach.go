@@ -10,13 +10,15 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Detach is Follow of nobody, for certain (S31): when it returns the standby confirms nothing more to any server, and what it has
-// confirmed is within the position that it tells. A server that can't do that by a reload is restarted.
+// Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31). When it returns, the standby
+// confirms no more WAL to any server, and the position that it reports covers all that it has confirmed. A server that
+// cannot detach on a reload is restarted.
 //
-// Follow sees neither a walreceiver that still connects, nor one that the startup process is about to ask for by the setting that it
-// read before. So that process is told to read it, and must be seen afterwards where it can't ask for one before it has: at a wait
-// that ends with that reading, or two records further, since it looks for signals before each record. Its backlog isn't waited for, and
-// queries that block it are terminated.
+// Follow misses a walreceiver that is still connecting, and one that the startup process is about to request with the
+// old setting. So Detach wakes the startup process, and waits until that process cannot request a walreceiver without
+// first reading the new setting. That holds once it is in a wait that ends with a reload, or has replayed two more
+// records, because it checks for signals before each record. Detach does not wait for replay to catch up, and it
+// terminates queries that block replay.
 func (m *Manager) Detach(ctx context.Context) error {
 	err := m.follow(ctx, nil, m.awaitNoStream)
 	if errors.Is(err, errNeedsRestart) {
@@ -31,7 +33,7 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 		return err
 	}
 	wake(startup)
-	// positions counts the replay positions seen since. The first record may have been begun before the signal.
+	// positions counts the replay positions seen since the signal. The first record may have been started before it.
 	positions, last, unblocked := 0, "", time.Now()
 	for {
 		r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
@@ -39,11 +41,11 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 				pg_catalog.pg_last_wal_replay_lsn()
 				FROM pg_catalog.pg_stat_activity`)
 		if err != nil {
-			return fmt.Errorf("look for the walreceiver: %w", err)
+			return fmt.Errorf("check for a walreceiver: %w", err)
 		}
 		if receiver := atoi(r[2]); receiver > 0 {
-			_ = syscall.Kill(receiver, syscall.SIGTERM) // a replay that is paused or behind keeps it; gone: as wanted
-			// 12 has had the setting since its start
+			_ = syscall.Kill(receiver, syscall.SIGTERM) // paused or lagging replay would keep it running; fine if it is gone
+			// PostgreSQL 12 has had the setting since its start
 		} else if r[0] == "" && (atoi(r[1]) < 130000 || restsWithoutStream(r[3]) || positions > 2) {
 			return nil
 		}
@@ -55,13 +57,13 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 			unblocked = time.Now()
 		}
 		if err := pause(ctx, reloadPoll); err != nil {
-			return classed(ErrUnknown, "await the end of the stream",
+			return classed(ErrUnknown, "wait for streaming to stop",
 				fmt.Errorf("walreceiver %q, the startup process waits for %q: %w", r[2], r[3], err))
 		}
 	}
 }
 
-var errNeedsRestart = errors.New("the server needs a restart for it")
+var errNeedsRestart = errors.New("this needs a restart of the server")
 
 func restsWithoutStream(waitEvent string) bool {
 	switch waitEvent {

@@ -1,33 +1,30 @@
-// Package pgmgr drives the PostgreSQL on this host: a file per verb.
+// Package pgmgr manages the PostgreSQL server on this host. Each operation has its own file.
 //
 //	agent ──▶ Manager ──┬─▶ keeper (start, stop, promote)         the postmaster's parent
 //	                    ├─▶ SQL over libpq's protocol             monitoring, roles, slots, reload
 //	                    ├─▶ PostgreSQL's own tools, as children   initdb, pg_basebackup, pg_rewind, …
 //	                    └─▶ files of the data directory           configuration, signal files
 //
-// What needs no Manager is in subpackages: pgconf for configuration texts, pgdata for the
-// formats of control, WAL, history and slot files, and pgproc for the server's processes.
+// Code that needs no Manager is in subpackages: pgconf for configuration files, pgdata for the formats of control, WAL,
+// history and slot files, and pgproc for the server's processes.
 //
 // # Guarantees
 //
-//   - A verb is idempotent: it looks at the world before it acts, so calling it
-//     again after any interruption (of the caller, the machine or itself) is right.
-//   - A verb obeys its context, and kills the tools it started, and their children,
-//     when the context ends. Tools left over by a killed agent are killed by the
-//     next verb that needs the data directory.
-//   - A data directory that a verb left half-made is never started: a marker in the
-//     run directory says so until it is finished or re-created.
+//   - Operations are idempotent. Each checks the current state before it acts, so it is safe to call it again after
+//     the caller, the host or the operation itself was interrupted.
+//   - Operations honor their context. When it ends, they kill the tools that they started, and those tools' children.
+//     Tools left over by a killed agent are killed by the next operation that needs the data directory.
+//   - A data directory that an operation left incomplete is never started. A marker in the run directory flags it
+//     until it is finished or re-created.
 //   - "Stopped" means that no process of the data directory is left (safety rule S1).
-//   - A directory with a valid cluster is wiped only by a verb that was told to.
+//   - A directory with a valid cluster is wiped only if the caller explicitly allows it.
 //   - Errors are of four classes (ErrRefused, ErrUnavailable, ErrUnknown, ErrBroken).
-//   - Passwords reach no command line, no log and no error, with one exception:
-//     PostgreSQL's own log shows a changed primary_conninfo, the key's password
-//     (SSLPassword) of the replication role included.
+//   - Passwords appear in no command line, log or error, with one exception: PostgreSQL's own log shows a changed
+//     primary_conninfo, which includes the password of the replication role's TLS key (SSLPassword).
 //
 // # What it does not do
 //
-// It takes no decision: who may be primary, whom to follow and when to give up a
-// rung of the ladder follow → rewind → clone is the agent's business. It keeps no
-// goroutine between calls. The caller runs at most one mutating verb at a time;
-// Observe may run beside it.
+// The package takes no decisions. The agent decides which member may be primary, which upstream to follow, and when to
+// fall back from following to a rewind, or from a rewind to a clone. The package keeps no goroutine between calls. The
+// caller runs at most one mutating operation at a time. Observe may run concurrently with it.
 package pgmgr

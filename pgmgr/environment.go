@@ -19,7 +19,7 @@ var (
 	agentVariables = regexp.MustCompile(`^(PATRONI_.*|KUBERNETES_.*|NOTIFY_SOCKET)$`)
 	// replicationVariables would win over primary_conninfo and its password file, and so stop replication.
 	replicationVariables = regexp.MustCompile(`^PG(PASSWORD|HOSTADDR|SERVICE|TARGETSESSIONATTRS)$`)
-	// clientVariables tell libpq and PostgreSQL's client programs where to connect, and how.
+	// clientVariables tell libpq and PostgreSQL's client tools where and how to connect.
 	clientVariables = regexp.MustCompile(`^PG(HOST|HOSTADDR|PORT|PORTOLD|PORTNEW|DATABASE|USER|PASSWORD|PASSFILE|SERVICE|SERVICEFILE|` +
 		`SYSCONFDIR|OPTIONS|APPNAME|CONNECT_TIMEOUT|CLIENTENCODING|DATESTYLE|TZ|GEQO|TARGETSESSIONATTRS|LOADBALANCEHOSTS|` +
 		`CHANNELBINDING|KRBSRVNAME|M(IN|AX)PROTOCOLVERSION|(SSL|GSS|REQUIRE|OAUTH)[A-Z]*|_COLORS?)$`)
@@ -39,12 +39,12 @@ func without(env []string, names ...*regexp.Regexp) []string {
 // cleanEnv is what PostgreSQL and its archive and restore commands see of this process's environment.
 func cleanEnv() []string { return without(os.Environ(), agentVariables, replicationVariables) }
 
-// oomFile tells how readily the kernel kills this process when memory runs out.
+// oomFile sets how readily the kernel kills this process when memory runs out.
 const oomFile = "/proc/self/oom_score_adj"
 
-// serverEnv is the postmaster's environment. A service manager may have made agent and
-// keeper the last to be killed when memory runs out; the postmaster inherits that rightly,
-// and is told to take it from its sessions (PostgreSQL's manual, section 19.4.4), unless the user has told it something else.
+// serverEnv returns the postmaster's environment. A service manager may protect the agent and the keeper from the OOM
+// killer. The postmaster should inherit that protection, but its backends should not. So it is told to reset their
+// score (PostgreSQL's manual, section 19.4.4), unless the user has set those variables.
 func serverEnv(oomScoreAdj string) []string {
 	env := cleanEnv()
 	if strings.HasPrefix(oomScoreAdj, "-") {
@@ -57,14 +57,14 @@ func serverEnv(oomScoreAdj string) []string {
 	return env
 }
 
-// environment is the tool's. Its messages are in English, because the agent reads them. options go into PGOPTIONS, before
-// the tool's own.
+// environment returns the tool's environment. Messages are forced to English, because the agent parses them. options go
+// into PGOPTIONS, before the tool's own.
 func (t tool) environment(options string) []string {
 	env := cleanEnv()
-	if t.name != "postgres" { // as a tool the server connects to nobody, and may run the restore command
+	if t.name != "postgres" { // postgres as a tool opens no connection, but may run restore_command
 		env = without(env, clientVariables)
 	}
-	if t.cLocale || t.name == "pg_controldata" || t.name == "pg_waldump" { // the agent reads their dates too
+	if t.cLocale || t.name == "pg_controldata" || t.name == "pg_waldump" { // the agent parses their dates too
 		env = append(without(env, localeVariables), "LC_ALL=C")
 	} else {
 		env = inEnglish(env)
@@ -91,8 +91,9 @@ func inEnglish(env []string) []string {
 	return append(env, "LC_MESSAGES=C")
 }
 
-// libpqDefaults are, for each variable that pgconn reads and a session of the agent may leave open, the keyword
-// and its default. PGUSER and PGPASSWORD are missing: they fill in what the configuration lacks, as under Patroni.
+// libpqDefaults maps each variable that pgconn reads, and that an agent's session may leave unset, to its keyword and
+// default value. PGUSER and PGPASSWORD are left out on purpose: as under Patroni, they supply what the configuration
+// lacks.
 var libpqDefaults = map[string]pgconf.Setting{
 	"PGCONNECT_TIMEOUT": {Name: "connect_timeout", Value: "0"}, "PGTARGETSESSIONATTRS": {Name: "target_session_attrs", Value: "any"},
 	"PGSSLCERT": {Name: "sslcert"}, "PGSSLKEY": {Name: "sslkey"}, "PGSSLPASSWORD": {Name: "sslpassword"},
@@ -106,14 +107,14 @@ var libpqDefaults = map[string]pgconf.Setting{
 func despiteEnvironment(c pgconf.Conninfo) (info pgconf.Conninfo, done func(), err error) {
 	for variable, def := range libpqDefaults {
 		if _, set := os.LookupEnv(variable); set {
-			info = append(info, def) // of two values the later counts
+			info = append(info, def) // the later of two values wins
 		}
 	}
 	info = append(info, c...)
 	if os.Getenv("PGSERVICE") == "" {
 		return info, func() {}, nil
 	}
-	// A service can only be replaced by another one. This one is empty, and lies in memory.
+	// A service cannot be unset, only replaced. Use an empty one in an in-memory file.
 	fd, err := unix.MemfdCreate("pg_service.conf", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)

@@ -13,23 +13,22 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// The classes of this package's errors; every error of a verb is one of them.
+// These are the error classes. Every error of an operation wraps one of them.
 var (
-	// ErrRefused: it can't be done now, nothing changed, and trying again without
-	// a change of circumstances is useless.
+	// ErrRefused means that the operation is not possible now, and nothing changed. A retry is useless until the
+	// circumstances change.
 	ErrRefused = errors.New("refused")
-	// ErrUnavailable: it didn't take effect and may be tried again.
+	// ErrUnavailable means that the operation did not take effect, and may be retried.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrUnknown: it may have taken effect, or may still; observe first.
+	// ErrUnknown means that the operation may have taken effect, or still may. Observe before acting again.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrBroken: an operator is needed (wrong cluster, unusable configuration,
-	// missing program).
+	// ErrBroken means that an operator is needed (wrong cluster, unusable configuration, missing binary).
 	ErrBroken = errors.New("broken")
 )
 
-// ClassOf maps a verb's error to the class of its outcome. Broken is refused to
-// the machine, which can't repair it either; the text says what is broken. An
-// error of no class counts as unknown, the careful choice.
+// ClassOf maps an operation's error to the class of its outcome. ErrBroken maps to Refused, because the state machine
+// cannot repair it either. The error text says what is broken. An error without a class counts as Unknown, which is the
+// safe choice.
 func ClassOf(err error) events.Class {
 	switch {
 	case err == nil:
@@ -82,7 +81,7 @@ func fromKeeper(op string, err error) error {
 	}
 }
 
-// SQLSTATE codes that say what is the matter with a server that answers.
+// These SQLSTATE codes tell why a server that answers rejects a request.
 const (
 	codeCannotConnectNow   = "57P03"
 	codeTooManyConnections = "53300"
@@ -105,14 +104,15 @@ func sqlCode(err error) string {
 	return ""
 }
 
-// refusesUs: the server answered, and what it said is about the agent's connection alone. A full server serves those
-// who are in, and they would fill another one too.
+// refusesAgent reports whether the server rejected the agent's connection for a reason that does not mean the server is
+// faulty. That includes "too many connections": a full server still serves its clients, and they would fill a new
+// primary too.
 func refusesUs(err error) bool {
 	return slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed, codeTooManyConnections},
 		sqlCode(err))
 }
 
-// hangs: the server gives no answer, or says that it is starting or shutting down.
+// hangs reports whether the server gave no answer, or said that it is starting or shutting down.
 func hangs(err error) bool {
 	if code := sqlCode(err); code != "" {
 		return code == codeCannotConnectNow
@@ -120,8 +120,7 @@ func hangs(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err)
 }
 
-// whyNotReady turns a failed local connection or query into the words of
-// events.PostgresState.Why.
+// whyNotReady turns a failed local connection or query into the text of events.PostgresState.Why.
 func whyNotReady(err error) string {
 	var pe *pgconn.PgError
 	switch {

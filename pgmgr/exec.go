@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// outputKept bounds what is kept of a tool's output: its end.
+	// outputKept is how much of the end of a tool's output is kept.
 	outputKept = 64 << 10
 	// reapDelay bounds how long a killed tool's pipes are read after its end.
 	reapDelay = 3 * time.Second
@@ -31,31 +31,31 @@ const (
 	lockRetry     = 5 * time.Millisecond
 )
 
-// tool describes one run of one of PostgreSQL's programs.
+// tool describes one run of one of PostgreSQL's binaries.
 type tool struct {
 	name  string
 	args  []string
 	env   []string // added to its environment
 	stdin io.Reader
-	// writes: it changes the data directory. Such tools hold the work lock, so that
-	// one left over by a killed agent is found and ended before the next one starts.
+	// writes is true if the tool changes the data directory. Such tools hold the work lock, so one that a killed agent
+	// left running is found and killed before the next one starts.
 	writes bool
-	// commands: it runs commands of the operator's, which may outlive it. They are found by the method's lock.
+	// commands is true if the tool runs the operator's commands, which may outlive it. They are found through the method
+	// lock.
 	commands bool
-	// reports is what its progress is called; empty: it tells none.
+	// reports is the name under which its progress is published. It is empty if the tool reports none.
 	reports string
-	// log is told what it prints as well; nil: nobody.
+	// log, if not nil, also receives the tool's output.
 	log io.Writer
-	// cLocale: it gets the C locale instead of the user's.
+	// cLocale runs the tool in the C locale instead of the user's.
 	cLocale bool
 }
 
-// run runs a tool to its end and returns what it printed, both streams in one, at
-// most the last outputKept bytes. When ctx ends, the tool and everything it
-// started is killed; the error is then the context's. The tool dies with this
-// process too, and what it may leave is ended by the next tool that writes.
+// run runs a tool to completion and returns its combined stdout and stderr, at most the last outputKept bytes. When ctx
+// ends, the tool and everything it started are killed, and the context's error is returned. The tool also dies with
+// this process. Any children that survive are killed before the next tool that writes.
 //
-// A tool that fails by the user's environment or settings is run once more in a way that avoids them.
+// A tool that fails because of the user's environment or settings is run once more with a workaround.
 func (m *Manager) run(ctx context.Context, t tool) (string, error) {
 	out, err := m.runOnce(ctx, t)
 	switch {
@@ -75,7 +75,8 @@ func (m *Manager) run(ctx context.Context, t tool) (string, error) {
 	return m.runOnce(ctx, t)
 }
 
-// unusableLocale matches what initdb says, before it has written anything, of a locale that isn't installed or doesn't fit the encoding.
+// unusableLocale matches initdb's errors for a locale that is not installed or does not fit the encoding. initdb
+// reports them before it writes anything.
 var unusableLocale = regexp.MustCompile(
 	`invalid locale settings|encoding mismatch|requires unsupported encoding|could not find suitable encoding`)
 
@@ -131,19 +132,18 @@ func (m *Manager) runOnce(ctx context.Context, t tool) (string, error) {
 	}
 }
 
-// lockWork takes the work lock for a tool that is about to start. The lock lives
-// in the open file, which only the tool and its children inherit: it is free
-// exactly when none of them is left, whoever started them.
+// lockWork takes the work lock for a tool that is about to start. The lock belongs to the open file, which only the
+// tool and its children inherit. So it is free exactly when none of them is left, no matter which agent started them.
 func (m *Manager) lockWork(ctx context.Context) (*os.File, error) {
 	return m.lock(ctx, "work.lock", m.config().isWriter)
 }
 
-// lockMethod is the same for an operator's method, which may be any program but this one: an agent holds the file for
-// an instant as well.
+// lockMethod is lockWork for a custom method. Any binary that holds this lock counts as a leftover, except the agent's
+// own, because an agent holds the file briefly too.
 func (m *Manager) lockMethod(ctx context.Context) (*os.File, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, classed(ErrUnavailable, "find this program", err)
+		return nil, classed(ErrUnavailable, "find the agent's binary", err)
 	}
 	return m.lock(ctx, "method.lock", func(program string) bool { return program != filepath.Base(self) })
 }
@@ -165,7 +165,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(program str
 			return nil, classed(ErrUnavailable, "take work lock "+path, err)
 		}
 		if n := killLeftovers(path, worker); n > 0 {
-			m.log.Warn("ended tools left over from an earlier run", "count", n)
+			m.log.Warn("killed tools left over from an earlier run", "count", n)
 		}
 		select {
 		case <-ctx.Done():
@@ -191,7 +191,7 @@ func (m *Manager) endLeftovers(ctx context.Context) error {
 	return m.ClearStaleLocks(ctx)
 }
 
-// isWriter knows the programs that write a data directory by their names, the usual and the configured ones.
+// isWriter reports whether a binary writes to a data directory, by its usual or its configured name.
 func (c Config) isWriter(program string) bool {
 	names := []string{"initdb", "postgres", "pg_basebackup", "pg_rewind"}
 	for _, name := range names {
@@ -202,8 +202,8 @@ func (c Config) isWriter(program string) bool {
 	return slices.Contains(names, program)
 }
 
-// killLeftovers kills the workers that hold the lock file open, known by their programs' names, and returns how many.
-// An agent holds the file for an instant as well.
+// killLeftovers kills the processes that have the lock file open and whose binary's name worker accepts, and returns
+// their number. The name check spares agents, which hold the file briefly too.
 func killLeftovers(lock string, worker func(program string) bool) int {
 	killed := 0
 	for _, pid := range pgproc.All() {
@@ -243,8 +243,8 @@ func (t *tail) Write(p []byte) (int, error) {
 
 func (t *tail) String() string { return string(bytes.ToValidUTF8(t.buf, []byte("?"))) }
 
-// complaint is what a failed tool said: its last lines, and before them the latest error if that
-// isn't among them. A server's statement and the tool's tidying up may follow it.
+// complaint extracts the message of a failed tool: its last lines, preceded by the latest error line if that is not
+// among them. The error may be followed by the server's statement and by the tool's cleanup messages.
 func complaint(s string) string {
 	last := lastLines(s, 4)
 	found := ""
@@ -259,7 +259,7 @@ func complaint(s string) string {
 	return found + " | " + last
 }
 
-// anError matches as servers and their tools mark it.
+// anError matches the prefixes with which PostgreSQL and its tools mark an error.
 var anError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|error|fatal): `)
 
 // lastLines joins the last n lines of a tool's output for an error message.

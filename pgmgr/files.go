@@ -13,8 +13,8 @@ func writePrivate(path string, content []byte) error {
 	return err
 }
 
-// exists reports whether there is something at path; an error other than absence
-// counts as yes, the careful choice for signal files and the like.
+// exists reports whether path exists. Any error other than "not found" counts as true, which is the safe choice for
+// signal files and the like.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, os.ErrNotExist)

@@ -13,26 +13,25 @@ import (
 )
 
 const (
-	// reloadPoll is the pause between two looks at whether a reload was taken up.
+	// reloadPoll is the interval between checks of whether a reload has taken effect.
 	reloadPoll = 3 * time.Millisecond
-	// reloadTimeout bounds that wait; a server takes up a reload in milliseconds.
+	// reloadTimeout limits that wait. A reload normally takes milliseconds.
 	reloadTimeout = 5 * time.Second
 )
 
-// Follow makes a standby stream from upstream, or from nobody if it is nil, by a
-// reload. It returns when the server has taken it up: the walreceiver of the former
-// upstream is gone, and for nil no walreceiver is left, so that WAL arrives from
-// nowhere (S16) and a promotion doesn't wait for a retry. It doesn't wait for the
-// new stream. On a server that is down only the files are written.
+// Follow makes a standby stream from upstream by a reload, or stop streaming if upstream is nil. It returns when the
+// change has taken effect: the walreceiver of the former upstream is gone. For nil no walreceiver is left, so no more
+// WAL arrives (S16) and a promotion does not wait for a retry. Follow does not wait for the new stream. If the server
+// is down, it only writes the files.
 //
-// PostgreSQL 12 reads the setting at its start only, so it is restarted for another upstream, as is a server that was
-// started with other configuration files or pinned to a timeline.
-// ErrRefused: the server is a primary, or one of the first two is to be detached.
+// Three kinds of server are restarted to change their upstream: PostgreSQL 12, which reads the setting only at its
+// start; a server that was started with other configuration files; and a server that is pinned to a timeline. Follow
+// returns ErrRefused if the server is a primary, or if upstream is nil and the server is of one of the first two kinds.
 func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 	return m.follow(ctx, upstream, awaitUpstream)
 }
 
-// follow is Follow with what waits until the server has taken that primary_conninfo up.
+// follow is Follow with a custom function that waits until the given primary_conninfo has taken effect.
 func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
 	const op = "follow"
 	ks, err := m.pm.Status(ctx)
@@ -52,7 +51,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
 			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, `+pinnedSQL, m.othersSince())
 		if err != nil {
-			return fmt.Errorf("ask for the role: %w", err)
+			return fmt.Errorf("query the role: %w", err)
 		}
 		version := atoi(r[1])
 		if r[0] != "t" {
@@ -83,7 +82,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 	return err
 }
 
-// restartFollowing is Follow where a reload doesn't do.
+// restartFollowing is Follow for a server on which a reload is not enough.
 func (m *Manager) restartFollowing(ctx context.Context, upstream *events.Upstream) error {
 	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout}); err != nil {
 		return err
@@ -100,17 +99,17 @@ func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error 
 			COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), ''),
 			(SELECT pid FROM pg_catalog.pg_stat_get_wal_receiver())`)
 		if err != nil {
-			return fmt.Errorf("ask for the walreceiver: %w", err)
+			return fmt.Errorf("query the walreceiver: %w", err)
 		}
 		streams := r[1]
 		if r[0] == want && (streams == "" || target != "" && hostPort(streams) == target) {
 			return nil
 		}
 		if receiver := atoi(r[2]); want == "" && r[0] == "" && receiver > 0 {
-			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process that a query blocks doesn't end it; gone: as wanted
+			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process blocked by a query would not stop it; fine if it is gone
 		}
 		if err := pause(ctx, reloadPoll); err != nil {
-			return classed(ErrUnknown, "await the reload", fmt.Errorf("primary_conninfo in effect goes to %q, the walreceiver to %q: %w",
+			return classed(ErrUnknown, "wait for the reload", fmt.Errorf("the active primary_conninfo points to %q, and the walreceiver is connected to %q: %w",
 				hostPort(r[0]), hostPort(streams), err))
 		}
 	}
@@ -125,7 +124,7 @@ func (m *Manager) signalReload(ctx context.Context) error {
 		return fromKeeper(op, err)
 	}
 	if ks.PID == 0 {
-		return classed(ErrRefused, op, errors.New("no server runs"))
+		return classed(ErrRefused, op, errors.New("no server is running"))
 	}
 	fd, err := unix.PidfdOpen(ks.PID, 0)
 	if err != nil {

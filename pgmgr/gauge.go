@@ -5,18 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// Headway is how far a long verb is. Of is the number of bytes in the end; zeros aren't known.
+// Headway is the progress of a long operation: Bytes are done, of a total of Of. Zero means unknown.
 type Headway struct {
 	Step      string
 	Bytes, Of int64
 }
 
-// Gauge lets another goroutine see how far a verb is. The zero value is ready.
+// Gauge lets another goroutine read the progress of an operation. The zero value is ready to use.
 type Gauge struct {
 	look atomic.Pointer[func() Headway]
 }
 
-// Look may read many directories.
+// Look returns the current progress. It may read many directories.
 func (g *Gauge) Look() Headway {
 	if look := g.look.Load(); look != nil {
 		return (*look)()
@@ -28,7 +28,7 @@ func (g *Gauge) follow(look func() Headway) { g.look.Store(&look) }
 
 func (g *Gauge) say(step string) { g.follow(func() Headway { return Headway{Step: step} }) }
 
-// overheard is the end of a tool's output, which is read while it runs.
+// liveOutput keeps the end of a tool's output, and can be read while the tool runs.
 type overheard struct {
 	mu  sync.Mutex
 	end tail

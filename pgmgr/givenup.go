@@ -22,26 +22,27 @@ import (
 )
 
 const (
-	// givenUpSuffix makes the data directory's name that of the directory for what was given up.
+	// divergedSuffix is appended to the data directory's path to name the directory for copies of diverged WAL. Stored and
+	// exported names call that WAL "given up".
 	givenUpSuffix = ".given-up"
-	// givenUpSets is how many are kept, the newest; givenUpBytes how much one of them may take.
+	// divergedSets is how many of the newest copies are kept. divergedBytes limits the size of each.
 	givenUpSets  = 3
 	givenUpBytes = 1 << 30
-	// givenUpNote says in each directory what it holds. It is written last: without it a copy is half-made.
+	// divergedNote is the file that describes a copy. It is written last, so a copy without it is incomplete.
 	givenUpNote = "given-up.json"
-	// givenUpAcknowledged lies in a directory whose loss is no longer reported.
+	// divergedAcknowledged is the file that marks a copy whose loss is no longer reported.
 	givenUpAcknowledged = "acknowledged"
 )
 
-// keepGivenUp copies the WAL that only this data directory has beside it, from the segment of the
-// fork on, before a rewind or a new copy takes it away, and says how much is given up. That is for
-// whoever misses rows: pg_waldump reads it. Failing to keep it stops nobody: a member that is back
-// is worth more. d is a judgement that asks for a rewind or a copy.
+// keepDiverged saves the WAL that only this data directory has, before a rewind or a reinitialization discards it, and
+// logs how much is lost. The copy starts at the segment of the fork, and goes next to the data directory. An operator
+// who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
+// matters more. d must be a result that calls for a rewind or a clone.
 func (m *Manager) keepGivenUp(ctx context.Context, d events.Divergence) {
 	g := events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
 	c, err := m.Control(ctx)
 	if err == nil && c.WALSegmentSize <= 0 {
-		err = errors.New("the control file tells no size of segments")
+		err = errors.New("the control file has no WAL segment size")
 	}
 	var names []string
 	if err == nil {
@@ -56,13 +57,14 @@ func (m *Manager) keepGivenUp(ctx context.Context, d events.Divergence) {
 	m.mu.Unlock()
 	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes()}
 	if err != nil {
-		m.log.Warn("WAL that nobody else has is given up, and can't be kept", append(args, "err", err)...)
+		m.log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
 		return
 	}
-	m.log.Warn("WAL that nobody else has is given up; a copy is kept", append(args, "folder", g.Folder)...)
+	m.log.Warn("discarding diverged WAL that no other member has; a copy is kept", append(args, "folder", g.Folder)...)
 }
 
-// lastGivenUp is what was given up last; nil: nothing was, or somebody has removed what was kept of it.
+// lastDiverged returns the diverged WAL that was discarded last. It returns nil if there was none, or if its copy has
+// been deleted.
 func (m *Manager) lastGivenUp() *events.GivenUp {
 	m.mu.Lock()
 	g := m.givenUp
@@ -73,7 +75,7 @@ func (m *Manager) lastGivenUp() *events.GivenUp {
 	return g
 }
 
-// AcknowledgeGivenUp ends the report of what was given up last, also for later agents. What was kept of it stays.
+// AcknowledgeGivenUp stops the reporting of the last discarded WAL, also for later agents. The copy stays.
 func (m *Manager) AcknowledgeGivenUp() error {
 	g := m.lastGivenUp()
 	if g != nil && g.Folder != "" {
@@ -83,19 +85,19 @@ func (m *Manager) AcknowledgeGivenUp() error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.givenUp == g { // a later loss is still news
+	if m.givenUp == g { // a newer loss must still be reported
 		m.givenUp = nil
 	}
 	return nil
 }
 
-// keptWAL lists what is kept of what was given up, oldest first, and the directories of copies that broke off. Folders of other
-// names aren't ours.
+// keptWAL lists the copies of diverged WAL, oldest first, and the directories of incomplete copies. It ignores
+// directories with other names.
 func (c Config) keptWAL() (kept []events.GivenUp, broken []string, err error) {
 	all := c.DataDir + givenUpSuffix
 	entries, err := os.ReadDir(all)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, nil, fmt.Errorf("list what was given up: %w", err)
+		return nil, nil, fmt.Errorf("list the copies of diverged WAL: %w", err)
 	}
 	for _, e := range entries {
 		if !givenUpName.MatchString(e.Name()) {
@@ -108,10 +110,10 @@ func (c Config) keptWAL() (kept []events.GivenUp, broken []string, err error) {
 			broken = append(broken, folder)
 			continue
 		case err != nil:
-			return nil, nil, fmt.Errorf("read what was given up: %w", err)
+			return nil, nil, fmt.Errorf("read the description of diverged WAL: %w", err)
 		}
 		if err := json.Unmarshal(b, &g); err != nil {
-			return nil, nil, fmt.Errorf("read what was given up: %s: %w", folder, err)
+			return nil, nil, fmt.Errorf("read the description of diverged WAL: %s: %w", folder, err)
 		}
 		g.Folder = folder
 		kept = append(kept, g)
@@ -119,11 +121,11 @@ func (c Config) keptWAL() (kept []events.GivenUp, broken []string, err error) {
 	return kept, broken, nil
 }
 
-// givenUpName matches the directories that keepWAL makes. They sort by time.
+// divergedName matches the directories that keepWAL creates. They sort by time.
 var givenUpName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
 
-// walFrom lists the segments that hold WAL at or after a position, of whatever timeline, oldest first.
-// Those that are prepared for later still have the page addresses of their former lives.
+// walFrom lists the segments of any timeline that hold WAL at or after a position, oldest first. It skips recycled
+// segments, which still have their old page addresses.
 func (c Config) walFrom(control pgdata.Control, from events.LSN) ([]string, error) {
 	dir := filepath.Join(c.DataDir, "pg_wal")
 	entries, err := os.ReadDir(dir)
@@ -149,7 +151,8 @@ func (c Config) walFrom(control pgdata.Control, from events.LSN) ([]string, erro
 	return names, nil
 }
 
-// walEnd is where this host's WAL ends, if that is after a position; zero when nobody can tell.
+// walEnd returns where this host's WAL ends, if that is after a position. It returns zero if the end cannot be
+// determined.
 func (m *Manager) walEnd(ctx context.Context, c pgdata.Control, from events.LSN) events.LSN {
 	if c.WALSegmentSize <= 0 {
 		return 0
@@ -164,7 +167,7 @@ func (m *Manager) walEnd(ctx context.Context, c pgdata.Control, from events.LSN)
 // lastRecord is the last valid record that begins in a segment; zero when none does.
 func (m *Manager) lastRecord(ctx context.Context, c pgdata.Control, segment string) walRecord {
 	wal := filepath.Join(m.config().DataDir, "pg_wal")
-	out, _ := m.run(ctx, tool{name: "pg_waldump", args: []string{"--path=" + wal, segment}}) // the end of WAL is an error to it
+	out, _ := m.run(ctx, tool{name: "pg_waldump", args: []string{"--path=" + wal, segment}}) // pg_waldump reports the end of WAL as an error
 	for _, line := range slices.Backward(strings.Split(out, "\n")) {
 		if r, err := parseWALRecord(line, c); err == nil {
 			return r
@@ -173,8 +176,8 @@ func (m *Manager) lastRecord(ctx context.Context, c pgdata.Control, segment stri
 	return walRecord{}
 }
 
-// keepWAL copies segments and all history files to a directory of their own, unless an earlier attempt at the same
-// rejoin has done so, and removes the oldest of such directories.
+// keepWAL copies segments and all history files to a new directory, unless an earlier attempt at the same rejoin has
+// done so. It then removes the oldest copies.
 func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, size int64) (string, error) {
 	kept, broken, err := c.keptWAL()
 	if err != nil {
@@ -191,7 +194,7 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 	}
 	for _, folder := range broken {
 		if err := os.RemoveAll(folder); err != nil {
-			return "", fmt.Errorf("remove a copy that broke off: %w", err)
+			return "", fmt.Errorf("remove an incomplete copy: %w", err)
 		}
 	}
 	all := c.DataDir + givenUpSuffix
@@ -208,20 +211,20 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 	}
 	for _, k := range kept[:max(0, len(kept)+1-givenUpSets)] {
 		if err := os.RemoveAll(k.Folder); err != nil {
-			return g.Folder, fmt.Errorf("remove the oldest of what was given up: %w", err)
+			return g.Folder, fmt.Errorf("remove the oldest copy of diverged WAL: %w", err)
 		}
 	}
 	return g.Folder, nil
 }
 
-// room fails when a copy would take more than half of what is free: the rejoin needs some, too.
+// room fails if a copy would take more than half of the free space, because the rejoin needs space too.
 func (c Config) room(folder string, bytes int64) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(folder, &fs); err != nil {
-		return fmt.Errorf("look for room: %w", err)
+		return fmt.Errorf("check the free space: %w", err)
 	}
 	if free := int64(fs.Bavail) * fs.Bsize; 2*bytes > free {
-		return fmt.Errorf("%d MB are free, and %d would be needed for it", free>>20, bytes>>20)
+		return fmt.Errorf("only %d MB are free, and the copy would take %d MB", free>>20, bytes>>20)
 	}
 	return nil
 }

@@ -11,21 +11,21 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// goneTimeout bounds the question for WAL, which a server answers at once.
+// goneTimeout limits a request for WAL. A healthy server answers at once.
 const goneTimeout = 2 * time.Second
 
-// walGone reports whether the upstream has removed the WAL that a running standby needs next. It is
-// asked for that WAL as a walreceiver would ask, without a slot. What can't be found out counts as there.
+// walGone reports whether the upstream has removed the WAL that a running standby needs next. It requests that WAL as a
+// walreceiver would, without a slot. If in doubt, it returns false.
 func (m *Manager) walGone(ctx context.Context, local localPosition, up upstreamPosition, upstream events.Upstream) bool {
 	size := events.LSN(max(local.control.WALSegmentSize, 1))
 	from := local.lsn - local.lsn%size
 	if !local.running || local.writable || local.lsn == 0 || from == up.lsn-up.lsn%size {
-		return false // the files don't tell where a server's WAL ends, and nobody removes the segment in use
+		return false // a stopped server's end of WAL is unknown, and the current segment is never removed
 	}
 	return m.walRemoved(ctx, upstream, from, local.timeline)
 }
 
-// walRemoved reports whether the upstream says that it no longer has the segment that begins there.
+// walRemoved reports whether the upstream says that it no longer has the segment that begins at from.
 func (m *Manager) walRemoved(ctx context.Context, upstream events.Upstream, from events.LSN, tl events.Timeline) bool {
 	ctx, cancel := context.WithTimeout(ctx, goneTimeout)
 	defer cancel()
@@ -58,11 +58,11 @@ func askWAL(conn *pgconn.PgConn, from events.LSN, tl events.Timeline) error {
 	return conn.Frontend().Flush()
 }
 
-// streamedHead is what stands before the WAL in a message of the stream: its kind, two positions, the time.
+// streamedHead is the size of the header before the WAL in a stream message: its kind, two positions and the time.
 const streamedHead = 25
 
-// streamWAL reads that much WAL from the upstream as a walreceiver does, for members whose roles may do nothing
-// else there. there is false when the upstream doesn't have it.
+// streamWAL reads length bytes of WAL from the upstream as a walreceiver does. It is for members that have only
+// replication access there. there is false if the upstream does not have that WAL.
 func streamWAL(
 	ctx context.Context, conn *pgconn.PgConn, from events.LSN, length int, tl events.Timeline,
 ) (wal []byte, there bool, err error) {
@@ -79,7 +79,7 @@ func streamWAL(
 			}
 		}
 		if ctx.Err() != nil || sqlCode(err) != "" {
-			return nil, false, nil // its WAL ends before, or that part is gone
+			return nil, false, nil // the upstream's WAL ends earlier, or that part was removed
 		}
 		if err != nil {
 			return nil, false, err

@@ -15,23 +15,21 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// dropHalfReceived removes the first segment of each timeline of which nothing but the
-// parent's WAL, or less, has arrived.
+// dropHalfReceived removes the first segment of each timeline of which no record past the fork has arrived.
 //
-// A standby that changes timelines receives the new one's first segment from its beginning,
-// which repeats the parent's WAL up to the fork. If the upstream dies in the middle of that,
-// zeros are left where the parent's segment has records, and recovery prefers the newer
-// timeline's file: a promotion then ends in a PANIC (invalid magic number), and a start in
-// "WAL location … belongs to timeline …", again and again. The file holds nothing that the
-// parent's doesn't.
+// A standby that switches timelines receives the new timeline's first segment from its beginning, which repeats the
+// parent's WAL up to the fork. If the upstream dies in the middle of that, the file has zeros where the parent's
+// segment has records. Recovery prefers the newer timeline's file. A promotion then ends in a PANIC (invalid magic
+// number), and every start fails with "WAL location … belongs to timeline …". The file holds nothing that the parent's
+// segment lacks.
 //
-// It is meant for standbys that are about to be started or promoted, whose walreceiver is
-// off. Problems are logged: PostgreSQL may well manage.
+// Call it on a standby that is about to be started or promoted, and whose walreceiver is off. Problems are only logged,
+// because PostgreSQL may succeed anyway.
 func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 	cfg := m.config()
 	newer, err := pgdata.NewerHistories(cfg.DataDir, c.Timeline())
 	if err != nil {
-		m.log.Warn("looking for half-received timelines", "err", err)
+		m.log.Warn("could not check for half-received timelines", "err", err)
 		return
 	}
 	for _, tl := range slices.Sorted(maps.Keys(newer)) {
@@ -49,22 +47,21 @@ func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 			}
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			m.log.Warn("looking for half-received timelines", "timeline", uint32(tl), "err", err)
+			m.log.Warn("could not check for half-received timelines", "timeline", uint32(tl), "err", err)
 		}
 	}
 }
 
-// begun reports whether a timeline's WAL has arrived here up to and with its first record,
-// which is at birth. It looks at the address of the page and at the record's length, the
-// first field of every record: a page arrives whole, or as far as the upstream had written,
-// which is beyond that record. pg_waldump would take a process of its own. false: it hasn't,
-// or that needs a closer look.
+// begun reports whether the first record of a timeline, at forkLSN, has arrived. It checks the page's address and the
+// record's length, which is the first field of every record. That is enough, because a page arrives either whole or as
+// far as the upstream had written, which is past that record. Unlike pg_waldump, it needs no process. false means that
+// the record has not arrived, or that a full check is needed.
 func (c Config) begun(tl events.Timeline, birth events.LSN, control pgdata.Control) bool {
 	if control.WALBlockSize <= 0 || control.WALSegmentSize <= 0 {
 		return false
 	}
 	within := uint64(birth) % uint64(control.WALBlockSize)
-	if within < pgdata.WALLongHeader { // the record is behind the header of the page, whose length varies
+	if within < pgdata.WALLongHeader { // the record follows the page header, whose length varies
 		return false
 	}
 	f, err := os.Open(filepath.Join(c.DataDir, "pg_wal", control.WALFile(tl, birth)))

@@ -11,22 +11,22 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// Held is how far the history in a data directory reaches.
+// Held describes how much WAL a data directory holds.
 type Held struct {
-	// Timeline of the newest WAL. Of several copies of one cluster the one on the highest timeline
-	// has the most, of those the one with the highest End.
+	// Timeline is that of the newest WAL. Among copies of one cluster, the one on the highest timeline is the most
+	// advanced, and End breaks a tie.
 	Timeline events.Timeline
-	// Sure is what pg_control vouches for.
+	// Sure is the position that pg_control guarantees.
 	Sure events.LSN
 	// End is where the last whole record in pg_wal ends, at least Sure. The next start replays up to there.
 	End events.LSN
-	// Runs: a server works in the directory, so that End may be passed already.
+	// Runs is true if a server runs in the directory, so End may already be out of date.
 	Runs bool
 }
 
-// ReadHeld looks how far a data directory reaches, without a server, and changes nothing. Of programs, a
-// configuration, only BinDir and BinName count. With an error, what is known is Timeline
-// and Sure, if they aren't zero: there may be more WAL.
+// ReadHeld reads how much WAL a data directory holds. It needs no server and changes nothing. Only BinDir and BinName
+// of binaries are used. After an error, Timeline and Sure are still valid if they are not zero, but there may be more
+// WAL.
 func ReadHeld(ctx context.Context, programs Config, dataDir string) (Held, error) {
 	m := &Manager{
 		cfg: Config{BinDir: programs.BinDir, BinName: programs.BinName, DataDir: dataDir, RunDir: "/"}, log: slog.New(slog.DiscardHandler),
@@ -41,7 +41,7 @@ func ReadHeld(ctx context.Context, programs Config, dataDir string) (Held, error
 	}
 	h.End = h.Sure
 	if c.WALSegmentSize <= 0 {
-		return h, classed(ErrBroken, "find the end of WAL", errors.New("the control file tells no size of segments"))
+		return h, classed(ErrBroken, "find the end of WAL", errors.New("the control file has no WAL segment size"))
 	}
 	names, err := m.config().walFrom(c, h.Sure)
 	if err != nil {
@@ -54,7 +54,7 @@ func ReadHeld(ctx context.Context, programs Config, dataDir string) (Held, error
 		if pgdata.ParseTimelineHex(name[:8]) != h.Timeline {
 			continue
 		}
-		// No record begins in a segment that holds but the rest of a long one: the one before it tells.
+		// A segment that holds only the tail of a long record has no record start. Try the segment before it.
 		if end := m.lastRecord(ctx, c, name).end; end != 0 {
 			h.End = max(h.End, end)
 			return h, nil

@@ -11,10 +11,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// TimelineHistory reads the history of a timeline from this host's pg_wal, for the
-// store's history key: one line per switch, the last one with the time at which the
-// file was written. It is empty for timeline 1 and ErrUnavailable when the file isn't
-// here.
+// TimelineHistory reads the history of a timeline from this host's pg_wal, for the history key in the DCS. It returns
+// one line per switch, and the last line has the file's modification time. The history of timeline 1 is empty. It
+// returns ErrUnavailable if the file is missing.
 func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, error) {
 	if tl <= 1 {
 		return nil, nil
@@ -34,8 +33,7 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 	return l, nil
 }
 
-// setAsideHistory takes a history file out of recovery's sight, keeping it under
-// another name for whoever wants to know.
+// setAsideHistory renames a history file, so that recovery does not see it but an operator still can.
 func (c Config) setAsideHistory(tl events.Timeline) error {
 	dir := filepath.Join(c.DataDir, "pg_wal")
 	name := pgdata.HistoryFile(tl)

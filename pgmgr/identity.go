@@ -15,13 +15,15 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// identityFile holds the data directory's identity and the member's name (S36). It lies in pg_wal for two reasons: backups
-// and base backups leave that directory out, and data that has lost its WAL is not the same data any more.
-// PostgreSQL ignores the file. pg_rewind brings the source's, which the name tells apart. It is in archive_status, which goes as a
-// whole where a WAL directory is emptied for a new copy: any other stranger there stops the copy, also under an older release.
+// identityFile holds the data directory's identity and the member's name (S36). PostgreSQL ignores the file. pg_rewind
+// copies the source's, which is recognized by the name in it.
+//
+// The file is in pg_wal for two reasons. Backups and base backups omit that directory, and data that has lost its WAL
+// is no longer the same data. Within pg_wal it is in archive_status, which is removed as a whole when a WAL directory
+// is emptied for a new copy. An unknown file directly in pg_wal would stop the copy, also under an older release.
 const identityFile = "archive_status/regent.id"
 
-// servedData is what the server with that process id runs on.
+// servedData caches the identity of the data on which the server with that pid runs.
 type servedData struct {
 	mu  sync.Mutex
 	pid int
@@ -30,8 +32,9 @@ type servedData struct {
 
 func (c Config) identityPath() string { return filepath.Join(c.DataDir, "pg_wal", identityFile) }
 
-// identify returns the identity of the data, on which the postmaster pid runs, or none if that is 0. Data gets one when a server first
-// runs on it, and keeps it for as long as that server does, also if the file is removed. A backup that waits for its recovery has none.
+// identify returns the identity of the data. pid is the postmaster that runs on it, or 0 if none does. Data gets an
+// identity when a server first runs on it. It keeps it while that server runs, even if the file is removed. A backup
+// that has not been recovered yet has none.
 func (m *Manager) identify(d events.DataDir, pid int) events.DataID {
 	cfg, known := m.config(), &m.served
 	known.mu.Lock()
@@ -52,13 +55,14 @@ func (m *Manager) identify(d events.DataDir, pid int) events.DataID {
 		}
 		_, err = atomicfile.Update(cfg.identityPath(), []byte(string(id)+" "+cfg.Name+"\n"), 0o600)
 	}
-	if err == nil { // else it is tried at the next look, and the member is not vouched for meanwhile
+	if err == nil { // otherwise the next probe retries, and no new identity is reported until then
 		known.id = id
 	}
 	return known.id
 }
 
-// servedBy reports whether the data directory is the one that the postmaster works in, as far as this user may know.
+// servedBy reports whether the postmaster's working directory is the data directory. It returns true if this user may
+// not inspect the process.
 func (c Config) servedBy(pid int) bool {
 	its, err := os.Stat(fmt.Sprintf("/proc/%d/cwd", pid))
 	if errors.Is(err, os.ErrPermission) {
@@ -68,18 +72,19 @@ func (c Config) servedBy(pid int) bool {
 	return err == nil && other == nil && os.SameFile(its, ours)
 }
 
-// MustHaveIdentity refuses stopped data that has another identity, or none. An empty id asks for nothing.
+// MustHaveIdentity refuses stopped data that has another identity than want, or none. An empty want always passes.
 func (m *Manager) MustHaveIdentity(want events.DataID) error {
 	cfg := m.config()
 	if id, err := cfg.readIdentity(); want != "" && (id != want || exists(cfg.dataPath(backupLabel))) {
 		return classed(ErrRefused, "start PostgreSQL",
-			cmp.Or(err, errors.New("the data directory is not the one that the sync key names this member for")))
+			cmp.Or(err, errors.New("the data directory is not the one that the sync key records for this member")))
 	}
 	return nil
 }
 
-// MustReach refuses stopped data whose WAL is not known to reach a position, and then returns how far it is known to go. It can't be
-// asked afterwards: a primary writes at once, and soon has passed any position with WAL of its own.
+// MustReach refuses stopped data whose WAL is not known to reach a position, and then returns how far it is known to
+// reach. The check must come before the start: a primary writes at once, and soon passes any position with WAL of its
+// own.
 func (m *Manager) MustReach(ctx context.Context, want events.LSN) (events.LSN, error) {
 	if want == 0 {
 		return 0, nil
@@ -90,10 +95,10 @@ func (m *Manager) MustReach(ctx context.Context, want events.LSN) (events.LSN, e
 		return 0, nil
 	}
 	return held.End, classed(ErrRefused, "start PostgreSQL",
-		cmp.Or(err, fmt.Errorf("the sync key names this member with WAL up to %s, and it has only %s", want, held.End)))
+		cmp.Or(err, fmt.Errorf("the sync key records WAL up to %s for this member, and it has only %s", want, held.End)))
 }
 
-// readIdentity returns none where the file is missing, or another member's.
+// readIdentity returns "" if the file is missing, or belongs to another member.
 func (c Config) readIdentity() (events.DataID, error) {
 	text, err := os.ReadFile(c.identityPath())
 	if errors.Is(err, os.ErrNotExist) {
@@ -106,7 +111,8 @@ func (c Config) readIdentity() (events.DataID, error) {
 	return events.DataID(id), err
 }
 
-// dropIdentityOfBackup comes before a start: a backup that was made by a snapshot of the volume has the file of the original.
+// dropIdentityOfBackup runs before a start. A backup that was made by a volume snapshot still has the original's
+// identity file.
 func (c Config) dropIdentityOfBackup() error {
 	if !exists(c.dataPath(backupLabel)) {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// CrashedLSN returns what ShutdownLSN does, also for a primary that is down and has written no last checkpoint: its
-// recovery would end there. ErrRefused: the data is a standby's.
+// CrashedLSN is like ShutdownLSN, but also works for a primary that is down without a shutdown checkpoint. It returns
+// where crash recovery would end. It returns ErrRefused if the data is a standby's.
 func (m *Manager) CrashedLSN(ctx context.Context) (end, idle events.LSN, err error) {
 	const op = "find the end of a crashed server's WAL"
 	c, err := m.Control(ctx)
@@ -31,7 +31,7 @@ func (m *Manager) CrashedLSN(ctx context.Context) (end, idle events.LSN, err err
 	for _, name := range slices.Backward(names) {
 		r := m.lastRecord(ctx, c, name)
 		if r.end == 0 {
-			continue // prepared, or all of it belongs to a record that begins before
+			continue // the segment is preallocated, or holds only the tail of an earlier record
 		}
 		tl, err := strconv.ParseUint(name[:8], 16, 32)
 		if err != nil {

@@ -17,13 +17,12 @@ import (
 type localPosition struct {
 	control  pgdata.Control
 	timeline events.Timeline
-	// lsn is a position that surely is in our WAL; there may be more behind it.
+	// lsn is a position that the local WAL certainly reaches. There may be more WAL after it.
 	lsn events.LSN
-	// writable: the server was last run as a primary (or runs as one), so its WAL's
-	// end is its own and not received.
+	// writable is true if the server runs or last ran as a primary, so it wrote the end of its WAL itself.
 	writable bool
 	running  bool
-	// strays are history files in pg_wal of timelines newer than ours.
+	// newerHistories are the history files in pg_wal of timelines newer than the local one.
 	strays map[events.Timeline]pgdata.Lineage
 }
 
@@ -34,23 +33,22 @@ type upstreamPosition struct {
 	lineage    pgdata.Lineage
 }
 
-// Judge compares this host's history with the upstream's by their timelines'
-// ancestry, not by what pg_rewind thinks (S23). The server may be up or down. It
-// changes nothing and takes a few ten milliseconds.
+// Judge checks whether this host has diverged from the upstream. It compares the timelines' ancestry, and does not rely
+// on pg_rewind (S23). The server may be up or down. The check changes nothing and takes some tens of milliseconds.
 //
-// VerdictFollow: all our WAL is the upstream's too; streaming will do. Otherwise we
-// have WAL that the upstream doesn't have, or timelines that would keep recovery
-// from following, and the verdict is how that can be healed: VerdictRewind or
-// VerdictClone. VerdictWait: the upstream is in recovery and not said to be Recovering, or a rewind is due
-// and its first checkpoint on its timeline isn't there yet.
+//   - VerdictFollow: the upstream has all local WAL, so streaming is enough.
+//   - VerdictRewind or VerdictClone: there is local WAL that the upstream lacks, or there are timelines that would
+//     keep recovery from following. The verdict names the remedy.
+//   - VerdictWait: the upstream is in recovery although upstream.Recovering is false, or a rewind is needed and the
+//     upstream has not had its first checkpoint on its timeline.
 //
-// Judge against the primary, also when another replica will be followed.
-// ErrUnavailable: the upstream doesn't answer. ErrBroken: it is another cluster, or there is a marker that
-// may not be about this data.
+// Always check against the primary, even if another replica will be followed. Judge returns ErrUnavailable if the
+// upstream does not answer. It returns ErrBroken if the upstream belongs to another cluster, or if there is a marker
+// that may not refer to this data.
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
 	switch k, ok := m.marked(); {
 	case k.strange || k.unread != "": // nothing shows that this data is damaged (S45)
-		return events.Divergence{}, classed(ErrBroken, "judge divergence", fmt.Errorf("the data directory was %s", k.describe()))
+		return events.Divergence{}, classed(ErrBroken, "check for divergence", fmt.Errorf("the data directory was %s", k.describe()))
 	case ok && k.Verb != verbRecover:
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.describe()}, nil
 	}
@@ -69,10 +67,10 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 	return m.remedy(ctx, d, local, up, upstream)
 }
 
-// compare finds out why the histories differ, and where they parted; Why is empty if ours is a part of the
-// upstream's. The verdict is left open, but for an upstream in recovery, with which nothing is compared.
+// compare finds out why the histories differ, and where they fork. Why is empty if the local history is part of the
+// upstream's. The verdict is left open, unless the upstream is a standby that cannot be compared with yet.
 func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events.Divergence, localPosition, upstreamPosition, error) {
-	const op = "judge divergence"
+	const op = "check for divergence"
 	local, err := m.localPosition(ctx)
 	if err != nil {
 		return events.Divergence{}, local, upstreamPosition{}, err
@@ -87,7 +85,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 	}
 	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.timeline}
 	if upstream.Recovering && m.config().trails(up, local) {
-		d.Verdict, d.Why = events.VerdictFollow, fmt.Sprintf("%s is a standby that has yet to get what we have", upstream.Name)
+		d.Verdict, d.Why = events.VerdictFollow, fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
 		return d, local, up, nil
 	}
 	if up.recovering && !upstream.Recovering {
@@ -106,9 +104,9 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 	return d, local, up, nil
 }
 
-// parting is where our history and the upstream's went different ways, when ours isn't an ancestor
-// of it, as far as the history files tell. Of two primaries on one timeline they tell nothing: it is
-// the shorter one's end then.
+// forkPoint returns where the local history and the upstream's fork, according to the history files, when the local
+// timeline is not an ancestor. The files say nothing about two primaries on one timeline. In that case it returns the
+// end of the shorter history.
 func (c Config) parting(local localPosition, up upstreamPosition) events.LSN {
 	own, _, err := pgdata.ReadLineage(c.DataDir, local.timeline)
 	if err != nil {
@@ -128,10 +126,10 @@ func followWhy(d events.Divergence) string {
 	if d.LocalTimeline == d.UpstreamTimeline {
 		return fmt.Sprintf("both are on timeline %d", d.LocalTimeline)
 	}
-	return fmt.Sprintf("our WAL on timeline %d doesn't go beyond %s, where the upstream's history left it", d.LocalTimeline, d.ForkLSN)
+	return fmt.Sprintf("the local WAL on timeline %d doesn't go beyond %s, where the upstream's history left that timeline", d.LocalTimeline, d.ForkLSN)
 }
 
-// divergence is why the histories differ, empty if ours is a part of the upstream's.
+// divergence returns why the histories differ, or "" if the local one is part of the upstream's.
 func (m *Manager) divergence(ctx context.Context, local localPosition, up upstreamPosition, upstream events.Upstream) (string, error) {
 	why := lineageConflict(m.config(), local, up)
 	if why == "" {
@@ -152,7 +150,7 @@ func (m *Manager) divergence(ctx context.Context, local localPosition, up upstre
 	}
 	if why == "" && local.timeline == up.timeline {
 		if local.lsn > up.lsn {
-			return fmt.Sprintf("we have WAL up to %s on timeline %d, and %s only up to %s",
+			return fmt.Sprintf("this member has WAL up to %s on timeline %d, and %s only up to %s",
 				local.lsn, local.timeline, upstream.Name, up.lsn), nil
 		}
 		if local.writable {
@@ -162,40 +160,38 @@ func (m *Manager) divergence(ctx context.Context, local localPosition, up upstre
 	return why, nil
 }
 
-// lineageConflict compares timelines: ours must be the upstream's or one of its
-// ancestors, with the same history behind it, and no history file here may lead
-// recovery elsewhere.
+// lineageConflict compares timelines. The local one must be the upstream's or one of its ancestors, and have the same
+// history. No local history file may lead recovery elsewhere.
 func lineageConflict(cfg Config, local localPosition, up upstreamPosition) string {
 	t := local.timeline
 	if t > up.timeline {
-		return fmt.Sprintf("we are on timeline %d, which the upstream on timeline %d doesn't have", t, up.timeline)
+		return fmt.Sprintf("this member is on timeline %d, which the upstream on timeline %d doesn't have", t, up.timeline)
 	}
 	if _, ok := up.lineage.ForkOf(t); !ok && t < up.timeline {
 		return fmt.Sprintf("timeline %d isn't an ancestor of the upstream's timeline %d", t, up.timeline)
 	}
 	if own, ok, err := pgdata.ReadLineage(cfg.DataDir, t); err == nil && ok && !pgdata.SameSwitches(own, up.lineage.Before(t)) {
-		return fmt.Sprintf("timeline %d branched off elsewhere here than in the upstream's history", t)
+		return fmt.Sprintf("timeline %d branched off at another position here than in the upstream's history", t)
 	}
 	for stray, l := range local.strays {
 		_, ancestor := up.lineage.ForkOf(stray)
 		if stray > up.timeline || !ancestor && stray != up.timeline || !pgdata.SameSwitches(l, up.lineage.Before(stray)) {
-			return fmt.Sprintf("%s here is of a timeline that the upstream's history doesn't have", pgdata.HistoryFile(stray))
+			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(stray))
 		}
 	}
 	return ""
 }
 
-// reachesBeyond says what of our WAL lies beyond the fork, empty if nothing does. The
-// control file gives a lower bound only: a standby's pg_wal, or a crashed primary's,
-// may hold more, which the next start would replay. A valid record at the fork is
-// the proof.
+// reachesBeyond describes the local WAL beyond the fork, or returns "" if there is none. The control file gives only a
+// lower bound. The pg_wal of a standby or a crashed primary may hold more, which the next start would replay. A valid
+// record at the fork proves that it does.
 func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork events.LSN) (string, error) {
 	if local.lsn > fork {
-		return fmt.Sprintf("we are at %s", local.lsn), nil
+		return fmt.Sprintf("this member is at %s", local.lsn), nil
 	}
 	r, err := m.walRecordAt(ctx, local.control, local.timeline, fork)
 	if err == nil {
-		return fmt.Sprintf("our WAL goes on to %s", max(r.end, m.walEnd(ctx, local.control, fork))), nil
+		return fmt.Sprintf("the local WAL goes on to %s", max(r.end, m.walEnd(ctx, local.control, fork))), nil
 	}
 	if !errors.Is(err, errNoRecord) {
 		return "", err
@@ -203,19 +199,19 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 	if local.running || !local.writable || local.control.State != pgdata.StateShutDown {
 		return "", nil
 	}
-	// A primary that was stopped cleanly has everything that anybody got of its
-	// timeline: the fork must be exactly where it ended.
+	// A primary that shut down cleanly has all the WAL that any member received on its timeline. So the fork must be
+	// exactly at its end.
 	end, _, err := m.ShutdownLSN(ctx)
 	if err != nil {
 		return "", err
 	}
 	if end != fork {
-		return fmt.Sprintf("our timeline ended at %s", end), nil
+		return fmt.Sprintf("the local timeline ended at %s", end), nil
 	}
 	return "", nil
 }
 
-// remedy chooses how a divergence can be healed.
+// remedy chooses how to repair a divergence.
 func (m *Manager) remedy(
 	ctx context.Context, d events.Divergence, local localPosition, up upstreamPosition, upstream events.Upstream,
 ) (events.Divergence, error) {
@@ -233,7 +229,7 @@ func (m *Manager) remedy(
 	}
 	tl, err := m.upstreamCheckpoint(ctx, upstream)
 	if err != nil {
-		return d, classed(ErrUnavailable, "judge divergence", err)
+		return d, classed(ErrUnavailable, "check for divergence", err)
 	}
 	if tl != up.timeline && (!up.recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
 		d.Verdict, d.Why = events.VerdictWait, d.Why+
@@ -244,8 +240,7 @@ func (m *Manager) remedy(
 	return d, nil
 }
 
-// localPosition reads where we are: from the server if it answers, else from the
-// files.
+// localPosition reads the local position from the server if it answers, and otherwise from the files.
 func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	const op = "find the local position"
 	c, err := m.Control(ctx)
@@ -292,7 +287,7 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),
 			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0)`)
 		if err != nil {
-			return fmt.Errorf("ask for the position: %w", err)
+			return fmt.Errorf("query the position: %w", err)
 		}
 		at := r[2]
 		if p.writable = r[0] != ""; p.writable {
@@ -335,8 +330,8 @@ func (m *Manager) upstreamPosition(ctx context.Context, upstream events.Upstream
 			return up, err
 		}
 	}
-	// Reported at login since PostgreSQL 14. Before, it shows in that nothing may be written, which no session
-	// of ours asks for itself.
+	// Since PostgreSQL 14 the server reports this at login. Older servers reveal it through transaction_read_only, which
+	// this session never sets itself.
 	status := conn.ParameterStatus("in_hot_standby")
 	if status == "" {
 		r, err := replicationCommand(ctx, conn, "SHOW transaction_read_only")
@@ -349,9 +344,9 @@ func (m *Manager) upstreamPosition(ctx context.Context, upstream events.Upstream
 	return up, nil
 }
 
-// AskPrimary asks another member's server, without its agent, whether it is a primary of
-// this cluster, and how far its WAL goes. ErrUnavailable: it doesn't answer, or is no primary.
-// ErrBroken: it is of another cluster.
+// AskPrimary asks another member's server directly, not through its agent, whether it is a primary of this cluster, and
+// how far its WAL goes. It returns ErrUnavailable if the server does not answer or is not a primary, and ErrBroken if
+// it belongs to another cluster.
 func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LSN, events.Timeline, error) {
 	const op = "ask for a primary"
 	control, err := m.Control(ctx)
@@ -365,7 +360,7 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 	case up.recovering:
 		return 0, 0, classed(ErrUnavailable, op, fmt.Errorf("%s is in recovery", of.Name))
 	case up.systemID != control.SystemID:
-		return 0, 0, classed(ErrBroken, op, fmt.Errorf("%s is of cluster %s, this one of %s", of.Name, up.systemID, control.SystemID))
+		return 0, 0, classed(ErrBroken, op, fmt.Errorf("%s belongs to cluster %s, and this member to %s", of.Name, up.systemID, control.SystemID))
 	}
 	return up.lsn, up.timeline, nil
 }

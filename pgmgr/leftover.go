@@ -13,32 +13,32 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// A marker says that a verb of ours was interrupted, not that what lies in the directory
-// now is what it left: an operator may have put a backup or a dead primary's files there
-// since. Only what can be told to be ours is re-created without asking.
+// A marker says that an operation was interrupted. It does not prove that the directory still holds what that operation
+// left: an operator may since have put a backup or a dead primary's files there. Only content that is recognized as the
+// operation's own is re-created without asking.
 
 const (
 	postmasterOpts = "postmaster.opts"
-	// removedName is what the file by which a directory is known is renamed to when its
-	// removal begins. It is the last to go.
+	// removedName is the new name of the file that identifies a data directory, once its removal has begun. That file is
+	// deleted last.
 	removedName = "regent.removed"
 )
 
-// initdbName matches what initdb puts into a data directory, and our configuration.
+// initdbName matches what initdb puts into a data directory, and the agent's configuration files.
 const initdbName = `^(PG_VERSION|base|global|pg_[a-z_]+(\.conf)?|postgresql(\.[a-z]+)?\.conf|postmaster\.pid|\..*\.tmp)$`
 
-// made reports whether what the directory holds is what the interrupted verb left.
+// made reports whether the directory holds what the interrupted operation left.
 func (k marker) made(dir string) bool {
 	if empty, err := isEmpty(dir); err != nil || empty {
 		return err == nil
 	}
 	switch {
 	case k.Verb == verbMethod && !k.Whole:
-		return true // nobody knows what it leaves, and nothing of it is deleted
+		return true // a custom method may leave anything, and none of it is deleted
 	case exists(filepath.Join(dir, removedName)) && !exists(filepath.Join(dir, "global", "pg_control")):
 		return true // its removal has begun
 	case exists(filepath.Join(dir, postmasterOpts)):
-		return false // a server has run in it, as never under a marker
+		return false // a server has run in it, which never happens under a marker
 	case k.Verb == verbMethod, k.Verb == verbCopy:
 		return true
 	case k.Verb == verbClone:
@@ -58,14 +58,14 @@ func holdsBackup(dir string) bool {
 
 const labelStart = "regent clone "
 
-// label names the clone in its backup_label, which is the first file of a copy and goes
-// when a server starts on it.
+// label returns the label that identifies this clone. It goes into backup_label, which is the first file of a copy and
+// is removed when a server starts on it.
 func (k marker) label() string {
 	return labelStart + k.Started.UTC().Format(time.RFC3339Nano) + " to " + k.DataDir
 }
 
-// copied recognizes this clone's own copy. Before its label there is only the WAL; the
-// label is empty for a moment, and after a power failure.
+// copied reports whether dir holds this clone's own copy. Before backup_label is written, only pg_wal exists. The label
+// is briefly empty, and may stay so after a power failure.
 func (k marker) copied(dir string) bool {
 	b, err := os.ReadFile(filepath.Join(dir, backupLabel))
 	if errors.Is(err, os.ErrNotExist) {
@@ -103,8 +103,8 @@ func holdsOnly(dir, names string) bool {
 	return true
 }
 
-// beginRemoval takes away the file without which a directory can't be started, or else
-// recognized, and leaves the sign by which an interrupted removal is known, in one step.
+// beginRemoval renames the control file to removedName. In one step that makes the directory unstartable, and leaves
+// the sign of an interrupted removal. Without a control file it renames another file that identifies a data directory.
 func beginRemoval(dir string) error {
 	sign := filepath.Join(dir, removedName)
 	for _, name := range []string{filepath.Join("global", "pg_control"), removedName, "PG_VERSION", backupLabel} {

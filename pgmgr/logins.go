@@ -21,13 +21,14 @@ const loginsTimeout = 20 * time.Second
 type loginCheck struct {
 	cfg           Config
 	wrong, doubts []error
-	// managed: an agent has written this server's configuration. Its pg_hba.conf may then admit the other members only.
+	// managed is true if an agent has written this server's configuration. Its pg_hba.conf may then admit only the other
+	// members.
 	managed bool
 }
 
-// CheckLogins tries the configured logins on the running server, and changes nothing. It logs in as the agent does, and as
-// the other members will: at self, and on a standby at the server that it streams from. With reads it also tries the user
-// of rewinds. Wrong is what a server has refused; doubts are what could not be found out.
+// CheckLogins tries the configured logins on the running server, and changes nothing. It logs in as the agent does, and
+// as the other members will: at self, and on a standby also at its upstream. If reads is true, it also tries the rewind
+// role. wrong lists what a server has refused, and doubts lists what could not be determined.
 func CheckLogins(ctx context.Context, cfg Config, self events.Upstream, reads bool) (wrong, doubts []error) {
 	ctx, cancel := context.WithTimeout(ctx, loginsTimeout)
 	defer cancel()
@@ -38,7 +39,7 @@ func CheckLogins(ctx context.Context, cfg Config, self events.Upstream, reads bo
 		return c.wrong, c.doubts
 	}
 	defer hangUp(conn)
-	conf, _ := os.ReadFile(cfg.confFile()) // an agent would have left one
+	conf, _ := os.ReadFile(cfg.confFile()) // if it is missing, no agent has written it
 	c.managed = isGenerated(conf)
 	c.hasRole(ctx, conn, "superuser", cfg.Superuser, "SUPERUSER")
 	servers := []events.Upstream{self}
@@ -47,7 +48,7 @@ func CheckLogins(ctx context.Context, cfg Config, self events.Upstream, reads bo
 	case err == nil:
 		servers = append(servers, events.Upstream{Host: from[0], Port: atoi(from[1])})
 	case !errors.Is(err, errNoRow):
-		c.doubts = append(c.doubts, fmt.Errorf("find what the server streams from: %w", err))
+		c.doubts = append(c.doubts, fmt.Errorf("find the server's upstream: %w", err))
 	}
 	if c.hasRole(ctx, conn, "replication", cfg.Replication, "REPLICATION") {
 		c.logIn(ctx, servers, "replication", cfg.Replication, true)
@@ -101,7 +102,8 @@ func (c *loginCheck) logIn(ctx context.Context, servers []events.Upstream, key s
 	}
 }
 
-// failed counts a login as wrong only when the server has said so. One that is starting, or has yet to listen there, has not.
+// failed counts a login as wrong only if the server has rejected it. A server that is starting, or does not listen
+// there yet, has not.
 func (c *loginCheck) failed(err error) {
 	switch code := sqlCode(err); {
 	case code == codeInvalidPassword, code == codeNotAllowed, code == codeNoSuchDatabase, code == codeInvalidAuth && !c.managed:

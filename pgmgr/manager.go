@@ -14,9 +14,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// Postmaster is the keeper, the parent of the server, as the verbs need it; the
-// client in package keeper is one. Errors are keeper.ErrRefused, ErrUnavailable
-// and ErrUnknown.
+// Postmaster is the part of the keeper's interface that the operations need. keeper.Client implements it. Its errors
+// are keeper.ErrRefused, ErrUnavailable and ErrUnknown.
 type Postmaster interface {
 	// Status says what runs. Alive is false only when no process of the data
 	// directory is left (S1).
@@ -28,7 +27,7 @@ type Postmaster interface {
 	Extend(ctx context.Context, grant keeper.Grant) error
 	// Promote arms the keeper with the grant, then tells the standby to promote (S3).
 	Promote(ctx context.Context, grant keeper.Grant) error
-	// Disarm takes the deadline away; why is kept by the keeper.
+	// Disarm removes the deadline. The keeper records the reason.
 	Disarm(ctx context.Context, w keeper.Waiver) error
 	// Stop sends the stop and returns; it doesn't wait.
 	Stop(ctx context.Context, mode keeper.StopMode) error
@@ -37,9 +36,9 @@ type Postmaster interface {
 	WaitDown(ctx context.Context) error
 }
 
-// Manager performs the verbs on one data directory. Its methods may be called
-// from any goroutine, but at most one mutating verb at a time, which the caller
-// guarantees; Observe and the other reading verbs may run beside it.
+// Manager performs the operations on one data directory. Its methods may be called from any goroutine. The caller must
+// run at most one mutating operation at a time. Observe and the other read-only operations may run concurrently with
+// it.
 type Manager struct {
 	pm  Postmaster
 	log *slog.Logger
@@ -47,27 +46,28 @@ type Manager struct {
 	// mu guards what follows; it is never held over I/O.
 	mu  sync.Mutex
 	cfg Config
-	// given counts the configurations, written is the last one that is in the files; 0: none of this Manager.
+	// given counts the configurations that this Manager has received. written is the number of the last one that it wrote
+	// to the files, or 0.
 	given, written int
-	// raised: the standby runs with parameters of its control file that are higher
-	// than configured, so a restart is due once the primary has lowered its own.
+	// raised lists the parameters that the standby took from its control file, because they are higher there than
+	// configured. A restart is due once the primary has lowered its own.
 	raised changes
-	// toldOthers is the start of the server of which was said that it reads other files.
+	// warnedOtherFiles is the start time of the last server that was reported to read other configuration files.
 	toldOthers string
-	// givenUp is what the last rewind or new copy took away that is known of; nil: there was none.
+	// diverged is the last known WAL that a rewind or reinitialization discarded, or nil.
 	givenUp *events.GivenUp
-	// rejected holds parameters that this server doesn't take, with its words, by the set of them that it
-	// was asked about: they are checked once and not at each write of the configuration.
+	// rejected caches the parameters that this server rejects, with its messages. The key is the set of parameters that
+	// was checked, so the check does not run at every write of the configuration.
 	rejected map[string]map[string]string
 
-	// secluded: an operator's method is at work, and a server that runs in the data directory is its.
+	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
 	secluded bool
 
 	standbyLeader atomic.Bool
 
 	// marking is held while a marker is written, and while a file is written that must not land in a marked directory.
 	marking sync.Mutex
-	// cached is the patroni.dynamic.json that was written last, without its System; nil: none was.
+	// cached describes the patroni.dynamic.json that was written last, without its System. It is nil if none was written.
 	cached atomic.Pointer[events.CacheFile]
 
 	// monitor is owned by Observe and has its own lock.
@@ -84,8 +84,8 @@ type Manager struct {
 	files       fileOps
 }
 
-// New returns a Manager. It touches neither disk nor network, except that it
-// makes the run directory, and looks for what was given up before.
+// New returns a Manager. It creates the run directory and looks for copies of diverged WAL. Otherwise it touches
+// neither disk nor network.
 func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, classed(ErrBroken, "configure PostgreSQL", err)
@@ -94,21 +94,20 @@ func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 		return nil, classed(ErrBroken, "configure PostgreSQL", errors.New("a postmaster and a logger are needed"))
 	}
 	if err := os.MkdirAll(cfg.RunDir, 0o700); err != nil {
-		return nil, classed(ErrBroken, "make run directory", err)
+		return nil, classed(ErrBroken, "create run directory", err)
 	}
 	m := &Manager{pm: pm, log: log, cfg: cfg, given: 1}
 	switch kept, _, err := cfg.keptWAL(); {
 	case err != nil:
-		log.Warn("what this member gave up before can't be told", "err", err)
+		log.Warn("cannot read the copies of this member's diverged WAL", "err", err)
 	case len(kept) > 0 && !exists(filepath.Join(kept[len(kept)-1].Folder, givenUpAcknowledged)):
 		m.givenUp = &kept[len(kept)-1]
 	}
 	return m, nil
 }
 
-// Reconfigure replaces the configuration. It takes effect with the next verb
-// (Configure brings it to a running server). The directories and the
-// name can't change in the life of a Manager.
+// Reconfigure replaces the configuration. It takes effect with the next operation, and Configure applies it to a
+// running server. The directories and the name cannot change during the life of a Manager.
 func (m *Manager) Reconfigure(cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return classed(ErrBroken, "configure PostgreSQL", err)
@@ -117,7 +116,7 @@ func (m *Manager) Reconfigure(cfg Config) error {
 	defer m.mu.Unlock()
 	if cfg.DataDir != m.cfg.DataDir || cfg.RunDir != m.cfg.RunDir || cfg.Name != m.cfg.Name || cfg.confFile() != m.cfg.confFile() {
 		return classed(ErrRefused, "configure PostgreSQL",
-			fmt.Errorf("data directory, directory and name of the configuration, run directory and name stay until the agent is restarted"))
+			fmt.Errorf("changing the data directory, the configuration file's path, the run directory or the name needs a restart of the agent"))
 	}
 	m.cfg = cfg
 	m.given++
@@ -137,7 +136,7 @@ func (m *Manager) config() Config {
 	return m.cfg
 }
 
-// counts are the numbers of the configuration in effect and of the one that is in the files.
+// counts returns the number of the current configuration, and of the one that is in the files.
 func (m *Manager) counts() (given, written int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -163,10 +162,9 @@ func (m *Manager) raisedNow() changes {
 	return m.raised
 }
 
-// FlushedLSN is how much WAL the server surely has on disk: a primary's flush
-// position, and on a standby the larger of what it received and what it replayed
-// (the received position is void until a walreceiver has run, and falls back to
-// the start of a segment when one is restarted).
+// FlushedLSN returns how much WAL the server certainly has on disk. On a primary that is the flush position. On a
+// standby it is the larger of the received and the replayed position. The received position alone is unreliable: it is
+// unset until a walreceiver has run, and falls back to the start of a segment when one restarts.
 func FlushedLSN(st events.PostgresState) events.LSN {
 	if !st.InRecovery {
 		return st.Position

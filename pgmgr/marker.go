@@ -12,49 +12,48 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// marker says that a verb is at work on the data directory, or was when it was
-// interrupted. It lies in the run directory: base backup and rewind copy or
-// delete what is in the data directory. Without a marker, what the directory
-// holds is what PostgreSQL left there; with one, it is never started.
+// marker records that an operation is working on the data directory, or was when it was interrupted. It is a file in
+// the run directory, because base backup and rewind copy or delete what is in the data directory. Without a marker, the
+// data directory holds what PostgreSQL left there. With a marker, it is never started. The stored format calls the
+// operation a verb.
 type marker struct {
 	Verb    string    `json:"verb"`
 	DataDir string    `json:"data_dir"`
 	Started time.Time `json:"started"`
-	// Tablespaces are the locations outside that hold files of the directory's content, or
-	// will: they were empty when a clone began.
+	// Tablespaces are the outside locations that hold files of this data directory, or will hold them because they were
+	// empty when a clone began.
 	Tablespaces []string `json:"tablespaces,omitempty"`
-	// Whole: bootstrap has done its part, and no server has run yet. Until then the new cluster is
-	// worth nothing, and another member may create one in its place.
+	// Whole is true if the bootstrap has finished but no server has run yet. Until one does, the new cluster has no value,
+	// and another member may create one instead.
 	Whole bool `json:"whole,omitempty"`
 
-	// strange: the directory holds something else than what the verb left.
+	// foreign is true if the directory holds something other than what the operation left.
 	strange bool
-	// unread is why the marker says nothing about this directory; empty: it does.
+	// unread is why the marker does not apply to this directory. It is empty if the marker does apply.
 	unread string
 	path   string
 }
 
-// The verbs that leave a directory unusable when interrupted.
+// These operations leave a directory unusable when they are interrupted.
 const (
 	verbBootstrap = "bootstrap"
 	verbClone     = "clone"
 	verbRewind    = "rewind"
 	verbRemove    = "remove"
-	// verbRecover: a standby was recovered alone, for a rewind that hasn't happened
-	// yet. It has ended its recovery without a new timeline, so it may be rewound or
-	// replaced, never started.
+	// verbRecover means that a standby was recovered in single-user mode, for a rewind that has not happened yet. It has
+	// ended recovery without a new timeline, so it may be rewound or replaced, but never started.
 	verbRecover = "recovery"
-	// verbMethod: the operator's own method makes the cluster. What it has left is put aside, not deleted.
+	// verbMethod means that a custom method creates the cluster. What a failed one leaves is renamed, not deleted.
 	verbMethod = "custom bootstrap"
-	// verbCopy: the operator's own method makes a replica.
+	// verbCopy means that a custom method creates a replica.
 	verbCopy = "replica method"
 )
 
-// disposable reports whether the directory's content was made by us and is worth
-// nothing: it may be wiped without asking.
+// disposable reports whether the directory holds only the worthless leftovers of the operation, and may be wiped
+// without asking.
 func (k marker) disposable() bool { return k.remakes() && !k.strange }
 
-// remakes reports whether the verb leaves nothing that is worth keeping.
+// remakes reports whether the operation, if it is interrupted, leaves nothing worth keeping.
 func (k marker) remakes() bool {
 	return slices.Contains([]string{verbBootstrap, verbClone, verbRemove, verbMethod, verbCopy}, k.Verb)
 }
@@ -62,28 +61,27 @@ func (k marker) remakes() bool {
 func (k marker) describe() string {
 	switch {
 	case k.unread != "":
-		return "found with a marker of an interrupted operation that " + k.unread + " (if the data is whole, delete " + k.path + ")"
+		return "found with a marker of an interrupted operation that " + k.unread + " (if the data is intact, delete " + k.path + ")"
 	case k.Whole:
 		return "created and never started"
 	case k.strange:
 		return "found with files that an interrupted " + k.Verb + " did not leave (to use them, delete " + k.path + ")"
 	case k.disposable():
-		return "left half-made by an interrupted " + k.Verb + "; it will be re-created"
+		return "left incomplete by an interrupted " + k.Verb + "; it will be re-created"
 	}
 	return "left unusable by an interrupted " + k.Verb
 }
 
 func (m *Manager) markerPath() string { return filepath.Join(m.config().RunDir, markerName) }
 
-// Unfinished reports whether a verb was interrupted on the data directory that belongs to
-// a run directory: what it holds is the agent's business then.
+// Unfinished reports whether an operation was interrupted on the data directory that belongs to a run directory. If so,
+// the agent is responsible for the data directory's content.
 func Unfinished(runDir string) bool { return exists(filepath.Join(runDir, markerName)) }
 
 const markerName = "unfinished.json"
 
-// marked reads the marker; ok is false when there is none. A marker that can't be
-// read counts as one of a rewind: the directory is neither started nor wiped
-// without being told to.
+// marked reads the marker. ok is false if there is none. An unreadable marker counts as that of a rewind, so the
+// directory is neither started nor wiped without an explicit request.
 func (m *Manager) marked() (k marker, ok bool) {
 	b, err := os.ReadFile(m.markerPath())
 	if errors.Is(err, os.ErrNotExist) {
@@ -102,12 +100,12 @@ func (m *Manager) marked() (k marker, ok bool) {
 	k.path = m.markerPath()
 	k.strange = k.remakes() && !k.made(k.DataDir) || k.Verb == verbRewind && holdsBackup(k.DataDir)
 	if k.Whole && k.strange {
-		return marker{}, false // somebody else has started it, or put a cluster in its place
+		return marker{}, false // the cluster was started by other means, or was replaced by another
 	}
 	return k, true
 }
 
-// mark writes the marker, durably, before the verb touches the directory.
+// mark writes the marker durably, before the operation touches the directory.
 func (m *Manager) mark(verb string, tablespaces ...string) error {
 	return m.writeMarker(marker{Verb: verb, DataDir: m.config().DataDir, Started: time.Now().UTC(), Tablespaces: tablespaces})
 }
@@ -125,7 +123,7 @@ func (m *Manager) writeMarker(k marker) error {
 	return nil
 }
 
-// unmark removes the marker, durably, after the directory is whole and on disk.
+// unmark removes the marker durably, once the directory is complete and on disk.
 func (m *Manager) unmark() error {
 	err := os.Remove(m.markerPath())
 	if err == nil {

@@ -13,19 +13,19 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// Method is an operator's own way to fill the data directory. Without a command it is the built-in one of that name.
+// Method is a custom way to fill the data directory. Without a command it is the built-in method of that name.
 type Method struct {
 	Name, Command string
 	// Args are given to the command, in this order.
 	Args []string
-	// NoParams: without those that every method gets.
+	// NoParams omits the standard arguments that every method gets.
 	NoParams bool
-	// KeepData: the data directory isn't emptied before.
+	// KeepData means that the data directory is not emptied first.
 	KeepData bool
-	// NoLeader: it makes a replica without a member to copy from.
+	// NoLeader means that the method can create a replica without a member to copy from.
 	NoLeader bool
-	// RecoveryConf are the settings with which a restored cluster recovers, or with KeepRecoveryConf those that the
-	// command wrote.
+	// RecoveryConf are the settings with which a restored cluster recovers. With KeepRecoveryConf, the settings that the
+	// command wrote are used.
 	RecoveryConf     map[string]string
 	KeepRecoveryConf bool
 }
@@ -36,21 +36,21 @@ type User struct {
 	Options []string
 }
 
-// stillEvery is how often the log tells that a method is still at work, and what it says.
+// stillEvery is how often the log reports that a method is still running, with its latest output.
 const stillEvery = 5 * time.Minute
 
-// runMethod runs the command to its end, however long that takes, and ends what it has left running.
+// runMethod runs the command to completion, however long that takes, and then kills what it has left running.
 func (m *Manager) runMethod(ctx context.Context, method Method, args, env []string) error {
 	lock, err := m.lockMethod(ctx)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	m.log.Info("an operator's method fills the data directory", "method", method.Name)
+	m.log.Info("running a custom method to fill the data directory", "method", method.Name)
 	said, err := script.Command{
 		Line: method.Command, Args: args, Env: env, Held: lock, Every: stillEvery,
 		Still: func(said string) {
-			m.log.Info("the method is still at work", "method", method.Name, "since",
+			m.log.Info("the method is still running", "method", method.Name, "since",
 				time.Since(began).Round(time.Second), "said", lastLines(said, 1))
 		},
 	}.Run(ctx)
@@ -62,11 +62,11 @@ func (m *Manager) runMethod(ctx context.Context, method Method, args, env []stri
 		m.log.Warn("the method failed", "method", method.Name, "err", err, "said", said)
 		return fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
 	}
-	m.log.Info("the method has ended", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said", lastLines(said, 1))
+	m.log.Info("the method has finished", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said", lastLines(said, 1))
 	return nil
 }
 
-// withComplaint adds what a script complained of, unless its last line, which the error has, was that.
+// withComplaint adds a script's error output to err, unless err already contains it.
 func withComplaint(err error, said string) error {
 	if words := complaint(said); !strings.Contains(err.Error(), words) {
 		return fmt.Errorf("%w (%s)", err, words)
@@ -74,7 +74,7 @@ func withComplaint(err error, said string) error {
 	return err
 }
 
-// seclude keeps observers away from what a method does in the data directory, until done is called.
+// markMethodRunning makes observers ignore any server that a method runs in the data directory, until done is called.
 func (m *Manager) seclude() (done func()) {
 	set := func(on bool) {
 		m.mu.Lock()
@@ -91,11 +91,12 @@ func (m *Manager) isSecluded() bool {
 	return m.secluded
 }
 
-// failedEnd is how a data directory is called whose bootstrap failed.
+// failedEnd is the suffix of a data directory whose bootstrap failed.
 const failedEnd = ".failed"
 
-// putAside renames what a failed bootstrap has left, in place of an older one, so that somebody can find out why.
-// Tablespaces and WAL outside stay where they are: what a method copied may lead to the original's.
+// renameFailed renames what a failed bootstrap left, so that an operator can find the cause. It replaces an older such
+// directory. Tablespaces and WAL outside the data directory stay, because links that a method copied may point to the
+// original's files.
 func (m *Manager) putAside(op string) error {
 	dir := m.config().DataDir
 	if empty, err := isEmpty(dir); err == nil && empty {
@@ -110,9 +111,9 @@ func (m *Manager) putAside(op string) error {
 		err = os.Mkdir(dir, 0o700)
 	}
 	if err != nil {
-		return classed(ErrRefused, op, fmt.Errorf("what a failed bootstrap left can't be put aside, so empty %s by hand: %w", dir, err))
+		return classed(ErrRefused, op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
 	}
 	m.forgetControl()
-	m.log.Warn("what a failed bootstrap left was put aside", "folder", to, "outside", strings.Join(tablespacesOf(to), ", "))
+	m.log.Warn("renamed the directory that a failed bootstrap left", "folder", to, "outside", strings.Join(tablespacesOf(to), ", "))
 	return errors.Join(classed(ErrUnavailable, op, atomicfile.SyncDir(filepath.Dir(dir))), m.unmark())
 }

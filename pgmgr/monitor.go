@@ -14,33 +14,33 @@ import (
 )
 
 const (
-	// statementTimeout is the server's own limit for the monitoring query,
-	// answerTimeout ours: a server that is stopped or swapping doesn't keep its own.
+	// statementTimeout is the server's limit for the monitoring query. answerTimeout is the agent's, because a server that
+	// is frozen or swapping does not enforce its own.
 	statementTimeout = 2 * time.Second
 	answerTimeout    = 2500 * time.Millisecond
 
 	monitorStatement = "regent_monitor"
 )
 
-// monitor holds the one connection that heartbeats use, with the query prepared.
+// monitor holds the one connection that observations use, with the monitoring query prepared.
 type monitor struct {
-	// mu is held over the whole round trip: heartbeats queue.
+	// mu is held for the whole round trip, so observations queue up.
 	mu   sync.Mutex
 	conn *pgconn.PgConn
-	by   login // that conn was opened with, or a later one that was refused
-	// loadTime is the last configuration load whose pending restarts are known:
-	// pg_settings is the expensive part of the query and changes only with a load.
+	by   login // the login that opened conn, or a newer one that was refused
+	// loadTime is the last configuration load whose pending restarts are known. pg_settings is the expensive part of the
+	// query, and changes only with a load.
 	loadTime string
 	pending  changes
 	// reads are the configuration files that the server was started with, by the names of their settings.
 	reads map[string]string
-	// received remembers the highest timeline that a walreceiver of the server
-	// started at startedAt had, for the time after it ended.
+	// received is the highest timeline that any walreceiver has had since the server started at startedAt. It is needed
+	// after the walreceiver has exited.
 	startedAt string
 	received  events.Timeline
 }
 
-// login is how the configuration lets the agent in.
+// login holds the configured settings with which the agent connects.
 type login struct {
 	as             Credentials
 	host, database string
@@ -50,8 +50,8 @@ func loginOf(c Config) login {
 	return login{as: c.Superuser, host: c.localHost(), database: c.database()}
 }
 
-// monitorSQL is everything a heartbeat needs in one statement and one row. The
-// parameter is the configuration load that the caller knows already.
+// monitorSQL returns the statement that yields everything an observation needs in one row. Its parameter is the time of
+// the last configuration load that the caller knows.
 func monitorSQL() string {
 	return `
 SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
@@ -159,8 +159,8 @@ type monitorRow struct {
 	Clients int               `json:"clients"`
 }
 
-// waitsForWAL reports whether the startup process has come to the end of the WAL that is there: by what it
-// waits for, in the words of PostgreSQL 12 and of those since. A role that may not see that is told nothing.
+// waitsForWAL reports whether the startup process has reached the end of the available WAL. It goes by the wait event,
+// whose names differ between PostgreSQL 12 and later versions. The event is empty for a role that may not see it.
 func (r monitorRow) waitsForWAL() bool {
 	switch deref(r.StartupWaits) {
 	case "", "RecoveryWalAll", "RecoveryWalStream", "RecoveryRetrieveRetryInterval":
@@ -207,8 +207,8 @@ func (mo *monitor) ask(ctx context.Context, cfg Config) (monitorRow, error) {
 	return mo.query(ctx)
 }
 
-// renew replaces a session that was opened by another login than the configuration has now. One that the new login
-// can't replace goes on: the error is about a setting, not the server.
+// renew replaces the session if the configured login has changed. If the new login fails, the old session stays,
+// because the error is in a setting and not in the server.
 func (mo *monitor) renew(ctx context.Context, cfg Config) error {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
@@ -216,7 +216,7 @@ func (mo *monitor) renew(ctx context.Context, cfg Config) error {
 	if former == nil || mo.by == now {
 		return nil
 	}
-	mo.by = now // which is tried once
+	mo.by = now // the new login is tried only once
 	if err := mo.connect(ctx, cfg); err != nil {
 		return err
 	}
@@ -224,8 +224,8 @@ func (mo *monitor) renew(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// connect opens the session: schema-qualified by its search_path as well, planned
-// once, bounded by the server.
+// connect opens the session and prepares the query. The session has a fixed search_path, a generic plan and a statement
+// timeout.
 func (mo *monitor) connect(ctx context.Context, cfg Config) error {
 	s := cfg.local(appMonitor)
 	s.params = map[string]string{
@@ -246,8 +246,7 @@ func (mo *monitor) connect(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// query runs the prepared statement. Any failure but the server's own words drops
-// the connection.
+// query runs the prepared statement. Any failure other than an SQL error drops the connection.
 func (mo *monitor) query(ctx context.Context) (monitorRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -297,14 +296,15 @@ func (mo *monitor) timelineOf(r monitorRow) (tl events.Timeline, known bool) {
 	return max(mo.received, r.RecoveryTimeline, r.CheckpointTimeline), mo.received != 0
 }
 
-// learn remembers a timeline that was found in another way.
+// learn records a timeline that was found by other means.
 func (mo *monitor) learn(tl events.Timeline) {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
 	mo.received = max(mo.received, tl)
 }
 
-// pendingChanges, and the files that the server reads, are replaced, never changed.
+// pendingChanges returns the changes that need a restart, and the files that the server reads. Both maps are replaced
+// and never modified, so they can be shared.
 func (mo *monitor) pendingChanges() (pending changes, reads map[string]string) {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()

@@ -16,8 +16,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// Namesake says why the upstream's timeline of that number is another one than this host's; empty: it is the same, or the upstream has
-// none. PostgreSQL goes by the number, and would write the one over the other. The upstream may be a standby.
+// Namesake checks for a timeline collision: two different timelines with the same number. It returns why the upstream's
+// timeline tl differs from this host's, or "" if they are the same or the upstream has no such timeline. PostgreSQL
+// compares only the number, and would overwrite one with the other. The upstream may be a standby.
 func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream events.Upstream) (string, error) {
 	if tl <= 1 {
 		return "", nil
@@ -27,7 +28,7 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 		return "", err
 	}
 	if own, ok, err := pgdata.ReadLineage(m.config().DataDir, tl); err == nil && ok && !pgdata.SameSwitches(own, up.lineage.Before(tl)) {
-		return fmt.Sprintf("timeline %d branched off elsewhere here than at %s", tl, upstream.Name), nil
+		return fmt.Sprintf("timeline %d branched off at another position here than at %s", tl, upstream.Name), nil
 	}
 	control, err := m.Control(ctx)
 	if err != nil {
@@ -36,14 +37,13 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 	return m.namesake(ctx, control, tl, up, upstream)
 }
 
-// twin decides between two servers that were both primaries on one timeline, which
-// no history file can tell apart: the WAL around our last checkpoint must be the
-// same, byte for byte, at the upstream.
+// compareSameTimeline compares two servers that were both primaries on one timeline, which history files cannot tell
+// apart. The WAL around the last local checkpoint must be byte for byte the same at the upstream.
 func (m *Manager) twin(ctx context.Context, local localPosition, upstream events.Upstream) (string, error) {
 	c := local.control
 	r, err := m.walRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
 	if errors.Is(err, errNoRecord) {
-		return "our last checkpoint's WAL is gone, so nothing proves that it is the upstream's", nil
+		return "the WAL of the last local checkpoint is gone, so nothing proves that the upstream has it too", nil
 	}
 	if err != nil {
 		return "", err
@@ -63,8 +63,8 @@ func (m *Manager) twin(ctx context.Context, local localPosition, upstream events
 	return "", nil
 }
 
-// namesakes looks at our timeline, and at newer ones that we have received something
-// of and that the control file doesn't know yet.
+// timelineCollisions checks the local timeline, and newer ones that were partly received and that the control file does
+// not know yet.
 func (m *Manager) namesakes(ctx context.Context, local localPosition, up upstreamPosition, upstream events.Upstream) (string, error) {
 	for _, tl := range append(slices.Sorted(maps.Keys(local.strays)), local.timeline) {
 		if why, err := m.namesake(ctx, local.control, tl, up, upstream); why != "" || err != nil {
@@ -74,11 +74,10 @@ func (m *Manager) namesakes(ctx context.Context, local localPosition, up upstrea
 	return "", nil
 }
 
-// namesake decides whether a timeline of ours is the upstream's, or another one of the
-// same number: a primary that dies before anybody has heard of its timeline leaves the
-// number to the next one, which may branch off at the very same place. The first
-// record of a timeline holds the time of its promotion, and tells. Empty when it is
-// the same, or when one of the two no longer has that record.
+// timelineCollision checks whether a local timeline is the upstream's, or a different one with the same number. If a
+// primary dies before any member has learned of its timeline, the next primary reuses the number, and may even branch
+// off at the same position. The first record of a timeline tells them apart, because it holds the time of the
+// promotion. The result is "" if they are the same, or if either side no longer has that record.
 func (m *Manager) namesake(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, up upstreamPosition, upstream events.Upstream,
 ) (string, error) {
@@ -98,7 +97,7 @@ func (m *Manager) namesake(
 	if err != nil || same || !there {
 		return "", err
 	}
-	return fmt.Sprintf("timeline %d here is another one than %s's of that number: both began at %s, with different WAL",
+	return fmt.Sprintf("the local timeline %d differs from %s's timeline of that number: both began at %s, with different WAL",
 		tl, upstream.Name, birth), nil
 }
 
@@ -117,7 +116,7 @@ func (m *Manager) sameWAL(
 	}
 	conn, err := cfg.upstreamSession(upstream, cfg.rewindCredentials(), false).connect(ctx)
 	if refusesUs(err) && cfg.rewindCredentials().Password == "" {
-		// The superuser logs in as the system's user, on his own host only.
+		// The superuser has no password, so it can log in only locally, as the operating system's user.
 		if conn, err = cfg.upstreamSession(upstream, cfg.Replication, true).connect(ctx); err == nil {
 			defer hangUp(conn)
 			theirs, there, err := streamWAL(ctx, conn, r.start-r.start%size+from, len(ours), tl)

@@ -11,20 +11,18 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// identifyTimeout bounds the extra question for a standby's timeline.
+// identifyTimeout limits the extra query for a standby's timeline.
 const identifyTimeout = time.Second
 
-// Observe looks at the data directory, the keeper and, if a server runs, asks it
-// one question over a kept connection. It takes at most about six seconds (a hung
-// server), usually a few milliseconds, and changes nothing.
+// Observe checks the data directory and the keeper. If a server runs, it sends one query over a persistent connection.
+// It changes nothing, and usually takes a few milliseconds, or about six seconds if the server hangs.
 //
-// A server that doesn't answer is no error: Running without Ready, and Why says
-// what is known. The error is for the keeper not answering; then Running is what
-// the process table shows, and everything else is as observed.
+// A server that does not answer is not an error. It is reported as Running but not Ready, and Why gives the reason. The
+// error is for a keeper that does not answer. Running then comes from the process table, and everything else is as
+// observed.
 //
-// A server in the data directory that the keeper doesn't know is reported as
-// Running with its PID; the keeper can adopt it (S5). One that belongs to an operator's
-// method is nobody's business until that has ended.
+// A server in the data directory that the keeper does not know is reported as Running with its PID, and the keeper can
+// adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.ArchiveReport()}
 	if m.isSecluded() {
@@ -52,8 +50,8 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return st, fromKeeper("observe PostgreSQL", err)
 }
 
-// strangerPID is the postmaster that the keeper isn't in charge of, as the keeper sees
-// it or, when it doesn't answer, as the process table and the pid file show it.
+// unmanagedPID returns the postmaster that the keeper is not in charge of. If the keeper reports none or does not
+// answer, it uses the process table and the pid file.
 func (m *Manager) strangerPID(ks keeper.Status) int {
 	if ks.Foreign != 0 {
 		return ks.Foreign
@@ -72,7 +70,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	}
 	cfg := m.config()
 	if err := m.monitor.renew(ctx, cfg); err != nil {
-		m.log.Error("PostgreSQL doesn't let the agent in by the login that is configured now; it goes on with the connection that it has",
+		m.log.Error("PostgreSQL rejects the agent's newly configured login; the agent keeps using its existing connection",
 			"err", err)
 	}
 	r, err := m.monitor.ask(ctx, cfg)
@@ -123,7 +121,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	if st.SlotCopies = cfg.fetchedSlots(); len(st.SlotCopies) > 0 {
 		st.PendingRestart, st.PendingReason = true, pending.and(changes{"slots": {New: strings.Join(st.SlotCopies, ",")}}).document()
 	}
-	st.PinnedTo = events.Timeline(atoi(r.TargetTimeline)) // "latest" is none
+	st.PinnedTo = events.Timeline(atoi(r.TargetTimeline)) // "latest" gives 0, meaning not pinned
 	st.ConfiguredUpstream = hostPort(r.Conninfo)
 	if r.Receiver != nil {
 		st.Upstream, st.Streaming = hostPort(deref(r.Receiver.Conninfo)), r.Receiver.Status == "streaming"
@@ -131,9 +129,8 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 }
 
-// standbyTimeline finds the timeline of a standby. Only one that has received
-// nothing since its start is asked a second question, for the timeline it has
-// replayed to: no SQL function tells that.
+// standbyTimeline finds the timeline of a standby. If the standby has received nothing since its start, this takes a
+// second request over a replication connection, because no SQL function returns the replayed timeline.
 func (m *Manager) standbyTimeline(ctx context.Context, cfg Config, r monitorRow) events.Timeline {
 	tl, known := m.monitor.timelineOf(r)
 	if known {

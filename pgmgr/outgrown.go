@@ -18,16 +18,16 @@ func limitsSQL() string {
     '` + strings.Join(pgdata.StandbyLimitNames(), "', '") + `'))`
 }
 
-// outgrown compares the settings of a standby whose replay is paused with what the WAL asks for, and returns those that are
-// too low. PostgreSQL notes the primary's values in the control file before it pauses for them, so a pause that a person
-// made is told apart.
+// outgrown returns the settings of a paused standby that are lower than the WAL requires. PostgreSQL records the
+// primary's values in the control file before it pauses replay for them. That distinguishes such a pause from one that
+// an operator requested.
 func (m *Manager) outgrown(ctx context.Context, limits map[string]int) changes {
 	if len(limits) == 0 {
 		return nil
 	}
 	control, err := m.Control(ctx)
 	if err != nil {
-		m.log.Debug("why replay is paused could not be found out", "err", err)
+		m.log.Debug("could not find out why replay is paused", "err", err)
 		return nil
 	}
 	low := changes{}
@@ -39,7 +39,7 @@ func (m *Manager) outgrown(ctx context.Context, limits map[string]int) changes {
 	return low
 }
 
-// words name the parameters that are too low.
+// words describes the parameters that are too low.
 func (c changes) words() string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(c)) {
@@ -48,15 +48,15 @@ func (c changes) words() string {
 	return strings.Join(out, "; ")
 }
 
-// mayReplay: ErrRefused if replay stands still until a restart. A promotion would end the server then. It is asked
-// on the monitoring session; no answer is none against it.
+// mayReplay returns ErrRefused if replay is paused until a restart, because a promotion would then shut the server
+// down. It asks on the monitoring session, and returns nil if it gets no answer.
 func (m *Manager) mayReplay(ctx context.Context) error {
 	r, err := m.monitor.ask(ctx, m.config())
 	if err != nil {
 		return nil
 	}
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
-		return classed(ErrRefused, "replay the rest of the WAL", errors.New("PostgreSQL has to be restarted for it: "+low.words()))
+		return classed(ErrRefused, "replay the rest of the WAL", errors.New("PostgreSQL has to be restarted first: "+low.words()))
 	}
 	return nil
 }

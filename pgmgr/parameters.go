@@ -10,9 +10,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// retryInterval is wal_retrieve_retry_interval on members whose user set none: a standby
-// whose upstream was away for a moment should not take PostgreSQL's five seconds to notice that it is
-// back. Each try also runs restore_command, so with one PostgreSQL's default stays: see RetryUpstream.
+// retryInterval is the default for wal_retrieve_retry_interval. With PostgreSQL's five seconds a standby is slow to
+// notice that its upstream is back. Each retry also runs restore_command, so PostgreSQL's default stays if one is
+// configured. See RetryUpstream.
 const retryInterval = "100ms"
 
 // serverParameters are the parameters with their defaults and corrections, as
@@ -40,8 +40,8 @@ func (c Config) serverParameters(version int) (params map[string]string, warning
 	return params, warnings
 }
 
-// commandLine is the postmaster's. A standby needs at least what its control file
-// demands for hot standby; raised names what was lifted to that.
+// commandLine returns the postmaster's command line. For hot standby, some parameters must be at least as high as in
+// the control file. raised lists those that were raised to that.
 func (c Config) commandLine(params map[string]string, control pgdata.Control, standby bool) (args []string, raised changes) {
 	args = []string{c.tool("postgres"), "-D", c.DataDir, "--config-file=" + c.confFile()}
 	raised = changes{}

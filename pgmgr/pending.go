@@ -9,18 +9,17 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// change is a parameter that waits for a restart, in Patroni's words. The new value is
-// "?" where it isn't known.
+// change is a parameter change that needs a restart, in Patroni's format. The new value is "?" if it is unknown.
 type change struct {
 	Old string `json:"old_value"`
 	New string `json:"new_value"`
 }
 
-// changes are by parameter.
+// changes maps parameter names to their pending changes.
 type changes map[string]change
 
-// pendingSQL lists what waits for a restart: the value in effect with its unit, and the one that
-// stands last in the files. Without files, which not every role may read, it is null.
+// pendingSQL lists the changes that need a restart: the current value with its unit, and the last value in the files.
+// Not every role may read pg_file_settings. If files is false, the new value is null.
 func pendingSQL(files bool) string {
 	next, undone := "NULL", "false"
 	if files {
@@ -49,7 +48,7 @@ func askPending(ctx context.Context, conn *pgconn.PgConn) (changes, error) {
 	out := changes{}
 	for _, row := range result.Rows {
 		if len(row) != 3 {
-			return nil, errors.New("read pg_settings: not three columns")
+			return nil, errors.New("read pg_settings: expected three columns")
 		}
 		c := change{Old: string(row[1]), New: "?"}
 		if row[2] != nil {
@@ -60,7 +59,7 @@ func askPending(ctx context.Context, conn *pgconn.PgConn) (changes, error) {
 	return out, nil
 }
 
-// and adds what a standby had to raise. The file's word counts where both have one.
+// and merges in the parameters that a standby had to raise. If both have a parameter, the entry of c wins.
 func (c changes) and(raised changes) changes {
 	out := changes{}
 	maps.Copy(out, raised)
@@ -68,7 +67,7 @@ func (c changes) and(raised changes) changes {
 	return out
 }
 
-// document is what is published; nil when nothing waits.
+// document returns the JSON that is published, or nil if no change is pending.
 func (c changes) document() json.RawMessage {
 	if len(c) == 0 {
 		return nil

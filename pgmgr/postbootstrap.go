@@ -15,13 +15,13 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// PostBootstrap makes the running primary of a new cluster what its members count on: the superuser, then the
-// operator's script, the replication user, the rewind user with what pg_rewind reads, and the operator's users. Roles
-// that exist get the password and the rights that are configured; none is ever dropped, and no password appears in the
-// server's log. Called again it does the same, but for a script that has succeeded.
+// PostBootstrap prepares the running primary of a new cluster for its members. In this order, it sets up the superuser,
+// runs the post_bootstrap script, and creates the replication role, the rewind role with the privileges for pg_rewind,
+// and the configured users. Existing roles get the configured password and attributes. No role is ever dropped, and no
+// password appears in the server's log. A second call does the same, but skips a script that has succeeded.
 //
-// When the script fails, the server is stopped, and its directory counts as one that an interrupted bootstrap left:
-// the script may have done half of its work, and would find that at its next run.
+// If the script fails, the server is stopped, and its directory is marked like that of an interrupted bootstrap. The
+// script may have done half of its work, and must not find that on its next run.
 func (m *Manager) PostBootstrap(ctx context.Context) error {
 	const op = "create roles"
 	cfg := m.config()
@@ -43,7 +43,7 @@ func (m *Manager) PostBootstrap(ctx context.Context) error {
 	})
 }
 
-// asSuperuser works on the local primary, unheard by its log.
+// asSuperuser runs f on the local primary, with statement logging turned off.
 func (m *Manager) asSuperuser(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
 	return m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		recovering, err := isRecovering(ctx, conn)
@@ -62,7 +62,7 @@ func (m *Manager) asSuperuser(ctx context.Context, op string, f func(*pgconn.PgC
 
 func muteSession(ctx context.Context, conn *pgconn.PgConn) error {
 	if _, err := conn.Exec(ctx, mute).ReadAll(); err != nil {
-		return fmt.Errorf("mute the log: %w", err)
+		return fmt.Errorf("turn off statement logging: %w", err)
 	}
 	for _, set := range muteNewer() {
 		_, _ = conn.Exec(ctx, set).ReadAll()
@@ -70,7 +70,7 @@ func muteSession(ctx context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
-// ensureUsers creates the operator's roles, but for those that are the agent's own.
+// ensureUsers creates the configured users, except the agent's own roles.
 func ensureUsers(ctx context.Context, conn *pgconn.PgConn, cfg Config) error {
 	own := []string{cfg.Superuser.Username, cfg.Replication.Username, cfg.Rewind.Username}
 	for _, u := range cfg.Users {
@@ -110,13 +110,13 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg Config) error {
 	said, err := script.Command{Line: cfg.PostBootstrap, Args: []string{login.conninfo}, Env: env}.Run(ctx)
 	switch {
 	case err == nil:
-		m.log.Info("post_bootstrap has ended", "said", lastLines(said, 1))
+		m.log.Info("post_bootstrap has finished", "said", lastLines(said, 1))
 		_, err = atomicfile.Update(cfg.postBootstrapNote(), nil, 0o600)
 		return classed(ErrUnavailable, op, err)
 	case ctx.Err() != nil:
 		return classed(ErrUnknown, op, err)
 	}
-	m.log.Error("post_bootstrap failed, so the new cluster is given up", "err", err, "said", said)
+	m.log.Error("post_bootstrap failed, so the new cluster is discarded", "err", err, "said", said)
 	err = withComplaint(err, said)
 	if stopped := m.Stop(ctx, StopOptions{}); stopped != nil {
 		return errors.Join(classed(ErrUnavailable, op, err), stopped)

@@ -15,19 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A server can answer the agent's kept session and yet be of no use to anybody: a volume hangs, or no new session
-// comes about. The probes here find that out. They need no table, and write no WAL.
+// A server can answer on the agent's existing session and still be useless to clients, because a volume hangs or no new
+// session can be opened. The probes in this file detect that. They need no table, and write no WAL.
 
 // Volume is a file system that the server writes to.
 type Volume struct {
 	// Dir is one of the server's directories on it.
 	Dir string
-	// HoldsWAL: a growing WAL position proves that it works.
+	// HoldsWAL is true for the WAL's volume. An advancing WAL position proves that this volume works.
 	HoldsWAL bool
 	device   uint64
 }
 
-// Volumes are those of the WAL, the data directory and the tablespaces, each once. The call blocks if one hangs for reads.
+// Volumes returns the distinct volumes of the WAL, the data directory and the tablespaces. It blocks if reads on one of
+// them hang.
 func (m *Manager) Volumes() (volumes []Volume) {
 	dataDir := m.config().DataDir
 	seen := map[uint64]bool{0: true}
@@ -40,8 +41,8 @@ func (m *Manager) Volumes() (volumes []Volume) {
 	return volumes
 }
 
-// CompletedWrites changes whenever the volume's device completes a write, whoever asked for it. It never blocks. It is
-// empty where the kernel doesn't count them.
+// CompletedWrites returns a value that changes whenever the volume's device completes a write of any process. It never
+// blocks. It is empty if the kernel does not count the writes.
 func (v Volume) CompletedWrites() string { return completedWrites(v.device) }
 
 // Probe writes one page to the volume and flushes it. On a volume that hangs it doesn't return, and can't be
@@ -49,10 +50,10 @@ func (v Volume) CompletedWrites() string { return completedWrites(v.device) }
 func (v Volume) Probe() error {
 	f, err := os.OpenFile(v.Dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EISDIR) {
-		// NFS has no such files. pg_basebackup and pg_rewind pass over names that begin like this.
+		// NFS has no unnamed files. pg_basebackup and pg_rewind skip names with this prefix.
 		path := filepath.Join(v.Dir, "pgsql_tmp.regent_probe")
 		if f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
-			defer func() { _ = os.Remove(path) }() // else by the next probe
+			defer func() { _ = os.Remove(path) }() // otherwise the next probe removes it
 		}
 	}
 	if err != nil {
@@ -65,14 +66,14 @@ func (v Volume) Probe() error {
 	return nil
 }
 
-// Admission is what came of an attempt to open a new session. The zero value: nothing is wrong with the server. It has
-// let the agent in, or refused it for a cause that concerns the agent alone.
+// Admission is the result of an attempt to open a new session. The zero value means that nothing is wrong with the
+// server: it accepted the agent, or refused it for a reason that concerns only the agent.
 type Admission struct {
-	// Fault is why the server takes no new session, for a cause of its own.
+	// Fault is why the server accepts no new session, if the cause is in the server.
 	Fault string
-	// Closed: the fault is that it is starting or shutting down.
+	// Closed is true if the fault is that the server is starting or shutting down.
 	Closed bool
-	// Full: max_connections is used up for ordinary roles.
+	// Full is true if max_connections is used up for ordinary roles.
 	Full bool
 }
 
@@ -115,8 +116,8 @@ func (m *Manager) ProbeSession(ctx context.Context) Admission {
 	}
 }
 
-// refusalBeforeFork is what a postmaster says that can't start a backend; empty if it can. It says that in an old form
-// of the protocol, which pgconn doesn't read.
+// refusalBeforeFork returns the error of a postmaster that cannot fork a backend, or "" if it can. The postmaster sends
+// that error in an old protocol format, which pgconn does not read.
 func refusalBeforeFork(ctx context.Context, cfg *pgconn.Config) string {
 	network, address := pgconn.NetworkAddress(cfg.Host, cfg.Port)
 	conn, err := (&net.Dialer{}).DialContext(ctx, network, address)

@@ -14,9 +14,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Progress is how far a verb is that takes long.
+// Progress is the progress of a long operation.
 type Progress struct {
-	// What is under way: clone, rewind and its trial run, restore, or a step of a whole cluster's upgrade or restore.
+	// What names the operation: a clone, a rewind or its dry run, a restore, or a step of a whole cluster's upgrade or
+	// restore.
 	What string `json:"what"`
 	Done int64  `json:"done_bytes"`
 	// Total is an estimate. Without one, Percent and Left are 0 as well.
@@ -24,11 +25,11 @@ type Progress struct {
 	Percent int   `json:"percent,omitempty"`
 	Rate    int64 `json:"bytes_per_second"`
 	Left    int64 `json:"seconds_left,omitempty"`
-	// Syncing: all is copied, and the tool waits for the disk.
+	// Syncing is true if everything is copied and the tool is waiting for the disk.
 	Syncing bool `json:"syncing,omitempty"`
 }
 
-// Measured is the progress of work that has come so far in that time. It isn't at 100% while it goes on.
+// Measured computes the progress from the bytes done and the time taken. Percent stays below 100.
 func Measured(what string, done, total int64, took time.Duration) Progress {
 	p := Progress{What: what, Done: done, Rate: int64(float64(done) / max(took, time.Second).Seconds())}
 	if total > 0 {
@@ -48,7 +49,7 @@ func (p Progress) String() string {
 		return p.What + ": nothing copied yet"
 	case p.Syncing:
 		return fmt.Sprintf("%s: %s copied, syncing to disk", p.What, events.Size(p.Done))
-	case p.Total > 0 && p.Rate > 0 && p.Left <= 1: // the total is an estimate, and what comes after the last byte isn't in it
+	case p.Total > 0 && p.Rate > 0 && p.Left <= 1: // the total is an estimate, and omits the work after the last byte
 		return fmt.Sprintf("%s: %d%% of %s, finishing", p.What, p.Percent, events.Size(p.Total))
 	case p.Total == 0:
 		return fmt.Sprintf("%s: %s, %s/s", p.What, events.Size(p.Done), events.Size(p.Rate))
@@ -58,16 +59,16 @@ func (p Progress) String() string {
 	}
 }
 
-// gauge is where the verb at work notes its progress.
+// gauge holds the progress of the running operation.
 type gauge struct {
 	mu          sync.Mutex
-	what        string // empty: none is
+	what        string // empty if no operation is running
 	done, total int64
 	began       time.Time
 	syncing     bool
 }
 
-// Progress tells of the verb at work; nil: none takes long.
+// Progress returns the progress of the running operation, or nil if no long operation is running.
 func (m *Manager) Progress() *Progress {
 	g := &m.gauge
 	g.mu.Lock()
@@ -93,7 +94,7 @@ func (g *gauge) set(done, total int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if done == 0 {
-		g.began = time.Now() // the wait for a checkpoint says nothing of the rate
+		g.began = time.Now() // the wait for a checkpoint must not count towards the rate
 	}
 	g.done, g.total = done, total
 }
@@ -105,7 +106,7 @@ func (g *gauge) copied() {
 	g.syncing = true
 }
 
-// show tells of work without a known total, once it has got somewhere.
+// show publishes work without a known total, once some of it is done.
 func (g *gauge) show(what string, done int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -114,7 +115,7 @@ func (g *gauge) show(what string, done int64) {
 	}
 }
 
-// reports takes the lines of --progress out of what pg_basebackup and pg_rewind print.
+// reports filters the --progress lines out of the output of pg_basebackup and pg_rewind, and updates the gauge.
 type reports struct {
 	gauge *gauge
 	rest  io.Writer
@@ -123,7 +124,7 @@ type reports struct {
 
 var report = regexp.MustCompile(`^\s*(\d+)/(\d+) kB \(`)
 
-// tablespacesDone is how pg_basebackup counts. The two numbers are equal in its last report only.
+// tablespacesDone matches pg_basebackup's count of tablespaces. The two numbers are equal only in its last report.
 var tablespacesDone = regexp.MustCompile(`, (\d+)/(\d+) tablespace`)
 
 // Write implements io.Writer.
@@ -146,7 +147,8 @@ func (r *reports) Write(p []byte) (int, error) {
 	}
 }
 
-// weigh follows an operator's method, which reports nothing, by how the data directory grows. It takes a twentieth of the time at most.
+// weigh estimates the progress of a custom method, which reports none, from the growth of the data directory. It spends
+// at most a twentieth of the time on measuring.
 func (m *Manager) weigh(ctx context.Context, total int64) (end func()) {
 	ctx, stop := context.WithCancel(ctx)
 	over := m.gauge.begin("restore")
@@ -159,7 +161,7 @@ func (m *Manager) weigh(ctx context.Context, total int64) (end func()) {
 				size += sizeOf(ctx, root)
 			}
 			if before < 0 {
-				before = size // what a method goes on with is no work of its own
+				before = size // data that a method keeps does not count as progress
 			}
 			m.gauge.set(max(size-before, 0), total-before)
 			rest = max(time.Second, 20*time.Since(began))
@@ -180,7 +182,7 @@ func sizeOf(ctx context.Context, root string) (size int64) {
 	return size
 }
 
-// sizeAt is how large a copy of a member will be; 0: it doesn't tell.
+// sizeAt estimates the size of a copy of a member. It returns 0 if the member does not answer.
 func (c Config) sizeAt(ctx context.Context, up events.Upstream) int64 {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

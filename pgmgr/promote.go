@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	// promotePoll is the pause between two looks at whether recovery has ended.
+	// promotePoll is the interval between checks of whether recovery has ended.
 	promotePoll = 2 * time.Millisecond
-	// connectPause is the pause before a server is asked again that took no connection.
+	// connectPause is the delay before retrying a server that accepted no connection.
 	connectPause = 10 * time.Millisecond
-	// firstWake is how long recovery is given before its process is woken; each next
-	// time it is given twice as long, up to lastWake.
+	// firstWake is how long recovery may take before the startup process is woken. The interval then doubles, up to
+	// lastWake.
 	firstWake = 5 * time.Millisecond
 	lastWake  = time.Second
 )
 
-// Promote makes a standby the primary and returns its new timeline when it accepts
-// writes. The keeper is armed with the grant before PostgreSQL hears of it (S3). A
-// server that is a primary already only has its grant extended.
+// Promote makes a standby the primary, and returns its new timeline once it accepts writes. The keeper is armed with
+// the grant before PostgreSQL is signaled (S3). If the server is already a primary, only its grant is extended.
 //
-// It avoids the five-second trap: a startup process that hears of the promotion while
-// it asks for a walreceiver gives that one up and sleeps wal_retrieve_retry_interval
-// before it looks at anything else. So it is woken until recovery has ended.
-// ErrRefused: the keeper refused (a past deadline, a fence), no server runs, or it has to be restarted first.
-// ErrUnknown: the signal was sent and recovery hasn't ended before ctx; the server may
-// become a primary yet and is armed.
+// A startup process that gets the promotion request while it requests a walreceiver abandons that walreceiver, and
+// first sleeps for wal_retrieve_retry_interval (five seconds by default). So Promote keeps waking it until recovery has
+// ended.
 //
-// names, if given, is what commits will wait for: it is in effect before the keeper is
-// asked, or the server isn't promoted.
+// If names is not nil, it lists the standbys that commits will wait for. It takes effect before the keeper is asked, or
+// the server is not promoted.
+//
+// Promote returns ErrRefused if the keeper refused (expired grant, fencing), if no server runs, or if the server needs
+// a restart first. It returns ErrUnknown if the signal was sent and ctx ended before recovery did. The server is then
+// armed, and may still become a primary.
 func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events.SyncNames) (events.Timeline, error) {
 	const op = "promote"
 	ks, err := m.pm.Status(ctx)
@@ -45,14 +45,14 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		return 0, fromKeeper(op, err)
 	}
 	if !ks.Alive || ks.PID == 0 {
-		return 0, classed(ErrRefused, op, errors.New("no server runs"))
+		return 0, classed(ErrRefused, op, errors.New("no server is running"))
 	}
 	if names != nil {
 		if err := m.holdBefore(ctx, op, *names); err != nil {
 			return 0, err
 		}
 	}
-	// Writers are waiting: nothing that isn't needed for the order comes before it.
+	// Writers are waiting, so only what safety requires may come before the promotion.
 	recovering := m.isStandbyDir()
 	if recovering {
 		if err := m.mayReplay(ctx); err != nil {
@@ -65,13 +65,13 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	}
 	tl, err := m.promoted(ctx)
 	if err != nil {
-		return 0, classed(ErrUnknown, "await the end of recovery", err)
+		return 0, classed(ErrUnknown, "wait for the end of recovery", err)
 	}
 	return tl, nil
 }
 
-// promoted waits until the server that was told to has left recovery. One that takes no
-// connection yet is tried again for as long as it lives.
+// promoted waits until the signaled server has left recovery. If the server accepts no connection yet, it retries as
+// long as the server runs.
 func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) {
 	for {
 		connected := false
@@ -89,7 +89,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 	}
 }
 
-// holdBefore makes sure of what commits will wait for, while it is still a standby.
+// holdBefore sets the standbys that commits will wait for, while the server is still a standby.
 func (m *Manager) holdBefore(ctx context.Context, op string, names events.SyncNames) error {
 	return m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		recovering, err := isRecovering(ctx, conn)
@@ -100,13 +100,13 @@ func (m *Manager) holdBefore(ctx context.Context, op string, names events.SyncNa
 	})
 }
 
-// sortTimelines drops what half-received timelines left. The control file is read only if
-// there may be one: that takes a process of its own.
+// sortTimelines removes the segments of half-received timelines. It reads the control file only if there may be one,
+// because that costs a process.
 func (m *Manager) sortTimelines(ctx context.Context) {
 	known := m.knownControl()
 	newer, err := pgdata.NewerHistories(m.config().DataDir, known.Timeline())
 	if err != nil {
-		return // said when PostgreSQL is started
+		return // reported when PostgreSQL is started
 	}
 	for tl, ancestors := range newer {
 		if len(ancestors) > 0 && m.config().begun(tl, ancestors[len(ancestors)-1].LSN, known) {
@@ -119,9 +119,9 @@ func (m *Manager) sortTimelines(ctx context.Context) {
 	}
 }
 
-// askPromotion has the keeper arm the server and, unless recovery is over or ending
-// already, tell it to promote. PostgreSQL removes the signal file a little before it
-// says that it has left recovery; in between it only needs the grant.
+// askPromotion has the keeper arm the server and signal the promotion. If recovery is over or already ending, it only
+// extends the grant. That case arises because PostgreSQL removes the signal file shortly before it reports that it has
+// left recovery.
 func (m *Manager) askPromotion(ctx context.Context, grant keeper.Grant, recovering bool) error {
 	if recovering && m.isStandbyDir() {
 		err := m.pm.Promote(ctx, grant)
@@ -132,21 +132,20 @@ func (m *Manager) askPromotion(ctx context.Context, grant keeper.Grant, recoveri
 	return m.pm.Extend(ctx, grant)
 }
 
-// startupProcess is the one that replays; 0 if there is none, or it isn't shown.
+// startupProcess returns the pid of the process that replays WAL, or 0 if there is none or it is not visible.
 func startupProcess(ctx context.Context, conn *pgconn.PgConn) (pid int, err error) {
 	r, err := row(ctx, conn, `SELECT max(pid) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup'`)
 	if err != nil {
-		return 0, fmt.Errorf("look for the startup process: %w", err)
+		return 0, fmt.Errorf("find the startup process: %w", err)
 	}
 	return atoi(r[0]), nil
 }
 
-// wake makes the startup process look around, whatever it waits for: a reload of its
-// configuration sets the latch that it sleeps on. Promotion wakes it once, and that may
-// be too early.
+// wake interrupts any wait of the startup process. SIGHUP sets the latch on which it sleeps. The promotion itself wakes
+// it only once, and that may be too early.
 func wake(startup int) {
 	if startup > 0 {
-		_ = syscall.Kill(startup, syscall.SIGHUP) // gone: recovery has ended
+		_ = syscall.Kill(startup, syscall.SIGHUP) // if it is gone, recovery has ended
 	}
 }
 
@@ -158,7 +157,7 @@ func (m *Manager) awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (even
 		r, err := row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
 			THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 1, 8) END`)
 		if err != nil {
-			return 0, fmt.Errorf("ask for the role: %w", err)
+			return 0, fmt.Errorf("query the role: %w", err)
 		}
 		if tl := pgdata.ParseTimelineHex(r[0]); tl != 0 {
 			return tl, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// FlawKind is a kind of thing that would fail in or after a failover.
+// FlawKind is a kind of problem that would cause a failure during or after a failover.
 type FlawKind int
 
 // The kinds of flaws. FlawUnchecked is a check that could not be made.
@@ -32,10 +32,11 @@ const (
 	FlawReadOnly
 )
 
-// Flaw is one result of CheckReady. Cause and Remedy are sentences without the final stop. They may quote other programs.
+// Flaw is one result of CheckReady. Cause and Remedy are sentences without a final period. They may quote the output of
+// other tools.
 type Flaw struct {
 	Kind FlawKind
-	// About tells it from others of its kind, and stays the same when the wording of an error changes.
+	// About distinguishes the flaw from others of its kind. It stays the same when the wording of an error changes.
 	About         string
 	Cause, Remedy string
 }
@@ -85,7 +86,7 @@ func (m *Manager) FilesStamp() string {
 	return strings.Join(stamp, "\n")
 }
 
-// Passwords are those of the configured roles, for a caller that has to keep them out of a text.
+// Passwords returns the passwords of the configured roles, for a caller that must redact them.
 func (m *Manager) Passwords() (all []string) {
 	cfg := m.config()
 	for _, who := range []Credentials{cfg.Superuser, cfg.Replication, cfg.Rewind} {
@@ -173,7 +174,7 @@ func (c *readyCheck) scripts() {
 		}
 		if err != nil {
 			c.found(kind, what, fmt.Sprintf("%s cannot run %s%s: %v", c.cfg.Name, what, effect, err),
-				fmt.Sprintf("Install the program on %s and make it executable for the agent's user, or correct the setting and reload",
+				fmt.Sprintf("Install the executable on %s and let the agent's user run it, or correct the setting and reload",
 					c.cfg.Name))
 		}
 	}
@@ -198,7 +199,8 @@ func runnable(program string) error {
 	return err
 }
 
-// archive looks for the programs of the commands that this member has now, and of those that it gets in the other role.
+// archive checks that the executables of the archive and restore commands exist, both for this member's current role
+// and for the other one.
 func (c *readyCheck) archive(s *serverFiles) {
 	check := func(name, line string) {
 		for _, program := range programsOf(line) {
@@ -207,7 +209,7 @@ func (c *readyCheck) archive(s *serverFiles) {
 			}
 			if err := runnable(program); err != nil {
 				c.found(FlawArchive, name, fmt.Sprintf("%s cannot run its %s: %v", c.cfg.Name, name, err),
-					fmt.Sprintf("Install the program on %s and make it executable for PostgreSQL's user, or correct %s", c.cfg.Name, name))
+					fmt.Sprintf("Install the executable on %s and let PostgreSQL's user run it, or correct %s", c.cfg.Name, name))
 			}
 		}
 	}
@@ -220,13 +222,14 @@ func (c *readyCheck) archive(s *serverFiles) {
 
 var (
 	plainProgram = regexp.MustCompile(`^[\w./][\w./+-]*$`)
-	// shellWords may change where programs are found, or whether they are run.
+	// shellWords may change where executables are found, or whether they are run.
 	shellWords = strings.Fields(
 		`. alias break case cd command continue declare eval exec exit export for function getopts hash if let local read
 		readonly return select set shift shopt source time trap type typeset ulimit umask unset until wait while`)
 )
 
-// programsOf names the programs that a shell command surely needs. It stops where only a shell could tell.
+// executablesOf returns the executables that a shell command certainly needs. It stops at syntax that only a shell
+// could interpret.
 func programsOf(line string) (programs []string) {
 	words, err := script.Split(line)
 	if err != nil || strings.Contains(line, "||") { // there may be a fallback

@@ -17,10 +17,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// readyStep bounds one question to the local server.
+// readyStep limits one query to the local server.
 const readyStep = 5 * time.Second
 
-// serverFiles is what the running server reads in its files as they are now, which is what its next start would get.
+// serverFiles is the current content of the server's configuration files, as the running server parses it. Its next
+// start would use that.
 type serverFiles struct {
 	Standby bool
 	Lines   []confLine
@@ -79,7 +80,7 @@ func (s *serverFiles) value(name string) string { return s.last(name).Value }
 
 func (l confLine) altered() bool { return filepath.Base(l.File) == autoConf }
 
-// where says how the line is changed.
+// where tells the operator where to change the line.
 func (l confLine) where() string {
 	if l.altered() {
 		return "with ALTER SYSTEM"
@@ -160,7 +161,7 @@ func (c *readyCheck) badLines(ctx context.Context, s *serverFiles) {
 	c.wouldNotStart("postgresql.conf", why, remedy)
 }
 
-// overrides names no values: they may be secrets.
+// overrides finds parameters that ALTER SYSTEM overrides. It reports no values, because they may be secrets.
 func (c *readyCheck) overrides(s *serverFiles) {
 	role := RolePrimary
 	if s.Standby {
@@ -200,7 +201,8 @@ func AlteredValue(dataDir, name string) (value string, set bool, err error) {
 	return value, set, err
 }
 
-// readOnly goes by the files: the agent's own sessions always have the parameter off.
+// readOnly finds a server-wide default_transaction_read_only. It checks the files, because the agent's own sessions
+// always have the parameter off.
 func (c *readyCheck) readOnly(s *serverFiles) {
 	const name = "default_transaction_read_only"
 	if on, _ := pgconf.ParseBool(c.asPrimary(s, name)); !on || c.cfg.Standby != nil {
@@ -224,7 +226,8 @@ func (c *readyCheck) archives(s *serverFiles) bool {
 const usedLibrariesSQL = `SELECT json_build_object('Library', probin, 'User', 'function ' || min(proname::text))
 	FROM pg_proc WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384 GROUP BY probin ORDER BY probin`
 
-// libraries looks for files, and loads nothing: a library's initialization could do anything to the server.
+// libraries checks that the library files exist. It loads none, because a library's initialization could do anything to
+// the server.
 func (c *readyCheck) libraries(ctx context.Context, s *serverFiles) {
 	check := func(all []loaded) {
 		for _, l := range all {

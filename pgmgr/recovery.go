@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// recoveryStalls is after how long without progress a starting server is said to hang.
+	// recoveryStalls is how long a starting server may make no progress before it counts as hung.
 	recoveryStalls = 30 * time.Second
-	// quickStart is how long a start goes unwatched: most are over by then.
+	// quickStart is how long a start is not monitored, because most finish by then.
 	quickStart = 200 * time.Millisecond
 )
 
-// starting reports whether the postmaster with that pid says in its pid file that it accepts no connections yet. Asking
-// it instead would leave a FATAL line in its log each time.
+// starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
+// connect instead would put a FATAL line into its log each time.
 func starting(dataDir string, pid int) bool {
 	const statusLine = 7 // pidfile.h
 	b, _ := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
@@ -35,12 +35,13 @@ type recoveryWatch struct {
 	work  *activity // nil: no server is in that state
 	pid   int
 	began time.Time
-	// from and to are about where it begins and ends.
+	// from and to are roughly where the recovery begins and ends.
 	from, to events.LSN
 	progress *Progress
 }
 
-// observeRecovery fills in a server that is starting, or recovering from the crash of a backend, and reports whether it is.
+// observeRecovery reports whether the server is starting, or is recovering from the crash of a backend. If so, it fills
+// in st.
 func (m *Manager) observeRecovery(st *events.PostgresState) bool {
 	w, dir := &m.recovery, m.config().DataDir
 	w.mu.Lock()
@@ -67,7 +68,8 @@ func (m *Manager) observeRecovery(st *events.PostgresState) bool {
 	return true
 }
 
-// measure goes by the WAL segment that the startup process has open. The kernel doesn't tell where in it.
+// measure estimates the progress from the WAL segment that the startup process has open. The position within the
+// segment is not available.
 func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata.Control) {
 	fds := fmt.Sprintf("/proc/%d/fd/", startup.PID)
 	files, _ := os.ReadDir(fds)
@@ -87,7 +89,7 @@ func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata
 	}
 }
 
-// recoveryProgress is how far a recovery had come at the last observation; nil: there is none.
+// recoveryProgress returns the progress of the recovery at the last observation, or nil if there is no recovery.
 func (m *Manager) recoveryProgress() *Progress {
 	m.recovery.mu.Lock()
 	defer m.recovery.mu.Unlock()

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// catchUpTimeout is how long replay may stand still before it counts as paused or delayed.
+// catchUpTimeout is how long replay may make no progress before it counts as paused or delayed.
 const catchUpTimeout = 10 * time.Second
 
-// CatchUp returns when the standby has replayed all WAL that it has received, or gets no further, or doesn't answer.
-// Queries that block replay are terminated: the server is about to stop.
+// CatchUp waits until the standby has replayed all WAL that it has received, stops advancing, or does not answer. It
+// terminates queries that block replay, because the server is about to stop.
 func (m *Manager) CatchUp(ctx context.Context) {
 	const sql = `SELECT CASE WHEN pg_catalog.pg_last_wal_replay_lsn() < pg_catalog.pg_last_wal_receive_lsn()
 		THEN pg_catalog.pg_last_wal_replay_lsn()::text ELSE '' END`
@@ -21,7 +21,7 @@ func (m *Manager) CatchUp(ctx context.Context) {
 		if now[0] != at {
 			at, since = now[0], time.Now()
 		} else if err := m.UnblockReplay(ctx); err != nil {
-			m.log.Warn("a query may hold replay up", "err", err)
+			m.log.Warn("a query may be blocking replay", "err", err)
 		}
 		if pause(ctx, 100*time.Millisecond) != nil {
 			return

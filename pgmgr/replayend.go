@@ -9,8 +9,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// replayEnd remembers where a standby has run out of WAL. With a restore_command the startup process then goes round
-// between archive, pg_wal and a pause, and mostly waits for the same thing as one that gets WAL from the archive.
+// replayEnd remembers the position at which a standby ran out of WAL. With a restore_command the startup process then
+// cycles through the archive, pg_wal and a sleep. Most of the time its wait event is the same as when it does get WAL
+// from the archive.
 type replayEnd struct {
 	mu      sync.Mutex
 	place   replayPlace
@@ -25,15 +26,15 @@ type replayPlace struct {
 	replayed  lsnText
 }
 
-// fruitless is how many runs of restore_command in one place show that it goes round. One for each timeline that
-// begins in a segment may come before that segment is read from pg_wal.
+// fruitless is how many runs of restore_command at one position show that the standby is cycling. A few are normal: one
+// for each timeline that begins in a segment may precede reading that segment from pg_wal.
 const fruitless = 8
 
-// historyName matches in a command that is asked for a newer timeline. The startup process asks for that only after
+// historyName matches a command that fetches a history file. The startup process asks for a newer timeline only after
 // neither the archive nor pg_wal had the next record.
 var historyName = regexp.MustCompile(`[0-9A-F]{8}\.history`)
 
-// outOfWAL reports whether the startup process has found nothing more to replay since it got to where it is.
+// outOfWAL reports whether the startup process has run out of WAL at its current position.
 func (e *replayEnd) outOfWAL(r monitorRow, dataDir string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -54,8 +55,8 @@ func (e *replayEnd) outOfWAL(r monitorRow, dataDir string) bool {
 	return e.reached
 }
 
-// PollsSlowly reports whether a standby waits PostgreSQL's own wal_retrieve_retry_interval before it tries its upstream
-// again. It does with a restore_command, which would otherwise be run without a pause.
+// PollsSlowly reports whether a standby waits PostgreSQL's default wal_retrieve_retry_interval before it retries its
+// upstream. That is so if it has a restore_command, which a shorter interval would run almost continuously.
 func (m *Manager) PollsSlowly() bool { return m.config().standbyRestoreCommand() != "" }
 
 // RetryUpstream has a standby that waits for wal_retrieve_retry_interval try its archive and its upstream now.

@@ -19,11 +19,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A restored backup has to recover before it is a primary's directory. That is done within the bootstrap, by a server
-// that nobody but this agent reaches: it listens on a socket in the run directory and archives nothing. So whoever
-// starts the cluster finds what initdb would have left, a cluster that was shut down.
+// A restored backup must finish recovery before it can serve as a primary. That happens within the bootstrap, in a
+// private server that listens only on a socket in the run directory and archives nothing. The result is the same as
+// after initdb: a cluster that was shut down cleanly.
 
-// recoveryConf is the file by which older scripts ask for recovery. PostgreSQL refuses to start beside it.
+// recoveryConf is the file with which older scripts request recovery. PostgreSQL refuses to start if it exists.
 const recoveryConf = "recovery.conf"
 
 // fillByMethod runs the operator's method, and returns the settings with which its result is to recover.
@@ -40,7 +40,7 @@ func (m *Manager) fillByMethod(ctx context.Context, cfg Config, env ...string) (
 	}
 	m.forgetControl()
 	if err := m.checkDataVersion(ctx); err != nil {
-		return nil, fmt.Errorf("look at what method %s left: %w", method.Name, err)
+		return nil, fmt.Errorf("check the data of method %s: %w", method.Name, err)
 	}
 	recovery = map[string]string{}
 	switch {
@@ -57,7 +57,7 @@ func (m *Manager) fillByMethod(ctx context.Context, cfg Config, env ...string) (
 	return recovery, nil
 }
 
-// leftRecovery are the settings for recovery that a method has written, wherever it did.
+// leftRecovery returns the recovery settings that a method has written to any of the configuration files.
 func (c Config) leftRecovery() (map[string]string, error) {
 	found := map[string]string{}
 	for _, file := range []string{c.baseConf(), c.confFile(), c.dataPath(autoConf), c.dataPath(recoveryConf)} {
@@ -74,8 +74,8 @@ func (c Config) leftRecovery() (map[string]string, error) {
 	return found, nil
 }
 
-// settle lets the directory recover as far as it is to, ends that on a timeline of its own, and shuts it down. The
-// superuser gets the name and the password that are configured. settings, as name=value, override all others.
+// settle recovers the directory up to its target, promotes it to a new timeline, and shuts it down. The superuser gets
+// the configured name and password. settings, as name=value, override all others.
 func (m *Manager) settle(ctx context.Context, cfg Config, recovery map[string]string, settings ...string) error {
 	control, err := m.Control(ctx)
 	if err != nil {
@@ -114,7 +114,7 @@ func (m *Manager) settle(ctx context.Context, cfg Config, recovery map[string]st
 	}
 	m.forgetControl()
 	if control, err = m.Control(ctx); err == nil && control.State != pgdata.StateShutDown {
-		err = fmt.Errorf("it was left %q", control.State)
+		err = fmt.Errorf("the data directory was left in state %q", control.State)
 	}
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (m *Manager) settle(ctx context.Context, cfg Config, recovery map[string]st
 	return errors.Join(cfg.dropBridges(control.Timeline()), m.tidyRestored(cfg, control))
 }
 
-// restoreCommand is the one that a recovery with these settings goes by.
+// restoreCommand returns the restore_command that a recovery with these settings uses.
 func (c Config) restoreCommand(version int, recovery map[string]string) string {
 	return orDefault(recovery["restore_command"], c.recovery(version, RolePrimary, nil)["restore_command"])
 }
@@ -130,7 +130,7 @@ func (c Config) restoreCommand(version int, recovery map[string]string) string {
 // askForRecovery writes the settings to the file that PostgreSQL reads last.
 func (c Config) askForRecovery(version int, recovery map[string]string) error {
 	if c.restoreCommand(version, recovery) == "" {
-		recovery["restore_command"] = "false" // it is required; what the backup has with it is enough, or nothing is
+		recovery["restore_command"] = "false" // PostgreSQL requires one; the backup's own WAL has to suffice
 	}
 	old, err := os.ReadFile(c.dataPath(autoConf))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -155,14 +155,14 @@ func (c Config) askForRecovery(version int, recovery map[string]string) error {
 	return nil
 }
 
-// runAlone starts the server, waits until it accepts writes, settles the superuser, and shuts it down.
+// runAlone starts the private server, waits until it accepts writes, sets up the superuser, and shuts it down.
 func (m *Manager) runAlone(ctx context.Context, cfg Config, args []string) error {
 	log, err := os.OpenFile(cfg.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	m.log.Info("the new cluster is started alone, to recover what there is to recover; its log is in this file", "file", cfg.logFile())
+	m.log.Info("starting the new cluster privately to finish its recovery; see its log file", "file", cfg.logFile())
 	run, kill := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {
@@ -185,12 +185,12 @@ func (m *Manager) runAlone(ctx context.Context, cfg Config, args []string) error
 	return errors.Join(err, m.endLeftovers(context.WithoutCancel(ctx))) // its restore_command may hang
 }
 
-// awaitAlone connects to the server as soon as its recovery has ended. On an error it has ended as well.
+// awaitAlone connects to the private server as soon as its recovery has ended. After an error the server has exited.
 func (c Config) awaitAlone(ctx context.Context, ended <-chan error) (*pgconn.PgConn, error) {
 	names := slices.Compact([]string{c.Superuser.Username, "postgres"}) // a restored cluster may know only the latter
 	s := session{host: c.RunDir, port: c.Port, database: "template1", app: appVerb, version: c.dataVersion(), superuser: true}
 	for try := 0; ; {
-		if !exists(c.dataPath(recoverySignal)) { // until then each attempt would be two lines in the log
+		if !exists(c.dataPath(recoverySignal)) { // until then each attempt would add two lines to the log
 			s.as = Credentials{Username: names[try%len(names)], SSLMode: "disable"}
 			conn, err := s.connect(ctx)
 			if err == nil {
@@ -200,7 +200,7 @@ func (c Config) awaitAlone(ctx context.Context, ended <-chan error) (*pgconn.PgC
 		}
 		select {
 		case err := <-ended:
-			return nil, errors.Join(err, errors.New("the server ended while it recovered"))
+			return nil, errors.Join(err, errors.New("the server exited during recovery"))
 		case <-time.After(min(time.Second, time.Duration(try+1)*10*readyPoll)):
 		}
 	}
@@ -213,8 +213,8 @@ func settleSuperuser(ctx context.Context, conn *pgconn.PgConn, who Credentials) 
 	return ensureRole(ctx, conn, who, "SUPERUSER LOGIN")
 }
 
-// tidyRestored removes what only the recovery needed. The history of the new timeline is left for the archiver, who
-// was off when it was written: the next restore would take the same number.
+// tidyRestored removes what only the recovery needed. It marks the new timeline's history file as ready for archiving,
+// because archiving was off when it was written. Otherwise the next restore would reuse the number.
 func (m *Manager) tidyRestored(cfg Config, control pgdata.Control) error {
 	if _, err := cfg.cleanAutoConf(heldNames{}); err != nil {
 		return err
@@ -225,7 +225,7 @@ func (m *Manager) tidyRestored(cfg Config, control pgdata.Control) error {
 		}
 	}
 	if err := os.Remove(cfg.dataPath(postmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err // by it a directory is known that has served somebody
+		return err // without this file the data counts as never started; see made
 	}
 	return nil
 }

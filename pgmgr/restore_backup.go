@@ -21,7 +21,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// restoreMethod finds the method: that of a new cluster, else one for replicas that needs no member to copy from.
+// restoreMethod finds the method that restores a backup: the bootstrap method, or else a replica method that needs no
+// member to copy from.
 func (c Config) restoreMethod(o events.RestoreOptions) (Method, error) {
 	methods := []Method{c.Bootstrap}
 	for _, m := range c.Copies {
@@ -41,7 +42,7 @@ func (c Config) restoreMethod(o events.RestoreOptions) (Method, error) {
 	m.Args = slices.Concat(m.Args, o.Args)
 	words, err := script.Split(m.Command)
 	if err != nil || len(words) == 0 {
-		return m, errors.Join(fmt.Errorf("the command of method %s can't be read", m.Name), err)
+		return m, errors.Join(fmt.Errorf("the command of method %s can't be parsed", m.Name), err)
 	}
 	if line, ok := asBackRest(m); ok {
 		m = line.aimed(o).into(m)
@@ -52,17 +53,18 @@ func (c Config) restoreMethod(o events.RestoreOptions) (Method, error) {
 	return m, nil
 }
 
-// restorePlan is how a member restores. The backup is known, and the rest with it, only if the tool can be asked.
+// restorePlan describes how a member restores. The backup, and the fields that depend on it, are known only if the
+// backup tool can be queried.
 type restorePlan struct {
 	method Method
 	backup backup
 	// locations are those of the backup's tablespaces on this member.
 	locations []string
-	// partial: some databases are left out.
+	// partial is true if some databases are left out.
 	partial bool
 }
 
-// planRestore chooses method and backup. had are the places of this member's data.
+// planRestore chooses the method and the backup. had lists the external directories of this member's data.
 func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had []outpost) (plan restorePlan, err error) {
 	cfg := m.config()
 	if plan.method, err = cfg.restoreMethod(o); err != nil {
@@ -90,8 +92,9 @@ func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had 
 	return plan, nil
 }
 
-// RestoreBackup makes a primary's data from a backup. What the data directory holds is deleted: the caller has shelved the
-// old data, so it is an earlier call's. What a failure leaves stays, under a marker.
+// RestoreBackup creates a primary's data from a backup. It deletes what the data directory holds. The caller has
+// already retained the old data (Shelve), so any content is from an earlier call. After a failure the partial data
+// stays, under a marker.
 func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events.RestoreOptions, g *Gauge) (made Made, err error) {
 	cfg := m.config()
 	if err := m.clearForRestore(ctx, cfg, generation); err != nil {
@@ -118,7 +121,8 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events
 	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
 		return made, err
 	}
-	// The data may yet be given up, so nothing of it may reach others: a publisher doesn't send again what was confirmed.
+	// The restored data may still be discarded, so it must not affect other systems. A publisher does not resend what a
+	// subscriber has confirmed.
 	result, gap, err := m.recoverBackup(ctx, cfg, recovery, o, g, "max_logical_replication_workers=0", "cron.launch_active_jobs=off")
 	if err != nil {
 		return made, err
@@ -130,10 +134,10 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events
 	return made, m.unmark()
 }
 
-// clearForRestore deletes what an earlier call has left, in the data directory and in the places of the shelved data. Files
-// there that no earlier call explains are kept as leftovers.
+// clearForRestore deletes what an earlier call left in the data directory, and in the locations that the retained data
+// came from. Files there that cannot be attributed to an earlier call are kept as leftovers.
 func (m *Manager) clearForRestore(ctx context.Context, cfg Config, generation string) error {
-	if generation == "" { // that shelf would be the original data
+	if generation == "" { // that retained directory would be the original data
 		return classed(ErrRefused, "restore", errors.New("no generation is named"))
 	}
 	version, err := m.ServerVersion(ctx)
@@ -159,7 +163,8 @@ func (m *Manager) clearForRestore(ctx context.Context, cfg Config, generation st
 	return nil
 }
 
-// recoverBackup replays WAL up to the target, and says where that ended and which WAL was lacking. settings override the server's.
+// recoverBackup replays WAL up to the target. It describes where the recovery ended, and which WAL was missing.
+// settings override the server's.
 func (m *Manager) recoverBackup(
 	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, g *Gauge, settings ...string,
 ) (result, gap string, err error) {
@@ -191,8 +196,8 @@ func (m *Manager) recoverBackup(
 
 var checkpointTime = regexp.MustCompile(`Time of latest checkpoint: +(.*)`)
 
-// aim puts the operator's target in the place of one that is configured. A backup from after a target's time is refused
-// here: PostgreSQL would stop at its first commit, and call that a success.
+// aim replaces a configured recovery target with the operator's. It refuses a backup that was taken after the target
+// time, because PostgreSQL would stop at the first commit and report success.
 func (m *Manager) aim(ctx context.Context, recovery map[string]string, o events.RestoreOptions) error {
 	for _, name := range pgconf.RecoveryTargets() {
 		delete(recovery, name)
@@ -207,21 +212,21 @@ func (m *Manager) aim(ctx context.Context, recovery map[string]string, o events.
 	out, err := m.run(ctx, tool{name: "pg_controldata", args: []string{"-D", m.config().DataDir}, env: []string{"TZ=UTC"}})
 	found := checkpointTime.FindStringSubmatch(out)
 	if found == nil {
-		return errors.Join(errors.New("the backup doesn't tell its time"), err)
+		return errors.Join(errors.New("cannot determine when the backup was taken"), err)
 	}
 	taken, err := time.Parse(time.ANSIC, found[1])
 	target, unread := time.Parse(events.TargetTimeLayout, o.Target)
 	if err = errors.Join(err, unread); err == nil && taken.After(target) {
-		err = fmt.Errorf("the backup is of %s, which is after the target: have the method take an older one (--arg)",
+		err = fmt.Errorf("the backup was taken at %s, which is after the target: have the method restore an older one (--arg)",
 			taken.Format(events.TargetTimeLayout))
 	}
 	return err
 }
 
-// replayed tells how much WAL a recovery has gone through, by the title of the process that replays.
+// replayed returns a function that reports how much WAL a recovery has replayed, from the startup process's title.
 func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() Headway {
 	title := regexp.MustCompile(`(?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})`)
-	control, _ := m.Control(ctx) // without it there is no figure
+	control, _ := m.Control(ctx) // without it no progress is reported
 	if target, err := events.ParseLSN(o.Target); err == nil && o.By == "lsn" {
 		o.End = target
 	}
@@ -238,16 +243,16 @@ func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() 
 	}
 }
 
-// unreached is how PostgreSQL 12, which doesn't fail then, describes a target that it has not found.
+// unreached matches how PostgreSQL 12 describes a target that it did not find. That version does not fail in this case.
 var unreached = regexp.MustCompile(`^(before (transaction 0$|LSN 0/0$|2000-01-01|1999-12-31)|at restore point ""$)`)
 
-// recoveryEnd says where the timeline began, by its history.
+// recoveryEnd describes where the timeline began, according to its history file.
 func (c Config) recoveryEnd(tl events.Timeline) (string, error) {
 	b, err := os.ReadFile(c.dataPath("pg_wal/" + pgdata.HistoryFile(tl)))
 	fields := strings.SplitN(lastLines(string(b), 1), "\t", 3)
 	switch {
 	case len(fields) < 3:
-		return "", errors.Join(errors.New("the recovery has left no history"), err)
+		return "", errors.Join(errors.New("the recovery wrote no timeline history"), err)
 	case unreached.MatchString(fields[2]):
 		return "", errors.New(missedTarget)
 	}
@@ -255,7 +260,8 @@ func (c Config) recoveryEnd(tl events.Timeline) (string, error) {
 	return fmt.Sprintf("recovery ended at %s of timeline %s (%s); timeline %d begins there", fields[1], fields[0], why, tl), nil
 }
 
-// EnsureRoles gives the running primary the roles by which members follow it: a backup may have other passwords.
+// EnsureRoles sets up the replication and rewind roles on the running primary, because a backup may have other
+// passwords.
 func (m *Manager) EnsureRoles(ctx context.Context) error {
 	cfg := m.config()
 	return m.asSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
@@ -266,8 +272,9 @@ func (m *Manager) EnsureRoles(ctx context.Context) error {
 	})
 }
 
-// PrepareToLead makes sure that the stopped data is the cluster's, and has it forget whom commits waited for. It is brought
-// to a timeline after beyond: standbys and restores follow the archive's latest, which must not be one that was given up.
+// PrepareToLead verifies that the stopped data belongs to the cluster, and clears its synchronous standbys. If beyond
+// is not 0, it moves the data to a timeline after beyond. Standbys and restores follow the archive's latest timeline,
+// and that must not be a discarded one.
 func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error {
 	cfg := m.config()
 	if err := m.endLeftovers(ctx); err != nil {
@@ -281,7 +288,7 @@ func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, be
 			return fmt.Errorf("begin a timeline after %d: %w", beyond, err)
 		}
 	}
-	held, err := m.heldFor(cfg, RoleReplica) // as before a promotion: in strict mode commits wait for a standby to come
+	held, err := m.heldFor(cfg, RoleReplica) // as before a promotion: in strict mode commits must wait for a standby
 	if err == nil {
 		_, err = m.writeConfig(ctx, RolePrimary, nil, held)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// CheckRestore looks whether this member can take part. Its server need not run. On the member that restores, Bytes is the
-// backup's size if the tool tells it.
+// CheckRestore checks whether this member can take part in a restore. Its server need not run. On the member that
+// restores, Bytes is the backup's size, if the tool reports it.
 func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, restores bool) events.Findings {
 	cfg := m.config()
 	f := events.Findings{Bytes: cfg.DataBytes()}
@@ -38,11 +38,11 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 	case err != nil:
 		f.Refuse("%v", err)
 	case plan.backup.Label == "":
-		f.Note("not checked, because method %s can't be asked: whether it has a backup from before the target, that backup's size and "+
-			"PostgreSQL version, and where it puts tablespaces", f.Way)
+		f.Note("not checked, because method %s can't be queried: whether it has a backup from before the target, that backup's "+
+			"size and PostgreSQL version, and where it puts tablespaces", f.Way)
 	default:
 		f.Bytes = plan.backup.Info.Size
-		f.Note("backup %s (%s) is restored, which ended at %s; not checked: its files, and the WAL after it",
+		f.Note("backup %s (%s) will be restored, which ended at %s; not checked: its files, and the WAL after it",
 			plan.backup.Label, events.Size(f.Bytes), plan.backup.ended())
 		if o.By == "name" || o.By == "xid" {
 			f.Note("not checked: whether the target comes after that backup; if it doesn't, name an earlier one with --arg=--set=LABEL")
@@ -72,11 +72,11 @@ func (c Config) checkRoom(plan restorePlan, f *events.Findings, restores bool) {
 			free, used = free+int64(st.Bavail)*st.Bsize, used+int64(st.Blocks-st.Bfree)*st.Bsize
 		}
 	}
-	const text = "the backup takes %s beside the old data, and %s are free"
+	const text = "the backup needs %s in addition to the old data, and %s are free"
 	switch size := plan.backup.Info.Size; {
 	case size+size/20 <= free:
 	case restores && size > free && used >= f.Bytes && !plan.partial: // a file system that compresses uses less than its files' sizes
-		f.Refuse(text+": make room", events.Size(size), events.Size(free))
+		f.Refuse(text+": free some disk space", events.Size(size), events.Size(free))
 	default:
 		f.Note(text, events.Size(size), events.Size(free))
 	}
@@ -94,7 +94,7 @@ func (c Config) checkLocations(plan restorePlan, f *events.Findings) {
 				"name another place with --arg=--tablespace-map=NAME=DIR", dir)
 		case own:
 		case len(there) > 0:
-			f.Refuse("the backup has a tablespace in %s, where %s is in the way and isn't part of today's data: move it elsewhere",
+			f.Refuse("the backup has a tablespace in %s, where %s is in the way and isn't part of the current data: move it elsewhere",
 				dir, filepath.Base(there[0]))
 		case unix.Access(nearestExisting(dir), unix.W_OK) != nil:
 			f.Refuse("the backup has a tablespace in %s: create that directory, and give it to the agent's user", dir)
@@ -112,8 +112,8 @@ func nearestExisting(path string) string {
 	}
 }
 
-// checkOwnStart tries this member's configuration on empty data. A failure forbids the restore only if the files lie outside of
-// the data directory: otherwise the backup brings its own.
+// checkOwnStart tries this member's configuration on an empty cluster. A failure forbids the restore only if the
+// configuration files are outside the data directory. Otherwise the backup brings its own.
 func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
 	cfg := m.config()
 	if cfg.dataVersion() == 0 {
@@ -140,7 +140,7 @@ func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
 	case cfg.apart():
 		f.Refuse("PostgreSQL doesn't start with this member's configuration: %v", err)
 	default:
-		f.Note("PostgreSQL doesn't start with the configuration files in today's data directory, so the restore fails unless the backup has "+
-			"better ones: %v", err)
+		f.Note("PostgreSQL doesn't start with the configuration files in the current data directory, so the restore fails "+
+			"unless the backup has working ones: %v", err)
 	}
 }

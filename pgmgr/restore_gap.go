@@ -15,15 +15,15 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A restore_command can't list an archive. So after the segment at which a recovery ended each of the next gapNear
-// is asked for, and then those at twice the distance each time, up to gapFar.
+// A restore_command cannot list an archive, so a gap is found by probing. After the segment at which a recovery ended,
+// each of the next gapNear segments is requested. Then the distance doubles each time, up to gapFar.
 const gapNear, gapFar = 16, 4096
 
-// missedTarget are PostgreSQL's words.
+// missedTarget is PostgreSQL's message.
 const missedTarget = "recovery ended before configured recovery target was reached"
 
-// stoppedShort says why a recovery to the end of the archive has not got all WAL that there was; empty: nothing shows
-// that. To PostgreSQL the first missing segment is the end.
+// stoppedShort explains why a recovery to the end of the archive missed some WAL, or returns "" if there is no sign of
+// that. PostgreSQL treats the first missing segment as the end.
 func (m *Manager) stoppedShort(ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
@@ -42,8 +42,9 @@ func (m *Manager) stoppedShort(ctx context.Context, cfg Config, recovery map[str
 	return "", nil
 }
 
-// findGap says which WAL a recovery that has ended was lacking; empty: nothing shows that. from is where it began. With a
-// target only one kind of gap is possible, and that is an error: the data is not what the cluster had at the target.
+// findGap describes the WAL that a finished recovery was missing, or returns "" if there is no sign of a gap. from is
+// where the recovery began. With a target the only possible gap is a missed fork. That is an error, because the data is
+// not what the cluster had at the target.
 func (m *Manager) findGap(
 	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, from events.LSN,
 ) (string, error) {
@@ -55,13 +56,13 @@ func (m *Manager) findGap(
 		gap, err = m.stoppedShort(ctx, cfg, recovery, o)
 	}
 	if err != nil {
-		return "", fmt.Errorf("look for a gap in the archive: %w", err)
+		return "", fmt.Errorf("check for a gap in the archive: %w", err)
 	}
 	return gap, nil
 }
 
-// missedFork finds a recovery that has gone past the fork of a timeline without that timeline's first segment. PostgreSQL
-// then takes the old timeline's segment, and replays what a former primary wrote after it was replaced.
+// missedFork detects a recovery that passed a timeline's fork without that timeline's first segment. PostgreSQL then
+// uses the old timeline's segment, and replays what a former primary wrote after it was replaced.
 func (m *Manager) missedFork(ctx context.Context, cfg Config, recovery map[string]string, from events.LSN) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
@@ -95,7 +96,7 @@ func (m *Manager) recovered(
 	}
 	made, err := cfg.walHistory(c.Timeline(), c)
 	if err != nil || len(made.lineage) == 0 {
-		return h, 0, "", errors.Join(errors.New("the recovery has left no history"), err)
+		return h, 0, "", errors.Join(errors.New("the recovery wrote no timeline history"), err)
 	}
 	// The last line has the timeline that recovery was heading for, whether it got there or not.
 	last := made.lineage[len(made.lineage)-1]
@@ -103,7 +104,7 @@ func (m *Manager) recovered(
 		last.LSN, cfg.restoreCommand(version, recovery), nil
 }
 
-// laterSegment is a segment after that position which the archive has; empty: none was found.
+// laterSegment returns a segment after that position that is in the archive, or "" if it finds none.
 func (m *Manager) laterSegment(ctx context.Context, cfg Config, command string, h walHistory, at events.LSN) (string, error) {
 	for step := events.LSN(1); step <= gapFar; step += max(1, step/gapNear*gapNear) {
 		name := h.segment(at + step*h.size)
@@ -116,8 +117,8 @@ func (m *Manager) laterSegment(ctx context.Context, cfg Config, command string, 
 
 var restoredSegment = regexp.MustCompile(`restored log file "([0-9A-F]{24})"`)
 
-// explainMissed adds to the error of a recovery that has not reached its target which segment it was lacking. It goes by
-// the server's log from that offset on. began is the control data of the backup.
+// explainMissed adds the missing segment to the error of a recovery that did not reach its target. It reads the
+// server's log from offset on. began is the control data of the backup.
 func (m *Manager) explainMissed(
 	ctx context.Context, cfg Config, recovery map[string]string, began pgdata.Control, offset int64, failure error,
 ) error {
@@ -158,14 +159,14 @@ func (m *Manager) explainMissed(
 	return fmt.Errorf("%w: the WAL ends before segment %s, which the archive lacks", failure, h.segment(next))
 }
 
-// headedFor is the timeline that a recovery has made for, by the history files that it has fetched.
+// headedFor returns the timeline that a recovery was heading for, according to the history files that it fetched.
 func (c Config) headedFor(target string, own events.Timeline) events.Timeline {
 	if n := atoi(target); n > 0 {
 		return events.Timeline(n)
 	}
 	newer, _ := pgdata.NewerHistories(c.DataDir, own) // then none is known
 	for tl, history := range newer {
-		// PostgreSQL 12 ends a recovery that has missed its target like any other, on a timeline of its own.
+		// PostgreSQL 12 starts a new timeline even after a recovery that missed its target. Ignore that timeline.
 		if target != "current" && len(history) > 0 && !unreached.MatchString(history[len(history)-1].Reason) {
 			own = max(own, tl)
 		}

@@ -20,10 +20,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A side restore brings a backup up beside production. Everything of it lies in one directory: data/, tablespaces/, and run/
-// with the socket and the logs. Its configuration is written from nothing, because the backup's names production's files.
+// A side restore starts a backup next to production. All its files are in one directory: data/, tablespaces/, and run/
+// with the socket and the logs. Its configuration is written from scratch, because the backup's refers to production's
+// files.
 
-// SideRestore describes one.
+// SideRestore describes a side restore.
 type SideRestore struct {
 	events.RestoreOptions
 	// Dir is absolute, and empty or absent.
@@ -34,7 +35,7 @@ type SideRestore struct {
 // SideServer is the server that a side restore has left running. It listens on a Unix socket in SocketDir only.
 type SideServer struct {
 	DataDir, SocketDir, LogFile, BinDir string
-	// Backup is the label of the backup, if the tool tells it. Result and Gap are as in Made.
+	// Backup is the label of the backup, if the tool reports it. Result and Gap are as in Made.
 	Backup, Result, Gap string
 }
 
@@ -56,7 +57,7 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 		RunDir: o.Dir + "/run", Scope: c.Scope, Port: o.Port, Superuser: c.Superuser,
 	}
 	asker := &Manager{cfg: c, log: log}
-	asker.cfg.RunDir = "/" // where its tools start
+	asker.cfg.RunDir = "/" // the working directory of its tools
 	plan, err := asker.planRestore(ctx, o.RestoreOptions, nil)
 	if err == nil {
 		side.Bootstrap, err = c.sideMethod(plan.method, o.Dir)
@@ -90,7 +91,7 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 	g.say("starting")
 	if _, err = m.run(ctx,
 		tool{name: "pg_ctl", args: []string{"start", "-D", side.DataDir, "-l", side.logFile(), "-t", "3600"}}); err != nil {
-		// it may not run
+		// the server may not be running
 		_, _ = m.run(context.WithoutCancel(ctx), tool{name: "pg_ctl", args: []string{"stop", "-D", side.DataDir, "-m", "immediate"}})
 	}
 	return server, err
@@ -118,7 +119,7 @@ func (c Config) maySideRestore(o SideRestore) error {
 	places := append(tablespacesOf(c.DataDir), c.DataDir, c.home(), c.dataPath("pg_wal"), c.confPath(""), c.RunDir, c.spool())
 	for _, place := range places {
 		if place = resolved(place); within(dir, place) || within(place, dir) {
-			return fmt.Errorf("%s overlaps with production's %s: choose a directory apart from it", dir, place)
+			return fmt.Errorf("%s overlaps with production's %s: choose a separate directory", dir, place)
 		}
 	}
 	if empty, err := isEmpty(dir); err != nil || !empty {
@@ -127,7 +128,7 @@ func (c Config) maySideRestore(o SideRestore) error {
 	return nil
 }
 
-// sideMethod tells the method where to restore, or refuses one that might write to production's places.
+// sideMethod tells the method where to restore, or refuses a method that might write to production's directories.
 func (c Config) sideMethod(m Method, dir string) (Method, error) {
 	if line, ok := asBackRest(m); ok {
 		line = line.with(`(pg|db)\d*-path|link-(all|map)|tablespace-map(-all)?|(lock|spool|log)-path|delta|force`,
@@ -147,7 +148,8 @@ func (c Config) sideMethod(m Method, dir string) (Method, error) {
 		return m, fmt.Errorf("the command of method %s names production's data directory", m.Name)
 	case len(tablespacesOf(c.DataDir)) > 0:
 		return m, fmt.Errorf(
-			"the cluster has tablespaces, and method %s can't be told to put them elsewhere than over production's: only pgBackRest can", m.Name)
+			"the cluster has tablespaces, and method %s would restore them over production's: only pgBackRest can be told to "+
+				"put them elsewhere", m.Name)
 	}
 	return m, nil
 }
@@ -155,7 +157,8 @@ func (c Config) sideMethod(m Method, dir string) (Method, error) {
 // fillSide restores and recovers, and leaves the server shut down. production is asked for its configuration only.
 func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.RestoreOptions, g *Gauge) (result, gap string, err error) {
 	cfg := m.config()
-	// Whatever calls pgBackRest, the method or restore_command, must not use production's spool: a restore even empties it.
+	// pgBackRest must not use production's spool, whether the method or restore_command calls it. A restore even empties
+	// the spool.
 	env := []string{
 		"PGBACKREST_PG1_PATH=" + cfg.DataDir, "PGBACKREST_ARCHIVE_ASYNC=n", "PGBACKREST_SPOOL_PATH=" + cfg.RunDir + "/spool",
 		"PGBACKREST_LOCK_PATH=" + cfg.RunDir, "PGBACKREST_LOG_PATH=" + cfg.RunDir, "PGDATA=" + cfg.DataDir,
@@ -201,8 +204,8 @@ func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.Re
 		os.MkdirAll(cfg.dataPath("pg_wal/archive_status"), 0o700))
 }
 
-// cutLoose takes away what leads from the restored files to production: configuration, slots and links. It refuses data that
-// can't do without such a link.
+// isolate removes everything in the restored files that refers to production: configuration, slots and links. It
+// refuses data that needs such a link.
 func (c Config) cutLoose() error {
 	original := filepath.Join(c.RunDir, "original")
 	err := os.MkdirAll(original, 0o700)
@@ -238,8 +241,8 @@ func (c Config) cutLoose() error {
 		}))
 }
 
-// sideSettings are the whole configuration. Libraries are loaded as in production, because tables and WAL may need them, but
-// none can start a background worker: so no subscription and no scheduler of jobs runs.
+// sideSettings returns the whole configuration. Libraries are loaded as in production, because tables and WAL may need
+// them. None can start a background worker, so no subscription or job scheduler runs.
 func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[string]string, error) {
 	cfg, real := m.config(), production.config()
 	control, err := m.Control(ctx)

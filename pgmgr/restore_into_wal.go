@@ -24,7 +24,7 @@ func filterFile(w *pgdata.WALFilter, path string) error {
 	return writePrivate(path, segment)
 }
 
-// filterAll rewrites the segments that lie in pg_wal, which PostgreSQL reads without restore_command.
+// filterAll rewrites the segments in pg_wal, which PostgreSQL reads without restore_command.
 func filterAll(w *pgdata.WALFilter, cfg Config) error {
 	names, err := archivableIn(cfg.dataPath("pg_wal"))
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Compare(a[8:], b[8:]) }) // by position, whatever the timeline
@@ -60,7 +60,7 @@ func serveFilteredWAL(w *pgdata.WALFilter, cfg Config, command string) (wrapped 
 			var err error
 			if name, path, _ := strings.Cut(asked.Text(), " "); pgdata.SegmentName.MatchString(name) {
 				err = filterFile(w, cfg.dataPath(path))
-				// A record may go on in a segment that came with the backup.
+				// A record may continue in a segment that came with the backup.
 				if i := slices.IndexFunc(backedUp, func(n string) bool {
 					return pgdata.SegmentName.MatchString(n) && n[8:] > name[8:]
 				}); err == nil && i >= 0 && exists(cfg.walPath(backedUp[i])) {

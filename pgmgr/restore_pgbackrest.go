@@ -22,9 +22,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// pgBackRest is the one backup tool that a restore knows: it is asked for its backups, and told which one to restore and where.
+// pgBackRest is the only backup tool with special support. A restore queries it for its backups, and tells it which one
+// to restore and where.
 
-// infoTimeout bounds a question to the repository.
+// infoTimeout limits a query of the repository.
 const infoTimeout = time.Minute
 
 // backRestLine is a method's call of pgBackRest. Each option is one word: --name or --name=value.
@@ -33,7 +34,7 @@ type backRestLine struct {
 	options []string
 }
 
-// asBackRest takes the method's command apart; false: it is not `pgbackrest restore`.
+// asBackRest parses the method's command. It returns false if that is not `pgbackrest restore`.
 func asBackRest(m Method) (backRestLine, bool) {
 	words, err := script.Split(m.Command)
 	if err != nil || filepath.Base(words[0]) != "pgbackrest" {
@@ -55,7 +56,7 @@ func asBackRest(m Method) (backRestLine, bool) {
 	return b, restores
 }
 
-// into is the method with this command.
+// into returns the method with its command replaced by this one.
 func (b backRestLine) into(m Method) Method {
 	m.Command, m.Args = shellquote.Join(slices.Concat([]string{b.program}, b.options, []string{"restore"})...), nil
 	return m
@@ -94,7 +95,8 @@ func (b backRestLine) aimed(o events.RestoreOptions) backRestLine {
 	return b.with("target-timeline", "--target-timeline="+o.Timeline)
 }
 
-// backup is what `pgbackrest info` tells of one. Tablespace is told only of a backup that is asked for by its label.
+// backup is one backup as `pgbackrest info` reports it. Tablespace is reported only if the backup is requested by its
+// label.
 type backup struct {
 	Label    string
 	Database struct {
@@ -117,10 +119,10 @@ func (k backup) ended() string {
 	return time.Unix(k.Timestamp.Stop, 0).UTC().Format(events.TargetTimeLayout)
 }
 
-// errNotAsked: the answer can't be read, so nothing is known against the restore.
+// errNotAsked means that the answer cannot be parsed, so nothing is known that speaks against the restore.
 var errNotAsked = errors.New("the answer of `pgbackrest info` can't be read")
 
-// backups asks the method's repositories. It is an error if they have none.
+// backups lists the backups in the method's repositories. It fails if there are none.
 func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
@@ -170,19 +172,19 @@ func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, er
 	return s.Backup, nil
 }
 
-// unfit says why a recovery from the backup can't reach the command's target; empty: nothing shows that.
+// unfit explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.
 func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions) string {
 	if k.major != 0 && k.major != major {
-		return fmt.Sprintf("is of PostgreSQL %d, and this member runs %d", k.major, major)
+		return fmt.Sprintf("is from PostgreSQL %d, and this member runs %d", k.major, major)
 	}
 	if wanted, err := strconv.ParseUint(b.value("target-timeline"), 10, 32); err == nil && len(k.Archive.Stop) == 24 {
 		if tl := pgdata.ParseTimelineHex(k.Archive.Stop[:8]); uint64(tl) > wanted {
-			return fmt.Sprintf("is of timeline %d, which comes after timeline %d", tl, wanted)
+			return fmt.Sprintf("is on timeline %d, which comes after timeline %d", tl, wanted)
 		}
 	}
 	switch o.By {
 	case "time":
-		// The end is known to the second only, so pgBackRest too wants the target in a later one.
+		// The backup's end is known only to the second, so the target must be in a later second, as pgBackRest also requires.
 		if target, err := time.Parse(events.TargetTimeLayout, o.Target); err == nil && k.Timestamp.Stop >= target.Unix() {
 			return "ended at " + k.ended() + ", which is not before the target"
 		}
@@ -217,7 +219,7 @@ func (b backRestLine) choose(ctx context.Context, major int, o events.RestoreOpt
 		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s", k.Label, b.unfit(k, major, o))
 	}
 	k := all[i]
-	if details, err := b.backups(ctx, "--set="+k.Label); err == nil { // older releases tell none
+	if details, err := b.backups(ctx, "--set="+k.Label); err == nil { // older releases report no details
 		for _, d := range details {
 			if d.Label == k.Label && d.Tablespace != nil {
 				k.Tablespace = d.Tablespace
@@ -227,8 +229,8 @@ func (b backRestLine) choose(ctx context.Context, major int, o events.RestoreOpt
 	return k, nil
 }
 
-// pinned names the chosen backup, so that the run takes what the check has looked at. A target by name or transaction leaves
-// the choice to a time or an LSN that the method has of its own.
+// pinned adds the chosen backup to the command, so that the restore uses the backup that was checked. If the target is
+// a name or a transaction, and the method has a time or an LSN of its own, that one chooses the backup instead.
 func (b backRestLine) pinned(k backup, o events.RestoreOptions) (line backRestLine, pinned bool) {
 	if own := b.value("type"); (own == "time" || own == "lsn") && b.value("target") != o.Target && b.value("set") == "" {
 		return b, false
@@ -236,8 +238,9 @@ func (b backRestLine) pinned(k backup, o events.RestoreOptions) (line backRestLi
 	return b.with("set", "--set="+k.Label), true
 }
 
-// placed has tablespaces and WAL restored to where this member had them: a backup names the places of the member that it
-// was taken on. What the command maps itself stays. locations are where the tablespaces will be.
+// placed makes pgBackRest restore tablespaces and WAL to where this member had them. A backup records the locations of
+// the member on which it was taken. Mappings that the command already has are kept. locations are where the tablespaces
+// will be.
 func (b backRestLine) placed(cfg Config, k backup, had []outpost) (line backRestLine, locations []string) {
 	own := map[string]string{}
 	for _, o := range had {

@@ -9,10 +9,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A recovery follows the archive's latest timeline. If a test restore or a stray promotion has archived one, that is
-// not the cluster's history, and the recovery succeeds with other data.
+// A recovery follows the archive's latest timeline. If a test restore or an unintended promotion has archived one, that
+// is not the cluster's history. The recovery then succeeds with the wrong data.
 
-// liveTimeline is the timeline of a primary or of a standby that streams; any other server may be behind the cluster.
+// liveTimeline selects the timeline of a primary or a streaming standby. Any other server may be behind the cluster.
 const liveTimeline = `SELECT CASE WHEN pg_catalog.pg_is_in_recovery()
 	THEN (SELECT pg_catalog.to_hex(received_tli) FROM pg_catalog.pg_stat_wal_receiver WHERE status = 'streaming')
 	ELSE pg_catalog.left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8) END`
@@ -24,7 +24,7 @@ func choosesTimeline(o events.RestoreOptions, method Method) bool {
 	return o.Timeline != "" || named != "" && named != "latest"
 }
 
-// checkTimeline refuses to let the recovery choose where the archive has a later timeline than the cluster.
+// checkTimeline requires an explicit timeline if the archive has a later one than the cluster.
 func (m *Manager) checkTimeline(ctx context.Context, f *events.Findings) {
 	cfg := m.config()
 	command, path := cfg.standbyRestoreCommand(), cfg.spool("RECOVERYHISTORY")
@@ -43,7 +43,8 @@ func (m *Manager) checkTimeline(ctx context.Context, f *events.Findings) {
 	}
 }
 
-// strayedFrom says so if the finished recovery has replayed a later timeline than production has; empty: it hasn't, or that isn't known.
+// followedLaterTimeline returns a warning if the finished recovery replayed a later timeline than production's. It
+// returns "" if it did not, or if that is unknown.
 func (m *Manager) strayedFrom(ctx context.Context, production *Manager) string {
 	own, unknown := production.readControl(ctx)
 	h, end, _, err := m.recovered(ctx, m.config(), nil)

@@ -16,24 +16,26 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// After pg_upgrade with links a standby has nearly all of the new data already, under the old names. It builds the new
-// data in a staging directory beside the data directory, with one beside each place outside, and renames that into place.
-// Until the staging directory has its note, a repeated call starts over; from then on it completes the renames.
+// After pg_upgrade --link, a standby already has nearly all of the new data, under the old file names. It builds the
+// new data in a staging directory next to the data directory, plus one next to each external directory, and renames
+// them into place. Until the staging directory has its note, a repeated call starts over. After that, it completes the
+// renames.
 
 const (
-	// stagedNote says that the staging directory is whole and on disk, and whether it shares its files with the old data.
+	// stagedNote is the file that marks the staging directory as complete and durable. It also says whether the files are
+	// shared with the old data.
 	stagedNote = "regent.staged"
-	// stagedControl is the control file until the new data may be started.
+	// stagedControl is the name of the control file until the new data may be started.
 	stagedControl = "global/pg_control.staged"
 )
 
-// ReuseOptions say of what a standby's new data is made.
+// ReuseOptions say what a standby's new data is built from.
 type ReuseOptions struct {
-	// From is the generation on the shelf, To the one that the primary has made of it.
+	// From is the retained generation. To is the generation that the primary's upgrade created from it.
 	From, To string
 	// Source is the upgraded primary.
 	Source events.Upstream
-	// KeepOld leaves the shelf as it is, and takes the mirror's files.
+	// KeepOld leaves the retained data usable, and takes the mirror's files instead.
 	KeepOld bool
 }
 
@@ -62,12 +64,13 @@ func (m *Manager) reusing(o ReuseOptions, g *Gauge) reuse {
 	}
 }
 
-// ReuseFiles fills the empty data directory with a standby of the upgraded primary, from the primary's seed and the
-// relation files of the shelved data. Without KeepOld that data can't be started afterwards. The mirror is used up.
-// The call succeeds also if the data directory holds the new generation already.
+// ReuseFiles fills the empty data directory with a standby of the upgraded primary. It uses the primary's seed and the
+// relation files of the retained data. Without KeepOld the retained data cannot be started afterwards. The mirror is
+// consumed. The call also succeeds if the data directory already holds the new generation.
 //
-// ErrRefused: the files can't be trusted or used; nothing is left of the attempt, and the standby has to be copied.
-// ErrUnavailable, or a kill: call again, or call AbandonReuse before anything else fills the data directory.
+// ErrRefused means that the files cannot be trusted or used. Nothing is left of the attempt, and the standby must be
+// reinitialized. After ErrUnavailable or a kill, call again, or call AbandonReuse before anything else fills the data
+// directory.
 func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) error {
 	const op = "reuse the old data's files"
 	r := m.reusing(o, g)
@@ -84,7 +87,7 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 	if err == nil && !empty {
 		err = fmt.Errorf("%s isn't empty", r.cfg.DataDir)
 	}
-	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() { // unread: start over
+	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() { // an unreadable note means starting over
 		if err = r.unstage(); err == nil {
 			err = r.stage(ctx)
 		}
@@ -107,7 +110,7 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 // AbandonReuse removes what an unfinished ReuseFiles has left, and the mirror. The old data can be started again then.
 // Data that has reached the data directory stays.
 func (m *Manager) AbandonReuse(ctx context.Context, o ReuseOptions) error {
-	const op = "give up reusing the old data's files"
+	const op = "abandon the reuse of the old data's files"
 	if ctx.Err() != nil {
 		return classed(ErrUnavailable, op, context.Cause(ctx))
 	}
@@ -121,7 +124,7 @@ func (r reuse) abandon() error {
 	return r.DropMirror(r.To)
 }
 
-// unstage takes back the steps of publish, last to first, and removes the staging directory.
+// unstage undoes the steps of publish in reverse order, and removes the staging directory.
 func (r reuse) unstage() error {
 	if !exists(r.staged.dataPath(stagedNote)) {
 		return removeAside(r.staged.DataDir, r.end())
@@ -132,7 +135,7 @@ func (r reuse) unstage() error {
 	}
 	for _, o := range r.staged.outposts() {
 		if o.place = strings.TrimSuffix(o.place, r.end()); !empty || !exists(o.place) {
-			continue // what lies there belongs to the data directory
+			continue // what is there belongs to the data directory
 		}
 		if err := o.moveTo(o.place+r.end(), r.staged.DataDir); err != nil {
 			return err
@@ -141,7 +144,7 @@ func (r reuse) unstage() error {
 	if err := renameDurably(r.staged.dataPath(liveControl), r.staged.dataPath(stagedControl)); err != nil {
 		return err
 	}
-	// Nobody starts a staging directory, so the shared files are unchanged.
+	// A staging directory is never started, so the shared files are unchanged.
 	if exists(r.kept.dataPath(spentControl)) {
 		if err := renameDurably(r.kept.dataPath(spentControl), r.kept.dataPath(liveControl)); err != nil {
 			return err
@@ -153,7 +156,8 @@ func (r reuse) unstage() error {
 	return removeAside(r.staged.DataDir, r.end())
 }
 
-// stage checks the old data and builds the new. An error that isn't ErrUnavailable is a reason to make a copy.
+// stage checks the old data and builds the new. Any error other than ErrUnavailable means that the standby must be
+// reinitialized.
 func (r reuse) stage(ctx context.Context) error {
 	r.gauge.say("comparing the old data with the primary's")
 	conn, err := r.cfg.upstreamSession(r.Source, r.cfg.rewindCredentials(), false).connect(ctx)
@@ -213,7 +217,7 @@ func (r reuse) check(ctx context.Context, s manifest) error {
 		}
 	}
 	return inParallel(ctx, 8, len(s.Entries), func(i int) error {
-		// Each server keeps its own free space map and visibility map, and does without.
+		// Free space maps and visibility maps differ between servers and are optional, so only main forks are compared.
 		if f, ok := parseRelationFile(s.Entries[i].Old); ok && f.fork == "" {
 			return r.checkFile(s.Entries[i], f.segment, lastUsed[f.relation])
 		}
@@ -241,7 +245,7 @@ func (r reuse) checkFile(e seedEntry, segment, lastUsed int) error {
 	return err
 }
 
-// fetch makes the directories, and the files that the pack has.
+// fetch creates the directories, and the files that are in the pack.
 func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 	var done atomic.Int64
 	var total int64
@@ -270,16 +274,16 @@ func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 	return nil
 }
 
-// keepOwnFiles puts this member's configuration files, certificates and links in the place of the primary's: the check has
-// started the new version with them.
+// keepOwnFiles replaces the primary's configuration files, certificates and links with this member's. The upgrade check
+// started the new version with those.
 func (r reuse) keepOwnFiles() error {
 	if err := r.kept.carryFiles(r.staged); err != nil {
-		return fmt.Errorf("take over the configuration: %w", err)
+		return fmt.Errorf("copy the configuration: %w", err)
 	}
 	return writePrivate(r.staged.dataPath(stampName), []byte(r.To))
 }
 
-// makeFolder puts pg_wal and the tablespaces where this member had them.
+// makeDir creates a directory. It puts pg_wal and the tablespaces where this member had them.
 func (r reuse) makeFolder(e seedEntry, major int) error {
 	path, old := r.staged.dataPath(e.Path), r.kept.dataPath(orDefault(e.Old, e.Path))
 	_, notLink := os.Readlink(old)
@@ -288,7 +292,7 @@ func (r reuse) makeFolder(e seedEntry, major int) error {
 	}
 	place, shelved := strings.CutSuffix(realPath(old), shelfEnd(r.From))
 	if !shelved {
-		return fmt.Errorf("%s leads to %s, which may not be this member's", old, place)
+		return fmt.Errorf("%s points to %s, which may not be this member's", old, place)
 	}
 	there := outpost{place: place}
 	if e.Old != "" {
@@ -323,7 +327,7 @@ func (r reuse) makeStandby(ctx context.Context, major int) (pgdata.Control, erro
 	if err != nil {
 		return want, err
 	}
-	// By the command line a data directory is known to own what it links to.
+	// The command line in postmaster.opts shows that the data directory owns what it links to.
 	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.cfg.programPath("postgres"), r.cfg.DataDir)
 	return want, errors.Join(
 		os.WriteFile(r.staged.dataPath(stagedControl), content, 0o600),
@@ -348,7 +352,7 @@ func (r reuse) link(ctx context.Context, s manifest) error {
 		}
 		err := os.Link(from.dataPath(e.Old), r.staged.dataPath(e.Path))
 		if err != nil && !exists(r.kept.dataPath(e.Old)) {
-			return nil // check has let it pass
+			return nil // check has accepted that it is missing
 		}
 		return err
 	})
@@ -380,11 +384,11 @@ func (r reuse) publish() error {
 	if err := moveDir(r.staged.DataDir, r.cfg.home()); err != nil {
 		return err
 	}
-	r.log.Info("the new data was made from this member's own files", "old_data_kept", r.KeepOld)
+	r.log.Info("the new data was built from this member's own files", "old_data_kept", r.KeepOld)
 	return r.finish()
 }
 
-// finish follows the last rename.
+// finish cleans up after the last rename.
 func (r reuse) finish() error {
 	return errors.Join(atomicfile.SyncDir(filepath.Dir(r.cfg.home())),
 		os.RemoveAll(r.cfg.dataPath(stagedNote)), os.RemoveAll(r.cfg.walLinkPath()))

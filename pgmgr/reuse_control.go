@@ -22,7 +22,7 @@ func (m *Manager) describeControl(ctx context.Context, content []byte) (pgdata.C
 	if err := os.MkdirAll(cfg.dataPath("global"), 0o700); err != nil {
 		return pgdata.Control{}, err
 	}
-	defer func() { _ = os.RemoveAll(cfg.DataDir) }() // or the next call does
+	defer func() { _ = os.RemoveAll(cfg.DataDir) }() // otherwise the next call removes it
 	if err := os.WriteFile(cfg.dataPath(liveControl), content, 0o600); err != nil {
 		return pgdata.Control{}, err
 	}
@@ -34,8 +34,8 @@ type oldState struct {
 	System   events.SystemID `json:"system"`
 	Timeline events.Timeline `json:"timeline"`
 	Format   string          `json:"format"`
-	// Checkpoints are the shutdown checkpoints after which the primary neither committed nor changed a linked file, the
-	// latest first. There are several because pg_upgrade starts and stops the old server, which standbys don't see.
+	// Checkpoints are the shutdown checkpoints after which the primary neither committed nor changed a linked file, latest
+	// first. There are several because pg_upgrade starts and stops the old server, and standbys do not receive that WAL.
 	Checkpoints []events.LSN `json:"checkpoints"`
 	// End is where the old WAL ends.
 	End events.LSN `json:"end"`
@@ -73,7 +73,8 @@ var (
 	dumpedBlock  = regexp.MustCompile(`rel \d+/(\d+/\d+)`)
 )
 
-// lastChange finds the last record in that range that changes more than hint bits of a linked file; 0: there is none.
+// lastChange finds the last record in the range that changes more than hint bits of a linked file. It returns 0 if
+// there is none.
 func (m *Manager) lastChange(
 	ctx context.Context, control pgdata.Control, from, to events.LSN, files []seedEntry,
 ) (last events.LSN, err error) {
@@ -110,7 +111,7 @@ func (m *Manager) lastChange(
 // check says why a standby's old data may differ from what the primary has upgraded.
 func (old oldState) check(kept Config) error {
 	if pids := pgproc.WorkingIn(kept.DataDir); len(pids) > 0 {
-		return fmt.Errorf("processes work in %s: %v", kept.DataDir, pids)
+		return fmt.Errorf("processes are running in %s: %v", kept.DataDir, pids)
 	}
 	f, err := pgdata.ReadControlFile(kept.dataPath(liveControl), kept.dataVersion())
 	if err != nil {

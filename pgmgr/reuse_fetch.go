@@ -26,7 +26,8 @@ import (
 // fetchStep is how much of a file one query reads.
 const fetchStep = 4 << 20
 
-// fromSource gives its class to an error of the primary: waiting doesn't help a login that is denied, or a missing file.
+// fromSource classifies an error of the primary. A denied login or a missing file is ErrRefused, because retrying does
+// not help.
 func fromSource(op string, err error) error {
 	if slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed, codeUndefinedFile},
 		sqlCode(err)) || errors.Is(err, ErrBroken) {
@@ -93,7 +94,7 @@ func unpack(pack io.Reader, e seedEntry, to string) error {
 	if err == nil && sum.Sum32() != e.Sum {
 		err = errors.New("its checksum is wrong")
 	}
-	// Real zeros: PostgreSQL counts on the room of its files being there.
+	// Write real zeros, not a hole: PostgreSQL relies on the space of its files being allocated.
 	zeros := readerFunc(func(p []byte) (int, error) { clear(p); return len(p), nil })
 	if err == nil {
 		_, err = io.CopyN(out, zeros, e.Size-e.Used)
@@ -123,7 +124,8 @@ func (m *Manager) reserveWAL(ctx context.Context, up events.Upstream) {
 	}
 }
 
-// canStream makes sure that the primary continues the new data, and still has the WAL from its checkpoint on.
+// canStream checks that the primary's WAL continues the new data, and is still available from the new data's checkpoint
+// on.
 func (m *Manager) canStream(ctx context.Context, up events.Upstream, next Config, control pgdata.Control) error {
 	const op = "ask the primary for its WAL"
 	cfg, at := m.config(), control.CheckpointLSN
@@ -139,7 +141,7 @@ func (m *Manager) canStream(ctx context.Context, up events.Upstream, next Config
 		return fromSource(op, err)
 	}
 	if id.systemID != control.SystemID || id.timeline != control.CheckpointTL {
-		return fmt.Errorf("%s is system %s on timeline %d, and the upgrade made %s on timeline %d",
+		return fmt.Errorf("%s is system %s on timeline %d, but the upgrade created %s on timeline %d",
 			up.Name, id.systemID, id.timeline, control.SystemID, control.CheckpointTL)
 	}
 	ours := make([]byte, min(pgdata.RecordHeaderSize, control.WALBlockSize-int(at%events.LSN(control.WALBlockSize))))

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// relationFile is what the path of a table's or an index's file says.
+// relationFile is the parsed path of a table's or an index's file.
 type relationFile struct {
 	// relation is the path without fork and segment. fork is empty for the main one.
 	relation, fork string
@@ -35,9 +35,9 @@ func parseRelationFile(path string) (relationFile, bool) {
 	return relationFile{relation: parts[1], fork: parts[2], segment: atoi(parts[3])}, true
 }
 
-// walkData calls visit with the relative path of each directory and file below a directory of the data directory, a directory
-// before its content. It follows pg_wal and the tablespaces, where it sees this version's directory only, and no other
-// link. visit may return fs.SkipDir. What disappears meanwhile is left out.
+// walkData calls visit with the relative path of each directory and file below dir, a directory before its content. It
+// follows no links except pg_wal and the tablespaces, in which it visits only this version's directory. visit may
+// return fs.SkipDir. Entries that disappear meanwhile are skipped.
 func (c Config) walkData(ctx context.Context, dir string, visit func(path string, info fs.FileInfo) error) error {
 	entries, err := os.ReadDir(c.dataPath(dir))
 	if err != nil {
@@ -71,7 +71,7 @@ func (c Config) walkData(ctx context.Context, dir string, visit func(path string
 	return nil
 }
 
-// walkRelations calls visit with each file of a table or an index, but for those that databases share.
+// walkRelations calls visit for each file of a table or an index, except the shared catalogs.
 func (c Config) walkRelations(ctx context.Context, visit func(path string, info fs.FileInfo)) error {
 	files := func(path string, info fs.FileInfo) error {
 		if _, ok := parseRelationFile(path); ok && !info.IsDir() {
@@ -126,8 +126,8 @@ func usedLength(path string, size int64) (int64, error) {
 	return size, nil
 }
 
-// syncVolumes makes all that was written to a directory and to the places that it links to durable. One call for each file
-// would take minutes where there are many.
+// syncVolumes makes everything durable that was written to the data directory and its external directories. It syncs
+// whole file systems, because one call per file could take minutes.
 func (c Config) syncVolumes() error {
 	places := map[uint64]string{deviceOf(c.DataDir): c.DataDir}
 	for _, o := range c.outposts() {
@@ -145,9 +145,10 @@ func (c Config) syncVolumes() error {
 	return nil
 }
 
-// linkAside makes a link to a new directory. The link is durable first, since the directory is found by it.
+// linkAside creates a directory and a link to it. The link is made durable first, because the directory is found only
+// through it.
 func linkAside(place, link string) error {
-	if now, _ := os.Readlink(link); now != place { // as a rule there is none
+	if now, _ := os.Readlink(link); now != place { // usually there is none
 		if err := errors.Join(os.MkdirAll(filepath.Dir(link), 0o700), os.RemoveAll(link),
 			os.Symlink(place, link), atomicfile.SyncDir(filepath.Dir(link))); err != nil {
 			return err
@@ -156,7 +157,8 @@ func linkAside(place, link string) error {
 	return os.MkdirAll(place, 0o700)
 }
 
-// removeAside removes a directory whose name has that end, and first the directories of that end which it links to.
+// removeAside removes a directory whose name has the suffix end. It first removes the directories with that suffix that
+// it links to.
 func removeAside(dir, end string) error {
 	places := tablespacesOf(dir)
 	if wal, err := os.Readlink(filepath.Join(dir, "pg_wal")); err == nil {

@@ -24,17 +24,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A mirror is a private copy of a standby's relation files, of which its new data is made while the old stays as it is. It
-// is laid out like a data directory. Its index lists the copies whose originals can't change without getting another
-// timestamp; every other file is copied again.
+// A mirror is a private copy of a standby's relation files. The new data is built from it, so the old data stays
+// usable. It has the layout of a data directory. Its index lists the copies whose originals cannot change without
+// getting a new timestamp. Every other file is copied again.
 
 const (
 	mirrorIndex = "index"
 	// coarseTick is the granularity of file systems whose timestamps have no fraction of a second.
 	coarseTick = 2 * time.Second
-	// writeTakes allows for a running server's write that has set the timestamp and not yet the content.
+	// writeTakes allows for a write of a running server that has set the timestamp but not yet the content.
 	writeTakes = 3 * time.Second
-	// copyStep is how much is copied between two looks at the context.
+	// copyStep is how much is copied between two checks of the context.
 	copyStep = 64 << 20
 )
 
@@ -62,8 +62,8 @@ type mirrored struct {
 	Copy     fileState `json:"copy"`
 }
 
-// mirrorClock is the first line of the index. A crash may lose copies and timestamps, and a clock that was set back may give a
-// timestamp twice: after either nothing in the index counts.
+// mirrorClock is the first line of the index. A host crash may lose copies and timestamps, and a clock that was set
+// back may repeat a timestamp. After either, the index is ignored.
 type mirrorClock struct {
 	Boot string `json:"boot"`
 	// Booted is the time of the boot by the wall clock, in nanoseconds.
@@ -92,9 +92,9 @@ type mirroring struct {
 	index *os.File
 }
 
-// MirrorRelations makes the mirror for the upgrade to that generation, or brings it up to date. While the server runs it
-// leaves out the files that are being written; a call after the stop completes it. ErrRefused: there is no room, and
-// the mirror was removed.
+// MirrorRelations creates or updates the mirror for the upgrade to that generation. While the server runs, it skips
+// files that are being written. A call after the stop completes the mirror. ErrRefused means that the disk is too full,
+// and the mirror was removed.
 func (m *Manager) MirrorRelations(ctx context.Context, generation string, g *Gauge) error {
 	const op = "copy the tables' files for the upgrade"
 	cfg := m.config()
@@ -114,7 +114,7 @@ func (m *Manager) DropMirror(generation string) error {
 		removeAside(m.config().mirror(generation), mirrorEnd(generation)))
 }
 
-// mirrorFiles makes one pass. shelved is how the names of from's places end.
+// mirrorFiles makes one pass. retained is the suffix of from's external directories.
 func mirrorFiles(ctx context.Context, from Config, shelved string, to Config, generation string, g *Gauge) (err error) {
 	p := &mirroring{from: from, to: to, runs: len(pgproc.WorkingIn(from.DataDir)) > 0}
 	if err := errors.Join(os.MkdirAll(to.dataPath("base"), 0o700), os.MkdirAll(to.dataPath("pg_tblspc"), 0o700)); err != nil {
@@ -150,7 +150,8 @@ func mirrorFiles(ctx context.Context, from Config, shelved string, to Config, ge
 	return to.syncVolumes()
 }
 
-// compare removes all from the mirror and its index that isn't known to be up to date, and returns what it lacks then.
+// compare removes everything from the mirror and its index that is not known to be up to date, and returns the files
+// that are then missing.
 func (p *mirroring) compare(ctx context.Context) (stale []string, size int64, err error) {
 	now, known := readMirrorClock(), map[string]mirrored{}
 	b, _ := os.ReadFile(p.to.dataPath(mirrorIndex)) // then nothing is known
@@ -183,7 +184,7 @@ func (p *mirroring) compare(ctx context.Context) (stale []string, size int64, er
 	return stale, size, err
 }
 
-// intact reports whether a copy is as it was made. Its change time moves with the links to it.
+// intact reports whether a copy is unchanged. It ignores the change time, which hard links to the file update.
 func (p *mirroring) intact(e mirrored) bool {
 	info, err := os.Stat(p.to.dataPath(e.Path))
 	if err != nil {
@@ -194,7 +195,7 @@ func (p *mirroring) intact(e mirrored) bool {
 	return now == e.Copy
 }
 
-// prune removes the other files from one of the mirror's places.
+// prune removes all files that are not up to date from one of the mirror's directories.
 func (p *mirroring) prune(place string, good map[string]bool) error {
 	as := ""
 	for _, o := range p.to.outposts() {
@@ -211,8 +212,8 @@ func (p *mirroring) prune(place string, good map[string]bool) error {
 	})
 }
 
-// round copies the files whose timestamps are old enough to tell of the next write, and returns the others and when they
-// will be. With all it copies those too, without entering them in the index.
+// round copies the files whose timestamps are old enough that the next write will change them. It returns the other
+// files, and how long to wait for them. If all is true, it copies those too, but does not add them to the index.
 func (p *mirroring) round(ctx context.Context, paths []string, all bool) (fresh []string, wait time.Duration, err error) {
 	now, err := p.fileTime()
 	if err != nil {
@@ -256,7 +257,8 @@ func (p *mirroring) margin(s fileState) time.Duration {
 	return margin
 }
 
-// fileTime is the earliest timestamp that a write gets now. A file server has a clock of its own.
+// fileTime returns the earliest timestamp that a write would get now. It asks the file systems, because a file server
+// has its own clock.
 func (p *mirroring) fileTime() (int64, error) {
 	var times []int64
 	for _, place := range append(tablespacesOf(p.to.DataDir), p.to.DataDir) {
@@ -273,7 +275,8 @@ func (p *mirroring) fileTime() (int64, error) {
 	return slices.Min(times), nil
 }
 
-// copy enters the state that the original had before, so a write during the copy makes the next pass repeat it.
+// copy copies one file. It records the original's state from before the copy, so a write during the copy makes the next
+// pass repeat it.
 func (p *mirroring) copy(ctx context.Context, in *os.File, path string, before fileState, enter bool) error {
 	to := p.to.dataPath(path)
 	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
@@ -304,7 +307,7 @@ func (p *mirroring) copy(ctx context.Context, in *os.File, path string, before f
 	return json.NewEncoder(p.index).Encode(mirrored{Path: path, Original: before, Copy: stateOf(info)})
 }
 
-// copyContent stops before the disk is full, which would end the server that runs on it.
+// copyContent stops before the disk is full, because a full disk would crash the server that runs on it.
 func (p *mirroring) copyContent(ctx context.Context, out, in *os.File, size int64) error {
 	for ; size > 0; size -= copyStep {
 		var disk unix.Statfs_t

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// moveTo takes the files of staged data to another place, and then the link.
+// moveTo moves the files of staged data to another directory, and then updates the link.
 func (o outpost) moveTo(place, dataDir string) error {
 	if err := os.MkdirAll(place, 0o700); err != nil {
 		return err

@@ -21,10 +21,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// The seed is the upgraded data as it was before its first start, without the content of the files that pg_upgrade has linked.
-// It lies in the primary's data directory, where standbys read it through PostgreSQL.
+// The seed is the upgraded data as it was before its first start, without the content of the files that pg_upgrade has
+// linked. It is stored in the primary's data directory, where standbys read it through PostgreSQL.
 const (
-	// Backups and pg_rewind leave out what has such names.
+	// Backups and pg_rewind skip names with this prefix.
 	seedDir      = "pgsql_tmp.regent-seed"
 	seedManifest = seedDir + "/pgsql_tmp.manifest"
 	seedPack     = seedDir + "/pgsql_tmp.pack"
@@ -57,9 +57,9 @@ type seedEntry struct {
 func (e seedEntry) packed() bool { return !e.Mode.IsDir() && e.Old == "" }
 func (e seedEntry) linked() bool { return !e.Mode.IsDir() && e.Old != "" }
 
-// WriteSeed records what standbys need for ReuseFiles, and UndoLinks. It is called on the primary after Upgrade with
-// links, while the old data is in the data directory and the new data on its shelf. Called again it starts over. After an
-// error the new data is as good as before, and standbys have to be copied.
+// WriteSeed records what ReuseFiles on the standbys and UndoLinks need. It is called on the primary after Upgrade with
+// links, while the old data is in the data directory and the new data is in its retained directory. A second call
+// starts over. An error leaves the new data intact, but the standbys must then be reinitialized.
 func (m *Manager) WriteSeed(ctx context.Context, generation string, g *Gauge) error {
 	const op = "prepare the upgrade of the standbys"
 	cfg := m.config()
@@ -83,7 +83,7 @@ func (m *Manager) WriteSeed(ctx context.Context, generation string, g *Gauge) er
 	if err == nil {
 		err = m.writeSeed(ctx, next, generation)
 	}
-	if err != nil { // the server may need the room
+	if err != nil { // the server may need the space
 		err = errors.Join(err, os.RemoveAll(next.dataPath(seedManifest)), os.RemoveAll(next.dataPath(seedPack)))
 	}
 	return orClassed(ErrUnavailable, op, err)
@@ -158,7 +158,7 @@ func listSeed(ctx context.Context, old, next Config) (entries []seedEntry, err e
 		entries = append(entries, e)
 		return nil
 	})
-	// Of an unlogged relation a standby has the init fork only, from which a promotion makes the others.
+	// A standby has only the init fork of an unlogged relation. A promotion creates the other forks from it.
 	return slices.DeleteFunc(entries, func(e seedEntry) bool {
 		r, _ := parseRelationFile(e.Path)
 		return unlogged[r.relation] && r.fork != "init"
@@ -201,20 +201,22 @@ func (m *Manager) DropSeed() error {
 		errors.Join(os.RemoveAll(cfg.dataPath(seedManifest)), os.RemoveAll(cfg.dataPath(seedDir))))
 }
 
-// UndoLinks disables the new data and enables the old again, if the new data has never run and so hasn't changed the files
-// that both share. Each may be in the data directory or on its shelf; Shelve and Unshelve then bring the old back. It
-// reports true also when it was done before, and false, with nothing changed, where the proof from WriteSeed is missing.
+// UndoLinks disables the new data and enables the old data again. That is safe only if the new data has never run, and
+// so has not changed the shared files. An unchanged control file proves it, because a primary or standby writes to its
+// control file before it writes to any table.
 //
-// A server writes its state to the control file before it writes to any table, as a primary and as a standby.
+// Each generation may be in the data directory or in its retained directory. Shelve and Unshelve then bring the old one
+// back. UndoLinks also reports true if it was done before. It reports false, and changes nothing, if the proof from
+// WriteSeed is missing.
 func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, err error) {
-	const op = "take back the upgrade's links"
+	const op = "undo the upgrade's links"
 	cfg := m.config()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return false, err
 	}
 	old, next := cfg.wherever(from), cfg.wherever(to)
 	if pids := pgproc.WorkingIn(next.DataDir); len(pids) > 0 {
-		return false, classed(ErrRefused, op, fmt.Errorf("processes work in %s: %v", next.DataDir, pids))
+		return false, classed(ErrRefused, op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
 	}
 	if _, err := os.Stat(old.dataPath(spentControl)); errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(old.dataPath(liveControl))
@@ -241,7 +243,7 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 	return err == nil, classed(ErrUnavailable, op, err)
 }
 
-// wherever is the data of a generation: in the data directory if that has it, else on its shelf.
+// wherever locates the data of a generation: in the data directory, or else in its retained directory.
 func (c Config) wherever(generation string) Config {
 	if !exists(c.shelf(generation)) && c.Stamp() == generation {
 		return Config{DataDir: c.home()}

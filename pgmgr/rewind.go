@@ -17,19 +17,17 @@ import (
 // nothingToDo is what pg_rewind says when it sees no divergence.
 const nothingToDo = "no rewind required"
 
-// Rewind turns a diverged data directory into one that can follow upstream, by
-// pg_rewind. A directory that can follow already is success. The server has to be
-// down; it must be started as a standby afterwards. A delayed replica that has
-// replayed nothing beyond the fork only loses the WAL from there on.
+// Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream. It succeeds at once if the
+// directory can follow already. The server must be down, and must be started as a standby afterwards. A delayed replica
+// that has replayed nothing beyond the fork only loses its WAL after the fork.
 //
-// A directory that wasn't stopped cleanly, or whose checkpoint isn't on its own
-// newest timeline, is recovered in single-user mode first; the latter would make
-// pg_rewind before PostgreSQL 16 believe that nothing diverged (S23). Every run is
-// tried dry before the directory is touched.
+// A directory is first recovered in single-user mode if it was not shut down cleanly, or if its checkpoint is not on
+// its newest timeline. In the latter case pg_rewind before PostgreSQL 16 would see no divergence (S23). A dry run
+// always comes before the real one.
 //
-// ErrRefused: pg_rewind can't work here, or an earlier one was interrupted: clone.
-// ErrUnavailable: upstream can't be reached or isn't ready; nothing is lost by
-// trying again. ErrUnknown: it was interrupted, and the next verdict is clone.
+//   - ErrRefused: pg_rewind cannot work here, or an earlier run was interrupted. Clone instead.
+//   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
+//   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	const op = "rewind"
 	if err := m.mustBeDown(ctx, op); err != nil {
@@ -92,7 +90,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 }
 
 // unreplayedBeyond reports whether a stopped standby has received WAL beyond the fork and not replayed it. pg_rewind
-// goes by the control file, and sees nothing of it.
+// reads only the control file, and does not see that WAL.
 func (m *Manager) unreplayedBeyond(ctx context.Context, fork events.LSN) bool {
 	c, err := m.Control(ctx)
 	if err != nil || !c.WasStandby() || fork == 0 {
@@ -112,7 +110,8 @@ func (m *Manager) rewindTool(ctx context.Context, login toolLogin) (tool, error)
 	args := []string{"--target-pgdata=" + cfg.DataDir, "--source-server=" + login.conninfo, "--progress"}
 	if version >= 130000 {
 		args = append(args, "--no-ensure-shutdown")
-		// It asks postgres for the command, and before PostgreSQL 14 it can't be told of files that lie elsewhere.
+		// pg_rewind asks postgres for restore_command. Before PostgreSQL 14 it cannot be pointed to a configuration file
+		// elsewhere.
 		if ownFile := cfg.confFile() != cfg.dataPath("postgresql.conf"); cfg.recovery(version, RoleReplica, nil)["restore_command"] != "" {
 			if !ownFile || version >= 140000 {
 				args = append(args, "--restore-target-wal")
@@ -125,13 +124,13 @@ func (m *Manager) rewindTool(ctx context.Context, login toolLogin) (tool, error)
 	for _, o := range cfg.RewindOptions {
 		args = append(args, o.arg())
 	}
-	// The planner takes the query that lists the source's files for a huge one, and would have it compiled for most of a second.
+	// The planner overestimates the query that lists the source's files, and JIT compilation would take most of a second.
 	env := append([]string{"PGOPTIONS=-c statement_timeout=0 -c jit=off"}, login.env...)
 	return tool{name: "pg_rewind", args: args, env: env, writes: true}, nil
 }
 
-// rewindForReal runs pg_rewind under the marker. The configuration files, which it
-// takes from the source like everything else, are put back.
+// rewindForReal runs pg_rewind under the marker. pg_rewind copies the source's configuration files too, so this
+// member's are restored afterwards.
 func (m *Manager) rewindForReal(ctx context.Context, rewind tool, upstream events.Upstream) error {
 	const op = "rewind"
 	kept, err := m.readConfigFiles()
@@ -148,7 +147,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool, upstream event
 	case err != nil && ctx.Err() != nil:
 		return classed(ErrUnknown, op, err)
 	case err != nil:
-		return classed(ErrRefused, op, fmt.Errorf("it broke off half-way, a clone is needed: %w", err))
+		return classed(ErrRefused, op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
 	}
 	for name, content := range kept {
 		if _, err := atomicfile.Update(name, content, 0o600); err != nil {
@@ -169,7 +168,7 @@ func (m *Manager) rewound() error {
 	return nil
 }
 
-// readConfigFiles reads, by their paths, what is this member's own among the files of the directory.
+// readConfigFiles reads this member's own configuration files, and returns them by path.
 func (m *Manager) readConfigFiles() (map[string][]byte, error) {
 	kept := map[string][]byte{}
 	cfg := m.config()
@@ -186,8 +185,7 @@ func (m *Manager) readConfigFiles() (map[string][]byte, error) {
 	return kept, nil
 }
 
-// rewindFailure classes a failed dry run: with a healthy upstream trying again is
-// useless.
+// rewindFailure classifies a failed dry run. If the upstream is healthy, a retry is useless.
 func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.Upstream, err error) error {
 	if ctx.Err() != nil || hasClass(err) {
 		return orClassed(ErrUnavailable, op, err)
@@ -198,10 +196,9 @@ func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.
 	return classed(ErrRefused, op, err)
 }
 
-// dropStrays is for a directory in which pg_rewind finds nothing to do although it
-// can't follow. If that is only because of history files of timelines that it has no
-// changes of (a promotion that died before its first record), they are set aside,
-// and it can. Otherwise pg_rewind was fooled.
+// dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
+// be history files of timelines without any changes, from a promotion that died before its first record. Those files
+// are renamed, and the directory can then follow. With any other cause pg_rewind is wrong, and the call is refused.
 func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) error {
 	const op = "rewind"
 	local, err := m.localPosition(ctx)
@@ -225,7 +222,7 @@ func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) erro
 		if _, ok := up.lineage.ForkOf(tl); (ok || tl == up.timeline) && pgdata.SameSwitches(l, up.lineage.Before(tl)) {
 			continue
 		}
-		m.log.Warn("setting aside the history file of a timeline that came to nothing", "file", pgdata.HistoryFile(tl))
+		m.log.Warn("renaming the history file of a timeline that was never used", "file", pgdata.HistoryFile(tl))
 		if err := m.config().setAsideHistory(tl); err != nil {
 			return classed(ErrUnavailable, op, err)
 		}
@@ -246,12 +243,11 @@ func (m *Manager) recoverForRewind(ctx context.Context) error {
 	return m.RecoverAlone(ctx)
 }
 
-// RecoverAlone runs crash recovery in single-user mode, without network and
-// archiving, and leaves the directory cleanly shut down on its newest timeline. WAL
-// is kept, all of it: pg_rewind needs it back to the fork.
+// RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly
+// shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork.
 //
-// A standby's directory ends its recovery by this without a new timeline. It can
-// then only be rewound or replaced; Start refuses it.
+// For a standby's directory this ends recovery without a new timeline. The directory can then only be rewound or
+// replaced, and Start refuses it.
 func (m *Manager) RecoverAlone(ctx context.Context) error {
 	const op = "recover in single-user mode"
 	cfg := m.config()
@@ -300,12 +296,12 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	}
 	run, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// It hangs if it hasn't written that it took the data directory, as in endStillborn.
+	// The process counts as hung if it has not written postmaster.pid in time, as in killHungStart.
 	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
 	before := modified(lock)
 	defer time.AfterFunc(bornWithin, func() {
 		if modified(lock).Equal(before) {
-			cancel(fmt.Errorf("it had not taken its data directory after %s", bornWithin))
+			cancel(fmt.Errorf("postgres had not locked its data directory after %s", bornWithin))
 		}
 	}).Stop()
 	_, err = m.run(run, tool{name: "postgres", args: append(args, "template1"), stdin: strings.NewReader(""), writes: true})

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// Own is what one role has of its own in the configuration.
+// Own holds the settings that apply to only one role.
 type Own struct {
-	// Parameters are merged over those for everybody.
+	// Parameters are merged over the common ones.
 	Parameters map[string]string
-	// PgHBA and PgIdent, when not empty, replace those for everybody.
+	// PgHBA and PgIdent, if not empty, replace the common ones.
 	PgHBA, PgIdent []string
 }
 
@@ -19,8 +19,8 @@ func (o Own) empty() bool { return len(o.Parameters)+len(o.PgHBA)+len(o.PgIdent)
 // DiffersByRole reports whether a server that changes its role needs another configuration.
 func (c Config) DiffersByRole() bool { return !c.Primary.empty() || !c.Replica.empty() }
 
-// of is the configuration of a server in that role. Recovery settings that the role has of its own win over
-// recovery_conf, which is everybody's.
+// of returns the configuration of a server in that role. The role's own recovery settings override the common
+// recovery_conf.
 func (c Config) of(role Role) Config { return c.withOwn(role).withHeldParameters() }
 
 func (c Config) withOwn(role Role) Config {

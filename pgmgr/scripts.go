@@ -9,13 +9,13 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// Callback is the command line for an event (on_start, …); empty: there is none.
+// Callback returns the command line for an event (on_start, …), or "" if there is none.
 func (m *Manager) Callback(on string) string { return m.config().Callbacks[on] }
 
-// ErrVetoed: the operator's pre_promote said no, or nothing in time.
+// ErrVetoed means that pre_promote failed or timed out.
 var ErrVetoed = errors.New("pre_promote did not allow it")
 
-// MayPromote asks pre_promote, if there is one. No answer within the time is no.
+// MayPromote runs pre_promote, if there is one. A timeout counts as a veto.
 func (m *Manager) MayPromote(ctx context.Context, within time.Duration) error {
 	line := m.config().PrePromote
 	if line == "" {
@@ -30,15 +30,15 @@ func (m *Manager) MayPromote(ctx context.Context, within time.Duration) error {
 	return nil
 }
 
-// BeforeStop runs before_stop, if there is one. Its result doesn't matter, nor does it when it takes too long.
+// BeforeStop runs before_stop, if there is one. A failure or a timeout is only logged.
 func (m *Manager) BeforeStop(ctx context.Context, within time.Duration) {
 	line := m.config().BeforeStop
 	if line == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("no end within %s", within.Round(time.Second)))
+	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("not finished within %s", within.Round(time.Second)))
 	defer cancel()
 	if said, err := (script.Command{Line: line}).Run(ctx); err != nil {
-		m.log.Warn("before_stop failed; PostgreSQL is stopped all the same", "err", err, "said", said)
+		m.log.Warn("before_stop failed; stopping PostgreSQL anyway", "err", err, "said", said)
 	}
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A fast shutdown waits for walsenders twice. Before its checkpoint, logical ones must have ended, which they do when
-// their clients have confirmed everything. After it, physical ones send the rest of the WAL, which a successor needs.
+// A fast shutdown waits for walsenders twice. Before the checkpoint it waits for the logical ones, which exit when
+// their clients have confirmed everything. After the checkpoint the physical ones send the rest of the WAL, which a
+// successor needs.
 
-// sendersWithin is how long a planned stop waits to be told which walsenders are physical.
+// sendersWithin limits the query for physical walsenders before a planned stop.
 const sendersWithin = time.Second
 
-// streamingTitle is that of a physical walsender that has sent something, unless update_process_title is off.
+// streamingTitle matches the title of a physical walsender that has sent something, unless update_process_title is off.
 var streamingTitle = regexp.MustCompile(` streaming [0-9A-F]+/[0-9A-F]+$`)
 
 // physicalSenders asks the server for the pids of its physical walsenders, if their titles don't tell.
@@ -36,24 +37,25 @@ func (m *Manager) physicalSenders(ctx context.Context) (pids []int) {
 		return err
 	})
 	if err != nil {
-		m.log.Debug("only their titles tell physical walsenders from logical ones", "err", err)
+		m.log.Debug("cannot query the walsenders; using their titles to tell physical from logical ones", "err", err)
 	}
 	return pids
 }
 
-// physical reports whether a walsender is known to be.
+// physical reports whether a walsender is known to be physical.
 func (s *shutdown) physical(p pgproc.Process) bool {
 	return streamingTitle.MatchString(p.Title) || slices.Contains(s.standbys, p.PID)
 }
 
-// streamsFreely reports whether a walsender serves a physical standby that takes what it is sent. Any other may
-// hold up a shutdown.
+// streamsFreely reports whether a walsender serves a physical standby that is reading its data. Any other walsender may
+// block a shutdown.
 func (s *shutdown) streamsFreely(p pgproc.Process) bool {
 	state := pgproc.Field(p.Read("status"), "State")
 	return s.physical(p) && state != "T" && state != "t" && !p.HasUnsent()
 }
 
-// endSenders terminates walsenders, each once, and reports whether there was any. Their clients ask again for what they lack.
+// endSenders terminates each walsender once, and reports whether it terminated any. Their clients will request the
+// missing WAL again.
 func (s *shutdown) endSenders(senders []pgproc.Process) bool {
 	before := len(s.ended)
 	for _, p := range senders {

@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// serverLogMost is how long the file becomes that the server's output goes to; one former file is kept
-	// beside it. What PostgreSQL's own logging_collector writes is the operator's.
+	// serverLogMax is the size at which the file with the server's output is rotated. One older file is kept. The files of
+	// PostgreSQL's logging_collector are left to the operator.
 	serverLogMost = 64 << 20
-	// serverLogLook is how often its length is looked at.
+	// serverLogPoll is how often the size is checked.
 	serverLogLook = 5 * time.Second
 	formerLog     = ".1"
 )
 
-// KeepLogShort sees to it, until ctx ends, that the server's output can't fill the disk.
+// KeepLogShort rotates the server's output until ctx ends, so that it cannot fill the disk.
 func (m *Manager) KeepLogShort(ctx context.Context) {
 	for pause(ctx, serverLogLook) == nil {
 		if err := turnLog(m.config().logFile(), serverLogMost); err != nil {
@@ -25,8 +25,9 @@ func (m *Manager) KeepLogShort(ctx context.Context) {
 	}
 }
 
-// turnLog copies a file that has grown too long to the place of the former one, and empties it. The server holds it
-// open and appends, so it can't be renamed. The room counts for more than the copy, which a full disk may refuse.
+// rotateLog copies a file that has grown too large over the previous copy, and truncates it. It cannot rename the file,
+// because the server has it open. It truncates even if the copy fails on a full disk, because freeing the space matters
+// more.
 func turnLog(path string, most int64) error {
 	if fileSize(path) <= most {
 		return nil

@@ -32,7 +32,7 @@ func (m *Manager) connectVerb(ctx context.Context) (*pgconn.PgConn, error) {
 func isRecovering(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	r, err := row(ctx, conn, "SELECT pg_catalog.pg_is_in_recovery()")
 	if err != nil {
-		return false, fmt.Errorf("ask for the role: %w", err)
+		return false, fmt.Errorf("query the role: %w", err)
 	}
 	return r[0] == "t", nil
 }

@@ -15,7 +15,7 @@ type pinned struct {
 	name, value string
 	// since is the first major version that knows it. An older server would refuse the login.
 	since int
-	// superuser: nobody else may set it.
+	// superuser is true if only a superuser may set it.
 	superuser bool
 }
 
@@ -49,7 +49,7 @@ var pinnedSettings = []pinned{
 	{name: "array_nulls", value: "on"},
 	{name: "transform_null_equals", value: "off"},
 
-	// How results are written. SQL_ASCII converts nothing, so no name is untranslatable.
+	// How results are written. SQL_ASCII converts nothing, so no name can cause a conversion error.
 	{name: "client_encoding", value: "SQL_ASCII"},
 	{name: "datestyle", value: "ISO, MDY"},
 	{name: "intervalstyle", value: "postgres"},
@@ -58,7 +58,7 @@ var pinnedSettings = []pinned{
 	{name: "quote_all_identifiers", value: "off"},
 	{name: "client_min_messages", value: "warning"},
 	{name: "lc_messages", value: "C", superuser: true},
-	{name: "track_activities", value: "on", superuser: true}, // one session looks at what another waits for
+	{name: "track_activities", value: "on", superuser: true}, // one session reads the wait event of another
 
 	// Small queries need no compiler and no workers, and must not fail for want of a temporary file.
 	{name: "jit", value: "off"},
@@ -68,7 +68,7 @@ var pinnedSettings = []pinned{
 	{name: "default_table_access_method", value: "heap"}, // pg_rewind makes a temporary table before PostgreSQL 14
 }
 
-// own are the pinned parameters that this session can set.
+// own returns the pinned parameters that this session can set.
 func (s session) own() map[string]string {
 	out := map[string]string{}
 	for _, p := range pinnedSettings {
@@ -79,7 +79,7 @@ func (s session) own() map[string]string {
 	return out
 }
 
-// pgOptions are the same in the form of PGOPTIONS.
+// pgOptions returns the pinned parameters in the format of PGOPTIONS.
 func (s session) pgOptions() string {
 	own := s.own()
 	var options []string
@@ -99,7 +99,8 @@ func (m *Manager) toolOptions(ctx context.Context, name string) (string, error) 
 	case "pg_rewind":
 		return cfg.upstreamSession(events.Upstream{}, cfg.rewindCredentials(), false).pgOptions(), nil
 	case "pg_upgrade", "pg_dumpall", "psql", "vacuumdb":
-		// In a major upgrade they log in at both versions. The new data lies beside the old, whose version is the limit.
+		// In a major upgrade these tools log in to both versions, so use the old version's parameters. The new data is in a
+		// retained directory next to the old.
 		if end := strings.LastIndex(cfg.DataDir, shelfInfix); end > strings.LastIndexByte(cfg.DataDir, '/') {
 			cfg.DataDir = cfg.DataDir[:end]
 		}
@@ -114,7 +115,7 @@ func (c Config) singleUserArgs(args []string) []string {
 		return args
 	}
 	own := session{version: c.dataVersion(), superuser: true}.own()
-	delete(own, "role") // it has none
+	delete(own, "role") // a single-user session has no role to reset
 	out := []string{args[0]}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		out = append(out, "-c", name+"="+own[name])

@@ -20,20 +20,23 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A shelf holds a generation of data that doesn't count now: a directory beside the data directory, and one beside each place
-// outside that it links to. Its links lead to those, so a server can be started on it. Everything gets there by renames,
-// and after an interruption any of the calls may follow: see shelf_move.go.
+// A retained directory holds a generation of data that is not in use. Exported names call it a shelf. It is next to the
+// data directory, and each external directory (WAL, tablespaces) has a sibling with the same suffix. Its links point to
+// those siblings, so a server can be started on it. Data is moved only by renames. After an interruption any of the
+// calls may follow: see retained_move.go.
 
 const (
 	shelfInfix = ".kept-"
-	// stampName is the file by which a data directory, and each copy of it, tells its generation.
+	// stampName is the file that records the generation of a data directory, and of each copy of it.
 	stampName = "regent.generation"
-	// spentControl is what pg_upgrade calls the control file of data whose files it has linked.
+	// disabledControl is the name that pg_upgrade gives the control file of data whose files it has linked.
 	spentControl = "global/pg_control.old"
 	liveControl  = "global/pg_control"
-	// versionName stands in for PG_VERSION in shelved data that lacks it. The names of its tablespaces' files depend on the version.
+	// versionName substitutes for PG_VERSION in retained data that lacks it. The names of its tablespace directories
+	// depend on the version.
 	versionName = "regent.version"
-	// removedEnd is added to the name of a shelf that is being deleted: half of a shelf must not be taken for one.
+	// removedEnd is appended to the name of a retained directory that is being deleted, so that a partly deleted one is
+	// not mistaken for usable.
 	removedEnd = ".removed"
 )
 
@@ -41,16 +44,16 @@ func shelfEnd(generation string) string { return shelfInfix + orDefault(generati
 
 func (c Config) shelf(generation string) string { return c.home() + shelfEnd(generation) }
 
-// Stamp is the generation that the data directory says it is of; empty: none.
+// Stamp returns the generation recorded in the data directory, or "" if there is none.
 func (c Config) Stamp() string {
-	b, _ := os.ReadFile(c.dataPath(stampName)) // then it says nothing
+	b, _ := os.ReadFile(c.dataPath(stampName)) // an unreadable file means no generation
 	return string(b)
 }
 
-// outpost is a place outside of a data directory that has files of it.
+// externalDir is a directory outside a data directory that holds its WAL or a tablespace.
 type outpost struct {
 	link, place string
-	// prefix is how its entries there begin: versions share a tablespace's location.
+	// prefix starts the names of this data's entries there. Different versions share a tablespace location.
 	prefix string
 }
 
@@ -58,7 +61,7 @@ func tablespacePrefix(major int) string { return fmt.Sprintf("PG_%d_", major) }
 
 func (c Config) outposts() []outpost {
 	all := []outpost{{link: c.dataPath("pg_wal")}}
-	entries, _ := os.ReadDir(c.dataPath("pg_tblspc"))  // half-made data has none
+	entries, _ := os.ReadDir(c.dataPath("pg_tblspc"))  // incomplete data has none
 	assumed, _ := os.ReadFile(c.dataPath(versionName)) // most data has none
 	prefix := tablespacePrefix(cmp.Or(c.dataVersion(), atoi(string(assumed))))
 	for _, e := range entries {
@@ -76,7 +79,7 @@ func (c Config) outposts() []outpost {
 	return found
 }
 
-// each calls f with what belongs to the data directory there.
+// each calls f for each entry that belongs to the data directory.
 func (o outpost) each(f func(path string) error) error {
 	entries, err := os.ReadDir(o.place)
 	for _, e := range entries {
@@ -87,7 +90,7 @@ func (o outpost) each(f func(path string) error) error {
 	return err
 }
 
-// moveDir renames a directory. An empty one gives way, which os.Rename doesn't allow.
+// moveDir renames a directory. Unlike os.Rename, it replaces an empty directory at the destination.
 func moveDir(from, to string) error {
 	if err := syscall.Rename(from, to); err != nil {
 		return fmt.Errorf("rename %s to %s: %w", from, to, err)
@@ -95,7 +98,7 @@ func moveDir(from, to string) error {
 	return atomicfile.SyncDir(filepath.Dir(to))
 }
 
-// home is the data directory's real place, also while a link to it leads nowhere.
+// home returns the real path of the data directory, even while DataDir is a dangling link.
 func (c Config) home() string {
 	dir := filepath.Clean(realPath(c.DataDir))
 	to, err := os.Readlink(dir)
@@ -108,9 +111,10 @@ func (c Config) home() string {
 	return filepath.Join(filepath.Dir(dir), to)
 }
 
-// Shelve puts the data away as that generation, and leaves the data directory empty. A marker goes with it.
+// Shelve moves the data to the retained directory of that generation, and leaves the data directory empty. A marker
+// moves with the data.
 func (m *Manager) Shelve(ctx context.Context, generation string) error {
-	const op = "put the data aside"
+	const op = "move the data to its retained directory"
 	cfg := m.config()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
@@ -139,7 +143,7 @@ func (m *Manager) shelve(ctx context.Context, cfg Config, generation string) err
 		if err != nil || looksLikeCluster(cfg.DataDir) {
 			return errors.Join(fmt.Errorf("%s is in the way: move it elsewhere", shelf), err)
 		}
-		return m.clearHome(cfg) // the data is on its shelf already, and something was written here since
+		return m.clearHome(cfg) // the data is already retained, and something was written here since
 	}
 	if err := m.labelData(ctx, cfg); err != nil {
 		return err
@@ -149,7 +153,7 @@ func (m *Manager) shelve(ctx context.Context, cfg Config, generation string) err
 		if strings.HasSuffix(o.place, end) || slices.Contains(cfg.othersTablespaces(), o.place) {
 			continue
 		}
-		if o.prefix == "" { // a copy is to have its WAL there too
+		if o.prefix == "" { // a new copy should have its WAL there too
 			if err := m.files.write(cfg.walLinkPath(), []byte(o.place)); err != nil {
 				return err
 			}
@@ -159,11 +163,11 @@ func (m *Manager) shelve(ctx context.Context, cfg Config, generation string) err
 		}
 		move.add(cfg, o, o.place)
 	}
-	m.log.Info("the data is put aside", "folder", shelf)
+	m.log.Info("moving the data to its retained directory", "folder", shelf)
 	return m.files.move(cfg.home(), shelf, move, true)
 }
 
-// labelData writes into the data directory what has to go along with it.
+// labelData writes the version and the marker into the data directory, so that they move with it.
 func (m *Manager) labelData(ctx context.Context, cfg Config) error {
 	if cfg.dataVersion() == 0 && !exists(cfg.dataPath(versionName)) {
 		version, err := m.ServerVersion(ctx)
@@ -177,8 +181,8 @@ func (m *Manager) labelData(ctx context.Context, cfg Config) error {
 	return m.files.mirror(m.markerPath(), cfg.dataPath(markerName))
 }
 
-// vacate renames what an earlier shelf of the same name has left beside a place. It is never deleted: the operator may
-// have moved that shelf away to keep it.
+// vacate renames what an earlier retained directory of the same name left next to an external directory. It never
+// deletes that, because the operator may have moved the retained directory away to keep it.
 func (m *Manager) vacate(o outpost, end string) error {
 	if empty, err := isEmpty(o.place + end); err != nil || empty || len(o.entries()) == 0 {
 		return err
@@ -188,11 +192,11 @@ func (m *Manager) vacate(o outpost, end string) error {
 	return m.files.rename(o.place+end, to)
 }
 
-// Unshelve brings a generation into the empty data directory. That stays empty if there is no such shelf, or one
-// whose files have gone to an upgrade by links. What a failed restore has left in the generation's places is moved to a
-// shelf for leftovers.
+// Unshelve moves a retained generation into the empty data directory. The data directory stays empty if there is no
+// such generation, or if an upgrade with links has taken its files. What a failed restore left in the generation's
+// external directories is moved to a retained directory for leftovers.
 func (m *Manager) Unshelve(generation string) error {
-	const op = "bring the data in place"
+	const op = "move the retained data into place"
 	cfg := m.config()
 	m.forgetControl()
 	if err := m.unshelve(cfg, generation); err != nil {
@@ -210,7 +214,7 @@ func (m *Manager) unshelve(cfg Config, generation string) error {
 		return m.files.removeShelf(kept, false)
 	}
 	if looksLikeCluster(cfg.DataDir) {
-		return fmt.Errorf("%s holds other data, which has to be put aside first", cfg.DataDir)
+		return fmt.Errorf("%s holds other data, which has to be moved away first", cfg.DataDir)
 	}
 	if err := m.clearHome(cfg); err != nil {
 		return err
@@ -231,13 +235,13 @@ func (m *Manager) unshelve(cfg Config, generation string) error {
 	return m.files.move(kept.DataDir, cfg.home(), move, false)
 }
 
-// Shelf is the directory for a generation that doesn't count, and whether data lies in it that can be started.
+// Shelf returns the retained directory of a generation, and whether it holds data that can be started.
 func (m *Manager) Shelf(generation string) (dir string, usable bool) {
 	kept := Config{DataDir: m.config().shelf(generation)}
 	return kept.DataDir, kept.dataVersion() != 0 && exists(kept.dataPath(liveControl)) && exists(kept.dataPath("base"))
 }
 
-// Shelves are the directories beside the data directory that hold other generations.
+// Shelves lists the retained directories.
 func (m *Manager) Shelves() ([]string, error) {
 	parent, name := filepath.Split(m.config().home())
 	entries, err := os.ReadDir(parent)
@@ -247,27 +251,28 @@ func (m *Manager) Shelves() ([]string, error) {
 			found = append(found, filepath.Join(parent, e.Name()))
 		}
 	}
-	return found, classed(ErrUnavailable, "look for kept data", err)
+	return found, classed(ErrUnavailable, "list the retained data directories", err)
 }
 
-// ClearShelves deletes them all, but for one in which something runs.
+// ClearShelves deletes all retained directories, except one in which a process runs.
 func (m *Manager) ClearShelves() error {
-	const op = "delete kept data"
+	const op = "delete the retained data"
 	if err := m.endMoves(); err != nil {
 		return orClassed(ErrUnavailable, op, err)
 	}
 	shelves, err := m.Shelves()
 	for _, dir := range shelves {
-		m.log.Info("kept data is deleted", "folder", dir)
+		m.log.Info("deleting a retained data directory", "folder", dir)
 		err = errors.Join(err, m.files.removeShelf(Config{DataDir: dir}, false))
 	}
 	return orClassed(ErrUnavailable, op, err)
 }
 
-// removeShelf deletes a shelf, and what an interrupted call has left of it. Only a draft has files in places that aren't the shelf's own.
+// removeRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the
+// unfinished result of an upgrade, which alone has files in external directories that are not its own.
 func (f fileOps) removeShelf(c Config, draft bool) error {
 	if pids := pgproc.WorkingIn(c.DataDir); len(pids) > 0 {
-		return fmt.Errorf("processes work in %s: %v", c.DataDir, pids)
+		return fmt.Errorf("processes are running in %s: %v", c.DataDir, pids)
 	}
 	name := strings.TrimSuffix(c.DataDir, removedEnd)
 	gone, at := Config{DataDir: name + removedEnd}, strings.LastIndex(name, shelfInfix)
@@ -301,7 +306,7 @@ func (f fileOps) removeRenamed(gone, live Config, end string, draft bool) error 
 	return f.remove(gone.DataDir)
 }
 
-// checkShelves finds what keeps the data from being put aside, and the disks that lack room for it twice.
+// checkRetention finds what prevents retaining the data, and returns the disks that lack space for a second copy.
 func (c Config) checkShelves(f *events.Findings) (tight []string) {
 	need, where := map[uint64]int64{}, map[uint64]string{}
 	for place, size := range c.sizes() {
@@ -310,9 +315,9 @@ func (c Config) checkShelves(f *events.Findings) (tight []string) {
 			continue // nothing is there to be kept
 		}
 		if err := errors.Join(unix.Stat(filepath.Dir(place), &parent), unix.Access(filepath.Dir(place), unix.W_OK|unix.R_OK)); err != nil {
-			f.Refuse("the old data is to be kept beside %s: let the agent's user write to %s (%v)", place, filepath.Dir(place), err)
+			f.Refuse("the old data will be kept next to %s: let the agent's user write to %s (%v)", place, filepath.Dir(place), err)
 		} else if it.Dev != parent.Dev {
-			f.Refuse("%s is a mount point, beside which the old data can't be kept: move its files to a directory in it", place)
+			f.Refuse("%s is a mount point, so the old data can't be kept next to it: move its files into a subdirectory", place)
 		}
 		need[it.Dev] += size
 		where[it.Dev] = place
@@ -320,16 +325,16 @@ func (c Config) checkShelves(f *events.Findings) (tight []string) {
 	for disk, size := range need {
 		var st unix.Statfs_t
 		if err := unix.Statfs(where[disk], &st); err != nil {
-			f.Refuse("the room in %s isn't known: %v", where[disk], err)
+			f.Refuse("cannot determine the free space in %s: %v", where[disk], err)
 		} else if free, want := int64(st.Bavail)*st.Bsize, size+size/20; free < want {
-			tight = append(tight, fmt.Sprintf("the disk of %s has %s free, and new data beside the old takes %s",
+			tight = append(tight, fmt.Sprintf("the disk of %s has %s free, and the new data needs %s in addition to the old",
 				where[disk], events.Size(free), events.Size(want)))
 		}
 	}
 	return tight
 }
 
-// sizes are the bytes of the data by the places where they lie, without WAL.
+// sizes returns the size of the data in each of its directories, without WAL.
 func (c Config) sizes() map[string]int64 {
 	sizes := map[string]int64{c.home(): treeBytes(c.home())}
 	for _, o := range c.outposts() {

@@ -13,10 +13,10 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// Moving a data directory takes many renames if it has tablespaces or WAL outside. So the destinations are cleared first, and
-// then the directory gets a note that lists the places. While it has the note, the files on both sides are its own. The
-// rename of the directory itself decides the move: after an interruption, endMoves brings the files to the side where
-// the directory is.
+// Moving a data directory takes many renames if it has external tablespaces or WAL. So the destinations are cleared
+// first, and then the directory gets a note that lists its external directories. While it has the note, it owns the
+// files at both the source and the destination. The rename of the directory itself commits the move. After an
+// interruption, endMoves brings the files to the side where the directory is.
 
 const (
 	moveName = "regent.moving"
@@ -24,14 +24,15 @@ const (
 	leftovers = "leftovers"
 )
 
-// shelfMove is the note.
+// moveNote is the content of that note.
 type shelfMove struct {
-	// End is what the names of the shelf's places end in.
+	// End is the suffix of the retained external directories.
 	End    string       `json:"end"`
 	Places []movedPlace `json:"places"`
 }
 
-// movedPlace is an outpost: Link is relative to the directory, and Place is where the files lie when they are in use.
+// movedPlace is an external directory. Link is relative to the data directory, and Place is where the files are when
+// they are in use.
 type movedPlace struct {
 	Link   string `json:"link"`
 	Place  string `json:"place"`
@@ -106,7 +107,7 @@ func (f fileOps) link(dir, name, target string) error {
 	return f.rename(next, filepath.Join(dir, name))
 }
 
-// move takes a directory to its shelf, or back. The caller has cleared the destinations.
+// move moves a data directory to its retained directory, or back. The caller has cleared the destinations.
 func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
 	note, err := json.Marshal(v)
 	if err == nil {
@@ -124,7 +125,7 @@ func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
 	return f.remove(filepath.Join(to, moveName))
 }
 
-// gather brings a directory's files outside to one side, and its links after them.
+// gather moves a directory's external files to the retained or the live side, and then updates its links.
 func (f fileOps) gather(dir string, v shelfMove, shelved bool) error {
 	for _, p := range v.Places {
 		from, to := p.Place+v.End, p.Place
@@ -162,7 +163,8 @@ func (f fileOps) moveEntries(from outpost, to string) error {
 	return errors.Join(err, atomicfile.SyncDir(to), atomicfile.SyncDir(from.place))
 }
 
-// endMoves leaves the data directory and every shelf whole, wherever a move was interrupted.
+// endMoves completes or undoes any interrupted move, so that the data directory and every retained directory are
+// consistent.
 func (m *Manager) endMoves() error {
 	home := m.config().home()
 	shelves, err := m.Shelves()
@@ -186,13 +188,13 @@ func (m *Manager) endMoves() error {
 			err = m.files.remove(path)
 		}
 		if err != nil {
-			return fmt.Errorf("end the interrupted move of %s: %w", dir, err)
+			return fmt.Errorf("clean up the interrupted move of %s: %w", dir, err)
 		}
 	}
 	return nil
 }
 
-// entries are the paths of what belongs to the data directory there, as far as the place can be read.
+// entries returns the paths of the entries that belong to the data directory, as far as they can be read.
 func (o outpost) entries() (paths []string) {
 	_ = o.each(func(path string) error { paths = append(paths, path); return nil })
 	return paths
@@ -201,14 +203,15 @@ func (o outpost) entries() (paths []string) {
 func unusedName(path string) string {
 	for n := 1; ; n++ {
 		name := path + "-" + strconv.Itoa(n)
-		if _, err := os.Lstat(name); err != nil { // another error than absence shows when the name is used
+		if _, err := os.Lstat(name); err != nil { // any other error will surface when the name is used
 			return name
 		}
 	}
 }
 
-// evict moves files out of a place that shelved data was taken from. They were written since, by a restore or a copy that
-// left no link to them. They become part of a generation's shelf, and are deleted with that.
+// evict moves files out of an external directory that retained data came from. They were written there since, by a
+// restore or a copy that left no link to them. They become part of a generation's retained directory, and are deleted
+// with it.
 func (m *Manager) evict(cfg Config, o outpost, generation string) error {
 	found := false
 	err := o.each(func(string) error { found = true; return nil })
@@ -236,7 +239,8 @@ func (m *Manager) evict(cfg Config, o outpost, generation string) error {
 	return m.files.moveEntries(o, to)
 }
 
-// evictAll clears the places that any shelf was taken from, as far as the files have that version.
+// evictAll clears the external directories that any retained data came from. Of tablespaces it moves only the files of
+// that major version.
 func (m *Manager) evictAll(cfg Config, major int, generation string) error {
 	for _, o := range m.vacated() {
 		if o.prefix == "" || o.prefix == tablespacePrefix(major) {
@@ -248,7 +252,8 @@ func (m *Manager) evictAll(cfg Config, major int, generation string) error {
 	return nil
 }
 
-// vacated are the places that shelved data has when it is in use. Those of the data that was in use last come last.
+// vacated returns the external directories that retained data has when it is in use. Those of the most recently used
+// data come last.
 func (m *Manager) vacated() (found []outpost) {
 	shelves, _ := m.Shelves() // then none is known
 	used := func(dir string) int64 {

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// slots are the server's, as the monitor saw them.
+// slots returns the server's replication slots, as the monitor saw them.
 func (r monitorRow) slots() (out []events.SlotState) {
 	for _, s := range r.Slots {
 		slot := events.SlotState{
@@ -32,12 +32,11 @@ func (r monitorRow) slots() (out []events.SlotState) {
 	return out
 }
 
-// SyncSlots brings physical slots in line, on a replica too:
-// those of want that are missing are created, reserving WAL from now on, and those
-// of drop are dropped if they are physical, inactive and not wanted. Slots named in
-// neither list are never touched.
+// SyncSlots creates and drops physical slots, on a replica too. Missing slots of want are created, and reserve WAL from
+// now on. Slots of drop are dropped if they are physical, inactive and not wanted. Slots in neither list are never
+// touched.
 //
-// It goes on after the failure of one slot; the error joins them all.
+// It continues after a slot fails, and returns all errors joined.
 func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, dropped []string, err error) {
 	const op = "synchronize slots"
 	err = m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
@@ -75,12 +74,12 @@ func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, 
 	return created, dropped, err
 }
 
-// slotSynced reads a column of pg_replication_slots r that there is since PostgreSQL 17.
+// slotSynced reads the column synced of pg_replication_slots r, which exists since PostgreSQL 17.
 const slotSynced = `COALESCE((pg_catalog.to_jsonb(r)->>'synced')::pg_catalog.bool, false)`
 
-// DropLogicalSlots drops logical slots, and copies of them that wait for a start. It touches none on a server that
-// has changed its role since that was decided, none in use and none that PostgreSQL itself synchronizes. It goes on after
-// the failure of one slot; the error joins them all.
+// DropLogicalSlots drops logical slots, and copies of them that are staged for the next start. It drops none if the
+// server's role has changed since the decision. It skips slots that are in use, and slots that PostgreSQL itself
+// synchronizes. It continues after a slot fails, and returns all errors joined.
 func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby bool) (dropped []string, err error) {
 	err = m.withLocal(ctx, "drop logical slots", func(conn *pgconn.PgConn) error {
 		var errs []error
@@ -102,7 +101,7 @@ func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby 
 	return dropped, err
 }
 
-// withDatabase is withLocal in the database of a logical slot; empty: the usual one.
+// withDatabase is withLocal in the database of a logical slot. An empty name means the agent's usual database.
 func (m *Manager) withDatabase(ctx context.Context, op, database string, f func(*pgconn.PgConn) error) error {
 	cfg := m.config()
 	s := cfg.local(appVerb)
@@ -118,9 +117,9 @@ func (m *Manager) withDatabase(ctx context.Context, op, database string, f func(
 	return orClassed(ErrUnavailable, op, err)
 }
 
-// CreateLogicalSlot makes the slot on a primary, unless there is one of that name. It returns when the
-// transactions that were writing have ended, however long that takes. With failover, which needs PostgreSQL 17, standbys
-// that synchronize slots themselves take it.
+// CreateLogicalSlot creates the slot on a primary, unless one of that name exists. It waits for running write
+// transactions to end, however long that takes. With failover (PostgreSQL 17 or later), standbys that use PostgreSQL's
+// slot synchronization copy the slot.
 func (m *Manager) CreateLogicalSlot(ctx context.Context, slot events.PermanentSlot, failover bool) error {
 	options := ""
 	if failover {
@@ -156,10 +155,10 @@ func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot)
 	return orClassed(ErrUnavailable, op, err)
 }
 
-// AdvanceSlots moves slots of one database forward, physical ones if that is empty; a slot that is at its position already only
-// counts as used. It leaves those that are in use, gone or further already, and logical ones on a primary, which are their consumers'
-// to move. A copy whose WAL turns out to be missing is dropped:
-// PostgreSQL doesn't always show it as lost, and it would keep all later WAL.
+// AdvanceSlots advances the slots of one database, or physical slots if database is empty. A slot that is already at
+// its position is only marked as used. It skips slots that are in use, missing or further ahead. It also skips logical
+// slots on a primary, which only their consumers may advance. A copy whose WAL turns out to be missing is dropped,
+// because PostgreSQL does not always show it as lost, and it would retain all later WAL.
 func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events.SlotAt) error {
 	return m.withDatabase(ctx, "advance slots", database, func(conn *pgconn.PgConn) error {
 		var errs []error

@@ -22,18 +22,18 @@ const (
 	slotsDir     = "pg_replslot"
 	snapshotsDir = "pg_logical/snapshots"
 	mappingsDir  = "pg_logical/mappings"
-	// fetchedDir holds copies until the next start. PostgreSQL removes what ends in .tmp there when it starts, and rewinds
-	// and base backups leave it out, so that no copy outlives the history that it was checked against.
+	// fetchedDir holds copies until the next start. At its start PostgreSQL removes entries there that end in .tmp, and
+	// rewinds and base backups omit them. So no copy outlives the history that it was checked against.
 	fetchedDir = slotsDir + "/regent.tmp"
-	// askSlotTimeout bounds a question to the primary, with the wait for its WAL.
+	// askSlotTimeout limits a query to the primary, including the wait for its WAL.
 	askSlotTimeout = 15 * time.Second
 )
 
 func (c Config) fetchedPath(slot string) string { return filepath.Join(c.DataDir, fetchedDir, slot) }
 
-// fetchedSlots names the copies that are complete: their state is written last.
+// fetchedSlots lists the complete copies. The state file is written last.
 func (c Config) fetchedSlots() (names []string) {
-	entries, _ := os.ReadDir(c.dataPath(fetchedDir)) // as a rule there is none
+	entries, _ := os.ReadDir(c.dataPath(fetchedDir)) // usually there is none
 	for _, e := range entries {
 		if fileSize(filepath.Join(c.fetchedPath(e.Name()), "state")) > 0 {
 			names = append(names, e.Name())
@@ -49,9 +49,10 @@ type primarySlot struct {
 	reaches  events.LSN
 	timeline events.Timeline
 	failover bool
-	// files are what decoding needs besides the WAL, by their paths. Without the snapshot to begin with, it would wait for the
-	// transactions that ran at restart_lsn to end, and silently leave out all that commit meanwhile. Without the mappings, which a standby
-	// that has no logical slot removes, it would fail after a VACUUM FULL of a catalog.
+	// files maps paths to the files that decoding needs besides the WAL. Without the initial snapshot, decoding would wait
+	// for the transactions that ran at restart_lsn to end, and silently skip all that commit meanwhile. Without the
+	// mappings, it would fail after a VACUUM FULL of a catalog. A standby that has no logical slot removes its own
+	// mappings.
 	files map[string][]byte
 }
 
@@ -60,14 +61,15 @@ type FailoverSlots int
 
 // The choices.
 const (
-	CopyThem  FailoverSlots = iota // PostgreSQL synchronizes none here
-	LeaveThem                      // to PostgreSQL
-	SeedThem                       // copy them, for PostgreSQL to keep them up
+	CopyThem  FailoverSlots = iota // PostgreSQL synchronizes no slots on this member
+	LeaveThem                      // leave them to PostgreSQL
+	SeedThem                       // copy them once; PostgreSQL then keeps them in sync
 )
 
-// FetchSlot reads a logical slot from the primary, as the user of rewinds, and lays it ready for the next start of this
-// standby. It does so only when the standby has all WAL from where the slot begins to where its consumer is: a slot that
-// is ahead would leave out the first changes after a promotion. A connection to the primary stays open to hold the catalog for the copy.
+// FetchSlot reads a logical slot from the primary as the rewind user, and stages it for the next start of this standby.
+// It does so only if the standby has all WAL from the slot's start to the consumer's position. A slot that is ahead
+// would skip the first changes after a promotion. A connection to the primary stays open to retain the catalog rows
+// that the copy needs.
 func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, failover FailoverSlots) error {
 	return m.withPrimary(ctx, "copy slot "+slot.Name, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		o, err := m.usableSlot(ctx, here, there, slot, failover)
@@ -75,7 +77,7 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 			return err
 		}
 		cfg := m.config()
-		if o.failover && failover == SeedThem { // nobody would end the hold
+		if o.failover && failover == SeedThem { // take no hold, because nothing would ever release it
 			return cfg.stageSlot(slot.Name, o)
 		}
 		hold, err := cfg.holdCatalog(ctx, primary, there, slot.Name)
@@ -122,7 +124,7 @@ func (m *Manager) usableSlot(
 	return &o, nil
 }
 
-// stageSlot writes a copy to where the next start finds it.
+// stageSlot writes a copy to the directory where the next start finds it.
 func (c Config) stageSlot(name string, o *primarySlot) error {
 	dir := c.fetchedPath(name)
 	// Not MkdirAll: a data directory that is being removed must not come back.
@@ -151,7 +153,7 @@ func (m *Manager) withPrimary(
 	there, err := cfg.upstreamSession(primary, cfg.rewindCredentials(), false).connect(ctx)
 	if err != nil {
 		return orClassed(ErrUnavailable, op,
-			fmt.Errorf("connect to %s as the user of rewinds (postgresql.authentication.rewind, else the superuser): %w", primary.Name, err))
+			fmt.Errorf("connect to %s as the rewind user (postgresql.authentication.rewind, else the superuser): %w", primary.Name, err))
 	}
 	defer hangUp(there)
 	return m.withLocal(ctx, op, func(here *pgconn.PgConn) error { return f(ctx, here, there) })
@@ -165,7 +167,7 @@ func readRemote(ctx context.Context, conn *pgconn.PgConn, path string) ([]byte, 
 	return hex.DecodeString(r[0])
 }
 
-var errSlotMoved = errors.New("it moved on while it was read")
+var errSlotMoved = errors.New("the slot advanced while it was read")
 
 func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlot) (o primarySlot, err error) {
 	if o.state, err = readRemote(ctx, conn, slotsDir+"/"+slot.Name+"/state"); err != nil {
@@ -188,7 +190,7 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 		slot.Name, slot.Database, slot.Plugin)
 	switch {
 	case errors.Is(err, errNoRow):
-		return o, errors.New("the primary's slot has another database or plugin, or was given up")
+		return o, errors.New("the primary's slot has another database or plugin, or was invalidated")
 	case err != nil:
 		return o, err
 	}
@@ -249,7 +251,8 @@ func awaitReceived(ctx context.Context, conn *pgconn.PgConn, to events.LSN, tl e
 	}
 }
 
-// takesSlot says why a server with those parameters wouldn't start with the slot, or couldn't decode from it.
+// checkSlotUsable returns why a server with those parameters would not start with the slot, or could not decode from
+// it.
 func (c Config) takesSlot(name string, state pgdata.SlotFile, control pgdata.Control, params map[string]string) error {
 	if err := state.Check(); err != nil {
 		return err
@@ -284,13 +287,13 @@ func (c Config) takesSlot(name string, state pgdata.SlotFile, control pgdata.Con
 	size := events.LSN(control.WALSegmentSize)
 	for at := state.Restart() - state.Restart()%size; at <= control.CheckpointLSN; at += size {
 		if !segments[fmt.Sprintf("%08X%08X", uint32(at>>32), uint32(at)/uint32(size))] {
-			return errors.New("it needs older WAL than this member has, until its consumer has read on")
+			return errors.New("it needs older WAL than this member has, until its consumer advances")
 		}
 	}
 	return nil
 }
 
-// installSlots gives a standby that is down the copies that it fetched. None is worth a start that fails.
+// installSlots installs the staged copies in a stopped standby. It skips a copy that could make the start fail.
 func (m *Manager) installSlots(control pgdata.Control, params map[string]string) {
 	cfg := m.config()
 	for _, name := range cfg.fetchedSlots() {
@@ -328,15 +331,15 @@ func (c Config) installSlot(name string, control pgdata.Control, params map[stri
 	if err = errors.Join(err, atomicfile.SyncDir(c.dataPath(snapshotsDir)), atomicfile.SyncDir(c.dataPath(mappingsDir))); err != nil {
 		return err
 	}
-	if exists(to) { // in one step as well: PostgreSQL doesn't start with a slot's directory that lacks its state
+	if exists(to) { // replace only the state file: PostgreSQL doesn't start if a slot's directory lacks it
 		from, to = filepath.Join(from, "state"), filepath.Join(to, "state")
 	}
 	return errors.Join(os.Rename(from, to), atomicfile.SyncDir(filepath.Dir(to)))
 }
 
-// CopyProtectedFrom returns the position from which on this standby's copy of a logical slot finds all rows of the catalog
-// that it needs; 0: the standby's feedback has not arrived at the primary's physical slot through. Until it did, only the
-// primary's own slot kept rows, for what its consumer had yet to confirm.
+// CopyProtectedFrom returns the position from which this standby's copy of a logical slot has all the catalog rows that
+// it needs. It returns 0 until the standby's feedback has reached the primary's physical slot named by through. Before
+// that, only the primary's own slot retained rows, and only for changes that its consumer had not confirmed.
 func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream, slot, through string) (from events.LSN, err error) {
 	err = m.withPrimary(ctx, "check the copy of slot "+slot, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		const xmin = "SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL"
@@ -359,7 +362,7 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 	return from, err
 }
 
-// xidBefore compares transaction ids as PostgreSQL prints them; they go round.
+// xidBefore compares transaction ids in PostgreSQL's text form, allowing for wraparound.
 func xidBefore(a, b string) bool {
 	x, _ := strconv.ParseUint(a, 10, 32)
 	y, _ := strconv.ParseUint(b, 10, 32)

@@ -14,12 +14,12 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A logical slot needs old rows of the catalog. From PostgreSQL 16 on, a standby that replays their vacuum invalidates the slot;
-// before that, decoding fails. The standby's feedback protects a copy only after the restart, and the consumer moves the original
-// on meanwhile. So for that time a temporary physical slot on the primary holds the rows. It retains no WAL, and ends with
-// its connection.
+// A logical slot needs old catalog rows. Since PostgreSQL 16, a standby invalidates the slot when it replays their
+// removal. In older versions decoding fails. The standby's feedback protects a copy only after the restart, and the
+// consumer advances the original meanwhile. So a temporary physical slot on the primary retains the rows until then.
+// This "hold" retains no WAL, and ends with its connection.
 
-// holdAtMost ends a hold whose copy is never found protected. The primary's catalog isn't vacuumed while it lasts.
+// holdAtMost limits a hold whose copy never becomes protected. The primary's catalog is not vacuumed during a hold.
 const holdAtMost = time.Hour
 
 // catalogHolds are the connections that keep such slots, by the name of the copy.
@@ -33,7 +33,7 @@ type catalogHold struct {
 	timer *time.Timer
 }
 
-// keep replaces the copy's hold; nil ends it.
+// keep replaces the copy's hold. nil releases it.
 func (h *catalogHolds) keep(slot string, conn *pgconn.PgConn) {
 	h.mu.Lock()
 	old := h.all[slot]
@@ -64,8 +64,8 @@ func (h catalogHold) end() {
 	}
 }
 
-// holdCatalog makes the primary keep the catalog rows that its logical slot needs now, until the returned connection is closed.
-// The session there reads the slot; the hold is made as the replication user.
+// holdCatalog makes the primary retain the catalog rows that its logical slot needs now, until the returned connection
+// is closed. It reads the slot through the session there, and creates the hold as the replication user.
 func (c Config) holdCatalog(ctx context.Context, primary events.Upstream, there *pgconn.PgConn, slot string) (*pgconn.PgConn, error) {
 	r, err := row(ctx, there, `SELECT catalog_xmin, pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot())
 		FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL`, slot)
@@ -99,7 +99,7 @@ func (c Config) holdCatalog(ctx context.Context, primary events.Upstream, there 
 	return conn, nil
 }
 
-// withEpoch extends a transaction id to 64 bits, given a later one that has them.
+// withEpoch extends a transaction id to 64 bits, using a later 64-bit id.
 func withEpoch(xid uint32, later uint64) uint64 { return later - uint64(uint32(later)-xid) }
 
 // sendFeedback gives a physical slot a catalog_xmin, by streaming just long enough for one hot standby feedback message.

@@ -9,11 +9,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// yieldSlots hands the failover slots of a former primary, which is down, to PostgreSQL's slot synchronization. As they are
-// they would stop it for all slots, even if they are invalid. Dropping them would lose them: it can't make a slot whose consumer is behind.
+// yieldSlots hands the failover slots of a stopped former primary over to PostgreSQL's slot synchronization. Left as
+// they are, they would stop the synchronization of all slots, even if they are invalid. Dropping them would lose them,
+// because PostgreSQL cannot re-create a slot whose consumer is behind.
 func (m *Manager) yieldSlots() {
 	dir := m.config().dataPath(slotsDir)
-	slots, _ := os.ReadDir(dir) // PostgreSQL says so if it can't be read
+	slots, _ := os.ReadDir(dir) // PostgreSQL reports an unreadable directory itself
 	for _, slot := range slots {
 		path := filepath.Join(dir, slot.Name(), "state")
 		content, err := os.ReadFile(path)

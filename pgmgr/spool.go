@@ -18,14 +18,14 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// The spool is a directory beside the data directory, which pg_rewind and a reinitialization leave alone. It holds WAL
-// that the archive may lack, and what this member knows of the archive. Its files are copies: PostgreSQL overwrites
-// a segment in place when it recycles it, so a hard link would not keep its content.
+// The spool is a directory next to the data directory, so pg_rewind and a reinitialization do not touch it. It holds
+// WAL that the archive may lack, and what this member knows about the archive. Its files are copies and not hard links,
+// because PostgreSQL overwrites a segment in place when it recycles it.
 const (
 	spoolSuffix = ".unarchived"
 	// spoolQueue holds the files that the agent archives. Tools expect the names pg_wal and archive_status.
 	spoolQueue = "pg_wal"
-	// spoolReceived holds segments that a standby keeps for the case that it is promoted.
+	// spoolReceived holds segments that a standby keeps in case it is promoted.
 	spoolReceived = "received"
 	spoolLedger   = "state.json"
 	// spoolGap is removed by an operator who has dealt with the gap.
@@ -40,15 +40,16 @@ var archivable = regexp.MustCompile(`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.bac
 
 // ledger is what a member remembers of the archive.
 type ledger struct {
-	// Cluster is whose WAL the spool holds: the system identifier, and the generation after a restore or a major upgrade.
+	// Cluster identifies whose WAL the spool holds: the system identifier, plus the generation after a restore or a major
+	// upgrade.
 	Cluster string          `json:"cluster"`
 	Known   events.Archived `json:"known,omitzero"`
-	// Led is the last timeline that this member wrote. What was not known to be archived before that began has been queued.
+	// Led is the last timeline that this member wrote. Earlier WAL that was not known to be archived has been queued.
 	Led events.Timeline `json:"led,omitempty"`
-	// Saved: what PostgreSQL had not archived of that timeline has been queued too.
+	// Saved is true once the WAL of that timeline that PostgreSQL had not archived has been queued too.
 	Saved bool `json:"saved,omitempty"`
-	// Last is the segment with the shutdown checkpoint of a primary whose cluster became a standby cluster, and End
-	// where its WAL ends. It waits among the received segments.
+	// Last is the segment with the shutdown checkpoint of a primary whose cluster became a standby cluster. End is where
+	// its WAL ends. The segment is kept in spoolReceived.
 	Last string     `json:"last,omitempty"`
 	End  events.LSN `json:"end,omitempty"`
 }
@@ -61,14 +62,14 @@ type archiving struct {
 	// pushing is held while a command runs for a file.
 	pushing sync.Mutex
 
-	// seen is the last observation in which the server answered, report the result of the last survey.
+	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveSight]
 	report atomic.Pointer[events.Archiving]
-	// failure is why the agent could not archive a file, resume the file at which it gave up.
+	// failure is why the agent could not archive a file. resume is the file at which it stopped.
 	failure, resume atomic.Pointer[string]
 }
 
-// spool is the path of something in the spool. Where nothing may be created beside the data directory, it is in the run directory.
+// spool returns a path in the spool. If the data directory's parent is not writable, the spool is in the run directory.
 func (c Config) spool(parts ...string) string {
 	root := filepath.Clean(c.DataDir) + spoolSuffix
 	if other := filepath.Join(c.RunDir, "unarchived"); exists(other) || !exists(root) && !writable(filepath.Dir(root)) {
@@ -81,7 +82,7 @@ func (c Config) makeSpool() error {
 	return errors.Join(os.MkdirAll(c.spool(spoolQueue, "archive_status"), 0o700), os.MkdirAll(c.spool(spoolReceived), 0o700))
 }
 
-// readSpooled reads one of the spool's JSON files; one that is missing leaves into as it is.
+// readSpooled reads one of the spool's JSON files. If the file is missing, into is unchanged.
 func (c Config) readSpooled(name string, into any) error {
 	b, err := os.ReadFile(c.spool(name))
 	if errors.Is(err, os.ErrNotExist) {
@@ -104,8 +105,9 @@ func (c Config) writeSpooled(name string, content any) error {
 	return writePrivate(c.spool(name), append(b, '\n'))
 }
 
-// spooledFor is an error unless the spool's WAL is of that cluster: another one's archive_command leads to another archive.
-// It also has to be of the generation that counts: a restore keeps the system identifier, and its WAL may have been given up.
+// spooledFor fails unless the spool's WAL belongs to that cluster, because another cluster's archive_command writes to
+// another archive. The WAL must also belong to the current generation. A restore keeps the system identifier, but may
+// have discarded that WAL.
 func (c Config) spooledFor(cluster events.SystemID) error {
 	var l ledger
 	if err := c.readSpooled(spoolLedger, &l); err != nil {
@@ -115,12 +117,12 @@ func (c Config) spooledFor(cluster events.SystemID) error {
 	if !cluster.Valid() || !same {
 		return fmt.Errorf("the WAL in %s is not known to be of cluster %s", c.spool(), cluster)
 	}
-	replaced := exists(c.shelf(generation)) // all there is to go by during a copy
+	replaced := exists(c.shelf(generation)) // the only evidence during a copy
 	if exists(c.dataPath(liveControl)) {
 		replaced = c.Stamp() != generation
 	}
 	if replaced {
-		return fmt.Errorf("the WAL in %s is of data that a restore or --revert has replaced", c.spool())
+		return fmt.Errorf("the WAL in %s belongs to data that a restore or --revert has replaced", c.spool())
 	}
 	return nil
 }
@@ -130,7 +132,7 @@ func (c Config) spooledFor(cluster events.SystemID) error {
 func (m *Manager) openLedger(cfg Config, c pgdata.Control) (l ledger, err error) {
 	cluster := string(c.SystemID) + cfg.Stamp()
 	if err := cfg.readSpooled(spoolLedger, &l); err != nil {
-		m.log.Warn("what this member knew of the WAL archive is lost", "err", err)
+		m.log.Warn("cannot read this member's record of the WAL archive; starting a new one", "err", err)
 		l = ledger{}
 	}
 	if l.Cluster != "" && l.Cluster != cluster {
@@ -183,7 +185,7 @@ func (c Config) statusPath(name, status string) string {
 	return c.dataPath("pg_wal/archive_status/" + name + status)
 }
 
-// markDone takes a file from PostgreSQL's archiver: it is in the archive, or in the spool.
+// markDone tells PostgreSQL's archiver to skip a file, because it is in the archive or in the spool.
 func (c Config) markDone(name string) error {
 	err := os.Rename(c.statusPath(name, statusReady), c.statusPath(name, statusDone))
 	if errors.Is(err, os.ErrNotExist) {
@@ -192,7 +194,8 @@ func (c Config) markDone(name string) error {
 	return err
 }
 
-// copyWALFile copies durably, and in one step. os.ErrNotExist: there is no such file, or PostgreSQL recycled it meanwhile.
+// copyWALFile copies a file atomically and durably. It returns os.ErrNotExist if the file is missing, or if PostgreSQL
+// recycled it meanwhile.
 func (c Config) copyWALFile(ctx context.Context, from, to string) error {
 	if exists(to) {
 		return nil
@@ -245,7 +248,8 @@ func (h walHistory) begins() events.LSN {
 	return h.floor(h.lineage[len(h.lineage)-1].LSN)
 }
 
-// segment names the file from which a recovery reads that position: a segment with a fork is the newer timeline's.
+// segment returns the file from which a recovery reads that position. A segment with a fork belongs to the newer
+// timeline.
 func (h walHistory) segment(at events.LSN) string {
 	tl := h.timeline
 	if i := slices.IndexFunc(h.lineage, func(l events.HistoryLine) bool { return at < h.floor(l.LSN) }); i >= 0 {
@@ -263,7 +267,7 @@ func (h walHistory) start(name string) (at events.LSN, ok bool) {
 	return events.LSN(begins), err == nil
 }
 
-// within is the part of what is known to be archived that concerns this history.
+// within returns the part of an archived range that belongs to this history.
 func (h walHistory) within(a events.Archived) events.Archived {
 	if a.Timeline == h.timeline {
 		return a

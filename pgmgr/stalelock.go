@@ -16,12 +16,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A server that is killed leaves postmaster.pid behind, and a lock file beside each Unix socket. PostgreSQL takes such a file
-// for a running server's as long as any process of its user has the pid in it. In a container that is likely, because
-// every start hands out the same few pids.
+// A killed server leaves postmaster.pid behind, and a lock file next to each Unix socket. PostgreSQL assumes that such
+// a file belongs to a running server if any process of its user has that pid. That is likely in a container, where
+// every start reuses the same few pids.
 
-// ClearStaleLocks removes the lock files of a dead server whose pid another process has by now. A file whose pid is free is
-// left to PostgreSQL, which removes it itself.
+// ClearStaleLocks removes the lock files of a dead server whose pid has been reused. A file whose pid is free is left
+// for PostgreSQL to remove.
 func (m *Manager) ClearStaleLocks(ctx context.Context) error {
 	cfg := m.config()
 	var locks []string
@@ -31,7 +31,7 @@ func (m *Manager) ClearStaleLocks(ctx context.Context) error {
 			locks = append(locks, lock)
 		}
 	}
-	// It goes last: it is the sign that there may be others.
+	// Remove postmaster.pid last, because it signals that there may be other stale files.
 	if lock := cfg.dataPath("postmaster.pid"); stale(ctx, lock, cfg.DataDir) {
 		locks = append(locks, lock)
 	}
@@ -52,7 +52,8 @@ func (m *Manager) socketDirs(ctx context.Context) []string {
 		lists = append(lists, "/var/run/postgresql", "/tmp") // the defaults of packages and of the source
 	}
 	if stale(ctx, cfg.dataPath("postmaster.pid"), cfg.DataDir) {
-		// They may be set in files that aren't the agent's. Files that can't be read will fail the start, which says why.
+		// The directories may be set in files that the agent does not write. Unreadable files will fail the start, which
+		// reports why.
 		args := []string{"-D", cfg.DataDir, "--config-file=" + cfg.confFile(), "-C", "unix_socket_directories"}
 		if out, err := m.run(ctx, tool{name: "postgres", args: args}); err == nil {
 			lists = append(lists, lastLines(out, 1))
@@ -72,8 +73,9 @@ func (m *Manager) socketDirs(ctx context.Context) []string {
 	return slices.Compact(dirs)
 }
 
-// stale reports that a lock file names a process that lives, while no server works in the file's data directory, nor in
-// dataDir if that is given, and none answers at its socket. The socket shows a server in another pid namespace.
+// stale reports whether a lock file names a live process although its server is dead. The server counts as dead if none
+// runs in the file's data directory (or in dataDir, if given), and none answers on its socket. The socket reveals a
+// server in another pid namespace.
 func stale(ctx context.Context, lock, dataDir string) bool {
 	b, err := os.ReadFile(lock)
 	lines := strings.Split(string(b), "\n") // pid, data directory, start time, port, socket directory (pidfile.h)
@@ -99,8 +101,8 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 	return nobodyListens(ctx, socket)
 }
 
-// serves reports whether a process is one of a server in that data directory. A shell that stands there is none. A server
-// with an unusual name is known by its System V shared memory.
+// serves reports whether a process belongs to a server in that data directory. A shell in that directory does not. A
+// server with an unusual binary name is recognized by its System V shared memory.
 func serves(pid int, dir string) bool {
 	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
 		return false
@@ -113,7 +115,8 @@ func serves(pid int, dir string) bool {
 	return err != nil || bytes.Contains(maps, []byte("/SYSV"))
 }
 
-// unreadableServer reports a living server that doesn't show where it works, as one with file capabilities doesn't.
+// unreadableServer reports whether pid is a live server whose working directory cannot be read, as happens with file
+// capabilities.
 func unreadableServer(pid int) bool {
 	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); !errors.Is(err, os.ErrPermission) {
 		return false
@@ -124,7 +127,7 @@ func unreadableServer(pid int) bool {
 	return err != nil || keeper.IsServer(name) && !strings.HasPrefix(state, "Z")
 }
 
-// nobodyListens is true only where the kernel says so.
+// noListener reports whether the kernel confirms that nothing listens on the socket.
 func nobodyListens(ctx context.Context, socket string) bool {
 	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "unix", socket)
 	if err == nil {

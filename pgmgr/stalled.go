@@ -18,11 +18,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// Rejoining has no time limit: a copy, a rewind or a recovery may take hours. It fails when it stands still (S44).
+// Rejoining has no time limit, because a copy, a rewind or a recovery may take hours. It fails when it makes no
+// progress (S44).
 
-// Errors of StartFollowing, with an upstream that answers.
+// StartFollowing returns these errors if the upstream answers.
 var (
-	// ErrNoWAL: the standby needs WAL to become consistent, and gets none.
+	// ErrNoWAL means that the standby needs WAL to become consistent, and gets none.
 	ErrNoWAL = errors.New("it needs more WAL before it accepts connections, and gets none")
 	// ErrWALGone is ErrNoWAL where the upstream has removed that WAL.
 	ErrWALGone = fmt.Errorf("%w: the upstream has removed it", ErrNoWAL)
@@ -36,7 +37,8 @@ const (
 
 func (c Config) stallTimeout() time.Duration { return cmp.Or(c.StallTimeout, 5*time.Minute) }
 
-// watched runs work until stalled, which is asked every stallLook, returns an error. That error is returned beside the work's.
+// watched runs work, and calls stalled every stallPoll. If stalled returns an error, work is canceled, and both errors
+// are returned.
 func watched(ctx context.Context, stalled func(context.Context) error, work func(context.Context) error) (stall, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
@@ -57,8 +59,8 @@ func watched(ctx context.Context, stalled func(context.Context) error, work func
 	return stall, err
 }
 
-// runCopy runs pg_basebackup or pg_rewind, and ends it when it does nothing for Config.StallTimeout. Before its first
-// byte it may be waiting for the source's checkpoint, for as long as the source answers.
+// runCopy runs pg_basebackup or pg_rewind, and kills it if it makes no progress for Config.StallTimeout. Before its
+// first byte it may wait for the source's checkpoint, as long as the source answers.
 func (m *Manager) runCopy(ctx context.Context, t tool, source events.Upstream) (out string, err error) {
 	cfg := m.config()
 	last, since := "", time.Now()
@@ -74,7 +76,7 @@ func (m *Manager) runCopy(ctx context.Context, t tool, source events.Upstream) (
 			since = time.Now()
 			return nil
 		}
-		return fmt.Errorf("nothing has come from %s for %s", source.Name, cfg.stallTimeout())
+		return fmt.Errorf("nothing has been received from %s for %s", source.Name, cfg.stallTimeout())
 	}, func(ctx context.Context) (err error) {
 		out, err = m.run(ctx, t)
 		return err
@@ -89,8 +91,9 @@ func (m *Manager) answers(ctx context.Context, up events.Upstream) bool {
 	return err == nil
 }
 
-// toolActivity changes when the running tool reads, writes or computes. busy: it waits for the local disk or for a
-// process of its own, or nothing can be told. Its children don't count: WAL is streamed beside a copy that stands still.
+// toolActivity returns a value that changes when the running tool reads, writes or computes. busy is true if the tool
+// waits for the local disk or for a child, or if its state is unknown. Its children's activity does not count, because
+// WAL keeps streaming while a copy is stalled.
 func (c Config) toolActivity(name string) (activity string, busy bool) {
 	for _, pid := range pgproc.WorkingIn(c.RunDir) {
 		st := pgproc.StatOf(pid)
@@ -104,9 +107,9 @@ func (c Config) toolActivity(name string) (activity string, busy bool) {
 	return "", true
 }
 
-// StartFollowing is Start as a standby, for however long recovery takes. A server that waits for WAL before it is
-// consistent would never accept connections, so it is stopped if none comes: ErrUnavailable, and ErrNoWAL as well unless
-// the upstream is unreachable.
+// StartFollowing is Start as a standby, without a limit on the recovery time. A server that lacks the WAL to become
+// consistent would never accept connections, so it is stopped if no WAL arrives. The error is then ErrUnavailable, and
+// also ErrNoWAL unless the upstream is unreachable.
 func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
 	if o.Upstream == nil || o.Upstream.Remote {
 		return m.Start(ctx, o) // there is nothing else to try
@@ -127,7 +130,8 @@ func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
 type walWait struct {
 	*Manager
 	upstream events.Upstream
-	// furthest is the last segment that it has read or asked for, without the timeline; reading: it had one open at the last look.
+	// furthest is the last segment that it has read or requested, without the timeline. reading is true if it had a
+	// segment open at the last poll.
 	furthest     string
 	reading      bool
 	since, asked time.Time
@@ -135,8 +139,8 @@ type walWait struct {
 
 var anySegment = regexp.MustCompile(`[0-9A-F]{8}([0-9A-F]{16})`)
 
-// stalled goes by the segment that recovery holds open while it replays, however slowly, and closes when it finds no
-// more WAL. Before the first one it syncs the data directory.
+// stalled checks which segment the startup process has open. It keeps a segment open while it replays, however slowly,
+// and closes it when it finds no more WAL. Before the first segment it syncs the data directory.
 func (w *walWait) stalled(ctx context.Context) error {
 	cfg := w.config()
 	pid := cfg.auxiliary(pgproc.KindStartup)
@@ -160,7 +164,7 @@ func (w *walWait) stalled(ctx context.Context) error {
 		return fmt.Errorf("it needs more WAL before it accepts connections, and %s is unreachable", w.upstream.Name)
 	case waited >= cfg.stallTimeout():
 		return cmp.Or(w.gone(ctx), ErrNoWAL)
-	case waited >= goneAfter && time.Since(w.asked) >= goneAfter && !w.PollsSlowly(): // else the archive may yet get it
+	case waited >= goneAfter && time.Since(w.asked) >= goneAfter && !w.PollsSlowly(): // otherwise the archive may still supply it
 		w.asked = time.Now()
 		return w.gone(ctx)
 	}

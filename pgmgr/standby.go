@@ -14,29 +14,29 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// StandbyCluster is what a member has whose cluster follows a primary elsewhere.
+// StandbyCluster holds the settings of a member whose cluster follows a remote primary.
 type StandbyCluster struct {
 	Remote events.Upstream
-	// Slot is the remote's, which is never made here; empty: none is used.
+	// Slot is the slot on the remote. The agent never creates it. If it is empty, no slot is used.
 	Slot string
 	// Leader takes the place of Config.Replica on the standby leader.
 	Leader Own
-	// Copies make the first copy, as Config.Copies make the others.
+	// Copies are the methods for the cluster's first copy. Config.Copies create the others.
 	Copies []Method
 }
 
 const (
-	// gucStandby marks the configuration of a standby cluster's members, for when store and journal are both lost.
+	// gucStandby marks the configuration of a standby cluster's members, in case both the DCS and the journal are lost.
 	gucStandby = "regent.standby_cluster"
-	// remoteApp goes before the member's name at the remote. That may have a member of the same name, and would take
-	// this one's word for its synchronous standby's.
+	// remoteApp prefixes the member's application_name at the remote. The remote cluster may have a member of the same
+	// name, and would count this one as its synchronous standby.
 	remoteApp = "standby_leader:"
 )
 
 // SetStandbyLeader says whether the configuration is written for that role from now on.
 func (m *Manager) SetStandbyLeader(leads bool) { m.standbyLeader.Store(leads) }
 
-// configFor is the configuration in effect for a server with that upstream.
+// configFor returns the current configuration for a server with that upstream.
 func (m *Manager) configFor(up *events.Upstream) Config {
 	c := m.config()
 	if c.Standby != nil && (m.standbyLeader.Load() || c.isRemote(up)) {
@@ -45,7 +45,8 @@ func (m *Manager) configFor(up *events.Upstream) Config {
 	return c
 }
 
-// isRemote goes by the address too: files that Patroni wrote have nothing else.
+// isRemote reports whether up is the remote. It also compares the address, because files that Patroni wrote contain
+// nothing else.
 func (c Config) isRemote(up *events.Upstream) bool {
 	return up != nil && (up.Remote || c.Standby != nil && up.Addr() == c.Standby.Remote.Addr())
 }
@@ -55,9 +56,9 @@ func (c Config) ReadsArchive() bool {
 	return c.of(RoleReplica).recovery(0, RoleReplica, nil)["restore_command"] != ""
 }
 
-// WrittenForStandbyCluster reports whether the configuration files that are there say so.
+// WrittenForStandbyCluster reports whether the existing configuration files were written for a standby cluster.
 func (c Config) WrittenForStandbyCluster() bool {
-	mark, _ := c.written(gucStandby) // files that can't be read start no server
+	mark, _ := c.written(gucStandby) // no server starts with unreadable files anyway
 	return mark == "on"
 }
 
@@ -72,8 +73,8 @@ func (c Config) standbyRecovery(settings map[string]string, up *events.Upstream)
 	}
 }
 
-// toRemote makes a walreceiver's connection string one for the remote, if that is where it leads. Among several hosts
-// libpq finds the primary by itself, also while no agent runs.
+// toRemote adapts a walreceiver's connection string if it points to the remote. Given several hosts, libpq finds the
+// primary by itself, even while no agent runs.
 func (c Config) toRemote(info pgconf.Conninfo, up events.Upstream) pgconf.Conninfo {
 	var hosts, ports []string
 	for _, one := range up.Each() {
@@ -95,7 +96,7 @@ func (c Config) toRemote(info pgconf.Conninfo, up events.Upstream) pgconf.Connin
 	return info
 }
 
-// serversOf reads the hosts of a connection string with their ports; nil: they can't be read.
+// serversOf parses the hosts and ports of a connection string. It returns nil if they are invalid.
 func serversOf(kv map[string]string) *events.Upstream {
 	up := events.Upstream{Remote: strings.HasPrefix(kv["application_name"], remoteApp)}
 	ports := strings.Split(kv["port"], ",")
@@ -118,7 +119,8 @@ type RemoteServer struct {
 	Position events.LSN
 }
 
-// AskRemote asks all of the remote's servers at once, and returns those that answered. The error tells of the others.
+// AskRemote queries all of the remote's servers concurrently, and returns those that answered. The error describes the
+// others.
 func (m *Manager) AskRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
 	each := remote.Each()
 	found, errs := make([]RemoteServer, len(each)), make([]error, len(each))
@@ -139,7 +141,7 @@ func (m *Manager) AskRemote(ctx context.Context, remote events.Upstream) ([]Remo
 	return found, nil
 }
 
-// oneOf is the server that a verb deals with: of several, the primary on the newest timeline.
+// oneOf picks the server that an operation uses. Of several, that is the primary on the newest timeline.
 func (m *Manager) oneOf(ctx context.Context, up events.Upstream) (events.Upstream, error) {
 	if up.More == "" {
 		return up, nil
@@ -160,8 +162,8 @@ func (m *Manager) oneOf(ctx context.Context, up events.Upstream) (events.Upstrea
 	return best.At, nil
 }
 
-// trails reports whether the upstream is a standby that has yet to get some of our history, and has nothing else. A
-// primary that lacks what we have never gets it; a standby may.
+// trails reports whether the upstream is a standby whose history is a prefix of the local one. A primary never gets WAL
+// that it lacks, but a standby may still receive it.
 func (c Config) trails(up upstreamPosition, local localPosition) bool {
 	if !up.recovering || up.timeline > local.timeline {
 		return false
@@ -177,8 +179,9 @@ func (c Config) trails(up upstreamPosition, local localPosition) bool {
 	return ok && up.lsn <= fork
 }
 
-// Seed fills an empty data directory from the remote, by the standby cluster's methods. If the remote has no address
-// or doesn't answer, those are tried that need no server. cluster is whose data it has to be; empty: anybody's.
+// Seed fills an empty data directory from the remote, with the standby cluster's methods. If the remote has no address
+// or does not answer, only methods that need no server are tried. The data must have the system identifier cluster,
+// unless that is empty.
 func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
 	const op = "copy the remote"
 	cfg := m.config()
@@ -190,7 +193,7 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	case err != nil:
 		return err
 	case cfg.Standby == nil:
-		return classed(ErrRefused, op, errors.New("this is no standby cluster"))
+		return classed(ErrRefused, op, errors.New("this is not a standby cluster"))
 	case !empty && !(marked && k.disposable()):
 		return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", cfg.DataDir))
 	}
@@ -213,7 +216,7 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 
 func (m *Manager) remoteCopying(ctx context.Context, cfg Config, remote events.Upstream) (c copying, err error) {
 	if remote.Host == "" {
-		return c, errors.New("standby_cluster names no host, so the copy takes a method with no_leader")
+		return c, errors.New("standby_cluster names no host, so the copy needs a method with no_leader")
 	}
 	if c.upstream, err = m.oneOf(ctx, remote); err != nil {
 		return c, err

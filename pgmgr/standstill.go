@@ -8,17 +8,18 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// Standstill is a postmaster's, which takes no connection meanwhile, although the sessions that it has begun go on.
-// Two that are equal are the same one: the process hasn't run between them. The zero value is none.
+// Standstill describes a postmaster that is blocked. It accepts no connections, although its existing sessions
+// continue. If two values are equal, the process has not run between them. The zero value means that it is not blocked.
 type Standstill struct {
-	// Why follows "the postmaster".
+	// Why completes a sentence that begins with "the postmaster".
 	Why  string
 	PID  int
-	Naps int // how often it has left the processor of its own accord
+	Naps int // its voluntary context switches
 }
 
-// StandstillOf asks the kernel, not the server: a trial connection would cost a process and a line in the log, and would fail where the
-// server is only full or busy. One that waits for a processor or for clients has none, nor has one of which the kernel tells nothing.
+// StandstillOf asks the kernel whether a postmaster is blocked. A test connection would cost a process and a log line,
+// and would also fail if the server is only full or busy. Waiting for a CPU or for clients does not count as blocked.
+// Nor does a process about which the kernel reports nothing.
 func StandstillOf(pid int) Standstill {
 	p := pgproc.Process{PID: pid}
 	status, waitsIn := p.Read("status"), p.Read("wchan")
@@ -29,17 +30,18 @@ func StandstillOf(pid int) Standstill {
 	case state == "D":
 		s.Why = "waits for a disk or for memory"
 	case strings.Contains(waitsIn, "pipe_write"):
-		s.Why = "waits for whoever takes its log"
+		s.Why = "waits for the reader of its log"
 	default:
 		return Standstill{}
 	}
 	return s
 }
 
-// standstillHangs is from when on the server counts as one that answers nothing, although the agent's kept session does.
+// standstillHangs is how long the postmaster may be blocked before the server counts as hung, even if the agent's
+// existing session still answers.
 const standstillHangs = 10 * time.Second
 
-// standstills times them from look to look.
+// standstills measures how long a standstill lasts across observations.
 type standstills struct {
 	mu    sync.Mutex
 	last  Standstill

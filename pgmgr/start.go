@@ -18,11 +18,10 @@ import (
 )
 
 const (
-	// readyPoll is the pause between two looks at a server that has just been started. It grows with the wait.
+	// readyPoll is the initial interval between probes of a server that was just started. It grows with the wait.
 	readyPoll = 5 * time.Millisecond
-	// bornWithin is until when a new server must have taken its data directory, which it does within
-	// milliseconds. One that hasn't does nothing, and would be waited for for ever; a long recovery
-	// comes after that.
+	// lockWithin is how soon a new server must have locked its data directory, which normally takes milliseconds. A server
+	// that has not done so is hung, and would be waited for forever. A long recovery comes only after that step.
 	bornWithin = 30 * time.Second
 	// logKept is how much of the server's log goes into the error of a failed start.
 	logKept = 4 << 10
@@ -30,30 +29,33 @@ const (
 
 // StartOptions say what is to be started.
 type StartOptions struct {
-	// Standby: into recovery, following Upstream, or detached without one. Otherwise
+	// Standby starts the server in recovery, following Upstream, or detached if that is nil. Otherwise the server starts
 	// as a primary, which needs a Grant.
 	Standby  bool
 	Upstream *events.Upstream
-	// Timeline is the cluster's last one, and Position how far that is known to go: a standby follows no timeline from the archive
-	// that would give some of this up. 0: they aren't known.
+	// Timeline is the cluster's last timeline, and Position is how far it is known to go. A standby follows no timeline
+	// from the archive that would discard any of that. 0 means unknown.
 	Timeline events.Timeline
 	Position events.LSN
 	// Grant arms the keeper before the server is started (S3).
 	Grant *keeper.Grant
-	// Timeout until the server accepts connections; 0: Config.StartTimeout.
+	// Timeout limits the wait until the server accepts connections. 0 means Config.StartTimeout.
 	Timeout time.Duration
 }
 
-// Start writes the configuration, starts the server through the keeper, and returns
-// nil when it accepts connections. When a server of the wanted kind runs already it
-// waits for that, extends the grant or follows the upstream; a running server of the
-// other kind is ErrRefused.
+// Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections. If
+// a server with the wanted role is already running, Start waits for it, and extends its grant or makes it follow the
+// upstream.
 //
-// ErrRefused also: the directory is unfinished, a foreign server runs in it, or a
-// primary is wanted from a directory that was last in recovery or comes from a base
-// backup, which would fork history without a new timeline: start it as a standby
-// and promote. ErrUnavailable: the server ended while starting; the error has its
-// last words. ErrUnknown: it runs and isn't ready after the timeout, or ctx ended.
+// Start returns ErrRefused if:
+//
+//   - a server with the other role is running, or one that the keeper does not know;
+//   - an operation left the directory unfinished;
+//   - a primary is wanted from a directory that was last in recovery or comes from a base backup. That would fork
+//     history without a new timeline. Start it as a standby and promote it.
+//
+// ErrUnavailable means that the server exited while starting, and the error has its last log lines. ErrUnknown means
+// that it runs but was not ready when the timeout or ctx ended.
 func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	const op = "start PostgreSQL"
 	cfg := m.config()
@@ -68,7 +70,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if pid := m.strangerPID(ks); ks.PID == 0 && pid != 0 {
-		return classed(ErrRefused, op, fmt.Errorf("a server that the keeper doesn't know runs in %s (pid %d)", cfg.DataDir, pid))
+		return classed(ErrRefused, op, fmt.Errorf("a server unknown to the keeper is running in %s (pid %d)", cfg.DataDir, pid))
 	}
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
@@ -98,7 +100,7 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 	if _, err := m.pm.Start(ctx, req); err != nil {
 		return fromKeeper(op, err)
 	}
-	m.log.Info("PostgreSQL was started; its log is in this file, unless logging_collector is on", "file", req.LogFile)
+	m.log.Info("started PostgreSQL; its log is in this file, unless logging_collector is on", "file", req.LogFile)
 	return m.awaitReady(ctx, op, req.LogFile, logged)
 }
 
@@ -106,7 +108,7 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOptions) error {
 	const op = "start PostgreSQL"
 	if ks.PID == 0 || ks.Fencing {
-		return classed(ErrRefused, op, errors.New("the previous server is still ending"))
+		return classed(ErrRefused, op, errors.New("the previous server is still shutting down"))
 	}
 	if err := m.permit(ctx, o); err != nil {
 		return fromKeeper(op, err)
@@ -117,7 +119,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	err := m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		recovering, err := isRecovering(ctx, conn)
 		if err == nil && recovering != o.Standby {
-			return classed(ErrRefused, "check the role", fmt.Errorf("it runs already, in recovery: %t", recovering))
+			return classed(ErrRefused, "check the role", fmt.Errorf("it is already running, in recovery: %t", recovering))
 		}
 		return err
 	})
@@ -127,7 +129,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	return m.Follow(ctx, o.Upstream)
 }
 
-// permit brings a running primary's deadline in line with what it is to be started with.
+// permit extends a running primary's deadline to the grant in the start options.
 func (m *Manager) permit(ctx context.Context, o StartOptions) error {
 	if o.Standby || o.Grant == nil {
 		return nil
@@ -135,7 +137,7 @@ func (m *Manager) permit(ctx context.Context, o StartOptions) error {
 	return m.pm.Extend(ctx, *o.Grant)
 }
 
-// prepareStart checks the directory, brings files in line and makes the request.
+// prepareStart checks the directory, updates its files, and builds the keeper's request.
 func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.StartRequest, error) {
 	const op = "start PostgreSQL"
 	none := keeper.StartRequest{}
@@ -183,28 +185,28 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	}
 	args, raised := cfg.commandLine(params, control, o.Standby)
 	if len(raised) > 0 {
-		m.log.Warn("parameters of the control file are higher than configured, a restart is pending", "raised", string(raised.document()))
+		m.log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised", string(raised.document()))
 	}
 	m.setRaised(raised)
 	if marked {
-		if err := m.unmark(); err != nil { // from here on somebody may have written
+		if err := m.unmark(); err != nil { // from here on clients may write
 			return none, err
 		}
 	}
 	adj, err := os.ReadFile(oomFile)
 	if err != nil {
-		adj = nil // another system, which adjusts nothing
+		adj = nil // not available on this system, so adjust nothing
 	}
 	req := keeper.StartRequest{Args: args, Env: serverEnv(string(adj)), LogFile: cfg.logFile(), Grant: o.Grant}
 	req.Args[0] = cfg.programPath("postgres")
 	if real, err := filepath.EvalSymlinks(req.Args[0]); err == nil && !keeper.IsServer(req.Args[0]) {
-		req.Args[0] = real // the keeper knows a server by its program's name
+		req.Args[0] = real // the keeper recognizes a server by its binary's name
 	}
 	return req, nil
 }
 
-// mayStartAsPrimary refuses what would make a second history on one timeline, and
-// takes the signal files away otherwise.
+// mayStartAsPrimary refuses a start that would create a second history on one timeline. Otherwise it removes the signal
+// files.
 func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
 	const op = "start PostgreSQL as a primary"
 	dir := m.config().DataDir
@@ -226,9 +228,8 @@ func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
 	return classed(ErrUnavailable, op, atomicfile.SyncDir(dir))
 }
 
-// clearStalePID removes a postmaster.pid whose pid belongs to another program of
-// ours by now: PostgreSQL would take that for a running server. Any other stale
-// file is left to PostgreSQL, whose own checks (shared memory) are the better ones.
+// clearStalePID removes a postmaster.pid whose pid has been reused by another process, because PostgreSQL would take
+// that for a running server. Any other stale file is left to PostgreSQL, whose own checks (shared memory) are better.
 func (m *Manager) clearStalePID() error {
 	dir := m.config().DataDir
 	pid := pidFile(dir)
@@ -242,10 +243,9 @@ func (m *Manager) clearStalePID() error {
 	return nil
 }
 
-// awaitReady returns when the server accepts connections, has ended, or ctx ends.
-// The keeper's report of the end is waited for beside the attempts. A server that hangs before it has
-// taken its data directory is ended. A configuration that changes meanwhile is brought to it: it may be what
-// the start waits for.
+// awaitReady waits until the server accepts connections or exits, or until ctx ends. It kills a server that hangs
+// before it has locked its data directory. It applies configuration changes meanwhile, because the start may be waiting
+// for one.
 func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int64) error {
 	waiting, stop := context.WithCancel(ctx)
 	down := make(chan error, 1)
@@ -272,13 +272,13 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 			return nil
 		}
 		if code := sqlCode(err); code != "" && code != codeCannotConnectNow {
-			return nil // it is up; whether it lets us in, and has room for us, is another question
+			return nil // it is up, even if it rejects the agent or is full
 		}
 		if errors.Is(err, ErrBroken) {
 			return fmt.Errorf("%s: %w", op, err)
 		}
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
-			last = err // an attempt cut short by our own deadline tells nothing
+			last = err // an attempt that the agent's own deadline cut short says nothing
 		}
 		select {
 		case err := <-down:
@@ -287,7 +287,7 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 				return fromKeeper(op, err)
 			}
 			if err == nil {
-				return classed(ErrUnavailable, op, fmt.Errorf("the server ended while starting: %s", logSince(logFile, logged)))
+				return classed(ErrUnavailable, op, fmt.Errorf("the server exited while starting: %s", logSince(logFile, logged)))
 			}
 			return m.notReady(ctx, op, last)
 		case <-ctx.Done():
@@ -297,7 +297,7 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 	}
 }
 
-// knock tries to connect, unless the server says in its pid file that this would be in vain.
+// tryConnect tries to connect, unless postmaster.pid says that the server is still starting.
 func (m *Manager) knock(ctx context.Context) error {
 	dir := m.config().DataDir
 	if pid := m.foreignPostmaster(); pid != 0 && starting(dir, pid) {
@@ -308,13 +308,13 @@ func (m *Manager) knock(ctx context.Context) error {
 	return err
 }
 
-// telling is the last configuration that a starting server was told of, and when to try again.
+// reloadState is the number of the last configuration that was applied to a starting server, and when to retry.
 type telling struct {
 	count int
 	again time.Time
 }
 
-// configureStarting brings a configuration that has changed since then.
+// configureStarting applies the configuration to a starting server, if it has changed.
 func (m *Manager) configureStarting(ctx context.Context, told *telling) {
 	given, _ := m.counts()
 	if given == told.count || time.Now().Before(told.again) {
@@ -326,31 +326,31 @@ func (m *Manager) configureStarting(ctx context.Context, told *telling) {
 		err = m.signalReload(ctx)
 	}
 	if err != nil {
-		m.log.Debug("the starting server could not be told of its new configuration", "err", err)
+		m.log.Debug("could not apply the new configuration to the starting server", "err", err)
 		return
 	}
 	told.count = given
 }
 
-// endStillborn ends a server that has not taken its data directory, so that it can be started again.
+// killHungStart kills a server that has not locked its data directory, so that it can be started again.
 func (m *Manager) endStillborn(ctx context.Context) {
 	ks, err := m.pm.Status(ctx)
 	if err != nil || ks.PID == 0 || pidFile(m.config().DataDir) == ks.PID {
 		return
 	}
-	m.log.Warn("PostgreSQL hangs before it has taken its data directory; it is ended, to be started again",
+	m.log.Warn("PostgreSQL hangs before locking its data directory; killing it so that it can be started again",
 		"pid", ks.PID, "after", bornWithin)
 	if err := m.pm.Stop(ctx, keeper.StopKill); err != nil {
-		m.log.Warn("the hanging PostgreSQL can't be ended", "pid", ks.PID, "err", err)
+		m.log.Warn("cannot kill the hung PostgreSQL", "pid", ks.PID, "err", err)
 	}
 }
 
 func (m *Manager) notReady(ctx context.Context, op string, last error) error {
-	why := "no attempt ended"
+	why := "no connection attempt has finished"
 	if last != nil {
 		why = whyNotReady(last)
 	}
-	return classed(ErrUnknown, op, fmt.Errorf("it runs and doesn't accept connections (%s): %w", why, context.Cause(ctx)))
+	return classed(ErrUnknown, op, fmt.Errorf("it is running but doesn't accept connections (%s): %w", why, context.Cause(ctx)))
 }
 
 // modified is when a file was written last; zero if there is none.

@@ -17,53 +17,51 @@ import (
 
 // StopOptions say how to stop. The zero value is a fast stop that waits for ever.
 type StopOptions struct {
-	// Mode to begin with; empty: fast.
+	// Mode is the first mode to use. The default is fast.
 	Mode keeper.StopMode
-	// Checkpoint marks a planned stop. It begins with PrepareStop, unless the caller has Prepared it, and goes on
-	// if that fails or stands still for CheckpointTimeout (0: never).
+	// Checkpoint marks a planned stop. It begins with PrepareStop, unless Prepared says that the caller has run that. The
+	// stop continues if PrepareStop fails, or makes no progress for CheckpointTimeout (0 means no limit).
 	Checkpoint, Prepared bool
 	CheckpointTimeout    time.Duration
-	// Restart: the same primary is started again at once. Its standbys and its archiver get the rest then, and
-	// aren't waited for now.
+	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
+	// archiver, which get the rest after the start.
 	Restart bool
 	// LastCall is called after that checkpoint, right before clients lose the server.
 	LastCall func(context.Context)
-	// ImmediateAfter escalates to an immediate stop when the fast one has made no progress for so long. Walsenders
-	// that hold it up are terminated first, and the time begins again. KillAfter escalates an immediate stop to the
-	// kill-tree. 0: never.
+	// ImmediateAfter escalates to an immediate stop when the fast one has made no progress for that long. Walsenders that
+	// block it are terminated first, which restarts the timer. KillAfter escalates an immediate stop to killing all
+	// processes. 0 means never.
 	ImmediateAfter, KillAfter time.Duration
-	// Limit escalates a fast stop after so long even if it makes progress; 0: never.
+	// Limit escalates a fast stop after that long, even if it makes progress. 0 means never.
 	Limit time.Duration
-	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's
-	// control file says "shut down": then no client session is left and none can
-	// begin, although the last processes may still archive or wait for a standby
-	// (S15). It gets what ShutdownLSN returns. The wait for the end, and its
-	// escalation, go on after it returns.
+	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's control file says "shut down". No
+	// client session is left then and none can begin, although the last processes may still archive or wait for a standby
+	// (S15). It gets what ShutdownLSN returns. After it returns, Stop keeps waiting and escalating.
 	OnShutDown func(end, idle events.LSN)
 	// OnProgress is called whenever the stop is seen to advance.
 	OnProgress func()
-	// OnKilled is called once if killed processes don't end, because they wait in the kernel for a volume that
-	// hangs. None of them will run again (S1). The wait for their end goes on.
+	// OnKilled is called once if killed processes do not exit, because they wait in the kernel for a hung volume. None of
+	// them will run again (S1). Stop keeps waiting for them.
 	OnKilled func()
 }
 
 const (
-	// controlPoll is how often a stop looks whether the control file has changed.
+	// controlPoll is how often a stop checks whether the control file has changed.
 	controlPoll = 2 * time.Millisecond
-	// archiverGrace is how long the archiver goes on after the shutdown checkpoint. Then it ends with the file that it is at.
+	// archiverGrace is how long the archiver may continue after the shutdown checkpoint. It then exits after its current
+	// file.
 	archiverGrace = 2 * time.Second
-	// restartGrace is how long a restart waits for logical consumers, and after that checkpoint for standbys that take
-	// no WAL. The other standbys have as long as the archiver.
+	// restartGrace is how long a restart waits for logical consumers before the shutdown checkpoint, and after it for
+	// standbys that accept no WAL. The other standbys get archiverGrace.
 	restartGrace = 500 * time.Millisecond
-	// killGrace is how long killed processes get to end, before they are taken to hang in the kernel.
+	// killGrace is how long killed processes get to exit before they count as hung in the kernel.
 	killGrace = 500 * time.Millisecond
 )
 
 var errEscalate = errors.New("the stop takes too long")
 
-// Stop stops the server and returns nil only when no process of the data directory
-// is left (S1). A server that is down already is success. ErrUnknown: ctx ended
-// first; the server goes on stopping.
+// Stop stops the server, and returns nil only when no process of the data directory is left (S1). It succeeds if the
+// server is already down. ErrUnknown means that ctx ended first, and the server continues to stop.
 func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	const op = "stop PostgreSQL"
 	ks, err := m.pm.Status(ctx)
@@ -71,7 +69,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 		return fromKeeper(op, err)
 	}
 	if pid := m.strangerPID(ks); ks.PID == 0 && pid != 0 {
-		return classed(ErrRefused, op, fmt.Errorf("the keeper isn't in charge of the server that runs (pid %d)", pid))
+		return classed(ErrRefused, op, fmt.Errorf("the running server (pid %d) is not managed by the keeper", pid))
 	}
 	if !ks.Alive {
 		return nil
@@ -103,12 +101,12 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	}
 }
 
-// beforePlannedStop does what can be done while the server still serves. Nothing of it keeps the stop from going on.
-// It returns what physicalSenders does.
+// beforePlannedStop does what can be done while the server still accepts clients. No failure in it prevents the stop.
+// It returns the result of physicalSenders.
 func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys []int) {
 	if !o.Prepared {
 		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
-			m.log.Warn("no checkpoint before the stop", "err", err)
+			m.log.Warn("the checkpoint before the stop failed", "err", err)
 		}
 	}
 	if o.Restart {
@@ -131,7 +129,7 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standby
 func dismissArchiver(all []pgproc.Process) []pgproc.Process {
 	archivers := pgproc.OfKind(all, pgproc.KindArchiver)
 	for _, p := range archivers {
-		_ = syscall.Kill(p.PID, syscall.SIGTERM) // gone: as wanted
+		_ = syscall.Kill(p.PID, syscall.SIGTERM) // fine if it is gone
 	}
 	return archivers
 }
@@ -145,13 +143,13 @@ type shutdown struct {
 	// began and work are those of the current mode.
 	began time.Time
 	work  *activity
-	// checkpointed is when the shutdown checkpoint was seen; zero: not yet.
+	// checkpointed is when the shutdown checkpoint was seen, or zero.
 	checkpointed time.Time
 	// standbys are walsenders that are known to be physical, and ended those that have been terminated.
 	standbys, ended []int
 }
 
-// await waits for the end of the whole server. errEscalate: the next harsher mode is due.
+// await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
 func (s *shutdown) await(ctx context.Context) error {
 	s.began, s.work = time.Now(), newActivity(s.dir)
 	defer s.m.gauge.begin("")()
@@ -174,7 +172,7 @@ func (s *shutdown) await(ctx context.Context) error {
 			s.reportShutDown(ctx)
 			return err
 		case <-control.C:
-			// A write that this misses, two within one tick of the clock, is seen at the end.
+			// This misses a second write within one clock tick. Such a write is seen when the server is down.
 			if id, err := identify(s.dir + "/global/pg_control"); err == nil && id != seen {
 				seen = id
 				s.reportShutDown(ctx)
@@ -187,7 +185,7 @@ func (s *shutdown) await(ctx context.Context) error {
 	}
 }
 
-// reportShutDown calls the hook if the time has come, once.
+// reportShutDown calls OnShutDown once, when the control file says "shut down".
 func (s *shutdown) reportShutDown(ctx context.Context) {
 	if s.o.OnShutDown == nil {
 		return
@@ -201,7 +199,7 @@ func (s *shutdown) reportShutDown(ctx context.Context) {
 	report(end, idle)
 }
 
-// overdue looks at the server's processes, and reports whether the current mode has had its time.
+// overdue checks the server's processes, and reports whether the current mode has timed out.
 func (s *shutdown) overdue() bool {
 	took := time.Since(s.began)
 	switch s.mode {
@@ -225,7 +223,8 @@ func allKilled(dataDir string) bool {
 	return len(left) > 0 && !slices.ContainsFunc(left, func(pid int) bool { return !pgproc.Process{PID: pid}.Killed() })
 }
 
-// standsStill follows a fast stop, and clears its way where that keeps the shutdown clean.
+// stalls reports whether a fast stop has made no progress for too long. It first removes those obstacles whose removal
+// keeps the shutdown clean.
 func (s *shutdown) standsStill() bool {
 	all := pgproc.OfServer(s.dir)
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
@@ -249,7 +248,7 @@ func (s *shutdown) standsStill() bool {
 	if timeout == 0 || s.work.still() < timeout {
 		return false
 	}
-	if s.checkpointed.IsZero() { // afterwards one that has sent everything waits for a client that doesn't confirm it
+	if s.checkpointed.IsZero() { // after the checkpoint, even a walsender that has sent everything may block the stop
 		senders = slices.DeleteFunc(senders, s.streamsFreely)
 	}
 	if !s.endSenders(senders) {
@@ -259,10 +258,10 @@ func (s *shutdown) standsStill() bool {
 	return false
 }
 
-// workers are the processes whose work is progress. A stop that isn't planned is there to end client sessions, so
-// nothing counts while one is left. The archiver never counts: a command that retries for ever looks busy too.
-// Nor does a logical walsender: it reads the same page again and again while it waits for its client to confirm. None is
-// left when the shutdown checkpoint is written.
+// workers returns the processes whose I/O counts as progress. The purpose of an unplanned stop is to end client
+// sessions, so nothing counts while one is left. The archiver never counts, because a command that retries forever
+// looks busy too. Nor does a logical walsender, which rereads the same page while it waits for its client to confirm.
+// No logical walsender is left after the shutdown checkpoint.
 func (s *shutdown) workers(all []pgproc.Process) []pgproc.Process {
 	clients := pgproc.OfKind(all, pgproc.KindClient)
 	if len(clients) > 0 && !s.o.Checkpoint {

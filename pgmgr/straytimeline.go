@@ -10,30 +10,33 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A restore of a backup that archives into the cluster's repository, or a standby that somebody promotes by hand, leaves a timeline
-// in the archive that is not the cluster's. A standby with a restore_command takes that for the latest when it starts. It replays it in
-// place of the cluster's WAL if its last restartpoint is before the fork, and otherwise refuses to start. The archive can't be cleaned from
-// here, so such a standby is pinned to the cluster's timeline. The next failover makes a higher one, and ends that.
+// The archive can get a foreign timeline, one that is not the cluster's: from a restored backup that archives into the
+// cluster's repository, or from a standby that was promoted by hand. A starting standby with a restore_command takes
+// that timeline for the latest. If its last restartpoint is before the fork, it replays it instead of the cluster's
+// WAL. Otherwise it refuses to start. The agent cannot clean the archive, so it pins such a standby to the cluster's
+// timeline. The next failover creates a higher timeline, which ends the problem.
 
-// strayLookTimeout bounds the question to the archive. Without an answer the standby is pinned, which at worst costs a restart.
+// archiveProbeTimeout limits the request to the archive. Without an answer the standby is pinned, which at worst costs
+// a restart.
 const strayLookTimeout = 5 * time.Second
 
 var notAChild = regexp.MustCompile(
 	`requested timeline (\d+) (is not a child of this server's history|does not contain minimum recovery point)`)
 
-// pinnedSQL tells whether the running server was started so. It can follow no other timeline without a restart.
+// pinnedSQL selects whether the running server was started pinned. It then needs a restart to follow another timeline.
 const pinnedSQL = `(SELECT source = 'command line' FROM pg_catalog.pg_settings WHERE name = 'recovery_target_timeline')`
 
-// pinBeforeStart is the timeline to start on because the archive has a later one than the cluster; 0: it hasn't.
+// pinBeforeStart returns the timeline to pin the standby to if the archive has a later one than the cluster, and 0
+// otherwise.
 func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Timeline {
 	cfg, pin := m.config(), o.Timeline
 	command := cfg.standbyRestoreCommand()
 	if !o.Standby || pin == 0 || command == "" || cfg.Standby != nil {
 		return 0
 	}
-	files, _ := os.ReadDir(cfg.dataPath("pg_wal")) // PostgreSQL says so if it can't be read
+	files, _ := os.ReadDir(cfg.dataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
 	for _, f := range files {
-		if len(f.Name()) == 24 { // WAL that it has written or received may hold acknowledged commits, whatever the store says
+		if len(f.Name()) == 24 { // local WAL may hold acknowledged commits, whatever the DCS says
 			pin = max(pin, pgdata.ParseTimelineHex(f.Name()[:8]))
 		}
 	}
@@ -62,8 +65,9 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 	return pin
 }
 
-// continues reports whether a history leaves the timeline no earlier than that position. It gives up nothing that is known then, and may
-// be the cluster's after all: a store that was recovered from a member which had been down doesn't know of later failovers.
+// continues reports whether a history leaves the timeline no earlier than that position. Such a history discards no
+// known WAL, and may be the cluster's after all: a DCS that was recovered from a member that had been down does not
+// know of later failovers.
 func continues(history []byte, tl events.Timeline, from events.LSN) bool {
 	l, _ := pgdata.ParseHistory(string(history)) // one that can't be read has no fork
 	fork, found := l.ForkOf(tl)
@@ -75,7 +79,8 @@ func (m *Manager) tellOfStray(stray, pin events.Timeline) {
 		"file", pgdata.HistoryFile(stray), "starting_on_timeline", uint32(pin))
 }
 
-// timelineToPin is the timeline to start on after a start that failed like this; 0: a pin doesn't help.
+// timelineToPin returns the timeline to pin the standby to after a start that failed with this error, or 0 if pinning
+// does not help.
 func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure error) events.Timeline {
 	found := notAChild.FindStringSubmatch(failure.Error())
 	if found == nil || !o.Standby || !m.PollsSlowly() {

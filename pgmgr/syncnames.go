@@ -19,32 +19,31 @@ import (
 
 const (
 	gucSyncNames = "synchronous_standby_names"
-	// gucSyncHeld marks a configuration whose synchronous_standby_names is ours and not the
-	// user's. It is in the configuration so that a restarted agent, or server, has both.
+	// gucSyncHeld marks a configuration in which the agent, not the user, manages synchronous_standby_names. It is in the
+	// same file, so that a restarted agent or server finds both together.
 	gucSyncHeld  = "regent.synchronous_mode"
 	gucSyncSlots = "synchronized_standby_slots"
 
-	// syncLoad bounds the wait for all who go by the setting to have read it, syncProof the
-	// wait for a commit that waits.
+	// syncLoad limits the wait for all processes that use the setting to read it. syncProof limits the wait to observe a
+	// commit that waits for a standby.
 	syncLoad  = 2 * time.Second
 	syncProof = time.Second
 	syncPoll  = time.Millisecond
 )
 
-// heldNames is what synchronous mode wants in the configuration; not on: it wants nothing
-// there, and the user's own setting counts.
+// heldNames is what synchronous mode puts into the configuration. If on is false, it puts nothing there, and the user's
+// own setting applies.
 type heldNames struct {
 	on   bool
 	text string
-	// slots: synchronized_standby_slots is ours as well.
+	// slots is true if the agent manages synchronized_standby_slots too.
 	slots bool
 }
 
-// heldFor is what a configuration for that role holds. On a primary it is kept as it is:
-// only SetSyncNames changes it, since whatever is waited for must not be forgotten because
-// something else was reloaded or the server restarted. If the file is gone, commits wait until the names are
-// set again; one that can't be read is an error. A replica has what commits are to
-// wait for when it leaves recovery.
+// heldFor returns the synchronous setting for a configuration of that role. A primary keeps the value that is in its
+// file. Only SetSyncNames changes it, because a reload or restart must never make commits stop waiting for a standby.
+// If the file is missing, commits block until the names are set again. An unreadable file is an error. A replica gets
+// the value that must apply when it leaves recovery.
 func (m *Manager) heldFor(cfg Config, role Role) (heldNames, error) {
 	if role == RoleReplica {
 		return heldNames{on: cfg.Sync, text: events.SyncNames{Hold: cfg.SyncStrict}.Text()}, nil
@@ -54,7 +53,7 @@ func (m *Manager) heldFor(cfg Config, role Role) (heldNames, error) {
 	case errors.Is(err, os.ErrNotExist):
 		return heldNames{on: cfg.Sync, text: events.SyncNames{Hold: true}.Text()}, nil
 	case err != nil:
-		return heldNames{}, classed(ErrUnavailable, "find whom commits wait for", err)
+		return heldNames{}, classed(ErrUnavailable, "read the current synchronous_standby_names", err)
 	}
 	held := heldNames{on: cfg.Sync}
 	if _, found := pgconf.LastSetting(string(b), gucSyncHeld); found {
@@ -64,7 +63,7 @@ func (m *Manager) heldFor(cfg Config, role Role) (heldNames, error) {
 	return held, nil
 }
 
-// lines are those of the configuration file; the last of a name is what counts in it.
+// lines returns the lines to append to the configuration file, where the last setting of a name wins.
 func (h heldNames) lines() string {
 	if !h.on {
 		return ""
@@ -76,8 +75,9 @@ func (h heldNames) lines() string {
 	return out
 }
 
-// standbySlots are the slots of all standbys that commits may wait for. What logical decoding sends after they all have it
-// meets the condition of an acknowledged commit, so the order in which the names change protects consumers too (S30, S46).
+// standbySlots returns the slots of all standbys that commits may wait for. Logical decoding sends a change only after
+// they all have it, which meets the condition for an acknowledged commit. So the order in which the names change
+// protects consumers too (S30, S46).
 func (h heldNames) standbySlots() string {
 	var slots []string
 	for _, name := range events.ReadSyncNames(h.text).Names {
@@ -89,18 +89,16 @@ func (h heldNames) standbySlots() string {
 	return strings.Join(slots, ",")
 }
 
-// SetSyncNames puts synchronous_standby_names in effect on the running primary, and
-// returns a WAL position: each commit beyond it waits as the names say. Without names, or
-// with the user's own setting, it returns when the setting is in effect; the position says
-// nothing then.
+// SetSyncNames applies synchronous_standby_names to the running primary. It returns a WAL position beyond which every
+// commit waits as the names require. Without names, or with the user's own setting, it returns once the setting is
+// loaded, and the position has no meaning.
 //
-// A setting is not in effect everywhere at once. Commits wait or don't by what the
-// checkpointer has read, which may take minutes of an earlier checkpoint; whose answer they
-// wait for is up to the walsenders. So both are looked at: no walsender of somebody else
-// counts any more, and a commit has been seen to wait.
+// The setting does not take effect everywhere at once. Whether commits wait depends on what the checkpointer has read,
+// and a running checkpoint can delay that by minutes. Which standbys they wait for depends on the walsenders. So both
+// are checked: no walsender of another standby counts any more, and a commit was seen to wait.
 //
-// ErrRefused: the server is a standby. ErrUnavailable also: it is not known to be in effect
-// everywhere, or no commit was seen to wait yet. Doing it again changes nothing that is right.
+// ErrRefused means that the server is a standby. ErrUnavailable can also mean that the setting is not yet known to
+// apply everywhere, or that no commit was seen to wait yet. Repeating the call is safe.
 func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (events.LSN, error) {
 	const op = "set " + gucSyncNames
 	var at events.LSN
@@ -112,7 +110,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		if recovering {
 			return classed(ErrRefused, "check the role", errors.New("the server is a standby"))
 		}
-		// Whatever came of the first, commits are not left waiting for nobody's name.
+		// Load the names even if the first step failed, so that commits are not left waiting for the placeholder name.
 		if err := errors.Join(m.countNobody(ctx, want), m.loadNames(ctx, conn, RolePrimary, want)); err != nil {
 			return err
 		}
@@ -125,7 +123,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		// Everything that was acknowledged without the names was flushed before this.
 		r, err := row(ctx, conn, "SELECT pg_catalog.pg_current_wal_flush_lsn()")
 		if err != nil {
-			return fmt.Errorf("ask for the position: %w", err)
+			return fmt.Errorf("query the position: %w", err)
 		}
 		at, err = events.ParseLSN(r[0])
 		return err
@@ -136,11 +134,12 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 	return at, err
 }
 
-// countNobody comes between two settings of which one has several names. A walsender releases commits by the number that it has
-// read and the names that the others have, and a mixture of two settings can wait for less than either. Nor does anything show which
-// number one goes by. After a moment in which none counts, all that count again have read the new setting.
+// suspendSyncStandbys makes no standby count for a moment. It runs between two settings of which one has several names.
+// A walsender releases commits based on the number that it has read and the names that the other walsenders have read.
+// A mix of two settings can therefore wait for fewer standbys than either, and nothing shows which number a walsender
+// uses. After a moment in which none counts, every walsender that counts again has read the new setting.
 //
-// It has a session of its own, which its time-out may cost.
+// It uses its own session, because a timeout may close the session.
 func (m *Manager) countNobody(ctx context.Context, next events.SyncNames) error {
 	if len(next.Names) == 0 {
 		return nil
@@ -148,7 +147,7 @@ func (m *Manager) countNobody(ctx context.Context, next events.SyncNames) error 
 	return m.withLocal(ctx, "hold commits", func(conn *pgconn.PgConn) error {
 		r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('`+gucSyncNames+`')`)
 		if err != nil {
-			return fmt.Errorf("ask for the setting: %w", err)
+			return fmt.Errorf("query the setting: %w", err)
 		}
 		if r[0] == "" || len(next.Names) == 1 && len(events.ReadSyncNames(r[0]).Names) <= 1 {
 			return nil
@@ -157,8 +156,8 @@ func (m *Manager) countNobody(ctx context.Context, next events.SyncNames) error 
 	})
 }
 
-// pushNames has the setting read without asking the server anything. Commits that wait for a standby that is
-// gone keep their connections, and would keep everybody out who could release them.
+// pushNames writes the setting and signals a reload, without a session. Commits that wait for a lost standby keep their
+// connections, and could use up the connection that is needed to release them.
 func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
 	if m.isStandbyDir() {
 		return nil
@@ -169,7 +168,7 @@ func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
 	return m.signalReload(ctx)
 }
 
-// loadNames writes the setting, has it read, and waits until it counts.
+// loadNames writes the setting, signals a reload, and waits until the setting is in effect.
 func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role Role, want events.SyncNames) error {
 	changed, err := m.writeConfig(ctx, role, nil, heldNames{on: !want.Own, text: want.Text()})
 	if err != nil {
@@ -188,20 +187,20 @@ func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role Role,
 			}
 		}
 		if err := pause(ctx, syncPoll); err != nil {
-			return classed(ErrUnavailable, "await the setting", fmt.Errorf("%s: %w", what, err))
+			return classed(ErrUnavailable, "wait for the setting to take effect", fmt.Errorf("%s: %w", what, err))
 		}
 	}
 }
 
-// namesLoaded asks whether the setting is in effect, for this session and for every
-// walsender; what says where it isn't.
+// namesLoaded reports whether the setting is in effect for this session and for every walsender. If not, what says
+// where it is not.
 func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) (loaded bool, what string, err error) {
 	r, err := row(ctx, conn, `SELECT pg_catalog.current_setting('`+gucSyncNames+`'),
 		COALESCE(pg_catalog.current_setting('`+gucSyncHeld+`', true), ''),
 		(SELECT COALESCE(pg_catalog.json_agg(application_name ORDER BY application_name), '[]')::pg_catalog.text
 			FROM pg_catalog.pg_stat_replication WHERE sync_priority > 0)`)
 	if err != nil {
-		return false, "", fmt.Errorf("ask for the setting: %w", err)
+		return false, "", fmt.Errorf("query the setting: %w", err)
 	}
 	if want.Own {
 		return r[1] != "on", "the setting of synchronous mode is still in effect", nil
@@ -222,11 +221,10 @@ func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames
 	return true, "", nil
 }
 
-// seeCommitWait returns when a commit, made now, was seen to wait for a standby. On a
-// standby that is near, waiting takes a fraction of a millisecond, so one session commits
-// over and over while another looks.
+// seeCommitWait returns once a new commit was seen to wait for a standby. With a nearby standby the wait takes a
+// fraction of a millisecond, so one session commits repeatedly while another watches.
 func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error {
-	const op = "see a commit wait"
+	const op = "verify that commits wait for a standby"
 	probe, err := m.connectVerb(ctx)
 	if err != nil {
 		return fmt.Errorf("%s: connect: %w", op, err)
@@ -246,7 +244,7 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 	}
 	close(enough)
 	select {
-	case err = <-ended: // the standby is there
+	case err = <-ended: // the standby is answering
 	case <-time.After(closeTimeout / 2):
 		cancel()
 		err = <-ended
@@ -260,8 +258,8 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 	return m.release(context.WithoutCancel(ctx), conn, pid)
 }
 
-// release ends the probe's session, which a standby that is away would keep. It need not be waiting at this moment: a cancel
-// ends the wait of one commit only, and the session goes on to the next of its batch.
+// release terminates the probe's session, which would block while the standby is down. A cancel is not enough: it ends
+// the wait of only one commit, and the session goes on to the next one of its batch.
 func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
@@ -273,8 +271,8 @@ func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) 
 	return nil
 }
 
-// commitUntil commits transactions that change nothing, until that is enough. PostgreSQL
-// waits only for those that have written WAL; locking a row that nobody ever touches does.
+// commitUntil commits transactions that change nothing, until enough is closed. PostgreSQL waits only for transactions
+// that have written WAL, so each one locks a row that is never otherwise touched.
 func commitUntil(ctx context.Context, conn *pgconn.PgConn, enough <-chan struct{}) error {
 	const (
 		quietly = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_duration = off;
@@ -291,15 +289,14 @@ func commitUntil(ctx context.Context, conn *pgconn.PgConn, enough <-chan struct{
 		select {
 		case <-enough:
 			return errNoWait
-		case <-time.After(syncPoll): // others have to commit as well
+		case <-time.After(syncPoll): // leave room for other commits
 		}
 	}
 }
 
 var errNoWait = errors.New("commits don't wait yet")
 
-// holdNames makes sure, on a standby that is about to be promoted, of what commits will
-// wait for.
+// holdNames sets the standbys that commits will wait for, on a standby that is about to be promoted.
 func (m *Manager) holdNames(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) error {
 	loaded, _, err := namesLoaded(ctx, conn, want)
 	if err != nil || loaded {

@@ -15,13 +15,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A tablespace's files lie outside of the data directory, in a directory PG_<major>_<catalog>
-// of the location that a link in pg_tblspc names. Base backup wants that location empty, so
-// a copy can only be replaced together with them. A link alone doesn't say whose they are:
-// in a data directory that somebody copied by hand it leads to the original's.
+// A tablespace's files are outside the data directory, in a directory PG_<major>_<catalog> at the location that a link
+// in pg_tblspc points to. pg_basebackup needs that location empty, so replacing a copy means removing those files too.
+// A link alone does not prove who owns them: in a data directory that was copied by hand, it points to the original's
+// files.
 
-// ownTablespaces lists the locations whose files belong to what the data directory holds,
-// and to nobody else.
+// ownTablespaces lists the locations whose files belong to this data directory and to no other.
 func (m *Manager) ownTablespaces() []string {
 	c := m.config()
 	k, marked := m.marked()
@@ -41,8 +40,8 @@ func (m *Manager) ownTablespaces() []string {
 	return slices.DeleteFunc(slices.Compact(own), func(dir string) bool { return slices.Contains(others, realPath(dir)) })
 }
 
-// ranOrCopiedHere reports whether the data directory lies where its server last ran, or
-// where our base backup or pg_rewind filled it. A copy made by hand names its original's place.
+// ranOrCopiedHere reports whether the data directory is where its server last ran, or where the agent's base backup or
+// pg_rewind filled it. A copy made by hand still records the original's path.
 func (c Config) ranOrCopiedHere() bool {
 	opts, err := os.ReadFile(filepath.Join(c.DataDir, postmasterOpts))
 	if err == nil {
@@ -70,8 +69,8 @@ func tablespacesOf(dataDir string) []string {
 	return found
 }
 
-// othersTablespaces are the locations, without links, that other servers use which run on
-// this host: the upstream may be one of them.
+// othersTablespaces returns the resolved tablespace locations of other servers that run on this host. The upstream may
+// be one of them.
 func (c Config) othersTablespaces() []string {
 	seen := map[string]bool{realPath(c.DataDir): true}
 	var found []string
@@ -104,7 +103,7 @@ func realPath(path string) string {
 	return path
 }
 
-// tablespaceFolder matches the directory that this major version makes in a location.
+// tablespaceDirName matches the directory that this major version creates in a location.
 func (m *Manager) tablespaceFolder(ctx context.Context) (*regexp.Regexp, error) {
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
@@ -142,13 +141,13 @@ func (m *Manager) emptyTablespaces(ctx context.Context, locations []string) erro
 	return nil
 }
 
-// roomForTablespaces returns the locations that a copy of upstream will fill, after making
-// sure that base backup will find them empty once the data directory is wiped: it would
-// refuse them only after that, and after a checkpoint of the upstream.
+// roomForTablespaces returns the locations that a copy of upstream will fill. It checks that they will be empty once
+// the data directory is wiped. pg_basebackup would refuse them only after the wipe, and after a checkpoint on the
+// upstream.
 func (m *Manager) roomForTablespaces(ctx context.Context, cfg Config, up events.Upstream) ([]string, error) {
 	locations, err := upstreamTablespaces(ctx, cfg, up)
 	if err != nil {
-		m.log.Warn("the upstream doesn't tell its tablespaces; those of the data directory are looked at", "err", err)
+		m.log.Warn("cannot query the upstream's tablespaces; checking those of the local data directory instead", "err", err)
 		locations = tablespacesOf(cfg.DataDir)
 	}
 	if len(locations) == 0 {
@@ -161,11 +160,11 @@ func (m *Manager) roomForTablespaces(ctx context.Context, cfg Config, up events.
 	own := m.ownTablespaces()
 	for _, dir := range locations {
 		if within(dir, cfg.DataDir) {
-			continue // goes with it
+			continue // it is removed with the data directory
 		}
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, classed(ErrBroken, "look at the tablespace", err)
+			return nil, classed(ErrBroken, "read the tablespace directory", err)
 		}
 		for _, e := range entries {
 			if slices.Contains(own, dir) && folder.MatchString(e.Name()) {
@@ -193,7 +192,7 @@ func upstreamTablespaces(ctx context.Context, cfg Config, up events.Upstream) ([
 	}
 	var locations []string
 	for _, r := range res.Rows {
-		// The built-in ones have no location, and those of tests lie in the data directory.
+		// The built-in tablespaces have no location, and in-place ones (for tests) are in the data directory.
 		if dir := string(r[0]); filepath.IsAbs(dir) {
 			locations = append(locations, cfg.mapTablespace(filepath.Clean(dir)))
 		}

@@ -12,17 +12,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// PostgreSQL numbers a new timeline after the highest that it finds a history file of. Two members that branch off one
-// timeline, and don't know of each other's promotion, take the same number: then pg_rewind finds nothing to do between
-// them, and the later one is never followed by the earlier. So the histories of timelines that others have begun are
-// put into pg_wal before a promotion, as if they had been fetched from an archive.
+// PostgreSQL numbers a new timeline after the highest one for which it finds a history file. Two members that branch
+// off one timeline without knowing of each other's promotion take the same number. pg_rewind then finds nothing to do
+// between them, and the earlier one can never follow the later one. So before a promotion, history files for the
+// timelines that other members have begun are put into pg_wal, as if they had been fetched from an archive.
 
-// plantedMark begins such a file. PostgreSQL passes over it; a start as a standby takes the file away, which would
-// send recovery after a timeline that nobody has.
+// reservedMark is the first line of such a file, and PostgreSQL ignores it. A start as a standby removes the file,
+// because it would send recovery after a timeline that no member has.
 const plantedMark = "# begun by another member, as the store says\n"
 
-// ReserveTimelines keeps the next promotion from taking the number of a timeline that has been begun elsewhere. Lines
-// are the cluster's history from the server's own timeline on.
+// ReserveTimelines keeps the next promotion from reusing the number of a timeline that was begun elsewhere. lines is
+// the cluster's history, starting with the server's own timeline.
 func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 	const op = "reserve timelines"
 	if len(lines) == 0 {
@@ -31,7 +31,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 	cfg := m.config()
 	own, ok, err := pgdata.ReadLineage(cfg.DataDir, lines[0].Timeline)
 	if err == nil && !ok {
-		err = errors.New("its file isn't here")
+		err = errors.New("its history file is missing")
 	}
 	if err != nil {
 		return classed(ErrRefused, op, fmt.Errorf("history of timeline %d: %w", lines[0].Timeline, err))
@@ -59,13 +59,13 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 	return nil
 }
 
-// dropPlanted removes the reservations of a promotion that didn't come about. Below the server's own timeline they
-// stay: its standbys ask for them.
+// dropReserved removes the reservations of a promotion that did not happen. Those below the server's own timeline stay,
+// because its standbys request them.
 func (m *Manager) dropPlanted(c pgdata.Control) {
 	cfg := m.config()
 	newer, err := pgdata.NewerHistories(cfg.DataDir, c.Timeline())
 	if err != nil {
-		return // dropHalfReceived says so
+		return // dropHalfReceived logs it
 	}
 	for tl := range newer {
 		path := filepath.Join(cfg.DataDir, "pg_wal", pgdata.HistoryFile(tl))
@@ -74,7 +74,7 @@ func (m *Manager) dropPlanted(c pgdata.Control) {
 			err = os.Remove(path)
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			m.log.Warn("removing the history of a timeline that was reserved", "timeline", uint32(tl), "err", err)
+			m.log.Warn("cannot remove the history file of a reserved timeline", "timeline", uint32(tl), "err", err)
 		}
 	}
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// toolLogin is how one of PostgreSQL's tools gets into another member. Every local user can read
-// its command line, so the secrets go through files that only it is told of.
+// toolLogin is how one of PostgreSQL's tools logs in to another member. Every local user can read its command line, so
+// the secrets go into private files.
 type toolLogin struct {
 	conninfo string   // for the command line
 	env      []string // for the environment
 	files    []string
 }
 
-// toolLogin writes the files for one tool's run, apart from those that the running server uses.
-// Call forget when the tool has ended.
+// toolLogin writes the files for one run of a tool. They are separate from those that the running server uses. Call
+// forget when the tool has finished.
 func (m *Manager) toolLogin(ctx context.Context, verb string, up events.Upstream, who Credentials) (l toolLogin, err error) {
 	defer func() {
 		if err != nil {
@@ -39,11 +39,11 @@ func (m *Manager) toolLogin(ctx context.Context, verb string, up events.Upstream
 		}
 		l.env = append(l.env, "PGPASSFILE="+passFile)
 	}
-	// Without the member's name: a base backup's own stream must not pass for its walreceiver.
+	// Omit the member's name, so that a base backup's WAL stream is not mistaken for the member's walreceiver.
 	info := who.toolConninfo(up.Host, up.Port, cfg.database(), "", passFile, version)
 	if i := slices.IndexFunc(info, func(s pgconf.Setting) bool { return s.Name == "sslpassword" }); i >= 0 {
-		// libpq takes a key's password from a connection string or a service file only. What
-		// the file says is literal up to the end of the line, where blanks are lost.
+		// libpq accepts a key's password only in a connection string or a service file. The file's value is literal up to the
+		// end of the line, but trailing blanks are lost.
 		var file string
 		if file, err = l.write(cfg.RunDir, "service."+verb, "[regent]\nsslpassword="+info[i].Value+"\n"); err != nil {
 			return l, err

@@ -13,9 +13,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A delayed replica receives WAL at once, so after a failover it may have more of the old timeline than the new primary. pg_rewind
-// would have it replay all of that first, and with it the mistake that it is there to survive. Its data has not diverged yet:
-// it is enough to take that WAL away.
+// A delayed replica receives WAL at once, so after a failover it may have more of the old timeline than the new
+// primary. pg_rewind would make it replay all of that first, including the mistake that the delay is meant to protect
+// against. Its data has not diverged yet, so removing that WAL is enough.
 
 // delays reports whether recovery_min_apply_delay is configured.
 func (c Config) delays() bool {
@@ -23,8 +23,8 @@ func (c Config) delays() bool {
 	return strings.ContainsAny(delay, "123456789")
 }
 
-// onlyUnreplayed reports whether all that a delayed replica has beyond the fork is WAL on the timeline that it replays. No page on
-// its disk is newer than the minimum recovery point.
+// onlyUnreplayed reports whether a delayed replica has nothing beyond the fork except unreplayed WAL of its current
+// timeline. No page on its disk is newer than the minimum recovery point.
 func (c Config) onlyUnreplayed(local localPosition, up upstreamPosition) bool {
 	fork, ancestor := up.lineage.ForkOf(local.timeline)
 	control := local.control

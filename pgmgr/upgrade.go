@@ -17,29 +17,29 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// Made is new data that was shut down and has not served.
+// Made describes new data that is shut down and has not served clients yet.
 type Made struct {
 	System   events.SystemID
 	Timeline events.Timeline
 	Bytes    int64
 	// Result is for the operator; it may be empty.
 	Result string
-	// Gap says why a restore to the end of the archive lacks WAL; empty: nothing shows that it does.
+	// Gap explains why a restore to the end of the archive is missing WAL. It is empty if there is no sign of that.
 	Gap string
 }
 
 // DataMajor is the major version of the data directory, 0 if it holds none.
 func (c Config) DataMajor() int { return c.dataVersion() }
 
-// ProgramsMajor is the major version of the programs.
+// ProgramsMajor returns the major version of the binaries.
 func (c Config) ProgramsMajor(ctx context.Context) (int, error) {
 	c.RunDir = "/"
 	version, err := (&Manager{cfg: c, log: slog.New(slog.DiscardHandler)}).ServerVersion(ctx)
 	return version / 10000, err
 }
 
-// draft manages the data that an upgrade makes, on the generation's shelf. It has a run directory of its own, with locks
-// that the running server's verbs don't meet, in which pg_upgrade's logs stay.
+// draft returns a Manager for the data that an upgrade creates, in the generation's retained directory. It has its own
+// run directory, so its locks do not conflict with operations on the running server. pg_upgrade's logs stay there.
 func (m *Manager) draft(generation, binDir string) *Manager {
 	cfg := m.config().of(RolePrimary)
 	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.shelf(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
@@ -49,11 +49,12 @@ func (m *Manager) draft(generation, binDir string) *Manager {
 func (c Config) draftConf() string { return filepath.Join(c.RunDir, "postgresql.conf") }
 func (c Config) draftHBA() string  { return filepath.Join(c.RunDir, hbaConf) }
 
-// Upgrade makes the next version's data of the stopped primary's, and leaves it on the generation's shelf. Called again it
-// starts over. Until the new data has served, ScrapUpgrade makes the old usable again, also after links were made.
+// Upgrade creates the next version's data from the stopped primary's, and leaves it in the generation's retained
+// directory. A second call starts over. Until the new data has served clients, ScrapUpgrade makes the old data usable
+// again, even after links were made.
 func (m *Manager) Upgrade(ctx context.Context, generation string, o events.UpgradeOptions, g *Gauge) (Made, error) {
 	cfg, next := m.config(), m.draft(generation, o.BinDir)
-	g.say("making the new data directory")
+	g.say("creating the new data directory")
 	if _, err := m.beginDraft(ctx, generation, o); err != nil {
 		return Made{}, err
 	}
@@ -72,12 +73,12 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 		return Made{}, err
 	}
 	if err := cfg.carryFiles(next.cfg); err != nil {
-		return Made{}, fmt.Errorf("take over the configuration: %w", err)
+		return Made{}, fmt.Errorf("copy the configuration: %w", err)
 	}
 	return next.made(ctx, generation)
 }
 
-// made stamps the data and describes it.
+// made writes the generation into the data directory, and describes the data.
 func (m *Manager) made(ctx context.Context, generation string) (Made, error) {
 	cfg := m.config()
 	control, err := m.readControl(ctx)
@@ -87,11 +88,11 @@ func (m *Manager) made(ctx context.Context, generation string) (Made, error) {
 	return Made{System: control.SystemID, Timeline: control.Timeline(), Bytes: cfg.DataBytes()}, err
 }
 
-// ScrapUpgrade ends and deletes what Upgrade or CheckUpgrade have left of a generation that has never served.
+// ScrapUpgrade stops and deletes what Upgrade or CheckUpgrade left of a generation that has never served clients.
 func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
 	const op = "remove an unused upgrade"
 	cfg, next := m.config(), m.draft(generation, "")
-	if generation == "" { // that shelf would be the original data
+	if generation == "" { // that retained directory would be the original data
 		return classed(ErrRefused, op, errors.New("no generation is named"))
 	}
 	if err := os.MkdirAll(next.cfg.RunDir, 0o700); err != nil {
@@ -110,7 +111,8 @@ func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
 	return classed(ErrUnavailable, op, err)
 }
 
-// removeDraft also deletes what initdb and pg_upgrade have made before they could link to it. Both refuse to start over beside that.
+// removeDraft deletes the draft, including directories that initdb and pg_upgrade created before they could link to
+// them. Both tools refuse to start over while those exist.
 func (m *Manager) removeDraft(cfg, draft Config, generation string) error {
 	for _, o := range cfg.outposts() {
 		if major := draft.dataVersion(); o.prefix != "" && major > cfg.dataVersion() {
@@ -128,8 +130,8 @@ func (m *Manager) removeDraft(cfg, draft Config, generation string) error {
 	return err
 }
 
-// beginDraft makes empty data of the new version, and a configuration that is the old one's as far as nobody outside notices.
-// rejected are the parameters that the new version doesn't take.
+// beginDraft creates an empty cluster of the new version. Its configuration is the old one, except for settings with
+// outside effects. rejected lists the parameters that the new version does not accept.
 func (m *Manager) beginDraft(ctx context.Context, generation string, o events.UpgradeOptions) (rejected map[string]string, err error) {
 	cfg, next := m.config(), m.draft(generation, o.BinDir)
 	if err := m.ScrapUpgrade(ctx, generation); err != nil {
@@ -170,12 +172,12 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 			"logging_collector": "off", "log_destination": "stderr", "shared_buffers": "128MB", "huge_pages": "off",
 			"lc_messages": "C", "statement_timeout": "0", "default_transaction_read_only": "off",
 		})
-	// pg_upgrade's servers have no socket but one that only this user may open.
+	// Trust is safe: pg_upgrade's servers listen only on a socket that only this user may open.
 	return rejected, errors.Join(writePrivate(next.cfg.draftConf(), []byte(conf)),
 		writePrivate(next.cfg.draftHBA(), []byte("local all all trust\n")))
 }
 
-// shutDownCleanly recovers a primary that was killed, as pg_upgrade's own server is by an interruption.
+// shutDownCleanly runs crash recovery on a primary that was killed. An interruption kills pg_upgrade's own server too.
 func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	const op = "prepare the old data"
 	cfg := m.config()
@@ -187,7 +189,7 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	case err != nil:
 		return err
 	case control.WasStandby() || m.isStandbyDir():
-		return classed(ErrRefused, op, errors.New("this member has ceased to be the primary"))
+		return classed(ErrRefused, op, errors.New("this member is no longer the primary"))
 	case control.Clean() && pidFile(cfg.DataDir) == 0:
 		return nil
 	}
@@ -200,7 +202,7 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	return err
 }
 
-// pgUpgrade runs the program, with what t has besides.
+// pgUpgrade runs pg_upgrade, with the additional settings in t.
 func (m *Manager) pgUpgrade(ctx context.Context, next *Manager, o events.UpgradeOptions, t tool) error {
 	cfg := m.config()
 	if o.Jobs == 0 {
@@ -216,7 +218,7 @@ func (m *Manager) pgUpgrade(ctx context.Context, next *Manager, o events.Upgrade
 	}
 	out, err := next.run(ctx, t)
 	left := next.endLeftovers(context.WithoutCancel(ctx))
-	// It would delete the path at which the new data is going to lie.
+	// The script would delete the path that the new data is going to have.
 	left = errors.Join(left, os.RemoveAll(filepath.Join(next.cfg.RunDir, "delete_old_cluster.sh")))
 	if err == nil || ctx.Err() != nil || out == "" {
 		return errors.Join(err, left)
@@ -229,8 +231,8 @@ var (
 	namedReport = regexp.MustCompile(`[^\s"]+\.(txt|log)`)
 )
 
-// upgradeFailure is what pg_upgrade said after its last good step, with the end of the file that it names. Its logs are saved
-// from the draft.
+// upgradeFailure builds an error from pg_upgrade's output after its last successful step, and the end of the report
+// file that it names. It copies the logs out of the draft.
 func (c Config) upgradeFailure(out string) error {
 	const logs = "pg_upgrade_output.d"
 	text := strings.ReplaceAll(passedStep.ReplaceAllString(out, ""), "Failure, exiting", "")
@@ -252,7 +254,7 @@ func (c Config) programsDir() string {
 	return orDefault(c.BinDir, filepath.Dir(realPath(c.programPath("postgres"))))
 }
 
-// serversOwn matches what lies in a data directory and isn't the operator's.
+// serversOwn matches the entries of a data directory that are PostgreSQL's and not the operator's.
 var serversOwn = regexp.MustCompile(`^(PG_VERSION|base|global|log|pg_[a-z_]+|pg_upgrade_output\.d|postmaster\..*|backup_.*|tablespace_map.*|.*\.signal|current_logfiles|\..*|lost\+found)$`)
 
 // carryFiles copies the operator's files to the new data directory: configuration, certificates and the like.
@@ -260,7 +262,7 @@ func (c Config) carryFiles(to Config) error {
 	return filepath.WalkDir(c.home(), func(path string, e os.DirEntry, err error) error {
 		name, inside := strings.CutPrefix(path, c.home()+"/")
 		switch {
-		case inside && errors.Is(err, os.ErrNotExist): // a check copies beside the running server
+		case inside && errors.Is(err, os.ErrNotExist): // a check copies while the server runs
 			return nil
 		case err != nil || !inside:
 			return err
@@ -280,7 +282,7 @@ func (c Config) carryFiles(to Config) error {
 	})
 }
 
-// Analyze makes the statistics that an upgrade leaves behind, rough ones first.
+// Analyze runs ANALYZE in stages, to rebuild the statistics that an upgrade does not carry over.
 func (m *Manager) Analyze(ctx context.Context, g *Gauge) error {
 	const stages = 3
 	cfg := m.config()
@@ -296,7 +298,7 @@ func (m *Manager) Analyze(ctx context.Context, g *Gauge) error {
 	defer login.forget()
 	passes, total := [][]string{{"--analyze-in-stages"}}, stages*len(databases)
 	if cfg.dataVersion() >= 18 {
-		// Most statistics came along. The second pass fills the counters by which autovacuum decides, which did not.
+		// Most statistics were carried over. The second pass fills the counters that autovacuum uses, which were not.
 		passes = [][]string{{"--analyze-in-stages", "--missing-stats-only"}, {"--analyze-only"}}
 		total += len(databases)
 	}

@@ -21,7 +21,7 @@ import (
 
 const openDatabases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 
-// askIn is a statement's first column in one of the local server's databases.
+// askIn runs a statement in one of the local server's databases, and returns its first column.
 func (m *Manager) askIn(ctx context.Context, database, sql string) ([]string, error) {
 	cfg := m.config()
 	s := cfg.local(appVerb)
@@ -34,8 +34,9 @@ func (m *Manager) askIn(ctx context.Context, database, sql string) ([]string, er
 	return column(ctx, conn, sql)
 }
 
-// CheckUpgrade tries the new programs with this member's configuration, beside its running server, and on the primary
-// asks pg_upgrade. What can't be found out is a problem. ScrapUpgrade has to follow.
+// CheckUpgrade tries the new binaries with this member's configuration while its server keeps running. On the primary
+// it also runs pg_upgrade --check. A check that cannot be made counts as a problem. The caller must call ScrapUpgrade
+// afterwards.
 func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
 	cfg := m.config()
 	f := events.Findings{From: cfg.dataVersion(), BinDir: cfg.programsDir(), Bytes: cfg.DataBytes()}
@@ -60,14 +61,14 @@ func (m *Manager) checkUpgrade(
 		return err
 	}
 	if f.To <= f.From {
-		return fmt.Errorf("%s has PostgreSQL %d, and the data is of %d: name a newer major version", o.BinDir, f.To, f.From)
+		return fmt.Errorf("%s has PostgreSQL %d, and the data is from %d: name a newer major version", o.BinDir, f.To, f.From)
 	}
 	if strings.ContainsAny(cfg.confFile()+cfg.RunDir+next.cfg.DataDir+o.BinDir, "'\"`$\\\n") {
-		return fmt.Errorf("pg_upgrade hands the directories' names to a shell, so they can't have quotes, $ or \\")
+		return fmt.Errorf("pg_upgrade passes the directory names to a shell, so they can't contain quotes, $ or \\")
 	}
 	for _, dir := range tablespacesOf(cfg.DataDir) {
 		if within(realPath(dir), cfg.home()) {
-			f.Refuse("the tablespace %s lies in the data directory, and would stay with the old data: move it out", dir)
+			f.Refuse("the tablespace %s is inside the data directory, and would stay with the old data: move it out", dir)
 		}
 	}
 	tight := cfg.checkShelves(f)
@@ -83,7 +84,7 @@ func (m *Manager) checkUpgrade(
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(rejected)) {
-		f.Note("PostgreSQL %d doesn't take the parameter %s as it is set: it will be left out", f.To, name)
+		f.Note("PostgreSQL %d doesn't accept the parameter %s as it is set: it will be left out", f.To, name)
 	}
 	if f.Way = o.Transfer; f.Way == "" {
 		f.Way = cfg.bestTransfer(next.cfg)
@@ -112,7 +113,8 @@ func (m *Manager) checkUpgrade(
 	return nil
 }
 
-// checkSchema refuses what a trial of the schema shows to fail for certain, and warns of the rest.
+// checkSchema loads the schema into the new version as a trial. It refuses on an error that is certain to recur, and
+// warns of any other.
 func (m *Manager) checkSchema(ctx context.Context, next *Manager, f *events.Findings) {
 	var failed *schemaError
 	switch err := m.rehearse(ctx, next); {
@@ -123,7 +125,7 @@ func (m *Manager) checkSchema(ctx context.Context, next *Manager, f *events.Find
 	case errors.As(err, &failed) && m.failsForCertain(ctx, failed):
 		f.Refuse("PostgreSQL %d can't load the schema: %v. Change or drop that object before the upgrade", f.To, err)
 	default:
-		f.Note("THE UPGRADE IS LIKELY TO FAIL, and be taken back: a trial of the schema on PostgreSQL %d has failed: %v", f.To, err)
+		f.Note("THE UPGRADE IS LIKELY TO FAIL and be rolled back: a trial of the schema on PostgreSQL %d has failed: %v", f.To, err)
 	}
 }
 
@@ -136,8 +138,9 @@ func (e *schemaError) Error() string {
 	return fmt.Sprintf("%s (in: %.120s)", e.message, strings.TrimSpace(first))
 }
 
-// failsForCertain: the statement uses what the new version lacks, and has nothing to do with an extension. Those are what the trial
-// does otherwise than pg_upgrade: it installs their newest versions, and pg_upgrade copies the old objects.
+// failsForCertain reports whether the statement uses something that the new version lacks, and involves no extension.
+// The trial differs from pg_upgrade only for extensions: it installs their newest versions, whereas pg_upgrade copies
+// the old objects.
 func (m *Manager) failsForCertain(ctx context.Context, e *schemaError) bool {
 	// Unknown column, function, table or other object; ambiguous function; wrong type; syntax; invalid value.
 	if !slices.Contains([]string{"42703", "42883", "42P01", "42704", "42725", "42804", "42601", "22023"}, e.code) || e.statement == "" {
@@ -154,7 +157,7 @@ func (m *Manager) failsForCertain(ctx context.Context, e *schemaError) bool {
 	return err == nil && !slices.Contains(words, "EXTENSION")
 }
 
-// likeOptions are initdb's for data that pg_upgrade takes as the running server's successor.
+// likeOptions returns the initdb options for a cluster that pg_upgrade accepts as the running server's successor.
 func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) {
 	cfg := m.config()
 	rows, err := m.askIn(ctx, cfg.database(), `SELECT pg_catalog.to_json(d) FROM
@@ -188,7 +191,8 @@ func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) 
 	return args, nil
 }
 
-// bestTransfer is the fastest that leaves the old data as it is. Tablespaces may lie on other file systems.
+// bestTransfer returns the fastest transfer mode that leaves the old data usable. It does not clone if there are
+// tablespaces, which may be on other file systems.
 func (c Config) bestTransfer(draft Config) string {
 	from, err := os.Open(c.dataPath("PG_VERSION"))
 	if err != nil {
@@ -216,7 +220,7 @@ func (c Config) checkDefaults(f *events.Findings) {
 	}
 }
 
-// checkOutsiders looks at what others rely on: slots, subscriptions and the archive.
+// checkOutsiders checks what other systems rely on: slots, subscriptions and the archive.
 func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f *events.Findings) error {
 	var logical, subscriptions, archives []string
 	for sql, into := range map[string]*[]string{
@@ -230,15 +234,15 @@ func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f
 			return err
 		}
 	}
-	const carries = 17 // the first version whose logical replication pg_upgrade takes along
+	const carries = 17 // the first version whose logical replication state pg_upgrade preserves
 	switch names := strings.Join(logical, ", "); {
 	case names == "":
 	case f.From >= carries:
-		f.Note("logical slots are taken along if their readers have read everything at the stop, else the upgrade is taken back: %s", names)
+		f.Note("logical slots are preserved if their consumers have read everything at the stop; otherwise the upgrade is rolled back: %s", names)
 	case o.DropSlots:
-		f.Note("logical slots are lost, with what their readers have not read: %s", names)
+		f.Note("logical slots are lost, with the changes that their consumers have not read: %s", names)
 	default:
-		f.Refuse("pg_upgrade can't take logical slots of PostgreSQL %d along (%s): let their readers catch up, and give --drop-slots",
+		f.Refuse("pg_upgrade can't preserve logical slots of PostgreSQL %d (%s): let their consumers catch up, and give --drop-slots",
 			f.From, names)
 	}
 	if len(subscriptions) > 0 && f.From < carries {
@@ -272,8 +276,8 @@ func (m *Manager) askPgUpgrade(ctx context.Context, next *Manager, o events.Upgr
 // unknownOption is an error that pg_upgrade would meet for certain. 17.12 gives columns the option pg_attver, which 18.6 lacks.
 const unknownOption = "unrecognized parameter"
 
-// rehearse loads the schema into the draft, which pg_upgrade does only with the cluster down: a view on a column that the new
-// catalog lacks passes its check. This dump isn't quite pg_upgrade's: see failsForCertain.
+// trySchema loads the schema into the draft. pg_upgrade does that only once the cluster is down, so its check passes a
+// view on a column that the new catalog lacks. This dump differs slightly from pg_upgrade's: see failsForCertain.
 func (m *Manager) rehearse(ctx context.Context, next *Manager) error {
 	cfg := m.config()
 	here, dump := cfg.local(appVerb), filepath.Join(next.cfg.RunDir, "schema.sql")
@@ -305,7 +309,7 @@ func (m *Manager) rehearse(ctx context.Context, next *Manager) error {
 	}
 	for _, report := range strings.Split(said.String(), "ERROR:")[1:] {
 		line, _, _ := strings.Cut(report, "\n")
-		// as the superuser does
+		// Ignore objects that already exist, such as the superuser.
 		if code, message, _ := strings.Cut(strings.TrimSpace(line), ": "); !strings.Contains(message, "already exists") {
 			_, statement, _ := strings.Cut(report, "STATEMENT:")
 			statement, _, _ = strings.Cut(statement, "\npsql:")

@@ -15,23 +15,24 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// pg_upgrade looks for libraries on the primary only, and not for the functions in them. A standby that lacks one fails
-// only when it is used, or promoted. So each member loads all that its databases use into a trial of the new version.
+// pg_upgrade checks for libraries only on the primary, and does not check the functions in them. A standby that lacks
+// one fails only when it is queried or promoted. So each member loads all libraries that its databases use into a trial
+// server of the new version.
 
-// loaded is something that needs a library; Symbol may be empty.
+// loaded is a use of a library. Symbol may be empty.
 type loaded struct{ Library, Symbol, User string }
 
 const (
 	functionsSQL = `SELECT pg_catalog.json_build_object('Library', probin, 'Symbol', prosrc, 'User', 'function ' || min(proname::text))
 		FROM pg_catalog.pg_proc WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384 GROUP BY probin, prosrc ORDER BY probin, prosrc`
-	// clusterLibrariesSQL are output plugins, and what ALTER ROLE and ALTER DATABASE have sessions load.
+	// clusterLibrariesSQL selects output plugins, and the libraries that ALTER ROLE and ALTER DATABASE make sessions load.
 	clusterLibrariesSQL = `SELECT pg_catalog.json_build_object('Library', plugin, 'User', 'the logical slot ' || slot_name)
 		FROM pg_catalog.pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary
 		UNION ALL SELECT pg_catalog.json_build_object('User', split_part(s, '=', 1) || ' of a role or database',
 			'Library', CASE WHEN s LIKE 'local%' AND l !~ '/' THEN '$libdir/plugins/' ELSE '' END || btrim(l, ' "'))
 		FROM pg_catalog.pg_db_role_setting, unnest(setconfig) s, unnest(string_to_array(substr(s, strpos(s, '=') + 1), ',')) l
 		WHERE s ~ '^(session|local)_preload_libraries=' AND btrim(l, ' "') <> ''`
-	// membersSQL are the names of what belongs to extensions.
+	// membersSQL selects the names of objects that belong to extensions.
 	membersSQL = `SELECT DISTINCT n FROM pg_catalog.pg_depend d, unnest((pg_catalog.pg_identify_object_as_address(classid, objid, 0)).object_names[2:]) n
 		WHERE deptype = 'e' AND classid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_operator'::regclass, 'pg_opclass'::regclass)
 		UNION SELECT typname FROM pg_catalog.pg_type t JOIN pg_catalog.pg_depend d ON (classid, objid, deptype) = ('pg_type'::regclass, t.oid, 'e')
@@ -77,7 +78,7 @@ func (m *Manager) checkDatabases(ctx context.Context, next *Manager, f *events.F
 	return m.checkLibraries(ctx, conn, databases, configured, lacking, f)
 }
 
-// configuredLibraries are those that neither the trial's start nor the agent's session loads.
+// configuredLibraries returns the configured libraries that neither the trial's start nor the agent's session loads.
 func (t *trial) configuredLibraries(ctx context.Context, major int) (found []loaded, err error) {
 	names := []string{"session_preload_libraries", "local_preload_libraries"}
 	if major >= 15 {
@@ -134,7 +135,7 @@ func (m *Manager) checkExtensions(
 		for _, extension := range used {
 			name, _, _ := strings.Cut(extension, " ")
 			if !slices.ContainsFunc(offered, func(o string) bool { return strings.HasPrefix(o, name+" ") }) {
-				f.Refuse("database %s has the extension %s, which PostgreSQL %d lacks here: install it, or drop it", database, name, f.To)
+				f.Refuse("database %s has the extension %s, which PostgreSQL %d lacks on this host: install it, or drop it", database, name, f.To)
 				lacking["$libdir/"+name], lacking[name] = true, true
 			} else if !slices.Contains(offered, extension) {
 				older[name] = true
@@ -147,7 +148,8 @@ func (m *Manager) checkExtensions(
 	return lacking, nil
 }
 
-// checkLibraries reports each library once, with PostgreSQL's error. told are those that have been reported.
+// checkLibraries reports each failing library once, with PostgreSQL's error. told holds those that were already
+// reported.
 func (m *Manager) checkLibraries(
 	ctx context.Context, trial *pgconn.PgConn, databases []string, configured []loaded, told map[string]bool, f *events.Findings,
 ) error {
@@ -174,10 +176,10 @@ func (m *Manager) checkLibraries(
 			}
 			_, failed := trial.Exec(ctx, sql).ReadAll()
 			if failed != nil && m.lacksPreloaded(ctx, l) {
-				f.Note("%s names the library %s, which neither version has here", l.User, l.Library)
+				f.Note("%s names the library %s, which neither version has on this host", l.User, l.Library)
 			} else if failed != nil {
 				told[l.Library] = true
-				f.Refuse("%s needs the library %s, and PostgreSQL %d says here: %v", l.User, l.Library, f.To, failed)
+				f.Refuse("%s needs the library %s, and PostgreSQL %d on this host reports: %v", l.User, l.Library, f.To, failed)
 			}
 			if _, err := trial.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
 				return fmt.Errorf("load the library %s: %w", l.Library, err)

@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// What a standby can tell before the outage of how it is going to get its new data.
+// These checks let a standby find out, before the outage, how it is going to get its new data.
 
 // checkReuse warns if this standby is going to be copied, which takes hours where reusing its files takes seconds.
 func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
@@ -20,7 +20,7 @@ func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
 	conninfo, err := cfg.written("primary_conninfo")
 	up := upstreamOf(conninfo)
 	if err != nil || up == nil {
-		return // it follows nobody, so there is nobody to ask
+		return // it has no upstream to ask
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.stallTimeout())
 	defer cancel()
@@ -36,7 +36,8 @@ func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
 	}
 }
 
-// checkOwnCertificates warns of a standby's TLS files in the data directory: a copy brings the primary's, and no symbolic links.
+// checkOwnCertificates warns if a standby's TLS files are in the data directory. A new copy brings the primary's files,
+// and no symbolic links.
 func (t *trial) checkOwnCertificates(ctx context.Context, f *events.Findings) error {
 	on, err := t.ask(ctx, "ssl")
 	if err != nil || on != "on" {
@@ -49,8 +50,8 @@ func (t *trial) checkOwnCertificates(ctx context.Context, f *events.Findings) er
 	}
 	for _, path := range []string{cert, key} {
 		if !filepath.IsAbs(path) || t.moved(path) != path {
-			f.Note("%s lies in the data directory, so a standby that is copied gets the primary's, or none if that is a symbolic link: "+
-				"if members have their own, keep them outside of the data directory", path)
+			f.Note("%s is in the data directory, so a standby that is copied gets the primary's, or none if that is a symbolic "+
+				"link: if members have their own, keep them outside of the data directory", path)
 		}
 	}
 	return nil

@@ -24,14 +24,14 @@ type trial struct {
 	*Manager
 	// member is the real configuration, for one role.
 	member Config
-	// rules are files that were written in place of the member's, with the names of those.
+	// rules maps the files that were written as substitutes to the member's files that they stand for.
 	rules map[string]string
 }
 
 func (t *trial) port() int        { return t.member.Port%65535 + 1 }
 func (t *trial) confFile() string { return filepath.Join(t.cfg.RunDir, "trial.conf") }
 
-// moved is where a file of the member lies in the trial.
+// moved returns the trial's path for a file of the member.
 func (t *trial) moved(path string) string {
 	for _, dir := range []string{filepath.Clean(t.member.DataDir), t.member.home()} {
 		if name, inside := strings.CutPrefix(filepath.Clean(path), dir+"/"); inside {
@@ -41,7 +41,7 @@ func (t *trial) moved(path string) string {
 	return path
 }
 
-// newTrial copies the member's files to the draft, and generates the rest as a start would. end has to follow.
+// newTrial copies the member's files to the draft, and generates the rest as a start would. The caller must call end.
 func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *trial, err error) {
 	t = &trial{Manager: draft, member: m.config().of(role), rules: map[string]string{}}
 	version, err := draft.ServerVersion(ctx)
@@ -67,7 +67,7 @@ func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *t
 		lines         []string
 	}{{"hba_file", hbaConf, t.member.PgHBA}, {"ident_file", identConf, t.member.PgIdent}} {
 		path := t.moved(orDefault(params[r.setting], t.member.confPath(r.name)))
-		if len(r.lines) > 0 && params[r.setting] == "" { // beside the real file, from where its includes are found
+		if len(r.lines) > 0 && params[r.setting] == "" { // next to the real file, so that its includes are found
 			path = filepath.Join(filepath.Dir(path), "."+r.name+".trial")
 			t.rules[path] = t.member.confPath(r.name)
 			if err := writePrivate(path, []byte(confHeader+lines(r.lines))); err != nil {
@@ -109,7 +109,7 @@ func (t *trial) ask(ctx context.Context, name string) (string, error) {
 	return out[strings.LastIndexByte(out, '\n')+1:], err
 }
 
-// start returns PostgreSQL's own words if it fails.
+// start starts the trial server. If that fails, the error has PostgreSQL's own messages.
 func (t *trial) start(ctx context.Context) error {
 	harmless := map[string]string{
 		"listen_addresses": "",
@@ -133,7 +133,7 @@ func (t *trial) start(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	said, _ := os.ReadFile(log) // then pg_ctl's words have to do
+	said, _ := os.ReadFile(log) // without a log, pg_ctl's error is used
 	return errors.New(t.plain(orDefault(startFailure(string(said)), err.Error())))
 }
 
@@ -142,7 +142,7 @@ var (
 	routineLines = regexp.MustCompile(`starting PostgreSQL|listening on|database system`)
 )
 
-// startFailure is what a server that did not start has logged, without the routine.
+// startFailure extracts the messages of a server that did not start, without the routine ones.
 func startFailure(log string) string {
 	var found []string
 	for line := range strings.Lines(log) {
@@ -153,7 +153,7 @@ func startFailure(log string) string {
 	return fmt.Sprintf("%.2000s", strings.Join(found, " | "))
 }
 
-// plain names the member's files in a message about the trial's.
+// plain replaces the trial's paths in a message with the member's.
 func (t *trial) plain(message string) string {
 	for written, real := range t.rules {
 		message = strings.ReplaceAll(message, written, real)
@@ -161,7 +161,8 @@ func (t *trial) plain(message string) string {
 	return strings.NewReplacer(t.cfg.DataDir, t.member.DataDir, t.confFile(), t.member.confFile()).Replace(message)
 }
 
-// end stops the server, and leaves the draft without the member's ALTER SYSTEM settings: they would win over the draft's own.
+// end stops the server, and removes the member's ALTER SYSTEM settings from the draft, because they would override the
+// draft's own.
 func (t *trial) end(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx)
 	if pidFile(t.cfg.DataDir) > 0 {
@@ -218,7 +219,8 @@ func (t *trial) checkFilesStay(ctx context.Context) error {
 	return nil
 }
 
-// checkHugePages compares what the real shared memory takes with what the kernel has. The trial can't take it: the running server does.
+// checkHugePages compares the huge pages that the real shared memory needs with those that the kernel has. The trial
+// cannot allocate them, because the running server uses them.
 func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 	if on, err := t.ask(ctx, "huge_pages"); err != nil || on != "on" {
 		return // the start tells what is wrong

@@ -15,7 +15,7 @@ import (
 // minVersion is the oldest server that is supported.
 const minVersion = 120000
 
-// versionCache keeps the version of the binary that had this identity.
+// versionCache caches the version of the binary with this fileID.
 type versionCache struct {
 	mu      sync.Mutex
 	id      fileID
@@ -81,13 +81,14 @@ func (m *Manager) checkDataVersion(ctx context.Context) error {
 	}
 	if data := strings.TrimSpace(string(b)); data != strconv.Itoa(version/10000) {
 		return classed(ErrBroken, "check the data directory's version",
-			fmt.Errorf("it is of PostgreSQL %s, the installed binaries are %d: set postgresql.bin_dir to those of %s, or name another data_dir",
+			fmt.Errorf("the data is from PostgreSQL %s, but the installed binaries are %d: set postgresql.bin_dir to those of %s, or "+
+				"name another data_dir",
 				data, version/10000, data))
 	}
 	return nil
 }
 
-// programPath is where a program is; empty if it is nowhere.
+// binaryPath returns the path of a binary, or "" if it is not found.
 func (c Config) programPath(name string) string {
 	path := c.tool(name)
 	if c.BinDir != "" {

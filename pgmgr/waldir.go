@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// The WAL may lie outside of the data directory, where an option of base backup names a directory for it, or where
-// somebody has moved it and left a link. A copy keeps to that, and base backup wants the directory empty.
+// The WAL may be outside the data directory, because a pg_basebackup option names a directory for it, or because an
+// operator moved it and left a link. A new copy keeps that layout, and pg_basebackup needs the directory empty.
 
 // walLinkName is the file in the run directory that remembers such a link while the data directory is re-created: a copy may
 // take several attempts.
@@ -21,8 +21,8 @@ const walLinkName = "pg_wal.link"
 
 func (c Config) walLinkPath() string { return filepath.Join(c.RunDir, walLinkName) }
 
-// walOutside is the directory for the WAL of a copy, "" for one in the data directory. Nothing is changed but the note
-// of a link. ErrBroken: an option names a directory that may not be emptied.
+// walOutside returns the directory for the WAL of a copy, or "" if the WAL goes into the data directory. It changes
+// nothing except the note of a link. It returns ErrBroken if an option names a directory that may not be emptied.
 func (m *Manager) walOutside(empty bool) (string, error) {
 	cfg := m.config()
 	for _, o := range cfg.Basebackup {
@@ -37,7 +37,7 @@ func (m *Manager) walOutside(empty bool) (string, error) {
 	if k, marked := m.marked(); dir == "" && (empty || marked && k.disposable()) {
 		b, err := os.ReadFile(cfg.walLinkPath())
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", classed(ErrUnavailable, "find the place of the WAL", err)
+			return "", classed(ErrUnavailable, "find the WAL directory", err)
 		}
 		dir = string(b)
 	}
@@ -49,13 +49,13 @@ func (m *Manager) walOutside(empty bool) (string, error) {
 		return "", nil
 	}
 	if _, err := atomicfile.Update(cfg.walLinkPath(), []byte(dir), 0o600); err != nil {
-		return "", classed(ErrUnavailable, "note the place of the WAL", err)
+		return "", classed(ErrUnavailable, "record the WAL directory", err)
 	}
 	return dir, nil
 }
 
-// linkedWAL is the directory outside that pg_wal leads to, unless the directory may have been copied by hand: then
-// it may be the original's.
+// linkedWAL returns the outside directory that pg_wal points to. It returns "" if the data directory may have been
+// copied by hand, because the WAL may then be the original's.
 func (c Config) linkedWAL() string {
 	to, err := os.Readlink(c.dataPath("pg_wal"))
 	if err != nil || !c.ranOrCopiedHere() {

@@ -19,7 +19,7 @@ type walRecord struct {
 	shutdown   bool // a shutdown checkpoint
 }
 
-// errNoRecord: there is no valid record at or after the position on that timeline.
+// errNoRecord means that there is no valid record at or after the position on that timeline.
 var errNoRecord = errors.New("no valid WAL record")
 
 // walRecordAt finds the first valid record at or after a position in this host's
@@ -33,10 +33,8 @@ func (m *Manager) walRecordAt(ctx context.Context, c pgdata.Control, tl events.T
 	if !exists(filepath.Join(wal, segment)) {
 		return walRecord{}, errNoRecord
 	}
-	// The segment is named, because pg_waldump otherwise learns the size of segments
-	// from whichever file the directory lists first, and one that was prepared for later
-	// and never written holds zeros. The next segment is named for a record that goes
-	// on there.
+	// Name the segment. Otherwise pg_waldump reads the segment size from the first file in the directory, and a
+	// preallocated one holds only zeros. Name the next segment too, for a record that continues there.
 	args := []string{"--path=" + wal, "--start=" + at.String(), "--limit=1", segment}
 	if next := c.WALFile(tl, at+events.LSN(c.WALSegmentSize)); exists(filepath.Join(wal, next)) {
 		args = append(args, next)
@@ -49,7 +47,7 @@ func (m *Manager) walRecordAt(ctx context.Context, c pgdata.Control, tl events.T
 		case strings.Contains(out, "could not find a valid record after"):
 			return walRecord{}, errNoRecord
 		case strings.Contains(out, "could not find file"), emptySegment(out, segment):
-			// A record that goes on in a segment that isn't there, or a segment of zeros.
+			// The record continues in a missing segment, or the segment holds only zeros.
 			return walRecord{}, errNoRecord
 		}
 		return walRecord{}, classed(ErrUnavailable, "read WAL", err)
@@ -57,8 +55,8 @@ func (m *Manager) walRecordAt(ctx context.Context, c pgdata.Control, tl events.T
 	return parseWALRecord(out, c)
 }
 
-// emptySegment recognizes pg_waldump's complaint about a segment whose header is
-// zeros, in the words of PostgreSQL up to 15 and since.
+// emptySegment recognizes pg_waldump's error for a segment whose header is zeros. The wording changed after PostgreSQL
+// 15.
 func emptySegment(out, segment string) bool {
 	return strings.Contains(out, `"`+segment+`"`) &&
 		(strings.Contains(out, "WAL segment size must be a power of two") || strings.Contains(out, "invalid WAL segment size"))
@@ -91,10 +89,9 @@ func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
 	}, nil
 }
 
-// ShutdownLSN returns where the WAL of a cleanly stopped primary ends: the END of
-// its shutdown checkpoint's record, which a standby must have flushed to miss
-// nothing (S15), and where its idle end begins: the checkpoint, and what else before it
-// no client misses. ErrRefused while the control file doesn't say "shut down".
+// ShutdownLSN returns where the WAL of a cleanly stopped primary ends. end is the END of its shutdown checkpoint's
+// record, which a standby must have flushed to miss nothing (S15). idle is where the idle tail begins: the checkpoint,
+// and the records before it that no client would miss. It returns ErrRefused unless the control file says "shut down".
 func (m *Manager) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err error) {
 	const op = "find the end of WAL"
 	c, err := m.Control(ctx)
@@ -109,7 +106,7 @@ func (m *Manager) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err er
 		return 0, 0, orClassed(ErrBroken, op, err)
 	}
 	if r.start != c.CheckpointLSN || !r.shutdown {
-		return 0, 0, classed(ErrBroken, op, fmt.Errorf("the record at %s is no shutdown checkpoint", c.CheckpointLSN))
+		return 0, 0, classed(ErrBroken, op, fmt.Errorf("the record at %s is not a shutdown checkpoint", c.CheckpointLSN))
 	}
 	return r.end, pgdata.IdleFrom(m.config().DataDir, c, c.CheckpointLSN), nil
 }

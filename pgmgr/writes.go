@@ -7,13 +7,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Writes tells of a server that has just become a primary when the last commit was made that it replayed, and when the first write of its
-// own ends: after its wait for synchronous standbys, and to within 10 ms or 2%. That is waited for until ctx ends, and only if the last
-// commit was made after since. What isn't known is zero, also beside an error.
+// Writes measures the write outage on a server that has just become a primary. last is the time of the last commit that
+// it replayed. first is when its own first write completed, including the wait for synchronous standbys, to within 10
+// ms or 2%. Writes waits for that until ctx ends, but only if last is after since. An unknown time is zero, and a known
+// one is returned even with an error.
 func (m *Manager) Writes(ctx context.Context, since time.Time) (last, first time.Time, err error) {
 	const ask = `SELECT pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot()),
 		(pg_catalog.date_part('epoch', pg_catalog.pg_last_xact_replay_timestamp()) * 1000)::pg_catalog.int8`
-	err = m.withLocal(ctx, "await the first write", func(conn *pgconn.PgConn) error {
+	err = m.withLocal(ctx, "wait for the first write", func(conn *pgconn.PgConn) error {
 		before, err := row(ctx, conn, ask)
 		if err != nil || before[1] == "" {
 			return err

@@ -15,24 +15,22 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// startTolerance is how far a process's start, translated to wall clock time, may
-// differ from what postmaster.pid says: the file has whole seconds, and the wall
-// clock drifts against the kernel's.
+// startTolerance is how much the start time of a process, converted to wall clock time, may differ from the time in
+// postmaster.pid. The file has only whole seconds, and the wall clock drifts against the kernel's clock.
 const startTolerance = 3 * time.Second
 
-// pidFile is what postmaster.pid says.
+// pidFile is the content of postmaster.pid.
 type pidFile struct {
 	pid     int
 	dataDir string
 	started time.Time
-	// status is "starting", "ready" and so on; empty before the postmaster has its
-	// signal handlers and has removed the signal files of an earlier life.
+	// status is "starting", "ready" and so on. It is empty until the postmaster has installed its signal handlers and
+	// removed the signal files of an earlier run.
 	status string
 }
 
-// adopt takes a postmaster in charge that somebody else started (S5). The handle
-// on the process is taken first and everything is verified behind it, so that it
-// can't be a process that took over the pid meanwhile.
+// adopt takes charge of a postmaster that this keeper did not start (S5). It opens a pidfd first and verifies the
+// process afterwards, so it cannot adopt another process that has reused the pid in between.
 func (g *guard) adopt(pid int) error {
 	if err := g.lockDataDir(); err != nil {
 		return err
@@ -49,11 +47,11 @@ func (g *guard) adopt(pid int) error {
 	}
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
-		return refuse("no handle on process %d: %v", pid, err)
+		return refuse("open a pidfd for process %d: %v", pid, err)
 	}
 	started, err := verify(pid, file, g.dataDir)
 	if err == nil {
-		// Still the process that the handle is on, hence the verified one.
+		// If the pidfd's process is still alive, it is the one that was verified.
 		if alive := unix.PidfdSendSignal(fd, 0, nil, 0); alive != nil {
 			err = refuse("process %d: %v", pid, alive)
 		}
@@ -62,7 +60,7 @@ func (g *guard) adopt(pid int) error {
 		err = g.takeCharge(pid, fd, started)
 	}
 	if err != nil {
-		_ = unix.Close(fd) // only a number to let go
+		_ = unix.Close(fd) // closing a pidfd loses no data
 	}
 	return err
 }
@@ -85,12 +83,11 @@ func (g *guard) takeCharge(pid, fd int, started events.Instant) error {
 	g.phase, g.pid, g.pidfd, g.started = running, pid, fd, started
 	g.exit = keeper.Exit{}
 	g.log.Info("postgres adopted", "pid", pid)
-	g.watch <- fd // room for one, and there is only one server at a time
+	g.watch <- fd // does not block: the buffer holds one, and there is one server at a time
 	return nil
 }
 
-// runWatch waits for the end of adopted postmasters; their exit status is their
-// parent's to know.
+// runWatch waits for adopted postmasters to exit. Only their parent can learn their exit status.
 func (g *guard) runWatch() {
 	for fd := range g.watch {
 		for {
@@ -111,8 +108,8 @@ func (g *guard) runWatch() {
 	}
 }
 
-// readPIDFile reads postmaster.pid: pid, data directory, start in seconds since
-// 1970, and in its eighth line the status.
+// readPIDFile reads postmaster.pid: the pid, the data directory, the start time in Unix seconds, and the status in line
+// 8.
 func readPIDFile(dataDir string) (pidFile, error) {
 	b, err := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
 	if err != nil {
@@ -144,24 +141,25 @@ func verify(pid int, file pidFile, dataDir string) (events.Instant, error) {
 		return 0, refuse("postmaster.pid names process %d, not %d", file.pid, pid)
 	}
 	if real, err := keeper.Resolve(file.dataDir); err != nil || real != dataDir {
-		return 0, refuse("postmaster.pid is about data directory %s, not %s", file.dataDir, dataDir)
+		return 0, refuse("postmaster.pid names data directory %s, not %s", file.dataDir, dataDir)
 	}
 	p, ok := readProcess(pid)
 	if !ok || p.state == 'Z' {
-		return 0, refuse("process %d has ended", pid)
+		return 0, refuse("process %d has exited", pid)
 	}
 	if exe := link(pid, "exe"); !keeper.IsServer(exe) {
 		return 0, refuse("process %d runs %q, not postgres", pid, exe)
 	}
 	if cwd := link(pid, "cwd"); cwd != dataDir {
-		return 0, refuse("process %d works in %q, not in data directory %s", pid, cwd, dataDir)
+		return 0, refuse("the working directory of process %d is %q, not data directory %s", pid, cwd, dataDir)
 	}
 	wall := time.Now().Add(-mono.Now().Sub(p.started))
 	off := wall.Sub(file.started)
-	// The clock may have been set since. A postmaster is known by the server's processes below it, too.
+	// The clock may have been set since the start. So a process also counts as the postmaster if its children are
+	// PostgreSQL processes in the data directory.
 	if (off < -startTolerance || off > startTolerance) && findStrays(dataDir).postmaster != pid {
 		return 0, refuse(
-			"process %d was started %s after what postmaster.pid says, and has no server's processes below it: another process with its pid",
+			"process %d started %s after the time in postmaster.pid and has no PostgreSQL child processes: another process has reused the pid",
 			pid, off.Round(time.Second))
 	}
 	return p.started, nil

@@ -11,25 +11,25 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// checkGrant refuses a grant under which fencing would have to begin already.
+// checkGrant refuses a grant whose fencing would already be due.
 func checkGrant(gr keeper.Grant, now events.Instant) error {
 	if gr.Budget <= 0 {
 		return refuse("the grant's budget must be positive, not %s", gr.Budget)
 	}
 	if begin := fenceBegin(gr); !now.Before(begin) {
-		return refuse("the grant is past: fencing would have begun %s ago (deadline %s before that plus the budget of %s)",
+		return refuse("the grant has expired: fencing would have begun %s ago (the deadline is %s after that; the budget is %s)",
 			now.Sub(begin).Round(time.Microsecond), gr.Deadline.Sub(begin), gr.Budget)
 	}
 	return nil
 }
 
-// fenceBegin is D−B.
+// fenceBegin returns when fencing begins: the deadline minus the budget (D−B).
 func fenceBegin(gr keeper.Grant) events.Instant { return gr.Deadline.Add(-gr.Budget) }
 
 // checkWaiver refuses a waiver without a reason.
 func checkWaiver(w keeper.Waiver) error {
 	if w.Reason == "" {
-		return refuse("a waiver needs its reason")
+		return refuse("a waiver needs a reason")
 	}
 	return nil
 }
@@ -48,16 +48,16 @@ func (g *guard) arm(gr keeper.Grant) {
 
 // waive puts a checked waiver in effect. Called with mu held.
 func (g *guard) waive(w keeper.Waiver) {
-	g.log.Info("no deadline", "pid", g.pid, "was_armed", g.armed != nil, "why", string(w.Reason), "config_revision", uint64(w.Config))
+	g.log.Info("fencing deadline removed", "pid", g.pid, "was_armed", g.armed != nil, "why", string(w.Reason), "config_revision", uint64(w.Config))
 	g.armed, g.waived = nil, &w
 	g.config = max(g.config, w.Config)
 	g.setTimer(0)
 	g.dog.release()
 }
 
-// overrules reports whether the grant was given knowing better than the waiver. A
-// pause is over only at a later revision. Where fencing was off by a setting, the
-// same revision will do: the setting may stand in the agent's own file.
+// overrules reports whether the grant is based on newer configuration than the waiver. Maintenance mode ends only at a
+// later revision of /config. If a setting turned fencing off, the same revision is enough, because the setting may be
+// in the agent's local file.
 func overrules(gr keeper.Grant, w keeper.Waiver) bool {
 	if w.Reason == keeper.WaivedFencingOff {
 		return gr.Config >= w.Config
@@ -74,39 +74,38 @@ func (g *guard) extend(gr keeper.Grant) error {
 
 func (g *guard) extendLocked(gr keeper.Grant) error {
 	now := mono.Now()
-	// The timer may be late: a deadline that came is not extended.
+	// The timer may fire late. A deadline that is already due must not be extended.
 	g.beginFenceIfDue(now)
 	switch {
 	case g.phase == down:
-		return refuse("no server runs")
+		return refuse("no server is running")
 	case g.phase == ending:
-		return refuse("the postmaster is gone")
+		return refuse("the postmaster has exited")
 	case g.fence != nil:
 		return refuse("fencing has begun")
 	case gr.Revision < g.highest:
 		return refuse("revision %d is older than %d", gr.Revision, g.highest)
 	case g.waived != nil && !overrules(gr, *g.waived):
-		return refuse("disarmed (%s) at revision %d of /config; a grant given at revision %d doesn't arm again",
+		return refuse("disarmed (%s) at revision %d of /config; a grant based on revision %d cannot arm the keeper again",
 			g.waived.Reason, g.waived.Config, gr.Config)
 	}
 	if err := checkGrant(gr, now); err != nil {
 		return err
 	}
 	if g.armed != nil && gr.Revision == g.armed.Revision && gr.Deadline <= g.armed.Deadline {
-		// An older renewal's answer came late. A newer revision is another lease,
-		// perhaps with a shorter TTL: it replaces the deadline, whichever way.
+		// This is the late answer to an older renewal. A newer revision, in contrast, is another lease, perhaps with a
+		// shorter TTL, and replaces the deadline even with an earlier one.
 		return nil
 	}
 	if err := g.dog.refusal(gr.Watchdog); err != nil {
-		g.dog.watch(gr.Watchdog, gr.Deadline) // try again; the lease holds until then
+		g.dog.watch(gr.Watchdog, gr.Deadline) // retry the device; the previous deadline stays in effect meanwhile
 		return err
 	}
 	g.arm(gr)
 	return nil
 }
 
-// disarm takes the deadline away (S11). Older revisions, of the leader key as of
-// /config, stay refused.
+// disarm removes the deadline (S11). Older revisions of the leader key and of /config are still refused afterwards.
 func (g *guard) disarm(w *keeper.Waiver) error {
 	if w == nil {
 		return refuse("disarming needs a reason and the revision of /config")
@@ -134,8 +133,8 @@ func (g *guard) disarm(w *keeper.Waiver) error {
 // standby.signal it has no suffix).
 const promoteFile = "promote"
 
-// promote arms, then makes PostgreSQL leave recovery the way
-// pg_ctl does: a file and SIGUSR1. It writes a file, so nothing may wait for it.
+// promote arms the server and then promotes it as pg_ctl does, with a file and SIGUSR1. Writing the file can block, so
+// other commands must not wait for promote.
 func (g *guard) promote(gr keeper.Grant) error {
 	if _, err := os.Stat(filepath.Join(g.dataDir, "standby.signal")); err != nil {
 		return refuse("the server isn't a standby: %v", err)
@@ -149,19 +148,19 @@ func (g *guard) promote(gr keeper.Grant) error {
 	}
 	signalFile := filepath.Join(g.dataDir, promoteFile)
 	if err := os.WriteFile(signalFile, nil, 0o600); err != nil {
-		return refuse("write %s (what was armed for it stays so): %v", signalFile, err)
+		return refuse("write %s (the keeper stays armed): %v", signalFile, err)
 	}
 	err := g.signalPromotion()
 	if err != nil {
 		if rmErr := os.Remove(signalFile); rmErr != nil && !os.IsNotExist(rmErr) {
-			return refuse("%v; and %s is left behind: %v", err, signalFile, rmErr)
+			return refuse("%v; also, %s could not be removed: %v", err, signalFile, rmErr)
 		}
 	}
 	return err
 }
 
-// armForPromotion arms when the postmaster is able to take the signal: before it has
-// its handlers, SIGUSR1 would end it.
+// armForPromotion arms the server if the postmaster is ready for the signal. SIGUSR1 would kill a postmaster that has
+// not installed its signal handlers yet.
 func (g *guard) armForPromotion(gr keeper.Grant, file pidFile, fileErr error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -169,23 +168,23 @@ func (g *guard) armForPromotion(gr keeper.Grant, file pidFile, fileErr error) er
 		return refuse("the server is being stopped")
 	}
 	if g.phase == starting || g.phase == running && (fileErr != nil || file.pid != g.pid || file.status == "") {
-		return refuse("the server is only being started: try again")
+		return refuse("the server is still starting: try again")
 	}
 	return g.extendLocked(gr)
 }
 
-// signalPromotion looks again, because the disk may have taken its time.
+// signalPromotion checks the state again before it signals, because writing the file may have taken long.
 func (g *guard) signalPromotion() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.beginFenceIfDue(mono.Now())
 	switch {
 	case g.phase != running:
-		return refuse("the server ended before it could be promoted")
+		return refuse("the server exited before it could be promoted")
 	case g.fence != nil || g.killing:
 		return refuse("fencing began before the server could be promoted")
 	case g.asked:
-		return refuse("a stop came before the server could be promoted")
+		return refuse("a stop was requested before the server could be promoted")
 	case g.armed == nil && g.waived == nil:
 		return refuse("the server was disarmed before it could be promoted")
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// clients is the answer to "which client backends remain?".
+// clients is the result of a scan for client backends.
 type clients struct {
-	seen    map[int]events.Instant // their starts by pid
-	unknown string                 // why it could not be told; counts as "some remain"
+	seen    map[int]events.Instant // start time by pid
+	unknown string                 // why the scan failed; a failed scan counts as "some remain"
 }
 
 func (c clients) any() bool { return len(c.seen) > 0 || c.unknown != "" }
 
-// outlived picks those that are alive still. It reads a line per process and no
-// title, so it is quick on a starved machine.
+// stillAlive returns the backends that are still alive. It reads one line per process and no title, so it is fast even
+// on an overloaded host.
 func (c clients) outlived() clients {
 	left := clients{seen: map[int]events.Instant{}}
 	for pid, started := range c.seen {
@@ -38,10 +38,11 @@ func (c clients) String() string {
 	return fmt.Sprintf("client backends remain: %v", slices.Sorted(maps.Keys(c.seen)))
 }
 
-// clientsRemain looks which client backends are there and still there after
-// settling. It answers within limit, whatever hangs: reading a title can block for
-// ever on a process that hangs with its memory locked, and then the answer is that
-// clients remain. begun is when the fence asked the postmaster to stop.
+// clientsRemain returns the client backends that exist now and still exist after the settling time. begun is when the
+// fence asked the postmaster to stop.
+//
+// It always returns within limit. Reading a title can block forever if the process hangs with its memory locked. In
+// that case the result is that clients remain.
 func (g *guard) clientsRemain(begun events.Instant, settling, limit time.Duration) clients {
 	answer := make(chan clients, 1)
 	g.scans.Add(1)
@@ -55,11 +56,11 @@ func (g *guard) clientsRemain(begun events.Instant, settling, limit time.Duratio
 	case c := <-answer:
 		return c
 	case <-late.C:
-		return clients{unknown: "the processes can't be read in time"}
+		return clients{unknown: "the process list could not be read in time"}
 	}
 }
 
-// settledClients looks again until settling has passed or nobody is left.
+// settledClients repeats the scan until the settling time has passed or no client backend is left.
 func (g *guard) settledClients(begun events.Instant, settling time.Duration) clients {
 	const again = 2 * time.Millisecond
 	seen, err := g.clientBackends(begun)
@@ -83,8 +84,8 @@ func (g *guard) settledClients(begun events.Instant, settling time.Duration) cli
 	return clients{seen: seen}
 }
 
-// turnedAwayAfter is how long after the postmaster was asked to stop a process must
-// have been forked to be surely one that only turns a connection away.
+// turnedAwayAfter is a delay after the postmaster was asked to stop. A process that is forked later than that can only
+// be one that rejects a connection.
 const turnedAwayAfter = 20 * time.Millisecond
 
 // clientBackends lists the processes that may acknowledge a client's commit, with
@@ -96,17 +97,15 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 	}
 	found := map[int]events.Instant{}
 	for _, p := range members {
-		// Another program (an archive command, COPY TO PROGRAM) commits nothing. A
-		// process without a program is past its life in user space, or is hidden
-		// from us; only the former vanishes while settling.
+		// Another binary (an archive command, COPY TO PROGRAM) cannot commit. A process without an exe link is either exiting
+		// or hidden from the keeper. Only an exiting one disappears during the settling time.
 		if exe := link(p.pid, "exe"); exe != "" && !keeper.IsServer(exe) {
 			continue
 		}
 		name := title(p.pid)
-		// A postmaster that shuts down forks one process per connection attempt,
-		// only to say so. It ends without ever getting a title; a session gets its
-		// title before it is authenticated. Clients that keep knocking must not
-		// turn every shutdown checkpoint into a crash.
+		// During shutdown the postmaster forks one process per connection attempt, only to reject it. Such a process never
+		// gets a title, whereas a session gets one before authentication. Clients that keep reconnecting must not turn every
+		// shutdown checkpoint into a crash.
 		if !titled(name) && !p.started.Before(begun.Add(turnedAwayAfter)) {
 			continue
 		}
@@ -117,12 +116,14 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 	return found, nil
 }
 
-// members lists the living processes of the server but the postmaster: its
-// descendants; of an own server everything below the keeper, which as subreaper
-// inherits the postmaster's orphans; and whatever PostgreSQL process stands in the
-// data directory (S1). Another user's is none of them: a program that the server has
-// started by sudo, say, which can commit nothing, and can't be ended from here. Nor is
-// the script that runs in an agent's place.
+// members lists the server's live processes, except the postmaster (S1):
+//
+//   - the postmaster's descendants;
+//   - the keeper's descendants, because as a subreaper it inherits the orphans of a postmaster that it started;
+//   - any PostgreSQL process whose working directory is the data directory.
+//
+// It leaves out the stop callback, and processes of other users, such as a command that the server ran through sudo.
+// Those cannot commit, and the keeper cannot kill them.
 func (g *guard) members() ([]process, error) {
 	procs, err := readProcesses()
 	if err != nil {

@@ -8,17 +8,14 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// maxQueued bounds what waits to be written to a peer that doesn't read. It is far
-// more than an agent that is only slow leaves unread; one that hangs for good is
-// disconnected, and is told the present state when it connects again.
+// maxQueued limits the messages queued for a peer that does not read. An agent that is only slow stays far below it. An
+// agent that hangs is disconnected, and receives the current state when it reconnects.
 const maxQueued = 4096
 
-// flushTimeout bounds how long a connection that is being closed may take its last
-// lines.
+// flushTimeout limits how long a closing connection may take to write its last lines.
 const flushTimeout = time.Second
 
-// conn is one connection: a queue in front of a socket, so that nobody waits for
-// a peer.
+// conn is one connection. It queues outgoing messages, so that no sender waits for the peer.
 type conn struct {
 	nc   *net.UnixConn
 	wake chan struct{}
@@ -36,7 +33,7 @@ func newConn(nc *net.UnixConn) *conn {
 func (c *conn) push(m keeper.Message) {
 	line, err := keeper.Line(m)
 	if err != nil {
-		line = nil // no message can fail to encode; a lost one ends the connection
+		line = nil // encoding cannot fail; if it does, the connection is closed
 	}
 	c.mu.Lock()
 	if line == nil || len(c.queue) >= maxQueued {
@@ -48,7 +45,7 @@ func (c *conn) push(m keeper.Message) {
 	c.notify()
 }
 
-// finish closes the connection after what is queued.
+// finish closes the connection once the queued messages are written.
 func (c *conn) finish() {
 	c.mu.Lock()
 	c.finished = true
@@ -64,10 +61,9 @@ func (c *conn) notify() {
 	}
 }
 
-// write owns the writing side, and closes the connection at its end, which ends
-// the reader too.
+// write is the connection's only writer. When it returns, it closes the connection, which also stops the reader.
 func (c *conn) write() {
-	defer func() { _ = c.nc.Close() }() // whatever was to be said has been said
+	defer func() { _ = c.nc.Close() }() // nothing is left to write
 	for range c.wake {
 		c.mu.Lock()
 		batch, finished := c.queue, c.finished

@@ -12,13 +12,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// readyLine is what a keeper reports when it serves. Anything else is its exit code
-// and a sentence.
+// readyLine is what a keeper reports once it is serving. Any other line is an exit code followed by an error message.
 const readyLine = "serving"
 
-// detach starts the keeper proper and waits until it serves. Its parent is this
-// process, which ends at once: the keeper is inherited by init (or the nearest
-// subreaper), and outlives whoever asked for it.
+// detach starts the real keeper process and waits until it is serving. This process then exits, so init (or the nearest
+// subreaper) inherits the keeper, and the keeper outlives the agent that launched it.
 func detach(o options, stderr io.Writer) int {
 	code, err := detached(o)
 	if err != nil {
@@ -30,7 +28,7 @@ func detach(o options, stderr io.Writer) int {
 func detached(o options) (int, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return keeper.ExitFailed, fmt.Errorf("find own program: %w", err)
+		return keeper.ExitFailed, fmt.Errorf("find the keeper's binary: %w", err)
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -41,7 +39,7 @@ func detached(o options) (int, error) {
 	args := []string{self, "--run-dir", o.runDir, "--data-dir", o.dataDir, "--ready-fd", "3"}
 	if o.logFile != "" {
 		args = append(args, "--log", o.logFile)
-		// What the runtime has to say, should it ever, belongs into the log too.
+		// Output of the Go runtime, such as a panic, goes to the log too.
 		if out, err = openLog(o.logFile); err != nil {
 			return keeper.ExitFailed, err
 		}
@@ -49,7 +47,7 @@ func detached(o options) (int, error) {
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return keeper.ExitFailed, fmt.Errorf("make the ready pipe: %w", err)
+		return keeper.ExitFailed, fmt.Errorf("create the ready pipe: %w", err)
 	}
 	defer func() { _ = r.Close() }()
 	p, err := os.StartProcess(self, args, &os.ProcAttr{
@@ -58,7 +56,7 @@ func detached(o options) (int, error) {
 		Files: []*os.File{null, out, out, w},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
-	_ = w.Close() // the keeper has its own
+	_ = w.Close() // the keeper has its own copy
 	if err != nil {
 		return keeper.ExitFailed, fmt.Errorf("start the keeper: %w", err)
 	}
@@ -70,21 +68,19 @@ func detached(o options) (int, error) {
 	if line == readyLine {
 		return keeper.ExitServing, p.Release()
 	}
-	// It isn't going to serve; take its exit status, so that no zombie is left to
-	// whoever inherits this process's children.
+	// The keeper failed to start. Reap it, so that it does not remain as a zombie.
 	if _, err := p.Wait(); err != nil {
 		return keeper.ExitFailed, fmt.Errorf("wait for the keeper: %w", err)
 	}
 	number, sentence, _ := strings.Cut(line, " ")
 	code, err := strconv.Atoi(number)
 	if err != nil {
-		return keeper.ExitFailed, errors.New("the keeper ended before it served; its log may say why")
+		return keeper.ExitFailed, errors.New("the keeper exited during startup; see its log")
 	}
 	return code, errors.New(sentence)
 }
 
-// reportReady tells the detaching process how the start went. fd 0 means that
-// nobody asked.
+// reportReady tells the detaching process whether the start succeeded. An fd of 0 means that no report was requested.
 func reportReady(fd int, startErr error) error {
 	if fd <= 0 {
 		return nil

@@ -1,40 +1,40 @@
-// Command regent-keeper is the parent of one PostgreSQL server, and the last line
-// that keeps it from accepting writes without permission.
+// Command regent-keeper is the parent process of one PostgreSQL server. It is the last safeguard that stops the server
+// from accepting writes without permission.
 //
-//	   agent ──── Unix socket, lines of JSON ────┐        (comes and goes)
+//	   agent ──── Unix socket, lines of JSON ────┐        (may disconnect and reconnect)
 //	                                             ▼
 //	┌─ regent-keeper ─────────────────────────────────────────────────────┐
-//	│ front   the newest connection commands; others may look             │
+//	│ frontend  the newest attached connection commands; others only read │
 //	│   │                                                                 │
 //	│ guard   one server's state: down, starting, running, ending         │
 //	│   ├── spawner  the one thread that forks, PDEATHSIG=SIGQUIT    (S4) │
 //	│   ├── reaper   SIGCHLD: the postmaster, and orphans as subreaper    │
 //	│   ├── fence    timerfd on CLOCK_BOOTTIME, armed with D and B   (S2) │
 //	│   │            D−B SIGINT · D−B/2 SIGQUIT · D−B/4 kill-tree         │
-//	│   ├── killer   ends what lingers; alone says "server down"     (S1) │
-//	│   ├── dog      /dev/watchdog, if a grant asks for it           (S4) │
+//	│   ├── killer   kills leftover processes; reports "server down" (S1) │
+//	│   ├── watchdog /dev/watchdog, if a grant asks for it           (S4) │
 //	│   └── watch    pidfd of an adopted postmaster                  (S5) │
 //	└───┬─────────────────────────────────────────────────────────────────┘
 //	    ▼
 //	postmaster ──▶ backends, workers, archive commands      (in the data directory)
 //
-// It knows no store, no network and no role. Its guarantees, as long as it runs:
+// A grant is the agent's permission for the server to accept writes until a deadline D. B is the time budget for
+// stopping the server before D. A server is armed while the keeper enforces a grant on it.
 //
-//   - A server whose grant is not extended has no client backend left at the
-//     grant's deadline; nothing that the agent, the disk or another command does
-//     delays that. A shutdown checkpoint and archiving may go on longer.
-//   - A server becomes writable through the keeper only when it is armed (S3), and
-//     stays armed until it is proven dead or disarmed for pause.
-//   - "Server down" is said once, and only when no process of the data directory is
-//     left. Backends that outlived an earlier keeper and their postmaster count, and
-//     are killed.
-//   - It doesn't end while its PostgreSQL lives. If it is killed, a PostgreSQL that
-//     it started gets SIGQUIT from the kernel; one that it adopted does not.
+// The keeper knows nothing about the DCS, the network or roles. While it runs, it guarantees the following:
 //
-// It does not guard against its own stopping (SIGSTOP, a frozen machine) unless the
-// grant asks for the kernel's watchdog. It does not see a promotion that
-// somebody makes behind its back, nor a process that a user of an *adopted* server
-// moved to another directory and orphaned.
+//   - If a grant is not extended, no client backend is left at its deadline. The agent, the disk and other commands
+//     cannot delay that. A shutdown checkpoint and archiving may continue past the deadline.
+//   - The keeper makes a server writable only when it is armed (S3). The server stays armed until it is proven dead,
+//     or is disarmed for maintenance mode.
+//   - "Server down" is reported once, and only when no process of the data directory is left. That includes backends
+//     that outlived their postmaster and an earlier keeper. They are killed.
+//   - The keeper does not exit while its PostgreSQL runs. If the keeper is killed, the kernel sends SIGQUIT to a
+//     server that the keeper started, but not to one that it adopted.
+//
+// A keeper that is itself frozen (SIGSTOP, a suspended host) guarantees nothing, unless the grant asks for the kernel's
+// watchdog. The keeper does not notice a promotion that bypasses it. Nor does it notice a process of an adopted server
+// that a user has moved to another directory and orphaned.
 //
 // DESIGN.md gives the reasons.
 package main

@@ -1,11 +1,10 @@
 package main
 
-// excuse is what an agent's farewell comes to while the server lives, which is in maintenance
-// mode only: the keeper stays as long as the server does (S4), and not longer, unless another
-// agent attaches before. What the server is restarted by then is somebody else's, Patroni's
-// perhaps, whose new postmaster must not meet a keeper that clears the data directory out.
+// exitWithServer handles an agent's shutdown request while the server still runs, which happens only in maintenance
+// mode. The keeper stays as long as the server runs (S4). It exits with the server, unless another agent has attached
+// by then. Another tool, perhaps Patroni, may restart the server, and no keeper must be left to kill the new processes.
 //
-// A server with a deadline is another matter: it stays guarded to its end.
+// A server that has a deadline is not affected. It stays guarded until it is down.
 func (g *guard) excuse() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -13,14 +12,14 @@ func (g *guard) excuse() {
 		return
 	}
 	g.excused = true
-	g.log.Info("the agent has left: this keeper ends with its server", "pid", g.pid)
+	g.log.Info("the agent has shut down; the keeper will exit when the server stops", "pid", g.pid)
 }
 
-// retire ends an excused keeper. The postmaster is gone; what a clean exit may leave, the
-// logging collector's last lines, needs nobody. After another exit of a server that was the
-// keeper's own, the killer has been through before. Called with mu held.
+// exitAfterServer makes the keeper exit as exitWithServer has arranged. The postmaster is gone by now. After a clean
+// exit only the logging collector may be left, and it exits by itself. After any other exit of a server that this
+// keeper started, the killer has already run. Called with mu held.
 func (g *guard) retire() {
-	g.log.Info("the server that this keeper was left with has ended")
+	g.log.Info("the server has stopped and no agent is attached; the keeper exits")
 	g.phase, g.pid, g.closed = down, 0, true
 	g.leave()
 }

@@ -12,31 +12,31 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// farewellLimit bounds the script that this keeper runs in an agent's place.
+// callbackTimeout limits how long the stop callback may run.
 const farewellLimit = 10 * time.Second
 
-// farewell is what the agent would run when its primary was stopped, on_stop as a rule: it takes an address away. The
-// keeper runs it when a server with a deadline ends and no agent is there, or one that hangs; in a fence after half of its
-// time at the latest, for soon another member may lead.
+// stopCallback is the script that the agent would run after its primary has stopped. It is usually on_stop, which
+// removes a virtual IP. The keeper runs it when an armed server stops while the agent is absent or hangs. During
+// fencing it runs after half of the budget at the latest, because another member may soon become the leader.
 type farewell struct {
 	begin chan *keeper.Command // to runFarewells
-	ended chan struct{}        // a child ended while the script runs
+	ended chan struct{}        // signals that a child exited while the script runs
 
 	// What follows is guarded by the guard's mu.
 	command *keeper.Command
-	said    bool                    // the script was begun for the server that is ending
-	begun   time.Time               // when the script that runs was; zero: none does
-	pid     int                     // the script's, which is its session's as well; 0 while it is being forked
-	ends    map[int]unix.WaitStatus // of the children that ended meanwhile
+	said    bool                    // the script was already started for the server that is stopping
+	begun   time.Time               // when the running script was started; zero if none runs
+	pid     int                     // the script's pid and session id; 0 while it is being forked
+	ends    map[int]unix.WaitStatus // statuses of the children that exited while the script ran
 }
 
 // forkGrace is how long the killer spares a dead server's processes while the script is being forked.
 const forkGrace = 50 * time.Millisecond
 
-// runs reports that the script runs, or is being forked. Called with mu held.
+// runs reports whether the script is running or being forked. Called with mu held.
 func (f *farewell) runs() bool { return !f.begun.IsZero() }
 
-// forking reports that the script may be among the processes that were just listed, unrecognised. Called with mu held.
+// forking reports whether the script may be in the latest process list without being recognized. Called with mu held.
 func (f *farewell) forking(knownBefore bool) bool {
 	return f.runs() && !knownBefore && time.Since(f.begun) < forkGrace
 }
@@ -45,7 +45,7 @@ func newFarewell() farewell {
 	return farewell{begin: make(chan *keeper.Command, 1), ended: make(chan struct{}, 1)}
 }
 
-// promise sets the command for all fences to come; nil: there is none.
+// setCallback sets the command for all future fences. nil means none.
 func (g *guard) promise(c *keeper.Command) error {
 	if c != nil && len(c.Args) == 0 {
 		return refuse("the command is empty")
@@ -56,8 +56,8 @@ func (g *guard) promise(c *keeper.Command) error {
 	return nil
 }
 
-// part runs the script, once, unless an agent is there to do it. One that lets its lease run out and commands no stop hangs.
-// Called with mu held.
+// triggerCallback runs the script once, unless an attached agent will do so. An agent counts as hanging if it lets the
+// deadline pass without requesting a stop. Called with mu held.
 func (g *guard) part() {
 	c, hangs := g.farewell.command, g.fence != nil && !g.asked
 	if c == nil || g.farewell.said || g.fence == nil && g.armed == nil || g.attended() && !hangs {
@@ -70,7 +70,8 @@ func (g *guard) part() {
 	}
 }
 
-// runFarewells runs the scripts, beside everything that must not wait for a disk, until ctx ends.
+// runCallbacks runs the scripts until ctx ends. It has its own goroutine, because starting a script can block on a
+// disk.
 func (g *guard) runFarewells(ctx context.Context) {
 	for {
 		select {
@@ -82,12 +83,13 @@ func (g *guard) runFarewells(ctx context.Context) {
 	}
 }
 
-// say runs one script to its end. The keeper reaps all children at one place, which tells of this one as well.
+// runCallback runs one script and waits for it. The keeper reaps all children in one place, so the script's exit status
+// arrives through childEnded.
 func (g *guard) say(ctx context.Context, c *keeper.Command) {
 	line := strings.Join(c.Args, " ")
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
-		g.log.Error("no callback in the agent's place", "command", line, "err", err)
+		g.log.Error("cannot run the callback on behalf of the agent", "command", line, "err", err)
 		return
 	}
 	defer func() { _ = null.Close() }() // nothing was written
@@ -104,20 +106,20 @@ func (g *guard) say(ctx context.Context, c *keeper.Command) {
 		Dir: c.Dir, Env: c.Env, Files: []uintptr{fd, fd, fd}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
-		g.log.Error("the callback in the agent's place could not be started", "command", line, "err", err)
+		g.log.Error("cannot start the callback on behalf of the agent", "command", line, "err", err)
 		return
 	}
 	g.mu.Lock()
 	g.farewell.pid = pid
 	g.mu.Unlock()
-	g.log.Warn("no agent is there, or it hangs: running its callback", "command", line, "pid", pid)
+	g.log.Warn("the agent is absent or hangs; the keeper runs its callback", "command", line, "pid", pid)
 	late := time.NewTimer(farewellLimit)
 	defer late.Stop()
 	for {
 		select {
 		case <-g.farewell.ended:
 		case <-late.C:
-			g.log.Error("the callback in the agent's place does not end: killed", "command", line)
+			g.log.Error("the callback run on behalf of the agent timed out and was killed", "command", line)
 			_ = unix.Kill(-pid, unix.SIGKILL) // it may just have ended
 			return
 		case <-ctx.Done():
@@ -128,13 +130,13 @@ func (g *guard) say(ctx context.Context, c *keeper.Command) {
 		g.mu.Unlock()
 		if ended {
 			code, sig := exitOf(ws)
-			g.log.Info("the callback in the agent's place has ended", "command", line, "code", code, "signal", sig)
+			g.log.Info("the callback run on behalf of the agent has finished", "command", line, "code", code, "signal", sig)
 			return
 		}
 	}
 }
 
-// childEnded notes a child that may be the script. Called with mu held.
+// childEnded records the exit of a child, which may be the script. Called with mu held.
 func (g *guard) childEnded(pid int, ws unix.WaitStatus) {
 	if !g.farewell.runs() {
 		return

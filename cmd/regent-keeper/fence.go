@@ -11,22 +11,21 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// fence is one fencing under way: SIGINT at D−B, SIGQUIT at D−B/2 and the
-// kill-tree at D−B/4 as long as client backends remain (S2). It isn't cancelled;
-// it ends with the server.
+// fence is the state of a fencing in progress (S2). It sends SIGINT at D−B. If client backends remain, it sends SIGQUIT
+// at D−B/2 and kills the process tree at D−B/4. A fence cannot be canceled. It ends when the server is down.
 type fence struct {
 	begun    events.Instant
 	deadline events.Instant // D
 	budget   time.Duration  // B
 	stage    stage
-	// urgent: client backends outlived a stage, so nobody is given more time.
+	// urgent is set once client backends have survived a stage. Later scans allow no settling time.
 	urgent bool
-	// last is who did.
+	// last holds the backends that survived the previous stage.
 	last clients
-	// nobody was left at the last look, so the next may take twice its time.
+	// lastScanEmpty is set if the last scan found no client backend. The next scan may then take twice as long.
 	nobody bool
-	// clear: past D−B/4 nobody was left. No session can begin any more, so the
-	// watch that follows may take its time to read, on a starved machine.
+	// clear is set if no client backend was left after D−B/4. No new session can start, so later scans get a long timeout,
+	// which an overloaded host needs.
 	clear bool
 }
 
@@ -34,21 +33,20 @@ type stage int
 
 const (
 	askedFast      stage = iota // SIGINT was sent
-	askedImmediate              // SIGQUIT was sent, or there was nobody left to send it for
-	watching                    // past D−B/4: no client backend may be seen any more
+	askedImmediate              // SIGQUIT was sent, or was not needed because no client backend was left
+	watching                    // past D−B/4: any client backend is killed on sight
 )
 
-// How a fence that has nothing left to kill watches the server finish its shutdown
-// checkpoint and its archiving, which may outlive D.
+// These intervals apply when a fence has nothing left to kill. It keeps scanning while the server finishes its shutdown
+// checkpoint and archiving, which may continue past D.
 const (
 	watchClose   = 20 * time.Millisecond  // until a second after D
-	watchWide    = 250 * time.Millisecond // a watchdog may want a sign of life each second
+	watchWide    = 250 * time.Millisecond // afterwards; a watchdog may need a keepalive every second
 	watchTimeout = time.Second
 )
 
-// settle is how long a process must be seen to count as a client backend: one that
-// is on its way out is none. A scan may take scanTimeout longer, or a sixteenth of
-// the budget.
+// settle is how long a process must be seen to count as a client backend. This excludes backends that are exiting. A
+// scan may take longer than that by scanTimeout or by a sixteenth of the budget, whichever is more.
 const (
 	settle      = 10 * time.Millisecond
 	scanTimeout = 25 * time.Millisecond
@@ -57,13 +55,13 @@ const (
 func (f *fence) quitAt() events.Instant { return f.deadline.Add(-f.budget / 2) }
 func (f *fence) killAt() events.Instant { return f.deadline.Add(-f.budget / 4) }
 
-// beginFenceIfDue begins fencing when the armed deadline says so, whoever asks
-// first: the timer, or a command that came in its place. Called with mu held.
+// beginFenceIfDue begins fencing if the armed deadline requires it. Both the timer and commands call it, because a
+// command may run before a late timer. Called with mu held.
 func (g *guard) beginFenceIfDue(now events.Instant) {
 	if g.armed == nil || g.fence != nil || now.Before(fenceBegin(*g.armed)) {
 		return
 	}
-	g.beginFence(now, g.armed.Deadline, g.armed.Budget, "the deadline came and was not extended")
+	g.beginFence(now, g.armed.Deadline, g.armed.Budget, "the deadline was not extended in time")
 }
 
 // beginFence begins fencing. Called with mu held.
@@ -72,22 +70,21 @@ func (g *guard) beginFence(now, deadline events.Instant, budget time.Duration, w
 	g.fence = f
 	late := !now.Before(f.killAt())
 	if late {
-		// This process was frozen or starved past the graceful stages (S24): it strikes first and
-		// tells afterwards.
+		// This process was frozen or starved until after the graceful stages (S24). It kills first and reports afterwards.
 		f.stage = watching
 		g.kill()
 	}
 	g.log.Warn("fence begun", "pid", g.pid, "why", why, "until_deadline", deadline.Sub(now))
 	g.emit(keeper.Event{Kind: keeper.FenceBegun, At: now, Note: why})
 	if late {
-		g.escalate("kill", "the fence came too late for anything milder")
+		g.escalate("kill", "fencing began too late for a graceful stop")
 		return
 	}
 	g.signal(syscall.SIGINT)
 	g.setTimer(f.quitAt())
 }
 
-// runFence is the fence's goroutine: it wakes with the timer, ends when it is closed.
+// runFence is the fence's goroutine. It wakes when the timer fires, and returns when the timer is closed.
 func (g *guard) runFence() {
 	for g.timer.wait() == nil {
 		g.fenceStep(mono.Now())
@@ -124,14 +121,14 @@ func (g *guard) fenceStep(now events.Instant) {
 			skip = true
 		}
 		if !now.Before(f.killAt()) {
-			due = watching // a starved keeper skips stages, it doesn't add them up
+			due = watching // a keeper that runs late skips the stages that it missed
 		}
 	}
 	g.mu.Unlock()
 	if skip {
-		return // the killer ends what is ending, and it needs no timer
+		return // nothing is due, or the killer has taken over and needs no timer
 	}
-	// If one of those that outlived the stage before is there, that is enough to know.
+	// If a backend that survived the previous stage is still alive, no full scan is needed.
 	remain := last.outlived()
 	if !remain.any() {
 		remain = g.clientsRemain(f.begun, settling, settling+waitLimit)
@@ -144,10 +141,9 @@ func (g *guard) fenceStep(now events.Instant) {
 	g.fenceVerdict(f, due, remain)
 }
 
-// fenceVerdict escalates as far as the clients that remain ask for. Called with mu
-// held.
+// fenceVerdict escalates as far as the remaining clients require. Called with mu held.
 func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
-	g.part() // who is left is about to be ended, and an address must be gone before another member leads
+	g.part() // the virtual IP must be gone before another member leads; remaining clients are ended next
 	if remain.any() {
 		f.urgent, f.last = true, remain
 		if due == askedFast {
@@ -155,7 +151,7 @@ func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
 			g.signal(syscall.SIGQUIT)
 		} else {
 			g.kill()
-			// The killer makes its own list; those that are known need not wait.
+			// The killer does its own scan. Kill the known backends without waiting for it.
 			for pid := range remain.seen {
 				_ = unix.Kill(pid, unix.SIGKILL) // the killer reports what can't be killed
 			}

@@ -19,26 +19,26 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// maxConns bounds the connections that have not attached: tools that look.
+// maxConns limits the open connections. All but the agent's belong to tools that only read the status.
 const maxConns = 32
 
-// front serves the socket: many may look, one commands.
+// frontend serves the socket. Any connection may read the status, but only the attached one may send commands.
 type front struct {
 	guard    *guard
 	listener *net.UnixListener
 	log      *slog.Logger
-	quit     context.CancelFunc // ends the keeper
+	quit     context.CancelFunc // makes the keeper exit
 	wg       sync.WaitGroup     // connections, and slow commands under way
 
-	// commanding makes one command at a time begin, so that none of an old
-	// connection begins after a new one has attached (S10).
+	// commanding serializes the start of commands, so that no command of an old connection starts after a new connection
+	// has attached (S10).
 	commanding sync.Mutex
 	slow       bool // a slow command is under way; guarded by commanding
 
-	left   chan struct{} // the connection that commanded has ended
-	linger time.Duration // how long a keeper without agent and server stays
+	left   chan struct{} // signals that the attached connection has closed
+	linger time.Duration // how long the keeper stays without an agent and without a server
 
-	mu      sync.Mutex // guards what follows; taken inside the guard's, and nothing but a conn's inside it
+	mu      sync.Mutex // guards what follows; lock order: guard.mu, this one, conn.mu
 	conns   map[*conn]bool
 	current *conn
 }
@@ -47,8 +47,7 @@ func newFront(g *guard, l *net.UnixListener, log *slog.Logger, quit context.Canc
 	return &front{guard: g, listener: l, log: log, quit: quit, conns: map[*conn]bool{}, left: make(chan struct{}, 1), linger: time.Minute}
 }
 
-// run accepts connections until ctx ends, then closes all and waits for them. again makes the
-// socket again.
+// run accepts connections until ctx ends. It then closes them all and waits for them. again re-creates the socket.
 func (f *front) run(ctx context.Context, again func() (*net.UnixListener, error)) {
 	var accepting sync.WaitGroup
 	accepting.Go(func() { f.accept(ctx, f.listener) })
@@ -62,10 +61,12 @@ func (f *front) run(ctx context.Context, again func() (*net.UnixListener, error)
 	f.wg.Wait()
 }
 
-// stayReachable looks after the socket while nobody commands, until ctx ends. Its directory may be
-// deleted, by hand or by a service manager together with the service; an agent that doesn't find this
-// keeper can't start another one, since the data directory is locked. For the same reason the keeper ends
-// when it has had neither an agent nor a server for a while: the next one may look elsewhere.
+// stayReachable re-creates a deleted socket while no agent is attached, until ctx ends. An operator or a service
+// manager may delete the run directory. An agent that cannot find this keeper cannot start another one either, because
+// the data directory is locked.
+//
+// For the same reason the keeper exits after a while without an agent and without a server. The next agent may use
+// another run directory.
 func (f *front) stayReachable(ctx context.Context, serve func(*net.UnixListener), again func() (*net.UnixListener, error)) {
 	const look = 100 * time.Millisecond
 	for {
@@ -78,13 +79,13 @@ func (f *front) stayReachable(ctx context.Context, serve func(*net.UnixListener)
 			if f.guard.guards() {
 				since = time.Now()
 			} else if time.Since(since) > f.linger && f.guard.end() == nil {
-				f.log.Info("ending: there is no agent, and no server to guard")
+				f.log.Info("exiting: no agent is attached and no server is running")
 				f.quit()
 				return
 			}
 			if _, err := os.Lstat(f.listener.Addr().String()); errors.Is(err, fs.ErrNotExist) {
 				if l, err := again(); err == nil {
-					f.log.Warn("the socket was deleted and is there again")
+					f.log.Warn("the socket was deleted and has been re-created")
 					serve(l)
 				}
 			}
@@ -106,8 +107,7 @@ func (f *front) accept(ctx context.Context, l *net.UnixListener) {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Out of descriptors or memory: what is connected goes on, and the
-			// next try comes when something has changed or a while has passed.
+			// The process is out of descriptors or memory. Existing connections keep working. Retry after a pause.
 			f.log.Error("accept a connection", "err", err)
 			select {
 			case <-ctx.Done():
@@ -119,12 +119,12 @@ func (f *front) accept(ctx context.Context, l *net.UnixListener) {
 	}
 }
 
-// admit begins to serve a connection of the keeper's own user, or of root.
+// admit starts serving a connection if the peer is the keeper's own user or root.
 func (f *front) admit(nc *net.UnixConn) {
 	uid, err := peerUID(nc)
 	if err != nil || (uid != uint32(os.Geteuid()) && uid != 0) {
-		f.log.Warn("connection turned away", "uid", uid, "err", err)
-		_ = nc.Close() // a stranger's
+		f.log.Warn("connection rejected", "uid", uid, "err", err)
+		_ = nc.Close() // nothing was written
 		return
 	}
 	c := newConn(nc)
@@ -135,7 +135,7 @@ func (f *front) admit(nc *net.UnixConn) {
 	}
 	f.mu.Unlock()
 	if full {
-		f.log.Warn("connection turned away: too many")
+		f.log.Warn("connection rejected: too many connections")
 		_ = nc.Close()
 		return
 	}
@@ -180,7 +180,7 @@ func (f *front) serve(c *conn) {
 	f.mu.Lock()
 	delete(f.conns, c)
 	if f.current == c {
-		f.current = nil // PostgreSQL stays as it is, armed as it is
+		f.current = nil // PostgreSQL and its deadline are not affected
 		select {
 		case f.left <- struct{}{}:
 		default:
@@ -190,7 +190,7 @@ func (f *front) serve(c *conn) {
 	c.finish()
 }
 
-// emit hands an event to the connection that commands. It never blocks.
+// emit queues an event for the attached connection. It never blocks.
 func (f *front) emit(e keeper.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,10 +199,10 @@ func (f *front) emit(e keeper.Event) {
 	}
 }
 
-// attended reports whether an agent commands.
+// attended reports whether an agent is attached.
 func (f *front) attended() bool { return !f.commands(nil) }
 
-// attach makes c the connection that commands, and tells it where things stand.
+// attach makes c the attached connection, and sends it the current status.
 func (f *front) attach(c *conn, id uint64) {
 	f.guard.present(func(st keeper.Status, past []keeper.Event) {
 		f.mu.Lock()
@@ -221,15 +221,15 @@ func (f *front) attach(c *conn, id uint64) {
 	})
 }
 
-// commands reports whether c is the connection that commands; nil: whether there is none.
+// commands reports whether c is the attached connection. For nil it reports whether no connection is attached.
 func (f *front) commands(c *conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current == c
 }
 
-// command runs one request. Quick ones, the fence's among them, run at once; those
-// that touch files run beside, one at a time.
+// command runs one request. Quick requests, which include all that affect fencing, run at once. Requests that touch
+// files run in a goroutine, one at a time.
 func (f *front) command(c *conn, r keeper.Request) {
 	f.commanding.Lock()
 	defer f.commanding.Unlock()
@@ -245,7 +245,7 @@ func (f *front) command(c *conn, r keeper.Request) {
 		f.answer(c, r, nil)
 		return
 	case !f.commands(c):
-		f.answer(c, r, refuse("this connection doesn't command the keeper: attach first, or a newer one took over"))
+		f.answer(c, r, refuse("this connection may not send commands: it has not attached, or a newer one took over"))
 		return
 	}
 	if work := f.slowCommand(r); work != nil {
@@ -272,7 +272,7 @@ func (f *front) command(c *conn, r keeper.Request) {
 	}
 }
 
-// slowCommand returns the work of a command that touches files, nil for others.
+// slowCommand returns the function for a command that touches files, and nil for other commands.
 func (f *front) slowCommand(r keeper.Request) func() error {
 	switch {
 	case r.Op == keeper.OpStart && r.Start != nil:
@@ -302,7 +302,7 @@ func (f *front) quickCommand(r keeper.Request) error {
 		}
 		return err
 	}
-	return refuse("this keeper (%s) doesn't know the request %q, or it lacks its argument", version, r.Op)
+	return refuse("this keeper (%s) doesn't know the request %q, or its argument is missing", version, r.Op)
 }
 
 func (f *front) answer(c *conn, r keeper.Request, err error) {

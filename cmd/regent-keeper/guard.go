@@ -14,58 +14,58 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// refusal is the sentence with which a command is refused.
+// refusal is the error with which a command is refused.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
 func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
 
-// phase is where the one server of the data directory is in its life.
+// phase is the lifecycle stage of the data directory's server.
 type phase int
 
 const (
 	down     phase = iota // no process is left: proven, not assumed
 	starting              // being forked; the pid isn't known yet
-	running               // the postmaster lives
-	ending                // the postmaster is gone, others may be left (S1)
+	running               // the postmaster is running
+	ending                // the postmaster has exited; other processes may be left (S1)
 )
 
-// guard keeps one PostgreSQL server. Its commands are called by the connection,
-// its fence and killer run beside them.
+// guard supervises one PostgreSQL server. Connections call its commands, while its fence and its killer run
+// concurrently.
 type guard struct {
-	dataDir  string // as the kernel names it
+	dataDir  string // with symbolic links resolved, as /proc shows it
 	log      *slog.Logger
 	timer    *timer
 	dog      *dog               // the kernel's watchdog
 	emit     func(keeper.Event) // never blocks; called with mu held
-	attended func() bool        // whether an agent commands; likewise
-	leave    func()             // ends the keeper; never blocks
+	attended func() bool        // reports whether an agent is attached; never blocks; called with mu held
+	leave    func()             // makes the keeper exit; never blocks
 	spawns   chan spawnRequest  // to the thread that lives as long as the keeper (S4)
 	watch    chan int           // pidfds of adopted postmasters to wait on
 	kick     chan struct{}      // wakes the killer
 	reaped   chan struct{}      // a child ended; wakes the killer while it works
 	scans    sync.WaitGroup     // title scans that may outlive the fence step that asked
-	reads    sync.WaitGroup     // titles that the killer gave up reading
+	reads    sync.WaitGroup     // reads for which the killer stopped waiting
 	lock     *os.File           // on the data directory; owned by the slow commands
 
 	// mu guards what follows. Nothing that can block is done while it is held, so
 	// that the fence never waits for a command, a disk or a log (S3).
 	mu       sync.Mutex
 	phase    phase
-	closed   bool // the keeper is going to end
+	closed   bool // the keeper is about to exit
 	pid      int
 	pidfd    int // of an adopted postmaster, else -1
 	started  events.Instant
 	armed    *keeper.Grant
-	highest  events.Revision // of all grants this server got
+	highest  events.Revision // the highest revision of all grants for this server
 	waived   *keeper.Waiver  // why it runs without a deadline
-	config   events.Revision // the newest of /config in any grant or waiver of this server
+	config   events.Revision // the newest revision of /config in any grant or waiver for this server
 	fence    *fence          // nil until fencing begins
-	asked    bool            // a stop was commanded
-	orphaned bool            // what is ending never was in this keeper's charge
-	excused  bool            // the agent has left for good; see excuse
-	killing  bool            // the kill-tree is at work, until the server is down
+	asked    bool            // a stop was requested
+	orphaned bool            // the processes being killed were never in this keeper's charge
+	excused  bool            // the agent has shut down; see exitWithServer
+	killing  bool            // the process tree is being killed, until the server is down
 	pending  syscall.Signal  // a stop that came while starting
 	early    map[int]unix.WaitStatus
 	exit     keeper.Exit
@@ -96,7 +96,7 @@ func newGuard(dataDir string, note *watchdogNote, log *slog.Logger) (*guard, err
 	return g, nil
 }
 
-// status says what is known now.
+// status returns the current status.
 func (g *guard) status() keeper.Status {
 	s := g.lookAround()
 	g.mu.Lock()
@@ -132,8 +132,8 @@ func (g *guard) statusLocked() keeper.Status {
 	return st
 }
 
-// present calls f with the status and the events that bring a newcomer up to
-// date, in one piece with respect to everything that happens.
+// present calls f with the status and with the events that bring a newly attached agent up to date. It holds mu during
+// the call, so no event can occur in between.
 func (g *guard) present(f func(keeper.Status, []keeper.Event)) {
 	s := g.lookAround()
 	g.mu.Lock()
@@ -162,24 +162,24 @@ func (g *guard) guards() bool {
 	return g.phase != down
 }
 
-// end marks the keeper as ending; refused while its PostgreSQL lives (S4).
+// end marks the keeper as exiting. It refuses while PostgreSQL runs (S4).
 func (g *guard) end() error {
 	s := g.lookAround()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case g.phase != down:
-		return refuse("PostgreSQL (pid %d) lives: stop it first", g.pid)
+		return refuse("PostgreSQL (pid %d) is running: stop it first", g.pid)
 	case len(s.alone) > 0 || s.unseen != nil:
-		return refuse("processes %v of a former server live, or could not be looked for (%v)", s.pids(), s.unseen)
+		return refuse("processes %v of a former server are still running, or the process scan failed (%v)", s.pids(), s.unseen)
 	}
 	g.closed = true
 	return nil
 }
 
-// signal sends a signal to the postmaster. An own child's pid can't be taken over
-// by another process before it is reaped, which happens under the same lock; an
-// adopted one is reached through its pidfd. Called with mu held.
+// signal sends a signal to the postmaster, and never to a process that has reused its pid. The pid of a child cannot be
+// reused before the child is reaped, which happens under the same lock. An adopted postmaster is signaled through its
+// pidfd. Called with mu held.
 func (g *guard) signal(sig syscall.Signal) {
 	var err error
 	switch {
@@ -195,8 +195,7 @@ func (g *guard) signal(sig syscall.Signal) {
 	}
 }
 
-// postmasterEnded notes the postmaster's exit, which isn't the server's (S1).
-// Called with mu held.
+// postmasterEnded records the postmaster's exit. Other processes of the server may still run (S1). Called with mu held.
 func (g *guard) postmasterEnded(code, sig int) {
 	g.exit = keeper.Exit{
 		PID: g.pid, At: mono.Now(), Code: code, Signal: sig,
@@ -214,8 +213,7 @@ func (g *guard) postmasterEnded(code, sig int) {
 	g.wakeKiller()
 }
 
-// disown forgets what was in effect for a server that is no more, or never came to
-// be. Called with mu held.
+// resetServerState clears the state of a server that is down or failed to start. Called with mu held.
 func (g *guard) disown() {
 	g.armed, g.highest, g.waived, g.config, g.fence = nil, 0, nil, 0, nil
 	g.asked, g.orphaned, g.killing, g.pending, g.farewell.said = false, false, false, 0, false
@@ -223,13 +221,13 @@ func (g *guard) disown() {
 	g.dog.release()
 }
 
-// serverDown notes that no process is left. Called with mu held.
+// serverDown records that no process of the server is left. Called with mu held.
 func (g *guard) serverDown() {
 	g.exit.At = mono.Now()
 	exit := g.exit
 	g.lastExit = &exit
 	if g.pidfd >= 0 {
-		_ = unix.Close(g.pidfd) // only a number to let go
+		_ = unix.Close(g.pidfd) // closing a pidfd loses no data
 	}
 	g.phase, g.pid, g.pidfd, g.started = down, 0, -1, 0
 	g.part()
@@ -248,8 +246,7 @@ func (g *guard) setTimer(at events.Instant) {
 		return // the timer's descriptor may be gone, and there is nothing to fence
 	}
 	if err := g.timer.set(at); err != nil {
-		// It can't fail with these arguments; should it, a fence that might not
-		// wake is worse than one that comes early.
+		// This cannot fail with these arguments. If it does, kill the server now: fencing early is better than never.
 		g.log.Error("set the fence timer", "err", err)
 		if g.armed != nil {
 			g.killing = true
@@ -265,7 +262,7 @@ func (g *guard) wakeKiller() {
 	}
 }
 
-// reap collects ended children, those of PostgreSQL that were orphaned included.
+// reap collects children that have exited, including orphaned PostgreSQL processes.
 func (g *guard) reap() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

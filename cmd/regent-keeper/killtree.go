@@ -14,26 +14,26 @@ import (
 // postmaster that exited cleanly.
 const loggerGrace = time.Second
 
-// kill begins the kill-tree, which goes on until the server is down. Called with
-// mu held.
+// kill starts killing the process tree, which continues until the server is down. Called with mu held.
 func (g *guard) kill() {
 	g.killing = true
 	g.setTimer(0)
-	// Stopped at once, so that it forks no more until the killer comes to it.
+	// Stop the postmaster at once, so that it cannot fork before the killer gets to it.
 	g.signal(syscall.SIGSTOP)
 	g.strike()
 	g.wakeKiller()
 }
 
-// strike ends the processes that the kernel names as the postmaster's children, which takes a
-// fraction of the time in which all of /proc is read; on a busy machine with many processes that
-// is long enough for commits. The killer then looks for all others. Called with mu held.
+// killChildren kills the processes that the kernel lists as the postmaster's children. That is much faster than reading
+// all of /proc, which on a busy host takes long enough for more commits. The killer finds all other processes
+// afterwards. Called with mu held.
 func (g *guard) strike() {
 	if g.phase != running {
 		return
 	}
 	listed := children(g.pid)
-	// Nothing keeps an adopted postmaster's pid from becoming somebody else's: the list is its own if it has outlived the reading.
+	// The pid of an adopted postmaster can be reused. The list is valid only if the postmaster is still alive after it was
+	// read.
 	if g.pidfd >= 0 && unix.PidfdSendSignal(g.pidfd, 0, nil, 0) != nil {
 		return
 	}
@@ -42,8 +42,8 @@ func (g *guard) strike() {
 	}
 }
 
-// runKiller is the killer's goroutine. It alone ends processes other than by a
-// signal to the postmaster, and it alone finds that the server is down.
+// runKiller is the killer's goroutine. It kills the server's remaining processes, and it alone decides that the server
+// is down.
 func (g *guard) runKiller(ctx context.Context) {
 	defer g.reads.Wait()
 	for {
@@ -56,10 +56,9 @@ func (g *guard) runKiller(ctx context.Context) {
 	}
 }
 
-// clearOut ends what has to be ended and returns when the server is down, or when
-// there is nothing to end. While it works it looks again whenever a child was
-// reaped, and at growing intervals: an adopted server's orphans aren't our
-// children, and nothing announces their end.
+// clearOut kills what must be killed. It returns when the server is down, or when there is nothing to kill. It scans
+// again whenever a child was reaped. It also polls at growing intervals, because the orphans of an adopted server are
+// not the keeper's children, and no signal reports their exit.
 func (g *guard) clearOut(ctx context.Context) {
 	const first, most = time.Millisecond, 100 * time.Millisecond
 	began := time.Now()
@@ -87,8 +86,8 @@ func (g *guard) clearOnce(began time.Time) bool {
 		g.signal(syscall.SIGSTOP)
 	}
 	g.mu.Unlock()
-	// A kick of the former server may come when the next one is starting already: that one isn't
-	// to be ended, unless it was ordered while it was being forked.
+	// A wake-up meant for the previous server may arrive while the next one is starting. Do not kill the new server,
+	// unless a kill was ordered for it.
 	if ph == down || (ph == starting || ph == running) && !killing {
 		return false
 	}
@@ -110,9 +109,8 @@ func (g *guard) clearOnce(began time.Time) bool {
 		return false
 	}
 	for _, p := range left {
-		// Lingering backends are ended at once: one may still get its commit
-		// acknowledged, and all of them block the next start. Only the logger may
-		// finish, unless this is a kill.
+		// Remaining backends are killed at once. One may still acknowledge a commit, and any of them blocks the next start.
+		// Only the logging collector may finish, unless a kill was ordered.
 		if !killing && clean && time.Since(began) < loggerGrace {
 			if name, _ := g.titleWithin(context.Background(), p.pid, loggerGrace/4); isLogger(name) {
 				continue
@@ -130,10 +128,9 @@ func (g *guard) clearOnce(began time.Time) bool {
 	return true
 }
 
-// provenDown is asked when a scan of /proc found nothing. A scan can miss a
-// process that forks while it is read, so there is a second opinion: of an own
-// server the kernel says whether any child is left, since every orphan becomes
-// the keeper's; of an adopted one, and where a child is another user's, another scan.
+// provenDown confirms a scan of /proc that found nothing, because a scan can miss a process that forks meanwhile. For a
+// server that this keeper started, it asks the kernel whether any child is left, since the keeper inherits every
+// orphan. For an adopted server, or if a child belongs to another user, it scans again.
 func (g *guard) provenDown(own bool) bool {
 	if own {
 		err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
@@ -145,7 +142,7 @@ func (g *guard) provenDown(own bool) bool {
 	return err == nil && len(left) == 0
 }
 
-// hasAnothersChild reports whether a child of the keeper belongs to another user.
+// hasChildOfOtherUser reports whether a child of the keeper belongs to another user.
 func hasAnothersChild() bool {
 	procs, err := readProcesses()
 	return err == nil && slices.ContainsFunc(procs, func(p process) bool { return p.ppid == os.Getpid() && anothers(p.pid) })

@@ -20,23 +20,23 @@ var (
 	errElsewhere = errors.New("guarded from another run directory")
 )
 
-// lockRunDir makes the run directory if it is missing, judges it, and takes its
-// lock, which is held as long as the returned file is open.
+// lockRunDir creates the run directory if it is missing, checks its location and permissions, and locks it. The lock is
+// held as long as the returned file is open.
 func lockRunDir(runDir, dataDir string) (*os.File, error) {
 	real, err := keeper.Resolve(runDir)
 	if err != nil {
 		return nil, err
 	}
 	if inside(real, dataDir) {
-		return nil, fmt.Errorf("run directory %s lies in data directory %s, whose content base backup and rewind replace: choose another",
+		return nil, fmt.Errorf("run directory %s is inside data directory %s, which a base backup or a rewind overwrites: choose another",
 			runDir, dataDir)
 	}
 	if err := os.MkdirAll(runDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make run directory: %w", err)
+		return nil, fmt.Errorf("create run directory: %w", err)
 	}
 	info, err := os.Stat(runDir)
 	if err != nil {
-		return nil, fmt.Errorf("look at run directory: %w", err)
+		return nil, fmt.Errorf("stat run directory: %w", err)
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != uint32(os.Geteuid()) || info.Mode().Perm()&0o022 != 0 {
 		return nil, fmt.Errorf("run directory %s must belong to the keeper's user and be writable by nobody else: %s",
@@ -48,15 +48,16 @@ func lockRunDir(runDir, dataDir string) (*os.File, error) {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		said, _ := os.ReadFile(path) // for the sentence only
+		said, _ := os.ReadFile(path) // only for the error message
 		_ = f.Close()                // nothing was written
 		if err == unix.EWOULDBLOCK {
-			return nil, fmt.Errorf("%w: a keeper serves run directory %s already (%s)",
+			return nil, fmt.Errorf("%w: another keeper already uses run directory %s (%s)",
 				errOccupied, runDir, strings.ReplaceAll(strings.TrimSpace(string(said)), "\n", ", data directory "))
 		}
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
-	// Who has it is written for people; a full disk must not leave PostgreSQL without a keeper.
+	// The content is only informational. Errors are ignored, because a full disk must not leave PostgreSQL without a
+	// keeper.
 	if f.Truncate(0) == nil {
 		_, _ = fmt.Fprintf(f, "pid %d\n%s\n", os.Getpid(), dataDir)
 	}
@@ -68,8 +69,8 @@ func inside(dir, parent string) bool {
 	return dir == parent || strings.HasPrefix(dir, strings.TrimSuffix(parent, "/")+"/")
 }
 
-// lockExisting locks the data directory from the keeper's start on, if there is
-// one; it needn't be there before PostgreSQL is started.
+// lockExisting locks the data directory when the keeper starts, if the directory exists. It need not exist until
+// PostgreSQL is started.
 func lockExisting(g *guard) error {
 	if _, err := os.Stat(g.dataDir); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -80,15 +81,15 @@ func lockExisting(g *guard) error {
 	return nil
 }
 
-// listen opens the socket for its owner only. The lock on the run directory is
-// held, so a socket that is there is a dead keeper's.
+// listen opens the socket, accessible to its owner only. The caller holds the lock on the run directory, so an existing
+// socket was left by a dead keeper.
 func listen(runDir string) (*net.UnixListener, error) {
 	path, err := keeper.SocketPath(runDir)
 	if err != nil {
 		return nil, err
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove the dead socket: %w", err)
+		return nil, fmt.Errorf("remove the stale socket: %w", err)
 	}
 	old := unix.Umask(0o177)
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// asyncWriter keeps the log's disk away from everything that fences: lines are
-// handed to a goroutine, and dropped and counted when it can't keep up.
+// asyncWriter ensures that fencing never waits for the log's disk. A goroutine writes the lines. If it cannot keep up,
+// lines are dropped and counted.
 type asyncWriter struct {
 	to      io.Writer
 	lines   chan []byte
@@ -38,8 +38,7 @@ func (w *asyncWriter) run() {
 		if n := w.dropped.Swap(0); n > 0 {
 			_, _ = fmt.Fprintf(w.to, "level=WARN msg=\"log lines dropped\" count=%d\n", n)
 		}
-		// There is nobody to tell that the log can't be written, and nothing
-		// depends on it.
+		// A failure to write the log cannot be reported anywhere, and nothing depends on the log.
 		_, _ = w.to.Write(line)
 	}
 }

@@ -27,11 +27,11 @@ type options struct {
 }
 
 func main() {
-	// The kernel sends PostgreSQL its parent-death signal when the thread that
-	// forked it ends. This goroutine forks, and never leaves its thread (S4).
+	// The kernel sends PostgreSQL its parent-death signal when the thread that forked it ends. This goroutine does the
+	// forking, so it must stay on its thread (S4).
 	runtime.LockOSThread()
-	// A keeper does next to nothing: little memory is worth more than speed, and
-	// two threads of Go are enough for a command and a fence side by side.
+	// The keeper is mostly idle, so low memory use matters more than speed. Two threads are enough to run a command and a
+	// fence concurrently.
 	debug.SetGCPercent(10)
 	runtime.GOMAXPROCS(2)
 	opts, code := parseFlags(os.Args[1:], os.Stderr)
@@ -48,18 +48,18 @@ func main() {
 	os.Exit(exitCode(err))
 }
 
-// parseFlags returns a code ≥ 0 when the program has nothing more to do.
+// parseFlags returns an exit code ≥ 0 if the process should exit now, and -1 otherwise.
 func parseFlags(args []string, stderr io.Writer) (options, int) {
 	var o options
 	var showVersion bool
 	fs := flag.NewFlagSet("regent-keeper", flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&o.runDir, "run-dir", "", "`directory` of the socket and the lock; outside the data directory")
+	fs.StringVar(&o.runDir, "run-dir", "", "`directory` for the socket and the lock file; must be outside the data directory")
 	fs.StringVar(&o.dataDir, "data-dir", "", "PostgreSQL's data `directory`")
-	fs.StringVar(&o.logFile, "log", "", "`file` the keeper logs to (default: its error output)")
-	fs.BoolVar(&o.detach, "detach", false, "start the keeper in a session of its own, and end when it serves")
-	fs.IntVar(&o.readyFD, "ready-fd", 0, "`descriptor` on which to report that the keeper serves (used by --detach)")
-	fs.BoolVar(&showVersion, "version", false, "print the version and end")
+	fs.StringVar(&o.logFile, "log", "", "log `file` (default: standard error)")
+	fs.BoolVar(&o.detach, "detach", false, "start the keeper in its own session, and exit once it is ready")
+	fs.IntVar(&o.readyFD, "ready-fd", 0, "file `descriptor` on which to report that the keeper is ready (used by --detach)")
+	fs.BoolVar(&showVersion, "version", false, "print the version and exit")
 	if err := fs.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return o, keeper.ExitServing
@@ -81,8 +81,8 @@ func parseFlags(args []string, stderr io.Writer) (options, int) {
 	return o, -1
 }
 
-// resolve makes all paths absolute, since the keeper leaves the directory it was
-// started in, and the data directory's the one that the kernel will name.
+// resolve makes all paths absolute, because the keeper changes its working directory. It also resolves symbolic links
+// in the data directory's path, so that the path matches what /proc shows.
 func (o *options) resolve() error {
 	var err error
 	if o.dataDir, err = keeper.Resolve(o.dataDir); err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// process is one line of /proc, as far as it matters here.
+// process holds the fields of /proc/PID/stat that the keeper needs.
 type process struct {
 	pid, ppid int
-	session   int            // the pid of the process that made it
+	session   int            // the pid of the session leader
 	state     byte           // 'Z' is a zombie: it can't run any more
 	started   events.Instant // since boot, to a hundredth of a second
 }
@@ -45,15 +45,14 @@ func readProcesses() ([]process, error) {
 	return procs, nil
 }
 
-// readProcess reads one process; false when it is gone.
+// readProcess reads one process. It returns false if the process is gone.
 func readProcess(pid int) (process, bool) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return process{}, false
 	}
-	// The name in parentheses may hold anything; the last parenthesis ends it.
-	// Behind it: field 3 is the state, 4 the parent, 6 the session, 22 the start in
-	// 1/100 s.
+	// The name in parentheses may contain anything, so parse from the last parenthesis. Field 3 is the state, 4 the
+	// parent, 6 the session, and 22 the start time in 1/100 s.
 	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
 	if len(fields) < 20 {
 		return process{}, false
@@ -70,8 +69,8 @@ func readProcess(pid int) (process, bool) {
 	}, true
 }
 
-// children are the processes whose parent is the given one, as the kernel lists them; none where
-// it doesn't (CONFIG_PROC_CHILDREN), or when the process is gone.
+// children returns the direct children of a process, as the kernel lists them. It returns none if the process is gone,
+// or if the kernel lacks CONFIG_PROC_CHILDREN.
 func children(pid int) []int {
 	at := strconv.Itoa(pid)
 	b, err := os.ReadFile("/proc/" + at + "/task/" + at + "/children")
@@ -87,7 +86,7 @@ func children(pid int) []int {
 	return found
 }
 
-// descendants picks the processes below the given ones, without them.
+// descendants returns all processes below the given ones, not including those.
 func descendants(procs []process, of ...int) []process {
 	children := make(map[int][]process, len(procs))
 	for _, p := range procs {
@@ -106,11 +105,10 @@ func descendants(procs []process, of ...int) []process {
 	return found
 }
 
-// standsIn reports whether a PostgreSQL process has dir as its working directory,
-// as every process of a server has (safety rule S1). An administrator's shell in
-// the data directory is no PostgreSQL process. A process that is ending loses its
-// program before its sockets and its directory, and counts until it has lost all.
-// Both links are read without touching the file system they point into.
+// runsIn reports whether pid is a PostgreSQL process whose working directory is dir. That is true of every process of a
+// server (safety rule S1), but not of an administrator's shell in the data directory. An exiting process loses its exe
+// link before its sockets and its working directory, and counts until it has lost them all. Reading the two links does
+// not touch the file system that they point into.
 func standsIn(pid int, dir string) bool {
 	if link(pid, "cwd") != dir {
 		return false
@@ -119,12 +117,11 @@ func standsIn(pid int, dir string) bool {
 	return exe == "" || keeper.IsServer(exe)
 }
 
-// anothers reports whether a process belongs to another user.
+// ownedByOtherUser reports whether a process belongs to another user.
 func anothers(pid int) bool { return unix.Kill(pid, 0) == unix.EPERM }
 
-// link reads a link in /proc/PID; empty when the process is gone, has ended its
-// life in user space, or isn't ours. A target that was removed or replaced since
-// keeps its name.
+// link reads a link in /proc/PID. It returns "" if the process is gone, is exiting, or belongs to another user. A
+// target that has been removed or replaced is returned under its old name.
 func link(pid int, name string) string {
 	target, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/" + name)
 	if err != nil {
@@ -133,10 +130,10 @@ func link(pid int, name string) string {
 	return strings.TrimSuffix(target, " (deleted)")
 }
 
-// title reads a process's command line up to its first end of string, which is
-// where PostgreSQL writes what the process is. PostgreSQL 12 leaves room for a user, a
-// database and an address there also where it has none: blanks in a row count as one.
-// Unlike the rest of this file it may block, when the process hangs with its memory locked.
+// title returns a process's command line up to the first NUL, which is where PostgreSQL writes the process title.
+// Consecutive blanks are collapsed, because PostgreSQL 12 leaves room for a user, a database and an address even if
+// there are none. Unlike the other functions in this file, title can block, if the process hangs with its memory
+// locked.
 func title(pid int) string {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	if err != nil {

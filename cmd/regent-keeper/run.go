@@ -14,8 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keeperProcess is what run holds: everything that must be let go at the end, in
-// the reverse order of its making.
+// keeperProcess holds the resources that run must release at the end, in reverse order of creation.
 type keeperProcess struct {
 	lock     *os.File
 	guard    *guard
@@ -25,22 +24,22 @@ type keeperProcess struct {
 	log      *slog.Logger
 }
 
-// run is the keeper's life. It must be called on a locked thread, on which it
-// forks. It returns nil only when PostgreSQL is proven down.
+// run runs the keeper until it exits. It must be called on a locked thread, on which it forks. It returns nil only when
+// PostgreSQL is proven down.
 func run(o options) error {
 	k, err := prepare(o)
 	if readyErr := reportReady(o.readyFD, err); readyErr != nil && err == nil {
-		k.log.Warn("whoever started this keeper is gone", "err", readyErr)
+		k.log.Warn("the process that launched this keeper is gone", "err", readyErr)
 	}
 	if err != nil {
 		return err
 	}
-	k.log.Info("keeper serves", "version", version, "run_dir", o.runDir, "data_dir", o.dataDir)
+	k.log.Info("keeper started", "version", version, "run_dir", o.runDir, "data_dir", o.dataDir)
 	k.serve(o)
-	k.log.Info("keeper ends")
+	k.log.Info("keeper exiting")
 	k.lines.close()
-	// The socket's file went with the listener; the lock's file stays, since
-	// removing it would let two keepers lock two files of one name.
+	// Closing the listener removed the socket file. The lock file stays, because removing it would let two keepers lock
+	// two different files of the same name.
 	return errors.Join(k.guard.unlock(), k.lock.Close())
 }
 
@@ -75,7 +74,7 @@ func prepare(o options) (k *keeperProcess, err error) {
 	if err = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become subreaper: %w", err)
 	}
-	// The run directory, not the data directory: that one must be replaceable.
+	// Work in the run directory, because the data directory must stay replaceable.
 	if err = os.Chdir(o.runDir); err != nil {
 		return nil, fmt.Errorf("enter run directory: %w", err)
 	}
@@ -85,7 +84,8 @@ func prepare(o options) (k *keeperProcess, err error) {
 	return k, nil
 }
 
-// settleAgain takes the run directory again, which was deleted, or only the socket in it.
+// reopenRunDir re-creates the socket after it was deleted. If the whole run directory was deleted, it also re-creates
+// and locks the directory.
 func (k *keeperProcess) settleAgain(o options) (*net.UnixListener, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(k.lock.Fd()), &st); err != nil || st.Nlink == 0 {
@@ -109,8 +109,8 @@ func (k *keeperProcess) serve(o options) {
 	defer cancel()
 	front := newFront(k.guard, k.listener, k.log, cancel)
 	k.guard.emit, k.guard.attended, k.guard.leave = front.emit, front.attended, cancel
-	// Reaping must be in place before the first child, ignoring before the first
-	// signal that would end the keeper with its PostgreSQL alive.
+	// Install the handlers first: SIGCHLD before the first child exists, and the others before a signal could end the
+	// keeper while PostgreSQL runs.
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 	signals := make(chan os.Signal, 8)
@@ -133,7 +133,7 @@ func (k *keeperProcess) serve(o options) {
 	wg.Go(func() { k.obey(ctx, cancel, signals) })
 	wg.Go(func() {
 		<-ctx.Done()
-		// PostgreSQL is down, and closed keeps another from being started.
+		// PostgreSQL is down, and guard.closed prevents another start.
 		signal.Stop(children)
 		close(children)
 		close(k.guard.watch)
@@ -146,7 +146,7 @@ func (k *keeperProcess) serve(o options) {
 	wg.Wait()
 }
 
-// obey ends the keeper on a signal unless its PostgreSQL lives (S4).
+// handleSignals makes the keeper exit on a signal, unless PostgreSQL is running (S4).
 func (k *keeperProcess) obey(ctx context.Context, cancel context.CancelFunc, signals chan os.Signal) {
 	defer signal.Stop(signals)
 	for {
@@ -155,13 +155,13 @@ func (k *keeperProcess) obey(ctx context.Context, cancel context.CancelFunc, sig
 			return
 		case s := <-signals:
 			if s == syscall.SIGPIPE {
-				continue // a broken error output is no reason to end
+				continue // a broken stderr is no reason to exit
 			}
 			if err := k.guard.end(); err != nil {
 				k.log.Warn("signal ignored", "signal", s.String(), "why", err)
 				continue
 			}
-			k.log.Info("ending on a signal", "signal", s.String())
+			k.log.Info("exiting on a signal", "signal", s.String())
 			cancel()
 		}
 	}

@@ -19,7 +19,7 @@ import (
 type spawnRequest struct {
 	args  []string
 	attr  *syscall.ProcAttr
-	allow func() bool // asked at the last moment
+	allow func() bool // called immediately before the fork
 	reply chan spawnReply
 }
 
@@ -28,19 +28,18 @@ type spawnReply struct {
 	err error
 }
 
-// defaultSlack is the kernel's own (prctl(2), PR_SET_TIMERSLACK).
+// defaultSlack is the kernel's default timer slack (prctl(2), PR_SET_TIMERSLACK).
 const defaultSlack = 50 * time.Microsecond
 
-var errTooLate = errors.New("the deadline came before PostgreSQL was started")
+var errTooLate = errors.New("the deadline passed before PostgreSQL was started")
 
 // runSpawner starts postmasters, on the calling goroutine's thread, until spawns
 // is closed. The kernel sends a parent-death signal when the *thread* that forked
 // ends, so the caller must be locked to a thread that ends with the keeper (S4).
 func (g *guard) runSpawner() {
-	// PostgreSQL times commit_delay and the like in microseconds, and would inherit the agent's
-	// precision.
+	// PostgreSQL times commit_delay and similar settings in microseconds. It must not inherit the agent's timer slack.
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(defaultSlack), 0, 0, 0); err != nil {
-		g.log.Warn("set the precision of timers back", "err", err)
+		g.log.Warn("reset the timer slack", "err", err)
 	}
 	for r := range g.spawns {
 		if !r.allow() {
@@ -52,9 +51,8 @@ func (g *guard) runSpawner() {
 	}
 }
 
-// start starts PostgreSQL: armed first (S3), and with SIGQUIT as its share in the
-// keeper's death (S4). It reads and writes files, so it must not be called from
-// where something else would wait for it.
+// start starts PostgreSQL. It arms the server first (S3), and has the kernel send it SIGQUIT if the keeper dies (S4).
+// It reads and writes files, so other commands must not wait for it.
 func (g *guard) start(r keeper.StartRequest) error {
 	if err := g.checkStart(r); err != nil {
 		return err
@@ -63,7 +61,7 @@ func (g *guard) start(r keeper.StartRequest) error {
 	if err != nil {
 		return refuse("open PostgreSQL's log: %v", err)
 	}
-	defer func() { _ = logFile.Close() }() // the child has its own
+	defer func() { _ = logFile.Close() }() // the child has its own copy
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return refuse("open %s: %v", os.DevNull, err)
@@ -92,16 +90,16 @@ func (g *guard) start(r keeper.StartRequest) error {
 	return g.finishStart(r, <-reply)
 }
 
-// checkStart judges everything about the request that lies in files.
+// checkStart makes the checks of a start request that need the file system.
 func (g *guard) checkStart(r keeper.StartRequest) error {
 	if len(r.Args) == 0 || !filepath.IsAbs(r.Args[0]) || !keeper.IsServer(r.Args[0]) {
-		return refuse("the command line must begin with the absolute path of a postgres program, not %q", r.Args)
+		return refuse("the command line must begin with the absolute path of a postgres binary, not %q", r.Args)
 	}
 	if r.LogFile == "" {
-		return refuse("PostgreSQL's log file must be named")
+		return refuse("the request names no log file for PostgreSQL")
 	}
 	if now, err := keeper.Resolve(g.dataDir); err != nil || now != g.dataDir {
-		return refuse("data directory %s now leads to %s (%v): end this keeper and start another", g.dataDir, now, err)
+		return refuse("data directory %s now resolves to %s (%v): stop this keeper and start another", g.dataDir, now, err)
 	}
 	if other := otherDataDir(r.Args, g.dataDir); other != "" {
 		return refuse("the command line names data directory %s, but this keeper guards %s", other, g.dataDir)
@@ -110,7 +108,7 @@ func (g *guard) checkStart(r keeper.StartRequest) error {
 		// recovery.signal alone isn't enough: such a server becomes writable by
 		// itself when its recovery ends (S3).
 		if _, err := os.Stat(filepath.Join(g.dataDir, "standby.signal")); err != nil {
-			return refuse("without a grant only a standby may be started, and standby.signal isn't there: %v", err)
+			return refuse("without a grant only a standby may be started, but standby.signal is missing: %v", err)
 		}
 	}
 	if err := g.lockDataDir(); err != nil {
@@ -121,12 +119,12 @@ func (g *guard) checkStart(r keeper.StartRequest) error {
 	}
 	procs, err := readProcesses()
 	if err != nil {
-		return refuse("can't see whether PostgreSQL runs already: %v", err)
+		return refuse("cannot check whether PostgreSQL is already running: %v", err)
 	}
 	for _, p := range procs {
 		if p.state != 'Z' && standsIn(p.pid, g.dataDir) {
 			g.wakeKiller() // it may be an orphan that is to be killed
-			return refuse("PostgreSQL runs already in %s (pid %d) and isn't in this keeper's charge: adopt or stop it",
+			return refuse("PostgreSQL is already running in %s (pid %d) and is not managed by this keeper: adopt or stop it",
 				g.dataDir, p.pid)
 		}
 	}
@@ -142,11 +140,11 @@ func (g *guard) aliveRefusal() error {
 func (g *guard) aliveRefusalLocked() error {
 	switch {
 	case g.closed:
-		return refuse("the keeper is ending")
+		return refuse("the keeper is exiting")
 	case g.phase == ending:
-		return refuse("the postmaster is gone, but processes of the old server are left")
+		return refuse("the postmaster has exited, but processes of the old server are left")
 	case g.phase != down:
-		return refuse("PostgreSQL runs already (pid %d)", g.pid)
+		return refuse("PostgreSQL is already running (pid %d)", g.pid)
 	}
 	return nil
 }
@@ -172,7 +170,7 @@ func otherDataDir(args []string, dir string) string {
 	return ""
 }
 
-// beginStart arms, or notes the waiver, and enters the phase starting.
+// beginStart arms the server if the request has a grant, and enters the phase starting.
 func (g *guard) beginStart(r keeper.StartRequest) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -193,7 +191,7 @@ func (g *guard) beginStart(r keeper.StartRequest) error {
 	return nil
 }
 
-// mayStart is asked immediately before the fork.
+// mayStart reports whether the start is still allowed. It is called immediately before the fork.
 func (g *guard) mayStart() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -201,7 +199,7 @@ func (g *guard) mayStart() bool {
 	return g.fence == nil && !g.killing
 }
 
-// finishStart takes the forked postmaster into the books, or the failure.
+// finishStart records the forked postmaster, or the failure to fork it.
 func (g *guard) finishStart(r keeper.StartRequest, s spawnReply) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -221,8 +219,7 @@ func (g *guard) finishStart(r keeper.StartRequest, s spawnReply) error {
 	g.beginFenceIfDue(g.started)
 	switch {
 	case g.fence != nil:
-		// Fencing began between the last question and the fork: nothing of this
-		// server may live.
+		// Fencing began between mayStart and the fork, so the new server must be killed.
 		g.kill()
 	case g.pending != 0:
 		g.signal(g.pending)
@@ -231,13 +228,13 @@ func (g *guard) finishStart(r keeper.StartRequest, s spawnReply) error {
 	return nil
 }
 
-// stop asks the server to stop; a server that is down has stopped.
+// stop asks the server to stop. It succeeds if the server is already down.
 func (g *guard) stop(mode keeper.StopMode) error {
 	sig, ok := map[keeper.StopMode]syscall.Signal{
 		keeper.StopFast: syscall.SIGINT, keeper.StopImmediate: syscall.SIGQUIT, keeper.StopKill: syscall.SIGKILL,
 	}[mode]
 	if !ok {
-		return refuse("no stop mode %q: fast, immediate or kill", mode)
+		return refuse("unknown stop mode %q: use fast, immediate or kill", mode)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -245,7 +242,7 @@ func (g *guard) stop(mode keeper.StopMode) error {
 		return nil
 	}
 	g.asked = true
-	g.log.Info("stop commanded", "pid", g.pid, "mode", string(mode))
+	g.log.Info("stop requested", "pid", g.pid, "mode", string(mode))
 	switch {
 	case sig == syscall.SIGKILL:
 		g.kill()
@@ -257,9 +254,8 @@ func (g *guard) stop(mode keeper.StopMode) error {
 	return nil
 }
 
-// lockDataDir takes the lock on the data directory itself, so that keepers of
-// different run directories exclude each other. A clone makes a new directory, so
-// the lock is renewed when the one held is of an old one.
+// lockDataDir locks the data directory itself, so that keepers with different run directories exclude each other. A
+// clone creates a new directory, so the lock is taken again if the one held is on an old directory.
 func (g *guard) lockDataDir() error {
 	dir, err := os.Open(g.dataDir)
 	if err != nil {
@@ -286,7 +282,7 @@ func (g *guard) lockDataDir() error {
 	return nil
 }
 
-// unlock gives the data directory free when the keeper ends.
+// unlock releases the lock on the data directory when the keeper exits.
 func (g *guard) unlock() error {
 	if g.lock == nil {
 		return nil

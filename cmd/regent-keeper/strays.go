@@ -8,16 +8,16 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// strays are the PostgreSQL processes that stand in the data directory while the
-// keeper guards no server: another one's server, or what outlived a keeper and
-// its postmaster that were killed together (safety rule S1).
+// unmanaged describes the PostgreSQL processes that run in the data directory while the keeper guards no server. They
+// are either a server that was started without this keeper, or backends that survived when a keeper and its postmaster
+// were killed together (safety rule S1).
 type strays struct {
-	// postmaster has children there; it can be adopted. 0: none.
+	// postmaster is a process that has children in the data directory, and so can be adopted. It is 0 if there is none.
 	postmaster int
-	// alone have neither parent nor child there. Each is an orphaned backend, or a
-	// postmaster that has forked nothing yet.
+	// alone are the processes with neither parent nor child in the data directory. Each is an orphaned backend, or a
+	// postmaster that has not forked yet.
 	alone []process
-	// unseen: the processes could not be listed, so anything may be there.
+	// scanErr is set if the processes could not be listed. Anything may be running then.
 	unseen error
 }
 
@@ -31,11 +31,11 @@ func (s strays) pids() []int {
 
 func (s strays) any() bool { return s.postmaster != 0 || len(s.alone) > 0 || s.unseen != nil }
 
-// findStrays looks for them. It blocks on nothing: see readProcesses.
+// findUnmanaged scans for unmanaged processes. It never blocks (see readProcesses).
 //
-// A server's processes make sessions of their own. One that didn't and has no
-// family there is a tool, PostgreSQL in single-user mode, which is the business of
-// whoever runs it: it serves nobody, and its own lock keeps servers out.
+// Every process of a server is a session leader. A process that is not, and has neither parent nor child in the data
+// directory, is PostgreSQL in single-user mode. It is ignored: it serves no clients, and its own lock file keeps
+// servers from starting.
 func findStrays(dir string) strays {
 	procs, err := readProcesses()
 	if err != nil {
@@ -66,8 +66,8 @@ func findStrays(dir string) strays {
 	return s
 }
 
-// lookAround finds strays when no server is in the keeper's charge, and has the
-// killer judge them. Called without mu.
+// scanUnmanaged finds unmanaged processes if the keeper guards no server, and wakes the killer to check them. Called
+// without mu.
 func (g *guard) lookAround() strays {
 	g.mu.Lock()
 	guarding := g.phase != down
@@ -82,29 +82,28 @@ func (g *guard) lookAround() strays {
 	return s
 }
 
-// admit makes a status tell of strays. Called with mu held.
+// addUnmanaged adds the unmanaged processes to a status. Called with mu held.
 func (g *guard) admit(st *keeper.Status, s strays) {
 	if g.phase == down && s.any() {
 		st.Alive, st.Foreign = true, s.postmaster
 	}
 }
 
-// clearStrays begins to clear out orphaned backends, and reports whether it did.
-// They are killed, not adopted: no postmaster leads them to an orderly end, and
-// nothing but the keeper would ever fence them. A server that somebody else runs is
-// left to adoption (S5). Called by the killer.
+// clearOrphans starts killing orphaned backends, and reports whether it did. They cannot be adopted: no postmaster can
+// shut them down, and only the keeper would ever fence them. A server that has a postmaster is left for adoption (S5).
+// Called by the killer.
 func (g *guard) clearStrays(ctx context.Context) bool {
 	s := g.lookAround()
 	if s.unseen != nil {
-		g.log.Error("look for processes in the data directory", "err", s.unseen)
+		g.log.Error("scan for processes in the data directory", "err", s.unseen)
 	}
 	if s.postmaster != 0 || len(s.alone) == 0 {
 		return false
 	}
 	var pids []int
 	for _, p := range s.alone {
-		// Without a title it is a postmaster that has only begun, or a backend that has
-		// just been forked; the next look tells.
+		// A process without a title is a postmaster that is just starting, or a backend that was just forked. The next scan
+		// will tell which.
 		if name, ok := g.titleWithin(ctx, p.pid, time.Second); !ok || titled(name) {
 			pids = append(pids, p.pid)
 		}
@@ -121,7 +120,7 @@ func (g *guard) clearStrays(ctx context.Context) bool {
 	if g.phase != down || g.closed {
 		return false
 	}
-	g.log.Warn("processes of a server without postmaster are being killed", "pids", pids, "postmaster", postmaster)
+	g.log.Warn("killing PostgreSQL processes that have no postmaster", "pids", pids, "postmaster", postmaster)
 	g.phase, g.orphaned = ending, true
 	g.exit = keeper.Exit{PID: postmaster, At: mono.Now(), Code: -1}
 	exit := g.exit
@@ -129,9 +128,9 @@ func (g *guard) clearStrays(ctx context.Context) bool {
 	return true
 }
 
-// unproven reports whether something may be alive that an earlier keeper guarded: a
-// server that this one started itself was started when nothing was, and an adopted
-// one is judged when it gets a grant or a waiver.
+// unproven reports whether a server that an earlier keeper guarded may still be running. That is not so if this keeper
+// started the current server, because nothing was running then. An adopted server is accounted for once it has a grant
+// or a waiver.
 func (g *guard) unproven() bool {
 	s := g.lookAround()
 	g.mu.Lock()
@@ -142,13 +141,13 @@ func (g *guard) unproven() bool {
 	return g.orphaned || g.pidfd >= 0 && g.armed == nil && g.waived == nil
 }
 
-// titleWithin is title with a bound; false when it can't be read in time.
+// titleWithin is title with a timeout. It returns false if the title cannot be read in time.
 func (g *guard) titleWithin(ctx context.Context, pid int, limit time.Duration) (string, bool) {
 	return within(ctx, g, limit, func() string { return title(pid) })
 }
 
-// within reads what may hang, a process's memory or a disk, for the killer, which must not. The killer's end
-// waits for the reading, which lasts as long as that hangs.
+// within runs a read that may hang, of a process's memory or a disk, on behalf of the killer, which must not hang. When
+// the killer exits, it waits for such reads, however long they take.
 func within[T any](ctx context.Context, g *guard, limit time.Duration, read func() T) (found T, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// timer wakes the fence at an absolute point of CLOCK_BOOTTIME. Timers only wake;
-// whether the time has come is decided by reading the clock (safety rule S9).
+// timer wakes the fence at an absolute time on CLOCK_BOOTTIME. The timer is only a wake-up. The code reads the clock to
+// decide whether a deadline has passed (safety rule S9).
 type timer struct {
 	file *os.File // owns fd; registered with the runtime's poller
 	fd   int
@@ -37,7 +37,7 @@ func (t *timer) set(at events.Instant) error {
 	return nil
 }
 
-// wait blocks until the timer went off; an error once it is closed.
+// wait blocks until the timer fires. It returns an error once the timer is closed.
 func (t *timer) wait() error {
 	var count [8]byte
 	if _, err := t.file.Read(count[:]); err != nil {

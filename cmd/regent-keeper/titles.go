@@ -2,20 +2,17 @@ package main
 
 import "strings"
 
-// servesNoClient reports whether a process title names a kind of PostgreSQL
-// process that can't acknowledge a client's commit. Everything that isn't surely
-// one of these serves clients: sessions, background workers of extensions,
-// parallel workers (they work for a session), walsenders that run SQL or a base
-// backup, processes that have no title yet, and whatever a later version adds.
+// servesNoClient reports whether a process title names a kind of PostgreSQL process that cannot acknowledge a client's
+// commit. Every other process is assumed to serve clients: sessions, background workers of extensions, parallel workers
+// (they work for a session), walsenders that run SQL or a base backup, processes without a title, and any kind that a
+// later version adds.
 //
-// A title is "postgres: KIND", or "postgres: CLUSTER_NAME: KIND", where the name
-// may hold anything; therefore KIND is looked for at the end. A session's title
-// ends with its client's address or its command tag, which no kind below does, so
-// a role called "checkpointer" doesn't pass for one.
+// A title is "postgres: KIND" or "postgres: CLUSTER_NAME: KIND". The name may contain anything, so KIND is matched at
+// the end. A session's title ends with its client's address or its command tag, and none of the kinds below does. So a
+// role named "checkpointer" is not mistaken for the checkpointer.
 //
-// The kind is set once even where update_process_title is off; only what follows
-// it then never changes (a walsender remains without "streaming", and counts as
-// serving a client).
+// PostgreSQL sets the kind even with update_process_title off, but never updates the text after it. A walsender then
+// never shows "streaming", and counts as serving a client.
 func servesNoClient(title string) bool {
 	if !titled(title) {
 		return false
@@ -40,7 +37,7 @@ const titlePrefix = "postgres: "
 
 func titled(title string) bool { return strings.HasPrefix(title, titlePrefix) }
 
-// isBackgroundKind knows the kinds of PostgreSQL 12 to 19.
+// isBackgroundKind reports whether kind is a background process of PostgreSQL 12 to 19.
 func isBackgroundKind(kind string) bool {
 	switch kind {
 	case "checkpointer", "background writer", "walwriter", "logger", "syslogger", "stats collector", "archiver", "startup",

@@ -14,18 +14,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// dog owns the watchdog device (S4). The guard tells it, without ever waiting, what
-// is in effect; its goroutine does what may block in a driver.
+// watchdog owns the watchdog device (S4). The guard sets the wanted state without ever waiting. The watchdog's
+// goroutine makes the driver calls, which may block.
 //
-// A sign of life at time t promises a reset at t+timeout if everything stands still
-// from then on, so one is given only while t+timeout isn't after the deadline: a
-// machine that freezes is reset before anybody else may promote. The last possible
-// one is given too, so that a running keeper's fence comes first. The exception is a
-// server of which no client backend is left; its shutdown may outlive the deadline.
+// A keepalive at time t means that the host reboots at t+timeout if everything freezes from then on. So a keepalive is
+// sent only while t+timeout is not after the deadline: a frozen host then reboots before another member may promote.
+// The last possible keepalive is sent too, so that a working keeper can fence before the reboot. Once no client backend
+// is left, keepalives continue past the deadline, so that the shutdown can finish.
 type dog struct {
 	log  *slog.Logger
 	open func(keeper.Watchdog) (watchdogDevice, error)
-	// unproven: what an earlier keeper guarded may be alive.
+	// unproven reports whether a server that an earlier keeper guarded may still be running.
 	unproven func() bool
 	note     *watchdogNote
 	clock    func() events.Instant
@@ -34,10 +33,10 @@ type dog struct {
 	mu      sync.Mutex // guards what follows; nothing that can block is done under it
 	want    keeper.Watchdog
 	until   events.Instant // the deadline
-	calm    bool           // no client backend was seen since the last step
+	calm    bool           // a scan since the last step found no client backend
 	outcome keeper.WatchdogState
-	judged  keeper.Watchdog // what outcome is the outcome of
-	changed chan struct{}   // closed and replaced when outcome is
+	judged  keeper.Watchdog // the request that outcome belongs to
+	changed chan struct{}   // closed and replaced whenever outcome is set
 
 	// Owned by run.
 	device watchdogDevice
@@ -55,7 +54,7 @@ func newDog(log *slog.Logger, note *watchdogNote, unproven func() bool) *dog {
 	}
 }
 
-// watch puts a grant's watchdog in effect, or none.
+// watch sets the watchdog and the deadline that a grant asks for. A zero w means no watchdog.
 func (d *dog) watch(w keeper.Watchdog, until events.Instant) {
 	if w.Mode == "" {
 		w = keeper.Watchdog{}
@@ -72,10 +71,10 @@ func (d *dog) watch(w keeper.Watchdog, until events.Instant) {
 	}
 }
 
-// release says that PostgreSQL is proven dead or disarmed.
+// release turns the watchdog off. It is called when PostgreSQL is proven dead or is disarmed.
 func (d *dog) release() { d.watch(keeper.Watchdog{}, 0) }
 
-// noClients says that a look has just found no client backend.
+// noClients records that a scan has just found no client backend.
 func (d *dog) noClients() {
 	d.mu.Lock()
 	d.calm = true
@@ -90,7 +89,7 @@ func (d *dog) poke() {
 	}
 }
 
-// state is for the status; nil when no watchdog was asked for.
+// state returns the watchdog's part of the status, or nil if no watchdog was requested.
 func (d *dog) state() *keeper.WatchdogState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,19 +100,19 @@ func (d *dog) state() *keeper.WatchdogState {
 	return &st
 }
 
-// refusal says why a required watchdog doesn't work; nil when it does, when none is
-// required, and while that isn't known yet.
+// refusal returns why a required watchdog does not work. It returns nil if it works, is not required, or has not been
+// tried yet.
 func (d *dog) refusal(w keeper.Watchdog) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if w.Mode != keeper.WatchdogRequired || d.judged != w || d.outcome.Active {
 		return nil
 	}
-	return refuse("the watchdog is required and doesn't work: %s", d.outcome.Problem)
+	return refuse("the watchdog is required but doesn't work: %s", d.outcome.Problem)
 }
 
-// await is refusal after the device was tried, for which it waits until the deadline.
-// Nothing that fences may call it.
+// await is like refusal, but first waits until the device has been tried, at most until the given time. Fencing code
+// must not call it.
 func (d *dog) await(w keeper.Watchdog, until events.Instant) error {
 	if w.Mode != keeper.WatchdogRequired {
 		return nil
@@ -135,7 +134,7 @@ func (d *dog) await(w keeper.Watchdog, until events.Instant) error {
 	}
 }
 
-// run is the dog's goroutine. When ctx ends, PostgreSQL is down.
+// run is the watchdog's goroutine. When ctx ends, PostgreSQL is down.
 func (d *dog) run(ctx context.Context) {
 	d.inherit()
 	timer := time.NewTimer(0)
@@ -157,11 +156,11 @@ func (d *dog) run(ctx context.Context) {
 	}
 	if err := d.device.stop(); err != nil {
 		d.log.Error("the host will reboot unless another process keeps the watchdog alive", "within", d.actual, "err", err)
-		_ = d.device.pet() // as much time as there is
+		_ = d.device.pet() // delay the reboot as long as possible
 	}
 }
 
-// inherit takes over a device that a killed keeper left counting.
+// inherit takes over a device that a killed keeper left running.
 func (d *dog) inherit() {
 	w, left := d.note.read()
 	if !left {
@@ -171,7 +170,7 @@ func (d *dog) inherit() {
 	d.opened = w
 }
 
-// step does what is due and returns when to come again, 0 meaning only when woken.
+// step does what is due and returns the delay until the next step. 0 means to wait for a wake-up.
 func (d *dog) step() time.Duration {
 	now := d.clock()
 	d.mu.Lock()
@@ -185,7 +184,7 @@ func (d *dog) step() time.Duration {
 		if err := d.letGo(); err != nil {
 			d.log.Error("the watchdog could not be turned off; the host may reboot", "err", err)
 			if d.device != nil {
-				_ = d.device.abandon() // it counts on, whatever is done
+				_ = d.device.abandon() // the device keeps running either way
 			}
 			d.device, d.opened = nil, keeper.Watchdog{}
 		}
@@ -194,7 +193,7 @@ func (d *dog) step() time.Duration {
 		err := d.activate(want, until, now)
 		if err != nil && d.device != nil {
 			if stopErr := d.letGo(); stopErr != nil {
-				err = fmt.Errorf("%w; and it can't be switched off: %w", err, stopErr)
+				err = fmt.Errorf("%w; also, it can't be turned off: %w", err, stopErr)
 			}
 		}
 		if err != nil {
@@ -202,12 +201,12 @@ func (d *dog) step() time.Duration {
 			return 0 // the next grant tries again
 		}
 		d.report(want, keeper.WatchdogState{Active: true, Timeout: d.actual})
-		now = d.clock() // the driver may have taken its time
+		now = d.clock() // the driver call may have been slow
 	}
 	return d.attend(now, until, calm)
 }
 
-// attend gives a sign of life if one may be given, and returns when the next is due.
+// keepAlive sends a keepalive if one is allowed, and returns the delay until the next one.
 func (d *dog) attend(now, until events.Instant, calm bool) time.Duration {
 	const early = 20 * time.Millisecond // so that the last one isn't missed
 	last := until.Add(-d.actual)
@@ -226,15 +225,15 @@ func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
 		return fmt.Errorf("open the device: %w", err)
 	}
 	if want.Timeout < time.Second {
-		return fmt.Errorf("a timeout of %s is less than a device can do: a longer ttl or a smaller safety_margin is needed (-1 is half of ttl)",
+		return fmt.Errorf("a timeout of %s is too short for a watchdog device: raise ttl or lower safety_margin (-1 is half of ttl)",
 			want.Timeout)
 	}
 	if now.Add(want.Timeout) > until {
-		// Opening is a sign of life.
-		return fmt.Errorf("a timeout of %s ends after the lease, in %s: a larger safety_margin is needed", want.Timeout, until.Sub(now))
+		// Opening the device counts as a keepalive.
+		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", want.Timeout, until.Sub(now))
 	}
 	if d.device == nil {
-		// Noted first: a keeper that is killed now leaves a device that counts.
+		// Write the note first: a keeper that is killed after the open leaves the device running.
 		if err := d.note.write(want); err != nil {
 			return err
 		}
@@ -248,7 +247,7 @@ func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
 	d.opened, d.petted = want, now
 	actual, err := d.device.setTimeout(want.Timeout)
 	if err == nil && now.Add(actual) > until {
-		err = fmt.Errorf("%s takes %s at least, which ends after the lease", want.Device, actual)
+		err = fmt.Errorf("the shortest timeout of %s is %s, which would outlast the lease", want.Device, actual)
 	}
 	if err != nil {
 		return err
@@ -258,9 +257,8 @@ func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
 	return nil
 }
 
-// rest is for the time without a grant: the device is switched off, and one that
-// can't be is kept from resetting a machine on which PostgreSQL is proven dead or may
-// run without a deadline.
+// idle is the step when no grant asks for a watchdog. PostgreSQL is then proven dead or may run without a deadline, so
+// the device is turned off. A device that cannot be turned off gets keepalives, so that it does not reboot the host.
 func (d *dog) rest(now events.Instant) time.Duration {
 	const again = 200 * time.Millisecond
 	if d.device == nil && d.opened.Device == "" {
@@ -288,7 +286,7 @@ func (d *dog) rest(now events.Instant) time.Duration {
 	return 0
 }
 
-// petNow gives a sign of life.
+// petNow sends a keepalive.
 func (d *dog) petNow(now events.Instant) {
 	if err := d.device.pet(); err != nil {
 		d.log.Error("watchdog keepalive failed; the host will reboot", "err", err)
@@ -296,8 +294,8 @@ func (d *dog) petNow(now events.Instant) {
 	d.petted = now
 }
 
-// letGo switches the device off, and opens it first if an earlier keeper had it.
-// After an error it is still held, if it could be opened.
+// turnOff turns the device off. If an earlier keeper left it running, it opens it first. After an error the device
+// stays open, if it could be opened.
 func (d *dog) letGo() error {
 	if d.device == nil {
 		device, err := d.open(d.opened)
@@ -315,7 +313,7 @@ func (d *dog) letGo() error {
 	return nil
 }
 
-// report publishes what became of a request.
+// report publishes the outcome of a request.
 func (d *dog) report(of keeper.Watchdog, st keeper.WatchdogState) {
 	if of.Mode != "" {
 		st.Mode, st.Device = of.Mode, of.Device
@@ -325,7 +323,7 @@ func (d *dog) report(of keeper.Watchdog, st keeper.WatchdogState) {
 	if st.Problem != "" && st.Problem != d.outcome.Problem {
 		level := slog.LevelWarn
 		if _, err := os.Stat(st.Device); errors.Is(err, os.ErrNotExist) && st.Mode != keeper.WatchdogRequired {
-			level = slog.LevelInfo // most machines have none, and nobody insists
+			level = slog.LevelInfo // most hosts have none, and it is not required
 		}
 		d.log.Log(context.Background(), level, "watchdog", "device", st.Device, "active", st.Active, "problem", st.Problem)
 	}

@@ -10,20 +10,20 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// watchdogDevice is an open device that counts. Its methods may block in the driver.
+// watchdogDevice is an open, running watchdog device. Its methods may block in the driver.
 type watchdogDevice interface {
-	// setTimeout returns what the device will do, which may differ.
+	// setTimeout returns the timeout that the device really uses, which may differ from want.
 	setTimeout(want time.Duration) (time.Duration, error)
-	// pet gives a sign of life.
+	// pet sends a keepalive.
 	pet() error
-	// stop makes it stop counting and lets it go. After an error it counts on and is
-	// still held, so that it can be kept from resetting the machine.
+	// stop turns the device off and closes it. After an error the device is still running and still open, so that
+	// keepalives can prevent a reboot.
 	stop() error
-	// abandon lets it go as it is: it counts on.
+	// abandon closes the device and leaves it running.
 	abandon() error
 }
 
-// watchdogCalls are the ioctls, so that tests can be the kernel.
+// watchdogCalls are the ioctls. Tests replace them.
 type watchdogCalls struct {
 	info func(fd int) (*unix.WatchdogInfo, error)
 	get  func(fd int) (int, error)
@@ -42,7 +42,7 @@ func kernelCalls() watchdogCalls {
 
 // openWatchdog opens a device, which starts it.
 func openWatchdog(w keeper.Watchdog, calls watchdogCalls) (watchdogDevice, error) {
-	// Without O_NONBLOCK a named pipe that nobody reads would hold this up for ever.
+	// Without O_NONBLOCK, opening a named pipe that has no reader would block forever.
 	fd, err := unix.Open(w.Device, unix.O_WRONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", w.Device, err)
@@ -86,7 +86,7 @@ func (d fileDevice) magicClose() error {
 	return d.abandon()
 }
 
-// linuxDevice speaks the kernel's watchdog interface.
+// linuxDevice uses the kernel's watchdog interface.
 type linuxDevice struct {
 	fileDevice
 	calls watchdogCalls
@@ -95,7 +95,7 @@ type linuxDevice struct {
 func (d *linuxDevice) setTimeout(want time.Duration) (time.Duration, error) {
 	info, err := d.calls.info(d.fd)
 	if err != nil {
-		return 0, fmt.Errorf("ask %s what it is: %w", d.path, err)
+		return 0, fmt.Errorf("get the capabilities of %s: %w", d.path, err)
 	}
 	if info.Options&unix.WDIOF_SETTIMEOUT != 0 {
 		if err := d.calls.set(d.fd, unix.WDIOC_SETTIMEOUT, int(want/time.Second)); err != nil {
@@ -104,14 +104,14 @@ func (d *linuxDevice) setTimeout(want time.Duration) (time.Duration, error) {
 	}
 	seconds, err := d.calls.get(d.fd)
 	if err != nil {
-		return 0, fmt.Errorf("ask %s for its timeout: %w", d.path, err)
+		return 0, fmt.Errorf("get the timeout of %s: %w", d.path, err)
 	}
 	return time.Duration(seconds) * time.Second, nil
 }
 
-// stop disables the device before the magic close: one that can't be stopped
-// (nowayout) says so only then, and a close would leave it counting with nobody to
-// pet it. Drivers that don't know the request are content with the magic close.
+// stop disables the device before the magic close. Only that request reveals a device that cannot be stopped
+// (nowayout), and closing such a device would leave it running without keepalives. For drivers that do not know the
+// request, the magic close is enough.
 func (d *linuxDevice) stop() error {
 	err := d.calls.set(d.fd, unix.WDIOC_SETOPTIONS, unix.WDIOS_DISABLECARD)
 	switch err {
@@ -121,7 +121,7 @@ func (d *linuxDevice) stop() error {
 	return fmt.Errorf("stop %s: %w", d.path, err)
 }
 
-// testingDevice tells a named pipe what a device would be told.
+// testingDevice writes to a named pipe what would be sent to a device.
 type testingDevice struct{ fileDevice }
 
 func (d testingDevice) setTimeout(want time.Duration) (time.Duration, error) {

@@ -13,14 +13,14 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// watchdogNote is a file in the run directory that says which device counts. A
-// keeper that is killed leaves the device counting, and the next one must know.
+// watchdogNote is a file in the run directory that records which device is running. A killed keeper leaves the device
+// running, and the next keeper must know that.
 type watchdogNote struct {
 	path, boot string
 }
 
 type noted struct {
-	Boot     string          `json:"boot"` // after a reboot nothing counts
+	Boot     string          `json:"boot"` // a note from an earlier boot is obsolete
 	Watchdog keeper.Watchdog `json:"watchdog"`
 }
 
@@ -34,12 +34,12 @@ func (n *watchdogNote) write(w keeper.Watchdog) error {
 		err = os.WriteFile(n.path, b, 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("note that the watchdog counts: %w", err)
+		return fmt.Errorf("record that the watchdog is running: %w", err)
 	}
 	return nil
 }
 
-// read returns the device that an earlier keeper of this boot left counting.
+// read returns the device that an earlier keeper left running since the host booted.
 func (n *watchdogNote) read() (keeper.Watchdog, bool) {
 	b, err := os.ReadFile(n.path)
 	if err != nil {

@@ -11,45 +11,44 @@ import (
 	"time"
 )
 
-// Client is one connection to a keeper. The keeper obeys only the connection that
-// was made last; an older one is told so and closed.
+// Client is one connection to a keeper. The keeper accepts commands only from the connection that attached last. An
+// older connection is notified and closed.
 //
-// All methods may be called concurrently, obey their context, and return errors of
-// three classes: ErrRefused with the keeper's sentence, ErrUnavailable when
-// nothing can have happened, ErrUnknown when a command was sent and its answer
-// didn't come.
+// All methods may be called concurrently and honor their context. They return errors of three classes:
 //
-// A Client never reconnects by itself: Done is closed when the connection ends,
-// and its owner decides what that means (S4: the holder of the lease fences or
-// respawns before its next renewal).
+//   - ErrRefused, with the keeper's reason;
+//   - ErrUnavailable, if nothing can have happened;
+//   - ErrUnknown, if a command was sent and no answer came.
+//
+// A Client never reconnects by itself. Done is closed when the connection ends, and the owner decides what to do. The
+// leader fences or restarts the keeper before its next renewal (S4).
 type Client struct {
 	conn   net.Conn
 	events *eventQueue
 	done   chan struct{} // closed by read when the connection has ended
 	wg     sync.WaitGroup
-	// protocol is what both ends speak; set before the client is handed out.
+	// protocol is the version that both ends speak. It is set before Connect returns the client.
 	protocol int
 
-	// writing is held while a line is written; a channel, so that waiting for it
-	// obeys a context.
+	// writing is a lock that is held while a line is written. It is a channel, so that a context can cancel the wait.
 	writing chan struct{}
 
 	mu      sync.Mutex // guards what follows
 	nextID  uint64
 	waiting map[uint64]question
-	heard   time.Time     // when the newest request that has an answer was about to be sent
+	heard   time.Time     // when the newest answered request was sent (taken just before sending)
 	down    chan struct{} // closed and replaced at each ServerDown
-	ended   error         // why the connection ended; nil while it lives
+	ended   error         // why the connection ended; nil while it is open
 }
 
-// question is a request that has no answer yet.
+// pendingRequest is a request that has no answer yet.
 type question struct {
 	asked  time.Time
 	answer chan Message
 }
 
-// Connect connects to the keeper of runDir and takes it over. ErrUnavailable: no
-// keeper serves there.
+// Connect connects to the keeper of runDir and attaches, replacing any earlier connection. It returns ErrUnavailable if
+// no keeper listens there.
 func Connect(ctx context.Context, runDir string) (*Client, error) {
 	c, err := dial(ctx, runDir)
 	if err != nil {
@@ -67,8 +66,8 @@ func Connect(ctx context.Context, runDir string) (*Client, error) {
 	return c, nil
 }
 
-// needs refuses what the keeper's protocol is too old for, before anything is
-// sent: an older keeper would ignore the field that matters.
+// needs refuses a request for which the keeper's protocol is too old. The check comes before sending, because an older
+// keeper would silently ignore the new field.
 func (c *Client) needs(protocol int, what string) error {
 	if c.protocol >= protocol {
 		return nil
@@ -78,8 +77,7 @@ func (c *Client) needs(protocol int, what string) error {
 		ErrRefused, what)
 }
 
-// Peek asks the keeper of runDir for its status without taking it over, so that a
-// tool can look while an agent works.
+// Peek returns the status of the keeper of runDir without attaching, so a tool does not disconnect the agent.
 func Peek(ctx context.Context, runDir string) (Status, error) {
 	c, err := dial(ctx, runDir)
 	if err != nil {
@@ -113,7 +111,7 @@ func dial(ctx context.Context, runDir string) (*Client, error) {
 	return c, nil
 }
 
-// needsWatchdog refuses a promise that an older keeper would not keep.
+// needsWatchdog refuses a grant that requires a watchdog if the keeper is too old to provide one.
 func (c *Client) needsWatchdog(g *Grant) error {
 	if g == nil || g.Watchdog.Mode != WatchdogRequired {
 		return nil
@@ -121,8 +119,8 @@ func (c *Client) needsWatchdog(g *Grant) error {
 	return c.needs(2, "the watchdog")
 }
 
-// Close ends the connection and waits for the client's goroutines. The keeper and
-// its PostgreSQL live on, armed as they were. Events not read yet are dropped.
+// Close closes the connection and waits for the client's goroutines. The keeper and its PostgreSQL keep running, and
+// the deadline stays in effect. Unread events are dropped.
 func (c *Client) Close() error {
 	err := c.conn.Close()
 	c.events.abandon()
@@ -133,24 +131,22 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Done is closed when the connection has ended, whoever ended it.
+// Done is closed when either side has ended the connection.
 func (c *Client) Done() <-chan struct{} { return c.done }
 
-// Err says why the connection ended; nil while it lives.
+// Err returns why the connection ended, or nil while it is open.
 func (c *Client) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.ended
 }
 
-// Events delivers what the keeper reports, in order and without loss however
-// slowly it is read: first the present state, repeated, then everything new. It is
-// closed after the last event of an ended connection.
+// Events delivers the keeper's events in order and without loss, however slowly they are read. The first events repeat
+// the current state. The channel is closed after the last event of an ended connection.
 func (c *Client) Events() <-chan Event { return c.events.out }
 
-// Silence is how long ago the newest request that the keeper has answered was sent:
-// since then nobody can tell whether it stands still. Requests whose answers came after
-// their callers had given up don't count.
+// Silence returns how long ago the newest answered request was sent. The keeper may have been frozen at any time since
+// then. An answer does not count if it arrived after its caller had stopped waiting.
 func (c *Client) Silence() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,9 +163,8 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return st, err
 }
 
-// Start starts a postmaster and returns once it was executed, long before it
-// accepts connections. It is refused when a server is alive, when the grant is
-// past, and when there is no grant and the data directory isn't a standby's (S3).
+// Start starts a postmaster and returns once it was executed, long before it accepts connections. It is refused if a
+// server is running, if the grant has expired, or if there is no grant and the data directory is not a standby's (S3).
 func (c *Client) Start(ctx context.Context, r StartRequest) (Status, error) {
 	if err := c.needsWatchdog(r.Grant); err != nil {
 		return Status{}, fmt.Errorf("keeper %s: %w", OpStart, err)
@@ -177,12 +172,12 @@ func (c *Client) Start(ctx context.Context, r StartRequest) (Status, error) {
 	return c.call(ctx, Request{Op: OpStart, Start: &r})
 }
 
-// Extend moves the fence deadline of the running server forward, arming the
-// server if it wasn't. Within one revision a deadline never moves back: an
-// earlier one is accepted without effect. A newer revision's grant replaces the
-// old one whole. Refused when past, for an older revision, when fencing has begun,
-// when no server runs, and while a waiver is in effect that the grant isn't newer
-// than (Grant.Config).
+// Extend moves the fencing deadline of the running server forward, and arms the server if it was not armed. Within one
+// revision the deadline never moves back: an earlier one is accepted and has no effect. A grant with a newer revision
+// replaces the old one entirely.
+//
+// Extend is refused if the grant has expired or has an older revision, if fencing has begun, if no server runs, or if a
+// waiver is in effect and the grant is not newer than it (Grant.Config).
 func (c *Client) Extend(ctx context.Context, g Grant) error {
 	if err := c.needsWatchdog(&g); err != nil {
 		return fmt.Errorf("keeper %s: %w", OpExtend, err)
@@ -203,11 +198,10 @@ func (c *Client) Promote(ctx context.Context, g Grant) error {
 	return err
 }
 
-// Disarm takes the deadline away (S11) and notes why, so that a restarted agent
-// finds it in Status.Waived. An Extend with a newer Grant.Config arms again.
-// Refused once fencing has begun, and for an older revision of /config than the
-// keeper knows of. Disarming a server that is down succeeds without effect: the
-// next one needs a grant or a waiver of its own.
+// Disarm removes the deadline (S11) and records why, so that a restarted agent finds the reason in Status.Waived. An
+// Extend with a newer Grant.Config arms the server again. Disarm is refused once fencing has begun, or if the keeper
+// knows a newer revision of /config. Disarming a server that is down succeeds and has no effect: the next server needs
+// its own grant or waiver.
 func (c *Client) Disarm(ctx context.Context, w Waiver) error {
 	if err := c.needs(2, "why it is disarmed"); err != nil {
 		return fmt.Errorf("keeper %s: %w", OpDisarm, err)
@@ -216,8 +210,8 @@ func (c *Client) Disarm(ctx context.Context, w Waiver) error {
 	return err
 }
 
-// Promise has the keeper run a command when it fences the server and no agent is there: what the agent would have run at
-// a stop. nil: nothing.
+// Promise sets the stop callback: the command that the agent would run after a stop. The keeper runs it if it fences
+// the server while the agent is absent. nil means no command.
 func (c *Client) Promise(ctx context.Context, command *Command) error {
 	if err := c.needs(3, "callbacks"); err != nil {
 		return fmt.Errorf("keeper %s: %w", OpPromise, err)
@@ -226,9 +220,8 @@ func (c *Client) Promise(ctx context.Context, command *Command) error {
 	return err
 }
 
-// Stop asks the server to stop and returns when it was asked; WaitDown waits for
-// the end. Stopping a server that is down succeeds. The server stays armed while
-// it stops.
+// Stop asks the server to stop and returns without waiting. WaitDown waits for the stop. Stopping a server that is down
+// succeeds. The server stays armed while it stops.
 func (c *Client) Stop(ctx context.Context, mode StopMode) error {
 	_, err := c.call(ctx, Request{Op: OpStop, Mode: mode})
 	return err
@@ -241,22 +234,21 @@ func (c *Client) Adopt(ctx context.Context, pid int) (Status, error) {
 	return c.call(ctx, Request{Op: OpAdopt, PID: pid})
 }
 
-// Shutdown ends the keeper. Refused while its PostgreSQL lives (S4); the keeper ends with that
-// then, if it is under no deadline and no other client attaches before.
+// Shutdown makes the keeper exit. It is refused while PostgreSQL runs (S4). The keeper then exits when PostgreSQL
+// stops, provided that the server has no deadline and no other client has attached by then.
 func (c *Client) Shutdown(ctx context.Context) error {
 	_, err := c.call(ctx, Request{Op: OpShutdown})
 	return err
 }
 
-// WaitDown returns nil when no process of the data directory is left (S1); at once
-// if none is now.
+// WaitDown blocks until no process of the data directory is left (S1).
 func (c *Client) WaitDown(ctx context.Context) error {
 	c.mu.Lock()
 	down := c.down
 	c.mu.Unlock()
 	st, err := c.Status(ctx)
 	if err != nil {
-		return fmt.Errorf("wait for the server's end: %w", err)
+		return fmt.Errorf("wait for the server to stop: %w", err)
 	}
 	if !st.Alive {
 		return nil
@@ -269,10 +261,10 @@ func (c *Client) WaitDown(ctx context.Context) error {
 		case <-down:
 			return nil
 		default:
-			return fmt.Errorf("wait for the server's end: %w: %w", ErrUnavailable, c.Err())
+			return fmt.Errorf("wait for the server to stop: %w: %w", ErrUnavailable, c.Err())
 		}
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the server's end: %w: %w", ErrUnavailable, ctx.Err())
+		return fmt.Errorf("wait for the server to stop: %w: %w", ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -369,7 +361,7 @@ func (c *Client) send(ctx context.Context, r Request) error {
 // read owns the receiving side until the connection ends.
 func (c *Client) read() {
 	err := c.readLines()
-	_ = c.conn.Close() // whatever ended the reading, the connection is of no use now
+	_ = c.conn.Close() // the connection is unusable once reading has failed
 	c.mu.Lock()
 	c.ended = err
 	c.mu.Unlock()

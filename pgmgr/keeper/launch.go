@@ -12,32 +12,32 @@ import (
 	"time"
 )
 
-// BinaryName is the keeper's program.
+// BinaryName is the name of the keeper's binary.
 const BinaryName = "regent-keeper"
 
-// Exit codes of `regent-keeper --detach`, which ends once the keeper serves.
+// These are the exit codes of `regent-keeper --detach`, which exits once the keeper is serving.
 const (
 	ExitServing = 0
-	// ExitFailed: the keeper could not be started; its error output says why.
+	// ExitFailed means that the keeper could not be started. Its stderr says why.
 	ExitFailed = 1
-	// ExitUsage: a flag is wrong.
+	// ExitUsage means that a flag is wrong.
 	ExitUsage = 2
-	// ExitOccupied: a keeper has the run directory.
+	// ExitOccupied means that another keeper uses the run directory.
 	ExitOccupied = 3
-	// ExitElsewhere: a keeper with another run directory guards the data directory.
+	// ExitElsewhere means that a keeper with another run directory guards the data directory.
 	ExitElsewhere = 4
 )
 
 // LaunchConfig says which keeper to connect to, and how to start it if there is none.
 type LaunchConfig struct {
-	// Binary is the keeper's program, see FindBinary.
+	// Binary is the path of the keeper's binary. See FindBinary.
 	Binary string
-	// RunDir holds the keeper's socket and lock, and must lie outside the data
-	// directory. It is made, for its owner only, if it is missing.
+	// RunDir holds the keeper's socket and lock file, and must be outside the data directory. If it is missing, it is
+	// created for its owner only.
 	RunDir string
 	// DataDir is the data directory that the keeper guards. It needn't exist yet.
 	DataDir string
-	// LogFile is the keeper's own log, appended. Empty: it writes none.
+	// LogFile is the keeper's own log, which it appends to. If it is empty, the keeper writes no log.
 	LogFile string
 }
 
@@ -45,12 +45,14 @@ type LaunchConfig struct {
 // starting the same keeper.
 const launchRetry = 5 * time.Millisecond
 
-// Launch connects to the living keeper of c.RunDir, or starts one, detached from
-// this process (a session of its own, no shared file but its log), and connects to
-// it. A keeper of an older protocol that guards no server is replaced; one that does
-// is taken as it is, and Client says what it can't do. ErrRefused: another keeper serves that data directory elsewhere, or the
-// run directory's keeper serves another data directory. With no deadline in ctx it
-// gives up after ten seconds.
+// Launch connects to the running keeper of c.RunDir. If there is none, it starts one first, detached from this process:
+// in its own session, and sharing no file but its log.
+//
+// A keeper with an older protocol is replaced if it guards no server. Otherwise it is used as it is, and Client refuses
+// what it cannot do.
+//
+// Launch returns ErrRefused if a keeper with another run directory guards the data directory, or if the keeper of the
+// run directory guards another data directory. It gives up after ten seconds at the latest.
 func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -58,7 +60,7 @@ func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 	for {
 		client, err := connectChecked(ctx, c)
 		if err == nil && !replaced && client.retire(ctx) {
-			replaced = true // once: the program on disk may be as old
+			replaced = true // only once: the binary on disk may be just as old
 			continue
 		}
 		if err == nil || !errors.Is(err, ErrUnavailable) {
@@ -71,8 +73,7 @@ func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 		if err == nil {
 			continue
 		}
-		// The run directory is taken and nobody answers there: somebody else is
-		// starting this keeper, or ending it. Both pass.
+		// The run directory is locked, but no keeper answers. A keeper is just starting or exiting, so retry.
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("launch the keeper: %w: %w", ErrUnavailable, err)
@@ -81,22 +82,22 @@ func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 	}
 }
 
-// retire ends a keeper of an older protocol that guards nothing, and reports whether it
-// did; the client is closed then. It waits for the keeper to hang up: until then it could
-// be found again.
+// shutdownIfOutdated shuts down a keeper with an older protocol that guards no server, and reports whether it did. If
+// so, the client is closed. It waits for the keeper to close the connection, because until then Launch could connect to
+// the same keeper again.
 func (c *Client) retire(ctx context.Context) bool {
-	if c.protocol >= Protocol || c.Shutdown(ctx) != nil { // which is refused beside a server (S4)
+	if c.protocol >= Protocol || c.Shutdown(ctx) != nil { // Shutdown is refused while a server runs (S4)
 		return false
 	}
 	select {
 	case <-c.Done():
 	case <-ctx.Done():
 	}
-	_ = c.Close() // it has ended, or is given up
+	_ = c.Close() // the connection has ended, or ctx has
 	return true
 }
 
-// errOccupied: a keeper holds the run directory's lock.
+// errOccupied means that a keeper holds the run directory's lock.
 var errOccupied = errors.New("run directory occupied")
 
 // connectChecked connects and makes sure that it is this data directory's keeper.
@@ -105,7 +106,7 @@ func connectChecked(ctx context.Context, c LaunchConfig) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("launch the keeper: %w: %w", ErrUnavailable, err)
 	}
-	// Look before taking over: another data directory's agent shall not be cut off.
+	// Check before attaching, so as not to disconnect the agent of another data directory.
 	st, err := Peek(ctx, c.RunDir)
 	if err != nil {
 		return nil, err
@@ -117,9 +118,8 @@ func connectChecked(ctx context.Context, c LaunchConfig) (*Client, error) {
 	return Connect(ctx, c.RunDir)
 }
 
-// spawn starts a keeper and returns when it serves. The process it starts is a
-// go-between that ends at once, so that the keeper is nobody's child here and
-// leaves no zombie when it ends.
+// spawn starts a keeper and returns when it is serving. It runs an intermediate process that exits at once, so the
+// keeper is not a child of the agent and leaves no zombie.
 func spawn(ctx context.Context, c LaunchConfig) error {
 	args := []string{"--detach", "--run-dir", c.RunDir, "--data-dir", c.DataDir}
 	if c.LogFile != "" {
@@ -131,7 +131,7 @@ func spawn(ctx context.Context, c LaunchConfig) error {
 	cmd.Dir = "/"
 	// The agent's environment may hold passwords, and the keeper needs none of it.
 	cmd.Env = []string{"GOTRACEBACK=all"}
-	cmd.WaitDelay = time.Second // should a keeper ever keep the error output open
+	cmd.WaitDelay = time.Second // in case a keeper ever keeps stderr open
 	err := cmd.Run()
 	if err == nil {
 		return nil
@@ -150,8 +150,8 @@ func spawn(ctx context.Context, c LaunchConfig) error {
 	}
 }
 
-// Resolve returns the path by which a data directory is known: absolute, without
-// symbolic links as far as it exists (the kernel names working directories so).
+// Resolve returns the canonical path of a data directory: absolute, and with symbolic links resolved as far as the path
+// exists. That is how /proc shows working directories.
 func Resolve(dataDir string) (string, error) {
 	abs, err := filepath.Abs(dataDir)
 	if err != nil {
@@ -174,8 +174,8 @@ func Resolve(dataDir string) (string, error) {
 	return filepath.Join(parent, filepath.Base(abs)), nil
 }
 
-// FindBinary finds the keeper's program: beside the agent's executable, as it was
-// called and as its symbolic link resolves, else in PATH.
+// FindBinary finds the keeper's binary. It searches the directory of the agent's executable, first as given and then
+// with symbolic links resolved, and then PATH.
 func FindBinary(agentExecutable string) (string, error) {
 	dirs := []string{filepath.Dir(agentExecutable)}
 	if real, err := filepath.EvalSymlinks(agentExecutable); err == nil {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// IsServer knows PostgreSQL's server by the name of its program: postgres or postmaster. A version may follow, and the
-// name of a distribution with a dash may come before it (edb-postgres, postgres-15.4).
+// IsServer reports whether a path names PostgreSQL's server binary, postgres or postmaster. The name may have a version
+// suffix or a distribution prefix (postgres-15.4, edb-postgres).
 func IsServer(program string) bool {
 	name := strings.TrimRight(strings.TrimRight(filepath.Base(program), "0123456789."), "-")
 	name = name[strings.LastIndexByte(name, '-')+1:]

@@ -13,22 +13,20 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Grant is the permission to accept writes until a deadline. It carries the
-// store revision of the leader key it stands for, so that a late or reordered
-// command of an older leadership is refused (safety rules S2, S3).
+// Grant is the permission to accept writes until a deadline. It carries the DCS revision of the leader key, so that the
+// keeper can refuse a late or reordered command from an earlier term as leader (safety rules S2, S3).
 type Grant struct {
 	Revision events.Revision `json:"revision"`
-	// Deadline is D: the end of the holder's belief, absolute, on CLOCK_BOOTTIME.
+	// Deadline is D, the leader's local lease deadline, as an absolute time on CLOCK_BOOTTIME.
 	Deadline events.Instant `json:"deadline"`
 	// Budget is B: the keeper begins to stop the server at D−B.
 	Budget time.Duration `json:"budget"`
-	// Config is the revision of /config at which fencing was found to be wanted, as
-	// read linearizably (safety rule S11): neither in pause nor off. A server that was
-	// disarmed needs a newer one than the Waiver's before it is armed again, so that a
-	// renewal that was under way when the pause came changes nothing. 0: not known;
-	// enough for a server that was never disarmed.
+	// Config is the revision of /config at which a linearizable read showed that fencing is wanted: the cluster is not
+	// paused and fencing is not off (safety rule S11). A disarmed server is armed again only by a revision newer than the
+	// Waiver's. So a renewal that was in flight when the pause began has no effect. 0 means unknown, which is enough for a
+	// server that was never disarmed.
 	Config events.Revision `json:"config,omitzero"`
-	// Watchdog backs the grant by the kernel's watchdog; zero: it doesn't.
+	// Watchdog backs the grant with the kernel's watchdog. The zero value means no watchdog.
 	Watchdog Watchdog `json:"watchdog,omitzero"`
 }
 
@@ -37,26 +35,25 @@ type WaiverReason string
 
 // The reasons.
 const (
-	// WaivedPause: the cluster is in pause (safety rule S11).
+	// WaivedPause means that the cluster is in maintenance mode (safety rule S11).
 	WaivedPause WaiverReason = "pause"
-	// WaivedFencingOff: the setting regent.fencing is off; two primaries are possible.
+	// WaivedFencingOff means that the setting regent.fencing is off. Two primaries are then possible.
 	WaivedFencingOff WaiverReason = "fencing_off"
 )
 
-// Waiver is the permission to accept writes without any deadline from now on. It lasts until a Grant that knows
-// better arms the server, or until the server is down; the agent's restart doesn't touch it.
+// Waiver is the permission to accept writes without a deadline. It lasts until a Grant based on newer configuration
+// arms the server, or until the server is down. It survives a restart of the agent.
 type Waiver struct {
 	Reason WaiverReason `json:"reason"`
-	// Config is the revision of /config, read linearizably, at which the reason held.
-	// For a setting in the agent's own file it is the revision that was read then; 0
-	// only where there is no /config yet. An older one than that of the waiver or
-	// grant in effect is refused.
+	// Config is the revision of /config, read linearizably, at which the reason applied. If the setting is in the agent's
+	// local file, it is the revision that was current then. It is 0 only if there is no /config yet. The keeper refuses a
+	// revision older than that of the waiver or grant in effect.
 	Config events.Revision `json:"config"`
 }
 
-// Command is a program with its arguments, and where it runs.
+// Command is a command line with its environment and working directory.
 type Command struct {
-	Args []string `json:"args"` // the program's path first
+	Args []string `json:"args"` // the binary's path first
 	Env  []string `json:"env,omitempty"`
 	Dir  string   `json:"dir,omitempty"`
 }
@@ -71,7 +68,7 @@ const (
 	StopFast StopMode = "fast"
 	// StopImmediate sends SIGQUIT: no checkpoint, crash recovery at the next start.
 	StopImmediate StopMode = "immediate"
-	// StopKill is the kill-tree (safety rule S1).
+	// StopKill kills all processes of the server (safety rule S1).
 	StopKill StopMode = "kill"
 )
 
@@ -92,36 +89,34 @@ type StartRequest struct {
 type Status struct {
 	KeeperPID int    `json:"keeper_pid"`
 	Version   string `json:"version"`
-	// Protocol is what the keeper speaks; its program may be older than the agent's.
-	// Keepers of protocol 1 don't say it.
+	// Protocol is the version that the keeper speaks. Its binary may be older than the agent's. Keepers of protocol 1 do
+	// not send it.
 	Protocol int    `json:"protocol,omitempty"`
 	DataDir  string `json:"data_dir"`
 	// PID of the postmaster; 0 when none runs.
 	PID int `json:"pid"`
-	// Alive: some process of the data directory is left. It outlives PID, and it is
-	// true for what the keeper isn't in charge of (S1). Tools in single-user mode
-	// don't count.
+	// Alive is true while any process of the data directory is left, also after the postmaster has exited, and also if the
+	// keeper is not in charge of the process (S1). PostgreSQL in single-user mode does not count.
 	Alive   bool           `json:"alive"`
 	Started events.Instant `json:"started"`
-	// Foreign is the postmaster of a server that somebody else started and that the
-	// keeper isn't in charge of; Adopt changes that (S5). Alive and PID 0 without it
-	// means processes without a postmaster: they are being killed.
+	// Foreign is the pid of a postmaster that the keeper did not start and has not adopted (S5). If Alive is true and both
+	// PID and Foreign are 0, processes without a postmaster are being killed.
 	Foreign int `json:"foreign,omitempty"`
-	// Adopted: the keeper isn't the postmaster's parent (S5).
+	// Adopted is true if the keeper is not the postmaster's parent (S5).
 	Adopted bool `json:"adopted"`
 	// Armed carries the grant in effect; nil when the server isn't armed.
 	Armed *Grant `json:"armed,omitempty"`
-	// Highest is the revision below which grants are refused, also while the server isn't
-	// armed. Older keepers don't say it.
+	// Highest is the revision below which grants are refused, even while the server is not armed. Older keepers do not
+	// send it.
 	Highest events.Revision `json:"highest,omitempty"`
 	// Waived says why the server runs without a deadline; nil when it was never
 	// disarmed, or was armed since. A restarted agent learns of a pause here.
 	Waived *Waiver `json:"waived,omitempty"`
-	// Watchdog is what became of the grant's; nil when none was asked for.
+	// Watchdog is the state of the watchdog that the grant asked for; nil if it asked for none.
 	Watchdog *WatchdogState `json:"watchdog,omitempty"`
-	// Fencing: the deadline came, or a fence was commanded; not cancellable.
+	// Fencing is true once fencing has begun. It cannot be canceled.
 	Fencing bool `json:"fencing"`
-	// LastExit of the previous server, nil if none ended under this keeper.
+	// LastExit describes how the previous server ended; nil if none has ended under this keeper.
 	LastExit *Exit `json:"last_exit,omitempty"`
 }
 
@@ -132,49 +127,48 @@ type Exit struct {
 	Code int            `json:"code"` // exit code; -1 when ended by a signal or unknown
 	// Signal that ended the postmaster; 0 if none.
 	Signal int `json:"signal"`
-	// Ours: the keeper or the agent asked for it (stop or fence).
+	// Ours is true if the agent requested the stop, or the keeper fenced the server.
 	Ours bool `json:"ours"`
-	// Fenced: the fence deadline ended it.
+	// Fenced is true if the server was fenced because its deadline was not extended.
 	Fenced bool `json:"fenced"`
 }
 
-// EventKind names what the keeper reports unasked.
+// EventKind names an event that the keeper sends without being asked.
 type EventKind string
 
 // The keeper's events.
 const (
-	// PostmasterExited: the postmaster is gone, perhaps not all its children.
+	// PostmasterExited means that the postmaster is gone. Some of its children may still run.
 	PostmasterExited EventKind = "postmaster_exited"
-	// ServerDown: no process of the data directory is left. Only this counts as down (S1).
+	// ServerDown means that no process of the data directory is left. Only this counts as down (S1).
 	ServerDown EventKind = "server_down"
-	// FenceBegun: the deadline came (or a fence was commanded) and the keeper is stopping the server.
+	// FenceBegun means that the deadline was not extended, and the keeper is stopping the server.
 	FenceBegun EventKind = "fence_begun"
-	// FenceEscalated: client backends outlived a stage of the fence; Note says which
-	// stage comes now (S2).
+	// FenceEscalated means that client backends survived a stage of the fence. Note names the next stage (S2).
 	FenceEscalated EventKind = "fence_escalated"
-	// Superseded: a newer connection took over and this one is closed (S10).
+	// Superseded means that a newer connection took over and this one is closed (S10).
 	Superseded EventKind = "superseded"
 )
 
-// Event is an unasked report. A new connection is first told the server's present
-// state again (PostmasterExited, FenceBegun or ServerDown, marked Repeated), so
-// that nothing is lost between two connections; Exit.PID and Exit.At tell whether
-// it is news.
+// Event is a report that the keeper sends without being asked. A new connection first receives events for the server's
+// current state (PostmasterExited, FenceBegun or ServerDown, marked Repeated), so nothing is lost between two
+// connections. Exit.PID and Exit.At show whether the agent has seen the event before.
 type Event struct {
 	Kind EventKind      `json:"kind"`
 	At   events.Instant `json:"at"`
 	Exit *Exit          `json:"exit,omitempty"`
 	Note string         `json:"note,omitempty"`
-	// Repeated: it happened before this connection was made.
+	// Repeated is true if the event happened before this connection was made.
 	Repeated bool `json:"repeated,omitempty"`
 }
 
 // Error classes of the client, as everywhere: refused, unavailable, unknown.
 var (
-	// ErrRefused: the keeper answered "no" (deadline past, fencing begun, a server runs, none runs).
+	// ErrRefused means that the keeper rejected the request, for example because the grant has expired, fencing has begun,
+	// or a server is or is not running.
 	ErrRefused = errors.New("refused by the keeper")
-	// ErrUnavailable: the keeper could not be reached; nothing was sent.
+	// ErrUnavailable means that the keeper could not be reached. Nothing was sent.
 	ErrUnavailable = errors.New("keeper unavailable")
-	// ErrUnknown: the command was sent and no answer came.
+	// ErrUnknown means that the command was sent and no answer came.
 	ErrUnknown = errors.New("keeper outcome unknown")
 )

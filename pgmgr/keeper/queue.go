@@ -2,9 +2,8 @@ package keeper
 
 import "sync"
 
-// eventQueue hands events on without loss and without making the reader of the
-// connection wait for whoever consumes them. Events are few (a handful per life of
-// a postmaster), so it may grow.
+// eventQueue passes events on without loss, so that the connection's reader never waits for their consumer. It is
+// unbounded, because each run of a postmaster causes only a handful of events.
 type eventQueue struct {
 	out       chan Event
 	abandoned chan struct{}
@@ -40,7 +39,7 @@ func (q *eventQueue) finish() {
 	q.notify()
 }
 
-// abandon makes run return although nobody reads.
+// abandon makes run return even if out has no reader.
 func (q *eventQueue) abandon() { q.once.Do(func() { close(q.abandoned) }) }
 
 func (q *eventQueue) notify() {

@@ -6,28 +6,28 @@ import (
 	"path/filepath"
 )
 
-// Protocol is the version of the protocol that this package speaks. The keeper's
-// program may be older or newer than the agent's, because an agent is upgraded
-// under a running server: each end says its version when the agent attaches, and
-// an end that can't work with the other's refuses there. Within a version, a field
-// that isn't known is ignored; a field that must not be ignored raises the version,
-// and the client doesn't send it to a keeper that would.
+// Protocol is the version of the protocol that this package speaks. The keeper's binary may be older or newer than the
+// agent's, because an agent is upgraded while the server runs. Both ends send their version when the agent attaches,
+// and an end that cannot work with the other refuses then.
+//
+// Unknown fields are ignored. A new field that must not be ignored raises the version, and the client does not send it
+// to an older keeper.
 //
 //   - 1: start, extend, promote, disarm, stop, fence, adopt, shutdown.
 //   - 2: waivers (start, promote, disarm), Grant.Config, Grant.Watchdog and Status.Foreign.
 //   - 3: promise.
 const Protocol = 3
 
-// oldestProtocol is the least that either end accepts of the other.
+// oldestProtocol is the oldest version that either end accepts from the other.
 const oldestProtocol = 1
 
-// CheckProtocol judges the other end's version, 0 meaning that it didn't say. It returns
-// the version that both speak, or an error that says which end is too old.
+// CheckProtocol checks the other end's version, which is 0 if it sent none. It returns the version that both speak, or
+// an error that says which end is too old.
 func CheckProtocol(other int) (int, error) { return agree(other, oldestProtocol, Protocol) }
 
 func agree(other, oldest, newest int) (int, error) {
 	if other = max(other, 1); other < oldest {
-		return 0, fmt.Errorf("it speaks version %d of the keeper's protocol, and this program %d to %d: upgrade the older one",
+		return 0, fmt.Errorf("it speaks version %d of the keeper's protocol, and this binary speaks %d to %d: upgrade the older one",
 			other, oldest, newest)
 	}
 	return min(other, newest), nil
@@ -44,7 +44,7 @@ const MaxSocketPath = 107
 func SocketPath(runDir string) (string, error) {
 	path := filepath.Join(runDir, SocketName)
 	if len(path) > MaxSocketPath {
-		return "", fmt.Errorf("socket path %s has %d bytes and the kernel takes %d: choose a shorter run directory",
+		return "", fmt.Errorf("socket path %s has %d bytes, but the kernel's limit is %d: choose a shorter run directory",
 			path, len(path), MaxSocketPath)
 	}
 	return path, nil
@@ -53,13 +53,10 @@ func SocketPath(runDir string) (string, error) {
 // Op names a request of the protocol.
 type Op string
 
-// The requests. Each is one line of JSON (a Request) and is answered by one line
-// (a Message with the same ID), in the order in which they end, not the order in
-// which they came: starting, promoting and adopting read and write files, and
-// nothing waits behind them.
+// These are the requests. Each is one line of JSON (a Request), and is answered by one line (a Message with the same
+// ID). Answers may come out of order: start, promote and adopt access files, and other requests do not wait for them.
 const (
-	// OpAttach takes the keeper over for this connection. Before it, a connection
-	// may only ask for the status.
+	// OpAttach makes this the connection that may send commands. Before that, a connection may only ask for the status.
 	OpAttach   Op = "attach"
 	OpStatus   Op = "status"
 	OpStart    Op = "start"
@@ -80,9 +77,10 @@ type Request struct {
 	Grant *Grant        `json:"grant,omitempty"` // extend, promote
 	// Waiver takes the deadline away (disarm).
 	Waiver *Waiver `json:"waiver,omitempty"`
-	// Command is for the end of a server that no agent is there to hear of (promise); none: nothing is to be run.
+	// Command is the stop callback (promise). The keeper runs it if the server stops while no agent is attached. nil means
+	// none.
 	Command *Command `json:"command,omitempty"`
-	// Protocol is the client's, said when it attaches.
+	// Protocol is the client's version (attach).
 	Protocol int      `json:"protocol,omitempty"`
 	Mode     StopMode `json:"mode,omitempty"` // stop
 	PID      int      `json:"pid,omitempty"`  // adopt
@@ -91,8 +89,8 @@ type Request struct {
 // Message is one line from the keeper: the answer to a request, or an event.
 type Message struct {
 	ID uint64 `json:"id,omitempty"` // 0: an event
-	// Refused is the keeper's sentence when it says no; nothing changed then,
-	// except where the operation's contract says so.
+	// Refused is the reason why the keeper rejected the request. Nothing has changed then, unless the operation's contract
+	// says otherwise.
 	Refused string  `json:"refused,omitempty"`
 	Status  *Status `json:"status,omitempty"` // after the request, in every answer
 	Event   *Event  `json:"event,omitempty"`

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Conninfo is a libpq connection string in the making: keywords in order.
+// Conninfo is a libpq connection string as an ordered list of keywords.
 type Conninfo []Setting
 
 // Setting is a name and a value, of a connection string or a configuration file.

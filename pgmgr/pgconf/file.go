@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Format renders only the parameters. Names with a dot belong to extensions,
-// which nobody checks before they are loaded.
+// Format renders the parameters as lines of postgresql.conf. Names with a dot belong to extensions, and PostgreSQL
+// checks them only once the extension is loaded.
 func Format(params map[string]string) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(params)) {
@@ -36,23 +36,22 @@ func Quote(v string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`).Replace(v) + "'"
 }
 
-// parameterName is how a line of postgresql.conf can begin. Bytes beyond ASCII are letters to PostgreSQL.
+// parameterName matches a valid name in postgresql.conf. PostgreSQL treats non-ASCII bytes as letters.
 var parameterName = regexp.MustCompile(
 	`^[A-Za-z_\x80-\x{10FFFF}][A-Za-z_0-9$\x80-\x{10FFFF}]*(\.[A-Za-z_\x80-\x{10FFFF}][A-Za-z_0-9$\x80-\x{10FFFF}]*)?$`)
 
-// BadParameter says why a line of postgresql.conf can't set the parameter to the value, "" if it can. One such line would
-// keep the server from starting, whatever else stands in the file. Whether the server knows the parameter is
-// another question.
+// BadParameter returns why a line of postgresql.conf cannot set the parameter to the value, or "" if it can. One such
+// line would keep the server from starting. It does not check whether the server knows the parameter.
 func BadParameter(name, value string) string {
 	switch strings.ToLower(name) {
 	case "":
 		return "has no name"
 	case "include", "include_dir", "include_if_exists":
-		return "is no parameter, but would read another file; custom_conf names one"
+		return "is not a parameter, but would read another file; use custom_conf for that"
 	}
 	switch {
 	case !parameterName.MatchString(name):
-		return "can't be a parameter's name: letters, digits and underscores, after the name of an extension and a dot where it has one"
+		return "is not a valid parameter name: use letters, digits and underscores, optionally after an extension's name and a dot"
 	case strings.ContainsRune(value, 0):
 		return "has a zero byte in its value"
 	}

@@ -6,9 +6,8 @@ import (
 	"strings"
 )
 
-// commandLineGUC is a parameter that every member must agree on, so that it is
-// taken from the store and given on the command line, where neither ALTER SYSTEM
-// nor an included file can change it.
+// commandLineGUC is a parameter that must be the same on every member. It is taken from the DCS and given on the
+// command line, where neither ALTER SYSTEM nor an included file can change it.
 type commandLineGUC struct {
 	name, def string
 	accept    func(string) (string, bool)
@@ -93,7 +92,7 @@ func atLeast(low int) func(string) (string, bool) {
 	}
 }
 
-// RecoveryTargets are blanked: a standby follows to the end, always.
+// RecoveryTargets returns the settings that the agent blanks, because a standby always replays to the end.
 func RecoveryTargets() []string {
 	return []string{
 		"recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time",
@@ -101,8 +100,8 @@ func RecoveryTargets() []string {
 	}
 }
 
-// RecoveryGUCs are the settings of the old recovery.conf. Wherever they are found
-// (parameters, postgresql.auto.conf), the generated section decides instead.
+// RecoveryGUCs returns the settings of the old recovery.conf. The generated recovery section overrides them wherever
+// else they are set (parameters, postgresql.auto.conf).
 func RecoveryGUCs() []string {
 	return append(RecoveryTargets(),
 		"archive_cleanup_command", "primary_conninfo", "primary_slot_name", "promote_trigger_file",
@@ -129,9 +128,8 @@ func ApplyDefaults(params map[string]string, version int) (warnings []string) {
 	return append(warnings, keepWAL(params, version)...)
 }
 
-// keepWAL settles wal_keep_segments and wal_keep_size: the version knows one of
-// them, the user may have set the other. WAL that is kept is what a replica
-// without a slot and pg_rewind live on.
+// keepWAL converts between wal_keep_segments and wal_keep_size. Each version knows only one, and the user may have set
+// the other. pg_rewind and replicas without a slot depend on the retained WAL.
 func keepWAL(params map[string]string, version int) (warnings []string) {
 	const segmentMB, defaultMB = 16, 128
 	mb := defaultMB

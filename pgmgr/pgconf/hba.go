@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// pg_hba.conf can't say "everybody but". So --hold puts a block before the operator's rules: each of those again, narrowed to
-// the agent's roles, and then rules that reject all others. No role gets in by a way that it didn't have.
+// pg_hba.conf cannot express "all roles except". So --hold puts a block before the operator's rules. The block repeats
+// each rule, narrowed to the agent's roles, and then rejects all other roles. No role gains access that it did not
+// have.
 
 const (
 	holdBegin = "# BEGIN regent --hold: applications are kept out until --open\n"
@@ -30,14 +31,14 @@ func WithoutHold(rules string) string {
 	return rules
 }
 
-// HoldRules makes the block for the rules of the file at path. Whether a role is in a +group isn't known without a server,
-// so rules that admit groups are left out, and named.
+// HoldRules builds the block for the rules of the file at path. Membership in a +group cannot be checked without a
+// server, so rules that admit groups are left out, and the groups are returned.
 func HoldRules(rules, path string, roles []string) (block string, groups []string) {
 	var b strings.Builder
 	b.WriteString(holdBegin)
 	for _, r := range readRules(rules, path, includeDepth) {
 		var mine []string
-		if r.fields[len(r.fields)-1] == "reject" && strings.Contains(r.fields[2], "+") { // it lets nobody in, so it may stay whole
+		if r.fields[len(r.fields)-1] == "reject" && strings.Contains(r.fields[2], "+") { // it admits no role, so it can stay as it is
 			mine = append(mine, r.fields[2])
 		}
 		for _, role := range roles {
@@ -59,7 +60,7 @@ func HoldRules(rules, path string, roles []string) (block string, groups []strin
 
 type hbaRule struct {
 	fields []string
-	// dir is that of its file.
+	// dir is the directory of the rule's file.
 	dir string
 }
 
@@ -83,7 +84,8 @@ func uncommented(found []string) []string {
 	return slices.DeleteFunc(found, func(word string) bool { return word[0] == '#' })
 }
 
-// readRules follows includes. What can't be read is left out: PostgreSQL reads the same files, and complains.
+// readRules parses the rules and follows includes. It skips what it cannot read, because PostgreSQL reads the same
+// files and reports the errors.
 func readRules(text, path string, depth int) (rules []hbaRule) {
 	dir := filepath.Dir(path)
 	for line := range strings.Lines(strings.NewReplacer("\\\r\n", "", "\\\n", "").Replace(text)) {
@@ -106,7 +108,7 @@ func readRules(text, path string, depth int) (rules []hbaRule) {
 	return rules
 }
 
-// matchesRole decides a rule's list of users, and notes the groups in it.
+// matchesRole reports whether a rule's list of users matches the role, and collects the groups in the list.
 func matchesRole(list, role, dir string, groups *[]string, depth int) (matches bool) {
 	for _, word := range uncommented(hbaToken.FindAllString(list, -1)) {
 		name := strings.ReplaceAll(word, `"`, "")
@@ -123,7 +125,7 @@ func matchesRole(list, role, dir string, groups *[]string, depth int) (matches b
 			b, _ := os.ReadFile(file)
 			matches = matchesRole(string(b), role, filepath.Dir(file), groups, depth-1) || matches
 		case strings.HasPrefix(name, "/"):
-			found, _ := regexp.MatchString(name[1:], role) // what Go can't read lets nobody in
+			found, _ := regexp.MatchString(name[1:], role) // a pattern that Go can't parse admits no role
 			matches = matches || found
 		}
 	}

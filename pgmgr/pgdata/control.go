@@ -50,10 +50,9 @@ func (c Control) WasStandby() bool {
 	return c.State == StateShutDownInRecovery || c.State == stateArchiveRecovery
 }
 
-// Timeline is the newest timeline that the directory holds changes of. A promoted
-// server enters its new timeline into the minimum recovery point at once, but into
-// the checkpoint only with its first one: pg_rewind before PostgreSQL 16 looks at
-// the latter alone (S23).
+// Timeline returns the newest timeline of which the directory holds changes. A promoted server records its new timeline
+// in the minimum recovery point at once, but in the checkpoint only with its first checkpoint. pg_rewind before
+// PostgreSQL 16 reads only the latter (S23).
 func (c Control) Timeline() events.Timeline { return max(c.CheckpointTL, c.MinRecoveryTL) }
 
 // CanRewind reports whether pg_rewind can find all changed pages here.
@@ -148,7 +147,7 @@ func (p *controlParser) number(name string) int {
 	return int(n)
 }
 
-// size is one that positions are divided by.
+// size parses a size that is used as a divisor, and checks its range.
 func (p *controlParser) size(name string) int {
 	n := p.number(name)
 	if (n < 1<<10 || n > 1<<30 || n&(n-1) != 0) && p.err == nil {
@@ -165,8 +164,8 @@ func (p *controlParser) lsn(name string) events.LSN {
 	return l
 }
 
-// StoppedInCrashRecovery: a primary was shut down before it had recovered. The state reads like a standby's, but no
-// minimum recovery point says how far its pages were changed.
+// StoppedInCrashRecovery reports whether a primary was shut down before it had finished crash recovery. The state then
+// looks like a standby's, but no minimum recovery point says how far its pages were changed.
 func (c Control) StoppedInCrashRecovery() bool {
 	return c.State == StateShutDownInRecovery && c.MinRecoveryLSN == 0
 }

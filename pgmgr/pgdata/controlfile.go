@@ -11,8 +11,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// ControlFile is the content of pg_control. A standby reads its old one here, because it has the new version's
-// pg_controldata by then.
+// ControlFile is the content of pg_control. During an upgrade a standby parses its old file with this type, because it
+// has only the new version's pg_controldata by then.
 type ControlFile struct {
 	Content []byte
 	// SumAt is where the checksum is, which ends the fields.
@@ -79,13 +79,14 @@ func (f ControlFile) timeline(at int) events.Timeline {
 	return events.Timeline(binary.NativeEndian.Uint32(f.Content[at:]))
 }
 
-// Format sums up the last fields, which include the version of data checksums. All copies of a cluster agree in them,
-// unless pg_checksums was run on some.
+// Format returns a hash of the last fields, which include the data checksum version. They are the same in all copies of
+// a cluster, unless pg_checksums was run on some.
 func (f ControlFile) Format() string {
 	return fmt.Sprintf("%x", sha256.Sum256(f.Content[f.SumAt-44:f.SumAt]))
 }
 
-// AsStandby makes of a stopped primary's file what PostgreSQL would if it were started as a standby and stopped again.
+// AsStandby converts a stopped primary's file into what PostgreSQL would write if it were started as a standby and
+// stopped again.
 func (f ControlFile) AsStandby() []byte {
 	b := slices.Clone(f.Content)
 	binary.NativeEndian.PutUint32(b[ControlStateAt:], codeShutDownInRecovery)

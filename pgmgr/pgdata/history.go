@@ -97,9 +97,9 @@ func ReadLineage(dataDir string, tl events.Timeline) (l Lineage, ok bool, err er
 	return l, err == nil, err
 }
 
-// NewerHistories reads the history files in pg_wal of timelines newer than tl. A
-// standby that follows the latest timeline goes for those at its next start. A file
-// that can't be parsed gives an empty lineage, which is nobody's.
+// NewerHistories reads the history files in pg_wal of timelines newer than tl. A standby that follows the latest
+// timeline targets those at its next start. A file that cannot be parsed gives an empty lineage, which matches no real
+// one.
 func NewerHistories(dataDir string, tl events.Timeline) (map[events.Timeline]Lineage, error) {
 	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {

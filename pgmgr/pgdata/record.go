@@ -19,8 +19,9 @@ type RecordHeader struct {
 // RecordHeaderSize is the length of a RecordHeader in the WAL.
 const RecordHeaderSize = 24
 
-// Idle reports whether PostgreSQL writes such a record by itself, and no client misses it: checkpoints, the end of a
-// recovery with the settings that it notes then, the transactions that run, and pages on which nothing but hints has changed.
+// Idle reports whether PostgreSQL writes such a record by itself, so that no client would miss it. These are
+// checkpoints, the end of recovery and the settings recorded then, the list of running transactions, and page images
+// for hint bit changes.
 func (h RecordHeader) Idle() bool {
 	const xlog, standby = 0, 8 // resource managers
 	switch kind := h.info & 0xF0; h.manager {
@@ -33,8 +34,9 @@ func (h RecordHeader) Idle() bool {
 	}
 }
 
-// IdleFrom walks back from a record, a checkpoint, and returns from where on the WAL holds idle records only. A standby
-// that ended a moment before its primary lacks those, and no row. What can't be read easily counts as not idle.
+// IdleFrom walks back from a checkpoint record, and returns the position from which the WAL holds only idle records. A
+// standby that stopped just before its primary lacks those records, but no rows. A record that is not easy to read
+// counts as not idle.
 func IdleFrom(dataDir string, control Control, checkpoint events.LSN) events.LSN {
 	from := checkpoint
 	h, ok := ReadRecordHeader(dataDir, control, from)
@@ -51,7 +53,7 @@ func IdleFrom(dataDir string, control Control, checkpoint events.LSN) events.LSN
 	return from
 }
 
-// adjoin: the record of that length ends where the next one begins, but for a page's header.
+// adjoin reports whether the record of that length ends where the next one begins, apart from a page header.
 func (c Control) adjoin(start events.LSN, total uint32, next events.LSN) bool {
 	end := c.RecordEnd(start, uint64(total))
 	if uint64(end)%uint64(c.WALBlockSize) != 0 {
@@ -60,7 +62,8 @@ func (c Control) adjoin(start events.LSN, total uint32, next events.LSN) bool {
 	return next == end+WALShortHeader || next == end+WALLongHeader
 }
 
-// ReadRecordHeader reads the header of the record at a position; false: it isn't there, or goes on in the next page.
+// ReadRecordHeader reads the header of the record at a position. It returns false if the header is missing, or
+// continues on the next page.
 func ReadRecordHeader(dataDir string, control Control, at events.LSN) (RecordHeader, bool) {
 	if control.WALBlockSize <= 0 || control.WALSegmentSize <= 0 {
 		return RecordHeader{}, false
@@ -99,7 +102,7 @@ func LastShutdowns(dataDir string, control Control) (found []events.LSN) {
 	return found
 }
 
-// ReadWholeHeader is ReadRecordHeader, also for one that goes on in the next page.
+// ReadWholeHeader is like ReadRecordHeader, but also reads a header that continues on the next page.
 func ReadWholeHeader(dataDir string, control Control, at events.LSN) (RecordHeader, bool) {
 	b := make([]byte, RecordHeaderSize)
 	for i := 0; i < len(b); i += walAlign {
@@ -114,9 +117,8 @@ func ReadWholeHeader(dataDir string, control Control, at events.LSN) (RecordHead
 	}, true
 }
 
-// Sizes of what PostgreSQL puts at the start of each WAL page, the first of a
-// segment having the longer one, and its alignment of records. They have been the
-// same since PostgreSQL 9.3, on every 64-bit platform.
+// These are the sizes of the WAL page headers, and the alignment of records. The first page of a segment has the long
+// header. They have been the same since PostgreSQL 9.3, on every 64-bit platform.
 const (
 	WALShortHeader = 24
 	WALLongHeader  = 40

@@ -47,7 +47,7 @@ func ParseTimelineHex(s string) events.Timeline {
 	return events.Timeline(n)
 }
 
-// SegmentStart is the position at which a WAL file begins; false if the name isn't one's.
+// SegmentStart returns the position at which a WAL file begins, or false if name is not a segment's name.
 func (c Control) SegmentStart(name string) (events.LSN, bool) {
 	if len(name) != 24 {
 		return 0, false

@@ -10,7 +10,8 @@ import (
 // SlotFile is pg_replslot/NAME/state, PostgreSQL's ReplicationSlotOnDisk.
 type SlotFile []byte
 
-// Places in a SlotFile. Up to restart_lsn they are the same in all versions; the last two are those of slotVersion.
+// These are offsets in a SlotFile. Up to restart_lsn they are the same in all versions. The last two apply to
+// slotVersion.
 const (
 	slotChecksumAt    = 4
 	slotVersionAt     = 8
@@ -27,7 +28,7 @@ func (f SlotFile) sum() uint32 {
 	return checksum(f[slotVersionAt:])
 }
 
-// damaged: PostgreSQL doesn't start with such a file.
+// damaged reports whether the file is truncated or has a wrong checksum. PostgreSQL does not start with such a file.
 func (f SlotFile) damaged() bool {
 	return len(f) < slotRestartAt+8 || binary.NativeEndian.Uint32(f[slotChecksumAt:]) != f.sum()
 }
@@ -38,7 +39,7 @@ func (f SlotFile) Check() error {
 	case f.damaged():
 		return errors.New("its file is damaged")
 	case binary.NativeEndian.Uint32(f[slotPersistencyAt:]) != 0 || f.Restart() == 0:
-		return errors.New("it is unfinished, or was given up")
+		return errors.New("it is unfinished, or was invalidated")
 	}
 	return nil
 }
@@ -58,11 +59,11 @@ func (f SlotFile) UnsyncedFailover() bool {
 	return !f.damaged() && f.hasSyncFlags() && f[slotFailoverAt] == 1 && f[slotSyncedAt] == 0
 }
 
-// SetSynced changes who keeps the slot up on a standby: with the flag only
-// PostgreSQL's slot synchronization may, and without it only others.
+// SetSynced sets who may advance the slot on a standby. With the flag, only PostgreSQL's slot synchronization may.
+// Without it, only other sessions may.
 func (f SlotFile) SetSynced(synced bool) error {
 	if !f.hasSyncFlags() {
-		return errors.New("it is one that PostgreSQL synchronizes, and its file has an unknown form")
+		return errors.New("PostgreSQL synchronizes it, and its file has an unknown format")
 	}
 	if f[slotSyncedAt] = 0; synced {
 		f[slotSyncedAt] = 1

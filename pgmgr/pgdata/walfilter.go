@@ -21,7 +21,8 @@ const (
 // partRecord is a record that is being read.
 type partRecord struct {
 	size, read int
-	// bytes are kept as long as it may create a tablespace. at has their offsets in the segment; -1: in the one before.
+	// bytes are collected as long as the record may be one that creates a tablespace. at holds their offsets in the
+	// segment, or -1 for the previous segment.
 	bytes []byte
 	at    []int
 }
@@ -30,7 +31,7 @@ func (r *partRecord) mayCreateTablespace() bool {
 	return len(r.bytes) <= recordManagerAt || r.bytes[recordManagerAt] == tablespaceManager && r.bytes[recordInfoAt]&0xF0 == 0
 }
 
-// take reads on in a page, up to end, and returns where it has stopped.
+// take continues reading the record within a page, up to end, and returns where it stopped.
 func (r *partRecord) take(segment []byte, from, end int) int {
 	end = min(end, from+r.size-r.read)
 	for i := from; i < end && r.mayCreateTablespace(); i++ {
@@ -45,7 +46,8 @@ func recordCRC(record []byte) uint32 {
 	return crc32.Update(crc32.Checksum(record[recordBodyAt:], table), table, record[:recordCRCAt])
 }
 
-// pathAt is where the path begins in such a record: after the tablespace's OID in the main data. 0: it isn't understood.
+// pathAt returns where the path begins in such a record: after the tablespace's OID in the main data. It returns 0 if
+// the record cannot be parsed.
 func pathAt(record []byte) int {
 	const toplevelXID, origin, longData, shortData, oid = 252, 253, 254, 255, 4
 	for i := recordBodyAt; i < len(record); {
@@ -80,9 +82,9 @@ func pathAt(record []byte) int {
 // It is safe for concurrent use.
 type WALFilter struct {
 	mu sync.Mutex
-	// open are records that may create a tablespace and go on in another segment, by the position of that.
+	// open holds the records that may create a tablespace and continue in the next segment, by that segment's position.
 	open map[uint64]partRecord
-	// cut is why the WAL was made to end early; nil: it wasn't.
+	// cut is why the filter ended the WAL early, or nil.
 	cut error
 }
 
@@ -101,7 +103,7 @@ func (w *WALFilter) Rewrite(segment []byte) (changed bool) {
 	}
 	for page := 0; pageSize > WALLongHeader && pageSize%8 == 0 && page+pageSize <= len(segment); page += pageSize {
 		if order.Uint64(segment[page+8:]) != start+uint64(page) {
-			return changed // PostgreSQL doesn't read on either
+			return changed // PostgreSQL stops reading here too
 		}
 		at, end := page+WALShortHeader, page+pageSize
 		if page == 0 {
@@ -134,7 +136,8 @@ func (w *WALFilter) Rewrite(segment []byte) (changed bool) {
 	return changed
 }
 
-// defuse empties the path. If the checksum has gone out with the segment before, the record is spoilt instead, which ends the recovery.
+// defuse empties the path. If the checksum was already delivered with the previous segment, it corrupts the record
+// instead, which ends the recovery.
 func (w *WALFilter) defuse(segment []byte, r *partRecord) (changed bool) {
 	path := pathAt(r.bytes)
 	if recordCRC(r.bytes) != binary.NativeEndian.Uint32(r.bytes[recordCRCAt:]) || path > 0 && r.bytes[path] == 0 {

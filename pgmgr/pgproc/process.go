@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// OfKind picks processes.
+// OfKind returns the processes of one kind.
 func OfKind(all []Process, kind string) (picked []Process) {
 	for _, p := range all {
 		if p.kind() == kind {
@@ -21,8 +21,8 @@ func OfKind(all []Process, kind string) (picked []Process) {
 	return picked
 }
 
-// WorkingIn lists the processes whose working directory is dir: every process of
-// a PostgreSQL server has its data directory as that.
+// WorkingIn lists the processes whose working directory is dir. Every process of a PostgreSQL server has the data
+// directory as its working directory.
 func WorkingIn(dir string) []int {
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
@@ -51,8 +51,8 @@ func All() []int {
 	return pids
 }
 
-// Process is one of the server's, as /proc shows it. A server that starts or shuts down takes no connection, so
-// this is the only way to see what it does.
+// Process is one of the server's processes, as /proc shows it. A server that is starting or shutting down accepts no
+// connections, so this is the only way to see what it does.
 type Process struct {
 	PID   int
 	Title string
@@ -72,7 +72,7 @@ var (
 	clientTitle    = regexp.MustCompile(`\(\d+\)|\[local\]`)
 )
 
-// OfServer are those that work in a data directory.
+// OfServer returns the processes that run in a data directory.
 func OfServer(dataDir string) []Process {
 	var all []Process
 	for _, pid := range WorkingIn(dataDir) {
@@ -119,7 +119,7 @@ func (p Process) Transferred() (read, written int64) {
 
 // Terminate asks the process to end, also one that a signal has stopped.
 func (p Process) Terminate() {
-	_ = syscall.Kill(p.PID, syscall.SIGTERM) // gone: as wanted
+	_ = syscall.Kill(p.PID, syscall.SIGTERM) // fine if it is gone
 	_ = syscall.Kill(p.PID, syscall.SIGCONT)
 }
 
@@ -137,7 +137,7 @@ func (p Process) Killed() bool {
 	return (shared|own)&(1<<(syscall.SIGKILL-1)) != 0
 }
 
-// HasChildren: for an archiver, that it runs archive_command.
+// HasChildren reports whether the process has children. For an archiver that means that archive_command is running.
 func (p Process) HasChildren() bool { return strings.TrimSpace(p.Read("children")) != "" }
 
 // HasUnsent reports whether one of the process's TCP connections holds data that the other end hasn't taken.

@@ -21,9 +21,8 @@ const (
 	diskBytes = 24 << 20
 )
 
-// mountDisk gives the tests a small file system, before they lose the right to mount one. It
-// lies in a mount namespace of this thread and its children, so that it ends with them. Where
-// it is refused there is none, and SmallDisk says so.
+// mountDisk mounts a small file system for the tests, before privileges are dropped. It is in a mount namespace of this
+// thread and its children, so it disappears with them. If the mount is refused, SmallDisk reports that.
 func mountDisk(dir string, who procs.Account) {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return
@@ -40,15 +39,15 @@ func unmountDisk(dir string) {
 	_ = unix.Unmount(filepath.Join(dir, diskName), unix.MNT_DETACH) // there may be none
 }
 
-// SmallDisk returns an empty directory that is a file system of its own, of 24 MB, and a function
-// that takes all the space that is left on it and returns one that gives it back. Only one test
-// at a time can have it; when that ends, what is on it is removed. It takes root to mount one.
+// SmallDisk returns an empty directory on a separate file system of 24 MB. fill uses up the remaining space, and
+// returns a function that frees it again. Only one test at a time can have the disk, and it is emptied when that test
+// ends. Mounting it needs root.
 func SmallDisk(t testing.TB) (dir string, fill func() (free func())) {
 	t.Helper()
 	disk := filepath.Join(root(t), diskName)
 	var st unix.Statfs_t
 	if err := unix.Statfs(disk, &st); err != nil || st.Blocks*uint64(st.Bsize) > diskBytes {
-		Need(t, "no small file system could be mounted: that takes root, and a mount namespace")
+		Need(t, "no small file system could be mounted: that needs root and a mount namespace")
 	}
 	dir = filepath.Join(disk, "d")
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -19,11 +19,10 @@ import (
 	"github.com/pgregent/regent/internal/lab/programs"
 )
 
-// templateConf is appended to the postgresql.conf of every DataDir. Nothing here
-// weakens what is acknowledged when: only the disk is left out. Dynamic shared
-// memory lies in the data directory, so that a killed server leaves none behind
-// in /dev/shm. max_connections stays as initdb has it: a standby refuses to start with
-// fewer than the control file names.
+// templateConf is appended to the postgresql.conf of every DataDir. It only turns off syncing to disk, and does not
+// change when commits are acknowledged. Dynamic shared memory is in the data directory, so a killed server leaves none
+// in /dev/shm. max_connections keeps initdb's value, because a standby refuses to start with less than the control file
+// has.
 const templateConf = `
 fsync = off
 full_page_writes = off
@@ -50,8 +49,8 @@ func long(t testing.TB) {
 	}
 }
 
-// Tool returns the path of a program of the system's, which may lie at a place outside of PATH.
-// Without it the test is skipped, or fails where CI is set.
+// Tool returns the path of a system binary, trying place before PATH. If it is missing, the test is skipped, or fails
+// if CI is set.
 func Tool(t testing.TB, name, place string) string {
 	t.Helper()
 	for _, candidate := range []string{place, name} {
@@ -74,9 +73,8 @@ func Binary(t testing.TB, name string) string {
 	return path
 }
 
-// BinDir returns the directory of PostgreSQL's programs, all of them: initdb and
-// postgres are in no user's PATH on Debian. Where a version was chosen that can't be run, the
-// test fails.
+// BinDir returns the directory with all of PostgreSQL's binaries. On Debian, initdb and postgres are not in PATH. The
+// test fails if a version was chosen that cannot be run.
 func BinDir(t testing.TB) string {
 	t.Helper()
 	long(t)
@@ -90,7 +88,8 @@ func BinDir(t testing.TB) string {
 	return dir
 }
 
-// BinDirOf is the directory of one major version's programs: an installed one, or what scripts/postgres-server.sh has got.
+// BinDirOf returns the directory of one major version's binaries: an installed one, or one that
+// scripts/postgres-server.sh has fetched.
 func BinDirOf(t testing.TB, major int) string {
 	t.Helper()
 	long(t)
@@ -110,10 +109,9 @@ func BinDirOf(t testing.TB, major int) string {
 	return ""
 }
 
-// DataDir returns a fresh data directory: superuser postgres, everybody trusted,
-// checksums on (pg_rewind wants them), no fsync. It is a copy of one made by
-// initdb once per run, so all of a run share a system identifier. When the test
-// ends, every process in it is killed and it is removed.
+// DataDir returns a fresh data directory with the superuser postgres, trust authentication, checksums (for pg_rewind)
+// and no fsync. It is a copy of one that initdb creates once per run, so all of a run share a system identifier. When
+// the test ends, every process in it is killed and it is removed.
 func DataDir(t testing.TB) string {
 	t.Helper()
 	long(t)
@@ -234,8 +232,8 @@ func root(t testing.TB) string {
 	return dir
 }
 
-// run runs a program in "/": PostgreSQL's tools want to return to the directory they
-// were called in, which may lie in another user's home.
+// run runs a command in "/". PostgreSQL's tools need access to the directory that they were started in, which may be in
+// another user's home.
 func run(args ...string) (string, error) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = "/"

@@ -23,7 +23,7 @@ import (
 // tests, and tells the second run of the test binary that it is the second.
 const rootEnv = "REGENT_TEST_DIR"
 
-// builtEnv names a directory that has this tree's programs already, so that they aren't linked again for each package.
+// builtEnv names a directory with prebuilt binaries of this tree, so that they are not linked again for each package.
 const builtEnv = "REGENT_TEST_PROGRAMS"
 
 // Main runs the tests of a package and exits with their code. build names main
@@ -33,13 +33,13 @@ func Main(m *testing.M, build ...string) {
 	MainIn(m, func(run func() int) int { return run() }, build...)
 }
 
-// MainIn is Main for tests that need more around them: in the second run, as the user that
-// PostgreSQL accepts, around is called with what runs the tests, and returns their exit code.
+// MainIn is Main for tests that need extra setup. In the second run, as the user that PostgreSQL accepts, around is
+// called with a function that runs the tests, and returns their exit code.
 func MainIn(m *testing.M, around func(run func() int) int, build ...string) {
 	mainWith(m, around, nil, build)
 }
 
-// Service does for the tests what takes root. It gets the run's directory and the tests' user.
+// Service does work for the tests that needs root. It gets the run's directory and the tests' user.
 type Service func(dir string, who procs.Account) (stop func(), err error)
 
 // MainBeside is Main with a service that runs as long as the tests do. They see what it mounts, and have no SmallDisk.
@@ -65,14 +65,14 @@ func mainWith(m *testing.M, around func(run func() int) int, beside Service, bui
 	os.Exit(code)
 }
 
-// preferEnv is set for a run whose tests are to have a processor first.
+// preferEnv is set for a run whose tests get CPU priority.
 const preferEnv = "REGENT_TEST_PREFERRED"
 
-// Prefer, called before Main, lets the package's tests have a processor before other work, where root runs them. It is for a watcher
-// that has to look often at a machine that may be busy. The agents and servers that they start get no more than any others.
+// Prefer, called before Main, gives the package's tests CPU priority if root runs them. It is for tests that must poll
+// often on a host that may be busy. The agents and servers that they start get no priority.
 func Prefer() { _ = os.Setenv(preferEnv, "yes") }
 
-// Inside reports whether this is the second run, whose user may not look everywhere.
+// Inside reports whether this is the second run, whose user has restricted file access.
 func Inside() bool { return os.Getenv(rootEnv) != "" }
 
 // supervise prepares the directory, runs the tests in it as a child, and leaves
@@ -157,7 +157,7 @@ func buildAll(bin string, build []string) error {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		// A program from where the tests' user may not look, or a directory with some.
+		// This is a binary, or a directory of binaries, that the tests' user may not be able to read.
 		from, to := []string{path}, bin
 		if inside, err := filepath.Glob(filepath.Join(path, "*")); err == nil && len(inside) > 0 {
 			from, to = inside, filepath.Join(bin, filepath.Base(path))
@@ -223,8 +223,8 @@ func runTests(dir string, who procs.Account, beside Service) (int, error) {
 	cmd.Dir = work
 	cmd.Env = testEnv(dir, who)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	// Linux shares processors out by session, and every agent and backend has its own. In the caller's, a test that watches
-	// them would have to split one share with the compiler and with all other tests.
+	// Linux shares CPU time by session, and every agent and backend has its own. In the caller's session, a test that
+	// watches them would split one share with the compiler and all other tests.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
 	if who.Switched {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: who.UID, Gid: who.GID}
@@ -234,9 +234,9 @@ func runTests(dir string, who procs.Account, beside Service) (int, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return 1, fmt.Errorf("become subreaper: %w", err)
 	}
-	// System V segments, which every PostgreSQL has, outlive a server that is killed, and nobody
-	// finds them once its data directory is gone; a namespace of their own takes them with it.
-	// This thread's children are in it. Where it is refused, procs.FreeSharedMemory finds most.
+	// Every PostgreSQL has a System V segment. It outlives a killed server, and cannot be found once the data directory is
+	// gone. A separate IPC namespace for this thread's children frees the segments when it ends. If that is refused,
+	// procs.FreeSharedMemory finds most of them.
 	_ = unix.Unshare(unix.CLONE_NEWIPC)
 	if beside == nil {
 		mountDisk(dir, who)
@@ -251,7 +251,7 @@ func runTests(dir string, who procs.Account, beside Service) (int, error) {
 		return 1, fmt.Errorf("start the tests: %w", err)
 	}
 	signals.To(cmd.Process)
-	if os.Getenv(preferEnv) != "" { // without it a watcher that looks too seldom says so
+	if os.Getenv(preferEnv) != "" { // if this fails, a test that polls too seldom reports that
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", cmd.Process.Pid), []byte("-5"), 0)
 	}
 	code, err := child.Reap(cmd.Process.Pid, "the tests")
@@ -281,10 +281,9 @@ func testEnv(dir string, who procs.Account) []string {
 		"USER="+who.Name, "LOGNAME="+who.Name)
 }
 
-// sweep ends what the tests left running, frees what killed servers left in the
-// kernel, removes the directory, and returns the leftovers' command lines.
-// Processes that are on their way out get a moment; it is not held against a test
-// that the last backend of its server is still exiting.
+// sweep kills what the tests left running, frees what killed servers left in the kernel, removes the directory, and
+// returns the leftovers' command lines. Exiting processes get a moment, so a test does not fail because the last
+// backend of its server is still exiting.
 func sweep(dir string) []string {
 	const grace = 3 * time.Second
 	waitGone(descendants, grace)

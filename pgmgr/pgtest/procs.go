@@ -37,8 +37,8 @@ func killUntilGone(list func() []int) error {
 	return procs.End(ctx, list)
 }
 
-// waitGone waits until list is empty, at most for limit. It looks again every few
-// milliseconds: there is no single descriptor to wait on for a changing set.
+// waitGone waits until list is empty, at most for limit. It polls every few milliseconds, because there is no single
+// descriptor to wait on for a changing set.
 func waitGone(list func() []int, limit time.Duration) {
 	deadline := time.After(limit)
 	tick := time.NewTicker(2 * time.Millisecond)

@@ -1,5 +1,5 @@
-// Package script runs what operators put into their configuration: callbacks, hooks, methods to make a replica. A script
-// is a command line that is split as a shell would, and run without one.
+// Package script runs the commands that operators configure: callbacks, hooks, and replica creation methods. A script
+// is a command line that is split as a shell would split it, but run without a shell.
 package script
 
 import (
@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// kept is how much is kept of what a script says: its end.
+	// kept is how much of the end of a script's output is kept.
 	kept = 4 << 10
-	// linger bounds how long a script that has ended is listened to: what it left running may hold its output open.
+	// linger limits how long output is read after a script has exited. Processes that it left running may keep its output
+	// open.
 	linger = 200 * time.Millisecond
 )
 
@@ -40,17 +41,18 @@ func Split(line string) ([]string, error) {
 type Command struct {
 	Line string
 	Args []string // after those of the line
-	Env  []string // over this program's
-	// Held is kept open by all that the script starts, so that what outlives this program can be found; nil: nothing.
+	Env  []string // added to this process's environment
+	// Held, if not nil, is inherited by every process that the script starts, so that those that outlive the agent can be
+	// found.
 	Held *os.File
-	// Still is told every so often, while the script runs, the end of what it has said.
+	// Still is called at the interval Every while the script runs, with the end of its output.
 	Still func(said string)
 	Every time.Duration
 }
 
-// Run runs the script to its end, or to that of ctx, which ends everything that it started, and returns the end of what
-// it said. The script ends with this program too: what an agent began that is dead, to give its host an address for
-// example, may be wrong by then. The error tells what somebody who fixes the script wants to know.
+// Run runs the script to completion and returns the end of its output. When ctx ends, the script and everything it
+// started are killed. The script also dies with the agent, because what a dead agent began, such as adding a virtual
+// IP, may be wrong by then. The error includes the script's last line of output.
 func (c Command) Run(ctx context.Context) (said string, err error) {
 	words, err := Split(c.Line)
 	if err != nil {
@@ -71,7 +73,7 @@ func (c Command) Run(ctx context.Context) (said string, err error) {
 	stop()
 	said = out.String()
 	switch {
-	case errors.Is(err, exec.ErrWaitDelay): // it has ended well, and left something running
+	case errors.Is(err, exec.ErrWaitDelay): // it succeeded, and left a process running
 		return said, nil
 	case err == nil:
 		return said, nil
@@ -84,14 +86,15 @@ func (c Command) Run(ctx context.Context) (said string, err error) {
 	return said, fmt.Errorf("%s: %w", words[0], err)
 }
 
-// runLocked keeps its thread: the signal for a parent's death follows the thread that forked, not the process.
+// runLocked runs cmd on a locked thread, because the parent-death signal follows the thread that forked, not the
+// process.
 func runLocked(cmd *exec.Cmd) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	return cmd.Run()
 }
 
-// tell begins to call Still; stop ends that.
+// tell starts calling Still periodically, until stop is called.
 func (c Command) tell(out *tail) (stop func()) {
 	if c.Still == nil {
 		return func() {}
