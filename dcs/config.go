@@ -26,11 +26,11 @@ func CompactJSON(raw []byte) (json.RawMessage, error) {
 func PatchConfig(config, patch []byte) (merged json.RawMessage, changed bool, err error) {
 	base, err := parse(config)
 	if err != nil || !base.IsObject() {
-		return nil, false, fmt.Errorf("configuration is no JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("the configuration is not a JSON mapping: %w", orMismatch(err))
 	}
 	delta, err := parse(patch)
 	if err != nil || !delta.IsObject() {
-		return nil, false, fmt.Errorf("patch is no JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("the patch is not a JSON mapping: %w", orMismatch(err))
 	}
 	changed = merge(&base, delta)
 	return base.Compact(), changed, nil
@@ -40,7 +40,7 @@ func orMismatch(err error) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("a value of another kind")
+	return fmt.Errorf("a value of another type")
 }
 
 func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {
@@ -49,14 +49,14 @@ func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {
 		old := into.Get(key)
 		switch {
 		case item.IsNull():
-			// Removing a key that holds null is no change, but the key goes.
+			// Removing a key that holds null does not count as a change, but the key is removed.
 			changed = changed || !old.IsNull()
 			into.Remove(key)
 		case !into.Has(key):
 			into.Set(key, item)
 			changed = true
 		case item.IsObject() && old.IsObject():
-			// Items are shared with nobody: both were parsed for this call.
+			// Modifying the items is safe, because both values were parsed for this call.
 			changed = merge(&old, item) || changed
 			into.Set(key, old)
 		case item.IsObject() || pythonText(old) != pythonText(item):

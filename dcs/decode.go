@@ -9,9 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// Decode reads a View as the cluster it describes. It accepts every form that
-// Patroni reads, old ones included, and never fails: what can't be read counts as
-// absent or empty, the way Patroni treats it.
+// Decode converts a View into the cluster that it describes. It accepts every format that Patroni reads, including old
+// ones, and never fails. As in Patroni, an unreadable value counts as absent or empty.
 func Decode(v View) events.ClusterView {
 	out := events.ClusterView{Revision: v.Revision, Age: v.Age}
 	for _, kv := range v.KVs {
@@ -78,7 +77,7 @@ func decodeFailover(kv KV) events.FailoverRequest {
 	out := events.FailoverRequest{Version: kv.Version}
 	doc, err := parse(kv.Value)
 	if err != nil {
-		// The form before JSON: leader:candidate, either may be missing.
+		// This is the old format from before JSON: leader:candidate, where either may be missing.
 		leader, candidate, ok := strings.Cut(string(kv.Value), ":")
 		if ok && !strings.ContainsAny(string(kv.Value), "{}[]\"") {
 			out.Leader = events.NodeName(strings.TrimSpace(leader))
@@ -94,7 +93,7 @@ func decodeFailover(kv KV) events.FailoverRequest {
 	return out
 }
 
-// decodeFailsafe reads the members that are to be asked; names without an address count.
+// decodeFailsafe reads the members that the primary must reach in failsafe mode. A name without an address counts too.
 func decodeFailsafe(kv KV) events.Failsafe {
 	out := events.Failsafe{Version: kv.Version}
 	doc := ofRaw(kv.Value)

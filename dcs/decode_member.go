@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// decodeMember never fails: a member whose value can't be read exists by its name,
-// with nothing else known about it, and so is no candidate for anything.
+// decodeMember never fails. A member with an unreadable value exists with only its name, so it is not a candidate for
+// anything.
 func decodeMember(name events.NodeName, kv KV) events.Member {
 	m := events.Member{Name: name, Lease: kv.Lease, Tags: events.Tags{FailoverPriority: 1}}
 	doc := ofRaw(kv.Value)
@@ -81,8 +81,8 @@ func splitConnURL(s string) (conn, api string) {
 	return u.String(), api
 }
 
-// DecodeTags reads a member's tags wherever it tells them: in its key, and in its answers. What isn't a
-// mapping says nothing.
+// DecodeTags reads a member's tags, from its key or from its API responses. A value that is not a mapping gives the
+// defaults.
 func DecodeTags(raw json.RawMessage) events.Tags {
 	tags := ofRaw(raw)
 	if !tags.IsObject() {
@@ -91,7 +91,7 @@ func DecodeTags(raw json.RawMessage) events.Tags {
 	return decodeTags(tags)
 }
 
-// Flag reads a flag as members of both programs write it: true, "on", 1.
+// Flag reads a flag as Regent and Patroni members write it: true, "on", 1.
 func Flag(raw json.RawMessage) bool { return isOn(ofRaw(raw)) }
 
 // decodeTags applies the rules by which nofailover and failover_priority, and the

@@ -10,7 +10,7 @@ import (
 func decodeStatus(v View) events.Status {
 	kv, ok := v.Get(KeyStatus)
 	if !ok {
-		// Before 2.1 the position stood alone, in a key of its own.
+		// Before Patroni 2.1 the position had a key of its own.
 		old, _ := v.Get(KeyOptime)
 		lsn, _ := ofRaw(old.Value).Integer()
 		return events.Status{Optime: toLSN(lsn)}
@@ -43,7 +43,7 @@ func decodeStatus(v View) events.Status {
 	return out
 }
 
-// decodeSlots leaves out what is no position.
+// decodeSlots skips entries that are not positions.
 func decodeSlots(v pyjson.Value) (out []events.SlotAt) {
 	if v.IsString() {
 		v = ofRaw([]byte(v.Text()))
@@ -57,7 +57,8 @@ func decodeSlots(v pyjson.Value) (out []events.SlotAt) {
 	return out
 }
 
-// decodeFinal reads where the last leader stopped. Somebody has led since if the position beside it is another.
+// decodeFinal reads where the last leader stopped. If optime differs from that, another member has led since, and the
+// result is nil.
 func decodeFinal(v pyjson.Value, optime events.LSN) *events.FinalPosition {
 	lsn, _ := v.Get("lsn").Integer()
 	end, _ := v.Get("end").Integer()

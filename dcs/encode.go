@@ -17,7 +17,7 @@ type MemberData struct {
 	APIURL  string // http(s)://HOST:PORT/patroni
 	State   string
 	Role    string
-	// Version is dotted integers: readers branch on it, and it is never Regent's own.
+	// Version is a Patroni version as dotted integers, because readers branch on it. It is never Regent's own version.
 	Version  string
 	ProxyURL string
 	// CheckpointPending writes checkpoint_after_promote:false; true is never written.
@@ -34,44 +34,43 @@ type MemberData struct {
 	ScheduledRestart     json.RawMessage
 	Pause                bool
 
-	// Regent is the member's Regent version. It and what follows are fields that
-	// Patroni ignores; without it a reader takes the member for a Patroni.
+	// Regent is the member's Regent version. Patroni ignores it and the fields after it. A member without it is taken to
+	// run Patroni.
 	Regent string
 	// HandOff is the lease that the leader key may be moved to (safety rule S15).
 	HandOff events.LeaseID
-	// Takeover: the member takes part in takeovers before the end of a lease (safety rule S32).
+	// Takeover is true if the member takes part in takeovers before a lease ends (safety rule S32).
 	Takeover bool
 	// DataID identifies the member's data directory (safety rule S36).
 	DataID events.DataID
-	// Impostors are members under whose name something else streams from this one.
+	// Impostors lists the members whose name another client uses to stream from this one.
 	Impostors string
-	// Unfit says why the member's last promotion failed, Unfenced why its primary runs
-	// without a fence deadline.
+	// Unfit says why the member's last promotion failed. Unfenced says why its primary runs without a fencing deadline.
 	Unfit, Unfenced string
-	// Barred says why the member can't lead as its host is.
+	// Barred says why the state of the member's host keeps it from leading.
 	Barred string
-	// Orphan is a primary that the member found running while nobody leads.
+	// Orphan is a primary that the member found running while there is no leader.
 	Orphan events.NodeName
-	// GivenUp is what the member lost by rejoining.
+	// GivenUp describes the diverged WAL that the member discarded when it rejoined.
 	GivenUp string
-	// Outage is what clients saw when the member took over.
+	// Outage is how long clients could not write when the member took over.
 	Outage time.Duration
-	// StuckSlots are logical slots that hold WAL on a standby for nobody.
+	// StuckSlots are logical slots that retain WAL on a standby without serving a consumer.
 	StuckSlots string
-	// RestartDue: the standby is about to be restarted for its copies of logical slots.
+	// RestartDue is true if the standby is about to be restarted to install its copies of logical slots.
 	RestartDue bool
 	// Slots are the permanent slots, as the member has them.
 	Slots []events.SlotReport
-	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay: the member doesn't stream because of it.
+	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay is true if the member is not streaming because of that delay.
 	ApplyDelay  time.Duration
 	AwaitsDelay bool
-	// Archive is what the member knows of the WAL archive, and has yet to put there.
+	// Archive is what the member knows about the WAL archive, and what it still has to archive.
 	Archive events.Archiving
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
 	Stranded string
-	// StandbyCluster: the member knows the cluster as one.
+	// StandbyCluster is true if the member regards the cluster as a standby cluster.
 	StandbyCluster bool
-	// Move is the epoch of the move whose target the member has reached.
+	// Move is the epoch of the DCS migration whose target the member has reached.
 	Move string
 	// Extra fields follow in the order given.
 	Extra []Field
@@ -83,7 +82,7 @@ type Field struct {
 	Value json.RawMessage
 }
 
-// EncodeMember writes a member's value: Patroni's fields in Patroni's order, ours after.
+// EncodeMember encodes a member's value: Patroni's fields in Patroni's order, and then Regent's.
 func EncodeMember(m MemberData) []byte {
 	v := object().
 		With("conn_url", pyjson.String(m.ConnURL)).
@@ -130,7 +129,7 @@ func EncodeMember(m MemberData) []byte {
 		withText(v, fieldOutage, m.Outage.String())
 	}
 	if m.Archive != (events.Archiving{}) {
-		raw, _ := json.Marshal(m.Archive) // words and numbers
+		raw, _ := json.Marshal(m.Archive) // strings and numbers always encode
 		withRaw(v, fieldArchive, raw)
 	}
 	withText(v, fieldStranded, m.Stranded)
@@ -144,7 +143,7 @@ func EncodeMember(m MemberData) []byte {
 	return v.Compact()
 }
 
-// Our own fields of a member.
+// These are Regent's own fields of a member.
 const (
 	fieldRegent     = "regent"
 	fieldHandOff    = "regent_lease"
@@ -173,7 +172,7 @@ func withText(v *pyjson.Value, key, s string) {
 	}
 }
 
-// withList writes records of words and numbers, unless there are none.
+// withList writes a list of records that hold only strings and numbers, unless it is empty.
 func withList[T any](v *pyjson.Value, key string, items []T) {
 	if len(items) > 0 {
 		raw, _ := json.Marshal(items)
@@ -207,9 +206,8 @@ func withRaw(v *pyjson.Value, key string, raw json.RawMessage) {
 	}
 }
 
-// PublishedTags filters configured tags as Patroni does before it publishes them:
-// well-known flags that are off are hidden, unless a priority stands beside them
-// that they override. The result is nil when nothing is left.
+// PublishedTags filters the configured tags as Patroni does before it publishes them. Well-known flags that are off are
+// hidden, unless they override a priority tag. The result is nil if nothing is left.
 func PublishedTags(configured json.RawMessage) json.RawMessage {
 	tags := ofRaw(configured)
 	if !tags.IsObject() {
@@ -239,18 +237,18 @@ func PublishedTags(configured json.RawMessage) json.RawMessage {
 	return out.Compact()
 }
 
-// StatusData is what the holder publishes under KeyStatus.
+// StatusData is what the leader publishes under KeyStatus.
 type StatusData struct {
 	Optime events.LSN
 	// Slots are positions by slot name; nil leaves the field out.
 	Slots map[string]events.LSN
 	// RetainSlots are the names of slots to keep; nil leaves the field out.
 	RetainSlots []string
-	// Final says that the holder has stopped at Optime, for good; nil: the key doesn't say so any more.
+	// Final says that the leader has stopped for good at Optime. nil removes that from the key.
 	Final *events.FinalPosition
 	// SyncData has the positions of the members in the sync key; nil leaves the field as it is, and empty removes it.
 	SyncData []events.SyncData
-	// SlotLosses likewise.
+	// SlotLosses is treated like SyncData.
 	SlotLosses []events.SlotLoss
 }
 
@@ -259,12 +257,12 @@ const (
 	fieldDropSlots  = "regent_drop_slots"  // of the failover key
 )
 
-// fieldFinal of the status key is ours. Who doesn't know it may leave it there, so it counts only
-// while the position beside it is its own.
+// fieldFinal is Regent's own field of the status key. A writer that does not know it may leave it in place, so it is
+// valid only while its position equals the key's optime.
 const fieldFinal = "regent_final"
 
-// EncodeStatus writes the status key's value. Fields of prev, the value in the
-// store, that we don't know or don't set are kept, after ours.
+// EncodeStatus encodes the status key's value. prev is the value in the store. Its unknown fields, and those that s
+// does not set, are kept after the others.
 func EncodeStatus(prev []byte, s StatusData) []byte {
 	v := object().With("optime", pyjson.Uint(uint64(s.Optime)))
 	old := ofRaw(prev)

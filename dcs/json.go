@@ -13,8 +13,7 @@ func parse(data []byte) (pyjson.Value, error) {
 	return pyjson.Parse(data, pyjson.Limits{Depth: maxDepth})
 }
 
-// ofRaw parses raw; what doesn't parse becomes null, so that an encoder can't
-// produce bytes that readers choke on.
+// ofRaw parses raw. Invalid input becomes null, so that an encoder never produces bytes that readers cannot parse.
 func ofRaw(raw []byte) pyjson.Value {
 	v, err := parse(raw)
 	if err != nil || !utf8.Valid(raw) {

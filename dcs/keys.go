@@ -6,16 +6,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The keys below a cluster's base path. They are Patroni's, so that both can live
-// in one cluster; the exception says so.
+// These are the keys below a cluster's base path. All but KeyBootstrap are Patroni's, so that Regent and Patroni can
+// share a cluster.
 const (
-	// KeyLeader holds the bare name of the holder of the leader lease.
+	// KeyLeader holds the leader's name as plain text.
 	KeyLeader = "leader"
 	// KeyInitialize is empty while a bootstrap runs, then the system identifier.
 	KeyInitialize = "initialize"
 	// KeyConfig is the dynamic configuration, a JSON mapping.
 	KeyConfig = "config"
-	// KeyStatus is what the holder last published: position and slots.
+	// KeyStatus is what the leader last published: its position and slots.
 	KeyStatus = "status"
 	// KeyOptime is the older form of KeyStatus: a decimal position.
 	KeyOptime = "optime/leader"
@@ -27,20 +27,19 @@ const (
 	KeyHistory = "history"
 	// KeyFailsafe lists the members that must agree in failsafe mode.
 	KeyFailsafe = "failsafe"
-	// KeyMembers is the prefix of the members' keys. Nothing but members may live
-	// below it, because Patroni takes every key there for one.
+	// KeyMembers is the prefix of the members' keys. No other key may be below it, because Patroni takes every key there
+	// for a member.
 	KeyMembers = "members/"
-	// KeyBootstrap is Regent's own, and ignored by Patroni, which reads only the
-	// names above. It names who wrote the empty initialize key (safety rule S17)
-	// and means something only while it carries that key's version, that is, as
-	// long as both come from one transaction (see ClaimInitialize).
+	// KeyBootstrap is Regent's own key. Patroni ignores it, because it reads only the keys above. It names the member that
+	// wrote the empty initialize key (safety rule S17). It is valid only while it has the same version as that key, which
+	// means that one transaction wrote both (see ClaimInitialize).
 	KeyBootstrap = "regent/bootstrap"
 )
 
 // MemberKey is the key of a member.
 func MemberKey(name events.NodeName) string { return KeyMembers + string(name) }
 
-// MemberName is the inverse of MemberKey. Keys with a further slash are no members.
+// MemberName is the inverse of MemberKey. A key with a further slash is not a member.
 func MemberName(key string) (events.NodeName, bool) {
 	name, ok := strings.CutPrefix(key, KeyMembers)
 	if !ok || name == "" || strings.Contains(name, "/") {

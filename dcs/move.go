@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// A move between stores is written into the "config" key, at regent: {move: …}; see
+// A move is a migration from one DCS to another. Its state is in the "config" key, at regent: {move: …}. See
 // docs/dev/decisions/0024-moving-between-stores.md.
 
 const (
@@ -16,8 +16,8 @@ const (
 	fieldMemberMove = "regent_move"
 )
 
-// decodeMove reads what the config key says of a move; nil: nothing. One in a phase that
-// this version doesn't know is kept: somebody meant it, and it bars races.
+// decodeMove reads the move from the config key, or returns nil if there is none. A move in a phase that this version
+// does not know is kept, so that it still blocks leader races.
 func decodeMove(config KV) *events.StoreMove {
 	doc := ofRaw(config.Value).Get(fieldRegent).Get(fieldMove)
 	if !doc.IsObject() {
@@ -33,8 +33,8 @@ func decodeMove(config KV) *events.StoreMove {
 	return m
 }
 
-// EncodeMove returns a config key's value with another word about a move; nil takes it out.
-// Everything else stays as it is. A value that is no mapping is replaced.
+// EncodeMove returns a config key's value with the move replaced by m, or removed if m is nil. Everything else stays as
+// it is. A value that is not a mapping is replaced.
 func EncodeMove(config []byte, m *events.StoreMove) []byte {
 	doc := ofRaw(config)
 	if !doc.IsObject() {
@@ -67,8 +67,8 @@ func EncodeMove(config []byte, m *events.StoreMove) []byte {
 	return doc.Compact()
 }
 
-// KeepMove keeps, in a configuration that an operator has written, what the key says of a
-// move now: nobody takes that back, or brings it back, by an edit.
+// KeepMove puts the current move into a configuration that an operator has written, so that an edit can neither cancel
+// nor revive a move.
 func KeepMove(now *events.StoreMove, next []byte) []byte {
 	if reflect.DeepEqual(decodeMove(KV{Value: next}), now) {
 		return next
@@ -76,8 +76,8 @@ func KeepMove(now *events.StoreMove, next []byte) []byte {
 	return EncodeMove(next, now)
 }
 
-// MarkMove is the transaction that changes what the config key, as it was read, says of a
-// move. Further guards may be added.
+// MarkMove returns the transaction that sets the move in the config key, guarded by the version that was read. The
+// caller may add further guards.
 func MarkMove(config events.DynamicConfig, m *events.StoreMove) Txn {
 	return Txn{
 		Guards: []Guard{{Key: KeyConfig, Absent: config.Stored() == 0, Version: config.Stored()}},
@@ -85,10 +85,9 @@ func MarkMove(config events.DynamicConfig, m *events.StoreMove) Txn {
 	}
 }
 
-// CopyMove is the transaction that makes the target a copy of the store that decides: its
-// config, which says that it is incoming, initialize and history. It is refused when the
-// target is another cluster's, or decides something by itself. What the target was before
-// is guarded, so that a copy that comes late harms nothing.
+// CopyMove returns the transaction that copies the active store to the target: the config key, marked as incoming, and
+// the initialize and history keys. It is refused if the target holds another cluster, or is active itself. The
+// transaction is guarded by the target's previous state, so a late copy does no harm.
 func CopyMove(from, target View, epoch string) (Txn, error) {
 	old, now := Decode(from), Decode(target)
 	switch m := now.Move; {
@@ -96,10 +95,10 @@ func CopyMove(from, target View, epoch string) (Txn, error) {
 		return Txn{}, fmt.Errorf("copy to the target: %w: it has another cluster (system identifier %q, not %q)",
 			ErrRefused, now.Initialize.SystemID, old.Initialize.SystemID)
 	case now.Config.Stored() != 0 && !m.Is(events.MoveTarget) && !m.Is(events.MoveIncoming):
-		return Txn{}, fmt.Errorf("copy to the target: %w: it has a configuration of its own, and was neither left nor prepared by a move",
+		return Txn{}, fmt.Errorf("copy to the target: %w: it has a configuration of its own, which no DCS migration has left or prepared",
 			ErrRefused)
 	case now.Leader.Locked() && (!m.Is(events.MoveIncoming) || m.Epoch != epoch):
-		return Txn{}, fmt.Errorf("copy to the target: %w: %s leads there", ErrRefused, now.Leader.Name)
+		return Txn{}, fmt.Errorf("copy to the target: %w: %s is the leader there", ErrRefused, now.Leader.Name)
 	case !old.Initialize.SystemID.Valid():
 		return Txn{}, fmt.Errorf("copy to the target: %w: there is no cluster to be copied", ErrRefused)
 	}
@@ -120,9 +119,9 @@ func CopyMove(from, target View, epoch string) (Txn, error) {
 	return t, nil
 }
 
-// CopyRest is the transaction that copies the rest: who may lead in synchronous mode, the last known
-// position and the slots to keep. It takes away what an earlier stay has left of wishes. All that as
-// long as the target's config is at that version; a copy counts only with both transactions done.
+// CopyRest returns the transaction that copies the rest: the sync key, the last known position and the slots to keep.
+// It removes any failover request that is left from an earlier use of the target. It applies only while the target's
+// config has the version copied. A copy is complete only after both transactions.
 func CopyRest(from View, copied events.Revision) Txn {
 	t := Txn{
 		Guards: []Guard{{Key: KeyConfig, Version: copied}},

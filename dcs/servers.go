@@ -2,13 +2,13 @@ package dcs
 
 import "context"
 
-// Server is one of those that a store consists of.
+// Server is one of the servers that make up a store.
 type Server struct {
 	Name string
 	// Addr is host:port.
 	Addr  string
 	Voter bool
-	// Down says why it is of no use now; empty: it works, or is Unasked.
+	// Down says why the server is not usable now. It is empty if the server works, or if Unasked is set.
 	Down string
 	// Unasked says why nothing is known of its health.
 	Unasked string
@@ -16,7 +16,7 @@ type Server struct {
 	Flaw string
 }
 
-// Surveyor is a store that tells of its servers. That is for people: no decision rests on it.
+// Surveyor is a store that can list its servers. The list is only for operators, and no decision depends on it.
 type Surveyor interface {
 	Servers(ctx context.Context) ([]Server, error)
 }

@@ -45,8 +45,7 @@ type Store interface {
 	// all its keys.
 	Renew(ctx context.Context, id events.LeaseID) (Lease, error)
 
-	// Revoke ends a lease and deletes the keys attached to it, at once. Revoking
-	// a lease that is gone succeeds.
+	// Revoke ends a lease and deletes the keys attached to it, at once. Revoking a lease that is gone succeeds.
 	Revoke(ctx context.Context, id events.LeaseID) error
 
 	// Close frees what the store holds. Leases and keys stay. Calls under way end
@@ -61,27 +60,28 @@ type Consistency int
 const (
 	// Linearizable reads see every write completed before the read began.
 	Linearizable Consistency = iota
-	// Local reads may be stale by View.Age or more if that is unknown.
+	// Local reads may be stale by View.Age, or by any amount if that is unknown.
 	Local
 )
 
 // The four error classes. Every error of a Store wraps one of them.
 var (
-	// ErrRefused: the store answered "no": a guard failed, or the lease is gone. Nothing changed.
+	// ErrRefused means that a guard failed, or that the lease is gone. Nothing changed.
 	ErrRefused = errors.New("refused by the store")
-	// ErrUnavailable: nothing happened, and the call may be tried again.
+	// ErrUnavailable means that nothing happened, and the call may be retried.
 	ErrUnavailable = errors.New("store unavailable")
-	// ErrUnknown: it may have happened. Read before anything else.
+	// ErrUnknown means that the call may have taken effect. Read the store before doing anything else.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrBroken: an operator is needed (wrong secret, corrupt directory, unusable settings).
+	// ErrBroken means that an operator is needed (wrong secret, corrupt directory, unusable settings).
 	ErrBroken = errors.New("store broken")
-	// ErrReplaced, beside one of the others: what answers isn't the store that was spoken to, but another one
-	// in its place, or an older copy of it. Only a client that is opened again believes it.
+	// ErrReplaced is wrapped in addition to one of the classes. It means that the store that answers is not the one that
+	// the client used before, but another one at its address, or an older copy of it. Only a newly opened client accepts
+	// that store.
 	ErrReplaced = errors.New("another store answers")
 )
 
-// ClassOf maps a Store's error to the machine's outcome class. An error of no
-// known class counts as unknown, which is the safe reading.
+// ClassOf maps a Store's error to the state machine's outcome class. An error of no known class counts as Unknown,
+// which is the safe choice.
 func ClassOf(err error) events.Class {
 	switch {
 	case err == nil:
@@ -95,7 +95,7 @@ func ClassOf(err error) events.Class {
 	}
 }
 
-// Lease as the store granted it.
+// Lease is a lease as the store granted it.
 type Lease struct {
 	ID  events.LeaseID
 	TTL time.Duration // as granted, which may differ from what was asked
@@ -108,7 +108,7 @@ type KV struct {
 	Key     string
 	Value   []byte
 	Lease   events.LeaseID  // empty: permanent
-	Created events.Revision // when the key came into being
+	Created events.Revision // when the key was created
 	Version events.Revision // when it last changed
 }
 
@@ -116,14 +116,13 @@ type KV struct {
 type View struct {
 	Revision events.Revision
 	KVs      []KV
-	// Age is an upper bound on how long ago the store was known to be in touch
-	// with its quorum at this revision. A Local view may be older by as long as the
-	// quorum's last word was on its way here, which one side alone can't measure: less than a
-	// millisecond as a rule, much more when this host stood still meanwhile (safety rule
-	// S24). Negative: no contact yet, unknown.
+	// Age is an upper bound on how long ago the store was known to be in contact with its quorum at this revision. A Local
+	// view may be older by the transit time of the quorum's last message, which one side cannot measure. That is usually
+	// less than a millisecond, but much more if this host was frozen meanwhile (safety rule S24). A negative Age means
+	// unknown: there was no contact yet.
 	Age time.Duration
-	// At is when Age was true, on this host's clock; whoever keeps a View for a
-	// while adds the time since. Zero from a store that doesn't read the clock.
+	// At is when Age was measured, on this host's clock. A caller that keeps a View must add the time since then. At is
+	// zero if the store does not read the clock.
 	At events.Instant
 }
 

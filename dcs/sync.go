@@ -8,7 +8,8 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// fieldSyncData of the sync key and the status key is ours: {"NAME": {"id": "…", "lsn": N}, …} (safety rule S36).
+// fieldSyncData is Regent's own field in the sync key and the status key: {"NAME": {"id": "…", "lsn": N}, …} (safety
+// rule S36).
 const fieldSyncData = "regent_data"
 
 // EncodeSync writes the sync key's value as Patroni does; standbys are sorted and joined.
@@ -16,7 +17,8 @@ func EncodeSync(leader events.NodeName, quorum int, standbys []events.NodeName) 
 	return EncodeSyncKey(events.Sync{Leader: leader, Quorum: quorum, Standbys: standbys})
 }
 
-// EncodeSyncKey is EncodeSync with the data that the names stand for, in a field that Patroni ignores.
+// EncodeSyncKey is like EncodeSync, but adds the identity and position of each member's data, in a field that Patroni
+// ignores.
 func EncodeSyncKey(k events.Sync) []byte {
 	names := make([]string, len(k.Standbys))
 	for i, name := range k.Standbys {
@@ -51,7 +53,7 @@ func decodeSync(kv KV) events.Sync {
 	doc := ofRaw(kv.Value)
 	leader := doc.Get("leader").Str()
 	if leader == "" {
-		return out // without a leader the rest says nothing
+		return out // without a leader the rest has no meaning
 	}
 	out.Leader = events.NodeName(leader)
 	for _, name := range strings.Split(doc.Get("sync_standby").Str(), ",") {

@@ -15,9 +15,9 @@ const (
 	MaxTxnGuards = 4
 )
 
-// Validate refuses what no backend could carry out: no write, more than
-// MaxTxnKeys writes, more than MaxTxnGuards guards, two writes of one key, a guard without a condition,
-// a malformed key. Its error is ErrBroken, because only a change of the program helps.
+// Validate rejects a transaction that no backend could execute: no write, more than MaxTxnKeys writes, more than
+// MaxTxnGuards guards, two writes of one key, a guard without a condition, or a malformed key. Its error is ErrBroken,
+// because that is a bug in the caller.
 func (t Txn) Validate() error {
 	if len(t.Writes) == 0 || len(t.Writes) > MaxTxnKeys || len(t.Guards) > MaxTxnGuards {
 		return fmt.Errorf("transaction of %d writes under %d guards: %w (1 to %d writes, up to %d guards)",
@@ -88,9 +88,10 @@ func ClaimInitialize(by string) Txn {
 	}
 }
 
-// Seize is the transaction that takes the leader key before its lease has ended (safety rule S32). sync is what that key is to say,
-// with the version that it replaces; its leader gets the leader key under the lease. While a cluster is moved, or in failsafe
-// mode, a leader may go on although these keys stand still: hence the other two guards.
+// Seize returns the transaction that takes the leader key before its lease has ended (safety rule S32). sync is the new
+// content of the sync key, with the version that it replaces. sync.Leader gets the leader key under the lease. The
+// guards on the config and failsafe keys are needed because, during a DCS migration or in failsafe mode, a leader may
+// keep running without changing the leader and sync keys.
 func Seize(from events.Leader, lease events.LeaseID, sync events.Sync, config events.Revision) Txn {
 	return Txn{
 		Guards: []Guard{

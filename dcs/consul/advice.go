@@ -2,7 +2,7 @@ package consul
 
 import "github.com/pgregent/regent/dcs/advice"
 
-// book is what to do about what Consul says, and doesn't say.
+// book is the advice for Consul's errors and timeouts.
 var book = advice.Book{Section: "consul", Scheme: "consul.scheme", Own: []advice.Case{
 	{Texts: []string{"No cluster leader"},
 		Do: "Consul needs a majority of its servers: start the others; `consul operator raft list-peers` shows who leads"},
@@ -12,5 +12,5 @@ var book = advice.Book{Section: "consul", Scheme: "consul.scheme", Own: []advice
 	{Texts: []string{"Permission denied", "may not read all keys"},
 		Do: `consul.token needs a policy with key_prefix of the cluster's directory and session_prefix "", both "write"`},
 	{Texts: []string{"context deadline exceeded", "Client.Timeout exceeded"},
-		Do: "no answer in time: Consul lacks a majority, is overloaded or isn't reached; `consul operator raft list-peers` shows which"},
+		Do: "no answer in time: Consul has no majority, is overloaded or is unreachable; `consul operator raft list-peers` shows which"},
 }}

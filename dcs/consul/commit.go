@@ -14,18 +14,17 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// Pauses before a transaction that others were faster than is planned again, doubled from
-// the first to the last. They matter only under contention, and let somebody win.
+// These are the pauses before a transaction that lost a race is planned again. The pause doubles from the first to the
+// last. Under contention that lets one client win.
 const (
 	firstReplan = time.Millisecond
 	lastReplan  = 20 * time.Millisecond
 )
 
-// Commit implements dcs.Store (safety rules S14 and S15). It reads, judges the guards by what
-// it read, and sends one transaction that pins all of that: each key guarded or written must
-// still have the index that was read, or still be absent. When others were faster it begins
-// again, so an unguarded write always gets through, and a guard is refused only by a
-// linearizable view.
+// Commit implements dcs.Store (safety rules S14 and S15). It reads the keys, checks the guards, and sends one
+// transaction that pins what it read: each guarded or written key must still have the same index, or still be absent.
+// If another client was faster, it starts over. So an unguarded write always succeeds eventually, and a guard is
+// refused only on the basis of a linearizable view.
 func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	if err := t.Validate(); err != nil {
 		return 0, err
@@ -49,8 +48,8 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 	}
 }
 
-// judge reads and plans. A consistent read is enough for a plan, which is pinned. What would
-// be final, that a guard fails or that there is nothing to do, is looked at again.
+// prepare reads the keys and plans the transaction. A consistent read is enough for a plan, because the plan is pinned.
+// A final result, that a guard fails or that there is nothing to do, is confirmed with a linearizable view.
 func (s *Store) judge(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, error) {
 	v, err := s.read(ctx, "commit")
 	if err != nil {
@@ -66,7 +65,7 @@ func (s *Store) judge(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, err
 	return v, ops, err
 }
 
-// announce passes the member's own key on to the catalogue of services.
+// announce passes the member's own key on to the service registration.
 func (s *Store) announce(t dcs.Txn) {
 	for _, w := range t.Writes {
 		if s.service != nil && w.Key == dcs.MemberKey(s.cfg.Name) && !w.Delete {
@@ -75,7 +74,7 @@ func (s *Store) announce(t dcs.Txn) {
 	}
 }
 
-// plan translates a transaction, given what was read. Its error is ErrRefused: a guard fails.
+// plan translates a transaction into Consul operations, given what was read. It returns ErrRefused if a guard fails.
 func (s *Store) plan(v dcs.View, t dcs.Txn) (api.TxnOps, error) {
 	var ops api.TxnOps
 	add := func(verb api.KVOp, key string, change func(*api.KVTxnOp)) {
@@ -106,7 +105,7 @@ func (s *Store) plan(v dcs.View, t dcs.Txn) (api.TxnOps, error) {
 	}
 	for _, w := range t.Writes {
 		if !w.Delete && w.Lease != "" && !isSession(w.Lease) {
-			return nil, fmt.Errorf("commit: write of %s: %w: %q is no session", w.Key, dcs.ErrRefused, w.Lease)
+			return nil, fmt.Errorf("commit: write of %s: %w: %q is not a session", w.Key, dcs.ErrRefused, w.Lease)
 		}
 		pin(w.Key)
 	}
@@ -117,12 +116,12 @@ func (s *Store) plan(v dcs.View, t dcs.Txn) (api.TxnOps, error) {
 	return ops, nil
 }
 
-// steps adds what one write needs, given the key as it is. The last of them that stores
-// something stores it at the transaction's index, whatever was there before.
+// steps adds the operations for one write, given the key's current state. The last one that stores a value always
+// stores it at the transaction's index.
 func steps(kv dcs.KV, found bool, w dcs.Write, add func(api.KVOp, string, func(*api.KVTxnOp))) {
-	// Consul leaves a key and its index alone that gets the bytes it has. Another value in
-	// between, which nobody ever sees, makes it a change; and so it makes a deletion one
-	// that says at which index it happened. It is short, because a request has a limit.
+	// Consul does not change a key's index if the value stays the same. Writing another value first, which no reader ever
+	// sees, forces a change. It also makes a deletion report its index. The value is short, because the size of a request
+	// is limited.
 	touch := func() {
 		add(api.KVSet, w.Key, func(op *api.KVTxnOp) { op.Value = neither(kv.Value, w.Value) })
 	}
@@ -141,7 +140,7 @@ func steps(kv dcs.KV, found bool, w dcs.Write, add func(api.KVOp, string, func(*
 			touch()
 		}
 		put(api.KVSet, "")
-	case kv.Lease != "" && kv.Lease != w.Lease: // nobody may lock what is another's
+	case kv.Lease != "" && kv.Lease != w.Lease: // a key that another session holds must be unlocked first
 		put(api.KVUnlock, kv.Lease)
 		put(api.KVLock, w.Lease)
 	default:
@@ -152,7 +151,7 @@ func steps(kv dcs.KV, found bool, w dcs.Write, add func(api.KVOp, string, func(*
 	}
 }
 
-// neither is a short value that is none of these two.
+// neither returns a short value that differs from both a and b.
 func neither(a, b []byte) []byte {
 	for _, v := range []string{"~", "~~"} {
 		if string(a) != v && string(b) != v {
@@ -162,8 +161,8 @@ func neither(a, b []byte) []byte {
 	return []byte("~~~")
 }
 
-// transact sends a transaction and looks at each result. again: it did nothing, because what
-// was read is no longer so.
+// transact sends a transaction and checks each result. again is true if it did nothing because the keys have changed
+// since they were read.
 func (s *Store) transact(ctx context.Context, ops api.TxnOps, t dcs.Txn) (rev events.Revision, again bool, err error) {
 	if err := s.alive(ctx, "commit"); err != nil {
 		return 0, false, err
@@ -186,7 +185,7 @@ func (s *Store) transact(ctx context.Context, ops api.TxnOps, t dcs.Txn) (rev ev
 	return rev, false, nil
 }
 
-// refusal says what a transaction that was rolled back means.
+// refusal interprets the errors of a transaction that was rolled back.
 func refusal(errs api.TxnErrors, ops api.TxnOps) (again bool, err error) {
 	var lease, other string
 	for _, e := range errs {
@@ -196,7 +195,7 @@ func refusal(errs api.TxnErrors, ops api.TxnOps) (again bool, err error) {
 		case e.OpIndex >= 0 && e.OpIndex < len(ops) && isPin(ops[e.OpIndex].KV.Verb):
 			again = true
 		case contains(e.What, "lock delay", "lock is already held", "lock isn't held"):
-			again = true // it will be free, or a pin says more
+			again = true // the key will be free soon, or a pin will fail next time
 		case contains(e.What, "invalid session", "session lookup"):
 			lease = e.What
 		default:
@@ -232,14 +231,14 @@ func committedAt(results api.TxnResults, ops api.TxnOps) (events.Revision, error
 	}
 	for _, op := range ops {
 		if kv := op.KV; !isPin(kv.Verb) && (stored[kv.Key] != rev || rev == 0) {
-			return 0, fmt.Errorf("the answer says nothing of %s, stored at %d, in a transaction at %d", kv.Key, stored[kv.Key], rev)
+			return 0, fmt.Errorf("the answer does not confirm the write of %s: stored at %d, in a transaction at %d", kv.Key, stored[kv.Key], rev)
 		}
 	}
 	return events.Revision(rev), nil
 }
 
-// isSession reports whether an id has the form of Consul's sessions. There is no lease of
-// another form, and servers say of such a one what they say of their own failures.
+// isSession reports whether an id has the format of a Consul session. No lease has another format, and servers answer a
+// malformed id as they do an internal failure.
 func isSession(id events.LeaseID) bool {
 	parts := strings.Split(string(id), "-")
 	if len(parts) != 5 {

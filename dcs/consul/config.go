@@ -24,13 +24,13 @@ import (
 type Config struct {
 	// Host is "host" or "host:port" of a Consul agent; 127.0.0.1 when empty.
 	Host string
-	// Port counts when Host has none; 8500 when zero.
+	// Port applies if Host has none. The default is 8500.
 	Port int
 	// URL replaces Host, Port and Scheme when it is set.
 	URL string
 	// Scheme is http, the default, or https.
 	Scheme string
-	// Token of the access control list; the environment's CONSUL_HTTP_TOKEN when empty.
+	// Token is the ACL token. If it is empty, CONSUL_HTTP_TOKEN from the environment is used.
 	Token string
 	// NoVerify accepts any certificate of the server (verify: false).
 	NoVerify bool
@@ -40,25 +40,24 @@ type Config struct {
 	Cert, Key string
 	// DC is the datacenter whose servers keep the cluster's state; the agent's own when empty.
 	DC string
-	// Consistency of local views and watches: default, consistent or stale. The first two
-	// mean the same here: what a leader says without asking the others can't be told from
-	// what a thawed one says (safety rule S24). Stale views have an unknown age.
+	// Consistency applies to local views and watches: default, consistent or stale. The first two mean the same here,
+	// because an answer that a Consul leader has not confirmed with the others may come from a deposed leader that was
+	// frozen (safety rule S24). Stale views have an unknown age.
 	Consistency string
-	// Checks are the checks of the agent's node that end its sessions when they fail. None,
-	// the default, leaves it to the ttl.
+	// Checks are the health checks of the Consul agent's node whose failure ends its sessions. By default there are none,
+	// and only the ttl ends a session.
 	Checks []string
 	// Register announces the member as a service.
 	Register Service
 
 	// Base is the cluster's base path, as dcs.BasePath makes it.
 	Base string
-	// Scope and Name are the cluster's and the member's, by which people find its sessions
-	// and its service.
+	// Scope and Name are the cluster's and the member's names. They label the sessions and the service.
 	Scope string
 	Name  events.NodeName
-	// Timeout bounds each request that its context leaves more time; 10 s when zero.
+	// Timeout limits each request, unless its context ends earlier. The default is 10 s.
 	Timeout time.Duration
-	// Log takes what no caller sees; nothing is logged when it is nil.
+	// Log receives errors that are not returned to a caller. If it is nil, nothing is logged.
 	Log *slog.Logger
 	// Now reads the clock; mono.Now when nil.
 	Now func() events.Instant
@@ -85,7 +84,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Consistency = "default"
 	case "default", "consistent", "stale":
 	default:
-		return c, unusable("consistency %q is none of default, consistent, stale", c.Consistency)
+		return c, unusable("consistency %q must be default, consistent or stale", c.Consistency)
 	}
 	if c.Timeout <= 0 {
 		c.Timeout = defaultTimeout
@@ -144,7 +143,7 @@ func (c Config) endpoint() (scheme, address string, err error) {
 	return scheme, net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(port)), nil
 }
 
-// tls returns how to speak to an https endpoint.
+// tls returns the TLS configuration for an https endpoint.
 func (c Config) tls() (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: c.NoVerify}
 	if c.CACert != "" {

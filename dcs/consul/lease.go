@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	// lockDelay is how long a key can't be locked after its session ended by itself. Patroni's:
-	// Consul's own 15 s would only delay a failover.
+	// lockDelay is how long a key cannot be locked after its session has expired. The value is Patroni's. Consul's default
+	// of 15 s would only delay a failover.
 	lockDelay = time.Millisecond
-	// The ttls that Consul takes, unless its servers are set otherwise.
+	// This is the range of ttls that Consul accepts by default.
 	shortestTTL = 10 * time.Second
 	longestTTL  = 24 * time.Hour
 )
 
-// Grant implements dcs.Store: a session of half the ttl, whose id is the server's choice. The
-// lease's TTL is what was registered, and at least what Consul takes.
+// Grant implements dcs.Store. It creates a session with half the ttl, but at least Consul's minimum. The server chooses
+// the id. The lease's TTL is the registered one.
 func (s *Store) Grant(ctx context.Context, _ events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	if ttl <= 0 {
-		return dcs.Lease{}, fmt.Errorf("grant a lease of %v: %w: no time", ttl, dcs.ErrBroken)
+		return dcs.Lease{}, fmt.Errorf("grant a lease of %v: %w: the ttl must be positive", ttl, dcs.ErrBroken)
 	}
 	half := min(ttl/2, longestTTL)
 	id, registered, err := s.create(ctx, max(half, time.Duration(s.shortest.Load())))
@@ -57,8 +57,7 @@ func (s *Store) create(ctx context.Context, ttl time.Duration) (string, time.Dur
 	}
 	create := s.client.Session().Create
 	if len(s.cfg.Checks) == 0 {
-		// Left out, Consul adds its own check of the node, and a node that restarts its
-		// agent would lose its lease.
+		// By default Consul adds its own node check, and a node that restarts its Consul agent would lose its lease.
 		create = s.client.Session().CreateNoChecks
 	}
 	id, _, err := create(entry, s.change(ctx))
@@ -84,11 +83,12 @@ func leastTTL(err error) (time.Duration, bool) {
 	return shortestTTL, true
 }
 
-// Renew implements dcs.Store, in three steps, and all of them count. The barrier comes first:
-// an agent that was frozen, or cut off, together with an old leader learns from it who leads.
-// So the renewal reaches the one whose clock ends sessions, or one that was deposed after this
-// call began, whose successor then waits for twice the ttl from its own beginning. Last it reads
-// which keys the session holds (safety rules S8, S24).
+// Renew implements dcs.Store in three steps, all of which are needed (safety rules S8, S24).
+//
+// First comes the barrier. From it, a Consul agent that was frozen or cut off together with an old Consul leader learns
+// who leads now. Second comes the renewal. It therefore reaches the leader whose clock expires sessions, or one that
+// was deposed after this call began, whose successor waits twice the ttl from its own start. Last, Renew reads which
+// keys the session holds.
 func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	for {
 		if err := s.barrier(ctx, "renew"); err != nil {
@@ -101,7 +101,7 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 		if known {
 			return s.held(ctx, id, ttl)
 		}
-		// A leader in its first moments may not know it yet; only a consistent answer refuses.
+		// A new Consul leader may not know the session yet. Only a consistent read proves that it is gone.
 		alive, err := s.lives(ctx, id)
 		if err != nil {
 			return dcs.Lease{}, err
@@ -113,7 +113,7 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 	}
 }
 
-// held is a lease that was just renewed, with its keys.
+// held returns the lease that was just renewed, with its keys.
 func (s *Store) held(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	v, err := s.read(ctx, "renew")
 	if err != nil {
@@ -128,10 +128,10 @@ func (s *Store) held(ctx context.Context, id events.LeaseID, ttl time.Duration) 
 	return l, nil
 }
 
-// lives reports whether there is a session, by a consistent read. It follows a barrier.
+// lives reports whether the session exists, by a consistent read. Call it after a barrier.
 func (s *Store) lives(ctx context.Context, id events.LeaseID) (bool, error) {
 	if !isSession(id) {
-		return false, nil // nobody can have granted it
+		return false, nil // Consul cannot have granted it
 	}
 	if err := s.alive(ctx, "session"); err != nil {
 		return false, err
@@ -163,7 +163,7 @@ func (s *Store) extend(ctx context.Context, id events.LeaseID) (ttl time.Duratio
 	if entry == nil {
 		return 0, false, nil
 	}
-	if entry.TTL == "" { // a session without end isn't ours, but ends not before any ttl
+	if entry.TTL == "" { // a session without a TTL is not Regent's, but it never expires
 		return math.MaxInt64 / 4, true, nil
 	}
 	if ttl, err = time.ParseDuration(entry.TTL); err != nil {
@@ -172,12 +172,12 @@ func (s *Store) extend(ctx context.Context, id events.LeaseID) (ttl time.Duratio
 	return ttl, true, nil
 }
 
-// unknown turns the failure of what follows a change into the outcome of both.
+// unknown classifies the failure of a step that follows a change. The outcome of the whole call is then unknown.
 func unknown(err error) error {
 	if errors.Is(err, dcs.ErrUnknown) || errors.Is(err, dcs.ErrBroken) {
 		return err
 	}
-	return fmt.Errorf("%w: what followed failed: %w", dcs.ErrUnknown, untyped{err})
+	return fmt.Errorf("%w: a later step failed: %w", dcs.ErrUnknown, untyped{err})
 }
 
 // untyped hides the class of an error.
@@ -185,11 +185,11 @@ type untyped struct{ err error }
 
 func (u untyped) Error() string { return u.err.Error() }
 
-// Revoke implements dcs.Store. A server that takes itself for the leader and doesn't know the
-// session says that it is gone, so that a barrier and a consistent read have the last word.
+// Revoke implements dcs.Store. A server that wrongly believes that it leads, and does not know the session, reports
+// success. So a barrier and a consistent read confirm that the session is gone.
 func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
 	if !isSession(id) {
-		return s.barrier(ctx, "revoke") // nobody can have granted it, if the store says anything
+		return s.barrier(ctx, "revoke") // Consul cannot have granted it; only check that the store answers
 	}
 	for again := false; ; again = true {
 		if err := s.destroy(ctx, id); err != nil && again {

@@ -7,9 +7,10 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// Servers implements dcs.Surveyor. Their health takes a token with operator:read; without it only the voters' addresses are known.
+// Servers implements dcs.Surveyor. Reading their health needs a token with operator:read. Without one, only the voters'
+// addresses are known.
 func (s *Store) Servers(ctx context.Context) (out []dcs.Server, _ error) {
-	why := "Consul has not judged it yet"
+	why := "Consul has not checked it yet"
 	if health, err := s.client.Operator().AutopilotServerHealth(s.query(ctx)); err != nil {
 		why = err.Error()
 	} else {

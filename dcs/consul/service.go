@@ -20,7 +20,7 @@ import (
 // Service says how the member is announced in Consul's catalogue (register_service).
 type Service struct {
 	Enabled bool
-	// Tags are the service's besides its role (service_tags).
+	// Tags are the service's tags in addition to its role (service_tags).
 	Tags []string
 	// CheckInterval is how often Consul asks the member's REST API for its role; 5 s when zero.
 	CheckInterval time.Duration
@@ -37,8 +37,8 @@ func (s Service) validate() error {
 	return nil
 }
 
-// registrar follows what the member publishes of itself and tells Consul. It is late by as
-// long as the agent doesn't answer, and never in anybody's way.
+// registrar keeps the member's service in Consul in line with the member's key. It runs in the background, so an
+// unresponsive Consul agent delays only the registration.
 type registrar struct {
 	store *Store
 	wake  chan struct{}
@@ -49,7 +49,7 @@ type registrar struct {
 
 func newRegistrar(s *Store) *registrar { return &registrar{store: s, wake: make(chan struct{}, 1)} }
 
-// published notes the newest form of the member's key.
+// publish records the newest value of the member's key.
 func (r *registrar) publish(value []byte) {
 	r.mu.Lock()
 	r.published = slices.Clone(value)
@@ -60,7 +60,7 @@ func (r *registrar) publish(value []byte) {
 	}
 }
 
-// run registers until ctx ends. The registration stays.
+// run updates the registration until ctx ends. It does not deregister the service then.
 func (r *registrar) run(ctx context.Context) {
 	var last string // what Consul was told
 	pause := firstPause
@@ -85,7 +85,7 @@ func (r *registrar) run(ctx context.Context) {
 	}
 }
 
-// tell brings the agent up to a member's state, and returns what it knows now.
+// tell updates the Consul agent with a member's state, and returns what is registered now.
 func (r *registrar) tell(ctx context.Context, published []byte, last string) (told string, err error) {
 	want, gone, err := r.store.registration(published)
 	if err != nil {
@@ -118,8 +118,8 @@ func (r *registrar) tell(ctx context.Context, published []byte, last string) (to
 
 func (s *Store) serviceID() string { return s.cfg.Scope + "/" + string(s.cfg.Name) }
 
-// registration is the service of a member that runs. gone: it has stopped. Neither: it is on
-// its way somewhere, and stays as it was.
+// registration returns the service of a running member. gone is true if the member has stopped. For a member in
+// transition it returns neither, and the registration stays as it was.
 func (s *Store) registration(published []byte) (service *api.AgentServiceRegistration, gone bool, err error) {
 	var m struct {
 		State   string `json:"state"`
@@ -155,7 +155,7 @@ func (s *Store) registration(published []byte) (service *api.AgentServiceRegistr
 	check.Path = "/" + role
 	tags := append(slices.Sorted(slices.Values(s.cfg.Register.Tags)), role)
 	if role == "primary" {
-		tags = append(tags, "master") // for those who ask for it under its former name
+		tags = append(tags, "master") // for clients that use the old name
 	}
 	interval := s.cfg.Register.CheckInterval
 	if interval == 0 {
@@ -178,7 +178,7 @@ func host(hostport string) string {
 	return strings.Trim(hostport, "[]")
 }
 
-// serviceName makes a name that DNS can carry of a scope, the way Patroni does.
+// serviceName converts a scope into a valid DNS name, as Patroni does.
 func serviceName(scope string) string {
 	var b strings.Builder
 	for _, r := range strings.ToLower(scope) {

@@ -18,7 +18,7 @@ import (
 // safe for concurrent use. Close it to end its watches and connections.
 type Store struct {
 	cfg       Config
-	base      string // of every key, with a slash at its end
+	base      string // the prefix of every key, with a trailing slash
 	client    *api.Client
 	transport *http.Transport
 
@@ -30,7 +30,7 @@ type Store struct {
 
 	seen  seen
 	token atomic.Pointer[string]
-	// shortest is the least ttl that the servers register, once they have said so.
+	// shortest is the servers' minimum ttl, once an error has revealed it.
 	shortest atomic.Int64
 	// granted is the ttl of the last lease, as registered.
 	granted atomic.Int64
@@ -40,8 +40,8 @@ type Store struct {
 
 var _ dcs.Store = (*Store)(nil)
 
-// Open makes a client. It doesn't connect: whether Consul can be reached shows with the
-// first call. Errors are ErrBroken, for settings that can't work.
+// Open creates a client. It does not connect, so only the first call shows whether Consul is reachable. Its errors are
+// ErrBroken, for unusable settings.
 func Open(_ context.Context, cfg Config) (*Store, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -73,7 +73,7 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// UseToken lets all requests from now on carry another token.
+// UseToken sets the token for all later requests.
 func (s *Store) UseToken(token string) { s.token.Store(&token) }
 
 // Close implements dcs.Store.
@@ -85,8 +85,8 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// call makes the context of one request. It ends with the caller's, with the store, and
-// after the time that a request may take at most.
+// call returns the context for one request. It ends with the caller's context, when the store is closed, or after the
+// request timeout.
 func (s *Store) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return s.callFor(ctx, s.cfg.Timeout)
 }
@@ -108,29 +108,29 @@ func (s *Store) alive(ctx context.Context, op string) error {
 	return nil
 }
 
-// query are the options of a request, but for how consistent it has to be.
+// query returns the options of a request, without a consistency mode.
 func (s *Store) query(ctx context.Context) *api.QueryOptions {
 	return (&api.QueryOptions{Datacenter: s.cfg.DC, Token: *s.token.Load()}).WithContext(ctx)
 }
 
-// consistent are the options of a read that a majority vouches for.
+// consistent returns the options of a read that a majority confirms.
 func (s *Store) consistent(ctx context.Context) *api.QueryOptions {
 	q := s.query(ctx)
 	q.RequireConsistent = true
 	return q
 }
 
-// change are the options of a write outside of transactions.
+// change returns the options of a write outside a transaction.
 func (s *Store) change(ctx context.Context) *api.WriteOptions {
 	return (&api.WriteOptions{Datacenter: s.cfg.DC, Token: *s.token.Load()}).WithContext(ctx)
 }
 
-// seen is the highest revision that this client was told of. Consul's index of a prefix
-// goes back when it forgets deleted keys, after a quarter of an hour, though nothing has
-// changed; revisions don't.
+// seen is the highest revision that this client has received. Consul's index of a prefix can go backwards although
+// nothing has changed, when it discards the tombstones of deleted keys after a quarter of an hour. Revisions must never
+// go backwards.
 type seen struct{ highest atomic.Uint64 }
 
-// floor is what a linearizable read that begins now will not stay behind.
+// floor returns the lowest revision that a linearizable read that begins now may report.
 func (s *seen) floor() events.Revision { return events.Revision(s.highest.Load()) }
 
 func (s *seen) note(rev events.Revision) {

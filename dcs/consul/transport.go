@@ -15,15 +15,15 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// dialTimeout bounds a connection's beginning; a Consul agent is next door.
+// dialTimeout limits connecting. It is short, because the Consul agent is nearby.
 const dialTimeout = 3 * time.Second
 
-// newTransport makes the connections. HTTP/1.1 only: one connection for each request under
-// way, so that a cancelled one takes nothing else with it.
+// newTransport creates the HTTP transport. It uses only HTTP/1.1, with one connection per running request, so that
+// canceling one request affects no other.
 func newTransport(secure *tls.Config) *http.Transport {
 	dialer := &net.Dialer{
 		Timeout: dialTimeout,
-		// A host that is gone is noticed while a blocking query waits for it.
+		// Keepalives detect a dead host while a blocking query waits.
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3},
 	}
 	return &http.Transport{
@@ -38,7 +38,7 @@ func newTransport(secure *tls.Config) *http.Transport {
 
 // callError is a request that got no answer.
 type callError struct {
-	// left: some of it may have reached the agent.
+	// left is true if part of the request may have reached the Consul agent.
 	left bool
 	err  error
 }
@@ -46,7 +46,7 @@ type callError struct {
 func (e *callError) Error() string { return e.err.Error() }
 func (e *callError) Unwrap() error { return e.err }
 
-// answerError is an answer that is neither yes nor no.
+// answerError is an answer with an unexpected HTTP status.
 type answerError struct {
 	code int
 	text string
@@ -54,8 +54,8 @@ type answerError struct {
 
 func (e *answerError) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.text) }
 
-// observed is a transport whose errors know how far a request came. Answers other than
-// done, no and not found are errors here, so that all kinds of requests are judged alike.
+// observed is a transport whose errors record how far a request got. It turns every status other than OK, Conflict and
+// Not Found into an error, so that all kinds of requests are classified alike.
 type observed struct{ base http.RoundTripper }
 
 func (o observed) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -111,22 +111,23 @@ func classOf(does effect, err error) error {
 	}
 	var call *callError
 	errors.As(err, &call)
-	// An answer that broke off is no callError: the request had arrived.
+	// An answer that was cut off is not a callError, because the request had arrived.
 	if does == reads || (call != nil && !call.left) {
 		return dcs.ErrUnavailable
 	}
 	return dcs.ErrUnknown
 }
 
-// Answers that say that a server didn't even begin.
+// untouched lists the answers that mean that a server did not start on the request.
 var untouched = []string{
 	"No cluster leader", "node is not the leader", "No known Consul servers",
 	"No path to datacenter", "rate limit", "Too many requests",
-	// What a session is to depend on isn't there, or fails.
+	// A node or check that a session should depend on is missing or failing.
 	"Missing node registration", "Missing check", "in critical state",
 }
 
-// Answers that only an operator can change. Older servers say 500 to a token they don't know.
+// permanentAnswers lists the answers that only an operator can fix. Older servers answer an unknown token with status
+// 500.
 var hopelessAnswers = []string{"Permission denied", "ACL not found", "ACL disabled", "Invalid Session TTL", "cross datacenter lock"}
 
 func classOfAnswer(does effect, answer *answerError) error {
@@ -142,8 +143,8 @@ func classOfAnswer(does effect, answer *answerError) error {
 	}
 }
 
-// hopeless reports whether a connection can't come about however often it is tried. Then no
-// request was read: either side refused the other's certificate, or one speaks no TLS.
+// isPermanent reports whether a connection will fail however often it is retried, because one side rejected the other's
+// certificate or does not use TLS. No request was read then.
 func hopeless(err error) bool {
 	var verification *tls.CertificateVerificationError
 	if errors.As(err, &verification) || contains(err.Error(), "server gave HTTP response to HTTPS client") {

@@ -28,10 +28,9 @@ func (s *Store) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 // barrierKey never exists.
 const barrierKey = "regent/barrier"
 
-// barrier returns when an entry of the log that was written after the call began, and changes
-// nothing, has been applied by whoever leads. A consistent read alone proves less: heartbeats
-// vouch for it, and the answer to one may have been waiting in a buffer while the leader stood
-// still (safety rule S24). A majority that writes can't be out of date.
+// barrier writes a log entry that changes nothing, and returns when the current Consul leader has applied it. A
+// consistent read alone proves less. It relies on heartbeats, and the answer to one may have waited in a buffer while
+// the leader was frozen (safety rule S24). A majority that accepts a write cannot be out of date.
 func (s *Store) barrier(ctx context.Context, op string) error {
 	if err := s.alive(ctx, op); err != nil {
 		return err
@@ -50,8 +49,8 @@ func (s *Store) barrier(ctx context.Context, op string) error {
 	return nil
 }
 
-// read is a consistent read of the whole prefix: the leader asks a majority whether it still
-// is one before it answers. Its age is counted from before the request.
+// read makes a consistent read of the whole prefix. The Consul leader confirms its leadership with a majority before it
+// answers. The view's age is counted from before the request.
 func (s *Store) read(ctx context.Context, op string) (dcs.View, error) {
 	if err := s.alive(ctx, op); err != nil {
 		return dcs.View{}, err
@@ -73,8 +72,9 @@ func (s *Store) read(ctx context.Context, op string) (dcs.View, error) {
 	return v, nil
 }
 
-// localView reads as the settings say. Only who has asked the others knows how old its
-// answer is: a leader that thaws takes its old state for the newest (safety rule S24).
+// localView reads with the configured consistency. A stale read has an unknown age, because only a server that has
+// asked the others knows how old its answer is. A leader that was frozen takes its old state for the newest (safety
+// rule S24).
 func (s *Store) localView(ctx context.Context) (dcs.View, error) {
 	if s.cfg.Consistency != "stale" {
 		return s.read(ctx, "local view")
@@ -98,9 +98,9 @@ func (s *Store) localView(ctx context.Context) (dcs.View, error) {
 	return v, nil
 }
 
-// whole refuses an answer from which the token's rights have taken keys: what looks like a
-// cluster that nobody has made yet may be one that this member may not see. Who shows no token
-// isn't told that anything was taken away, and asks for the right to write.
+// whole rejects an answer from which ACLs have filtered keys. A cluster that seems not to exist yet may be one that
+// this member may not see. Consul does not tell a client without a token about filtering, so such a client checks an
+// empty answer by trying a write.
 func (s *Store) whole(ctx context.Context, op string, pairs api.KVPairs, meta *api.QueryMeta) error {
 	switch {
 	case meta.ResultsFilteredByACLs:
@@ -118,7 +118,7 @@ func (s *Store) viewOf(pairs api.KVPairs, rev events.Revision) dcs.View {
 	for _, p := range pairs {
 		key := strings.TrimPrefix(p.Key, s.base)
 		if key == "" || strings.HasSuffix(key, "/") {
-			continue // a directory, as Consul's web page makes them
+			continue // a directory, as Consul's web UI creates them
 		}
 		v.KVs = append(v.KVs, dcs.KV{
 			Key: key, Value: p.Value, Lease: events.LeaseID(p.Session),
@@ -130,10 +130,10 @@ func (s *Store) viewOf(pairs api.KVPairs, rev events.Revision) dcs.View {
 }
 
 const (
-	// watchFor is how long a blocking query waits for a change. A follower whose leader is
-	// gone may not notice before that, so it bounds how long a watch can be deaf.
+	// watchFor is how long a blocking query waits for a change. A follower may not notice before then that its leader is
+	// gone, so this limits how long a watch can miss changes.
 	watchFor = 5 * time.Second
-	// watchGrace is what servers add to it (a sixteenth, at random) and the way back.
+	// watchGrace allows for the jitter that servers add (up to a sixteenth), and for the response's transit.
 	watchGrace = 3 * time.Second
 	// Pauses after a watch's failed request: doubled from the first to the last.
 	firstPause, lastPause = 10 * time.Millisecond, time.Second
@@ -169,7 +169,7 @@ type watch struct {
 	news chan dcs.View
 }
 
-// feed asks in the background and hands over what is newest, until ctx ends.
+// feed runs the queries in the background and delivers the newest view, until ctx ends.
 func (w *watch) feed(ctx context.Context, out chan<- dcs.View) {
 	asking := make(chan struct{})
 	go func() {
@@ -186,7 +186,7 @@ func (w *watch) feed(ctx context.Context, out chan<- dcs.View) {
 				select {
 				case <-ctx.Done():
 					return
-				case v = <-w.news: // a newer one, before anybody took this
+				case v = <-w.news: // a newer view replaces one that was not read
 				case out <- v:
 					sent = true
 				}
@@ -195,8 +195,7 @@ func (w *watch) feed(ctx context.Context, out chan<- dcs.View) {
 	}
 }
 
-// ask repeats blocking queries. What a broken one missed is in the next one's answer, which
-// is whole.
+// ask repeats blocking queries. Each answer is complete, so it includes whatever a failed query missed.
 func (w *watch) ask(ctx context.Context) {
 	var (
 		index uint64
@@ -217,8 +216,8 @@ func (w *watch) ask(ctx context.Context) {
 		if raw == index {
 			continue // nothing has happened for as long as the query waits
 		}
-		// An index that went back: the servers have forgotten deleted keys, or were restored.
-		// The next query then begins from this answer, as a first one would.
+		// The index may have gone backwards, if the servers discarded tombstones or were restored. The next query starts from
+		// this answer in any case.
 		index = raw
 		if v.Revision >= last {
 			last = v.Revision
@@ -250,8 +249,8 @@ func (w *watch) once(ctx context.Context, index uint64) (dcs.View, uint64, error
 		v.At, v.Age = s.cfg.Now(), -1
 	default:
 		v = s.viewOf(pairs, max(events.Revision(meta.LastIndex), floor))
-		// A change wakes the server, which asks the others before it answers; so the answer
-		// was true when it left. One that came at once may be as old as the question.
+		// A change wakes the server, which confirms its leadership before it answers. So that answer was current when it was
+		// sent. An answer that came without a change may be as old as the request.
 		if v.At = s.cfg.Now(); index == 0 || meta.LastIndex <= index {
 			v.Age = v.At.Sub(sent)
 		}
@@ -261,7 +260,7 @@ func (w *watch) once(ctx context.Context, index uint64) (dcs.View, uint64, error
 	return v, max(meta.LastIndex, 1), nil
 }
 
-// offer leaves v for the caller, in the place of what it hasn't taken. There is one offerer.
+// offer leaves v for the caller, replacing a view that it has not read. Only one goroutine calls it.
 func (w *watch) offer(v dcs.View) {
 	select {
 	case <-w.news:

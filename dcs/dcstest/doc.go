@@ -1,23 +1,20 @@
-// Package dcstest is the conformance suite of the store contract: each sentence in
-// the comments of dcs.Store is a property here, and every backend runs all of them. A
-// backend that passes can be put under the same machine without a second thought.
+// Package dcstest is the conformance suite of the store contract. Each sentence in the comments of dcs.Store is a
+// property here, and every backend runs all of them. A backend that passes can safely be used by the same state
+// machine.
 //
-//	Env ──▶ sentences, side by side ──▶ faults, one after another ──▶ table
-//	         each on keys of its own     kill, stand still, cut off,
-//	                                     lost replies, compaction
+//	Env ──▶ contract properties, in parallel ──▶ faults, one after another ──▶ table
+//	         each on keys of its own              kill, freeze, cut off,
+//	                                              lost replies, compaction
 //
-// A backend brings an Env: a few clients of one store, the Bounds it promises, and
-// Faults, what its harness can do to its servers. What a harness can't do is said in the
-// table with the reason, and isn't a test that passes by doing nothing.
+// A backend supplies an Env: a few clients of one store, the Bounds that it promises, and the Faults that its harness
+// can inject. If a harness cannot inject a fault, the table says so with the reason. The property does not pass by
+// doing nothing.
 //
-// Two things watch all the time. Every call of every property goes through a judge,
-// which wants exactly one error class and an end within the deadline. And the histories
-// of random workloads, leases included, must have a linear order (porcupine).
+// Two checks apply throughout. Every call goes through a checker, which requires exactly one error class and a return
+// within the deadline. And the histories of random workloads, including leases, must be linearizable (porcupine).
 //
-// The suite is tested itself: on the model (dcs/mem) with a planted lie for each property
-// (TestEveryLieIsCaught).
+// The suite itself is tested on the model (dcs/mem), with a planted bug for each property (TestEveryLieIsCaught).
 //
-// With REGENT_CONFORMANCE set to a directory each run leaves its results there, and
-// `make conformance` prints them as one table, backends × properties.
-// REGENT_CONFORMANCE_STORM, a duration, lengthens the random workload under faults.
+// If REGENT_CONFORMANCE names a directory, each run writes its results there, and `make conformance` prints them as one
+// table, backends × properties. REGENT_CONFORMANCE_STORM, a duration, lengthens the random workload under faults.
 package dcstest

@@ -46,12 +46,11 @@ func (s *suite) leaderKilled() {
 		took.Round(time.Millisecond), s.Failover, len(out), len(in))
 }
 
-// leasesOutliveLeaders: one lease is left alone, another renewed as often as it goes,
-// while the leader is killed. Whatever view anyone gets, it holds the keys for as
-// long as the holder's arithmetic says (safety rule S6).
+// leasesOutliveLeaders kills the store's leader while one lease is left alone and another is renewed as often as
+// possible. Every view must contain their keys until the owner's local lease deadline (safety rule S6).
 func (s *suite) leasesOutliveLeaders() {
-	// What a leader knew of the time may get lost with it. The longer it was in office the
-	// more that is, and here it has to be more than the bound.
+	// A leader's knowledge of elapsed time may be lost with it. That grows with how long it has led, and must exceed the
+	// bound here.
 	s.wait(s.LateAfterFault + s.TTL)
 	leader := s.leader()
 	_, out := s.sides(leader)
@@ -102,7 +101,7 @@ func (s *suite) leasesOutliveLeaders() {
 	s.recovered("after", "1")
 }
 
-// holding is a lease with one key, and until when its holder may believe in it.
+// holding is a lease with one key, and its owner's local lease deadline.
 type holding struct {
 	id    events.LeaseID
 	store dcs.Store
@@ -119,7 +118,7 @@ func (s *suite) hold(store dcs.Store, key string, ttl time.Duration) *holding {
 	return &holding{store: store, key: s.key(key), id: l.ID, ttl: l.TTL, until: sent.Add(l.TTL)}
 }
 
-// keep renews. A refusal before the belief has ended is a broken promise.
+// keep renews the lease. A refusal before the local lease deadline violates the contract.
 func (s *suite) keep(h *holding) {
 	sent := time.Now()
 	err := s.within(short, func(ctx context.Context) error {
@@ -141,7 +140,7 @@ func (h *holding) seenIn(s *suite, v dcs.View) {
 	kv, ok := v.Get(h.key)
 	switch {
 	case (!ok || kv.Lease != h.id) && time.Now().Before(h.until):
-		s.Errorf("%s is gone %v before the end of its holder's belief", h.key, time.Until(h.until))
+		s.Errorf("%s is gone %v before its owner's local lease deadline", h.key, time.Until(h.until))
 		h.gone = true
 	case !ok:
 		h.gone = true
@@ -150,8 +149,8 @@ func (h *holding) seenIn(s *suite, v dcs.View) {
 	}
 }
 
-// minority: first the leader is cut off, then one that isn't. Those inside get no answer or
-// a true one; those outside go on; afterwards all see the same.
+// minority cuts off first the leader, and then a follower. Clients in the minority get a correct answer or none. The
+// others keep working. Afterwards all see the same state.
 func (s *suite) minority() {
 	for round := range 2 {
 		victim := s.leader()
@@ -195,7 +194,8 @@ func (s *suite) commitRevoke(id events.LeaseID) error {
 	return err
 }
 
-// showsNothingStale asks clients that are cut off, while a key has become fresh elsewhere.
+// showsNothingStale checks that clients that are cut off do not return an old value of a key that has changed
+// elsewhere.
 func (s *suite) showsNothingStale(in []dcs.Store, old, fresh string, held events.LeaseID, written time.Time) {
 	s.Helper()
 	for i, store := range in {
@@ -231,7 +231,7 @@ func (s *suite) showsNothingStale(in []dcs.Store, old, fresh string, held events
 	}
 }
 
-// noMajority: all servers but one are cut off, for longer than a lease.
+// noMajority cuts off all servers but one, for longer than a lease.
 func (s *suite) noMajority() {
 	s.insist(s.store(0), "k", "old")
 	s.recovered("k", "old")
@@ -266,7 +266,7 @@ func (s *suite) noMajority() {
 	}
 }
 
-// claimsNothing: without a majority no call succeeds, and none is answered "no".
+// claimsNothing checks that without a majority no call succeeds, and none is refused.
 func (s *suite) claimsNothing(i int, store dcs.Store, held events.LeaseID) {
 	write := dcs.Txn{
 		Guards: []dcs.Guard{dcs.ValueIs(s.key("k"), "old")},
@@ -287,8 +287,8 @@ func (s *suite) claimsNothing(i int, store dcs.Store, held events.LeaseID) {
 	}
 }
 
-// thawed: the leader stands still for longer than a lease. What its clients asked for
-// meanwhile is waiting for it when it wakes up; it must know, or say nothing (S24).
+// thawed freezes the leader for longer than a lease. Its clients' requests are waiting when it resumes. It must answer
+// them correctly, or not at all (S24).
 func (s *suite) thawed() {
 	s.insist(s.store(0), "k", "old")
 	s.recovered("k", "old")
@@ -330,8 +330,8 @@ func (s *suite) thawed() {
 	s.recovered("k", "new")
 }
 
-// oldClaims asks what was right before the leader stood still, with time enough to get
-// the answer of the thawed one.
+// oldClaims sends requests that would have succeeded before the leader was frozen, and waits long enough for the
+// resumed leader to answer.
 func (s *suite) oldClaims(i int, store dcs.Store, held events.LeaseID) {
 	var asked sync.WaitGroup
 	long := 2*s.TTL + s.LateAfterFault + 2*s.Failover

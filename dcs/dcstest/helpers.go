@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// retry repeats a call that the store says didn't happen. Every other answer is the caller's.
+// retry repeats a call while it returns ErrUnavailable. It returns every other result.
 func retry[T any](s *suite, call func() (T, error)) (T, error) {
 	for {
 		out, err := call()
@@ -25,8 +25,8 @@ func (s *suite) commit(store dcs.Store, t dcs.Txn) (events.Revision, error) {
 	return retry(s, func() (events.Revision, error) { return store.Commit(s.ctx, t) })
 }
 
-// repeat commits what may as well happen twice, until its outcome is known: on a busy machine
-// leaders come and go.
+// repeat commits an idempotent transaction until its outcome is known. On a busy host the leader can change at any
+// time.
 func (s *suite) repeat(store dcs.Store, t dcs.Txn) (events.Revision, error) {
 	for {
 		rev, err := s.commit(store, t)
@@ -36,8 +36,8 @@ func (s *suite) repeat(store dcs.Store, t dcs.Txn) (events.Revision, error) {
 	}
 }
 
-// once is repeat for what its own guards refuse the second time: when that follows an unknown outcome
-// it had happened, at the revision of a key that it created.
+// once is repeat for a transaction whose own guards refuse it the second time. A refusal after an unknown outcome means
+// that the first try succeeded, at the revision of a key that it created.
 func (s *suite) once(store dcs.Store, t dcs.Txn, created string) (events.Revision, error) {
 	for vague := false; ; vague = true {
 		rev, err := s.commit(store, t)
@@ -60,8 +60,8 @@ func (s *suite) put(store dcs.Store, key, value string, lease events.LeaseID) ev
 	return rev
 }
 
-// insist puts a key in a store that suffers: in tries of their own, until one says that
-// it happened. Twice is as good as once. It returns when the last try began.
+// insist puts a key while the store is under a fault. It retries, with a timeout per try, until one succeeds. It
+// returns when the last try began.
 func (s *suite) insist(store dcs.Store, key, value string) (began time.Time) {
 	s.Helper()
 	txn := dcs.Txn{Writes: []dcs.Write{dcs.Put(s.key(key), []byte(value))}}
@@ -175,10 +175,10 @@ func (s *suite) watch(ctx context.Context, store dcs.Store) <-chan dcs.View {
 	return w
 }
 
-// wait lets real time pass; leases are about nothing else.
+// wait lets real time pass, as leases require.
 func (s *suite) wait(d time.Duration) { routines.Pause(s.ctx, d) }
 
-// inflict makes a fault happen. Its heal may be called again, and is, at the end.
+// inflict injects a fault. heal may be called more than once.
 func (s *suite) inflict(k Kind, target int) (heal func()) {
 	s.Helper()
 	undo, err := s.Faults.Inflict(k, target)

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// history of a workload while it grows. Times are nanoseconds since it began.
+// history records the operations of a running workload. Times are nanoseconds since it began.
 type history struct {
 	began time.Time
 
@@ -23,10 +23,10 @@ type history struct {
 	leases map[string]*belief
 }
 
-// belief is what is known of when a lease may end.
+// leaseBounds is what is known about when a lease may end.
 type belief struct {
 	group int
-	// from is until when its holder may believe (safety rule S6): it can't end before.
+	// from is the owner's local lease deadline (safety rule S6). The lease cannot end before it.
 	from int64
 	// last is when the last call returned that may have extended it, plus its TTL.
 	last int64
@@ -53,7 +53,7 @@ func (h *history) add(client int, in step, out answer, call int64, err error) {
 	h.ops = append(h.ops, porcupine.Operation{ClientId: client, Input: in, Output: out, Call: call, Return: h.now()})
 }
 
-// extend notes a grant or a renewal sent at call, as the holder reckons it.
+// extend records a grant or a renewal that was sent at call, as the lease's owner counts it.
 func (h *history) extend(lease string, group int, call int64, ttl time.Duration, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,9 +74,9 @@ func (h *history) extend(lease string, group int, call int64, ttl time.Duration,
 	}
 }
 
-// finish adds what nobody called: each lease's end, and lets calls of unknown outcome
-// last until after everything else. They may take effect at any time, or never, which is
-// the same as last of all. Each gets a client of its own, because its client went on.
+// finish adds an expiry operation for each lease. It also extends calls with an unknown outcome past all others. Such a
+// call may take effect at any time, or never, which is equivalent to last. Each gets its own client id, because its
+// client went on to other calls.
 func (h *history) finish(late time.Duration) []porcupine.Operation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -101,15 +101,14 @@ func (h *history) finish(late time.Duration) []porcupine.Operation {
 	return h.ops
 }
 
-// Check complains when the operations have no linear order that explains every answer,
-// when revisions contradict the order of calls, and when there were too few
-// operations to mean anything.
+// Check fails the test if the operations are not linearizable, if revisions contradict the order of calls, or if there
+// were too few operations to mean anything.
 func Check(t T, ops []porcupine.Operation, atLeast int) {
 	t.Helper()
 	check(t, ops, atLeast, time.Minute)
 }
 
-// check gives up after a while: that there is no order can take very long to find out.
+// check is Check with a time limit, because proving that no order exists can take very long.
 func check(t T, ops []porcupine.Operation, atLeast int, limit time.Duration) {
 	t.Helper()
 	if len(ops) < atLeast {

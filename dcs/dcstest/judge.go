@@ -9,9 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// judge passes calls on to a store and complains of every answer that no call may
-// give: an error of no class or of two, a return after the deadline, a successful
-// linearizable view of unknown age, a lease of another id or without time.
+// checker forwards calls to a store, and fails the test on any result that the contract forbids: an error with no class
+// or two, a return after the deadline, a linearizable view of unknown age, or a lease with the wrong id or no TTL.
 type judge struct {
 	store   dcs.Store
 	t       T
@@ -20,8 +19,8 @@ type judge struct {
 
 var _ dcs.Store = judge{}
 
-// begin returns what judges how the call that begins now ends. That it is late counts from when
-// this process heard of the deadline: a machine that stands still delays the one like the other.
+// begin returns a function that checks how the call that begins now ends. Lateness counts from when this process
+// noticed the deadline, because a frozen host delays both alike.
 func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
 	over := make(chan time.Time, 1)
 	stop := context.AfterFunc(ctx, func() { over <- time.Now() })
@@ -37,7 +36,7 @@ func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
 	}
 }
 
-// class judges a call's error.
+// class checks that an error has exactly one class.
 func (j judge) class(op string, err error) {
 	j.t.Helper()
 	if err == nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// expiry: a lease that nobody renews ends by itself, with all its keys at once, not
-// before its TTL counted from the start of the call, and at most Late after its end.
-// Nothing but a renewal keeps it: the store is used all the time.
+// expiry checks that a lease that is not renewed expires, with all its keys at once. That must happen no earlier than
+// its TTL from the start of the call, and at most Late after its end. Only a renewal extends it, although the store is
+// in use all the time.
 func (s *suite) expiry() {
 	least, most := time.Hour, time.Duration(0)
 	for i := range s.Stores {
@@ -46,9 +46,8 @@ func (s *suite) expiry() {
 		s.TTL, least.Round(time.Millisecond), most.Round(time.Millisecond), s.Late)
 }
 
-// leased grants a lease and puts keys under it, with its name as their value. A machine
-// that stood still for so long that the lease ended before it had its keys gets another
-// chance. It returns when the grant was sent and when it was answered.
+// leased grants a lease and puts keys under it, with its name as their value. It retries if the host was frozen for so
+// long that the lease ended before it had its keys. It returns when the grant was sent and when it was answered.
 func (s *suite) leased(store dcs.Store, name string, ttl time.Duration, keys ...string) (l dcs.Lease, sent, granted time.Time) {
 	s.Helper()
 	txn := dcs.Txn{}
@@ -81,9 +80,8 @@ func (s *suite) leased(store dcs.Store, name string, ttl time.Duration, keys ...
 	return l, sent, granted
 }
 
-// edge: renewals around the moment when the lease ends. What is answered must be what
-// happened: done, and the holder may believe for another TTL from before the call;
-// refused, and the keys are gone, and not before their time.
+// edge renews leases around the moment when they end. The answer must match what happened. After a success the lease
+// lasts another TTL from before the call. After a refusal the keys are gone, but not before their time.
 func (s *suite) edge() {
 	var (
 		wg   sync.WaitGroup

@@ -28,8 +28,8 @@ func (s *suite) deaf(k Kind) (deaf int, other dcs.Store) {
 	return 0, nil
 }
 
-// lostReplies: requests arrive and answers don't. Saying "refused" or "unavailable" then
-// would be a lie, and what happened must have happened once.
+// lostReplies delivers requests and drops their answers. The client must not report "refused" or "unavailable", and
+// each effect must happen only once.
 func (s *suite) lostReplies() {
 	i, other := s.deaf(LoseReplies)
 	client := s.store(i)
@@ -82,8 +82,8 @@ func (s *suite) lostReplies() {
 	s.note = fmt.Sprintf("%d of 3 commits had happened", happened)
 }
 
-// lostUntilDone commits while replies are lost, and heals the link as soon as others see the
-// effect. Whoever then tries again what it got no answer to finds its own guard failing.
+// lostUntilDone commits while replies are lost, and heals the link as soon as other clients see the effect. A client
+// that then retries the unanswered commit finds its own guard failing.
 func (s *suite) lostUntilDone(client int, other dcs.Store, before dcs.KV, txn dcs.Txn) error {
 	s.Helper()
 	s.view(s.store(client)) // it is connected
@@ -105,7 +105,7 @@ func (s *suite) lostUntilDone(client int, other dcs.Store, before dcs.KV, txn dc
 	return <-result
 }
 
-// watchResumes: a client's link breaks while others write and delete, and comes back.
+// watchResumes breaks a client's link while others write and delete, and then restores it.
 func (s *suite) watchResumes() {
 	i, other := s.deaf(CutClient)
 	for round := range 2 {
@@ -113,7 +113,7 @@ func (s *suite) watchResumes() {
 	}
 }
 
-// watchCompacted: the same, and what happened meanwhile can't be read up on afterwards.
+// watchCompacted is like watchResumes, but compacts the changes that the watch missed.
 func (s *suite) watchCompacted() {
 	compact := func() { s.inflict(Compact, 0)() }
 	if s.Faults.Lacks(CutClient) == "" {
@@ -131,8 +131,8 @@ func (s *suite) watchCompacted() {
 	s.note = "a server was cut off, with the client"
 }
 
-// missed: a watch is cut off, misses much, and comes back to the newest view, whatever
-// is left of what it missed.
+// missed cuts a watch off during many changes, and checks that it then delivers the newest view, whether or not the
+// missed changes are still available.
 func (s *suite) missed(round int, writer, watcher dcs.Store, cut func() func(), meanwhile func()) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -177,7 +177,7 @@ func (s *suite) missed(round int, writer, watcher dcs.Store, cut func() func(), 
 	s.await(w, "the next change", s.is("mark", "next"))
 }
 
-// dropSurely deletes a key; twice is as good as once.
+// dropSurely deletes a key, and retries after an unknown outcome.
 func (s *suite) dropSurely(store dcs.Store, key string) {
 	s.Helper()
 	_, err := retry(s, func() (events.Revision, error) {
@@ -195,7 +195,7 @@ func (s *suite) dropSurely(store dcs.Store, key string) {
 // leastOps is how many operations make a history that means something.
 const leastOps = 100
 
-// storm: a random workload, leases included, while one fault follows another.
+// storm runs a random workload, including leases, while one fault follows another.
 func (s *suite) storm() {
 	var kinds []Kind
 	for _, k := range []Kind{KillServer, PauseServer, IsolateServer, CutClient, LoseReplies} {
@@ -214,7 +214,7 @@ func (s *suite) storm() {
 	wg.Go(func() {
 		rng := rand.New(rand.NewSource(seed))
 		for n := 0; ctx.Err() == nil; n++ {
-			routines.Pause(ctx, s.TTL) // calm in between, and for a beginning
+			routines.Pause(ctx, s.TTL) // no fault at the start, and between faults
 			if k := kinds[n%len(kinds)]; s.blow(ctx, rng, k) {
 				count[k]++
 			}
@@ -236,7 +236,7 @@ func (s *suite) storm() {
 	s.Logf("%s", s.note)
 }
 
-// blow makes one fault for a while.
+// injectOne injects one fault for a while.
 func (s *suite) blow(ctx context.Context, rng *rand.Rand, k Kind) bool {
 	target := rng.Intn(len(s.Stores))
 	if k == KillServer || k == PauseServer || k == IsolateServer {
@@ -250,7 +250,7 @@ func (s *suite) blow(ctx context.Context, rng *rand.Rand, k Kind) bool {
 	}
 	heal, err := s.Faults.Inflict(k, target)
 	if err != nil {
-		return false // it can, but not of this client
+		return false // the harness cannot inject it for this client
 	}
 	routines.Pause(ctx, s.TTL/2+time.Duration(rng.Int63n(int64(2*s.TTL))))
 	if err := heal(); err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The model that histories are checked against. A group is two keys and the leases that
-// were ever granted for them; groups have nothing to do with each other. Every value
-// that is written is unique, so a guard on a version is a guard on the value that had it.
+// This is the model that histories are checked against. A group is two keys and the leases that were ever granted for
+// them. Groups are independent. Every written value is unique, so a guard on a version is equivalent to a guard on that
+// version's value.
 
 // absent is the value of a key that doesn't exist.
 const absent = "-"
@@ -18,13 +18,13 @@ const absent = "-"
 // cell is a key of a group: its value, and the lease that it is attached to.
 type cell struct{ value, lease string }
 
-// state of a group. Leases that live are listed in alive, sorted, so that == compares.
+// state is the state of a group. alive lists the live leases, sorted, so that states can be compared with ==.
 type state struct {
 	cells [2]cell
 	alive string
 }
 
-// verb of a step of the model.
+// verb is the type of a step of the model.
 type verb string
 
 const (
@@ -33,8 +33,8 @@ const (
 	grant  verb = "grant"
 	renew  verb = "renew"
 	revoke verb = "revoke"
-	// expire is nobody's call. It is possible from when the holder's belief ends until
-	// the backend's bound (see expiries).
+	// expire is not a client's call. It can happen between the owner's local lease deadline and the backend's bound (see
+	// history.finish).
 	expire verb = "expire"
 )
 
@@ -47,19 +47,20 @@ type step struct {
 	puts   []put
 }
 
-// deletesOnly: if nothing was there, nothing changed, and there need be no new revision.
+// deletesOnly reports whether the step only deletes. If the keys were absent, nothing changes, and there need be no new
+// revision.
 func (s step) deletesOnly() bool {
 	return !slices.ContainsFunc(s.puts, func(p put) bool { return p.value != absent })
 }
 
-// guard: the cell has this value; absent: it has none. Lease, when set, is the cell's.
+// guard requires the cell to have this value, which may be absent. If lease is set, it must be the cell's.
 type guard struct {
 	cell  int
 	value string
 	lease string
 }
 
-// put a value, or delete when it is absent.
+// put writes a value, or deletes the key if the value is absent.
 type put struct {
 	cell  int
 	value string
@@ -71,9 +72,9 @@ type answer struct {
 	cells   [2]cell // of a read
 	keys    string  // of a renewal: the cells attached to the lease
 	refused bool
-	// open: the outcome is unknown. It may have happened then or any time later.
+	// open is true if the outcome is unknown. The step may have happened then, or at any later time.
 	open bool
-	// revision that was answered; not the model's business.
+	// revision is the revision in the answer. The model ignores it.
 	revision int64
 }
 
@@ -138,7 +139,7 @@ func (st state) step(in step, out answer) (bool, state) {
 	return true, st
 }
 
-// allows: all guards hold, and all leases live.
+// allows reports whether all guards hold and all leases exist.
 func (st state) allows(in step) bool {
 	for _, g := range in.guards {
 		if st.cells[g.cell].value != g.value || (g.lease != "" && st.cells[g.cell].lease != g.lease) {

@@ -8,14 +8,14 @@ import (
 	"sync/atomic"
 )
 
-// Proxy stands between one client and a server's TCP port, and breaks what passes when it
-// is told to. It knows nothing of the protocol, so it serves every backend: harnesses give
-// their clients proxies' addresses and keep KillServer and PauseServer for the servers.
+// Proxy sits between one client and a server's TCP port, and breaks the traffic on request. It does not know the
+// protocol, so it works for every backend. Harnesses give their clients the addresses of proxies, and use KillServer
+// and PauseServer for the servers.
 type Proxy struct {
 	listener net.Listener
 	target   string
 	run      sync.WaitGroup
-	// deaf: what the server says is thrown away.
+	// deaf makes the proxy drop what the server sends.
 	deaf atomic.Bool
 
 	mu    sync.Mutex // guards the rest
@@ -49,8 +49,8 @@ func (p *Proxy) Cut(off bool) {
 	}
 }
 
-// LoseReplies lets requests through and no answers, until it is called with false. Then the
-// connections, which lack what was lost, end.
+// LoseReplies forwards requests and drops answers, until it is called with false. It then closes the connections,
+// because their streams have gaps.
 func (p *Proxy) LoseReplies(on bool) {
 	p.deaf.Store(on)
 	if !on {

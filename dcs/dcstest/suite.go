@@ -11,8 +11,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// T is what a property needs of a test. *testing.T is one; the suite's own tests
-// bring another, which expects complaints.
+// T is what a property needs from a test. *testing.T implements it. The suite's own tests use another implementation,
+// which expects failures.
 type T interface {
 	Helper()
 	Error(args ...any)
@@ -27,12 +27,11 @@ type T interface {
 type property struct {
 	name string
 	run  func(*suite)
-	// needs lists the faults it can't do without. Any of several that will do are
-	// the property's own business.
+	// needs lists the faults that the property requires. If any one of several will do, the property checks that itself.
 	needs []Kind
 }
 
-// sentences need nothing but clients, and don't disturb each other.
+// contractProperties need only clients, and do not disturb each other.
 func sentences() []property {
 	return []property{
 		{name: "view: linearizable reads see every write completed before", run: (*suite).linearizableView},
@@ -64,7 +63,7 @@ func sentences() []property {
 	}
 }
 
-// afflictions disturb everyone, so each runs alone.
+// faultProperties affect all clients, so each runs alone.
 func afflictions() []property {
 	kill, pause, isolate := []Kind{KillServer}, []Kind{PauseServer}, []Kind{IsolateServer}
 	return []property{
@@ -80,8 +79,8 @@ func afflictions() []property {
 	}
 }
 
-// Run runs the suite on the store that newEnv makes: the sentences side by side, then the
-// faults one after another.
+// Run runs the suite on the store that newEnv creates: the contract properties in parallel, and then the fault
+// properties one after another.
 func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 	env, err := newEnv(t).withDefaults()
 	if err != nil {
@@ -112,7 +111,7 @@ func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 
 const scopeName = "scope: another cluster's keys and watches are its own"
 
-// scopes is the sentence that needs a second cluster on the same servers.
+// scopes returns the property that needs a second cluster on the same servers.
 func scopes(env Env, results *table) []property {
 	p := property{name: scopeName, run: (*suite).elsewhere}
 	if env.Elsewhere == nil {

@@ -19,16 +19,16 @@ type table struct {
 	results results
 }
 
-// results of one backend, as they are left in a directory for Tabulate.
+// results are those of one backend, as they are written to a directory for Tabulate.
 type results struct {
 	Backend string
-	// Apart: these are shown by a test of the backend's own, on servers that are set up for it, and
-	// belong into the columns of all backends whose names begin like this one.
+	// Apart marks results from a backend's own test, on servers that are set up for it. They belong in the columns of all
+	// backends whose names begin with this one.
 	Apart      bool `json:",omitempty"`
 	Properties map[string]cellOf
 }
 
-// cellOf is a cell of the table. Lacks: why the property couldn't be shown.
+// cellOf is a cell of the table. Lacks is why the property could not be tested.
 type cellOf struct {
 	Passed bool          `json:",omitempty"`
 	Lacks  string        `json:",omitempty"`
@@ -56,14 +56,14 @@ func (t *table) run(test *testing.T, p property, env Env) {
 	t.set(p.name, cellOf{Passed: !test.Failed(), Note: s.note, Took: time.Since(began)})
 }
 
-// What the tests of single backends show, on servers that know users and certificates.
+// These properties are tested by the individual backends, on servers with users and certificates.
 const (
 	ForgottenLogin = "security: a login that the server forgot is made again"
 	DeniedPrefix   = "security: keys that are denied are an error that says what to do, not an empty cluster"
 	Encrypted      = "security: TLS with certificates of both sides, and what is wrong with others"
 )
 
-// Shows adds rows to the table: what the running test of a backend shows, unless it fails.
+// Shows adds rows to the table for the running test of a backend. They count as passed unless the test fails.
 func Shows(t *testing.T, backend string, names ...string) {
 	began := time.Now()
 	t.Cleanup(func() {
@@ -128,7 +128,7 @@ func Tabulate(dir string) (string, error) {
 	return render(columns), nil
 }
 
-// into adds what was shown apart to the columns where it belongs, or as one of its own.
+// into merges separately tested results into the columns where they belong, or adds a column for them.
 func (r results) into(columns []results) []results {
 	found := false
 	for _, c := range columns {
@@ -188,7 +188,7 @@ func (c cellOf) mark(ran bool) string {
 	}
 }
 
-// names of the properties: first those that the suite has, in its order, then others.
+// names lists the properties: first the suite's, in its order, and then the others.
 func names(columns []results) []string {
 	var out []string
 	known := map[string]bool{}

@@ -13,11 +13,10 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// Timing is how long a backend took for what the model does at once. Milliseconds, each with one
-// value per try.
+// Timing records how long a backend took for what the model does instantly. Values are in milliseconds, one per try.
 type Timing struct {
 	Backend string `json:"backend"`
-	// Asked and Granted are a lease's length as it was asked for, and as it may be believed.
+	// Asked is the TTL that was requested, and Granted is the one that the client may rely on.
 	Asked   int64 `json:"lease_asked_ms"`
 	Granted int64 `json:"lease_granted_ms"`
 	// Gone is from before a lease was asked for until a watch showed that its key was gone.
@@ -28,9 +27,9 @@ type Timing struct {
 	Failover []int64 `json:"failover_ms,omitempty"`
 }
 
-// MeasureTiming measures a backend, and fails the test where a lease ended before its time.
-// REGENT_TIMING names a directory for the recording, for which more is tried and leaders are
-// killed (`make timing`); otherwise it is a short look at the one promise.
+// MeasureTiming measures a backend, and fails the test if a lease ended early. If REGENT_TIMING names a directory for
+// the recording (`make timing`), it makes more tries and kills leaders. Otherwise it only makes a short check of that
+// one promise.
 func MeasureTiming(t *testing.T, env Env, lease time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -131,7 +130,7 @@ func (m *timing) watch(views <-chan dcs.View, value string) {
 	m.Watched = append(m.Watched, time.Since(began).Milliseconds())
 }
 
-// failover kills who leads the servers, and writes by whichever client gets through.
+// failover kills the servers' leader, and writes through whichever client succeeds.
 func (m *timing) failover() {
 	m.t.Helper()
 	leader, err := m.env.Faults.Leader(m.ctx)

@@ -71,7 +71,7 @@ func (s *suite) allOrNothing() {
 	if ka.Version != rev || kc.Version != rev || valueIn(v, b) != "-" {
 		s.Errorf("the transaction has revision %d, its keys %d and %d; %s", rev, ka.Version, kc.Version, valueIn(v, b))
 	}
-	// Each guard alone stops all three writes.
+	// Any one failing guard stops all three writes.
 	for i := range 3 {
 		guards := []dcs.Guard{dcs.ValueIs(a, "1"), {Key: b, Absent: true}, dcs.ValueIs(c, "3")}
 		guards[i] = dcs.Guard{Key: guards[i].Key, Version: rev + 1000}
@@ -85,8 +85,7 @@ func (s *suite) allOrNothing() {
 	}
 }
 
-// neverHalf: two keys that are always written together are always seen alike, by every
-// way of reading.
+// neverHalf checks that two keys that are always written together are always read as equal, by views and by watches.
 func (s *suite) neverHalf() {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -164,14 +163,14 @@ func (s *suite) invalid() {
 	}
 }
 
-// oneWinner: S14's acquisition, by everyone at once.
+// oneWinner checks that exactly one client wins when all try to acquire the leader key at once (S14).
 func (s *suite) oneWinner() {
 	sync14 := s.put(s.store(0), "sync", "{}", "")
 	var (
 		wg    sync.WaitGroup
 		mu    sync.Mutex // guards names and vague
 		names []string
-		vague = map[string]bool{} // winners, perhaps
+		vague = map[string]bool{} // clients whose outcome is unknown
 	)
 	for i := range 3 * len(s.Stores) {
 		wg.Go(func() {
@@ -204,7 +203,7 @@ func (s *suite) oneWinner() {
 	}
 }
 
-// counter: compare-and-swap under contention; no unknown outcome may count twice.
+// counter checks compare-and-swap under contention. A write with an unknown outcome must not count twice.
 func (s *suite) counter() {
 	s.put(s.store(0), "n", "0", "")
 	const workers, each = 6, 10

@@ -23,9 +23,9 @@ func (s *suite) linearizableView() {
 	}
 }
 
-// localView: whatever completed before the moment that the view's age points at is in it,
-// while somebody writes. The age is counted from before the call, so the view may only be
-// newer than is asked of it here.
+// localView checks, during concurrent writes, that a local view contains every write that completed before the moment
+// that its age indicates. The age is counted from before the call, so a correct view can only be newer than the check
+// requires.
 func (s *suite) localView() {
 	type written struct {
 		rev events.Revision
@@ -38,7 +38,7 @@ func (s *suite) localView() {
 		over = time.Now().Add(2 * s.TTL)
 	)
 	wg.Go(func() {
-		// While leaders come and go, or the machine stands still, there may be no write for so long.
+		// During leader changes, or while the host is frozen, no write may succeed for that long.
 		for n := 0; (time.Now().Before(over) || len(log) < 3) && s.ctx.Err() == nil; n++ {
 			rev, err := s.store(n).Commit(s.ctx, dcs.Txn{Writes: []dcs.Write{dcs.Put(s.key("k"), []byte(strconv.Itoa(n)))}})
 			if err == nil {
@@ -59,7 +59,7 @@ func (s *suite) localView() {
 					continue
 				}
 				views++
-				s.wait(time.Millisecond) // or readers leave the writer no time
+				s.wait(time.Millisecond) // otherwise the readers starve the writer
 				mu.Lock()
 				for _, w := range log {
 					if w.at.Before(began.Add(-v.Age-s.Transit)) && w.rev > v.Revision {
@@ -101,7 +101,7 @@ func (s *suite) wholeView() {
 	}
 }
 
-// another opens a client, judged like the others. The caller closes it.
+// another opens a further client, with the same contract checks as the others. The caller closes it.
 func (s *suite) another(open func() (dcs.Store, error)) dcs.Store {
 	s.Helper()
 	store, err := open()
@@ -111,7 +111,7 @@ func (s *suite) another(open func() (dcs.Store, error)) dcs.Store {
 	return judge{store, s.T, s.Overrun}
 }
 
-// elsewhere: two clusters on the same servers don't see each other.
+// elsewhere checks that two clusters on the same servers do not see each other.
 func (s *suite) elsewhere() {
 	other := s.another(s.Elsewhere)
 	defer other.Close()
@@ -164,7 +164,7 @@ func (s *suite) watchSlowly() {
 		ctx, cancel := context.WithCancel(s.ctx)
 		w := s.watch(ctx, s.store(i))
 		var last events.Revision
-		for n := range 20 { // nobody reads meanwhile
+		for n := range 20 { // the watch is not read meanwhile
 			last = s.put(s.store(n), "k", strconv.Itoa(n), "")
 			s.wait(time.Millisecond)
 		}
@@ -189,7 +189,7 @@ func (s *suite) watchForwards() {
 	}
 	for n := range 60 {
 		last = s.put(s.store(n), "k", strconv.Itoa(n), "")
-		if n%2 == 0 { // half of the time somebody waits
+		if n%2 == 0 { // read from a watch after every second write
 			s.await(watches[n/2%len(watches)], "a new revision", conditions[n/2%len(watches)])
 		}
 	}

@@ -17,7 +17,7 @@ type change struct {
 	value string // "-": deleted
 }
 
-// diary is what was written under a few keys.
+// writeLog records what was written to a few keys.
 type diary struct {
 	mu      sync.Mutex // guards the rest
 	changes map[string][]change
@@ -60,9 +60,8 @@ func (d *diary) contradicts(v dcs.View) error {
 	return nil
 }
 
-// consistentCuts: three writers put and delete, everyone watches, and each view that
-// anyone gets holds of each key what was written last up to the view's revision: no
-// change left out, none from later, however the view came about.
+// consistentCuts checks that every view is a consistent snapshot. Three writers put and delete while all clients watch.
+// Each view must hold, for each key, the last write up to the view's revision, and no later one.
 func (s *suite) consistentCuts() {
 	d := &diary{changes: map[string][]change{}, vague: map[string]bool{}}
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -114,7 +113,7 @@ func (s *suite) consistentCuts() {
 	s.note = fmt.Sprintf("%d views", views)
 }
 
-// forwards wraps a condition: besides, revisions may not go back.
+// forwards wraps a condition, and also checks that revisions never go backwards.
 func (s *suite) forwards(satisfies func(dcs.View) bool) func(dcs.View) bool {
 	var last events.Revision
 	return func(v dcs.View) bool {
@@ -126,7 +125,7 @@ func (s *suite) forwards(satisfies func(dcs.View) bool) func(dcs.View) bool {
 	}
 }
 
-// is a condition: the key has this value.
+// is returns the condition that the key has this value.
 func (s *suite) is(key, want string) func(dcs.View) bool {
 	return s.forwards(func(v dcs.View) bool { return valueIn(v, s.key(key)) == want })
 }

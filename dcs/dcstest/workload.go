@@ -17,25 +17,26 @@ import (
 )
 
 const (
-	// maxCalls of one client of a workload: the checker's work grows steeply with the
-	// length of a history, and a fast store would fill the time with little new.
+	// maxCalls limits the calls of one client of a workload. The checker's work grows steeply with the length of a
+	// history, and more calls on a fast store add little.
 	maxCalls = 400
-	// groups of two keys. More of them is less contention and less work for the checker.
+	// groups is the number of key pairs. More groups mean less contention and less work for the checker.
 	groups = 4
 )
 
-// Pace of a workload's clients.
+// Pace sets the timing of a workload's clients.
 type Pace struct {
 	// Timeout of each call.
 	Timeout time.Duration
 	// Between is how long a client waits after each call.
 	Between time.Duration
-	// TTL of the leases; zero: no leases. Shorter than what clients take between
-	// calls, some end by themselves.
+	// TTL is that of the leases. Zero means no leases. If it is shorter than the time between a client's calls, some
+	// leases expire.
 	TTL time.Duration
 	// Late is how much later than its TTL a lease may end, at the worst.
 	Late time.Duration
-	// Lasts is when clients end, if at least Least calls went through by then; with zero ctx ends them.
+	// Lasts is how long the clients run, provided that at least Least calls have succeeded by then. With zero they run
+	// until ctx ends.
 	Lasts time.Duration
 	Least int
 }
@@ -62,7 +63,7 @@ func Workload(ctx context.Context, stores []dcs.Store, prefix string, pace Pace)
 	return h.finish(pace.Late)
 }
 
-// client of a workload.
+// client is one client of a workload.
 type client struct {
 	id     int
 	store  dcs.Store
@@ -70,13 +71,12 @@ type client struct {
 	pace   Pace
 	h      *history
 	rng    *rand.Rand
-	// seen is what it read last of each group, leases its lease for each.
+	// seen is its last read of each group. leases holds its lease for each group.
 	seen   [groups]*dcs.View
 	leases map[int]mine
 }
 
-// mine is a lease that a client holds, and when it will look after it: sometimes early,
-// sometimes late.
+// mine is a lease that a client holds, and when it will renew or revoke it: sometimes early, sometimes late.
 type mine struct {
 	id   string
 	next time.Time
@@ -115,7 +115,7 @@ func (c *client) read(ctx context.Context, group int) {
 	in, call := step{group: group, verb: read}, c.h.now()
 	v, err := c.store.View(ctx, dcs.Linearizable)
 	if err != nil {
-		return // it has no effect, so that it may have happened says nothing
+		return // a read has no effect, so a failed one need not be recorded
 	}
 	c.seen[group] = &v
 	out := answer{revision: int64(v.Revision)}
@@ -153,12 +153,12 @@ func (c *client) write(ctx context.Context, group int, unique string) {
 	c.h.add(c.id, in, answer{revision: int64(rev)}, call, err)
 }
 
-// some of the two cells, in any order.
+// some returns one or both cells, in random order.
 func (c *client) some() []int {
 	return [][]int{{0}, {1}, {0, 1}, {1, 0}}[c.rng.Intn(4)]
 }
 
-// guard on what was read last of a cell, in one of the ways that guards can say it.
+// guard builds a guard on the last read of a cell, in a randomly chosen form.
 func (c *client) guard(group, i int) (guard, dcs.Guard) {
 	kv, found := c.seen[group].Get(c.key(group, i))
 	if !found {
@@ -179,7 +179,7 @@ func (c *client) grant(ctx context.Context, group int, id string) {
 	call := c.h.now()
 	l, err := c.store.Grant(ctx, events.LeaseID(id), c.pace.TTL)
 	if err != nil {
-		return // nobody will use it, whether it exists or not
+		return // the lease will never be used, whether it exists or not
 	}
 	c.leases[group] = c.held(l.ID)
 	c.h.add(c.id, step{group: group, verb: grant, lease: string(l.ID)}, answer{}, call, nil)
@@ -195,7 +195,7 @@ func (c *client) renew(ctx context.Context, group int, lease string) {
 	if dcs.ClassOf(err) == events.Refused {
 		delete(c.leases, group)
 	}
-	if dcs.ClassOf(err) != events.Unknown { // it changes nothing but when the lease ends
+	if dcs.ClassOf(err) != events.Unknown { // a renewal changes only when the lease ends
 		c.h.add(c.id, step{group: group, verb: renew, lease: lease}, out, call, err)
 	}
 }

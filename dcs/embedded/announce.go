@@ -10,15 +10,13 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// herald tells the other servers of every change of the content, while this node leads,
-// that it is committed. Raft would tell them with the next entry or with its idle
-// repetition (Timings.Commit), and each change would be seen elsewhere that much later:
-// failover would wait for that.
+// announcer tells the other servers at once that a change is committed, while this node leads. Raft would tell them
+// only with the next entry or its idle repetition (Timings.Commit). Every change would then be seen that much later on
+// other nodes, which would delay failover.
 //
-// What is sent is a request of the log without entries, as any leader may send at any time
-// (Raft, §5.3: a follower that has the named entry advances its commit index). Nothing is
-// written for it anywhere. Raft itself doesn't hear of it, and doesn't have to: it knows
-// about entries by its own requests.
+// It sends an AppendEntries request without entries, which a leader may do at any time (Raft, §5.3: a follower that has
+// the named entry advances its commit index). Nothing is written to disk for it. The raft library does not see the
+// request, and does not need to, because it tracks entries through its own requests.
 type herald struct {
 	store *Store
 
@@ -26,7 +24,7 @@ type herald struct {
 	busy map[raft.ServerID]bool
 }
 
-// The pauses after a follower said that it doesn't have the entry yet, which is on its way.
+// These are the pauses after a follower said that it does not have the entry yet.
 const (
 	firstRetry = 2 * time.Millisecond
 	lastRetry  = 50 * time.Millisecond
@@ -53,8 +51,8 @@ func (h *herald) run(ctx context.Context) {
 	}
 }
 
-// tell starts telling a server of the newest change, unless that is under way: who tells
-// then goes on with newer ones.
+// tell starts a goroutine that announces the newest change to a server. If one is already running, that one picks up
+// newer changes.
 func (h *herald) tell(ctx context.Context, server raft.Server) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -69,8 +67,8 @@ func (h *herald) tell(ctx context.Context, server raft.Server) {
 	})
 }
 
-// another says whether there is something newer to tell than what was told; if there isn't,
-// it ends the telling.
+// another reports whether there is a newer change than the one announced. If not, it marks the server as no longer
+// busy.
 func (h *herald) another(ctx context.Context, id raft.ServerID, told uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -81,9 +79,8 @@ func (h *herald) another(ctx context.Context, id raft.ServerID, told uint64) boo
 	return false
 }
 
-// announce tells a server of the newest change and returns its index. A server that lacks
-// the entry is told again until it has it, or until the idle repetition will tell it anyway;
-// one that can't be reached is told by raft when it can.
+// announce announces the newest change to a server, and returns its index. If the server lacks the entry, it retries
+// until the server has it, or until raft's idle repetition is due anyway. An unreachable server is left to raft.
 func (h *herald) announce(ctx context.Context, server raft.Server) uint64 {
 	s := h.store
 	began, retry := time.Now(), firstRetry
@@ -100,11 +97,11 @@ func (h *herald) announce(ctx context.Context, server raft.Server) uint64 {
 	}
 }
 
-// position is a place in the log.
+// position is a position in the log.
 type position struct{ index, term uint64 }
 
-// announce says to a server that the log is committed up to a place, in the name of the
-// leader of the term, and returns whether it has the log that far.
+// announce tells a server, as the leader of the term, that the log is committed up to a position. It returns whether
+// the server has the log that far.
 func (t *transport) announce(server raft.Server, term uint64, at position) (accepted bool, err error) {
 	if t.silent() {
 		return false, errStandsStill

@@ -9,21 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// arrivals keeps a voter that returns from waiting for the log. raft doubles its pause
-// after each request that didn't reach a voter, up to ten seconds, and a voter that is
-// back after four is sent nothing for another five: its heartbeats come, so it counts as
-// healthy, but no entry can be committed with its help. If the third voter leaves
-// meanwhile, the cluster has a quorum and no store.
+// arrivals makes sure that a returning voter gets the log at once. raft doubles its pause after each failed
+// AppendEntries request, up to ten seconds. A voter that is back after four seconds would get no entries for another
+// five. It gets heartbeats, so it counts as healthy, but it cannot help to commit. If the third voter leaves meanwhile,
+// the cluster has a quorum but cannot write.
 //
-// So a request of the log that failed is answered to raft only when a heartbeat has
-// reached the voter (heartbeats' pauses are short), which makes one failure of an
-// absence, however long.
+// So a failed request returns to raft only once a heartbeat has reached the voter, and heartbeats are retried quickly.
+// An absence of any length then counts as one failure.
 type arrivals struct {
 	mu      sync.Mutex // guards reached
 	reached map[raft.ServerID]chan struct{}
 }
 
-// arrived wakes those who wait for the voter.
+// arrived wakes the goroutines that wait for the voter.
 func (a *arrivals) arrived(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -33,7 +31,7 @@ func (a *arrivals) arrived(id raft.ServerID) {
 	}
 }
 
-// next returns what is closed when a heartbeat next reaches the voter.
+// next returns a channel that is closed when a heartbeat next reaches the voter.
 func (a *arrivals) next(id raft.ServerID) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -48,8 +46,8 @@ func (a *arrivals) next(id raft.ServerID) <-chan struct{} {
 	return wake
 }
 
-// awaitVoter returns when a heartbeat reaches the voter, or when there is no point in
-// waiting: this node no longer leads in the term, the voter was removed, the store closes.
+// awaitVoter waits until a heartbeat reaches the voter. It also returns if this node no longer leads in the term, if
+// the voter was removed, or if the store closes.
 func (t *transport) awaitVoter(id raft.ServerID, term uint64) {
 	wake := t.arrivals.next(id)
 	check := time.NewTicker(t.recheck)
@@ -94,12 +92,13 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// errDeposed: while raft rests after a voter's failures it doesn't see that its own leadership has ended, and its
-// heartbeats to that voter go on. The voter would believe them, and refuse its vote to everybody else.
+// errDeposed stops the heartbeats of a former leader. While raft backs off after a voter's failures, it does not notice
+// that its own leadership has ended, and keeps sending heartbeats to that voter. The voter would believe them, and
+// refuse its vote to every candidate.
 var errDeposed = errors.New("this node no longer leads the store in that term")
 
-// isHeartbeat tells raft's heartbeats from its requests of the log: they name no entry
-// at all, not even the one before.
+// isHeartbeat tells raft's heartbeats from its other AppendEntries requests. A heartbeat names no entry, not even the
+// previous one.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
 }

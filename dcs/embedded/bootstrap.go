@@ -14,28 +14,26 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// Making a cluster without ever making two.
+// This file bootstraps a Raft cluster without ever creating two.
 //
-// Every node asks every other in its member list who it is. A cluster is made only
-// when all have answered, all show the same list, and none has ever had raft state.
-// Each node then writes the same first entry by itself: the same servers, sorted, with
-// the ids that they told each other and keep in their directories. It doesn't matter who
-// does it first, or whether somebody dies in between: the entry is the same.
+// Every node sends a hello to every other node in its member list. The cluster is created only if all have answered,
+// all have the same list, and none has ever had raft state. Each node then writes the same first entry by itself: the
+// sorted servers, with the ids that they exchanged and keep in their directories. Because the entry is the same, it
+// does not matter which node writes it first, or whether one dies in between.
 //
-// A node with an empty directory that finds a cluster doesn't touch it. If the cluster's
-// configuration names its id, it is one that missed the beginning, and the leader will
-// bring it up. If not, its directory was lost: it is another server now, uses the store
-// through the others, and says what an operator has to do.
+// A node with an empty directory that finds an existing cluster does not change it. If the cluster's configuration has
+// its id, the node missed the bootstrap, and the leader will send it the log. If not, its directory was lost, and it is
+// now a different server. It uses the store through the others, and logs what an operator has to do.
 
 const (
 	helloEvery = 200 * time.Millisecond
 	helloMax   = time.Second
-	// helloSlow is the pace once questions have brought nothing for a while. A node that
-	// is added to an existing cluster learns it from the leader, not from questions.
+	// helloSlow is the interval after hellos have had no result for a while. A node that is added to an existing cluster
+	// learns that from the leader, not from hellos.
 	helloSlow = 2 * time.Second
 )
 
-// findCluster runs while this node is no part of a cluster.
+// findCluster runs while this node is not part of a cluster.
 func (s *Store) findCluster(ctx context.Context) {
 	every := helloEvery
 	for {
@@ -51,7 +49,7 @@ func (s *Store) findCluster(ctx context.Context) {
 		case found.cluster != nil:
 			s.meet(*found.cluster)
 		case found.missing != "":
-			s.quiet.info("waiting for all members before the store's cluster is made", found.missing, "reason", found.missing)
+			s.quiet.info("waiting for all members before the store's cluster is created", found.missing, "reason", found.missing)
 		default:
 			s.bootstrap(found.servers)
 		}
@@ -66,19 +64,19 @@ func (s *Store) findCluster(ctx context.Context) {
 	}
 	for _, server := range s.servers() {
 		if server.ID == string(s.folder.id) && server.Addr != s.cfg.SelfAddr {
-			s.log.Warn("the store's cluster knows this node by another address than self_addr; the others use theirs",
+			s.log.Warn("the store's cluster has another address for this node than self_addr; the other nodes use the cluster's",
 				"addr", server.Addr, "self_addr", s.cfg.SelfAddr)
 		}
 	}
 }
 
-// findings of one round of questions. Exactly one field is set.
+// findings is the result of one round of hellos. Exactly one field is set.
 type findings struct {
-	// cluster: this peer knows one.
+	// cluster is the answer of a peer that knows a cluster.
 	cluster *hello
-	// missing says why a cluster can't be made yet.
+	// missing says why a cluster cannot be created yet.
 	missing string
-	// servers: everyone is there and nobody has a cluster.
+	// servers is set if all members answered and none has a cluster.
 	servers []raft.Server
 }
 
@@ -110,14 +108,13 @@ func (s *Store) askAround(ctx context.Context) findings {
 		return findings{missing: strings.Join(missing, "; ")}
 	}
 	if !s.folder.fresh {
-		// It once voted, and forgot or never learned for whom: only a leader that
-		// knows it can bring it in.
+		// This node has raft state but no configuration. Only a leader that knows it can bring it in.
 		return findings{missing: "this node has voted in a cluster that it doesn't know"}
 	}
 	return findings{servers: servers}
 }
 
-// objection says why a partner's answer doesn't let the cluster be made; "" if it does.
+// objection returns why a partner's answer prevents creating the cluster, or "".
 func (s *Store) objection(h hello, failure error, addr string, known []raft.Server) string {
 	switch {
 	case failure != nil && settingsError(failure):
@@ -127,13 +124,13 @@ func (s *Store) objection(h hello, failure error, addr string, known []raft.Serv
 	case h.Addr != addr:
 		return fmt.Sprintf("calls itself %s: spell addresses the same everywhere", h.Addr)
 	case !slices.Equal(h.Members, s.cfg.members()):
-		return fmt.Sprintf("has another member list: %s; ours: %s", strings.Join(h.Members, ", "), strings.Join(s.cfg.members(), ", "))
+		return fmt.Sprintf("has another member list: %s; this node's: %s", strings.Join(h.Members, ", "), strings.Join(s.cfg.members(), ", "))
 	case !h.Fresh:
 		return "has voted in a cluster that it doesn't know"
 	}
 	for _, other := range known {
 		if nameOf(other.ID) == nameOf(h.ID) {
-			return fmt.Sprintf("has the name of %s: names must differ", other.Address)
+			return fmt.Sprintf("has the same name as %s: names must differ", other.Address)
 		}
 	}
 	return ""
@@ -165,18 +162,18 @@ func (s *Store) hello() hello {
 	}
 }
 
-// bootstrap writes the first entry. That it is there already is as good.
+// bootstrap writes the first entry. It is fine if the entry already exists.
 func (s *Store) bootstrap(servers []raft.Server) {
 	slices.SortFunc(servers, func(a, b raft.Server) int { return strings.Compare(string(a.Address), string(b.Address)) })
 	err := s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error()
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
-		s.quiet.warn("make the store's cluster", "", "err", err)
+		s.quiet.warn("cannot create the store's cluster", "", "err", err)
 		return
 	}
-	s.log.Info("made the store's cluster", "members", len(servers), "self", string(s.folder.id))
+	s.log.Info("created the store's cluster", "members", len(servers), "self", string(s.folder.id))
 }
 
-// meet looks at a cluster that a peer knows.
+// meet logs what it means for this node that a peer knows a cluster.
 func (s *Store) meet(h hello) {
 	for _, server := range h.Servers {
 		if server.ID == string(s.folder.id) {
@@ -186,9 +183,9 @@ func (s *Store) meet(h hello) {
 	}
 	for _, server := range h.Servers {
 		if server.Name == string(s.cfg.Name) {
-			s.quiet.warn("this node's raft directory is new, and the cluster knows another one under its name: it can't vote "+
-				"in the old one's place, and uses the store through the others. Remove the old id and add the new one "+
-				"(regent raft member remove, regent raft member add)", "", "old", server.ID, "new", string(s.folder.id))
+			s.quiet.warn("this node's raft directory is new, and the cluster knows another server under its name: it can't vote in the "+
+				"old one's place, and uses the store through the others. Remove the old id and add the new one (regent raft "+
+				"member remove, regent raft member add)", "", "old", server.ID, "new", string(s.folder.id))
 			return
 		}
 	}

@@ -17,19 +17,19 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// ClientConfig of a client that takes no part in raft: the command line's.
+// ClientConfig configures a client that takes no part in raft, such as the command line's.
 type ClientConfig struct {
-	// Addrs of nodes, host:port. One that answers is enough.
+	// Addrs are the nodes' addresses, as host:port. One that answers is enough.
 	Addrs []string
 	// Cluster must be the nodes' own; empty matches any.
 	Cluster string
-	// TLS, or else Secret, as the nodes have it.
+	// TLS, or else Secret, must match the nodes' settings.
 	TLS    *tls.Config
 	Secret string
 	// Name goes into the certificate that is made from Secret.
 	Name events.NodeName
 
-	guard   *guard // a store's; nil: of TLS
+	guard   *guard // shared with a Store; if nil, it is made from TLS
 	network network
 	now     func() events.Instant
 }
@@ -46,7 +46,7 @@ type Client struct {
 	now   func() events.Instant
 	// at is the index of the address that answered last.
 	at   atomic.Uint32
-	news *signal // never notified: a client learns nothing unasked
+	news *signal // never notified, because nodes push nothing to a client
 
 	life    context.Context
 	end     context.CancelFunc
@@ -56,8 +56,8 @@ type Client struct {
 
 var _ dcs.Store = (*Client)(nil)
 
-// Dial connects to the first node that answers. ErrBroken says that none will, until
-// settings change: the secret differs, or only one side has one.
+// Dial connects to the first node that answers. ErrBroken means that none will until the settings change: the secrets
+// differ, or only one side has one.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	if cfg.Name == "" {
 		cfg.Name = "client"
@@ -96,9 +96,8 @@ func newClient(cfg ClientConfig) *Client {
 // shareMin is the least time that a node gets before the next one is asked.
 const shareMin = 100 * time.Millisecond
 
-// each asks the nodes in turn, beginning with the one that answered last, until use
-// says that the answer counts. Each gets its share of the time that is left, so that
-// one that is silent doesn't use it up.
+// each tries the nodes in turn, starting with the one that answered last, until use reports a final result. Each node
+// gets a share of the remaining time, so that an unreachable one does not use it all.
 func (c *Client) each(ctx context.Context, use func(ctx context.Context, addr string) (final bool, err error)) error {
 	if c.life.Err() != nil {
 		return fmt.Errorf("%w: the client is closed", dcs.ErrUnavailable)
@@ -128,7 +127,7 @@ func (c *Client) each(ctx context.Context, use func(ctx context.Context, addr st
 	return err
 }
 
-// ask sends a question that changes nothing.
+// ask sends a read-only request.
 func ask(ctx context.Context, c *Client, req request) (response, error) {
 	var answer response
 	broken := 0
@@ -156,13 +155,12 @@ func ask(ctx context.Context, c *Client, req request) (response, error) {
 	}
 }
 
-// try makes one attempt at a proposal, through each node in turn until one has
-// certainly or perhaps taken it.
+// try makes one attempt at a proposal. It tries each node in turn, until one has accepted it or may have.
 func (c *Client) try(ctx context.Context, cmd kv.Command) (result kv.Result, fate fate, err error) {
 	err = c.each(ctx, func(ctx context.Context, addr string) (bool, error) {
 		req := request{Verb: verbPropose, Command: &cmd, Relay: true}
 		result, fate, err = callPropose(ctx, c.peers, addr, req)
-		// One node with other settings doesn't speak for the rest.
+		// One node with different settings says nothing about the others.
 		final := err == nil || fate == perhaps || (errors.Is(err, dcs.ErrBroken) && !settingsError(err))
 		return final, err
 	})
@@ -186,7 +184,7 @@ func (c *Client) View(ctx context.Context, consistency dcs.Consistency) (dcs.Vie
 	return viewOf(r, asked, c.now()), nil
 }
 
-// localView is some node's local view; its age grows by the time it was on its way.
+// localView returns some node's local view. Its age includes the round trip.
 func (c *Client) localView(ctx context.Context) (dcs.View, error) {
 	asked := c.now()
 	answer, err := ask(ctx, c, request{Verb: verbView})
@@ -216,8 +214,8 @@ func (c *Client) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	return out, nil
 }
 
-// feed passes on the views of one node after another until ctx ends, none older than the
-// revision from. It returns the last revision that it sent.
+// feed forwards views from one node after another until ctx ends, none older than the revision from. It returns the
+// last revision that it sent.
 func (c *Client) feed(ctx context.Context, from events.Revision, out chan<- dcs.View) events.Revision {
 	sent := progress{revision: from}
 	for i := int(c.at.Load()); ctx.Err() == nil && len(c.addrs) > 0; i++ {
@@ -233,9 +231,8 @@ func (c *Client) feed(ctx context.Context, from events.Revision, out chan<- dcs.
 	return sent.revision
 }
 
-// pass sends on the views of one node until it ends or falls silent. Another node may
-// be behind the last one: what is older than what was sent is left out, and so are the
-// repetitions by which a node shows that it is alive.
+// pass forwards the views of one node until the stream ends or times out. It skips views older than the last one sent,
+// because this node may be behind the previous one. It also skips the repeated views that serve as keepalives.
 func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan struct{}, out chan<- dcs.View, sent *progress) {
 	var next dcs.View
 	var send chan<- dcs.View
@@ -266,7 +263,7 @@ func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan 
 	}
 }
 
-// progress of a watch: what its reader has got.
+// progress records what a watch's reader has received.
 type progress struct {
 	revision events.Revision
 	any      bool

@@ -17,23 +17,22 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
-// Config of a node of the embedded store.
+// Config configures a node of the embedded store.
 type Config struct {
 	// Name is the member's name: the value of the leader key when it holds it.
 	Name events.NodeName
-	// Cluster keeps clusters apart that meet by mistake. Nodes with different ones
-	// refuse each other; empty matches everything.
+	// Cluster separates clusters that reach each other by mistake. Nodes with different values refuse each other. An empty
+	// value matches any.
 	Cluster string
-	// SelfAddr is where the others reach this node, host:port. It must be spelled the
-	// same in everybody's list.
+	// SelfAddr is where the other nodes reach this one, as host:port. It must be spelled the same in every node's list.
 	SelfAddr string
 	// BindAddr to listen on; SelfAddr when empty.
 	BindAddr string
-	// PartnerAddrs are the others. Together with SelfAddr they are the member list,
-	// which must be the same set on all nodes when the cluster is made.
+	// PartnerAddrs are the other nodes. Together with SelfAddr they form the member list, which must be the same set on
+	// all nodes when the cluster is created.
 	PartnerAddrs []string
-	// DataDir is the raft directory. It holds what this node has promised to others: a
-	// lost directory makes it a new node, a copied one breaks the cluster.
+	// DataDir is the raft directory. It holds this node's votes and confirmed entries. Losing it makes this a new node,
+	// and copying it breaks the cluster.
 	DataDir string
 	// TLS, or else Secret, protects the port; with neither it is plain text. See
 	// Security for more than one secret, and Store.Secure for changing them.
@@ -44,11 +43,11 @@ type Config struct {
 	// Logger receives what operators should know. Required.
 	Logger *slog.Logger
 
-	snapshotEvery time.Duration // how often the log's length is looked at
+	snapshotEvery time.Duration // how often the log's length is checked
 
 	network network               // tests replace it; nil: TCP
 	now     func() events.Instant // tests replace it; nil: the boot clock
-	// diskOf lets tests put faults over the directory; nil: none.
+	// diskOf lets tests inject disk faults. nil means none.
 	diskOf func(logAndTerms) logAndTerms
 }
 
@@ -59,15 +58,14 @@ type Timings struct {
 	Heartbeat time.Duration
 	// Election is how long a candidate waits for votes. Default: Heartbeat.
 	Election time.Duration
-	// LeaderLease is how long a leader goes on without hearing from a majority.
-	// Default: Heartbeat. Nothing rests on it but how soon a leader that is cut off
-	// notices: reads and renewals are log entries.
+	// LeaderLease is how long a leader continues without hearing from a majority. Default: Heartbeat. It affects only how
+	// soon a leader notices that it is cut off. Safety does not depend on it, because reads and renewals are log entries.
 	LeaderLease time.Duration
 	// Commit is how long an idle leader waits before it tells followers again how far
 	// the log is committed; it bounds the age of local views. Default 300 ms.
 	Commit time.Duration
-	// TransferPause is the least time between two moves of raft leadership away from
-	// the holder's node (safety rule S18). Default 5 s.
+	// TransferPause is the least time between two transfers of raft leadership away from the lock holder's node (safety
+	// rule S18). Default 5 s.
 	TransferPause time.Duration
 }
 
@@ -126,7 +124,7 @@ func (c Config) validate() error {
 		}
 	}
 	if t := c.Timings; t.LeaderLease > t.Heartbeat || t.Heartbeat < 0 || t.Election < t.Heartbeat {
-		wrong = append(wrong, "timings: leader lease ≤ heartbeat ≤ election doesn't hold")
+		wrong = append(wrong, "timings must satisfy leader lease ≤ heartbeat ≤ election")
 	}
 	if len(wrong) > 0 {
 		return fmt.Errorf("raft settings: %w: %s", dcs.ErrBroken, strings.Join(wrong, "; "))
@@ -173,8 +171,8 @@ func (s Security) TLS(node string) (*tls.Config, error) {
 	return out, nil
 }
 
-// guard is the port's TLS, which can be replaced while connections are made; nil means
-// plain text. Connections that stand aren't touched.
+// tlsHolder holds the port's TLS configuration, which can be replaced at any time. nil means plain text. Existing
+// connections are not affected.
 type guard struct{ atomic.Pointer[tls.Config] }
 
 func newGuard(cfg *tls.Config) *guard {
@@ -183,8 +181,8 @@ func newGuard(cfg *tls.Config) *guard {
 	return g
 }
 
-// Secure makes the next connections use another configuration, on both ends; those that
-// stand stay. From plain text to TLS or back takes a restart of every node: ErrRefused.
+// Secure sets the TLS configuration for new connections, incoming and outgoing. Existing ones stay open. Switching
+// between plain text and TLS needs a restart of every node, and returns ErrRefused.
 func (s *Store) Secure(cfg *tls.Config) error {
 	if (cfg == nil) != (s.guard.Load() == nil) {
 		return fmt.Errorf("raft port: %w: changing between plain text and TLS takes a restart", dcs.ErrRefused)
@@ -200,7 +198,7 @@ func tlsOf(cfg *tls.Config, secret, node string) (*tls.Config, error) {
 	return Security{Secret: secret}.TLS(node)
 }
 
-// network is what the store needs of one; tests put faults and fake time under it.
+// network is the store's interface to the network. Tests replace it to inject faults and virtual time.
 type network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)

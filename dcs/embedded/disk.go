@@ -17,30 +17,30 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// disk stands between raft and the raft directory, for the day when it can't be written.
+// disk wraps the raft directory, to handle write failures.
 //
-// Entries that can't be stored aren't confirmed: a leader steps down, and another voter,
-// whose disk works, takes over; a follower's vote for entries is missing until its disk
-// works again. raft does that, and repeats by itself. Two writes are another matter, and
-// wait here until they can be done, so that this node takes no part in elections, and
-// heals: a term, because raft panics over it, and entries that follow a cut, because raft
-// would go on with the log's old end, which is gone.
+// raft handles entries that cannot be stored, and retries by itself. A leader steps down, and a voter with a working
+// disk takes over. A follower does not confirm entries until its disk works again.
+//
+// Two kinds of write instead block here until they succeed. The node takes no part in elections meanwhile, and recovers
+// afterwards. One is the term, because raft panics if it cannot store that. The other is the entries that follow a
+// truncation, because raft would continue from the log's old end, which is gone.
 type disk struct {
 	store  logAndTerms
 	speed  *speed
 	queued *queued
 	dir    string
 	log    *throttle
-	ctx    context.Context // of the store's life
-	cut    atomic.Bool     // the log has lost its end, and nothing was stored since
+	ctx    context.Context // ends when the store is closed
+	cut    atomic.Bool     // the log was truncated, and nothing was stored since
 
 	mu      sync.Mutex // guards what follows
 	trouble error
-	// entries: it was entries of the log that couldn't be stored. Terms and votes take no space of
-	// their own, and tell nothing of whether there is any.
+	// entries is true if the failed write was of log entries. Terms and votes need no new space, so writing them says
+	// nothing about free space.
 	entries bool
 
-	probing sync.Mutex // held while space is looked for
+	probing sync.Mutex // held while the free space is probed
 }
 
 // logAndTerms is what raft keeps in the raft directory.
@@ -49,22 +49,22 @@ type logAndTerms interface {
 	raft.StableStore
 }
 
-// termKey is the one whose loss raft doesn't survive.
+// termKey is the key that raft must be able to write, or it panics.
 const termKey = "CurrentTerm"
 
-// diskRetry is how often a write that raft can't do without is tried again.
+// diskRetry is how often an essential write is retried.
 const diskRetry = 500 * time.Millisecond
 
-// rest waits for the next try. If the store is closed before, it ends the goroutine, as raft
-// would the process.
+// waitRetry waits for the next try. If the store is closed first, it ends the goroutine, because returning an error
+// would make raft panic.
 func (d *disk) rest() {
 	if !routines.Pause(d.ctx, diskRetry) {
 		runtime.Goexit()
 	}
 }
 
-// note tells about the first of several failures, and about their end. entries: what was or wasn't
-// written are entries of the log, or takes as much space.
+// note logs the first of a series of failures, and the recovery. entries is true if the write was of log entries, or
+// needed as much space.
 func (d *disk) note(err error, entries bool) error {
 	d.mu.Lock()
 	before := d.trouble
@@ -88,7 +88,7 @@ func (d *disk) note(err error, entries bool) error {
 	return nil
 }
 
-// ailing is why the directory couldn't be written the last time, or can't be now; nil if it could.
+// problem returns why the last write failed or the current one is stalled, or nil.
 func (d *disk) ailing() error {
 	if under := d.speed.standing(); under > 0 {
 		return fmt.Errorf("%w, for %v: %s", errStandsStill, under.Round(time.Millisecond), d.dir)
@@ -98,12 +98,12 @@ func (d *disk) ailing() error {
 	return d.trouble
 }
 
-// room is what an entry may need of space, with what the log's file needs around it.
+// room is the space that an entry may need, including the log file's overhead.
 const room = 256 << 10
 
-// fit reports whether this node could store entries if it led the store: if it couldn't the last time,
-// whether there is room for them now. A leader that can't steps down at once; without this question it
-// would be elected again and again, since its log is as long as anybody's.
+// fit returns nil if this node could store entries as the leader. If the last attempt failed, it probes for free space.
+// A leader that cannot store steps down at once. Without this check it would be elected again and again, because its
+// log is as long as any other.
 func (d *disk) fit() error {
 	d.mu.Lock()
 	ill := d.trouble != nil && d.entries
@@ -138,7 +138,7 @@ func (d *disk) GetLog(index uint64, entry *raft.Log) error { return d.store.GetL
 // StoreLog implements raft.LogStore.
 func (d *disk) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs implements raft.LogStore. After a cut it returns only when the entries are stored.
+// StoreLogs implements raft.LogStore. After a truncation it returns only when the entries are stored.
 func (d *disk) StoreLogs(entries []*raft.Log) error {
 	for {
 		err := d.append(entries)
@@ -156,7 +156,7 @@ func (d *disk) append(entries []*raft.Log) error {
 	d.speed.begin()
 	err := d.store.StoreLogs(entries)
 	if took := d.speed.end(); took >= d.speed.still {
-		d.log.info("the disk of the raft directory went on", d.dir, "dir", d.dir, "stood_still", took.Round(time.Millisecond))
+		d.log.info("the disk of the raft directory responds again", d.dir, "dir", d.dir, "stood_still", took.Round(time.Millisecond))
 	}
 	err = d.note(err, true)
 	if err == nil {
@@ -165,8 +165,8 @@ func (d *disk) append(entries []*raft.Log) error {
 	return err
 }
 
-// DeleteRange implements raft.LogStore. It removes old entries behind a snapshot, or cuts off the
-// log's end to make way for a new leader's entries, which raft stores next.
+// DeleteRange implements raft.LogStore. It removes old entries that a snapshot covers, or truncates the log's end
+// before raft stores a new leader's entries.
 func (d *disk) DeleteRange(low, high uint64) error {
 	if err := d.note(d.store.DeleteRange(low, high), false); err != nil {
 		return err
@@ -178,8 +178,7 @@ func (d *disk) DeleteRange(low, high uint64) error {
 	return nil
 }
 
-// Get implements raft.StableStore. Its error for what isn't there is not wrapped: raft
-// knows it by its text.
+// Get implements raft.StableStore. Its "not found" error is not wrapped, because raft compares the text.
 func (d *disk) Get(key []byte) ([]byte, error) { return d.store.Get(key) }
 
 // GetUint64 implements raft.StableStore, like Get.

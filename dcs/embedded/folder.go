@@ -20,16 +20,16 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// folder is the raft directory, locked for this process: the log, the votes, the
-// snapshots, and the server's identity.
+// raftDir is the raft directory, locked by this process. It holds the log, the votes, the snapshots and the server's
+// id.
 type folder struct {
-	// logs also keeps raft's votes; the choice of log store is made here alone.
+	// logs also stores raft's votes. This is the only place that chooses the log store.
 	logs  *raftboltdb.BoltStore
 	snaps *raft.FileSnapshotStore
 	id    raft.ServerID
-	// fresh: there was no state when it was opened.
+	// fresh is true if there was no state when it was opened.
 	fresh bool
-	// replaced are the servers of the store whose place this one took; see Recover.
+	// replaced are the servers of the store that this one replaced. See Recover.
 	replaced []raft.ServerID
 }
 
@@ -43,8 +43,8 @@ const (
 
 // ErrFolderInUse is wrapped by Open's error when another process has the raft directory
 // open, also when that process is stopped or hangs: the kernel keeps its lock.
-var ErrFolderInUse = errors.New("another process, probably another agent of this member, is using the raft directory: " +
-	"stop it (fuser RAFT-FOLDER/raft.db names it), or give this member a directory of its own in raft.data_dir")
+var ErrFolderInUse = errors.New("another process, probably another agent of this member, is using the raft directory: stop it (fuser " +
+	"RAFT-DIRECTORY/raft.db names it), or give this member a directory of its own in raft.data_dir")
 
 func openFolder(dir string, name events.NodeName, logger hclog.Logger) (*folder, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -86,9 +86,9 @@ func (f *folder) fill(dir string, name events.NodeName, logger hclog.Logger) err
 	return err
 }
 
-// identity reads the server's id, or makes one for a fresh directory. It is the name
-// and a random part, so that a directory that was lost is another server, which can't
-// vote in the old one's place (it forgot what the old one promised).
+// identity reads the server's id, or creates one for a fresh directory. The id is the name plus a random part. So a
+// node that lost its directory becomes a different server, which cannot vote in place of the old one, whose votes it
+// has forgotten.
 func identity(path string, name events.NodeName, fresh bool) (raft.ServerID, error) {
 	b, err := os.ReadFile(path)
 	switch {
@@ -130,7 +130,7 @@ func nameOf(id raft.ServerID) string {
 	return string(id[:len(id)-idTail])
 }
 
-// writeDurably makes the file appear whole or not at all, also after a power cut.
+// writeDurably writes the file atomically, so that it survives a power failure.
 func writeDurably(path, content string) error {
 	if err := atomicfile.WriteVia(path, ".new", []byte(content), 0o600); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)

@@ -14,15 +14,14 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
-// Every connection begins with one line each way, inside TLS where there is TLS:
+// Every connection begins with one line in each direction, inside TLS if TLS is used:
 //
 //	regent/1 raft SERVER-ID      or      regent/1 rpc CLUSTER
 //	ok                           or      no REASON
 //
-// The dialling end says whom it means. A raft connection names the server id, so
-// that a node whose directory was lost isn't taken for the one it was: it would vote
-// again where it has voted before. A connection that begins otherwise is the other
-// kind of TLS setting, which both ends can then name in their logs.
+// The dialing end names its target. A raft connection names the server id, so that a node whose directory was lost is
+// not mistaken for its former self, and does not vote twice. A connection that begins differently indicates that only
+// one side uses TLS, and both ends can then log that.
 const (
 	greetingRaft = "raft"
 	greetingRPC  = "rpc"
@@ -37,19 +36,19 @@ const (
 
 // The reasons for "no".
 const (
-	reasonTLS     = "tls"     // this node speaks TLS, you don't
-	reasonPlain   = "plain"   // you speak TLS, this node doesn't
+	reasonTLS     = "tls"     // this node uses TLS and the caller does not
+	reasonPlain   = "plain"   // the caller uses TLS and this node does not
 	reasonServer  = "server"  // the server id isn't this node's
 	reasonCluster = "cluster" // this node belongs to another cluster
 	reasonUnknown = "unknown" // not a greeting
 )
 
-// What a refused greeting means, for logs and operators.
+// These errors explain a refused greeting to operators.
 var (
 	errNeedsTLS     = errors.New("the peer speaks TLS, this node plain text: give both the same cluster secret")
-	errOtherServer  = errors.New("another raft server answers there: the directory of that node was replaced")
+	errOtherServer  = errors.New("another raft server answers at that address: the node's raft directory was replaced")
 	errOtherCluster = errors.New("the peer belongs to another cluster")
-	errStranger     = errors.New("whatever listens there isn't a regent node")
+	errStranger     = errors.New("the process that listens there isn't a regent node")
 )
 
 // settingsError reports whether err will stay until an operator changes settings.
@@ -79,7 +78,7 @@ func dialPeer(ctx context.Context, n network, cfg *tls.Config, addr, kind, targe
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	// A deadline in the past ends whatever blocks when ctx ends.
+	// When ctx ends, a deadline in the past interrupts any blocked call.
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	greeted, err := greetAsClient(ctx, conn, cfg, kind, target)
@@ -140,8 +139,8 @@ func readLine(r *bufio.Reader) (string, error) {
 	return "", errStranger
 }
 
-// greetAsServer finds out what kind of connection it is. check says whether the
-// kind's target is meant for us, by returning "" or a reason for "no".
+// greetAsServer reads the greeting and returns the kind of connection. check returns "" if the target is this node, and
+// otherwise the reason for "no".
 func greetAsServer(ctx context.Context, conn net.Conn, cfg *tls.Config, check func(kind, target string) string) (net.Conn, string, error) {
 	r := bufio.NewReader(conn)
 	first, err := r.Peek(1)
@@ -191,8 +190,8 @@ func greetAsServer(ctx context.Context, conn net.Conn, cfg *tls.Config, check fu
 	return conn, kind, nil
 }
 
-// refuse says no, and reads what the peer still sends until it closes: a connection
-// that is closed with unread data is reset, and the answer would be lost with it.
+// refuse answers "no", and then drains the connection until the peer closes it. Closing with unread data would reset
+// the connection, and the answer would be lost.
 func refuse(conn net.Conn, reason string) {
 	if _, err := io.WriteString(conn, greetingNo+reason+"\n"); err != nil {
 		return

@@ -12,10 +12,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// raftLogger sends raft's own log to ours. Raft speaks to its developers: what it
-// calls an error is a peer that can't be reached, many times a second, and is a
-// throttled warning here; all else is debug. What operators need to know about raft,
-// this package says itself.
+// raftLogger forwards the raft library's log to the agent's. That log is written for raft's developers. Its errors are
+// mostly unreachable peers, many times a second, and become throttled warnings here. Everything else is logged at debug
+// level. This package itself logs what operators need to know.
 func raftLogger(log *throttle) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Trace, Output: io.Discard})
 	l.RegisterSink(sink{log})
@@ -26,8 +25,8 @@ type sink struct{ log *throttle }
 
 // Accept implements hclog.SinkAdapter.
 func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
-	// Both ends see the end of every connection; it says nothing by itself. An entry that
-	// is missing is in a snapshot, which is sent instead.
+	// These messages are harmless. Both ends log the end of every connection. A missing entry is in a snapshot, which is
+	// sent instead.
 	ending := msg == "failed to get log" || msg == "failed to accept connection" || msg == "failed to decode incoming command" ||
 		msg == "failed to flush response"
 	if level >= hclog.Error && !ending {
@@ -39,8 +38,8 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	}
 }
 
-// throttle logs the same message about the same thing less and less often while it goes
-// on, and at once again after it had stopped.
+// throttle logs a repeated message less and less often. Once the message has stopped for a while, it is logged at once
+// again.
 type throttle struct {
 	logger *slog.Logger
 	now    func() events.Instant
@@ -48,17 +47,17 @@ type throttle struct {
 	told   map[string]telling
 }
 
-// telling is what became of one message.
+// logState is the throttle's state for one message.
 type telling struct {
 	logged events.Instant
-	asked  events.Instant // when it last came, logged or not
+	asked  events.Instant // when it last occurred, logged or not
 	gap    time.Duration  // until it may be logged again
 }
 
 const (
 	throttleFirst = 10 * time.Second
 	throttleMax   = time.Hour
-	throttleQuiet = time.Minute // without it, and it is news again
+	throttleQuiet = time.Minute // after this long without it, a message is logged at once again
 )
 
 func newThrottle(logger *slog.Logger, now func() events.Instant) *throttle {
@@ -90,7 +89,7 @@ func (t *throttle) due(msg, about string) bool {
 	if due {
 		last.logged, last.gap = now, min(max(throttleFirst, 6*last.gap), throttleMax)
 	}
-	if len(t.told) > 1000 { // messages are few; this is against the unforeseen
+	if len(t.told) > 1000 { // only a safeguard: there are few distinct messages
 		clear(t.told)
 	}
 	t.told[key] = last

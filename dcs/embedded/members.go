@@ -23,13 +23,13 @@ type Member struct {
 	Error  error
 }
 
-// change of the cluster's servers. Twice is as good as once.
+// change is a change of the cluster's servers. It is idempotent.
 type change struct {
 	// Add names the address of a node to add, with a vote if Voter.
 	Add   string `json:"add,omitempty"`
 	Voter bool   `json:"voter,omitempty"`
-	// Remove names a server to remove, by id, name or address; Force, although the
-	// others may not be a majority then.
+	// Remove names a server to remove, by id, name or address. Force removes it even if the remaining voters may lack a
+	// majority.
 	Remove string `json:"remove,omitempty"`
 	Force  bool   `json:"force,omitempty"`
 }
@@ -71,8 +71,8 @@ func (p *peers) statuses(ctx context.Context, servers []Server) []Member {
 	return out
 }
 
-// servers asks the nodes in turn, and then the leader that one of them names, because a
-// follower may not have the newest configuration. Nodes outside don't count.
+// servers asks the nodes in turn, and then the leader that one of them names, because a follower may not have the
+// newest configuration. It skips nodes that are outside the cluster.
 func (c *Client) servers(ctx context.Context) ([]Server, error) {
 	var servers []Server
 	err := c.each(ctx, func(ctx context.Context, addr string) (bool, error) {
@@ -109,18 +109,17 @@ func (c *Client) servers(ctx context.Context) ([]Server, error) {
 	}
 }
 
-// AddMember adds the node that runs at addr, spelled as in its self_addr. It joins
-// without a vote, and gets one, if voter, when it has caught up; ErrUnavailable may mean
-// that it hasn't yet: repeat the call. ErrRefused says what is in the way: the node
-// doesn't answer the leader, has a former life in its raft directory, or takes the name or
-// address of a server that must be removed first.
+// AddMember adds the node at addr, which must be spelled as in its self_addr. The node joins as a non-voter. If voter
+// is true, it gets a vote once it has caught up. ErrUnavailable may mean that it has not caught up yet, so repeat the
+// call. ErrRefused means that the leader cannot reach the node, that its raft directory holds old state, or that it has
+// the name or address of a server that must be removed first.
 func (c *Client) AddMember(ctx context.Context, addr string, voter bool) (Server, error) {
 	return c.change(ctx, change{Add: addr, Voter: voter})
 }
 
-// RemoveMember removes a server by id, name or address. Without force it is ErrRefused
-// when those who answer wouldn't be a majority of those who are left. A server that is
-// removed goes on without a vote and uses the store through the others.
+// RemoveMember removes a server by id, name or address. Without force it returns ErrRefused if the healthy voters would
+// not be a majority of the remaining ones. A removed server keeps running without a vote, and uses the store through
+// the others.
 func (c *Client) RemoveMember(ctx context.Context, which string, force bool) (Server, error) {
 	return c.change(ctx, change{Remove: which, Force: force})
 }
@@ -145,7 +144,7 @@ func (c *Client) change(ctx context.Context, ch change) (Server, error) {
 		return out, fmt.Errorf("%w: %w", dcs.ErrBroken, err)
 	case errors.Is(err, dcs.ErrUnknown), errors.Is(err, dcs.ErrUnavailable), errors.Is(err, dcs.ErrBroken):
 		return out, err
-	default: // the connection ended, or time did: it may have happened
+	default: // the connection ended or timed out, so the change may have happened
 		return out, fmt.Errorf("change the store's members: %w: %w", dcs.ErrUnknown, err)
 	}
 }
@@ -154,7 +153,7 @@ func (c *Client) change(ctx context.Context, ch change) (Server, error) {
 func (s *Store) serveChange(ctx context.Context, ch change, relay bool) (Server, error) {
 	if s.current() != nil {
 		if !s.changing.TryLock() {
-			return Server{}, fmt.Errorf("%w: another change of the store's members is under way", dcs.ErrUnavailable)
+			return Server{}, fmt.Errorf("%w: another change of the store's members is in progress", dcs.ErrUnavailable)
 		}
 		defer s.changing.Unlock()
 		if ch.Add != "" {
@@ -203,8 +202,8 @@ func (s *Store) addMember(ctx context.Context, addr string, voter bool) (Server,
 	if !voter || added.Voter {
 		return added, nil
 	}
-	// Raft would give it the vote at once. Were it the second of two and behind, nothing
-	// could be committed until it has the whole log.
+	// Raft would give it the vote at once. If it were the second of two voters and behind, nothing could be committed
+	// until it had the whole log.
 	if err := s.caughtUp(ctx, raft.Server{ID: h.ID, Address: raft.ServerAddress(addr)}); err != nil {
 		return Server{},
 			fmt.Errorf("give %s a vote: %w: it is added, but hasn't caught up: repeat the command: %w", addr, dcs.ErrUnavailable, err)
@@ -219,7 +218,7 @@ func (s *Store) addMember(ctx context.Context, addr string, voter bool) (Server,
 	return added, nil
 }
 
-// unfit says why a node that is no server can't become one; "" if it can.
+// unfit returns why a new node cannot be added as a server, or "".
 func unfit(h hello, addr string, servers []raft.Server) string {
 	if h.Addr != addr {
 		return fmt.Sprintf("that node calls itself %s (its self_addr): add it under that address", h.Addr)
@@ -231,13 +230,13 @@ func unfit(h hello, addr string, servers []raft.Server) string {
 		}
 	}
 	if !h.Fresh {
-		return "that node's raft directory holds a former life, which may contradict this cluster: stop the node, " +
-			"move its raft directory (raft.data_dir) away, start it, and add it then"
+		return "that node's raft directory holds old state, which may conflict with this cluster: stop the node, move its raft " +
+			"directory (raft.data_dir) away, start it, and then add it"
 	}
 	return ""
 }
 
-// catchUpPoll is how often a server that catches up is asked how far it is.
+// catchUpPoll is how often a server that is catching up is polled.
 const catchUpPoll = 50 * time.Millisecond
 
 // caughtUp waits until the server follows this leader closely.
@@ -267,12 +266,12 @@ func (s *Store) removeMember(ctx context.Context, which string, force bool) (Ser
 		return server.ID == gone.ID || server.Suffrage != raft.Voter
 	})
 	if len(rest) == 0 {
-		return Server{}, fmt.Errorf("remove %s: %w: it is the last one that votes", which, dcs.ErrRefused)
+		return Server{}, fmt.Errorf("remove %s: %w: it is the last voter", which, dcs.ErrRefused)
 	}
 	if gone.Suffrage == raft.Voter && !force {
 		if silent := s.tooFew(ctx, rest); silent != nil {
-			return Server{}, fmt.Errorf("remove %s: %w: %s, and the others alone are no majority of the %d voters that would be left: "+
-				"the store would stand still. Repair or remove those first", which, dcs.ErrRefused, strings.Join(silent, "; "), len(rest))
+			return Server{}, fmt.Errorf("remove %s: %w: %s, and the others alone are not a majority of the %d voters that would be left: the store would "+
+				"stop working. Repair or remove those first", which, dcs.ErrRefused, strings.Join(silent, "; "), len(rest))
 		}
 	}
 	if err := s.configure(ctx, func() raft.Future { return s.raft.RemoveServer(gone.ID, 0, queueTime(ctx)) }); err != nil {
@@ -282,12 +281,12 @@ func (s *Store) removeMember(ctx context.Context, which string, force bool) (Ser
 	return serverOf(gone), nil
 }
 
-// recovering is how long voters may take to become healthy, for instance under a leader
-// that was just elected, before a removal is refused for their sake.
+// recovering is how long voters get to become healthy, for instance under a newly elected leader, before a removal is
+// refused because of them.
 const recovering = time.Second
 
-// tooFew returns nil when a majority of the voters is healthy, soon at least; else those
-// that are not, in words.
+// tooFew returns nil if a majority of the voters is healthy, or becomes so soon. Otherwise it describes the unhealthy
+// ones.
 func (s *Store) tooFew(ctx context.Context, voters []raft.Server) []string {
 	ctx, cancel := context.WithTimeout(ctx, recovering)
 	defer cancel()
@@ -302,7 +301,7 @@ func (s *Store) tooFew(ctx context.Context, voters []raft.Server) []string {
 	}
 }
 
-// silent lists the voters that don't follow this leader closely, in words.
+// unhealthy describes the voters that do not follow this leader closely.
 func (s *Store) silent(ctx context.Context, voters []raft.Server) []string {
 	voters = slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == s.folder.id })
 	answers := s.askStatus(ctx, voters)

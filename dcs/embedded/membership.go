@@ -8,19 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node is inside the cluster while the cluster's configuration names its server id.
-// Outside, before it was added and after it was removed, it uses the store through the
-// others. Nothing rests on a node's opinion of the side it is on but how it reaches the
-// store: raft alone decides whose vote counts.
+// A node is inside the cluster while the cluster's configuration has its server id. It is outside before it is added
+// and after it is removed, and then uses the store through the others. A node's own view of this decides only how it
+// reaches the store. Raft alone decides whose vote counts.
 
-// phase is a time on one side. over ends with it, or with the store.
+// phase is a period inside or outside the cluster. over ends with the phase, or when the store is closed.
 type phase struct {
 	inside bool
 	over   context.Context
 	end    context.CancelFunc
 }
 
-// enter begins a phase, if the present one is on the other side.
+// enter begins a new phase, unless the node is already on that side.
 func (s *Store) enter(inside bool) {
 	s.entering.Lock()
 	defer s.entering.Unlock()
@@ -48,18 +47,18 @@ func (s *Store) participating() bool {
 		if _, leader := s.raft.LeaderWithID(); leader == "" {
 			return false
 		}
-		s.expelled.Store(false) // a leader speaks to it, so it is a server after all
+		s.expelled.Store(false) // a leader contacts it, so it is a server after all
 	}
 	s.enter(true)
 	return true
 }
 
-// named reports whether the newest configuration that reached this node names it.
+// named reports whether this node is in the newest configuration that it has received.
 func (s *Store) named() bool {
 	return slices.ContainsFunc(s.configuration().Servers, func(server raft.Server) bool { return server.ID == s.folder.id })
 }
 
-// membership follows this node's way in and out of the cluster until ctx ends.
+// membership tracks whether this node is inside or outside the cluster, until ctx ends.
 func (s *Store) membership(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.findCluster(ctx)
@@ -67,8 +66,8 @@ func (s *Store) membership(ctx context.Context) {
 	}
 }
 
-// stay returns when this node was removed. It may never have been told: then it hears
-// of no leader any more, and learns from a partner that the cluster does without it.
+// stay returns when this node has been removed. A node may miss its own removal. It then no longer hears from a leader,
+// and learns from a partner that it is not in the configuration.
 func (s *Store) stay(ctx context.Context) {
 	for ctx.Err() == nil {
 		standing := s.standing.wait()
@@ -92,7 +91,7 @@ func (s *Store) stay(ctx context.Context) {
 	}
 }
 
-// missed reports whether a partner follows a leader of servers without this one.
+// missed reports whether a partner has a leader and a configuration without this node.
 func (s *Store) missed(ctx context.Context) bool {
 	for _, addr := range s.cfg.partners() {
 		h, err := s.ask(ctx, addr)

@@ -12,30 +12,28 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// office is one leadership of this node: the term, and where its clock begins. The
-// two belong together and are replaced together (safety rule S13): a stamp counts
-// from origin and is worth something in term only.
+// leadership is one term of this node as the leader, with the origin of its clock. The two are always replaced together
+// (safety rule S13), because a stamp counts from origin and is valid only in term.
 type office struct {
 	term   uint64
 	origin events.Instant
-	// between is how long before origin this node had last applied an entry. That was after
-	// the newest stamp was taken, wherever that was, so leases that are as old may be
-	// shortened by it.
+	// between is how long before origin this node last applied an entry. The newest stamp was taken before that, on
+	// whichever node, so leases from earlier terms may safely be shortened by this time.
 	between time.Duration
-	// tenure is which gain of leadership it was taken in.
+	// tenure is the value of Store.tenure when this leadership began.
 	tenure uint64
 }
 
-// offices follows raft's leadership and takes office when it is gained.
+// leadershipTracker follows raft's leadership changes, and sets up a leadership when this node gains one.
 type offices struct {
 	store *Store
-	// gained and lost come from raft, which waits until they are read.
+	// notices receives raft's leadership changes. raft blocks until they are read.
 	notices chan bool
 	// news wakes the loop.
 	news chan struct{}
 }
 
-// current is the office this node is in, nil if it isn't the leader or not yet ready.
+// current returns this node's leadership, or nil if it is not the leader or not ready yet.
 func (s *Store) current() *office {
 	o := s.office.Load()
 	if o == nil || o.tenure != s.tenure.Load() || s.raft.State() != raft.Leader {
@@ -65,10 +63,9 @@ func (o *offices) follow(ctx context.Context) {
 	}
 }
 
-// leaderPace is how many times longer the heartbeat time-out is on the leader than on
-// followers. raft sends heartbeats at a tenth of the *leader's* time-out, and they are
-// most of what an idle store costs; followers judge its silence by their own. So a
-// follower still gets at least two heartbeats in its time-out.
+// leaderPace is how many times longer the heartbeat timeout is on the leader than on followers. raft sends heartbeats
+// at a tenth of the leader's timeout, and they are most of what an idle store costs. Followers use their own timeout to
+// detect a lost leader, and still get at least two heartbeats within it.
 const leaderPace = 2
 
 // pace sets the time-out that suits this node's role.
@@ -77,16 +74,15 @@ func (s *Store) pace(leader bool) {
 	rc.HeartbeatTimeout, rc.ElectionTimeout = s.cfg.Timings.Heartbeat, s.cfg.Timings.Election
 	if leader {
 		rc.HeartbeatTimeout *= leaderPace
-		rc.ElectionTimeout = max(rc.ElectionTimeout, rc.HeartbeatTimeout) // raft insists
+		rc.ElectionTimeout = max(rc.ElectionTimeout, rc.HeartbeatTimeout) // raft requires this
 	}
 	if err := s.raft.ReloadConfig(rc); err != nil {
-		s.log.Warn("raft keeps its heartbeat", "err", err)
+		s.log.Warn("cannot change raft's heartbeat timeout", "err", err)
 	}
 }
 
-// run takes office whenever leadership is gained, and then keeps the clock going: it
-// proposes a tick when the next lease ends, and only then, so that an idle cluster
-// with no lease about to end writes nothing.
+// run sets up each leadership that this node gains, and then keeps the clock going. It proposes a tick only when the
+// next lease ends, so an idle cluster writes nothing while no lease is about to end.
 func (o *offices) run(ctx context.Context) {
 	s := o.store
 	for ctx.Err() == nil {
@@ -111,8 +107,7 @@ func (o *offices) run(ctx context.Context) {
 	}
 }
 
-// take waits until everything of earlier terms is applied here, and takes the
-// clock's origin after that.
+// take waits until all entries of earlier terms are applied here, and only then reads the clock's origin.
 func (o *offices) take(ctx context.Context) bool {
 	s := o.store
 	tenure, term := s.tenure.Load(), s.raft.CurrentTerm()
@@ -124,12 +119,12 @@ func (o *offices) take(ctx context.Context) bool {
 	s.noteQuorum(asked)
 	applied, origin := s.replica.lastApplied(), s.cfg.now()
 	if applied == 0 {
-		applied = origin // nothing ever was
+		applied = origin // no entry was ever applied
 	}
 	s.office.Store(&office{term: term, origin: origin, between: origin.Sub(applied), tenure: tenure})
 	s.log.Info("this node leads the embedded store", "term", term)
 	s.standing.notify()
-	// A first entry moves the machine into this term, and ends what ended meanwhile.
+	// A first entry moves the state machine into this term, and expires the leases that ended meanwhile.
 	o.tick(ctx)
 	return true
 }
@@ -164,9 +159,8 @@ func (o *offices) tick(ctx context.Context) {
 	}
 }
 
-// wait waits for one of raft's futures, but no longer than ctx. Raft's own time-outs
-// bound only how long a call queues: an entry of a leader that was cut off ends when
-// the leader notices.
+// wait waits for one of raft's futures, but no longer than ctx. Raft's own timeouts limit only how long a call is
+// queued. On a leader that was cut off, the call ends only when the leader notices.
 func (s *Store) wait(ctx context.Context, start func() raft.Future) error {
 	done := make(chan error, 1)
 	if !s.futures.Start(func() { done <- start().Error() }) {

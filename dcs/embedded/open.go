@@ -13,9 +13,9 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// Open starts this node's part of the store: it locks the raft directory, listens, and
-// takes part in the cluster in the background. It doesn't wait for the others: calls
-// do, within their contexts. Its errors are ErrBroken: settings, folder or port.
+// Open starts this node's part of the store. It locks the raft directory, listens, and joins the cluster in the
+// background. It does not wait for the other nodes, but later calls do, within their contexts. It returns ErrBroken for
+// a problem with the settings, the directory or the port.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -50,7 +50,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// assemble builds the store around raft; nothing of ours runs yet.
+// assemble builds the store around raft. It starts none of this package's goroutines.
 func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (*Store, error) {
 	s := &Store{
 		cfg: cfg, log: cfg.Logger, quiet: quiet, folder: folder, replica: newReplica(cfg.now),
@@ -71,7 +71,7 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 		inner: inner, guard: s.guard, log: quiet, raft: layer, conns: map[net.Conn]struct{}{},
 		check: s.checkGreeting, serve: s.serveRPC,
 	}
-	// Raft asks for the configuration only while it runs, so after it was made.
+	// Raft asks for the configuration only while it runs, that is, after it was created.
 	var running atomic.Pointer[raft.Raft]
 	s.transport = newTransport(layer, cfg, raftLogger(quiet), func() raft.Configuration {
 		if r := running.Load(); r != nil {
@@ -95,7 +95,7 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 		s.peers.close()
 		return nil, errors.Join(err, s.transport.Close(), s.outside.Close())
 	}
-	// The newest entries are looked at again and again, for what comes before the next one.
+	// The newest entries are cached below, because raft rereads them for every request.
 	if err := s.replica.queued.fill(folder); err != nil {
 		s.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w: %w", dcs.ErrBroken, err), s.transport.Close(), s.outside.Close())
@@ -120,8 +120,8 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 	return s, nil
 }
 
-// trailing entries stay in the log after a snapshot, for followers that are a little
-// behind; the log's file, which never shrinks, has room for a few times as many.
+// trailing is how many entries stay in the log after a snapshot, for followers that are slightly behind. The log's file
+// never shrinks, and has room for a few times as many.
 const trailing = 1024
 
 // recentEntries are kept in memory.
@@ -172,8 +172,8 @@ func wanted(o *raft.Observation) bool {
 	}
 }
 
-// observe turns raft's observations into signals. Observations may be dropped;
-// nothing depends on one that isn't looked at again by other means.
+// observe turns raft's observations into signals. Observations may be dropped, so everything that depends on one is
+// also checked by other means.
 func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 	var told raft.ServerID
 	for {

@@ -10,12 +10,10 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// pacing makes heartbeats fill silences only. Any request of the log that a voter
-// accepted tells it as much as a heartbeat does, and raft knows that for its own lease;
-// yet raft sends heartbeats beside them, at random moments that are half as far apart
-// as they may be. They are most of what an idle store costs. So a heartbeat waits here
-// until the voter has heard nothing for a whole interval: the longest silence is what it
-// was, and there are fewer than half as many requests.
+// pacing sends heartbeats only when there is no other traffic. Any AppendEntries request that a voter accepts serves as
+// a heartbeat, and raft counts it for its own lease. Yet raft sends heartbeats in addition, at random intervals that
+// average half of the maximum, and they are most of what an idle store costs. So a heartbeat waits here until the voter
+// has received nothing for a whole interval. The longest gap stays the same, with fewer than half as many requests.
 type pacing struct {
 	every time.Duration
 
@@ -23,14 +21,14 @@ type pacing struct {
 	heard map[raft.ServerID]hearing
 }
 
-// hearing is when a voter last accepted a request of this node, and in which term.
+// hearing is when a voter last accepted a request from this node, and in which term.
 type hearing struct {
 	term uint64
 	at   time.Time
 }
 
-// accepted notes that the voter accepted a request that was sent at a moment. The moment
-// of sending, because the voter's patience may begin then.
+// accepted records that the voter accepted a request. It records the time of sending, because the voter's timeout may
+// start that early.
 func (p *pacing) accepted(id raft.ServerID, term uint64, sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,8 +51,8 @@ func (p *pacing) left(id raft.ServerID, term uint64, now time.Time) time.Duratio
 	return p.every - now.Sub(h.at)
 }
 
-// await returns when a heartbeat is due, or ctx ends. Nothing shortens the wait: a
-// leader that is deposed sends one late heartbeat, which is refused for its term.
+// await waits until a heartbeat is due, or ctx ends. Nothing else shortens the wait. A deposed leader sends one late
+// heartbeat, which is refused because of its term.
 func (p *pacing) await(ctx context.Context, id raft.ServerID, term uint64) {
 	for {
 		wait := p.left(id, term, time.Now())

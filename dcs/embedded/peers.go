@@ -29,12 +29,11 @@ func newPeers(ctx context.Context, n network, g *guard, cluster string) *peers {
 	return &peers{network: n, guard: g, cluster: cluster, ctx: ctx, lines: map[string]*line{}}
 }
 
-// line is one connection with its calls under way.
+// line is one connection with its pending calls.
 type line struct {
 	conn net.Conn
 	gone chan struct{} // closed when the connection has ended
-	// writing is held, by filling it, while a message is written. A channel, so that
-	// waiting for it can end with a context.
+	// writing is a lock that is held while a message is written. It is a channel, so that a context can cancel the wait.
 	writing chan struct{}
 
 	mu    sync.Mutex // guards the rest
@@ -44,8 +43,8 @@ type line struct {
 	heard time.Time // when something last came in
 }
 
-// call sends req to addr and waits for the answer. sent says whether the other side
-// may have got it; if not, nothing happened. The answer's own error is not looked at.
+// call sends req to addr and waits for the answer. sent reports whether the other side may have received it. If not,
+// nothing happened. The error in the answer itself is not checked.
 func (p *peers) call(ctx context.Context, addr string, req request) (answer response, sent bool, err error) {
 	l, err := p.line(ctx, addr)
 	if err != nil {
@@ -70,7 +69,7 @@ func (p *peers) call(ctx context.Context, addr string, req request) (answer resp
 		return response{}, true, fmt.Errorf("call %s: the connection ended before the answer came", addr)
 	case <-ctx.Done():
 		if l.silent() {
-			p.drop(addr, l) // its host is gone, perhaps; the next call dials
+			p.drop(addr, l) // the host may be gone; the next call dials again
 		} else {
 			l.cancel(id)
 		}
@@ -98,8 +97,8 @@ func (p *peers) stream(ctx context.Context, addr string, req request) (answers <
 	return ch, l.gone, func() { l.cancel(id); l.forget(id) }, nil
 }
 
-// probe makes sure that the other end of a connection that was silent for a while is
-// still there, so that nothing that can't be repeated is sent to a host that is gone.
+// probe checks that the other end of an idle connection is still there, so that a request that cannot be repeated is
+// not sent to a dead host.
 func (p *peers) probe(ctx context.Context, addr string) error {
 	p.mu.Lock()
 	l := p.lines[addr]
@@ -204,15 +203,15 @@ func (l *line) forget(id uint64) {
 const (
 	// sendTimeout bounds one write: a peer that doesn't read for so long is gone.
 	sendTimeout = 2 * time.Second
-	// cancelTimeout bounds the courtesy of telling a peer that nobody waits any more.
+	// cancelTimeout limits the best-effort message that tells a peer that a call was canceled.
 	cancelTimeout = 10 * time.Millisecond
-	// probeTimeout bounds the question whether somebody is there.
+	// probeTimeout limits the check of an idle connection.
 	probeTimeout = 500 * time.Millisecond
-	// silence after which a call without an answer condemns its connection.
+	// idleAfter is how long a connection may receive nothing before an unanswered call closes it.
 	silence = time.Second
 )
 
-// send writes a message, within ctx. When sent is false, nothing has left.
+// send writes a message, within ctx. If sent is false, nothing was written.
 func (l *line) send(ctx context.Context, req request) (sent bool, err error) {
 	select {
 	case l.writing <- struct{}{}:
@@ -226,7 +225,7 @@ func (l *line) send(ctx context.Context, req request) (sent bool, err error) {
 	}
 	_ = l.conn.SetWriteDeadline(until)
 	if err := writeFrame(l.conn, req); err != nil {
-		_ = l.conn.Close() // half a frame may be out: the connection is of no more use
+		_ = l.conn.Close() // part of a frame may be out, so the connection is unusable
 		return true, err
 	}
 	return true, nil
@@ -256,7 +255,7 @@ func (l *line) receive() {
 		l.heard = time.Now()
 		if ch := l.calls[r.ID]; ch != nil {
 			select {
-			case <-ch: // an older view that nobody fetched
+			case <-ch: // drop an older view that was not read
 			default:
 			}
 			ch <- r

@@ -11,25 +11,23 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Safety rule S18: raft's leader is kept off the node of the leader key's holder
-// while a healthy voter exists elsewhere. If both die together, failover has to wait
-// for an election before the lease even begins to run out.
+// Safety rule S18 keeps raft's leader off the lock holder's node while a healthy voter exists elsewhere. If both died
+// together, failover would have to wait for an election before the lease even began to run out.
 //
-// It also leaves a node whose disk is slow (speed.go), for one whose disk is at least twice
-// as fast, if need be the holder's.
+// Leadership also moves off a node with a slow disk (speed.go), to one whose disk is at least twice as fast. That may
+// be the lock holder's node if there is no other.
 
 const (
 	// closeLog is how far a healthy voter's log may be behind, in entries.
 	closeLog = 64
-	// askVoter bounds the question whether a voter is healthy.
+	// askVoter limits the health query to a voter.
 	askVoter = 300 * time.Millisecond
 	// placeRetryMax bounds the pauses between tries while no voter is healthy.
 	placeRetryMax = time.Minute
 )
 
-// place hands raft's leadership on whenever this node has it and is the holder's. It
-// looks when the content, leadership or a voter's health changes. Only while it wants
-// to move and can't does it look again by itself, less and less often.
+// place transfers raft's leadership whenever it is on the wrong node. It checks when the content, the leadership or a
+// voter's health changes. It polls, with growing pauses, only while a transfer is needed and not possible.
 func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
@@ -61,9 +59,9 @@ func (s *Store) place(ctx context.Context) {
 
 // moves says when the next move may be tried.
 type moves struct {
-	settle time.Duration  // a new holder may finish its first writes before the store moves under it
+	settle time.Duration  // lets a new lock holder finish its first writes before leadership moves
 	pause  time.Duration  // least time between two tries
-	since  events.Instant // when the misplacement was noticed; 0: there is none
+	since  events.Instant // when the misplacement was noticed; 0 if there is none
 	tried  events.Instant // when the last try began
 }
 
@@ -92,13 +90,14 @@ func (m *moves) moved() { m.since = 0 }
 
 func (m *moves) failed() { m.pause = min(2*m.pause, placeRetryMax) }
 
-// The nodes that the raft leader leaves.
+// These are the kinds of node that raft's leadership moves away from.
 const (
 	slowNode    = "a node whose disk is slow"
-	holdersNode = "the holder's node"
+	holdersNode = "the lock holder's node"
 )
 
-// misplaced says which of them this node is, if it leads raft and isn't alone.
+// misplaced returns which of those kinds this node is, if it leads raft and there are other voters. Otherwise it
+// returns "".
 func (s *Store) misplaced() string {
 	if s.current() == nil || s.disk.speed.standing() > 0 || len(s.otherVoters()) == 0 {
 		return ""
@@ -131,22 +130,22 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 	}
 	target, ok := s.healthiest(ctx)
 	if !ok {
-		s.quiet.info("the raft leader stays on "+from+": no other voter is healthy, and fast enough", "")
+		s.quiet.info("the raft leader stays on "+from+": no other voter is healthy and fast enough", "")
 		return false
 	}
 	bounded, cancel := context.WithTimeout(ctx, 2*s.cfg.Timings.Election+time.Second)
 	defer cancel()
 	err := s.wait(bounded, func() raft.Future { return s.raft.LeadershipTransferToServer(target.ID, target.Address) })
 	if err != nil {
-		s.quiet.info("move the raft leader off "+from, "", "to", nameOf(target.ID), "err", err)
+		s.quiet.info("cannot move the raft leader off "+from, "", "to", nameOf(target.ID), "err", err)
 		return false
 	}
 	s.log.Info("moved the raft leader off "+from, "to", nameOf(target.ID))
 	return true
 }
 
-// healthiest is the voter with the longest log among those that answer now, follow
-// this leader, heard of it lately, are close behind, and store fast enough. Ties go by name.
+// healthiest returns the voter with the longest log among those that answer now, follow this leader, have heard from it
+// recently, are close behind, and write fast enough. Ties are broken by name.
 func (s *Store) healthiest(ctx context.Context) (best raft.Server, found bool) {
 	voters := s.otherVoters()
 	return successor(voters, s.askStatus(ctx, voters), s.healthy(), leaderDisk{
@@ -154,14 +153,14 @@ func (s *Store) healthiest(ctx context.Context) (best raft.Server, found bool) {
 	})
 }
 
-// leaderDisk is what a leader knows of its own disk, and whether it is the holder's node.
+// leaderDisk describes a leader's own disk, and whether it is the lock holder's node.
 type leaderDisk struct {
 	usual, slow  time.Duration
 	holder, self events.NodeName
 }
 
-// successor of a leader. A slow one asks the holder's node last, because raft's leader could
-// not stay there. Where all are slow none is a reason to stay on the holder's node.
+// successor chooses the next leader. A leader with a slow disk considers the lock holder's node last, because
+// leadership could not stay there. If all disks are slow, that is no reason to stay on the lock holder's node.
 func successor(voters []raft.Server, answers []*Status, h health, own leaderDisk) (best raft.Server, found bool) {
 	if own.usual >= own.slow {
 		h.write = own.usual / 2
@@ -191,7 +190,7 @@ func (s *Store) healthy() health {
 	}
 }
 
-// askStatus asks servers at once; nil stands for those that didn't answer in time.
+// askStatus queries the servers concurrently. The result is nil for those that did not answer in time.
 func (s *Store) askStatus(ctx context.Context, voters []raft.Server) []*Status {
 	answers := make([]*Status, len(voters))
 	ctx, cancel := context.WithTimeout(ctx, askVoter)
@@ -209,15 +208,15 @@ func (s *Store) askStatus(ctx context.Context, voters []raft.Server) []*Status {
 	return answers
 }
 
-// health is what a voter is measured by.
+// health holds the criteria for a healthy voter.
 type health struct {
-	leader  string        // whom it must follow
-	applied uint64        // how far the leader is
-	age     time.Duration // how long ago it may have been up to date
-	write   time.Duration // usual time to store an entry that is too long; 0: none is
+	leader  string        // the leader that it must follow
+	applied uint64        // the leader's applied index
+	age     time.Duration // the maximum age of its view
+	write   time.Duration // its usual write time must be below this; 0 means no limit
 }
 
-// fittest picks from voters by their answers; nil means that none came.
+// fittest picks the best healthy voter. A nil answer means that the voter did not answer.
 func fittest(voters []raft.Server, answers []*Status, h health) (best raft.Server, found bool) {
 	var most uint64
 	for i, voter := range voters {

@@ -12,15 +12,13 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// A raft directory that was put back from a backup, or a disk that lost what it said it had
-// written, is worse than an empty one: it has the server's id, and has forgotten votes it
-// gave and entries it confirmed. It could vote a second time in a term, or elect somebody
-// without an entry that it had confirmed.
+// A raft directory that was restored from a backup, or whose disk lost confirmed writes, is worse than an empty one. It
+// has the server's id, but has forgotten votes that it gave and entries that it confirmed. It could vote twice in a
+// term, or elect a leader that lacks an entry that it had confirmed.
 //
-// So every node remembers what the others have shown it since it started: terms they were
-// in, and how much of a term's log they had stored. A server that starts asks them before
-// it takes part. What none of them remembers, because they started since or don't answer,
-// isn't noticed: see DESIGN.md.
+// So every node remembers, since its own start, which terms the others were in and how much of a term's log they had
+// stored. A starting server asks them before it takes part. A loss goes unnoticed if no node remembers, because they
+// have restarted or do not answer. See DESIGN.md.
 
 // promise is what a server is known to have stored: that it was in Term and, if Index
 // isn't 0, that it had the log of Term's leader up to there.
@@ -30,13 +28,13 @@ type promise struct {
 	Index uint64        `json:"index,omitempty"`
 }
 
-// broken reports whether a directory whose newest term and entry are has's contradicts p.
-// In one term a server's copy of the leader's log never shrinks.
+// broken reports whether a directory whose newest term and entry are given by has contradicts p. Within one term a
+// server's copy of the leader's log never shrinks.
 func (p promise) broken(has promise) bool {
 	return has.Term < p.Term || (has.Term == p.Term && has.Index < p.Index)
 }
 
-// promises of the other servers.
+// promises records what the other servers are known to have stored.
 type promises struct {
 	mu   sync.Mutex // guards seen
 	seen map[raft.ServerID]promise
@@ -59,9 +57,8 @@ func (m *promises) of(id raft.ServerID) promise {
 	return m.seen[id]
 }
 
-// overhear notes what a request of another server shows of it. A server that asks for
-// votes may lose entries later in the same term, so only its term counts; and one that
-// asks whether it should ask isn't in that term yet.
+// noteRequest records what a request reveals about its sender. A candidate may lose entries later in the same term, so
+// only its term counts. A pre-vote request counts for nothing, because its sender is not in that term yet.
 func (m *promises) overhear(command any) {
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -71,7 +68,7 @@ func (m *promises) overhear(command any) {
 	}
 }
 
-// stored is the last entry that whoever sends or accepts the request has.
+// stored returns the last entry that the sender of the request has, and that a server has once it accepts it.
 func stored(req *raft.AppendEntriesRequest) uint64 {
 	return req.PrevLogEntry + uint64(len(req.Entries))
 }
@@ -91,7 +88,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 func (f *folder) promised() (promise, error) {
 	p := promise{ID: f.id}
 	term, err := f.logs.GetUint64([]byte(termKey))
-	if err != nil && err.Error() != "not found" { // raft knows it by its text, too
+	if err != nil && err.Error() != "not found" { // raft compares this text too
 		return p, fmt.Errorf("raft directory: read the term: %w: %w", dcs.ErrBroken, err)
 	}
 	last, err := f.logs.LastIndex()
@@ -109,12 +106,12 @@ func (f *folder) promised() (promise, error) {
 	return p, nil
 }
 
-// askPromises bounds the question before a start. The leader remembers most, so its
-// answer is waited for; with a silent partner and no leader the start takes that long.
+// askPromises limits the query before a start. The leader remembers most, so the start waits for its answer. With an
+// unreachable partner and no leader, the start takes this long.
 const askPromises = 300 * time.Millisecond
 
-var errOldFolder = errors.New("the raft directory is older than what this server has told others: it was put back from a backup, " +
-	"or its disk lost what it had confirmed. With it this node could vote twice. Move the directory away, start, and replace the " +
+var errOldFolder = errors.New("the raft directory is older than what this server has confirmed to others: it was restored from a backup, or " +
+	"its disk lost writes. With it this node could vote twice. Move the directory away, start, and replace the " +
 	"member (regent raft member remove, regent raft member add)")
 
 // keepsPromises refuses a directory that has forgotten what another node remembers.

@@ -13,17 +13,17 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// fate is what is known of a proposal whose answer didn't come.
+// fate is what is known about a proposal that got no result.
 type fate int
 
 const (
-	// never: it isn't in the log and never will be.
+	// never means that it is not in the log and never will be.
 	never fate = iota
-	// perhaps: it may be in the log, now or later.
+	// perhaps means that it may be in the log, now or later.
 	perhaps
 )
 
-// Between here and retry, an error has no class but ErrBroken: the fate says the rest.
+// Up to retry, errors carry no class except ErrBroken. The fate determines the class later.
 var (
 	errNotLeading = errors.New("this node isn't the leader of the store")
 	errNoLeader   = errors.New("the store has no leader")
@@ -86,15 +86,13 @@ func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv
 	return s.applyHere(ctx, c)
 }
 
-// propose carries a command out, on whichever node leads, and tries again within
-// ctx for as long as that is safe: always after a try that certainly did nothing,
-// and after an unclear one if twice is as good as once.
+// propose executes a command on whichever node leads. It retries within ctx while that is safe: always after a try that
+// certainly had no effect, and after an unclear one only if the command is idempotent.
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
 	return classed(c)(retry(ctx, s.life, c, s.standing, s.try))
 }
 
-// try makes one attempt, here or on the leader, or through anyone when this node is
-// no voter.
+// try makes one attempt: here, on the leader, or through any other node if this one is outside the cluster.
 func (s *Store) try(ctx context.Context, c kv.Command) (kv.Result, fate, error) {
 	still := s.disk.speed.standing() > 0
 	if s.current() != nil && !still {
@@ -107,7 +105,7 @@ func (s *Store) try(ctx context.Context, c kv.Command) (kv.Result, fate, error) 
 	if addr == "" || id == s.folder.id {
 		return kv.Result{}, never, errNoLeader
 	}
-	// When raft follows another leader, waiting for this one's answer is in vain.
+	// Stop waiting for this leader's answer once raft follows another one.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.onNewLeader(id, cancel)()
@@ -143,8 +141,8 @@ const (
 	retryMax   = 200 * time.Millisecond
 )
 
-// retry repeats try until it answers, the command may not be repeated, ctx ends, or
-// life does. Between tries it waits for news, or a little longer each time.
+// retry repeats try until it succeeds, the command may not be repeated, or ctx or life ends. Between tries it waits for
+// news, with a growing timeout.
 func retry(ctx, life context.Context, c kv.Command, news *signal,
 	try func(context.Context, kv.Command) (kv.Result, fate, error),
 ) (kv.Result, fate, error) {
@@ -180,14 +178,14 @@ func retry(ctx, life context.Context, c kv.Command, news *signal,
 	return kv.Result{}, known, last
 }
 
-// classed turns what became of a command into the contract's errors.
+// classed converts a command's outcome into the errors of the Store contract.
 func classed(c kv.Command) func(kv.Result, fate, error) (kv.Result, error) {
 	return func(r kv.Result, f fate, err error) (kv.Result, error) {
 		switch {
 		case err == nil:
 			return r, resultError(c, r)
-		case f == perhaps && c.Op != kv.OpRead: // a read that may have happened is a read that didn't
-			// Exactly one class: whatever the last error was is only text here.
+		case f == perhaps && c.Op != kv.OpRead: // a read has no effect, so its outcome is never unknown
+			// Wrap exactly one class. The last error is included only as text.
 			return r, fmt.Errorf("%s: %w: %v", c.Op, dcs.ErrUnknown, err)
 		case errors.Is(err, dcs.ErrBroken):
 			return r, fmt.Errorf("%s: %w", c.Op, err)
@@ -197,7 +195,7 @@ func classed(c kv.Command) func(kv.Result, fate, error) (kv.Result, error) {
 	}
 }
 
-// resultError is the error that a result of the machine stands for.
+// resultError converts a result of the state machine into an error.
 func resultError(c kv.Command, r kv.Result) error {
 	switch r.Class {
 	case kv.OK:
@@ -209,7 +207,7 @@ func resultError(c kv.Command, r kv.Result) error {
 	}
 }
 
-// onNewLeader runs f once raft's leader is another than id, until stopped.
+// onNewLeader calls f when raft's leader changes to a server other than id, until stop is called.
 func (s *Store) onNewLeader(id raft.ServerID, f func()) (stop func()) {
 	s.watchLeader.Lock()
 	defer s.watchLeader.Unlock()
@@ -239,8 +237,8 @@ func (s *Store) leaderIs(id raft.ServerID) {
 	}
 }
 
-// noteQuorum remembers that an entry proposed at asked was committed: the content
-// held everything committed then.
+// noteQuorum records that an entry proposed at asked was committed. So the local content includes everything that was
+// committed by then.
 func (s *Store) noteQuorum(asked events.Instant) {
 	for {
 		old := s.quorumAt.Load()

@@ -8,17 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// queued are the commands in this node's log that its copy doesn't hold yet. raft counts
-// an entry as applied when it has put it into the queue to the machine; on a busy host
-// the machine may be tens of milliseconds behind, and a view would claim to be younger
-// than it is.
+// queued tracks the commands in this node's log that its state machine has not applied yet. raft counts an entry as
+// applied once it has queued it for the state machine. On a busy host that may be tens of milliseconds behind, and a
+// view would then claim to be newer than it is.
 type queued struct {
 	mu       sync.Mutex // guards commands
 	commands []uint64   // indexes, ascending
 }
 
-// fill looks for them in the directory of a node that starts: what follows its newest
-// snapshot, which raft restores at once.
+// fill finds such commands when a node starts. They are those after its newest snapshot, which raft restores at once.
 func (q *queued) fill(f *folder) error {
 	snaps, err := f.snaps.List()
 	if err != nil {
@@ -55,20 +53,20 @@ func (q *queued) stored(entries ...*raft.Log) {
 	}
 }
 
-// deleted forgets entries that a new leader took back, or that a snapshot replaced.
+// deleted forgets entries that a new leader overwrote, or that a snapshot replaced.
 func (q *queued) deleted(low, high uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.commands = slices.DeleteFunc(q.commands, func(index uint64) bool { return index >= low && index <= high })
 }
 
-// applied forgets what the copy holds now.
+// applied forgets the entries that the state machine has now applied.
 func (q *queued) applied(index uint64) { q.deleted(0, index) }
 
-// restored: a snapshot of the leader's took the place of all.
+// restored forgets all entries, because a snapshot from the leader has replaced them.
 func (q *queued) restored() { q.deleted(0, ^uint64(0)) }
 
-// bound is how far the copy really is, if raft says applied.
+// bound returns how far the state machine really is, given raft's applied index.
 func (q *queued) bound(applied uint64) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

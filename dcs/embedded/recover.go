@@ -13,20 +13,19 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// The way out of a lost quorum: one node's copy becomes the whole cluster. Nothing in
-// raft makes that safe. What the lost majority decided and this node never heard is
-// forgotten, and if the majority isn't lost after all there are two stores, so two
-// primaries. Only an operator can know, so nothing here happens by itself.
+// Recovery is the way out of a lost quorum: one node's copy becomes the whole cluster. Raft cannot make that safe.
+// Anything that the lost majority committed and this node never received is lost. If the majority is not lost after
+// all, there are two stores, and so two primaries. Only an operator can know that, so recovery is never automatic.
 
 // Copy is what a raft directory holds.
 type Copy struct {
 	ID   string
 	Name string
-	// Term and Index of the last entry. Of several nodes' copies, the one with the highest
-	// term has the most; in the same term, the one with the highest index.
+	// Term and Index are those of the last entry. Of several nodes' copies, the one with the highest term is the most
+	// advanced, and the index breaks a tie.
 	Term  uint64
 	Index uint64
-	// Revision of the content after that entry, whose end may never have been committed.
+	// Revision is that of the content after that entry. The last entries may never have been committed.
 	Revision events.Revision
 	// Holder is the value of the leader key; empty if there was none.
 	Holder string
@@ -35,8 +34,8 @@ type Copy struct {
 	Servers []Server
 }
 
-// Inspect reads a raft directory that no agent uses. ErrFolderInUse: one does. ErrRefused:
-// the directory holds nothing.
+// Inspect reads a raft directory that no agent uses. It returns ErrFolderInUse if one does, and ErrRefused if the
+// directory holds nothing.
 func Inspect(dir string, name events.NodeName) (Copy, error) {
 	folder, err := openCopy(dir, name)
 	if err != nil {
@@ -46,10 +45,9 @@ func Inspect(dir string, name events.NodeName) (Copy, error) {
 	return out, errors.Join(err, folder.close())
 }
 
-// Recover makes the copy in a raft directory, which no agent uses, a cluster of one server,
-// which is reached at selfAddr. The server gets a new id: voters of the old cluster that
-// come back are refused by it, and it by them. It returns what the directory holds then.
-// When it fails or is interrupted, repeat it.
+// Recover turns the copy in an unused raft directory into a cluster of one server at selfAddr, and returns the result.
+// The server gets a new id, so it and any returning voters of the old cluster refuse each other. If the call fails or
+// is interrupted, repeat it.
 func Recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
 	folder, err := openCopy(dir, name)
 	if err != nil {
@@ -92,8 +90,8 @@ func (f *folder) recover(dir string, name events.NodeName, selfAddr string) (Cop
 	if err != nil {
 		return Copy{}, fmt.Errorf("recover %s: %w: %w", dir, dcs.ErrBroken, err)
 	}
-	// If this is not reached, the directory's server isn't one of its cluster: a start of
-	// the agent finds itself outside, and another call goes on.
+	// If the process dies before this write, the directory's server is not in its own configuration. A starting agent then
+	// finds itself outside the cluster, and another call completes the recovery.
 	if err := writeDurably(filepath.Join(dir, idFile), string(id)+"\n"); err != nil {
 		return Copy{}, fmt.Errorf("recover %s: %w: %w", dir, dcs.ErrBroken, err)
 	}
@@ -101,7 +99,7 @@ func (f *folder) recover(dir string, name events.NodeName, selfAddr string) (Cop
 	return f.read()
 }
 
-// read replays the directory into a machine of its own, and changes nothing.
+// read replays the directory into a private state machine, and changes nothing.
 func (f *folder) read() (Copy, error) {
 	replica := newReplica(mono.Now)
 	out := Copy{ID: string(f.id), Name: nameOf(f.id)}

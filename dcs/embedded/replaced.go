@@ -13,25 +13,23 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// A copy that was made the whole store (Recover) takes the place of a store whose other
-// voters were given up for lost. If a majority of those comes back with its directories, it is
-// a store as good as ever, by raft's rules: two stores, and two primaries. So the recovered
-// folder keeps the ids of the servers that it took the place of, and whoever starts asks the
-// others first: a replaced voter doesn't start, nor does the one that replaced a store which
-// is alive. What a node can't reach, or meets only after its start, it doesn't see.
+// A recovered copy (Recover) replaces a store whose other voters were declared lost. If a majority of those returns
+// with their directories, Raft lets them form a working store again. There would then be two stores and two primaries.
+// So the recovered directory keeps the ids of the servers that it replaced, and every node asks the others before it
+// starts. A replaced voter does not start. Nor does a recovered node if the store that it replaced is alive. A node
+// cannot detect this if the other node is unreachable, or appears only after its start.
 
 const replacedFile = "replaced-ids"
 
-var errReplaced = errors.New("the store was recovered from another node's copy, and the voter of this directory counts as lost: with " +
-	"it the old store could rise again beside the new one. Move the directory away, start, and add the node " +
-	"(regent raft member add)")
+var errReplaced = errors.New("the store was recovered from another node's copy, and the voter of this directory counts as lost: with it the " +
+	"old store could come back next to the new one. Move the directory away, start, and add the node (regent raft member add)")
 
 var errNotLost = errors.New(
-	"the store that this directory was recovered to replace is alive: move the directory away to go on with that one " +
-		"(then regent raft member remove, regent raft member add), or stop its voters and move their directories away to go on with this one")
+	"the store that this recovered directory replaces is alive. To keep the old store, move this directory away " +
+		"(then regent raft member remove, regent raft member add). To keep this one, stop the old voters and move their directories away")
 
-// replacedIDs reads the servers that the directory's server took the place of. A recovery that
-// was interrupted has replaced nothing: the directory's own id stands among them then.
+// replacedIDs reads the servers that the directory's server replaced. After an interrupted recovery the list contains
+// the directory's own id, and nothing counts as replaced.
 func replacedIDs(dir string, self raft.ServerID) ([]raft.ServerID, error) {
 	b, err := os.ReadFile(filepath.Join(dir, replacedFile))
 	switch {
@@ -50,7 +48,7 @@ func replacedIDs(dir string, self raft.ServerID) ([]raft.ServerID, error) {
 	return ids, nil
 }
 
-// replace notes whose place is about to be taken, beside those of recoveries before.
+// replace records the servers that are about to be replaced, in addition to those of earlier recoveries.
 func replace(dir string, servers []Server) error {
 	ids, err := replacedIDs(dir, "")
 	if err != nil {
@@ -68,11 +66,11 @@ func replace(dir string, servers []Server) error {
 	return writeDurably(filepath.Join(dir, replacedFile), text.String())
 }
 
-// contradicted says why a server of this directory must not start, after what a partner told.
+// contradicted returns why this directory's server must not start, given a partner's answer.
 func (f *folder) contradicted(h *hello) error {
 	switch {
 	case slices.Contains(h.Replaced, f.id):
-		return fmt.Errorf("%w: %w (%s has taken its place)", dcs.ErrBroken, errReplaced, h.Addr)
+		return fmt.Errorf("%w: %w (%s has replaced it)", dcs.ErrBroken, errReplaced, h.Addr)
 	case h.Leader != "" && slices.Contains(f.replaced, h.Leader):
 		return fmt.Errorf("%w: %w (%s follows %s)", dcs.ErrBroken, errNotLost, h.Addr, h.Leader)
 	default:

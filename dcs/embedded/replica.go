@@ -14,23 +14,22 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// replica is this node's copy of the replicated machine, and raft's view of it.
+// replica is this node's copy of the replicated state machine. It implements raft.FSM.
 type replica struct {
-	// changed tells that the content is another; deadlines, that the next lease to
-	// end may be another one.
+	// changed signals that the content has changed. deadlines signals that the next lease to expire may have changed.
 	changed   *signal
 	deadlines *signal
 
 	now func() events.Instant
-	// queued learns what was applied.
+	// queued is told what was applied.
 	queued queued
-	// running: snapshots come from a leader from now on, not from the own directory.
+	// running is set once raft runs. Snapshots then come from a leader, not from the local directory.
 	running atomic.Bool
 
 	mu      sync.Mutex // guards the rest
 	machine *kv.Machine
-	// applied is when this node last applied an entry: the moment that the machine's
-	// clock stands for, or a later one. Zero: never.
+	// applied is when this node last applied an entry. That is no earlier than the moment that the state machine's clock
+	// represents. It is zero if no entry was applied.
 	applied events.Instant
 	view    dcs.View // of the content; rebuilt when the revision grows, never changed in place
 	changer position // the last entry that changed the content
@@ -53,7 +52,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	if changed {
 		r.changed.notify()
 	}
-	// Only an earlier end needs telling: who waits for the old one looks again then.
+	// Signal only an earlier deadline. For a later one, the waiter checks again when the old one passes.
 	if any2 && (!any || term2 != term || next2 < next) {
 		r.deadlines.notify()
 	}
@@ -92,7 +91,7 @@ func (r *replica) newest() position {
 	return r.changer
 }
 
-// holder is the value of the leader key, empty when there is none.
+// lockHolder returns the value of the leader key, or "" if there is none.
 func (r *replica) holder() events.NodeName {
 	r.mu.Lock()
 	defer r.mu.Unlock()

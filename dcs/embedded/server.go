@@ -144,7 +144,7 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 		return response{Status: &status}, nil
 	case verbChange:
 		if req.Change == nil {
-			return response{}, fmt.Errorf("change of voters: %w: none", dcs.ErrBroken)
+			return response{}, fmt.Errorf("change of voters: %w: the request has no change", dcs.ErrBroken)
 		}
 		server, err := s.serveChange(ctx, *req.Change, req.Relay)
 		return response{Server: &server}, err
@@ -159,15 +159,15 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 	}
 }
 
-// watchRepeat is how often a watch without changes says that it is alive; a client
-// that hears nothing for watchSilence looks for another node.
+// watchRepeat is how often a watch without changes repeats its view as a keepalive. A client that receives nothing for
+// watchSilence switches to another node.
 const (
 	watchRepeat  = time.Second
 	watchSilence = 3 * time.Second
 )
 
-// watch streams local views. A reader that is slow holds up only its own views: the
-// feed keeps the newest, and a connection that stands still is closed.
+// watch streams local views. A slow reader delays only its own views: the feed keeps the newest one, and a stalled
+// connection is closed.
 func (se *session) watch(ctx context.Context, id uint64) {
 	if !se.store.participating() {
 		err := errOutside()

@@ -2,8 +2,8 @@ package embedded
 
 import "sync"
 
-// signal tells any number of waiters that something may have changed. Waiters take
-// the channel first, look at the state, and then wait, so that nothing is missed.
+// signal tells any number of waiters that something may have changed. To miss nothing, a waiter takes the channel
+// first, then checks the state, and then waits.
 type signal struct {
 	mu sync.Mutex // guards ch
 	ch chan struct{}

@@ -9,31 +9,31 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Every entry waits for the leader's own disk before it is sent to anyone, so a leader with a
-// slow one slows all renewals down. And while a write stands still, raft's loop stands with
-// it: nothing is decided, but heartbeats go on, and keep the others from electing a leader
-// whose disk works. So a leader hands its office on while its writes are slow and another
-// voter's aren't (placement.go), and one whose write stands still falls silent: the others
-// elect a new leader after their time-out, and this node uses the store through them.
+// The leader writes every entry to its own disk before it sends it, so a slow disk on the leader delays all renewals. A
+// stalled write also blocks raft's main loop. Nothing is committed then, but heartbeats continue, and keep the others
+// from electing a leader with a working disk.
+//
+// So a leader with slow writes transfers leadership to a faster voter (placement.go). A leader with a stalled write
+// stops sending. The others then elect a new leader after their timeout, and this node uses the store through them.
 
-// recentWrites are what a disk is judged by: half of them may be outliers.
+// recentWrites is how many writes the median is taken over, so up to half of them may be outliers.
 const recentWrites = 5
 
-// speed is how long writes to the raft directory take. Its own calls don't wait for the disk.
+// speed measures how long writes to the raft directory take. Its methods never wait for the disk.
 type speed struct {
 	now func() events.Instant
-	// slow is the least usual time of a slow disk; still, the least time of a write under way
-	// that stands still.
+	// slow is the median write time from which a disk counts as slow. stall is the duration from which a running write
+	// counts as stalled.
 	slow, still time.Duration
-	turned      *signal // the disk has become slow, or isn't any more
+	turned      *signal // signals that the disk has become slow, or fast again
 
 	mu    sync.Mutex     // guards the rest
-	began events.Instant // of the write under way; 0: none
+	began events.Instant // the start of the running write; 0 if there is none
 	took  []time.Duration
 }
 
-// newSpeed judges by the time-outs: half of the leader's lease is slow, because a renewal's
-// other half is the network's and the followers'; all of it is more than a leader may be silent.
+// newSpeed derives the thresholds from the leader lease. Half of it is slow, because a renewal needs the other half for
+// the network and the followers. All of it is a stall, because a leader may not be out of contact for longer.
 func newSpeed(t Timings, now func() events.Instant) *speed {
 	return &speed{now: now, slow: t.LeaderLease / 2, still: t.LeaderLease, turned: newSignal()}
 }
@@ -77,7 +77,7 @@ func (s *speed) usualLocked() time.Duration {
 	return sorted[len(sorted)/2]
 }
 
-// standing is how long the write under way has been standing still; 0: none does.
+// stalledFor returns how long the running write has taken if it is stalled, and 0 otherwise.
 func (s *speed) standing() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,14 +90,15 @@ func (s *speed) standing() time.Duration {
 	return 0
 }
 
-// errStandsStill: a write to the raft directory takes longer than a leader may be silent.
-var errStandsStill = errors.New("the disk of the raft directory stands still")
+// errDiskStalled means that a write to the raft directory is taking longer than the leader lease.
+var errStandsStill = errors.New("the disk of the raft directory is stalled")
 
-// silent reports whether this node, as the leader, must say nothing now.
+// muted reports whether this node must stop sending as the leader, because its disk is stalled.
 func (d *disk) silent() bool {
 	under := d.speed.standing()
 	if under > 0 {
-		d.log.warn("the disk of the raft directory stands still: this node is silent until it answers, so that another can lead the store",
+		d.log.warn("the disk of the raft directory is stalled: this node sends nothing until the disk responds, so that another "+
+			"node can lead the store",
 			d.dir, "dir", d.dir, "for", under.Round(time.Millisecond))
 	}
 	return under > 0

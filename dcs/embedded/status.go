@@ -25,17 +25,17 @@ type Status struct {
 	Applied    uint64 `json:"applied"`
 	// Servers of the cluster, in the configuration's order.
 	Servers []Server `json:"servers,omitempty"`
-	// Age of the node's view: how long ago it was known to hold everything that is
-	// committed. Negative: not since it started.
+	// Age is how long ago the node was known to hold everything that is committed. It is negative if that has not been so
+	// since the node started.
 	Age time.Duration `json:"age"`
-	// Write is what storing an entry usually takes here; Slow: too long for a leader.
+	// Write is how long storing an entry usually takes here. Slow is true if that is too long for a leader.
 	Write time.Duration `json:"write,omitempty"`
 	Slow  bool          `json:"slow,omitempty"`
-	// Trouble with the raft directory, in words; empty if the last write to it succeeded.
+	// Trouble describes a problem with the raft directory. It is empty if the last write succeeded.
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// Server of the cluster.
+// Server is a server of the Raft cluster.
 type Server struct {
 	ID    string `json:"id"`
 	Name  string `json:"name"`
@@ -51,7 +51,7 @@ const (
 	RoleOutside  = "outside"
 )
 
-// Status of this node. It asks nobody, and fails only on a closed store.
+// Status returns this node's status. It contacts no other node, and fails only if the store is closed.
 func (s *Store) Status(ctx context.Context) (Status, error) {
 	if err := s.alive(ctx); err != nil {
 		return Status{}, fmt.Errorf("status: %w", err)
@@ -105,8 +105,8 @@ func serverOf(server raft.Server) Server {
 	}
 }
 
-// Status of the nodes that this client knows, in the order of its addresses. Nodes
-// that don't answer are left out; the error says which and why.
+// Status returns the status of the nodes that this client knows, in the order of its addresses. Nodes that do not
+// answer are left out, and the error says which and why.
 func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	var out []Status
 	var failed error

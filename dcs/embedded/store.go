@@ -18,8 +18,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// Store is a node of the embedded store. It implements dcs.Store and is safe for
-// concurrent use. Close it to leave the port and the directory.
+// Store is a node of the embedded store. It implements dcs.Store and is safe for concurrent use. Close releases the
+// port and the directory.
 type Store struct {
 	cfg       Config
 	log       *slog.Logger
@@ -32,22 +32,21 @@ type Store struct {
 	disk      *disk
 	guard     *guard
 	peers     *peers
-	// outside is how this node uses the store while it is no part of the cluster.
+	// outside is the client through which this node uses the store while it is not part of the cluster.
 	outside *Client
 
 	// life ends when the store is closed.
 	life context.Context
 	end  context.CancelFunc
-	// side is where this node is now, see membership.go; entering serialises its
-	// changes. expelled: it is outside because others said so.
+	// side is whether this node is inside or outside the cluster (membership.go). entering serializes its changes.
+	// expelled is true if the node is outside because other nodes said so.
 	side     atomic.Pointer[phase]
 	entering sync.Mutex
 	expelled atomic.Bool
 	// changing is held while this leader changes the cluster's servers.
 	changing sync.Mutex
 
-	// run counts the store's own goroutines; futures, those that wait for raft and
-	// those that feed watches.
+	// run counts the store's own goroutines. futures counts those that wait for raft or feed watches.
 	run     sync.WaitGroup
 	futures routines.Group
 
@@ -56,8 +55,8 @@ type Store struct {
 	tenure  atomic.Uint64
 	// quorumAt is an events.Instant; see noteQuorum.
 	quorumAt atomic.Int64
-	// standing tells that leadership may have changed, here or elsewhere; health, that
-	// another voter came back or the voters changed.
+	// leaderChanged signals that leadership may have changed, here or elsewhere. health signals that another voter came
+	// back, or that the voters changed.
 	standing *signal
 	health   *signal
 
@@ -92,8 +91,8 @@ func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration)
 	return grant(ctx, id, ttl, s.propose)
 }
 
-// Renew implements dcs.Store. The keys are those at the renewal's own place in the
-// log, which is as linearizable as a read can be (safety rule S8).
+// Renew implements dcs.Store. The keys are read at the renewal's own position in the log, so the read is linearizable
+// (safety rule S8).
 func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	return renew(ctx, id, s.propose)
 }
@@ -103,8 +102,8 @@ func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
 	return revoke(ctx, id, s.propose)
 }
 
-// The operations of the contract as commands; Store and Client differ only in how
-// they propose them.
+// proposer proposes a command. The functions below express the Store contract as commands, and Store and Client differ
+// only in their proposer.
 
 type proposer func(context.Context, kv.Command) (kv.Result, error)
 
@@ -147,11 +146,11 @@ func revoke(ctx context.Context, id events.LeaseID, propose proposer) error {
 	return err
 }
 
-// closeTimeout bounds each step of an orderly end.
+// closeTimeout limits each step of a clean shutdown.
 const closeTimeout = time.Second
 
-// Close implements dcs.Store. A leader hands leadership on first, so that its going
-// costs the others no election time-out.
+// Close implements dcs.Store. A leader first transfers leadership, so that the others need not wait for an election
+// timeout.
 func (s *Store) Close() error {
 	s.closing.Do(func() { s.closed = s.shutDown() })
 	return s.closed
@@ -161,14 +160,14 @@ func (s *Store) shutDown() error {
 	if s.raft.State() == raft.Leader && len(s.configuration().Servers) > 1 {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		if err := s.wait(ctx, s.raft.LeadershipTransfer); err != nil {
-			s.log.Info("leadership of the embedded store wasn't handed on", "err", err)
+			s.log.Info("could not transfer the leadership of the embedded store", "err", err)
 		}
 		cancel()
 	}
 	s.futures.Close()
 	s.end()
-	// A leader without a majority ends its proposals within its lease; raft forgets
-	// those that are under way when it is shut down, so they get that time.
+	// raft never answers proposals that are pending when it shuts down. A leader without a majority fails them within its
+	// lease, so wait that long for them.
 	idle := make(chan struct{})
 	go func() { s.futures.Wait(); close(idle) }()
 	timer := time.NewTimer(closeTimeout)

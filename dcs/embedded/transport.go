@@ -22,7 +22,7 @@ type streamLayer struct {
 	guard   *guard
 	addr    raft.ServerAddress
 	log     *throttle
-	ctx     context.Context // of the store's life; dials end with it
+	ctx     context.Context // ends when the store is closed, and cancels dials
 	ready   chan net.Conn
 
 	mu    sync.Mutex // guards conns and done
@@ -125,8 +125,8 @@ func (l *streamLayer) track(conn net.Conn) (net.Conn, bool) {
 	return &trackedConn{Conn: conn, layer: l}, true
 }
 
-// idAddresses makes raft's transport dial servers, not places: each address that it
-// asks for comes back with the id of the server that must answer there.
+// idAddresses makes raft's transport dial a particular server, not just an address. It appends the id of the server
+// that must answer to each address.
 type idAddresses struct {
 	configuration func() raft.Configuration
 }
@@ -141,10 +141,9 @@ func (a idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return "", fmt.Errorf("server %s isn't in the configuration", id)
 }
 
-// transport is raft's transport, overheard: each append-entries request says how far
-// the leader knew the log to be committed when it was sent. That is what bounds the
-// age of a follower's view. Raft's own LastContact doesn't: heartbeats pass a node
-// whose disk stands still.
+// transport wraps raft's transport and inspects the requests. Each AppendEntries request says how far the leader knew
+// the log to be committed when it was sent. That bounds the age of a follower's view. Raft's own LastContact does not,
+// because a node with a stalled disk still gets heartbeats.
 type transport struct {
 	*raft.NetworkTransport
 	self     raft.ServerID
@@ -154,18 +153,18 @@ type transport struct {
 	arrivals arrivals
 	pacing   pacing
 	promises promises
-	// silent tells whether this node's disk stands still, see speed.go.
+	// muted reports whether this node's disk is stalled. See speed.go.
 	silent func() bool
-	// fit tells why this node couldn't lead, see disk.go; nil if it could.
+	// fit returns why this node could not lead, or nil. See disk.go.
 	fit func() error
-	// leads tells whether this node leads in the term, and the server is to be sent the log.
+	// leads reports whether this node leads in the term, and the server is in the configuration.
 	leads   func(id raft.ServerID, term uint64) bool
 	recheck time.Duration // of leads, while waiting for a voter
-	// deposed tells whether this node's leadership in the term is over.
+	// deposed reports whether this node's leadership in the term is over.
 	deposed func(term uint64) bool
 }
 
-// contact is the newest word from a leader.
+// contact is the newest request from a leader.
 type contact struct {
 	mu     sync.Mutex // guards the rest
 	at     events.Instant
@@ -197,7 +196,7 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 	}
 }
 
-// RequestPreVote implements raft.WithPreVote: a node that couldn't lead doesn't ask to.
+// RequestPreVote implements raft.WithPreVote. A node that could not lead does not stand for election.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
 	if err := t.fit(); err != nil {
@@ -209,17 +208,18 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
-// EncodePeer implements raft.Transport. The inner transport would encode what
-// idAddresses made of the address, and every node would know its leader by that.
+// EncodePeer implements raft.Transport. The inner transport would encode the address with the id that idAddresses
+// appends, and every node would use that as its leader's address.
 func (t *transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
 
-// run passes requests on to raft until ctx ends. What a deposed leader still says
-// is passed on too, for raft to refuse, but tells nothing about age.
+// run forwards requests to raft until ctx ends. Requests from a deposed leader are forwarded too, for raft to refuse,
+// but do not count towards the view's age.
 //
-// When a request was received says too little of when its leader made it. But a leader makes one of its log for a
-// voter after that has answered the one before, so it tells of the time when that one came.
+// The time when a request arrives does not bound when the leader created it. But a leader creates a log request for a
+// voter only after the voter has answered the previous one. So a request is at least as new as the arrival of the
+// previous one, and that time is recorded.
 func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.Raft, applied func() uint64) {
-	var term uint64 // of the leader's request before, which came then
+	var term uint64 // the term of the previous request; before is when it arrived
 	var before events.Instant
 	for {
 		select {

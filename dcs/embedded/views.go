@@ -10,9 +10,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// View implements dcs.Store. A linearizable view is an entry of the log, because
-// every cheaper proof of leadership rests on answers that may have been waiting in a
-// buffer while this process was frozen (safety rule S24).
+// View implements dcs.Store. A linearizable view is a log entry. Every cheaper proof of leadership relies on answers
+// that may have waited in a buffer while this process was frozen (safety rule S24).
 func (s *Store) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	if c == dcs.Local {
 		if err := s.alive(ctx); err != nil {
@@ -35,9 +34,9 @@ func viewOf(r kv.Result, asked, now events.Instant) dcs.View {
 	return dcs.View{Revision: r.Revision, KVs: r.Content, Age: now.Sub(asked), At: now}
 }
 
-// localView is this node's copy, and how long ago it was known to be all there is.
+// localView returns this node's copy, with the time since it was last known to be up to date.
 func (s *Store) localView() dcs.View {
-	// The age is taken first: content can only be newer than it claims.
+	// Take the age first, so that the content can only be newer than the age says.
 	now := s.cfg.now()
 	since, ok := s.knownSince()
 	v := s.replica.content()
@@ -48,9 +47,9 @@ func (s *Store) localView() dcs.View {
 	return v
 }
 
-// knownSince is when this node was last known to hold every committed entry: as the
-// leader, when its newest committed entry was proposed; as a follower, when the
-// leader last said how far the log is committed, and that much is applied here.
+// knownSince returns when this node was last known to hold every committed entry. On the leader that is when its newest
+// committed entry was proposed. On a follower it is when the leader last reported a commit index that has been applied
+// here.
 func (s *Store) knownSince() (events.Instant, bool) {
 	at, ok := s.transport.heard.since(s.applied())
 	if quorum := events.Instant(s.quorumAt.Load()); quorum > at {
@@ -78,7 +77,7 @@ func (s *Store) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	return out, nil
 }
 
-// feed sends views from elsewhere while this node has no copy of its own.
+// feed sends local views while this node is inside the cluster, and views from other nodes while it is outside.
 func (s *Store) feed(ctx context.Context, out chan<- dcs.View) {
 	var sent events.Revision
 	for ctx.Err() == nil {
@@ -92,15 +91,15 @@ func (s *Store) feed(ctx context.Context, out chan<- dcs.View) {
 			sent = s.feedLocal(phase, sent, out)
 		default:
 			sent = s.outside.feed(phase, sent, out)
-			<-phase.Done() // it returns at once when there is nobody else
+			<-phase.Done() // feed returns at once if there are no other nodes
 		}
 		stop()
 		cancel()
 	}
 }
 
-// freshCheck is how often a watch looks whether a first contact with the leader made
-// the age of its view known. After that there is nothing to poll for.
+// freshCheck is how often a watch checks whether a first contact with the leader has made its view's age known. After
+// that it stops polling.
 const freshCheck = 50 * time.Millisecond
 
 // feedLocal sends this node's view at once and after every change, and once more when

@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Who asks for a vote is judged by its log alone, as in Ongaro's dissertation (section 4.1): the
-// candidate counts votes by its own newest configuration, and the voter's doesn't matter.
+// A voter decides on a candidate by its log alone, as in Ongaro's dissertation (section 4.1). The candidate counts
+// votes by its own newest configuration, and the voter's configuration does not matter.
 //
-// raft asks more: it refuses a candidate that isn't a voter in the *receiver's* configuration. If a
-// leader makes a server a voter and dies before all others heard of it, that can stand for ever: the
-// new voter has the longest log and is refused as a stranger by the one that didn't hear, which is
-// refused by the new voter for its shorter log. Two of three voters are alive, and nobody leads.
+// hashicorp/raft is stricter: it refuses a candidate that is not a voter in the receiver's configuration. That can
+// deadlock if a leader makes a server a voter and dies before all others have learned of it. The new voter has the
+// longest log, but the node that missed the change refuses it as unknown. The new voter in turn refuses that node for
+// its shorter log. Two of three voters are alive, and there is no leader.
 //
-// What raft's question protects from, removed servers that disturb, is prevented otherwise: a node
-// that hears a leader refuses every candidate, and asking for votes is preceded by asking whether to.
+// The library's check protects against disruption by removed servers. Two other things prevent that here: a node that
+// hears from a leader refuses every candidate, and every election starts with a pre-vote.
 
-// introduce lets a candidate that this node doesn't know as a voter pass raft's question, under the
-// name of a voter that it knows. The name serves for nothing else there: votes are remembered by address.
+// introduce lets a candidate that this node does not know as a voter pass that check, by giving the request the id of a
+// known voter. raft uses the id for nothing else there, because it records votes by address.
 func introduce(command any, configuration func() raft.Configuration) {
 	var header *raft.RPCHeader
 	switch req := command.(type) {

@@ -15,16 +15,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The RPCs between nodes, and from the command line: JSON messages, each behind its
-// length in four bytes. Many calls share a connection; answers carry their call's id.
+// RPCs between nodes, and from the command line, are JSON messages with a four-byte length prefix. Many calls share a
+// connection, and each answer carries its call's id.
 
-// verb of a request.
+// verb is the type of a request.
 type verb string
 
 const (
 	// verbPropose carries out Command, on the leader; with Relay a follower passes it on.
 	verbPropose verb = "propose"
-	// verbHello asks who answers and what it knows of the cluster.
+	// verbHello asks a node for its identity and what it knows of the cluster.
 	verbHello verb = "hello"
 	// verbStatus asks for the state of raft there.
 	verbStatus verb = "status"
@@ -45,7 +45,7 @@ type request struct {
 	Wait    time.Duration `json:"wait,omitempty"`
 	Command *kv.Command   `json:"command,omitempty"`
 	Change  *change       `json:"change,omitempty"`
-	// Promise, with a hello, is what the caller still knows of itself.
+	// Promise, in a hello, is the newest term and entry in the caller's directory.
 	Promise *promise `json:"promise,omitempty"`
 	Relay   bool     `json:"relay,omitempty"`
 }
@@ -85,7 +85,7 @@ func wireClass(err error) string {
 	}
 }
 
-// err is what the other side said went wrong; nil if nothing did.
+// err returns the error that the other side reported, or nil.
 func (r response) err() error {
 	switch r.Class {
 	case "":
@@ -130,19 +130,19 @@ type hello struct {
 	ID      raft.ServerID `json:"id"`
 	Addr    string        `json:"addr"`
 	Members []string      `json:"members"` // its member list
-	// Fresh: it has never had raft state.
+	// Fresh is true if the node has never had raft state.
 	Fresh bool `json:"fresh"`
-	// Servers of the configuration it knows; empty if none.
+	// Servers are those of the configuration that it knows, if any.
 	Servers []Server `json:"servers,omitempty"`
-	// Leader that it follows; empty if none.
+	// Leader is the leader that it follows, if any.
 	Leader raft.ServerID `json:"leader,omitempty"`
-	// Replaced are servers that don't exist any more, since the answering one took their place.
+	// Replaced are the servers that the answering node replaced in a recovery.
 	Replaced []raft.ServerID `json:"replaced,omitempty"`
 	// Promised is what the answering node knows of the caller.
 	Promised *promise `json:"promised,omitempty"`
 }
 
-// maxFrame bounds a message. Views hold a few kilobytes; this is against garbage.
+// maxFrame limits a message. Views have only a few kilobytes, so this just guards against garbage.
 const maxFrame = 16 << 20
 
 func writeFrame(w io.Writer, message any) error {

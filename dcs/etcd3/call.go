@@ -17,32 +17,32 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// The times of a call.
+// These are the timeouts and intervals of a call.
 const (
 	// defaultLimit bounds calls whose context has no deadline.
 	defaultLimit = 5 * time.Second
-	// hedgeMin and hedgeMax bound how long one server may keep silent before the next is
-	// asked as well; in between it is a fifth of the time that is left.
+	// hedgeMin and hedgeMax limit how long a call waits for one server before it also asks the next. Within those limits
+	// the delay is a fifth of the remaining time.
 	hedgeMin, hedgeMax = 20 * time.Millisecond, 200 * time.Millisecond
-	// pauseMin and pauseMax are between rounds in which nobody could help.
+	// pauseMin and pauseMax limit the pause after a round in which no server could answer.
 	pauseMin, pauseMax = 20 * time.Millisecond, 250 * time.Millisecond
-	// steadyFor is how recent a server's answer must be for it to be sent what can't
-	// be repeated.
+	// steadyFor is how recently a server must have answered to be sent a request that cannot be repeated.
 	steadyFor = 300 * time.Millisecond
-	// onceLimit is how long such a request waits for its answer when there are other
-	// servers; who waits for a dead one learns less than who looks.
+	// onceLimit is how long such a request waits for its answer if there are other servers. Reading from another server
+	// tells the caller more than waiting for a dead one.
 	onceLimit = 2 * time.Second
 )
 
-// headed is what etcd answers.
+// headed is any etcd response with a header.
 type headed interface{ GetHeader() *pb.ResponseHeader }
 
-// request is one question to one server.
+// request sends one request to one server.
 type request[R headed] func(context.Context, *endpoint) (R, error)
 
 var errClosed = fmt.Errorf("%w: the store is closed", dcs.ErrUnavailable)
 
-// bound gives a call its end: its context's, the store's, or the default one.
+// bound returns the context of a call. It ends with the caller's context, when the store is closed, or after
+// defaultLimit if the caller set no deadline.
 func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	if s.life.Err() != nil {
 		return nil, nil, errClosed
@@ -59,8 +59,8 @@ func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc,
 	return ctx, func() { stop(); cancel() }, nil
 }
 
-// ask sends one request to one server, once more when the server only wanted a fresh
-// token. Its error has a class; that of a read is never unknown.
+// ask sends one request to one server, and retries if the server only wanted a fresh token. Its error has a class,
+// which for a read is never ErrUnknown.
 func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) (R, error) {
 	var none R
 	for try := 0; ; try++ {
@@ -89,12 +89,12 @@ func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) 
 	}
 }
 
-// settled: asking another server would change nothing.
+// settled reports whether the result is final, so that asking another server would change nothing.
 func settled(err error) bool { return err == nil || errors.Is(err, dcs.ErrRefused) }
 
-// hedged asks one server, soon a second one as well, and so on, in rounds until one
-// answers or the context ends. It is for what may as well happen twice. The error is
-// unknown if any of the requests may have happened.
+// hedged asks one server, soon afterwards a second one too, and so on. It repeats such rounds until a server answers or
+// the context ends. It is only for idempotent requests. The error is ErrUnknown if any of the requests may have taken
+// effect.
 func hedged[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoint, error) {
 	var perhaps error
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
@@ -118,12 +118,11 @@ type outcome[R any] struct {
 	err   error
 }
 
-// lastWordWithin is how long requests may take after their context's end to say whether they were sent. The caller's deadline
-// must not depend on etcd's client heeding it.
+// lastWordWithin is how long requests may take, after their context has ended, to report whether they were sent. The
+// caller's deadline must not depend on etcd's client honoring it.
 const lastWordWithin = 250 * time.Millisecond
 
-// round asks each server at most once. Who is still silent when one has answered is
-// told to stop.
+// round asks each server at most once. When one has answered, the other requests are canceled.
 func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoint, error) {
 	var none R
 	ctx, cancel := context.WithCancel(ctx)
@@ -155,7 +154,7 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 		case <-over:
 			over, abandon = nil, time.After(lastWordWithin)
 		case <-abandon:
-			err := fmt.Errorf("%w: a request has not ended: %w", dcs.ErrUnknown, context.Cause(ctx))
+			err := fmt.Errorf("%w: a request has not finished: %w", dcs.ErrUnknown, context.Cause(ctx))
 			if _, reads := any(none).(*pb.RangeResponse); reads {
 				err = asRead(err)
 			}
@@ -179,8 +178,8 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 	return none, nil, cmp.Or(worst, errClosed)
 }
 
-// worse is the error that speaks for a round: unknown if any is, broken only if all are; and a
-// server that answered, that there is no leader say, knows more than one that wasn't reached.
+// worse picks the error that represents a round. It is ErrUnknown if any is, and ErrBroken only if all are. A server's
+// answer, such as "no leader", is preferred to the error of an unreachable server.
 func worse(a, b error) error {
 	var none unsent
 	switch {
@@ -205,8 +204,8 @@ func hedgeDelay(ctx context.Context) time.Duration {
 	return min(hedgeMax, max(hedgeMin, delay))
 }
 
-// once sends to one server what must not be sent twice. It goes on to another only when
-// the first has certainly not taken it.
+// once sends a request that must not be sent twice. It moves on to another server only if the first has certainly not
+// accepted it.
 func once[R headed](ctx context.Context, s *Store, send request[R]) (R, error) {
 	var none R
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
@@ -242,12 +241,12 @@ func (s *Store) steady(ctx context.Context) (*endpoint, error) {
 	return e, err
 }
 
-// guard keeps answers out that can't be true: of another etcd, or of a server that lags
-// behind what was already seen.
+// guard rejects answers that cannot be right: from another etcd cluster, or from a server that lags behind what was
+// already seen.
 type guard struct {
 	mu      sync.Mutex // guards the rest
 	cluster uint64
-	// seen is the newest revision and term of any answer that etcd's majority stands behind.
+	// seen is the newest revision and term of any answer that etcd's majority has confirmed.
 	seen mark
 }
 
@@ -256,14 +255,14 @@ type mark struct {
 	term     uint64
 }
 
-// admit refuses the servers of another etcd. Which one is ours, the first answer says.
+// admit rejects the servers of another etcd cluster. The first answer determines the expected cluster id.
 func (g *guard) admit(h *pb.ResponseHeader) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.cluster == 0 {
 		g.cluster = h.GetClusterId()
 	}
-	// Zero is no answer, or what etcd's proxy says where it answers by itself.
+	// The id is zero if there was no answer, or if etcd's proxy answered by itself.
 	if h.GetClusterId() != g.cluster && h.GetClusterId() != 0 {
 		return fmt.Errorf("%w: %w: it belongs to etcd cluster %x, not to %x", dcs.ErrBroken, dcs.ErrReplaced, h.GetClusterId(), g.cluster)
 	}
@@ -276,7 +275,7 @@ func (g *guard) floor() mark {
 	return g.seen
 }
 
-// note takes in the header of a linearizable answer.
+// note records the header of a linearizable answer.
 func (g *guard) note(h *pb.ResponseHeader) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -284,11 +283,11 @@ func (g *guard) note(h *pb.ResponseHeader) {
 	g.seen.term = max(g.seen.term, h.GetRaftTerm())
 }
 
-// behind reports whether an answer is older than what had been seen before it was asked
-// for. The first such server restored from a backup needs the operator's care.
+// behind returns an error if an answer is older than what had been seen before the request. A server that was restored
+// from a backup answers like that, and needs an operator.
 func (m mark) behind(h *pb.ResponseHeader) error {
 	if events.Revision(h.GetRevision()) < m.revision || h.GetRaftTerm() < m.term {
-		return fmt.Errorf("%w: %w: the answer is of revision %d, term %d; %d, %d had been seen before",
+		return fmt.Errorf("%w: %w: the answer has revision %d, term %d, but revision %d, term %d had been seen before",
 			dcs.ErrUnavailable, dcs.ErrReplaced, h.GetRevision(), h.GetRaftTerm(), m.revision, m.term)
 	}
 	return nil

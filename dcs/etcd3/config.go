@@ -16,28 +16,28 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// Config of a client of one cluster's keys.
+// Config configures a client for one cluster's keys.
 type Config struct {
 	// Endpoints are servers' addresses: http://host:port or https://host:port. One that
 	// answers is enough.
 	Endpoints []string
-	// Fixed: nothing but Endpoints is used, as when they are proxies. Otherwise the
-	// servers that etcd itself names are used beside them.
+	// Fixed restricts the client to Endpoints, for example because they are proxies. Otherwise it also uses the servers in
+	// etcd's member list.
 	Fixed bool
-	// Proxied: Endpoints may be etcd's own proxies (`etcd grpc-proxy`), which answer some questions themselves.
+	// Proxied means that Endpoints may be etcd's own proxies (`etcd grpc-proxy`), which answer some requests themselves.
 	Proxied bool
 	// Prefix of the cluster's keys, with a slash at both ends; see dcs.BasePath.
 	Prefix string
 	// TLS for https endpoints; nil trusts the system's authorities.
 	TLS *tls.Config
-	// Username and Password, if etcd wants to know.
+	// Username and Password are for an etcd that requires a login.
 	Username, Password string
-	// Logger; nil: silent.
+	// Logger may be nil, and then nothing is logged.
 	Logger *slog.Logger
 
 	now func() events.Instant
-	// quiet is how long a watch may say nothing before the server is asked for a sign of life, and
-	// again how long that may take.
+	// quiet is how long a watch may be idle before the server is asked for a keepalive. It is also how long the answer may
+	// take.
 	quiet time.Duration
 }
 
@@ -61,7 +61,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Endpoints[i] = u
 	}
 	if !strings.HasPrefix(c.Prefix, "/") || !strings.HasSuffix(c.Prefix, "/") {
-		return c, fmt.Errorf("%w: prefix %q has no slash at both ends", dcs.ErrBroken, c.Prefix)
+		return c, fmt.Errorf("%w: prefix %q must begin and end with a slash", dcs.ErrBroken, c.Prefix)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -17,15 +17,15 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// leaseNumber is etcd's id of a lease. Ours are its 16 hexadecimal digits, as etcd's own
-// tools print them; any other word is hashed, so that it names the same lease each time.
+// leaseNumber converts a lease id into etcd's number. An id of 16 hexadecimal digits, as etcd's tools print it, is
+// parsed. Any other string is hashed, so that it always names the same lease.
 func leaseNumber(id events.LeaseID) int64 {
 	n, err := strconv.ParseUint(string(id), 16, 64)
 	if err != nil || len(id) != 16 {
 		sum := sha256.Sum256([]byte(id))
 		n = binary.BigEndian.Uint64(sum[:8])
 	}
-	return max(1, int64(n&math.MaxInt64)) // etcd's tools take none that is negative, or zero
+	return max(1, int64(n&math.MaxInt64)) // etcd's tools accept only positive ids
 }
 
 func leaseID(n int64) events.LeaseID {
@@ -56,8 +56,7 @@ func (s *Store) entries(r *pb.RangeResponse) []dcs.KV {
 	return kvs
 }
 
-// transaction translates one. The guards are compared, and the writes happen, at one
-// revision.
+// transaction translates a transaction into etcd's comparisons and operations, which happen at one revision.
 func (s *Store) transaction(t dcs.Txn) (guards []clientv3.Cmp, writes []clientv3.Op) {
 	for _, g := range t.Guards {
 		guards = append(guards, s.compares(g)...)
@@ -75,7 +74,7 @@ func (s *Store) transaction(t dcs.Txn) (guards []clientv3.Cmp, writes []clientv3
 	return guards, writes
 }
 
-// compares of a guard. An absent key compares as if it were of revision and lease zero.
+// compares translates a guard. etcd compares an absent key as if its revision and lease were zero.
 func (s *Store) compares(g dcs.Guard) []clientv3.Cmp {
 	key := s.key(g.Key)
 	var out []clientv3.Cmp

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// eager makes etcd's client say at once what went wrong. By itself it waits for a server that
-// isn't there, and opens a stream that has ended again, on the same server.
+// eager makes etcd's client fail fast. By default it waits for an unavailable server, and reopens an ended stream on
+// the same server.
 func eager() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn,
@@ -29,7 +29,7 @@ func eager() []grpc.DialOption {
 	}
 }
 
-// finite is a stream whose end is the end of the request that opened it.
+// finite is a stream that cancels its request when it ends.
 type finite struct{ grpc.ClientStream }
 
 func (f finite) RecvMsg(m any) error {

@@ -20,8 +20,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// endpoint is one server of etcd, with a client of its own, so that its silence is
-// nobody else's (safety rule S7).
+// endpoint is one etcd server. Each has its own client, so that an unresponsive server does not delay requests to the
+// others (safety rule S7).
 type endpoint struct {
 	url    string
 	client *clientv3.Client
@@ -35,17 +35,17 @@ type endpoint struct {
 	ticket atomic.Pointer[ticket]
 }
 
-// ticket is the token that a server gave for a login; none if it doesn't want to know.
+// ticket is the token that a server issued for a login. The token is empty if the server has authentication turned off.
 type ticket struct {
 	of    *login
 	token string
 }
 
-// login is what etcd wants to know of us.
+// login holds the credentials for etcd.
 type login struct{ username, password string }
 
-// The times of a connection. gRPC probes one that says nothing no more often than every 10 s;
-// silence is noticed much earlier, by calls that go elsewhere.
+// These are the timeouts of a connection. gRPC probes an idle connection at most every 10 s. Hedged calls notice an
+// unresponsive server much sooner.
 const (
 	redialMin    = 30 * time.Millisecond
 	redialMax    = 500 * time.Millisecond
@@ -58,7 +58,7 @@ func newEndpoint(raw string, secured *tls.Config) (*endpoint, error) {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{raw}, TLS: secured, Logger: zap.NewNop(),
 		DialKeepAliveTime: probeEvery, DialKeepAliveTimeout: probeMax,
-		MaxUnaryRetries: 1, // by default it repeats what may have happened
+		MaxUnaryRetries: 1, // by default it retries requests that may have taken effect
 		DialOptions: append(eager(),
 			grpc.WithStatsHandler(wireTap{}),
 			grpc.WithDisableServiceConfig(),
@@ -77,8 +77,8 @@ func newEndpoint(raw string, secured *tls.Config) (*endpoint, error) {
 	return &endpoint{url: raw, client: client, authenticating: make(chan struct{}, 1)}, nil
 }
 
-// prepared returns the context of a request: with the token, and the request that a server
-// without leader says so at once instead of keeping the request.
+// prepared returns the context for a request. It carries the token, and tells a server without a leader to fail the
+// request at once instead of holding it.
 func (e *endpoint) prepared(ctx context.Context, who *login) (context.Context, error) {
 	token, err := e.tokenOf(ctx, who)
 	if err != nil {
@@ -91,7 +91,7 @@ func (e *endpoint) prepared(ctx context.Context, who *login) (context.Context, e
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(pairs...)), nil
 }
 
-// tokenOf logs in unless that was done. Nothing of a request has been sent when it fails.
+// tokenOf returns the token, and logs in first if necessary. If it fails, no part of the request has been sent.
 func (e *endpoint) tokenOf(ctx context.Context, who *login) (string, error) {
 	if who == nil {
 		return "", nil
@@ -117,14 +117,13 @@ func (e *endpoint) tokenOf(ctx context.Context, who *login) (string, error) {
 	return r.GetToken(), nil
 }
 
-// get reads keys, which come in their order.
+// get reads keys, sorted by key.
 func (e *endpoint) get(ctx context.Context, key string, how ...clientv3.OpOption) (*pb.RangeResponse, error) {
 	r, err := e.client.Get(ctx, key, how...)
 	return (*pb.RangeResponse)(r), err
 }
 
-// keepAliveOnce renews a lease by one message, and not again. A TTL of zero says that the
-// server knows no such lease.
+// keepAliveOnce renews a lease with a single message. A TTL of zero means that the server does not know the lease.
 func (e *endpoint) keepAliveOnce(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
 	r, err := e.client.KeepAliveOnce(ctx, clientv3.LeaseID(id))
 	switch {
@@ -133,14 +132,14 @@ func (e *endpoint) keepAliveOnce(ctx context.Context, id int64) (*pb.LeaseKeepAl
 	case r != nil:
 		return &pb.LeaseKeepAliveResponse{Header: r.ResponseHeader, ID: id, TTL: r.TTL}, nil
 	case anyOf(err, rpctypes.ErrLeaseNotFound):
-		return nil, fmt.Errorf("%w: without a term, it proves nothing: %w", dcs.ErrUnknown, err)
+		return nil, fmt.Errorf("%w: the answer has no term, so it proves nothing: %w", dcs.ErrUnknown, err)
 	default:
 		return nil, err
 	}
 }
 
-// keepAliveProxied is the same by way of etcd's proxy. That answers with a renewal which it may have
-// sent before it was asked, so what counts is how long the lease has left afterwards.
+// keepAliveProxied renews a lease through etcd's proxy. The proxy may answer with the result of an earlier renewal, so
+// the lease's remaining time is queried afterwards and used instead.
 func (e *endpoint) keepAliveProxied(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
 	kept, err := e.keepAliveOnce(ctx, id)
 	if err != nil || kept.TTL <= 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// wire remembers of one request whether any of it was handed to a connection. Until
-// then it can't have happened, whatever went wrong.
+// wire records whether any part of a request was handed to a connection. Until then the request cannot have taken
+// effect, whatever the error.
 type wire struct {
 	sent atomic.Bool
 	// end ends the request's context.
@@ -23,14 +23,14 @@ type wire struct {
 
 type wireKey struct{}
 
-// withWire: the wire is to be ended when the request is over.
+// withWire attaches a wire to ctx. The caller must call its end when the request is over.
 func withWire(ctx context.Context) (context.Context, *wire) {
 	w := &wire{}
 	ctx, w.end = context.WithCancelCause(ctx)
 	return context.WithValue(ctx, wireKey{}, w), w
 }
 
-// wireTap marks wires. It implements stats.Handler.
+// wireTap marks a wire as sent. It implements stats.Handler.
 type wireTap struct{}
 
 func (wireTap) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
@@ -46,8 +46,8 @@ func (wireTap) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	}
 }
 
-// anyOf reports whether etcd's answer is one of these. It must be given the error as the client
-// returned it, because the answer is known by its words.
+// anyOf reports whether etcd's answer is one of kinds. err must be exactly as the client returned it, because the
+// answer is recognized by its text.
 func anyOf(err error, kinds ...error) bool {
 	answer := rpctypes.Error(err)
 	for _, k := range kinds {
@@ -58,14 +58,14 @@ func anyOf(err error, kinds ...error) bool {
 	return false
 }
 
-// tokenRefused: the server doesn't know our token, or it is from before a change of
-// users and roles. It judges so before it changes anything.
+// tokenRefused reports whether the server does not know the token, or the token predates a change of users or roles.
+// The server checks that before it changes anything.
 func tokenRefused(err error) bool {
 	return anyOf(err, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserEmpty)
 }
 
-// proposalDropped is what a server says that has no leader to pass a request on to, or whose
-// leadership is on its way to another: it has dropped it.
+// proposalDropped is the error of a server that has dropped a request, because it has no leader to forward it to, or
+// because its leadership is being transferred.
 const proposalDropped = "raft proposal dropped"
 
 // unsent is the error of a request that reached no server.
@@ -84,8 +84,8 @@ func classify(err error, sent bool) error {
 		return fmt.Errorf("%w: %w", dcs.ErrUnavailable, unsent{err})
 	case anyOf(err, rpctypes.ErrLeaseNotFound, rpctypes.ErrLeaseExist):
 		return fmt.Errorf("%w: %w", dcs.ErrRefused, err)
-	// Said before anything was proposed. A server that stops, times out or lost its leader
-	// on the way says nothing about what it had proposed.
+	// etcd returns these before it proposes anything. In contrast, a server that stops, times out or loses its leader
+	// midway may have proposed the request.
 	case anyOf(err, rpctypes.ErrNoLeader, rpctypes.ErrTooManyRequests, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner)),
 		tokenRefused(err), strings.Contains(err.Error(), proposalDropped):
 		return fmt.Errorf("%w: %w", dcs.ErrUnavailable, err)
@@ -97,7 +97,7 @@ func classify(err error, sent bool) error {
 	}
 }
 
-// asRead is the error of something that changes nothing, whose outcome can't matter.
+// asRead converts ErrUnknown into ErrUnavailable, for a request that changes nothing.
 func asRead(err error) error {
 	if errors.Is(err, dcs.ErrUnknown) {
 		return fmt.Errorf("%w: %s", dcs.ErrUnavailable, strings.ReplaceAll(err.Error(), dcs.ErrUnknown.Error()+": ", ""))

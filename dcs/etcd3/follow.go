@@ -13,9 +13,9 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// The times of the watch.
+// These are the timeouts and intervals of the watch.
 const (
-	// readMax bounds each try to read what a watch begins with.
+	// readMax limits each attempt at the read that precedes a watch.
 	readMax = 3 * time.Second
 	// resumeMin and resumeMax are the pauses before a watch is started over.
 	resumeMin, resumeMax = 20 * time.Millisecond, time.Second
@@ -25,10 +25,9 @@ func (s *Store) startFollowing() {
 	s.following.Do(func() { s.calls.Start(s.follow) })
 }
 
-// follow keeps the mirror up to date until the store is closed: it reads everything, then
-// lets a server tell what changes, until that ends in whatever way; then it starts over.
-// So a gap of any kind (compaction, another leader, a server's death) is bridged by a fresh
-// whole state.
+// follow keeps the mirror up to date until the store is closed. It reads all keys, watches one server for changes, and
+// starts over when the watch ends for any reason. So a fresh read bridges any gap (compaction, a new leader, a dead
+// server).
 func (s *Store) follow() {
 	pause, judged := resumeMin, false
 	for s.life.Err() == nil {
@@ -43,13 +42,13 @@ func (s *Store) follow() {
 			began := s.cfg.now()
 			err = s.stream(now.revision)
 			if s.cfg.now().Sub(began) > s.cfg.quiet {
-				pause = resumeMin // it was a good one
+				pause = resumeMin // the watch worked for a while, so reset the backoff
 			}
 		}
 		if s.life.Err() != nil {
 			return
 		}
-		s.log.Info("the watch of etcd starts over", "why", err)
+		s.log.Info("restarting the watch of etcd", "why", err)
 		routines.Pause(s.life, pause)
 		pause = min(2*pause, resumeMax)
 	}
@@ -66,7 +65,7 @@ func (s *Store) stream(after events.Revision) error {
 	}
 	ctx, wire := withWire(prepared)
 	watcher := clientv3.NewWatcher(e.client)
-	// The revision that is known already comes again: servers report no progress before the first one of a watch.
+	// Start at the revision that is already known, because servers report no progress before a watch's first revision.
 	changes := watcher.Watch(ctx, s.cfg.Prefix, clientv3.WithPrefix(), clientv3.WithRev(int64(after)))
 	err = s.apply(ctx, e, watcher, changes)
 	wire.end(nil)
@@ -76,9 +75,9 @@ func (s *Store) stream(after events.Revision) error {
 	return fmt.Errorf("etcd server %s: %w", e.url, errors.Join(err, watcher.Close()))
 }
 
-// apply takes in what comes until nothing does, although the server was asked for a sign of life. The
-// revision in the header of an answer isn't used: only events say how far a watch has come. A
-// progress note may come before the events that it counts, in servers before 3.4.25 and 3.5.8.
+// apply processes watch responses until the server fails to answer even a keepalive request. Only events show how far a
+// watch has come, so the revision in a response header is not used. In servers before 3.4.25 and 3.5.8, a progress
+// notification may arrive before the events that it covers.
 func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher, changes clientv3.WatchChan) error {
 	quiet := time.NewTimer(s.cfg.quiet)
 	defer quiet.Stop()
@@ -97,7 +96,7 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 			if asked {
 				return errSilent
 			}
-			// Etcd's proxy knows no such question, and may have lost its own watch: there the keys are read.
+			// etcd's proxy does not support progress requests, and may have lost its own watch. Read the keys instead.
 			limited, cancel := context.WithTimeout(ctx, s.cfg.quiet)
 			var err error
 			if s.cfg.Proxied {
@@ -114,12 +113,12 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 	}
 }
 
-// unchanged reads the keys, and fails when a watch should have told of what it finds.
+// unchanged reads the keys, and fails if it finds a change that the watch should have reported.
 func (s *Store) unchanged(ctx context.Context) error {
 	before, _, _ := s.mirror.view(0)
 	now, err := s.read(ctx)
 	if err == nil && !sameKeys(before.KVs, now.kvs) {
-		err = errors.New("it didn't tell of a change")
+		err = errors.New("the watch missed a change")
 	}
 	return err
 }
@@ -128,9 +127,9 @@ func (s *Store) unchanged(ctx context.Context) error {
 func (s *Store) take(e *endpoint, r clientv3.WatchResponse) error {
 	switch {
 	case r.CompactRevision != 0:
-		return fmt.Errorf("what it missed is gone from etcd, up to revision %d", r.CompactRevision)
+		return fmt.Errorf("etcd has compacted changes that the watch missed, up to revision %d", r.CompactRevision)
 	case r.Err() != nil:
-		e.ticket.Store(nil) // the reason may be that, in words that differ between versions
+		e.ticket.Store(nil) // the cause may be an expired token; the error text differs between versions
 		return fmt.Errorf("%w: the watch was cancelled: %w", dcs.ErrUnavailable, r.Err())
 	}
 	if err := s.guard.admit(r.Header); err != nil {

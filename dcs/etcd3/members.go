@@ -11,15 +11,15 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// The times of looking at etcd's member list.
+// These are the intervals and the timeout for reading etcd's member list.
 const (
 	membersEvery = 5 * time.Minute
 	membersMax   = 3 * time.Second
-	// membersPause is the least time between two looks.
+	// membersPause is the least time between two reads.
 	membersPause = 5 * time.Second
 )
 
-// noticeTrouble asks for a fresh look at the member list.
+// noticeTrouble requests a refresh of the member list.
 func (s *Store) noticeTrouble() {
 	select {
 	case s.trouble <- struct{}{}:
@@ -27,8 +27,8 @@ func (s *Store) noticeTrouble() {
 	}
 }
 
-// keepMembers adds the servers that etcd names to the configured ones, which are only a
-// beginning: at the start, now and then, and when nobody answered.
+// keepMembers adds the servers in etcd's member list to the configured ones. It does so at the start, periodically, and
+// whenever no server answered.
 func (s *Store) keepMembers() {
 	for {
 		known := s.refreshMembers()
@@ -46,7 +46,7 @@ func (s *Store) keepMembers() {
 	}
 }
 
-// refreshMembers reports whether the whole list could be had. A server that is still starting has no client URL in it yet.
+// refreshMembers reports whether it got the complete list. A server that is still starting has no client URL in it yet.
 func (s *Store) refreshMembers() (whole bool) {
 	ctx, cancel := context.WithTimeout(s.life, membersMax)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// pool knows the servers, and which of them to ask first. It has some for as long as the store is open.
+// pool holds the servers, and knows which to ask first. It is never empty while the store is open.
 type pool struct {
 	tls *tls.Config
 
@@ -53,8 +53,8 @@ func (p *pool) set(urls []string) error {
 	return errors.Join(errs...)
 }
 
-// order is in which order to ask: who answered last, then those without a failure since
-// their last answer, then the one whose failure is longest ago.
+// order returns the servers in the order in which to ask them: first the one that answered last, then those with no
+// failure since their last answer, then the others, oldest failure first.
 func (p *pool) order() []*endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,8 +89,8 @@ func (p *pool) failed(e *endpoint, now events.Instant) {
 	}
 }
 
-// steady is the server to which something may be sent that can't be repeated: the only
-// one, or one that has answered since.
+// steady returns a server that may be sent a request that cannot be repeated: the only server, or one that has answered
+// since the given time.
 func (p *pool) steady(since events.Instant) *endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// Servers implements dcs.Surveyor. Those behind proxies are listed, and not asked.
+// Servers implements dcs.Surveyor. Servers behind proxies are listed, but not queried.
 func (s *Store) Servers(ctx context.Context) ([]dcs.Server, error) {
 	ctx, cancel, err := s.bound(ctx)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Store) survey(ctx context.Context, m *pb.Member) dcs.Server {
 		status, err := s.statusAt(ctx, url)
 		switch {
 		case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrGRPCPermissionDenied):
-			server.Down, server.Unasked = "", "it answers, but tells its status only to a user with the role root"
+			server.Down, server.Unasked = "", "it answers, but shows its status only to a user with the role root"
 			return server
 		case err != nil:
 			server.Down = err.Error()

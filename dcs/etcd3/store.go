@@ -29,12 +29,12 @@ type Store struct {
 	login atomic.Pointer[login]
 
 	mirror mirror
-	// following begins with the first reader that wants to be told of changes.
+	// following starts the watch when the first reader needs it.
 	following sync.Once
-	// trouble asks for a look at etcd's member list.
+	// trouble requests a refresh of etcd's member list.
 	trouble chan struct{}
 
-	// life ends when the store is closed; calls are what has to end before Close does.
+	// life ends when the store is closed. calls are the goroutines that Close waits for.
 	life  context.Context
 	end   context.CancelFunc
 	calls routines.Group
@@ -99,9 +99,8 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 	return events.Revision(r.Header.Revision), nil
 }
 
-// Grant implements dcs.Store. An id of 16 hexadecimal digits is kept but for its highest
-// bit; etcd takes no others. TTLs are whole seconds, and etcd has a least one that follows
-// from its election time-out.
+// Grant implements dcs.Store. An id of 16 hexadecimal digits is kept, except for its highest bit. Any other id is
+// hashed. TTLs are whole seconds, and etcd has a minimum that depends on its election timeout.
 func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	if ttl <= 0 {
 		return dcs.Lease{}, fmt.Errorf("grant: %w: a lease of %v", dcs.ErrBroken, ttl)
@@ -113,8 +112,7 @@ func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration)
 	}
 	defer cancel()
 	r, err := once(ctx, s, func(ctx context.Context, e *endpoint) (*pb.LeaseGrantResponse, error) {
-		// The client's own Grant lets the server choose the id, so that a grant whose answer was lost
-		// would leave a lease that nobody can name.
+		// The client's own Grant lets the server choose the id. A lost answer would then leave a lease whose id is unknown.
 		return pb.NewLeaseClient(e.client.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: n, TTL: wholeSeconds(ttl)})
 	})
 	if err != nil {
@@ -134,7 +132,7 @@ func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
 		r, err := e.client.Revoke(ctx, clientv3.LeaseID(leaseNumber(id)))
 		return (*pb.LeaseRevokeResponse)(r), err
 	})
-	if !settled(err) { // a refusal says that there is no such lease; it went through etcd's log, so that is true
+	if !settled(err) { // a refusal means that the lease is gone; it went through etcd's log, so it is reliable
 		return fmt.Errorf("revoke: %w", err)
 	}
 	return nil
@@ -142,9 +140,9 @@ func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
 
 // Renew implements dcs.Store.
 //
-// etcd's leader answers a renewal without asking the others, so one that was replaced while
-// it stood still may answer too, and it may be wrong either way. An answer counts only when
-// a linearizable read sent after it shows that the same term went on (safety rule S8).
+// etcd's leader answers a renewal without consulting the other servers. So a leader that was replaced while it was
+// frozen may answer too, and both its yes and its no may be wrong. An answer counts only if a linearizable read that is
+// sent after it shows the same term (safety rule S8).
 func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	ctx, cancel, err := s.bound(ctx)
 	if err != nil {
@@ -162,7 +160,7 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 			return keepAlive(e, ctx, n)
 		})
 		if err != nil && tried {
-			return dcs.Lease{}, fmt.Errorf("renew: %w: it was answered, not confirmed: %v", dcs.ErrUnknown, err)
+			return dcs.Lease{}, fmt.Errorf("renew: %w: it was answered, but not confirmed: %v", dcs.ErrUnknown, err)
 		}
 		if err != nil {
 			return dcs.Lease{}, fmt.Errorf("renew: %w", err)
@@ -177,8 +175,8 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 		case now.term != kept.Header.RaftTerm:
 			missing, found = 0, 0
 		case kept.TTL > 0 && len(keys) == 0 && found == 0:
-			// Nothing hangs on it, so nothing but etcd's word shows that it lives. A lease that
-			// is just ending may still be said to be renewed; not so the next time.
+			// No key is attached, so only etcd's answer shows that the lease exists. A lease that is just expiring may be
+			// reported as renewed once, but not twice.
 			found++
 			continue
 		case kept.TTL > 0:
@@ -213,7 +211,7 @@ type snapshot struct {
 	revision events.Revision
 	term     uint64
 	kvs      []dcs.KV
-	// asked is when the read was sent; everything before is in it.
+	// asked is when the read was sent. The snapshot includes every write that completed before then.
 	asked events.Instant
 }
 
@@ -227,10 +225,10 @@ func (s snapshot) attached(id events.LeaseID) []string {
 	return keys // sorted, as the read is
 }
 
-// read reads linearizably, from whichever server is quick, and refreshes the mirror.
+// read makes a linearizable read from the server that answers first, and refreshes the mirror.
 func (s *Store) read(ctx context.Context) (snapshot, error) {
 	floor, asked := s.guard.floor(), s.cfg.now()
-	floor.revision = max(floor.revision, s.mirror.reached()) // a watch tells only what is committed
+	floor.revision = max(floor.revision, s.mirror.reached()) // a watch reports only committed changes
 	r, _, err := hedged(ctx, s, func(ctx context.Context, e *endpoint) (*pb.RangeResponse, error) {
 		r, err := e.get(ctx, s.cfg.Prefix, clientv3.WithPrefix())
 		if err == nil {

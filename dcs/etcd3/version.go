@@ -2,14 +2,14 @@ package etcd3
 
 import "fmt"
 
-// endsLeasesEarly: in these versions a leader that was replaced while its disk or its processor
-// hung goes on to revoke leases that were renewed with its successor. A holder learns of it by
-// its watch, but until then it believes in a lease that is gone. Later versions ask themselves
-// whether they still lead, but not when the whole process stood still and has just ticked.
+// endsLeasesEarly reports whether an etcd version may revoke leases too early. In these versions, an etcd leader that
+// was replaced while its disk or CPU hung goes on to revoke leases that were renewed with its successor. The lease's
+// owner learns of that through its watch, but until then it relies on a lease that is gone. Later versions first check
+// that they still lead, except when the whole process was frozen and has just ticked.
 func endsLeasesEarly(version string) bool {
 	var v [3]int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]); err != nil {
-		return false // unheard of
+		return false // unknown format
 	}
 	switch {
 	case v[0] != 3:
@@ -23,7 +23,7 @@ func endsLeasesEarly(version string) bool {
 	}
 }
 
-// judgeVersion warns of a server with that fault.
+// checkVersion warns if the server has that bug.
 func (s *Store) judgeVersion() {
 	e := s.pool.order()[0]
 	if r, err := s.status(s.life, e); err == nil && endsLeasesEarly(r.Version) {

@@ -22,9 +22,8 @@ type mirror struct {
 	loaded   bool
 	revision events.Revision
 	kvs      []dcs.KV // sorted; never changed in place
-	// confirmed is when the newest linearizable read was sent whose revision the mirror
-	// has reached: nothing that was complete by then is missing. What a single server says
-	// of its own copy proves no such thing.
+	// confirmed is when the newest linearizable read was sent whose revision the mirror has reached. The mirror includes
+	// every write that completed by then. A single server's statement about its own copy would not prove that.
 	confirmed events.Instant
 	// changed is closed, and replaced, when the content changes.
 	changed chan struct{}
@@ -37,12 +36,13 @@ func (m *mirror) reached() events.Revision {
 	return m.revision
 }
 
-// install takes in a whole state. Other keys at a revision that is known already are those of another etcd, or of a backup.
+// install replaces the mirror with a whole state. Different keys at an already known revision mean another etcd
+// cluster, or a restored backup.
 func (m *mirror) install(now snapshot) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.loaded && now.revision == m.revision && !sameKeys(m.kvs, now.kvs) {
-		return fmt.Errorf("%w: %w: revision %d had other keys before", dcs.ErrUnavailable, dcs.ErrReplaced, now.revision)
+		return fmt.Errorf("%w: %w: revision %d had different keys before", dcs.ErrUnavailable, dcs.ErrReplaced, now.revision)
 	}
 	if !m.loaded || now.revision > m.revision {
 		fresh := !m.loaded || !sameKeys(m.kvs, now.kvs)
@@ -55,7 +55,7 @@ func (m *mirror) install(now snapshot) error {
 	return nil
 }
 
-// sameKeys: a key's version changes exactly when the key does.
+// sameKeys compares two states by versions, because a key's version changes exactly when the key does.
 func sameKeys(a, b []dcs.KV) bool {
 	return slices.EqualFunc(a, b, func(x, y dcs.KV) bool { return x.Key == y.Key && x.Version == y.Version })
 }
@@ -66,8 +66,8 @@ type change struct {
 	deleted bool
 }
 
-// apply takes in all changes up to a revision. What the mirror has already it leaves out;
-// etcd never splits a revision, so it has a revision wholly or not at all.
+// apply applies changes from a watch, and skips those that the mirror already has. etcd never splits a revision, so the
+// mirror has either all of a revision or none of it.
 func (m *mirror) apply(changes []change) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,8 +100,7 @@ func (m *mirror) announce() {
 	m.changed = make(chan struct{})
 }
 
-// view is the state with its age, whether there is one, and what is closed when it
-// changes.
+// view returns the state with its age, whether it has been loaded, and a channel that is closed when it changes.
 func (m *mirror) view(now events.Instant) (v dcs.View, loaded bool, changed <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -109,8 +108,7 @@ func (m *mirror) view(now events.Instant) (v dcs.View, loaded bool, changed <-ch
 	return v, m.loaded, m.changed
 }
 
-// View implements dcs.Store. A local view is the mirror, or one server's copy of unknown
-// age as long as there is none.
+// View implements dcs.Store. A local view is the mirror. Until that is loaded, it is one server's copy, of unknown age.
 func (s *Store) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	ctx, cancel, err := s.bound(ctx)
 	if err != nil {
@@ -130,7 +128,7 @@ func (s *Store) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 
 func (s *Store) localView(ctx context.Context) (dcs.View, error) {
 	s.startFollowing()
-	// The time is taken first: the content can only be newer than it claims.
+	// Take the time first, so that the content can only be newer than its age says.
 	if v, loaded, _ := s.mirror.view(s.cfg.now()); loaded {
 		return v, nil
 	}
@@ -157,8 +155,7 @@ func (s *Store) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	return out, nil
 }
 
-// feed sends the mirror's state at once and after every change. A reader that is slow
-// gets the newest when it comes.
+// feed sends the mirror's state at once and after every change. A slow reader gets only the newest state.
 func (s *Store) feed(ctx context.Context, out chan<- dcs.View) {
 	var sent events.Revision
 	for first := true; ; {

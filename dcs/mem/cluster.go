@@ -17,7 +17,7 @@ import (
 type Cluster struct {
 	now func() events.Instant
 
-	// mu guards all below. Calls end the leases that are past before they take effect.
+	// mu guards all below. Each call first expires the leases that are due.
 	mu       sync.Mutex
 	revision events.Revision
 	keys     map[string]dcs.KV
@@ -48,14 +48,14 @@ func New(now func() events.Instant) *Cluster {
 	}
 }
 
-// Lateness is how long after their time a real store's leases may end: for so many of their ttls,
-// and up to so much more. A test of dcstest compares them with recordings.
+// Lateness is how late a real store's leases may end: TTLs times their ttl, plus up to More. A test in dcstest compares
+// these figures with recordings.
 type Lateness struct {
 	TTLs int
 	More time.Duration
 }
 
-// What etcd and Consul were seen to do.
+// These are the delays that were measured for etcd and Consul.
 var (
 	EtcdLateness   = Lateness{More: 600 * time.Millisecond}
 	ConsulLateness = Lateness{TTLs: 1, More: 100 * time.Millisecond}
@@ -72,9 +72,8 @@ func (c *Cluster) EndLate(by Lateness, draw func(least, most time.Duration) time
 	}
 }
 
-// Expire ends the leases whose time has come and reports whether there were any.
-// Every call of a client does it too; tests that move a clock by hand call it so
-// that watchers learn without one.
+// Expire ends the leases that are due, and reports whether there were any. Every client call does that too. Tests that
+// advance a clock by hand call Expire so that watchers are notified without a client call.
 func (c *Cluster) Expire() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,8 +168,8 @@ func (c *Cluster) Backup() Backup {
 	return Backup{c.revision, maps.Clone(c.keys), maps.Clone(c.leases)}
 }
 
-// Restore puts a copy in the place of the content, as operators do after a disaster: revisions go back, and
-// leases that were alive then begin again.
+// Restore replaces the content with a backup, as operators do after a disaster. Revisions go backwards, and the leases
+// that existed then start again with their full ttl.
 func (c *Cluster) Restore(b Backup) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,7 +186,7 @@ func (c *Cluster) notifyLocked() {
 	c.changed = make(chan struct{})
 }
 
-// Revision is that of the latest change: who has seen it need not read.
+// Revision returns the revision of the latest change. A client that has seen it need not read again.
 func (c *Cluster) Revision() events.Revision {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -246,7 +245,7 @@ func (c *Cluster) grantLocked(id events.LeaseID, ttl time.Duration) (dcs.Lease, 
 		return dcs.Lease{}, fmt.Errorf("grant: %w: lease %s exists", dcs.ErrRefused, id)
 	}
 	c.leases[id] = lease{ttl: ttl, deadline: c.now().Add(ttl + c.overtime(ttl))}
-	c.notifyLocked() // Run must look at the new deadline
+	c.notifyLocked() // Run must see the new deadline
 	return dcs.Lease{ID: id, TTL: ttl}, nil
 }
 

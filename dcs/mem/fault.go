@@ -27,19 +27,19 @@ type Kind int
 const (
 	// Refuse answers ErrRefused; nothing happened.
 	Refuse Kind = iota
-	// Lose the request: ErrUnavailable, nothing happened.
+	// Lose drops the request. The caller gets ErrUnavailable, and nothing happened.
 	Lose
-	// LoseReply: it happened, and the caller gets ErrUnknown.
+	// LoseReply drops the reply. The call took effect, and the caller gets ErrUnknown.
 	LoseReply
-	// Delay the request in the network: the caller gets ErrUnknown at once, and it
-	// happens when Deliver is called, as if it had been on its way until then.
+	// Delay holds the request in the network. The caller gets ErrUnknown at once, and the request takes effect when
+	// Deliver is called.
 	Delay
-	// Hold the call until Fault.Until is closed, then carry it out; ErrUnavailable,
-	// and nothing happens, if its context ends before.
+	// Hold blocks the call until Fault.Until is closed, and then executes it. If its context ends first, nothing happens
+	// and the caller gets ErrUnavailable.
 	Hold
 )
 
-// Fault hits matching calls, in the order of injection, each as often as it says.
+// Fault affects matching calls, as often as Times says. Faults are matched in the order of injection.
 type Fault struct {
 	Client string // empty: any client
 	Op     Op     // empty: any operation
@@ -49,7 +49,7 @@ type Fault struct {
 	Until  <-chan struct{}
 }
 
-// Inject adds a fault. Remove takes it away again, whatever is left of it.
+// Inject adds a fault. remove takes it away again, even if it is not used up.
 func (c *Cluster) Inject(f Fault) (remove func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,8 +74,8 @@ func (c *Cluster) ClearFaults() {
 	c.notifyLocked()
 }
 
-// Cut partitions a client from the store, or heals it. A client that is cut gets
-// ErrUnavailable, its watches stand still, and its local view ages.
+// Cut partitions a client from the store, or heals the partition. A client that is cut off gets ErrUnavailable, its
+// watches deliver nothing, and its local view ages.
 func (c *Cluster) Cut(client string, off bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,7 +143,7 @@ func (c *Cluster) call(ctx context.Context, client string, op Op, keys []string,
 		case Lose:
 			return fmt.Errorf("%s: %w: injected", op, dcs.ErrUnavailable)
 		case Delay:
-			c.late = append(c.late, func() { _ = effect() }) // nobody waits for its answer
+			c.late = append(c.late, func() { _ = effect() }) // the caller has already returned
 			return fmt.Errorf("%s: %w: injected", op, dcs.ErrUnknown)
 		case Hold:
 			if err := c.holdLocked(ctx, f.Until); err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/procs"
 )
 
-// Find returns the server that scripts/consul-server.sh builds, or another one: that of
-// CONSUL_BIN first, then one beside this program (see package storetest), that of PATH last.
+// Find returns the path of a Consul server. It prefers CONSUL_BIN, then one next to this binary (see package
+// storetest), then the one that scripts/consul-server.sh builds, and then the one in PATH.
 func Find() (string, error) {
 	candidates := []string{os.Getenv("CONSUL_BIN")}
 	if self, err := os.Executable(); err == nil {
@@ -60,14 +60,14 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// Server is a Consul server of its own, which can be killed, frozen and started again on
-// the same disk. It is used from one goroutine at a time, but for Get.
+// Server is a dedicated Consul server, which can be killed, frozen and restarted on the same disk. Only Get may be
+// called concurrently.
 type Server struct {
 	// HTTP is host:port of its API, HTTPS when it speaks TLS.
 	HTTP string
-	// Token is for the harness's own questions.
+	// Token is used for the harness's own requests.
 	Token string
-	// Folder holds its data, its log and its configuration.
+	// Folder is the directory with its data, its log and its configuration.
 	Folder string
 
 	binary  string
@@ -92,7 +92,7 @@ func quick(folder string) map[string]any {
 	}
 }
 
-// FreePort is one that nobody listens on; 0, which Consul refuses, if there is none.
+// FreePort returns an unused port. If there is none it returns 0, which Consul refuses.
 func FreePort() int {
 	port, err := dcstest.FreePort()
 	if err != nil {
@@ -101,7 +101,7 @@ func FreePort() int {
 	return port
 }
 
-// Start starts a server with settings over those of a quick one, and ends it with the test.
+// Start starts a server with the quick settings, overridden by settings. The server is stopped when the test ends.
 func Start(t testing.TB, name string, settings map[string]any) *Server {
 	t.Helper()
 	s := &Server{binary: Binary(t), Folder: filepath.Join(t.TempDir(), name)}
@@ -130,8 +130,8 @@ func Start(t testing.TB, name string, settings map[string]any) *Server {
 	return s
 }
 
-// StartClient starts an agent in client mode that knows one server, as most hosts have one. A
-// signal to end doesn't make it leave the cluster, which Consul's own default is.
+// StartClient starts a Consul agent in client mode, as most hosts run one, and joins it to one server. Unlike Consul's
+// default, it does not leave the cluster when it is signaled to stop.
 func StartClient(t testing.TB, name string, of *Server, settings map[string]any) *Server {
 	t.Helper()
 	lan := of.config["ports"].(map[string]any)["serf_lan"]
@@ -203,5 +203,5 @@ func (s *Server) RPC() string {
 	return fmt.Sprintf("%s:%d", address, s.config["ports"].(map[string]any)["server"])
 }
 
-// Name is the server's among the others.
+// Name returns the server's node name.
 func (s *Server) Name() string { return filepath.Base(s.Folder) }

@@ -9,9 +9,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Version of the commands that this machine understands. A command of another
-// version is answered with Broken by every node alike and changes nothing but the
-// clock's term, so that a mixed cluster can't fall apart over it.
+// Version is the version of the commands that this state machine understands. Every node answers a command of another
+// version with Broken. Such a command changes nothing but the clock's term, so it cannot make the nodes of a mixed
+// cluster diverge.
 const Version = 1
 
 // Op is what a command does.
@@ -21,28 +21,27 @@ type Op string
 const (
 	// OpGrant creates Lease with TTL. Repeating it under the same ID refreshes it.
 	OpGrant Op = "grant"
-	// OpRenew gives Lease its full TTL again, from the clock's present.
+	// OpRenew gives Lease its full TTL again, counted from the current clock.
 	OpRenew Op = "renew"
 	// OpRevoke ends Lease and deletes its keys.
 	OpRevoke Op = "revoke"
 	// OpTxn does Writes when all Guards hold.
 	OpTxn Op = "txn"
-	// OpTick only moves the clock, so that leases end when nobody writes.
+	// OpTick only advances the clock, so that leases expire when there are no writes.
 	OpTick Op = "tick"
 	// OpRead returns the whole content.
 	OpRead Op = "read"
 )
 
-// Command is one entry of the log. Its proposer fills the operation; the raft
-// leader that appends it fills Term and Stamp, no one else.
+// Command is one entry of the log. Its proposer fills in the operation. Only the raft leader that appends it fills in
+// Term and Stamp.
 type Command struct {
 	V  int `json:"v"`
 	Op Op  `json:"op"`
-	// Term that Stamp belongs to: nanoseconds since that term's leader took its origin.
+	// Term is the term that Stamp belongs to. Stamp is in nanoseconds since that term's origin.
 	Term  uint64 `json:"term,omitempty"`
 	Stamp int64  `json:"stamp,omitempty"`
-	// Between, of a tick: nanoseconds from when the leader of Term had last applied an
-	// entry to its origin.
+	// Between is set in a tick. It is the nanoseconds from when the leader of Term last applied an entry to its origin.
 	Between int64 `json:"between,omitempty"`
 	// ID names one attempt of a caller, so that a retried grant isn't refused for
 	// finding the lease that its first try created.
@@ -103,8 +102,8 @@ func (c Command) txn() dcs.Txn {
 	return t
 }
 
-// Repeatable reports whether applying the command twice is as good as once, so
-// that a proposer may try again when it doesn't know what became of the first try.
+// Repeatable reports whether the command is idempotent, so that a proposer may retry it when the outcome of the first
+// try is unknown.
 func (c Command) Repeatable() bool { return c.Op != OpTxn }
 
 // Encode gives the command's bytes in the log.
@@ -121,19 +120,19 @@ type Class string
 
 // The classes of results.
 const (
-	// OK: it took effect.
+	// OK means that the command took effect.
 	OK Class = "ok"
-	// Refused: a guard failed, or the lease is gone. Nothing changed.
+	// Refused means that a guard failed, or that the lease is gone. Nothing changed.
 	Refused Class = "refused"
-	// Broken: no node of this version can apply it. Nothing changed.
+	// Broken means that no node of this version can apply the command. Nothing changed.
 	Broken Class = "broken"
 )
 
-// Result of a command, the same on every node.
+// Result is the result of a command. It is the same on every node.
 type Result struct {
 	Class Class  `json:"class"`
 	Why   string `json:"why,omitempty"`
-	// Revision after the command; of a transaction, the revision of its writes.
+	// Revision is the revision after the command. For a transaction it is the revision of its writes.
 	Revision events.Revision `json:"rev,omitempty"`
 	// TTL and Keys of the lease, for grant and renew.
 	TTL  time.Duration `json:"ttl,omitempty"`

@@ -18,8 +18,8 @@ const (
 	maxStamp = int64(1) << 61
 )
 
-// Machine is the replicated state. It is not safe for concurrent use; whoever
-// applies the log owns it.
+// Machine is the replicated state machine. It is not safe for concurrent use. The goroutine that applies the log owns
+// it.
 type Machine struct {
 	term     uint64
 	clock    int64 // nanoseconds in term
@@ -32,7 +32,7 @@ type Machine struct {
 type lease struct {
 	TTL      time.Duration `json:"ttl"`
 	Deadline int64         `json:"deadline"`
-	// Term in which the deadline was last set, or brought up to its clock.
+	// Term is the term in which the deadline was last set, or adjusted by a tick.
 	Term uint64 `json:"term,omitempty"`
 	// GrantID is the ID of the command that created it.
 	GrantID string `json:"grant_id,omitempty"`
@@ -43,8 +43,8 @@ func New() *Machine {
 	return &Machine{leases: map[events.LeaseID]lease{}, keys: map[string]dcs.KV{}}
 }
 
-// Apply carries out the command in data, which is a log entry of the given term.
-// It never panics and never fails: what can't be carried out is a result.
+// Apply executes the command in data, which is a log entry of the given term. It never panics and never fails. A
+// command that cannot be executed gets a result that says so.
 func (m *Machine) Apply(term uint64, data []byte) Result {
 	m.rebase(term)
 	var c Command
@@ -63,9 +63,9 @@ func (m *Machine) Apply(term uint64, data []byte) Result {
 	return m.apply(c)
 }
 
-// advance moves the clock to a stamp of the entry's own term. A tick also says how
-// long the time between the terms was, which counts once against every lease that
-// hasn't been renewed since: what such a lease had left, it had left before that time.
+// advance moves the clock to a stamp of the entry's own term. A tick also carries the time between the terms. That is
+// subtracted once from every lease that has not been renewed since, because such a lease's remaining time was computed
+// before that gap.
 func (m *Machine) advance(c Command) {
 	if c.Op == OpTick && c.Between > 0 && c.Between < maxStamp {
 		for id, l := range m.leases {
@@ -81,9 +81,8 @@ func (m *Machine) advance(c Command) {
 	m.expire()
 }
 
-// rebase starts a new term's clock. Deadlines keep what remained of them; the time
-// between the last stamp and the new origin is a gift to the holders until a tick
-// of the new leader takes it back.
+// rebase starts a new term's clock. Each lease keeps its remaining time. The time between the last stamp and the new
+// origin is not counted until a tick of the new leader subtracts it.
 func (m *Machine) rebase(term uint64) {
 	if term <= m.term {
 		return
@@ -95,8 +94,8 @@ func (m *Machine) rebase(term uint64) {
 	m.term, m.clock = term, 0
 }
 
-// expire ends every lease whose deadline was reached. Their keys vanish at one
-// revision: a holder's member key and leader key go in the same instant.
+// expire ends every lease whose deadline was reached. All their keys are deleted at one revision, so a leader's member
+// key and leader key disappear together.
 func (m *Machine) expire() {
 	ended := map[events.LeaseID]bool{}
 	for id, l := range m.leases {
@@ -204,8 +203,8 @@ func (m *Machine) refuse(format string, args ...any) Result {
 	return Result{Class: Refused, Why: fmt.Sprintf(format, args...), Revision: m.revision}
 }
 
-// Content returns every key, sorted. Values are shared and must not be changed;
-// the machine never changes one in place either.
+// Content returns every key, sorted. The values are shared and must not be modified. The state machine never modifies
+// one in place either.
 func (m *Machine) Content() []dcs.KV {
 	out := slices.Collect(maps.Values(m.keys))
 	slices.SortFunc(out, func(a, b dcs.KV) int {
@@ -217,17 +216,17 @@ func (m *Machine) Content() []dcs.KV {
 	return out
 }
 
-// Revision of the content.
+// Revision returns the revision of the content.
 func (m *Machine) Revision() events.Revision { return m.revision }
 
-// Value of a key; ok is false when there is none.
+// Value returns the value of a key. ok is false if the key does not exist.
 func (m *Machine) Value(key string) (v string, ok bool) {
 	kv, ok := m.keys[key]
 	return string(kv.Value), ok
 }
 
-// NextDeadline is the term clock's reading at which the next lease ends, and the
-// term it is a reading of. ok is false when there is no lease.
+// NextDeadline returns when the next lease ends on the term clock, and the term of that clock. ok is false if there is
+// no lease.
 func (m *Machine) NextDeadline() (term uint64, at time.Duration, ok bool) {
 	for _, l := range m.leases {
 		if d := time.Duration(l.Deadline); !ok || d < at {

@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// snapshot is the machine as JSON: keys sorted, integers only, so that equal
-// machines give equal bytes.
+// snapshot is the state machine as JSON. Keys are sorted and numbers are integers, so that equal states give equal
+// bytes.
 type snapshot struct {
 	V        int                      `json:"v"`
 	Term     uint64                   `json:"term"`
@@ -28,7 +28,7 @@ type entry struct {
 	Version events.Revision `json:"version"`
 }
 
-// Snapshot encodes the machine, leases and clock included.
+// Snapshot encodes the state machine, including leases and clock.
 func (m *Machine) Snapshot() ([]byte, error) {
 	s := snapshot{V: Version, Term: m.term, Clock: m.clock, Revision: m.revision, Leases: m.leases}
 	for _, kv := range m.Content() {
@@ -41,7 +41,7 @@ func (m *Machine) Snapshot() ([]byte, error) {
 	return b, nil
 }
 
-// Restore replaces the machine by what Snapshot wrote. On an error it is unchanged.
+// Restore replaces the state with what Snapshot wrote. After an error the state is unchanged.
 func (m *Machine) Restore(data []byte) error {
 	var s snapshot
 	if err := json.Unmarshal(data, &s); err != nil {
@@ -62,7 +62,7 @@ func (m *Machine) Restore(data []byte) error {
 	return nil
 }
 
-// Clone copies the machine, so that a snapshot can be written while it moves on.
+// Clone copies the state machine, so that a snapshot can be written while the original keeps changing.
 func (m *Machine) Clone() *Machine {
 	next := New()
 	next.term, next.clock, next.revision = m.term, m.clock, m.revision

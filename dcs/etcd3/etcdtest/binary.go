@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// Version of etcd to test with.
+// Version is a version of etcd to test with.
 type Version string
 
-// The two: Debian's package, and the one that internal/tools/etcd builds.
+// These are the versions: Debian's package, and the one that internal/tools/etcd builds.
 const (
 	V34 Version = "3.4"
 	V36 Version = "3.6"
@@ -37,8 +37,8 @@ func Binary(tb testing.TB, v Version) string {
 // Variable names the environment's variable for the path of a server of this version.
 func (v Version) Variable() string { return "REGENT_ETCD_" + strings.ReplaceAll(string(v), ".", "") }
 
-// Find returns the path of a server of this version: the one that the variable names, one beside
-// this program (see package storetest), one that was built, or that of PATH.
+// Find returns the path of a server of this version. It tries the one that the variable names, one next to this binary
+// (see package storetest), one that was built, and the one in PATH.
 func Find(v Version) (string, error) {
 	var candidates []string
 	if named := os.Getenv(v.Variable()); named != "" {

@@ -21,21 +21,21 @@ import (
 	"github.com/pgregent/regent/internal/lab/procs"
 )
 
-// Options of a cluster.
+// Options configure a cluster.
 type Options struct {
 	Version Version
-	// Servers is how many; one when zero.
+	// Servers is the number of servers. Zero means one.
 	Servers int
 	// Flags are added to each server's command line.
 	Flags []string
-	// TLS: clients must speak TLS by these files, and show a certificate of CA.
+	// TLS, if set, makes the servers use these files, and requires a client certificate from CA.
 	TLS *Files
 }
 
-// Files of a server's TLS.
+// Files are a server's TLS files.
 type Files struct{ Cert, Key, CA string }
 
-// Cluster of running servers. It belongs to one test, which ends it.
+// Cluster is a set of running servers. It belongs to one test, and is stopped when that ends.
 type Cluster struct {
 	tb      testing.TB
 	opt     Options
@@ -44,7 +44,7 @@ type Cluster struct {
 	links   *links
 }
 
-// Server of a Cluster.
+// Server is one server of a Cluster.
 type Server struct {
 	name, dir    string
 	client, peer string // host:port
@@ -156,7 +156,7 @@ func (c *Cluster) Run(i int) error {
 // Kill ends a server at once, and waits for its end.
 func (c *Cluster) Kill(i int) { _ = c.servers[i].process.Kill() } // it may be gone
 
-// Signal a server, for SIGSTOP and SIGCONT.
+// Signal sends a signal to a server, such as SIGSTOP or SIGCONT.
 func (c *Cluster) Signal(i int, sig syscall.Signal) error { return c.servers[i].process.Signal(sig) }
 
 // Isolate cuts a server off from the others, until heal is called.
@@ -176,7 +176,7 @@ func (c *Cluster) stop() {
 	}
 }
 
-// lastWords are the end of a server's log.
+// logTail returns the end of a server's log.
 func (s *Server) lastWords() string { return s.process.Tail(12) }
 
 func (s *Server) listens(ctx context.Context) error {
@@ -193,7 +193,7 @@ func (s *Server) listens(ctx context.Context) error {
 
 func pause(ctx context.Context) bool { return procs.Pause(ctx, 20*time.Millisecond) == nil }
 
-// Leader waits until a server leads, by its own word, with a majority that says the same.
+// Leader waits until a server says that it leads, and a majority agrees.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	for {
 		says := map[uint64]int{}
@@ -236,7 +236,7 @@ func (c *Cluster) Use(ctx context.Context, i int, do func(context.Context, *grpc
 	return errors.Join(do(ctx, conn), conn.Close())
 }
 
-// Compact makes etcd forget its past, on all servers that are up.
+// Compact compacts etcd's history, on all servers that are up.
 func (c *Cluster) Compact(ctx context.Context) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {

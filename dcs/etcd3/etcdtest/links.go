@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// links stand between the servers of a cluster, one in front of each server's peer port.
-// Which server a connection comes from shows in /proc: whose socket it is.
+// links are proxies between the servers of a cluster, one in front of each server's peer port. They find the server
+// that a connection comes from by looking up the socket's owner in /proc.
 type links struct {
 	cluster *Cluster
 	run     sync.WaitGroup
@@ -69,7 +69,7 @@ func (l *links) serve(in net.Conn, to int) {
 	defer in.Close()
 	from, err := l.whose(in)
 	if err != nil {
-		return // nobody of ours
+		return // not from a server of this cluster
 	}
 	ends := [2]int{from, to}
 	if !l.track(in, ends) {
@@ -125,7 +125,7 @@ func (l *links) close() {
 	l.run.Wait()
 }
 
-// whose is the server whose process has the other end of a connection.
+// whose returns the server whose process has the other end of a connection.
 func (l *links) whose(conn net.Conn) (int, error) {
 	far, ok := conn.RemoteAddr().(*net.TCPAddr)
 	if !ok {
@@ -148,7 +148,7 @@ func (l *links) whose(conn net.Conn) (int, error) {
 			}
 		}
 	}
-	return 0, fmt.Errorf("nobody has socket %s", inode)
+	return 0, fmt.Errorf("no server has socket %s", inode)
 }
 
 // inodeOf finds a socket by its own address in /proc/net/tcp.
