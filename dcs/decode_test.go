@@ -138,7 +138,7 @@ func TestTagsOverrideEachOther(t *testing.T) {
 	}
 }
 
-// S17: the bootstrapper's name counts only while the claim it came with stands.
+// The bootstrapper's name is valid only as long as the claim that it was written with (S17).
 func TestBootstrapperIsKnownOnlyByItsOwnClaim(t *testing.T) {
 	claim := dcs.ClaimInitialize("pg01")
 	v := dcs.View{}
@@ -150,7 +150,7 @@ func TestBootstrapperIsKnownOnlyByItsOwnClaim(t *testing.T) {
 	}
 	for i := range v.KVs {
 		if v.KVs[i].Key == dcs.KeyInitialize {
-			v.KVs[i].Version = 8 // someone else, a Patroni, wrote an empty key since
+			v.KVs[i].Version = 8 // a Patroni member has written an empty key since
 		}
 	}
 	if got := dcs.Decode(v).Initialize; got.By != "" {

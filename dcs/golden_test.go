@@ -49,8 +49,8 @@ func TestGoldenBytes(t *testing.T) {
 	})
 }
 
-// readBytes decodes lines of KEY VALUE, all written at revision 7 under lease L, and prints
-// what of a cluster's view they fill.
+// readBytes decodes lines of KEY VALUE, all written at revision 7 under lease L, and prints the fields of the cluster
+// view that they set.
 func readBytes(t *testing.T, input string) string {
 	t.Helper()
 	v := dcs.View{Revision: 7}

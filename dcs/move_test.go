@@ -43,7 +43,7 @@ func TestWhatIsNoMoveIsNone(t *testing.T) {
 	}
 }
 
-// The guard of a race names the config key as it is, also when nobody can read it.
+// The guard of a leader race needs the config key's version, even if its value is unreadable.
 func TestAConfigThatIsNoMappingHasAVersionForGuards(t *testing.T) {
 	for config, want := range map[string]events.Revision{`{}`: 7, `x`: 7, `[]`: 7} {
 		if got := moveIn(config).Config.Stored(); got != want {

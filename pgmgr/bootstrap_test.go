@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// secured makes an empty node with passwords for everybody.
+// secured returns an empty node with passwords for all roles.
 func secured(t *testing.T, name string) *node {
 	t.Helper()
 	n := emptyNode(t, name)
@@ -82,7 +82,7 @@ func (n *node) sqlSlots(others ...*node) {
 	n.must("synchronize slots", err)
 }
 
-// wantNoSecrets looks for passwords in everything that is written down for people.
+// wantNoSecrets fails if a password appears in any text that is meant for operators.
 func (n *node) wantNoSecrets() {
 	n.t.Helper()
 	server, err := os.ReadFile(n.config().logFile())
@@ -104,7 +104,7 @@ func (n *node) wantNoSecrets() {
 	}
 }
 
-// cancelWhen runs a verb and cancels it as soon as something exists that matches the pattern.
+// cancelWhen runs an operation, and cancels it as soon as a file matches the pattern.
 func (n *node) cancelWhen(path string, verb func(context.Context) error) error {
 	n.t.Helper()
 	ctx, cancel := context.WithCancel(n.ctx())
@@ -132,7 +132,7 @@ func (n *node) cancelWhen(path string, verb func(context.Context) error) error {
 	return err
 }
 
-// wantAnew fails unless the interrupted directory counts as empty and can't be started.
+// wantRecreatable fails unless the interrupted directory counts as empty and cannot be started.
 func (n *node) wantAnew() {
 	n.t.Helper()
 	st := n.observe()

@@ -84,8 +84,7 @@ func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
 	}
 }
 
-// TestBrokenRulesAreToldBeforeTheyKeepTheServerFromStarting: a running one only writes that it
-// did not reload them.
+// A running server only logs that it did not reload the rules, so the agent must report them.
 func TestBrokenRulesAreToldBeforeTheyKeepTheServerFromStarting(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

@@ -19,7 +19,7 @@ func (n *node) rules(lines ...string) {
 	n.must("reconfigure", n.Reconfigure(cfg))
 }
 
-// What a configuration has broken the next one fixes, though the server lets nobody in meanwhile.
+// The next configuration fixes a broken one, although the server accepts no login meanwhile.
 func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -44,7 +44,7 @@ func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 	}
 }
 
-// The agent works on whatever is set for everybody else's sessions.
+// The agent works whatever defaults are set for other sessions.
 func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -102,8 +102,8 @@ func TestAnEndedMonitoringSessionIsReplaced(t *testing.T) {
 	}
 }
 
-// A start waits for a server that lets nobody in no longer than for one that does, and one that can't come up
-// with its configuration is given the next.
+// A start does not wait longer for a server that rejects all logins. A server that cannot come up with its
+// configuration gets the next one.
 func TestAStartTakesTheConfigurationThatChangesMeanwhile(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
@@ -141,7 +141,7 @@ func TestAStartTakesTheConfigurationThatChangesMeanwhile(t *testing.T) {
 	b.must("start", <-started)
 }
 
-// The file of a restored backup lies beside standby.signal, where PostgreSQL never removes it.
+// A restored backup's recovery.signal is next to standby.signal, so PostgreSQL never removes it.
 func TestARestoresSignalFileIsGoneFromAPrimary(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestAFailedConnectionIsOneLine: pgconn tells each attempt on a line of its own, and status
-// lines and logs have one.
+// pgconn reports each attempt on its own line, but status output and logs need a single line.
 func TestAFailedConnectionIsOneLine(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A reload alone leaves a walreceiver that still connects unseen, and one beside a paused replay alive.
+// A reload alone misses a walreceiver that is still connecting, and does not stop one while replay is paused.
 func TestNoWalreceiverOutlivesADetachment(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

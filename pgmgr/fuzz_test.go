@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// FuzzHostPort: no connection string causes a panic.
+// FuzzHostPort checks that no connection string causes a panic.
 func FuzzHostPort(f *testing.F) {
 	for _, s := range []string{`a b='c' \`, "host=a,b port=1,", "host='", "\u00a0=\x85"} {
 		f.Add(s)
@@ -42,7 +42,7 @@ max_locks_per_xact setting: 64
 Data page checksum version: 1
 `
 
-// FuzzProgramOutput: positions can be computed from all that is accepted of pg_controldata and pg_waldump.
+// FuzzProgramOutput checks that positions can be computed from any accepted output of pg_controldata and pg_waldump.
 func FuzzProgramOutput(f *testing.F) {
 	const record = "rmgr: XLOG  len (rec/tot): 114/ 9114, tx: 0, lsn: 0/050456D0, prev 0/0, desc: SWITCH"
 	for _, sizes := range [][2]int{{8192, 16 << 20}, {0, 16 << 20}, {8192, 0}, {8, 64}, {8192, 1 << 33}} {
@@ -107,7 +107,8 @@ func FuzzDataDirectoryFiles(f *testing.F) {
 	})
 }
 
-// FuzzMemberName: a name that is fit for a synchronous standby comes back the same from postgresql.conf and from the sync key.
+// FuzzMemberName checks that a valid name of a synchronous standby is read back unchanged from postgresql.conf and from
+// the sync key.
 func FuzzMemberName(f *testing.F) {
 	for _, s := range []string{"any", "Knöten", `a"b'c\`, "%C3", "(", "1"} {
 		f.Add(s)

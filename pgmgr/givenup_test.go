@@ -56,8 +56,8 @@ func TestANewCopyKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	}
 }
 
-// A rewind would wait for the primary's first checkpoint. A copy doesn't, and takes as much away. An attempt that
-// is made again keeps nothing twice.
+// A rewind would wait for the primary's first checkpoint. A clone does not, and discards just as much. A repeated
+// attempt saves nothing twice.
 func TestANewCopyKeepsWhatARewindWouldWaitFor(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -78,7 +78,7 @@ func TestANewCopyKeepsWhatARewindWouldWaitFor(t *testing.T) {
 	}
 }
 
-// A standby that was recovered alone for a rewind, which then couldn't be made, is reinitialized.
+// A standby was recovered in single-user mode for a rewind that then proved impossible, and is reinitialized.
 func TestANewCopyAfterARecoveryKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	t.Parallel()
 	b, c := crashedBeside(t)
@@ -88,7 +88,7 @@ func TestANewCopyAfterARecoveryKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	c.wantGivenUp(d.ForkLSN)
 }
 
-// wantGivenUp checks that the lost rows can still be read from what was kept.
+// wantDiverged checks that the lost rows can still be read from the saved WAL.
 func (n *node) wantGivenUp(fork events.LSN) {
 	n.t.Helper()
 	g := n.observe().Data.GivenUp
@@ -120,7 +120,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if note == "" {
-			continue // it broke off
+			continue // an incomplete copy
 		}
 		if err := os.WriteFile(filepath.Join(all, name, givenUpNote), []byte(note), 0o600); err != nil {
 			t.Fatal(err)

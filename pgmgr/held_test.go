@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Of the survivors of a disaster the one with the most WAL must lead, and none of them has a server
-// that could be asked.
+// After a disaster the survivor with the most WAL must lead, and none of them has a running server to ask.
 func TestCopiesAreComparedWithoutAServer(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

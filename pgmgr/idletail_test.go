@@ -62,7 +62,7 @@ func TestTheWALOfACrashedPrimaryHasAnEnd(t *testing.T) {
 	if _, idle, err = a.CrashedLSN(a.ctx()); err != nil || idle <= written {
 		t.Errorf("a row was written behind %s, and the WAL is idle from %s on (%v)", written, idle, err)
 	}
-	// Its recovery may end while it is told to stop. Then it stops in order.
+	// Its recovery may finish while it is being stopped. It then shuts down cleanly.
 	a.startPrimary().stop()
 	ordered, _, err := a.ShutdownLSN(a.ctx())
 	a.must("find the end", err)
@@ -71,7 +71,7 @@ func TestTheWALOfACrashedPrimaryHasAnEnd(t *testing.T) {
 	}
 }
 
-// A leader that is told to end right after its promotion has written nothing that a client could miss.
+// A leader that is stopped right after its promotion has written nothing that a client could miss.
 func TestAPromotionAloneIsNothingToMiss(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

@@ -105,8 +105,7 @@ func TestToolsLeftByAKilledAgentAreEnded(t *testing.T) {
 	b.rejoin(a)
 }
 
-// wrapped replaces one of PostgreSQL's programs by a shell script, in which $REAL
-// is the real one.
+// wrapped replaces one of PostgreSQL's binaries with a shell script, in which $REAL is the real binary.
 func (n *node) wrapped(program, script string) {
 	n.t.Helper()
 	cfg := n.config()
@@ -201,7 +200,8 @@ func TestRewindThatCannotBeginLeavesTheDirectoryAlone(t *testing.T) {
 	a.rejoin(b)
 }
 
-// crashedBeside makes a primary, and a member that crashed as a standby of the one before, with WAL that the primary never got.
+// crashedBeside returns a primary, and a member that crashed as a standby of the previous primary, with WAL that the
+// new one never received.
 func crashedBeside(t *testing.T) (primary, crashed *node) {
 	t.Helper()
 	a := newNode(t, "a").startPrimary()

@@ -104,8 +104,8 @@ func diverge(t *testing.T, a, b *node) {
 	a.sql("INSERT INTO t SELECT -1 FROM generate_series(1, 100)")
 }
 
-// A primary prepares segments for later. pg_waldump takes whichever file the directory
-// lists first for a sample of all, and a prepared one says nothing.
+// A primary preallocates segments. pg_waldump takes the segment size from the first file in the directory, and a
+// preallocated one holds only zeros.
 func TestSegmentsOfZerosDoNotHideWAL(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -220,8 +220,7 @@ func TestUnreachableUpstreamIsUnavailable(t *testing.T) {
 	}
 }
 
-// rogue promotes a replica behind everybody's back and stops it before its first
-// checkpoint on the new timeline (S23).
+// rogue promotes a replica without its agent, and stops it before its first checkpoint on the new timeline (S23).
 func rogue(t *testing.T, a, b *node) {
 	t.Helper()
 	a.insert(10)
@@ -309,9 +308,8 @@ func (n *node) wantNamesake(of *node, want bool) {
 	}
 }
 
-// b takes over after a clean hand-over and dies before anybody has heard of its timeline
-// and before its first checkpoint. a takes over again, where it had stopped: its new
-// timeline has b's number and b's history, letter for letter.
+// b takes over after a clean switchover, and dies before its first checkpoint and before any member has learned of its
+// timeline. a takes over again where it had stopped. Its new timeline has exactly b's number and b's history.
 func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -352,8 +350,8 @@ func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	b.wantNamesake(a, false)
 }
 
-// halfReceive leaves what a walreceiver leaves that hears of a new timeline and is cut off
-// in the middle of its first segment: the history file, and zeros from some place on.
+// halfReceive simulates a walreceiver that learns of a new timeline and is cut off in the middle of its first segment.
+// It leaves the history file, and a segment that ends in zeros.
 func (n *node) halfReceive(tl events.Timeline) {
 	n.t.Helper()
 	fork, err := events.ParseLSN(n.sql("SELECT pg_last_wal_replay_lsn()"))
@@ -384,9 +382,9 @@ func TestHalfReceivedTimelineDoesNotKeepAStandbyFromPromotionAndFollowing(t *tes
 		n.halfReceive(2)
 	}
 	c.stop()
-	// PostgreSQL looks for new timelines each wal_retrieve_retry_interval. Promoted before
-	// that, b makes 3 a child of 1, and c, which has looked, can't follow: the history file
-	// is to be set aside then (TestHistoryFileOfAPromotionThatCameToNothingIsSetAside).
+	// PostgreSQL checks for new timelines every wal_retrieve_retry_interval. If b is promoted before that, it makes
+	// timeline 3 a child of 1, and c, which has seen timeline 2, cannot follow. The history file must then be set aside
+	// (TestHistoryFileOfAPromotionThatCameToNothingIsSetAside).
 	b.awaitTarget(2)
 	if tl := b.promote(); tl != 3 {
 		t.Errorf("b promoted to timeline %d; 2 has been somebody's", tl)

@@ -97,8 +97,7 @@ func TestFilesThatAreNoClustersAreKeptUnderAMarkerToo(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatAnInterruptedVerbLeftIsDisposable: files by name and content, as they lie there
-// when the agent starts again.
+// Each case lists the files, by name and content, that the agent finds when it starts again.
 func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 	t.Parallel()
 	began := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
@@ -111,7 +110,7 @@ func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		verb string
-		// ours names this clone's label.
+		// The argument is this clone's label.
 		files func(ours string) files
 		want  bool
 	}{

@@ -231,7 +231,7 @@ func TestForeignServerIsReportedAndLeftAlone(t *testing.T) {
 	pid := a.pid()
 	b := nodeOn(t, "b", pgtest.EmptyDataDir(t), nil)
 	cfg := b.config()
-	cfg.DataDir = a.config().DataDir // as after a keeper's loss: a server nobody knows
+	cfg.DataDir = a.config().DataDir // as after the loss of a keeper: a server that no keeper knows
 	other := &Manager{pm: b.k, log: b.log, cfg: cfg}
 	defer other.Close(t.Context())
 	st, err := other.Observe(b.ctx())

@@ -23,7 +23,7 @@ func TestTimelinesMustBeTheUpstreamsOrItsAncestors(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		local, upstream events.Timeline
-		// files are the history files in our pg_wal.
+		// files are the history files in the local pg_wal.
 		files   map[events.Timeline]string
 		lineage pgdata.Lineage
 		want    string // part of the reason; empty: no conflict

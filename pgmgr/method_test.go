@@ -98,8 +98,8 @@ func TestAClusterIsRestoredToAPointByAMethod(t *testing.T) {
 	n.wantNoSecrets()
 }
 
-// What a method leaves may be a cluster that was shut down, one that crashed, or a backup that brings its own wishes for
-// its recovery. Each becomes a cluster with a history of its own, if it needs recovery at all.
+// A method may leave a cluster that was shut down, one that crashed, or a backup with its own recovery settings. Each
+// gets its own timeline if it needs recovery at all.
 func TestWhatAMethodLeavesIsMadeAPrimarysDirectory(t *testing.T) {
 	t.Parallel()
 	origin, archive, backup := archived(t)
@@ -168,7 +168,7 @@ func TestAServerThatAMethodRunsIsNotObserved(t *testing.T) {
 	n.must("bootstrap", <-ended)
 }
 
-// The agent may be asked to end while a restored cluster recovers, and the command that brings the WAL may hang.
+// The agent may be asked to shut down while a restored cluster recovers, and restore_command may hang.
 func TestARecoveryThatIsCutShortIsBegunAnew(t *testing.T) {
 	t.Parallel()
 	_, archive, backup := archived(t)
@@ -223,7 +223,7 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 	n.wantClass("bootstrap by a method without a command", n.Bootstrap(n.ctx()), ErrBroken)
 }
 
-// The ways are tried in their order, and what one that fails has said is in the log.
+// The methods are tried in order, and the output of one that fails is logged.
 func TestAReplicaIsMadeByTheFirstMethodThatWorks(t *testing.T) {
 	t.Parallel()
 	p, archive, backup := archived(t)
@@ -266,7 +266,7 @@ func TestAReplicaIsMadeByTheFirstMethodThatWorks(t *testing.T) {
 	}
 }
 
-// While nobody leads, only a method that says that it can do without makes a replica, of the right cluster.
+// While there is no leader, only a method with no_leader creates a replica, and the data must be of the right cluster.
 func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	t.Parallel()
 	p, archive, backup := archived(t)
@@ -297,7 +297,8 @@ func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	r.wantClass("restore over data", r.Restore(r.ctx(), cluster), ErrRefused)
 }
 
-// With keep_data a method finds what was there, and what a failed attempt has left; base backup after it doesn't.
+// With keep_data a method finds the existing data, including what a failed attempt left. A base backup after it starts
+// with an empty directory.
 func TestAMethodMayKeepTheData(t *testing.T) {
 	t.Parallel()
 	p := newNode(t, "p").startPrimary()
@@ -328,7 +329,7 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 	r.startReplica(p).awaitStreaming(p)
 }
 
-// What a killed agent's method left running is ended before anybody else writes there.
+// What a killed agent's method left running is killed before anything else writes to the directory.
 func TestALeftoverMethodIsEnded(t *testing.T) {
 	t.Parallel()
 	n := emptyNode(t, "a")

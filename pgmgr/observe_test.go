@@ -188,8 +188,7 @@ func TestClientsAreCountedWithoutOurOwnSessions(t *testing.T) {
 	}
 }
 
-// TestAServerIsReachedWhereItListens: other addresses and socket directories count only after a restart,
-// and until then nobody answers there.
+// A changed address or socket directory takes effect only after a restart. Until then nothing answers there.
 func TestAServerIsReachedWhereItListens(t *testing.T) {
 	t.Parallel()
 	folder := pgtest.SocketDir(t)
@@ -252,8 +251,8 @@ func TestAnIdleConnectionThatTheServerEndedIsOpenedAnew(t *testing.T) {
 	}
 }
 
-// A login that the configuration has now replaces the one of the session that is kept, unless it is wrong: who watches a
-// primary doesn't let go of it for a typing mistake.
+// A newly configured login replaces the persistent session, unless it is wrong. A typo must not stop the agent from
+// monitoring a primary.
 func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

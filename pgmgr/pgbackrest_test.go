@@ -18,7 +18,7 @@ type backRest struct {
 	program, repo string
 }
 
-// conf writes the configuration for one member and returns how the program is called there.
+// conf writes the configuration for one member, and returns the command that calls pgBackRest with it.
 func (b backRest) conf(n *node) string {
 	b.Helper()
 	dir := pgtest.SocketDir(b.T)

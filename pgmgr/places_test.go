@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// apartNode is a member whose configuration lies in a directory of its own, which need not exist.
+// apartNode returns a member whose configuration is in a separate directory, which need not exist.
 func apartNode(t *testing.T, name, data string) *node {
 	t.Helper()
 	etc := filepath.Join(pgtest.SocketDir(t), "etc", name)
@@ -92,7 +92,7 @@ func TestANewClustersConfigurationMovesToItsFolder(t *testing.T) {
 	}
 }
 
-// adoptOn starts the server as somebody else would, with a file of his own, and has the keeper adopt it.
+// adoptOn starts the server by hand, with its own configuration file, and has the keeper adopt it.
 func (n *node) adoptOn(conf string) {
 	n.t.Helper()
 	cfg := n.config()
@@ -128,7 +128,7 @@ func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
 	}
 }
 
-// A server that somebody else started may read files that this agent doesn't write.
+// A server that was started by hand may read files that this agent does not write.
 func TestAServerThatReadsOtherFilesWaitsForARestart(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")

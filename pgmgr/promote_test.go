@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// soon is far more than a promotion takes, so that a busy machine has it too, and far less than what one may
-// wait for in vain: PostgreSQL's own retry interval of five seconds, or a dead upstream's time-out.
+// soon is far longer than a promotion takes, even on a busy host. It is far shorter than the waits that a promotion
+// must avoid: PostgreSQL's retry interval of five seconds, or a dead upstream's timeout.
 const soon = 3 * time.Second
 
 // promoteAfterKill kills the primary and promotes the replica at once, and returns
@@ -54,10 +54,9 @@ func TestPromotionRightAfterTheUpstreamsDeathIsFast(t *testing.T) {
 	}
 }
 
-// The trap: the promotion is seen between the request for a new walreceiver and its
-// start. Giving that one up wakes nobody, and the startup process sleeps the retry
-// interval out. A stopped postmaster, which starts the walreceiver late, makes it
-// likely.
+// The startup process may see the promotion between requesting a new walreceiver and its start. Abandoning that
+// walreceiver sends no wake-up, so the startup process sleeps for the whole retry interval. A stopped postmaster starts
+// the walreceiver late, which makes that likely.
 func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
 	t.Parallel()
 	for range 2 {

@@ -238,8 +238,7 @@ func TestAFailedToolsErrorIsToldWhateverFollowsIt(t *testing.T) {
 	}
 }
 
-// PostgreSQL 12 and 13 store passwords for md5 by default, with which nobody gets past a pg_hba that
-// asks for SCRAM.
+// PostgreSQL 12 and 13 store md5 passwords by default, which cannot pass a pg_hba rule that requires SCRAM.
 func TestPasswordsAreStoredAsPgHBAAsksForThem(t *testing.T) {
 	const scram = "host all all all scram-sha-256"
 	for name, c := range map[string]struct {

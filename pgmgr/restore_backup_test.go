@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// shop is a primary with a tablespace and WAL outside, that archives with pgBackRest and restores with it.
+// shop is a primary with an external tablespace and WAL directory, which archives and restores with pgBackRest.
 type shop struct {
 	*node
 	call, repo, work, space, wal string

@@ -55,7 +55,7 @@ func mustRun(t *testing.T, program string, args ...string) {
 	}
 }
 
-// standby has its tablespace and its WAL in places of its own.
+// standby returns a standby that has its own directories for its tablespace and its WAL.
 func (p upgradePair) standby(name string) *node {
 	p.t.Helper()
 	n := nodeOn(p.t, name, pgtest.EmptyDataDir(p.t), func(c *Config) {
@@ -150,7 +150,7 @@ func (n *node) fingerprints(dir string) map[string]uint32 {
 	return sums
 }
 
-// wantNothingLeft fails unless only the shelf has files.
+// wantNothingLeft fails unless only the retained directory has files.
 func (n *node) wantNothingLeft() {
 	n.t.Helper()
 	n.wantNoFolders(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
@@ -177,7 +177,7 @@ func (n *node) wantRefusal(o ReuseOptions, reason string) {
 	n.wantNoFolders(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
 }
 
-// altered runs f while a file has other content; nil: while it is missing.
+// altered runs f while a file has changed content, or is missing if change is nil.
 func (n *node) altered(path string, change func([]byte) []byte, f func()) {
 	n.t.Helper()
 	b, err := os.ReadFile(path)
@@ -223,7 +223,7 @@ func standbysReuse(t *testing.T, from, to int) {
 	oldFile, before := a.sql("SELECT pg_relation_filepath('quiet')"), a.content()
 	a.stopAll(b, c)
 	late.stop()
-	// As after an extension by several pages, of which standbys hear nothing.
+	// As after an extension by several pages, which is not replicated to standbys.
 	a.must("extend", os.Truncate(a.config().dataPath(oldFile), fileSize(a.config().dataPath(oldFile))+3*8192))
 	c.must("mirror", c.MirrorRelations(c.ctx(), upgraded, &Gauge{}))
 	copied := modified(filepath.Join(c.config().mirror(upgraded), oldFile))
@@ -283,7 +283,7 @@ func standbysReuse(t *testing.T, from, to int) {
 	b.wantRefusal(a.options(false), "seed")
 }
 
-// doubts gives a standby whose files could be reused one reason after the other not to.
+// doubts gives a standby whose files could be reused one reason after another to refuse.
 func (p upgradePair) doubts(n *node, table string) {
 	p.t.Helper()
 	o, kept := p.options(false), Config{DataDir: n.config().shelf("")}
@@ -330,7 +330,7 @@ func (c *untilStep) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// interruptions stops the work at each stage, and takes it back. It leaves the last one to be completed.
+// interruptions interrupts the work at each stage and undoes it. It leaves the last attempt to be completed.
 func (p upgradePair) interruptions(n *node) {
 	p.t.Helper()
 	o := p.options(false)

@@ -78,7 +78,8 @@ func TestAServerHasWhatItsRoleHas(t *testing.T) {
 	rules(a, "3")
 }
 
-// The superuser is the system's: he logs in on his own host only, and may not read another member's files.
+// The superuser authenticates as the operating system's user. It can log in only locally, and cannot read another
+// member's files.
 func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
 	t.Parallel()
 	rules := []string{"local all all trust", "host replication copy 127.0.0.1/32 scram-sha-256", "host all all 127.0.0.1/32 scram-sha-256"}
@@ -123,7 +124,7 @@ func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
 	a.wantVerdict(c, events.VerdictClone)
 }
 
-// A distribution may call PostgreSQL's programs otherwise.
+// A distribution may give PostgreSQL's binaries other names.
 func TestProgramsMayHaveOtherNames(t *testing.T) {
 	t.Parallel()
 	bin := filepath.Join(pgtest.SocketDir(t), "bin")

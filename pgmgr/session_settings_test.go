@@ -36,7 +36,7 @@ var harmlessSettings = strings.Fields(`
 	vacuum_cleanup_index_scale_factor vacuum_failsafe_age vacuum_freeze_min_age vacuum_freeze_table_age vacuum_multixact_failsafe_age
 	vacuum_multixact_freeze_min_age vacuum_multixact_freeze_table_age`) // how fast
 
-// A new version of PostgreSQL fails this test until somebody has looked at its new parameters.
+// A new version of PostgreSQL fails this test until a developer has reviewed its new parameters.
 func TestEveryParameterOfASessionIsPinnedOrHarmless(t *testing.T) {
 	for _, major := range []int{12, 13, 15, 17, 18, 19} {
 		t.Run(strconv.Itoa(major), func(t *testing.T) {

@@ -19,7 +19,7 @@ type noServer struct{ Postmaster }
 
 func (noServer) Status(context.Context) (keeper.Status, error) { return keeper.Status{}, nil }
 
-// shelfHost has made-up data with a tablespace and WAL outside. Each file holds the name of its generation.
+// retainHost has fake data with an external tablespace and WAL directory. Each file holds the name of its generation.
 type shelfHost struct {
 	*Manager
 	t    *testing.T
@@ -76,7 +76,7 @@ func (h *shelfHost) link(name, to string) {
 	h.must(os.Symlink(h.root+"/"+to, h.root+"/"+name))
 }
 
-// inUse is what lies in the data directory and its places.
+// inUse returns the content of the data directory and its external directories.
 func (h *shelfHost) inUse() map[string]string {
 	return treeOf(h.t, h.root+"/data", h.root+"/ts", h.root+"/wal")
 }

@@ -121,7 +121,7 @@ func (n *node) wantSlots(names ...string) {
 	}
 }
 
-// A former primary has the logical slots of its consumers, and nobody advances them there.
+// A former primary still has the logical slots of its consumers, and nothing advances them there.
 func TestStuckLogicalSlotsAreDroppedOnAStandbyOnly(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")

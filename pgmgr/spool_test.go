@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// Timeline 1 ends within segment 5, timeline 2 lived within it, and 3 was given up.
+// Timeline 1 ends within segment 5, timeline 2 began and ended within it, and timeline 3 was abandoned.
 func TestOnlyTheSurvivingHistoryIsNamed(t *testing.T) {
 	const mb = 1 << 20
 	h := walHistory{timeline: 4, size: mb, lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*mb + 100}, {Timeline: 2, LSN: 5*mb + 900}}}

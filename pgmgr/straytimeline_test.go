@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The cluster is known to have got to 0/200 on timeline 1, and nobody leads.
+// The cluster is known to have reached 0/200 on timeline 1, and has no leader.
 func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string

@@ -54,7 +54,7 @@ func TestCommitsWaitForTheStandbyThatIsNamed(t *testing.T) {
 		t.Error("the same names have changed the configuration")
 	}
 
-	// The standby stops: commits wait, until nobody is named.
+	// The standby stops. Commits wait until no standby is named.
 	b.stop()
 	acknowledged := make(chan error, 1)
 	go func() {
@@ -75,8 +75,8 @@ func TestCommitsWaitForTheStandbyThatIsNamed(t *testing.T) {
 	a.must("the commit that waited", <-acknowledged)
 }
 
-// What is waited for outlives reloads of anything else, a crash and a restarted agent;
-// the user's own setting comes back when synchronous mode lets go.
+// The names survive other reloads, a crash and a restart of the agent. The user's own setting returns when synchronous
+// mode is turned off.
 func TestHeldNamesAreKept(t *testing.T) {
 	t.Parallel()
 	a := emptyNode(t, "a")
@@ -108,7 +108,7 @@ func TestHeldNamesAreKept(t *testing.T) {
 	a.must("start again", a.Start(a.ctx(), StartOptions{Grant: longGrant()}))
 	inForce("after a crash", "b", true)
 
-	// Switched off: until the machine says so, the names stay.
+	// The mode is off, but the names stay until the state machine removes them.
 	cfg := a.config()
 	cfg.Sync = false
 	params := map[string]string{}
@@ -187,7 +187,7 @@ func TestNobodyIsNamedWithoutAConnectionLeft(t *testing.T) {
 	a.must("name nobody", err)
 }
 
-// Whoever is waited for is in the file. One that tells nothing doesn't say "nobody".
+// The names are kept in the file. An unreadable file must not be taken to mean "no standby".
 func TestAConfigurationThatCannotBeReadEndsNobodysWaiting(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -204,7 +204,7 @@ func TestAConfigurationThatCannotBeReadEndsNobodysWaiting(t *testing.T) {
 	}
 }
 
-// TestAnyNameCanBeWaitedFor: PostgreSQL itself takes ASCII only.
+// PostgreSQL itself accepts only ASCII names.
 func TestAnyNameCanBeWaitedFor(t *testing.T) {
 	t.Parallel()
 	const name = "Knöten 节"

@@ -55,7 +55,7 @@ func TestACopyWithATablespaceIsMadeAnew(t *testing.T) {
 	b.stop()
 	b.must("replace a copy that ran", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
 
-	// Broken off while the tablespace comes, which is first, and while the rest does.
+	// Interrupt the copy during the tablespace, which comes first, and during the rest.
 	fast := b.config()
 	slow := fast
 	slow.Basebackup = append([]Option{{Name: "max-rate", Value: "32"}}, fast.Basebackup...)

@@ -40,7 +40,7 @@ func TestTwoPromotionsFromOneTimelineDiffer(t *testing.T) {
 	a.startReplica(c).awaitStreaming(c)
 }
 
-// A standby that is started with what a promotion reserved that didn't come about streams on.
+// A standby keeps streaming if it is started with the reservations of a promotion that did not happen.
 func TestAReservationThatWasInVainHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

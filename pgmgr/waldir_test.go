@@ -26,7 +26,7 @@ func (n *node) wantWALAt(dir string) {
 	}
 }
 
-// An option names the directory for the WAL. What a former copy left there is no obstacle; what isn't WAL is.
+// An option names the WAL directory. WAL that a former copy left there is removed, but any other file blocks the copy.
 func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -54,7 +54,7 @@ func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	b.wantClass("clone over the WAL of a running server", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}), ErrBroken)
 }
 
-// Somebody has moved the WAL to another disk. A new copy has it there as well, also after an attempt that failed.
+// An operator has moved the WAL to another disk. A new copy has its WAL there too, even after a failed attempt.
 func TestACopyKeepsALinkToTheWAL(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

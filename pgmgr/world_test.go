@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent-keeper") }
 
-// The real keeper's client is what the verbs are tested against.
+// The operations are tested against the real keeper's client.
 var _ Postmaster = (*keeper.Client)(nil)
 
 // waitLimit bounds every wait for something that should come soon; no test waits
@@ -110,7 +110,7 @@ func testConfig(t *testing.T, name, data, run string) Config {
 	}
 }
 
-// logBuffer collects a manager's log; Observe and verbs write to it concurrently.
+// logBuffer collects a manager's log. Observe and other operations write to it concurrently.
 type logBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
@@ -271,7 +271,7 @@ func (n *node) pid() int {
 	return st.PID
 }
 
-// restartsToFollow: PostgreSQL 12 reads its upstream at its start only.
+// restartsToFollow reports whether the server is PostgreSQL 12, which reads its upstream only at its start.
 func (n *node) restartsToFollow() bool {
 	n.t.Helper()
 	version, err := n.ServerVersion(n.ctx())

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestAKeeperThatNobodyNeedsEnds: its agent was killed, and its server has ended. It would keep the data
-// directory locked against an agent with another run directory.
+// The agent was killed, and its server has stopped. If the keeper stayed, it would keep the data directory locked
+// against an agent with another run directory.
 func TestAKeeperThatNobodyNeedsEnds(t *testing.T) {
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s"), Net: "unix"})
 	if err != nil {

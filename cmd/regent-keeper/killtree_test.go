@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestAStaleKickEndsNoStart: the end of a server wakes the killer more than once, and the last time
-// may come when the next postmaster is being forked and isn't in the books yet.
+// The end of a server wakes the killer more than once. The last wake-up may come when the next postmaster is being
+// forked and is not recorded yet.
 func TestAStaleKickEndsNoStart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		killing bool // ordered while it was being forked
@@ -32,7 +32,7 @@ func TestAStaleKickEndsNoStart(t *testing.T) {
 			if again := g.clearOnce(time.Now()); again != tc.ends {
 				t.Errorf("another pass is needed: %v, want %v", again, tc.ends)
 			}
-			_ = forked.Process.Signal(syscall.SIGTERM) // it comes second, or it is what ends it
+			_ = forked.Process.Signal(syscall.SIGTERM) // ends it, unless the keeper has already killed it
 			err := forked.Wait()
 			killed := forked.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL
 			if killed != tc.ends {
@@ -42,8 +42,8 @@ func TestAStaleKickEndsNoStart(t *testing.T) {
 	}
 }
 
-// TestAnAdoptedServersChildrenAreStruckAtOnce: S2 with S5. They don't wait for the killer's reading of /proc, and the children of
-// a process that has only the pid of the adopted one are left alone.
+// The children of an adopted server are killed without waiting for the killer's scan of /proc (S2, S5). The children of
+// a process that has only reused its pid are left alone.
 func TestAnAdoptedServersChildrenAreStruckAtOnce(t *testing.T) {
 	for name, want := range map[string]string{"adopted": "137", "successor to its pid": "143"} {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestAnAdoptedServersChildrenAreStruckAtOnce(t *testing.T) {
 				}
 			}
 			g.strike()
-			_ = unix.Kill(child, unix.SIGTERM) // it comes second, or it is what ends it
+			_ = unix.Kill(child, unix.SIGTERM) // ends it, unless the keeper has already killed it
 			var status string
 			if _, err := fmt.Fscanln(says, &status); err != nil || status != want {
 				t.Errorf("the child ended with %s (%v), want %s", status, err, want)
@@ -87,8 +87,8 @@ func handle(t *testing.T, pid int) int {
 	return fd
 }
 
-// TestAServerIsDownBesideAnotherUsersProgram: what the server started by sudo, say, and left in the
-// background can't be killed, and would be waited for for as long as it runs.
+// The keeper cannot kill a process that the server started as another user, for example through sudo. It must not wait
+// for that process.
 func TestAServerIsDownBesideAnotherUsersProgram(t *testing.T) {
 	program := exec.Command("sleep", "1000")
 	background(t, program, nil)
@@ -106,7 +106,7 @@ func TestAServerIsDownBesideAnotherUsersProgram(t *testing.T) {
 	}
 }
 
-// forbidKilling has the kernel answer this thread's signals to a process as if that were another user's.
+// forbidKilling makes the kernel reject this thread's signals to a process, as if that belonged to another user.
 func forbidKilling(pid int) error {
 	const number, firstArgument = 0, 16 // in struct seccomp_data, on little-endian machines
 	filter := []unix.SockFilter{

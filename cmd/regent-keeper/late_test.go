@@ -13,8 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// lateGuard is armed with a deadline that has come, and its timer hasn't gone off: the
-// timer is only what wakes the fence (S9).
+// lateGuard returns a guard whose deadline is due, but whose timer has not fired. The timer is only a wake-up (S9).
 func lateGuard(t *testing.T, ph phase) *guard {
 	t.Helper()
 	g, err := newGuard(t.TempDir(), newWatchdogNote(t.TempDir()), slog.New(slog.DiscardHandler))
@@ -31,8 +30,8 @@ func lateGuard(t *testing.T, ph phase) *guard {
 	return g
 }
 
-// TestLateTimerMakesNoDeadlineNegotiable: S3. Every command that could extend looks at the
-// clock first; one that comes too late begins the fence in the timer's place.
+// Every command that could extend the deadline reads the clock first. A command that comes too late starts the fence
+// instead of the timer (S3).
 func TestLateTimerMakesNoDeadlineNegotiable(t *testing.T) {
 	for name, command := range map[string]func(*guard) error{
 		"extend": func(g *guard) error {
@@ -60,8 +59,7 @@ func TestLateTimerMakesNoDeadlineNegotiable(t *testing.T) {
 	}
 }
 
-// TestNothingIsForkedAfterTheDeadline: between the check of a start and its fork the disk
-// may take its time.
+// A slow disk may delay the fork long after the start request was checked.
 func TestNothingIsForkedAfterTheDeadline(t *testing.T) {
 	g := lateGuard(t, starting)
 	ended := make(chan struct{})

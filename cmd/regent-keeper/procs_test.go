@@ -15,7 +15,7 @@ import (
 )
 
 func TestReadProcess(t *testing.T) {
-	// A name that tries to end the field it stands in.
+	// Use a process name that looks like the end of its field.
 	dir := t.TempDir()
 	path := dir + "/a) Z 1 (b"
 	if err := exec.Command("cp", "/bin/sleep", path).Run(); err != nil {
@@ -47,7 +47,7 @@ func TestReadProcess(t *testing.T) {
 	}
 }
 
-// A process with one thread, as a postmaster is: the kernel lists the children of threads.
+// The kernel lists children per thread, so use a single-threaded process, like a postmaster.
 func TestChildrenAreThoseOfAProcess(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "sleep 1000 & sleep 1000 & wait")
 	background(t, cmd, nil)
@@ -84,7 +84,7 @@ func TestDescendantsAreAllGenerations(t *testing.T) {
 	}
 }
 
-// stuckWriter doesn't return before it is let go.
+// stuckWriter blocks until it is released.
 type stuckWriter struct {
 	entered chan struct{}
 	free    chan struct{}
@@ -100,8 +100,7 @@ func (w *stuckWriter) Write(b []byte) (int, error) {
 	return w.got.Write(b)
 }
 
-// TestLogNeverBlocks: a log on a disk that hangs costs lines, not time, and says how
-// many.
+// If the log's disk hangs, lines are dropped instead of blocking, and their number is logged.
 func TestLogNeverBlocks(t *testing.T) {
 	disk := &stuckWriter{entered: make(chan struct{}, 1), free: make(chan struct{})}
 	w := newAsyncWriter(disk)
@@ -109,7 +108,7 @@ func TestLogNeverBlocks(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(w, nil))
 	log.Info("first")
 	<-disk.entered
-	for range 1000 { // more than it keeps; would hang here
+	for range 1000 { // more than it buffers, so a blocking writer would hang here
 		log.Info("more")
 	}
 	close(disk.free)

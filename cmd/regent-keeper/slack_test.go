@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPostgreSQLGetsTheKernelsPrecision, whatever the keeper's is, which it has from the agent.
+// PostgreSQL gets the kernel's default timer slack, whatever the keeper has inherited from the agent.
 func TestPostgreSQLGetsTheKernelsPrecision(t *testing.T) {
 	const inside = "REGENT_TEST_SLACK"
 	if os.Getenv(inside) != "" {

@@ -65,8 +65,8 @@ func TestServesNoClient(t *testing.T) {
 	}
 }
 
-// TestTitlesOfARealServer holds the kinds against PostgreSQL's own view of its
-// processes, with process titles kept up to date and not.
+// TestTitlesOfARealServer compares the kinds with PostgreSQL's own view of its processes, with update_process_title on
+// and off.
 func TestTitlesOfARealServer(t *testing.T) {
 	for _, update := range []string{"on", "off"} {
 		for _, cluster := range []string{"", "a: walwriter"} {
@@ -134,8 +134,7 @@ func judgeTitles(t *testing.T, update, cluster string) {
 	}
 }
 
-// judgeOnce compares the verdict on each process with what it is, and says what is
-// wrong or missing.
+// checkOnce compares the classification of each process with what it really is, and returns what is wrong or missing.
 func judgeOnce(t *testing.T, ask *pgconn.PgConn, sql string, want map[string]bool) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
@@ -165,8 +164,8 @@ func judgeOnce(t *testing.T, ask *pgconn.PgConn, sql string, want map[string]boo
 	return wrong
 }
 
-// background starts a program and makes sure that it has ended when the test has. end is
-// called before waiting for it; nil kills it.
+// background starts a process and makes sure that it has exited when the test ends. end is called before waiting for
+// it. If end is nil, the process is killed.
 func background(t *testing.T, cmd *exec.Cmd, end func()) {
 	t.Helper()
 	if err := cmd.Start(); err != nil {
@@ -178,7 +177,7 @@ func background(t *testing.T, cmd *exec.Cmd, end func()) {
 		} else if err := cmd.Process.Kill(); err != nil {
 			t.Logf("kill %s: %v", cmd.Path, err) // it ended by itself
 		}
-		_ = cmd.Wait() // it was killed, and says so
+		_ = cmd.Wait() // it was killed, so an error is expected
 	})
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// kernel answers the ioctls; everything that is written goes into a real file.
+// kernel fakes the ioctls. Writes go to a real file.
 type kernel struct {
 	options   uint32
-	least     int   // seconds; the device can't do less
+	least     int   // the device's minimum timeout in seconds
 	stopErr   error // of WDIOS_DISABLECARD
 	timeout   int
 	requested []int // what was set, in order
@@ -43,7 +43,7 @@ func (k *kernel) calls() watchdogCalls {
 	}
 }
 
-// kennel is a dog on a device that is a file.
+// watchdogRig is a watchdog whose device is a file.
 type kennel struct {
 	*dog
 	t        *testing.T
@@ -54,7 +54,7 @@ type kennel struct {
 	now      events.Instant
 }
 
-// step is the dog's at some moment.
+// step runs the watchdog's step at the given time.
 func (k *kennel) step(now events.Instant) time.Duration {
 	k.now = now
 	return k.dog.step()
@@ -74,7 +74,7 @@ func newKennel(t *testing.T) *kennel {
 	return k
 }
 
-// renew is the next keeper's dog in the same run directory.
+// renew replaces the watchdog with that of the next keeper in the same run directory.
 func (k *kennel) renew(dir string) {
 	k.dog = newDog(slog.New(slog.DiscardHandler), newWatchdogNote(dir), func() bool { return k.unproven })
 	k.open = func(w keeper.Watchdog) (watchdogDevice, error) {
@@ -85,8 +85,7 @@ func (k *kennel) renew(dir string) {
 	k.inherit()
 }
 
-// written is what the device was told; each opening writes from the start again, so
-// it is emptied by reading.
+// written returns what was written to the device, and empties the file, because each open writes from the start again.
 func (k *kennel) written() string {
 	k.t.Helper()
 	b, err := os.ReadFile(k.path)
@@ -96,7 +95,7 @@ func (k *kennel) written() string {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return strings.Trim(string(b), "\x00") // where an open file had got to
+	return strings.Trim(string(b), "\x00") // zeros fill the file up to the offset of an open descriptor
 }
 
 func (k *kennel) failoverRequest(timeout time.Duration) keeper.Watchdog {
@@ -113,8 +112,8 @@ func (k *kennel) want(written string, active bool) {
 	}
 }
 
-// TestSignsOfLifeEndBeforeTheDeadline: what stands still after the last one is reset no
-// later than the deadline; while the keeper runs, not before.
+// A host that freezes after the last keepalive reboots no later than the deadline. While the keeper runs, it does not
+// reboot earlier.
 func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	k := newKennel(t)
 	k.watch(k.failoverRequest(5*time.Second), 30*second)
@@ -137,7 +136,7 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	k.watch(k.failoverRequest(5*time.Second), 40*second)
 	k.step(26 * second)
 	k.want("1", true)
-	// A fence that sees no client lets the shutdown outlive the deadline, look by look.
+	// A fence that sees no client lets the shutdown continue past the deadline, one scan at a time.
 	k.step(38 * second)
 	k.want("", true)
 	k.noClients()
@@ -159,7 +158,7 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	}
 }
 
-// TestWatchdogThatDoesNotFit: the device is left, or not even opened.
+// A device whose timeout does not fit is closed again, or not opened at all.
 func TestWatchdogThatDoesNotFit(t *testing.T) {
 	for _, tt := range []struct {
 		name, problem string
@@ -205,8 +204,8 @@ func TestWatchdogThatDoesNotFit(t *testing.T) {
 	}
 }
 
-// TestWatchdogThatCanNotBeSwitchedOff (nowayout) must not reset a machine on which
-// PostgreSQL is down, nor be closed, which would leave nobody to pet it.
+// A device that cannot be turned off (nowayout) must not reboot a host on which PostgreSQL is down. It must stay open,
+// so that it keeps getting keepalives.
 func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 	k := newKennel(t)
 	k.kernel.stopErr = unix.EBUSY
@@ -237,9 +236,8 @@ func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 	k.want("V", false)
 }
 
-// TestWatchdogOfAKilledKeeper: it counts on. The next keeper switches it off, but not
-// before everything that the killed one guarded is proven dead: opening it is a sign
-// of life.
+// A killed keeper leaves the watchdog running. The next keeper turns it off, but only after the old server is proven
+// dead, because opening the device is a keepalive.
 func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	k := newKennel(t)
 	k.watch(k.failoverRequest(4*time.Second), 30*second)
@@ -260,7 +258,7 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	k.unproven = false
 	k.step(4 * second)
 	k.want("V", false)
-	// A third has nothing to do, and neither has one after a reboot.
+	// A third keeper has nothing to do, and neither has one after a reboot.
 	k.renew(filepath.Dir(k.path))
 	k.step(5 * second)
 	if err := k.note.write(k.failoverRequest(time.Second)); err != nil {
@@ -274,7 +272,7 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	}
 }
 
-// TestWatchdogSettingsMayChange under a running server.
+// The settings may change while a server runs.
 func TestWatchdogSettingsMayChange(t *testing.T) {
 	k := newKennel(t)
 	k.watch(k.failoverRequest(4*time.Second), 30*second)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What happened stays, and the kind of the error with it; what to do comes behind it, once.
+// The original text and the error's class are kept. The advice is appended once.
 func TestAdviceFollowsWhatHappened(t *testing.T) {
 	kind := errors.New("store unavailable")
 	book := Book{Section: "etcd3", Scheme: "etcd3.protocol", Own: []Case{{Texts: []string{"no leader"}, Do: "start the others in SECTION"}}}

@@ -15,16 +15,16 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// agent plays a Consul agent whose answers a test chooses: for what real servers do once in
-// a thousand freezes.
+// agent is a fake Consul agent whose answers the test chooses. It reproduces what real servers do only rarely after a
+// freeze.
 type agent struct {
 	mu       sync.Mutex // guards the rest, and answers one request at a time
 	barriers int
 	renewals int
-	// txn answers transactions that aren't barriers, list reads of all keys.
+	// txn answers transactions other than barriers. list answers reads of all keys.
 	txn  func(a *agent, ops api.TxnOps) (status int, answer any)
 	list func(a *agent) (index uint64, pairs []map[string]any)
-	// renew answers 200 when it says true.
+	// renew decides whether a renewal is answered with 200.
 	renew func(a *agent) bool
 }
 
@@ -77,9 +77,9 @@ func pair(key, value, session string, index uint64) map[string]any {
 	}
 }
 
-// An agent that was frozen together with an old leader passes renewals on to it, which
-// answers and forgets them, until something that needs a majority has passed through. A
-// renewal before that would be believed and extend nothing (safety rules S8, S24).
+// A Consul agent that was frozen together with an old leader forwards renewals to that leader, which confirms them
+// without effect. That lasts until a request that needs a majority has passed through. A renewal before then would be
+// trusted but extend nothing (safety rules S8, S24).
 func TestRenewalsReachTheLeader(t *testing.T) {
 	t.Parallel()
 	extended := false
@@ -98,8 +98,7 @@ func TestRenewalsReachTheLeader(t *testing.T) {
 	}
 }
 
-// A leader in its first moments may not know a session that lives. It says so once; the
-// consistent read decides.
+// A new Consul leader may not know a live session yet, and says so once. The consistent read decides.
 func TestRenewalIsRefusedByConsistentReadsOnly(t *testing.T) {
 	t.Parallel()
 	a := &agent{renew: func(a *agent) bool { return false }}
@@ -111,7 +110,7 @@ func TestRenewalIsRefusedByConsistentReadsOnly(t *testing.T) {
 	}
 }
 
-// What a thawed leader reads out of its old state refuses nothing.
+// A read of a resumed leader's old state must not cause a refusal.
 func TestGuardsAreRefusedByLinearizableViewsOnly(t *testing.T) {
 	t.Parallel()
 	a := &agent{
@@ -134,7 +133,7 @@ func TestGuardsAreRefusedByLinearizableViewsOnly(t *testing.T) {
 	}
 }
 
-// Patroni takes an answer of 200 for a yes to everything. Each write has to be in it.
+// Patroni treats status 200 as success for every operation. Regent requires each write to be in the answer.
 func TestEachResultIsChecked(t *testing.T) {
 	t.Parallel()
 	results := []any{}
@@ -162,7 +161,7 @@ func TestEachResultIsChecked(t *testing.T) {
 	}
 }
 
-// What a transaction that was rolled back says, in the server's words.
+// These are the server's messages for a transaction that was rolled back.
 func TestRolledBack(t *testing.T) {
 	t.Parallel()
 	what, tries := "", 0
@@ -193,8 +192,8 @@ func TestRolledBack(t *testing.T) {
 	}
 }
 
-// Consul's index of a prefix falls back when it forgets deleted keys, though nothing changed.
-// Revisions don't: the machine would take newer views for older ones.
+// Consul's index of a prefix goes backwards when it discards tombstones, although nothing changed. Revisions must not,
+// or the state machine would take newer views for older ones.
 func TestRevisionsOutliveTombstones(t *testing.T) {
 	t.Parallel()
 	index := uint64(100)

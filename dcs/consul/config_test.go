@@ -65,7 +65,7 @@ func TestServiceName(t *testing.T) {
 	}
 }
 
-// What a request that failed may have done.
+// The class of an error says whether the failed request may have taken effect.
 func TestClasses(t *testing.T) {
 	text := func(code int, text string) error { return &answerError{code, text} }
 	for _, tc := range []struct {
@@ -94,15 +94,15 @@ func TestClasses(t *testing.T) {
 	}
 }
 
-// A server that takes connections and says nothing costs no more than the caller allows, and
-// than the settings do.
+// A call to a server that accepts connections but never answers ends at the caller's deadline, or at the configured
+// timeout.
 func TestSilence(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close() // nobody accepts; the kernel does
+	defer l.Close() // only the kernel accepts connections
 	for name, limits := range map[string]struct{ caller, settings time.Duration }{
 		"the caller's": {200 * time.Millisecond, time.Hour}, "the settings'": {time.Hour, 200 * time.Millisecond},
 	} {

@@ -17,16 +17,16 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// doubled asks for twice the ttl, so that the suite gets what it asks for: a ttl is
-// registered at half (safety rule S6), which TestHalfOfTheTTL holds.
+// doubled requests twice the ttl, so that the suite gets the ttl that it asks for. The store registers only half
+// (safety rule S6), which halfOfTheTTL checks.
 type doubled struct{ dcs.Store }
 
 func (d doubled) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	return d.Store.Grant(ctx, id, 2*ttl)
 }
 
-// bounds are those of servers with quick settings. A session ends after twice its ttl, and
-// a new leader waits for that from its first moment; the suite holds leases of three ttls.
+// bounds are those of servers with quick settings. A session ends after twice its ttl, and a new leader starts that
+// wait again. The suite uses leases of three ttls.
 func bounds() dcstest.Bounds {
 	const ttl = time.Second
 	return dcstest.Bounds{
@@ -66,8 +66,8 @@ func TestConformanceThreeServers(t *testing.T) {
 	})
 }
 
-// How late leases end, writes are shown and another server leads: the model's timing is compared
-// with the recording of this. Half of a ttl is registered and believed (safety rule S6).
+// This measures how late leases end, and how soon writes are seen and another server leads. The model's timing is
+// compared with its recording. Only half of a ttl is registered and relied on (safety rule S6).
 func TestTimingOfConsul(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real servers and some seconds")
@@ -111,8 +111,7 @@ type cluster struct {
 	mesh    *mesh   // between servers; nil when there is one
 }
 
-// join gives the environment clients at home on the given servers, and waits for the
-// servers to be usable.
+// join adds a client for each of the given home servers to the environment, and waits for the servers to be usable.
 func (c *cluster) join(t *testing.T, env *dcstest.Env, homes ...int) {
 	open := func(server int) *Store {
 		l := newLink(t, c.servers[server].HTTP)
@@ -140,11 +139,11 @@ func (c *cluster) join(t *testing.T, env *dcstest.Env, homes ...int) {
 
 func (c *cluster) Servers() int { return len(c.servers) }
 
-// Leader asks everybody who leads, until one that is led says who.
+// Leader polls all servers until one is confirmed as the leader.
 func (c *cluster) Leader(ctx context.Context) (int, error) {
 	for ctx.Err() == nil {
 		for i, s := range c.servers {
-			// Its own word: only the leader knows that it leads and is in touch.
+			// Ask the server itself: only the leader knows that it leads and has a majority.
 			if led := s.Get(ctx, "/v1/operator/autopilot/health"); led != "" && c.leads(ctx, i) {
 				return i, nil
 			}

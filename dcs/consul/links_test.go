@@ -13,9 +13,9 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 )
 
-// link is how a client reaches its server: through a proxy that can be cut, and one that can
-// lose the answers to what changes something. If the answers to reads were lost as well, no
-// transaction would ever be sent, and none would have an unknown outcome.
+// link is how a client reaches its server: through one proxy that can be cut, and one that can drop the answers to
+// writes. If the answers to reads were dropped too, no transaction would ever be sent, and none would have an unknown
+// outcome.
 type link struct {
 	wire *dcstest.Proxy
 	http *httptest.Server
@@ -46,8 +46,8 @@ func newLink(t *testing.T, to string) *link {
 	return l
 }
 
-// loseReplies: nobody who changes something gets an answer until it is called with false, and
-// then only that the connection is over.
+// loseReplies drops the answers to writes until it is called with false. The waiting clients then see their connections
+// close.
 func (l *link) loseReplies(on bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,11 +66,11 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.mu.Unlock()
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		panic(http.ErrAbortHandler) // which ends the connection without a word
+		panic(http.ErrAbortHandler) // closes the connection without an answer
 	}
 	ctx := r.Context()
 	if r.Method == http.MethodPut {
-		ctx = context.WithoutCancel(ctx) // what arrives happens
+		ctx = context.WithoutCancel(ctx) // a request that arrives takes effect
 	}
 	resp, err := l.ask(ctx, r, body)
 	if changing := r.Method == http.MethodPut && !bytes.Contains(body, []byte(barrierKey)); changing && deaf != nil {

@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// mesh carries what servers say to each other, and can cut one off from the others. Each
-// server binds to an address of its own and tells the others another one, where the mesh
-// listens on the same ports; who is calling shows by the caller's address.
+// mesh carries the traffic between servers, and can cut one off from the others. Each server binds to its own address
+// and advertises another one, where the mesh listens on the same ports. The source address identifies the caller.
 type mesh struct {
 	run     sync.WaitGroup
 	closers []io.Closer
@@ -34,7 +33,7 @@ func newMesh(t *testing.T) *mesh {
 	return m
 }
 
-// bound and told are a server's two addresses.
+// bound and told are the addresses that a server binds to and advertises.
 func bound(i int) string { return fmt.Sprintf("127.77.1.%d", i+1) }
 func told(i int) string  { return fmt.Sprintf("127.77.2.%d", i+1) }
 
@@ -113,7 +112,7 @@ func (m *mesh) forward(in *net.UDPConn, to string, port int) {
 			return
 		}
 		if err != nil {
-			continue // an answer of ICMP
+			continue // an ICMP error
 		}
 		m.mu.Lock()
 		cut := m.isolated[from.IP.String()] || m.isolated[to]

@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf/tlstest"
 )
 
-// A token for one cluster: the other one is closed to it, which isn't the same as empty.
+// With a token for one cluster, another cluster must appear as forbidden, not as empty.
 func TestTokens(t *testing.T) {
 	t.Parallel()
 	dcstest.Shows(t, "consul", dcstest.DeniedPrefix)
@@ -57,13 +57,13 @@ func TestTokens(t *testing.T) {
 		denied(t, name, opened(t, tc.Config), tc.todo)
 	}
 
-	// What the operator puts right counts without a restart.
+	// A corrected token takes effect without a restart.
 	late := opened(t, Config{Host: server.HTTP, Base: based("mine")})
 	late.UseToken(token.SecretID)
 	mustView(t, late)
 }
 
-// denied expects all that counts to be ErrBroken, and to say why, and what to do.
+// denied expects the calls to fail with ErrBroken, and the error to give the cause and the remedy.
 func denied(t *testing.T, name string, s *Store, todo string) {
 	t.Helper()
 	_, errCommit := s.Commit(limited(t), dcs.Txn{Writes: []dcs.Write{dcs.Put("k", nil)}})
@@ -78,7 +78,7 @@ func denied(t *testing.T, name string, s *Store, todo string) {
 	}
 }
 
-// Keys that a token may not see are no empty cluster, for a watch either.
+// Keys that a token may not see must not look like an empty cluster, not even to a watch.
 func TestFilteredKeys(t *testing.T) {
 	t.Parallel()
 	const root = "11111111-1111-1111-1111-111111111111"
@@ -128,7 +128,7 @@ func hidden(t *testing.T, s *Store) {
 	<-asked
 }
 
-// Encrypted, with certificates of both sides.
+// This uses TLS with certificates on both sides.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	dcstest.Shows(t, "consul", dcstest.Encrypted)

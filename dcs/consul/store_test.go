@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// cluster of its own for a test on a shared server.
+// based returns a separate base path for a test on a shared server.
 func based(name string) string { return dcs.BasePath("service", name) }
 
 func limited(t *testing.T) context.Context {
@@ -56,7 +56,7 @@ func mustView(t *testing.T, s dcs.Store) dcs.View {
 	return v
 }
 
-// until reads a watch up to a view that satisfies.
+// until reads a watch until a view satisfies the condition.
 func until(t *testing.T, w <-chan dcs.View, what string, satisfies func(dcs.View) bool) dcs.View {
 	t.Helper()
 	timer := time.NewTimer(30 * time.Second)
@@ -80,7 +80,7 @@ func leased(key, value string, l dcs.Lease) dcs.Txn {
 	return dcs.Txn{Writes: []dcs.Write{{Key: key, Value: []byte(value), Lease: l.ID}}}
 }
 
-// What this backend promises beyond the contract, on a real server.
+// These subtests check, on a real server, what this backend promises beyond the contract.
 func TestOnAServer(t *testing.T) {
 	t.Parallel()
 	server := consultest.Start(t, "c0", nil)
@@ -109,8 +109,8 @@ func TestOnAServer(t *testing.T) {
 	}
 }
 
-// The session is Patroni's: half of the ttl, keys deleted with it, no checks, no lock delay
-// to speak of, and a name that people know.
+// The session is like Patroni's: half of the ttl, keys deleted with it, no checks, a negligible lock delay, and a
+// recognizable name.
 func halfOfTheTTL(t *testing.T, s *Store) {
 	l := mustGrant(t, s, 5*time.Second)
 	if l.TTL != 2500*time.Millisecond {
@@ -182,7 +182,7 @@ func handOff(t *testing.T, s *Store) {
 	}
 }
 
-// Consul itself would leave the index of a key alone that gets the bytes it has.
+// Consul itself would not change the index of a key that is written with the same value.
 func equalBytes(t *testing.T, s *Store) {
 	l := mustGrant(t, s, time.Minute)
 	for name, txn := range map[string]dcs.Txn{
@@ -202,7 +202,7 @@ func equalBytes(t *testing.T, s *Store) {
 	}
 }
 
-// A value may have 380 KB, also in the place of another one, which doesn't travel with it.
+// A value may have 380 KB, even when it replaces another one, because the old value is not part of the request.
 func longValues(t *testing.T, s *Store) {
 	for _, c := range []string{"a", "b", "~"} {
 		mustCommit(t, s, dcs.Txn{Writes: []dcs.Write{dcs.Put("long", bytes.Repeat([]byte(c), 380<<10))}})
@@ -216,8 +216,7 @@ func longValues(t *testing.T, s *Store) {
 	}
 }
 
-// A session that an operator or a failing check ends takes its keys with it, and everybody
-// learns it.
+// If an operator or a failing check ends a session, its keys are deleted, and every client learns of it.
 func killedSession(t *testing.T, s *Store) {
 	l := mustGrant(t, s, time.Minute)
 	mustCommit(t, s, leased(dcs.KeyLeader, "pg01", l))
@@ -250,8 +249,8 @@ func killedSession(t *testing.T, s *Store) {
 	}
 }
 
-// A member that got a new session publishes over the key that its old one still holds,
-// which Consul refuses to whoever just asks.
+// A member with a new session overwrites the key that its old session still holds. Consul refuses a plain request for
+// that.
 func takenOver(t *testing.T, s *Store) {
 	old, fresh := mustGrant(t, s, time.Minute), mustGrant(t, s, time.Minute)
 	mustCommit(t, s, leased("members/pg01", "old", old))
@@ -266,7 +265,7 @@ func takenOver(t *testing.T, s *Store) {
 	}
 }
 
-// A watch wakes when the key changes, not at the next look.
+// A watch wakes when the key changes, not at the next poll.
 func wakes(t *testing.T, s *Store) {
 	w, err := s.Watch(limited(t))
 	if err != nil {
@@ -291,7 +290,7 @@ func wakes(t *testing.T, s *Store) {
 	}
 }
 
-// What one server says alone has an unknown age, and is there all the same.
+// A stale read from a single server works, and has an unknown age.
 func staleViews(t *testing.T, s *Store) {
 	mustCommit(t, s, dcs.Txn{Writes: []dcs.Write{dcs.Put("k", []byte("v"))}})
 	v, err := s.View(limited(t), dcs.Local)
@@ -345,8 +344,8 @@ func registered(t *testing.T, s *Store) {
 	await("stopped", func(a *api.AgentService) bool { return a == nil })
 }
 
-// A session depends on the checks of the settings, and on no other. One that isn't there is
-// no lease, and may come later.
+// A session depends only on the configured checks. While a check does not exist, no lease is granted, but that may
+// change later.
 func checked(t *testing.T, s *Store) {
 	l := mustGrant(t, s, time.Minute)
 	entry, _, err := s.client.Session().Info(string(l.ID), nil)
@@ -405,8 +404,8 @@ func TestServerRestarts(t *testing.T) {
 	}
 }
 
-// An agent in client mode that is killed takes nothing with it. One that leaves the cluster takes
-// its node's sessions, and by Consul's default it leaves whenever its service is stopped.
+// Killing a Consul agent in client mode ends no session. An agent that leaves the cluster ends its node's sessions, and
+// by Consul's default it leaves whenever its service is stopped.
 func TestAgentsThatLeaveEndSessions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("leaving takes Consul seconds")
@@ -439,8 +438,8 @@ func TestAgentsThatLeaveEndSessions(t *testing.T) {
 	until(t, w, "no leader", func(v dcs.View) bool { _, found := v.Get(dcs.KeyLeader); return !found })
 }
 
-// On a server as it is set by itself nothing shorter than 10 s is registered, and it is gone
-// after twice that: what the documents say that Consul costs.
+// With default settings a server registers no ttl below 10 s, and ends the session after twice that. The manual states
+// these figures.
 func TestRealTTL(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a lease of 10 s takes 20 s to end")

@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// A leader that stood still for longer than a session lasts, and was replaced, finds the session
-// overdue by its own clock when it thaws. It can't end it: that takes a majority.
+// A leader that was frozen for longer than a session lasts, and was replaced, finds the session expired by its own
+// clock when it resumes. It cannot end the session, because that needs a majority.
 func TestThawedLeaderEndsNoSession(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real servers and ten seconds")
@@ -53,7 +53,7 @@ func freeze(t *testing.T) *frozen {
 	}
 	overdue := time.Now().Add(7 * time.Second) // by the frozen one's clock
 	f.renewUntil(overdue)
-	// The last renewal until then may have failed for the moment.
+	// The last renewal before then may have failed temporarily.
 	for end := overdue.Add(20 * time.Second); f.lost == nil && f.renewed.Before(overdue) && time.Now().Before(end); {
 		f.renewUntil(time.Now().Add(100 * time.Millisecond))
 	}
@@ -67,8 +67,8 @@ func freeze(t *testing.T) *frozen {
 	return f
 }
 
-// connect uses a server that doesn't lead, and returns the one that does. While servers come up on a busy
-// machine, that may change.
+// connect uses a server that does not lead, and returns the one that does. That may change while servers start on a
+// busy host.
 func (f *frozen) connect(c *cluster) int {
 	f.Helper()
 	for ctx := limited(f.T); ; {
@@ -105,10 +105,10 @@ func (f *frozen) renewUntil(end time.Time) {
 	}
 }
 
-// What Consul doesn't keep: a leader that failed to end a session tries again after 10, 30, 70 …
-// seconds, without asking whether the session was renewed elsewhere. If it leads again by then,
-// the session ends. This backs the exception in docs/guarantees.md; what counts here is that it is
-// seen at once, by the renewal and by the watch.
+// This shows a promise that Consul does not keep. A leader that failed to end a session retries after 10, 30, 70 …
+// seconds, without checking whether the session was renewed elsewhere. If it leads again by then, the session ends.
+// This backs the exception in docs/guarantees.md. What the test requires is that both the renewal and the watch notice
+// at once.
 func TestLeaderAgainMayEndASession(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real servers and twenty seconds")

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// liar is a store that does otherwise where a function is set.
+// liar is a store with planted bugs ("lies"). Each function that is set replaces the correct behavior.
 type liar struct {
 	dcs.Store
 	view   func(ctx context.Context, c dcs.Consistency) (dcs.View, error)
@@ -75,8 +75,8 @@ func (l *liar) Close() error {
 	return l.Store.Close()
 }
 
-// passing returns a watch that hands on what change makes of each view, in order; views for
-// which it says false are left out.
+// passing returns a watch that delivers each view as change modifies it, in order. It skips views for which change
+// returns false.
 func (l *liar) passing(change func(dcs.View) (dcs.View, bool)) func(context.Context) (<-chan dcs.View, error) {
 	return func(ctx context.Context) (<-chan dcs.View, error) {
 		in, err := l.Store.Watch(ctx)
@@ -101,7 +101,7 @@ func (l *liar) passing(change func(dcs.View) (dcs.View, bool)) func(context.Cont
 	}
 }
 
-// meddler inflicts faults, and does something else besides.
+// meddler injects faults, with an additional side effect.
 type meddler struct {
 	Faults
 	inflict func(k Kind, target int) (heal func() error, err error)
@@ -109,7 +109,7 @@ type meddler struct {
 
 func (m meddler) Inflict(k Kind, target int) (func() error, error) { return m.inflict(k, target) }
 
-// compacting pretends that the model has a past to forget.
+// compacting pretends that the model has a history to compact.
 type compacting struct{ Faults }
 
 func (c compacting) Lacks(k Kind) string {
@@ -158,7 +158,7 @@ func (c *complaints) Failed() bool {
 	return len(c.said) > 0
 }
 
-// everything there is to show, including what the model itself can't be asked.
+// everything returns all properties, including those that the plain model cannot run.
 func everything() []property {
 	return slices.Concat(sentences(), []property{{name: scopeName, run: (*suite).elsewhere}}, afflictions())
 }
@@ -209,7 +209,7 @@ func TestEveryLieIsCaught(t *testing.T) {
 			wg.Go(func() {
 				defer func() { <-slots }()
 				began := time.Now()
-				// A busy machine can keep a property from asking at the moment that matters.
+				// On a busy host a property can miss the moment that matters.
 				said := caughtBy(t, name, lie)
 				for tries := 1; len(said) == 0 && tries < 5; tries++ {
 					said = caughtBy(t, name, lie)
@@ -226,7 +226,7 @@ func TestEveryLieIsCaught(t *testing.T) {
 	wg.Wait()
 }
 
-// A property that no lie breaks could as well be missing.
+// A property that catches no lie is useless.
 func TestEveryPropertyCatchesALie(t *testing.T) {
 	for _, p := range everything() {
 		if !slices.ContainsFunc(lies(), func(l lie) bool { return slices.Contains(l.breaks, p.name) }) {
@@ -235,8 +235,7 @@ func TestEveryPropertyCatchesALie(t *testing.T) {
 	}
 }
 
-// The same properties have nothing against a store that doesn't lie, under the same
-// conditions.
+// Under the same conditions, the same properties pass on a correct store.
 func TestTheTruthIsNotCaught(t *testing.T) {
 	for _, name := range []string{scopeName, "fault: a watch resumes across compaction"} {
 		if said := caughtBy(t, name, lie{tell: func(*liar, *Env) {}}); len(said) > 0 {

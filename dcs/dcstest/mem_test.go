@@ -67,9 +67,8 @@ func newModel(t *testing.T) Env {
 
 func clientName(i int) string { return fmt.Sprint("client-", i) }
 
-// imagined are three servers that the model's clients could be talking to. A client
-// whose server is off, or that has no majority behind it, is cut from the model; one
-// whose server stands still has its calls held.
+// imagined simulates three servers for the model's clients. A client whose server is down, or has no majority, is cut
+// off from the model. A client whose server is frozen has its calls held.
 type imagined struct {
 	cluster *mem.Cluster
 

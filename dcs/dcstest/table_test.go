@@ -46,7 +46,7 @@ func TestTheTableSaysWhatWasShownAndWhatWasNot(t *testing.T) {
 	}
 }
 
-// A run complains of an Env that tests nothing, rather than passing.
+// A run with an Env that tests nothing fails instead of passing.
 func TestAnEnvWithoutMeansIsRefused(t *testing.T) {
 	good := newModel(t)
 	for name, spoil := range map[string]func(*Env){

@@ -15,12 +15,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The model's timing lies within what was recorded of the real stores (testdata/timing, written
-// by `make timing`). It is their early edge: a lease ends when it may first end, a write is shown
-// and another server answers without any time passing. So it may be no earlier than what a real
-// lease was granted for, which a recording from a store that ends leases early would contradict,
-// and no later than any real one was. Told to end leases as late as that store does, it covers all that
-// was recorded.
+// The model's timing must be within what was recorded of the real stores (testdata/timing, written by `make timing`).
+// By default the model is at their early edge: a lease ends at the first allowed moment, and watches and failover take
+// no time. So its lease must end no earlier than a real lease's granted TTL, which a recording of a store that ends
+// leases early would contradict. It must also end no later than any real lease did. With that store's Lateness set, the
+// model must cover everything that was recorded.
 func TestModelsTimingIsWithinTheRecorded(t *testing.T) {
 	files, err := filepath.Glob("testdata/timing/*.json")
 	if err != nil || len(files) < 2 {
@@ -70,8 +69,8 @@ func TestModelsTimingIsWithinTheRecorded(t *testing.T) {
 	}
 }
 
-// modelTiming measures the model as the real ones are, on a clock that is moved by hand: the
-// times are the model's own, whatever this host is doing.
+// modelTiming measures the model in the same way as the real stores, but on a manual clock, so the load on this host
+// has no effect.
 func modelTiming(t *testing.T, asked time.Duration, set func(*mem.Cluster)) (gone, watched, failover time.Duration) {
 	t.Helper()
 	now := events.Instant(0)

@@ -44,8 +44,8 @@ func TestAChangeIsSeenEverywhereAtOnceAndIsOneEntry(t *testing.T) {
 	})
 }
 
-// A follower that lacks the entry is told again when it has it; one that has another
-// leader meanwhile believes nothing.
+// A follower that lacks the entry is told again once it has it. A follower that has another leader by then ignores the
+// announcement.
 func TestAnAnnouncementIsBelievedOnlyByWhoHasTheEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVirtual(t, 3)

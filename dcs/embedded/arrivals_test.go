@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// A voter that was away for long is of use as soon as it is back: when the third one
-// leaves in that moment, writes go on.
+// A voter that was down for long can commit as soon as it is back. Writes continue even if the third voter leaves at
+// that moment.
 func TestAVoterThatReturnsIsSentTheLogAtOnce(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -22,7 +22,7 @@ func TestAVoterThatReturnsIsSentTheLogAtOnce(t *testing.T) {
 	leaving := 3 - leader - away
 	store := c.nodes[leader].store
 	c.kill(away)
-	// The longer a voter is away, the longer raft's own pauses: after six seconds, five.
+	// The longer a voter is down, the longer raft's own pauses get: five seconds after an absence of six.
 	for until := time.Now().Add(6 * time.Second); time.Now().Before(until); {
 		c.put(store, "k", "1", "")
 		routines.Pause(context.Background(), 20*time.Millisecond)
@@ -42,7 +42,7 @@ func TestAVoterThatReturnsIsSentTheLogAtOnce(t *testing.T) {
 	}
 }
 
-// A voter that believed a deposed leader would keep its vote from everybody else.
+// A voter that trusted a deposed leader's heartbeats would refuse its vote to every candidate.
 func TestWhoDoesNotLeadSendsNoHeartbeats(t *testing.T) {
 	c := newCluster(t, 3).startAll()
 	leader := c.leader()

@@ -76,7 +76,7 @@ func TestAClusterIsMadeOnlyWhenAllMembersAreThere(t *testing.T) {
 	})
 }
 
-// Some nodes end and start again while the cluster is being made.
+// Some nodes stop and start again while the cluster is being created.
 func TestAClusterFormsAlthoughNodesComeAndGo(t *testing.T) {
 	c := newCluster(t, 3)
 	c.start(0, 1)
@@ -119,8 +119,8 @@ func TestNodesOfOtherClustersAreRefused(t *testing.T) {
 	}
 }
 
-// "Identities": a voter whose directory was lost never votes as the one it was. It uses
-// the store through the others and says what to do.
+// A voter whose directory was lost never votes as its former self. It uses the store through the others, and logs what
+// to do.
 func TestAWipedVoterDoesNotVoteAndUsesTheStoreFromOutside(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -225,7 +225,7 @@ func TestPlainTextAndTLSNameEachOther(t *testing.T) {
 	}
 }
 
-// The secret is changed while the cluster works: reload by reload, nobody is refused.
+// The secret is changed with one reload after another while the cluster works, and no node is refused.
 func TestTheSecretIsChangedWithoutARestart(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3)

@@ -17,9 +17,8 @@ func certificateFiles(t *testing.T) tlsconf.Files {
 	return tlsconf.Files{Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "cert.pem"), CA: filepath.Join(dir, "ca.pem")}
 }
 
-// Certificates are renewed, and their authority is changed, by replacing files while the cluster
-// works: nobody is told, and nobody is refused. Who comes with a certificate of another
-// authority is, and both sides say why.
+// Certificates are renewed, and their authority is changed, just by replacing files while the cluster works. No node is
+// refused. A client with a certificate from another authority is refused, and both sides say why.
 func TestCertificatesAreReplacedWhileTheStoreWorks(t *testing.T) {
 	slow(t)
 	before, after := tlstest.New(t), tlstest.New(t)

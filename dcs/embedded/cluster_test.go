@@ -142,7 +142,7 @@ func (c *cluster) stopAll() {
 	}
 }
 
-// kill ends a node the way a crash does: its connections break and nobody is told.
+// kill ends a node as a crash would: its connections break, and the other nodes are not notified.
 func (c *cluster) kill(i int) {
 	c.t.Helper()
 	c.net.isolate(c.nodes[i].cfg.SelfAddr)
@@ -150,7 +150,7 @@ func (c *cluster) kill(i int) {
 	c.net.heal(c.nodes[i].cfg.SelfAddr)
 }
 
-// eventually waits for a condition, looking at it again and again.
+// eventually polls until a condition holds.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(waitLimit); !ok(); {
@@ -161,7 +161,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// says waits for a line of the node's log: what it tells of can be seen before it is written.
+// says waits for a line in the node's log. The event may be visible before its line is written.
 func (n *node) says(t testing.TB, text string) {
 	t.Helper()
 	eventually(t, string(n.cfg.Name)+" says: "+text, func() bool { return n.logs.has(text) })
@@ -199,8 +199,8 @@ func (c *cluster) ctx() context.Context {
 	return ctx
 }
 
-// put writes a key. On a busy machine leaders come and go, and a write's outcome can be
-// unknown; without a guard, twice is as good as once.
+// put writes a key. On a busy host the leader can change, and a write's outcome can be unknown. A write without a guard
+// is safe to repeat.
 func (c *cluster) put(store dcs.Store, key, value string, lease events.LeaseID) events.Revision {
 	c.t.Helper()
 	for ctx := c.ctx(); ; {
@@ -227,15 +227,14 @@ func (c *cluster) get(store dcs.Store, key string) string {
 	return string(kv.Value)
 }
 
-// wires is the network between nodes, over loopback sockets. It can cut any pair, the
-// way a broken link does, and silence a node, the way a power cut does: its
-// connections stay, and nothing comes of what is sent.
+// wires is the network between nodes, over loopback sockets. It can cut any pair, like a broken link. It can also
+// silence a node, like a power failure: its connections stay open, but no data gets through.
 type wires struct {
 	mu     sync.Mutex
 	cut    map[[2]string]bool
 	silent map[string]bool
 	conns  map[*wire]struct{}
-	// reserved ports, which nobody may listen on yet.
+	// reserved are ports that are allocated, although nothing may listen on them yet.
 	reserved map[string]bool
 }
 
@@ -314,7 +313,7 @@ func (e wireEnd) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	c := e.net.add(conn, e.self, addr)
-	if e.net.isCut(e.self, addr) { // meanwhile, by somebody who couldn't know of this connection
+	if e.net.isCut(e.self, addr) { // cut meanwhile, by a call that could not know of this connection
 		_ = c.Close() // it carries nothing yet
 		return nil, errCut
 	}
@@ -341,7 +340,7 @@ func (c *wire) Read(p []byte) (int, error) {
 	}
 }
 
-// Write pretends, while an end is silent.
+// Write discards the data while either end is silenced.
 func (c *wire) Write(p []byte) (int, error) {
 	if c.net.isSilent(c.from, c.to) {
 		return len(p), nil
@@ -368,7 +367,7 @@ func (w *wires) isSilent(a, b string) bool {
 	return w.silent[a] || w.silent[b]
 }
 
-// silence makes a node's host disappear without a word.
+// silence makes a node's host disappear without closing its connections.
 func (w *wires) silence(addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -64,8 +64,8 @@ func fill(t *testing.T, dir string) (free func()) {
 	}
 }
 
-// The disk under the raft leader's directory is full: another voter leads, the store goes on,
-// the node says so, and follows again when there is space.
+// The disk of the raft leader's directory is full. Another voter takes over, and the store keeps working. The node logs
+// the problem, and follows again when there is space.
 func TestALeaderWithAFullDiskStepsDownAndHeals(t *testing.T) {
 	slow(t)
 	c := &cluster{t: t, net: newWires()}
@@ -101,8 +101,8 @@ func TestALeaderWithAFullDiskStepsDownAndHeals(t *testing.T) {
 	c.nodes[full].says(t, "can be written again")
 }
 
-// A node whose disk took no entries asks for no votes until there is room, although its terms and votes
-// find a place in the file; it would be elected, and step down, again and again.
+// A node that cannot store entries does not stand for election until there is space, although its terms and votes still
+// fit into the file. Otherwise it would be elected and step down, again and again.
 func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 	c := newCluster(t, 1).startAll()
 	dir := t.TempDir()
@@ -138,7 +138,7 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 	}
 }
 
-// sick is a store whose writes fail on demand.
+// failingDisk is a log store whose writes fail on demand.
 type sick struct {
 	*raft.InmemStore
 	failing atomic.Bool
@@ -194,7 +194,7 @@ func TestATermWaitsUntilItIsStored(t *testing.T) {
 	<-ended
 }
 
-// cramped is a raft directory that finds no room for entries once the log's end was cut off.
+// fullAfterTruncation is a raft directory that has no space for entries once the log was truncated.
 type cramped struct {
 	logAndTerms
 	full  atomic.Bool
@@ -215,8 +215,8 @@ func (s *cramped) StoreLogs(entries []*raft.Log) error {
 	return s.logAndTerms.StoreLogs(entries)
 }
 
-// A leader that was cut off comes back with an entry that nobody else has. Its log's end makes way for
-// the others' entries, and there is no room for them: raft would go on with an end that is gone.
+// A leader that was cut off comes back with an entry that no other node has. Its log is truncated for the others'
+// entries, and there is no space for them. raft would then continue from an end that is gone.
 func TestAVoterWhoseLogWasCutWaitsForRoom(t *testing.T) {
 	slow(t)
 	for _, closed := range []bool{false, true} {

@@ -39,8 +39,8 @@ func TestALeaderIsKilledAndTheStoreGoesOn(t *testing.T) {
 	})
 }
 
-// Style rule of the design: raft.Apply on a leader that was cut off returned after
-// seconds. Here every call ends within its context, and none claims success.
+// raft.Apply on a leader that was cut off can take seconds to return. Every call of the store must end within its
+// context, and none may claim success.
 func TestALeaderThatIsCutOffAnswersInTimeAndClaimsNothing(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3)
@@ -64,7 +64,7 @@ func TestALeaderThatIsCutOffAnswersInTimeAndClaimsNothing(t *testing.T) {
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		over := make(chan time.Time, 1)
-		context.AfterFunc(ctx, func() { over <- time.Now() }) // a machine that stands still delays this as well
+		context.AfterFunc(ctx, func() { over <- time.Now() }) // a frozen host delays this as well
 		err := call(ctx)
 		returned := time.Now()
 		cancel()
@@ -101,8 +101,8 @@ func TestTheOthersGoOnWhenTheLeaderIsCutOffAndItFollowsAfterwards(t *testing.T) 
 	})
 }
 
-// A power cut: nobody closes a connection, so nothing but raft's own silence tells.
-// Callers whose requests are under way to the dead leader don't wait it out.
+// In a power failure no connection is closed, so only raft's timeouts reveal it. Callers with pending requests to the
+// dead leader must not wait for their full deadline.
 func TestALeadersHostDisappearsWithoutAWord(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -145,8 +145,8 @@ func TestALeadersHostDisappearsWithoutAWord(t *testing.T) {
 	}
 }
 
-// What is proposed on a leader that is cut off may happen or not, but once at most, and
-// nobody is told that it did.
+// A proposal on a leader that is cut off may or may not take effect, but at most once, and the caller is never told
+// that it did.
 func TestAnUnknownOutcomeIsCalledUnknown(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()

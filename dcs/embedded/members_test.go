@@ -24,7 +24,7 @@ func (c *cluster) operator() *Client {
 	return client
 }
 
-// repeated calls f until it answers something certain, as an operator is told to.
+// repeated calls f until its result is certain, as an operator is told to do.
 func repeated(t *testing.T, f func() (Server, error)) (Server, error) {
 	t.Helper()
 	var server Server
@@ -114,8 +114,7 @@ func awaitRevision(t *testing.T, watch <-chan dcs.View, rev events.Revision) {
 	})
 }
 
-// The leader itself can be removed, and a node that was away when it was removed learns
-// it from the others.
+// The leader itself can be removed. A node that was down when it was removed learns that from the others.
 func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 4).startAll()
@@ -148,7 +147,7 @@ func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 	c.put(c.nodes[away].store, "k", "2", "")
 }
 
-// "Identities": a wiped voter takes its place again only by the operator's hand.
+// A wiped voter rejoins only when an operator replaces it.
 func TestAWipedVoterIsReplaced(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -177,7 +176,7 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	c.put(c.nodes[wiped].store, "k", "1", "")
 }
 
-// Removing a healthy voter while another is down would leave a cluster that can't decide.
+// Removing a healthy voter while another is down would leave a cluster without a majority.
 func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()

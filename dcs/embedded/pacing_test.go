@@ -42,8 +42,8 @@ func TestAHeartbeatWaitsUntilAVoterHeardNothingForAnInterval(t *testing.T) {
 	})
 }
 
-// What three idle nodes say to each other, counted where no clock of a busy machine
-// disturbs. Without pacing it is half as much again.
+// This counts the requests between three idle nodes, in virtual time so that a busy host has no effect. Without pacing
+// there are 50% more.
 func TestAnIdleStoreIsNearlySilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVirtual(t, 3)

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// S18: the raft leader leaves the holder's node, whoever becomes the holder.
+// The raft leader moves off the lock holder's node, whichever member holds the lock (S18).
 func TestTheRaftLeaderLeavesTheHoldersNode(t *testing.T) {
 	c := newCluster(t, 3)
 	c.tune = func(cfg *Config) { cfg.Timings.TransferPause = 300 * time.Millisecond }
@@ -117,14 +117,14 @@ func TestEveryNodeSeesAChangeAtOnce(t *testing.T) {
 	}
 	slices.Sort(took)
 	t.Logf("the slowest of %d views came %v after its write was answered", len(took), took[len(took)-1].Round(time.Microsecond))
-	// A machine that stands still delays one, and the election after it another.
+	// A frozen host may delay one change, and the election after it another.
 	if slow := took[len(took)-3]; slow > time.Second {
 		t.Errorf("three changes took %v and more to be seen", slow)
 	}
 }
 
-// The idle cost of three nodes, holders of leases renewing as agents do. The figure is
-// for the log; the limit only catches a loop that spins.
+// This measures the idle cost of three nodes that renew leases as agents do. The figure is only logged. The limit just
+// catches a busy loop.
 func TestIdleCost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures for some seconds")

@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// nodeEnv holds the settings of a node that this program is to be.
+// nodeEnv holds the settings of the node that this process is to run.
 const nodeEnv = "REGENT_TEST_NODE"
 
 // runAsNode makes this process a node of the store until its stdin ends, if it was started
@@ -46,8 +46,8 @@ func runAsNode() bool {
 	return true
 }
 
-// The store keeps the contract as the command line and nodes without a vote use it, while
-// its nodes, which are processes, are killed and stopped, and its clients' links suffer.
+// The store keeps the contract for clients such as the command line and non-voters, while its node processes are killed
+// and frozen, and the clients' links break.
 func TestConformanceOfProcesses(t *testing.T) {
 	slow(t)
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
@@ -129,7 +129,7 @@ func (p *processes) observe(t *testing.T, n *process) (observer *Client) {
 }
 
 func (n *process) start() error {
-	// Only what can be written down goes along; network and clock are the real ones.
+	// Only serializable settings are passed. The network and the clock are the real ones.
 	settings, err := json.Marshal(struct {
 		Name, Cluster, SelfAddr, DataDir, Secret string
 		PartnerAddrs                             []string

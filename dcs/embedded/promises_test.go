@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// "Identities": a raft directory that is put back from a backup has forgotten promises.
+// A raft directory that is restored from a backup has forgotten votes and confirmed entries.
 func TestAFolderPutBackFromABackupIsRefused(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()

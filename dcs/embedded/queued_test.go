@@ -2,7 +2,7 @@ package embedded
 
 import "testing"
 
-// A local view's age counts from what the copy holds, not from what raft has queued for it.
+// A local view's age counts from what the state machine has applied, not from what raft has queued for it.
 func TestAViewIsAsOldAsTheMachineIsBehind(t *testing.T) {
 	c := newCluster(t, 3).startAll()
 	leader := c.leader()
@@ -10,7 +10,7 @@ func TestAViewIsAsOldAsTheMachineIsBehind(t *testing.T) {
 	c.put(c.nodes[leader].store, "k", "1", "")
 	eventually(t, "the follower knows its age", func() bool { return store.localView().Age >= 0 })
 
-	store.replica.mu.Lock() // the machine stands still
+	store.replica.mu.Lock() // block the state machine
 	unlocked := false
 	defer func() {
 		if !unlocked {

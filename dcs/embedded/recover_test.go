@@ -13,14 +13,14 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Two of three voters are lost for good: the third one's copy becomes a cluster, and wiped
-// nodes join it. Voters of the old life don't start beside it, also if they come back
-// together; one that was there before it has no say in it.
+// Two of three voters are lost for good. The third one's copy becomes a cluster, and wiped nodes join it. Voters of the
+// old cluster do not start next to it, even if they come back together. An old voter that was already running has no
+// vote in it.
 func TestALostQuorumIsRecovered(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	c.put(c.nodes[0].store, "k", "1", "")
-	// It must not end before two voters have, with an election in between, or the copy lacks its key.
+	// The lease must outlast the loss of two voters and an election in between, or the copy lacks its key.
 	if _, err := c.nodes[0].store.Grant(c.ctx(), "l", 8*time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestALostQuorumIsRecovered(t *testing.T) {
 	}
 }
 
-// The recovered copy doesn't start beside the store whose place it was to take.
+// The recovered copy does not start while the store that it replaces is alive.
 func TestWhatIsAliveIsNotReplaced(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()

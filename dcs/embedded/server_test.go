@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// family is a context that counts its children, which it keeps until they end.
+// countingContext is a context that counts its live children.
 type family struct {
 	context.Context
 	children atomic.Int32

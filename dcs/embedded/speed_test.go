@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// lame is a raft directory whose writes take longer on demand.
+// slowDisk is a raft directory whose writes take longer on demand.
 type lame struct {
 	logAndTerms
 	mu   sync.Mutex // guards the rest
@@ -41,7 +41,7 @@ func (l *lame) slowDown(by time.Duration) {
 	l.by = by
 }
 
-// stop makes writes stand still until they may go on.
+// stop blocks writes until goOn is called.
 func (l *lame) stop() (goOn func()) {
 	gate := make(chan struct{})
 	l.mu.Lock()
@@ -55,7 +55,7 @@ func (l *lame) stop() (goOn func()) {
 	})
 }
 
-// lameCluster is three nodes whose disks obey.
+// slowDiskCluster returns three nodes whose disks the test controls.
 func lameCluster(t *testing.T) (*cluster, []*lame) {
 	c := newCluster(t, 3)
 	disks := []*lame{{}, {}, {}}
@@ -67,15 +67,15 @@ func lameCluster(t *testing.T) (*cluster, []*lame) {
 		}
 	}
 	c.startAll()
-	// Until a node knows itself a part of the cluster it asks through any other, for as long as that takes.
+	// Until a node knows that it is part of the cluster, it sends its calls through the other nodes.
 	eventually(t, "all take part", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool { return !n.store.participating() })
 	})
 	return c, disks
 }
 
-// A write of the leader's stands still: it falls silent, another leads, and its own node
-// uses the store all the same; when its disk goes on it follows.
+// A write on the leader stalls. The leader stops sending, another node takes over, and the old leader's node can still
+// use the store. It follows again when its disk responds.
 func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	slow(t)
 	c, disks := lameCluster(t)
@@ -110,7 +110,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	}
 }
 
-// Nobody else can lead: the silence is in vain, and ends with the stall.
+// If no other node can lead, the leader resumes when the stall ends.
 func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 	slow(t)
 	c, disks := lameCluster(t)
@@ -129,7 +129,7 @@ func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 	}
 }
 
-// The leader's writes are slow, those of another voter aren't: that one leads from then on.
+// The leader's writes are slow, and those of another voter are not. That voter takes over.
 func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 	slow(t)
 	c, disks := lameCluster(t)
@@ -143,7 +143,7 @@ func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 		return next != lagging
 	})
 	c.nodes[lagging].says(t, "moved the raft leader off a node whose disk is slow")
-	// Not even to spare the holder's node does the slow one lead again.
+	// The slow node does not lead again, not even to move leadership off the lock holder's node.
 	c.put(c.nodes[next].store, dcs.KeyLeader, string(c.nodes[next].cfg.Name), "")
 	eventually(t, "the healthy node that isn't the holder's leads", func() bool {
 		now := c.leader()
@@ -157,7 +157,7 @@ func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 	}
 }
 
-// Who leads instead, by how long each one's writes usually take.
+// The successor is chosen by each voter's usual write time.
 func TestTheSuccessorOfALeaderHasAFasterDisk(t *testing.T) {
 	const ms, slow = time.Millisecond, 150 * time.Millisecond
 	id := func(name string) raft.ServerID { return raft.ServerID(name + "-0f3e7b1c-0001-0001-0001-000000000001") }

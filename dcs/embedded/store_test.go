@@ -16,9 +16,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// storeBounds are what the store promises with its default timings, with room for a
-// machine that is busy with other tests. An election takes 0.3 to 0.9 s, and a second one
-// follows when votes were split.
+// storeBounds are what the store promises with its default timings, with a margin for a host that is busy with other
+// tests. An election takes 0.3 to 0.9 s, and a second one follows a split vote.
 func storeBounds() dcstest.Bounds {
 	return dcstest.Bounds{
 		TTL: 500 * time.Millisecond, Late: 3 * time.Second, LateAfterFault: 1500 * time.Millisecond,

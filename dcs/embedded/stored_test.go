@@ -31,7 +31,7 @@ func openStored(t *testing.T, archive string, name events.NodeName, addr string)
 	return s
 }
 
-// A snapshot, and entries behind it.
+// The sample has a snapshot, and entries after it.
 func TestAFormerReleasesSnapshotOpens(t *testing.T) {
 	s := openStored(t, "testdata/snapshot-c631cde.tar.gz", "pg01", "10.0.0.1:2380")
 	v, err := s.View(t.Context(), dcs.Linearizable)
@@ -49,7 +49,7 @@ func TestAFormerReleasesSnapshotOpens(t *testing.T) {
 	}
 }
 
-// The keys of a whole cluster, as its agent wrote them.
+// The sample has the keys of a whole cluster, as its agent wrote them.
 func TestAFormerReleasesClusterIsRead(t *testing.T) {
 	v, err := openStored(t, "testdata/cluster-c631cde.tar.gz", "n1", "127.0.0.1:18222").View(t.Context(), dcs.Linearizable)
 	if err != nil {

@@ -207,8 +207,8 @@ func TestALeaseEndsOnTimeInVirtualTime(t *testing.T) {
 	})
 }
 
-// A leader that dies together with the holder of a lease must not lengthen the lease by the
-// time since the last entry, nor by the election, and must never shorten it.
+// If the raft leader dies together with a lease's owner, the lease must not be lengthened by the time since the last
+// entry or by the election. It must never be shortened either.
 func TestTheTimeWithoutALeaderCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVirtual(t, 3)
@@ -248,8 +248,8 @@ func TestTheTimeWithoutALeaderCounts(t *testing.T) {
 	})
 }
 
-// A leader that is closed hands on, so that the others don't wait for an election. In
-// real time a busy machine holds elections of its own, and writes under way end unknown.
+// A leader that is closed transfers leadership, so that the others need not wait for an election. This uses virtual
+// time, because on a busy host real time causes extra elections and unknown outcomes.
 func TestClosingALeaderHandsLeadershipOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVirtual(t, 3)
@@ -276,14 +276,14 @@ func TestClosingALeaderHandsLeadershipOn(t *testing.T) {
 	})
 }
 
-// contender wants the leader key, and believes as the holder's side is allowed to (S6).
+// contender competes for the leader key, and relies on its lease until its local lease deadline (S6).
 type contender struct {
 	name     string
 	holds    bool
 	believes time.Time
 }
 
-// arena checks that no two contenders believe at the same time.
+// arena checks that no two contenders regard themselves as the leader at the same time.
 type arena struct {
 	t            *testing.T
 	v            *virtual
@@ -368,8 +368,8 @@ func (a *arena) turn(ctx context.Context, c *contender, i int, lease events.Leas
 	return lease
 }
 
-// S6 and S13 on the real store: members freeze, raft leaders come and go, and never do
-// two members believe that they lead.
+// This checks S6 and S13 on the real store. Members freeze and raft leaders change, but two members never regard
+// themselves as the leader at once.
 func TestNoTwoMembersBelieveWhileLeadersComeAndGo(t *testing.T) {
 	slow(t)
 	synctest.Test(t, func(t *testing.T) {

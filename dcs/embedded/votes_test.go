@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader makes a server a voter and dies before the third one heard of it: those two are a
-// majority and must find a leader, although one has a shorter log and the other is no voter for it.
+// A leader makes a server a voter, and dies before the third server learns of it. The two survivors are a majority and
+// must elect a leader, although one has a shorter log and does not know the other as a voter.
 func TestAVoterThatOthersHaveNotHeardOfIsElected(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()

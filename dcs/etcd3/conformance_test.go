@@ -24,8 +24,8 @@ func slow(t *testing.T) {
 	}
 }
 
-// etcdBounds of a cluster with an election time-out of 0.5 s, whose shortest lease is 1 s,
-// with room for a machine that is busy with other tests.
+// etcdBounds are those of a cluster with an election timeout of 0.5 s, whose shortest lease is 1 s. They have a margin
+// for a host that is busy with other tests.
 func etcdBounds() dcstest.Bounds {
 	return dcstest.Bounds{
 		TTL: time.Second, Late: 3 * time.Second, LateAfterFault: 4 * time.Second,
@@ -100,8 +100,8 @@ func TestConformanceOfThreeServers(t *testing.T) {
 	})
 }
 
-// How late leases end, writes are shown and another server leads: the model's timing is compared
-// with the recording of this.
+// This measures how late leases end, and how soon writes are seen and another server leads. The model's timing is
+// compared with its recording.
 func TestTimingOfEtcd(t *testing.T) {
 	slow(t)
 	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})

@@ -18,8 +18,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// fake answers as it is told. Answers are made by functions that get the number of the
-// question, beginning with 0.
+// fake is a scripted etcd server. Its answers come from functions that get the number of the request, starting at 0.
 type fake struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer
@@ -30,7 +29,7 @@ type fake struct {
 	read  func(n int) (*pb.RangeResponse, error)
 	write func(n int) (*pb.TxnResponse, error)
 
-	renewals, reads, writes int // one question at a time
+	renewals, reads, writes int // requests come one at a time
 }
 
 func (f *fake) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
@@ -98,8 +97,8 @@ func renewed(term uint64, ttl int64) *pb.LeaseKeepAliveResponse {
 	return &pb.LeaseKeepAliveResponse{Header: header(term, 10), ID: 0xaa, TTL: ttl}
 }
 
-// A renewal counts only when a linearizable read sent after it was answered in the same term;
-// else whoever answered may have been replaced before (safety rule S8).
+// A renewal counts only if a linearizable read that was sent after it is answered in the same term. Otherwise the
+// server that renewed may already have been replaced (safety rule S8).
 func TestRenewalIsConfirmed(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -185,8 +184,7 @@ func TestRenewalIsConfirmed(t *testing.T) {
 	}
 }
 
-// A server that lags behind what was seen isn't believed, even if it says that it reads
-// linearizably.
+// A server that lags behind what was already seen is not trusted, even if it claims a linearizable read.
 func TestStaleAnswersAreNotBelieved(t *testing.T) {
 	f := &fake{read: func(n int) (*pb.RangeResponse, error) {
 		return &pb.RangeResponse{Header: []*pb.ResponseHeader{header(5, 10), header(4, 12), header(5, 9), header(5, 11)}[min(n, 3)]}, nil
@@ -237,7 +235,7 @@ func TestCommitIsSentOnce(t *testing.T) {
 	}
 }
 
-// What never left can't have happened; what left may have.
+// A request that was never sent cannot have taken effect. One that was sent may have.
 func TestUnsentIsUnavailable(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -301,7 +299,8 @@ func TestVersionsThatEndLeasesEarly(t *testing.T) {
 	}
 }
 
-// An etcd that was emptied keeps its cluster id, and may come to the revision of the former one. Its keys are never mixed with those.
+// An etcd that was wiped keeps its cluster id, and may reach the same revision again. Its keys must never be mixed with
+// the former ones.
 func TestAnEtcdThatBeganAnewIsNotMixedWithTheFormer(t *testing.T) {
 	for name, watched := range map[string][]change{
 		"at the same revision":     nil,

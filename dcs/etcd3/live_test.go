@@ -24,7 +24,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// eventually asks until it is so, for as long as a busy machine may take.
+// eventually polls until the condition holds, with a timeout that suits a busy host.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !is(); {
@@ -64,7 +64,7 @@ func TestOtherServersAreFound(t *testing.T) {
 	})
 }
 
-// A server that stands still costs a renewal a fraction of its time, not all of it (S7).
+// A frozen server costs a renewal only a fraction of its time (S7).
 func TestSilentServersAreNotWaitedOut(t *testing.T) {
 	slow(t)
 	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
@@ -78,7 +78,7 @@ func TestSilentServersAreNotWaitedOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	silent := (leader + 1) % 3
-	for i, e := range s.pool.order() { // the silent one is the favourite
+	for i, e := range s.pool.order() { // make the frozen server the preferred one
 		if e.url == c.URLs()[silent] {
 			s.pool.answered(s.pool.order()[i], s.cfg.now())
 			break
@@ -98,7 +98,7 @@ func TestSilentServersAreNotWaitedOut(t *testing.T) {
 	}
 }
 
-// Nothing changes for long, and the watch is the same all the time.
+// An idle watch is not restarted, however long nothing changes.
 func TestAnIdleWatchGoesOn(t *testing.T) {
 	slow(t)
 	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V36} {
@@ -154,7 +154,7 @@ func TestByWayOfEtcdsProxy(t *testing.T) {
 	}
 }
 
-// watched opens a store whose watch is impatient, with what it says.
+// watched opens a store whose watch has a short timeout, and returns its log too.
 func watched(t *testing.T, cfg *Config) (*Store, <-chan dcs.View, *syncLog) {
 	t.Helper()
 	said := &syncLog{}
@@ -188,7 +188,7 @@ func (l *syncLog) String() string {
 	return l.text.String()
 }
 
-// Etcd moves its leadership without anybody noticing.
+// Clients do not notice when etcd moves its leadership.
 func TestMovedLeader(t *testing.T) {
 	slow(t)
 	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
@@ -217,7 +217,7 @@ func TestMovedLeader(t *testing.T) {
 func secured(t *testing.T, c *etcdtest.Cluster, prefix string) {
 	t.Helper()
 	err := c.Use(t.Context(), 0, func(_ context.Context, conn *grpc.ClientConn) error {
-		// Passwords are hashed slowly, on a busy machine more slowly than other requests may take.
+		// Password hashing is slow, and on a busy host exceeds the timeout of other requests.
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
 		a := pb.NewAuthClient(conn)
@@ -244,8 +244,8 @@ func secured(t *testing.T, c *etcdtest.Cluster, prefix string) {
 	}
 }
 
-// Users, passwords and permissions: what is wrong is said, and a token that the server forgot
-// is asked for again, in the middle of a watch and of a lease's life.
+// Errors about users, passwords and permissions name their cause. A token that the server has forgotten is fetched
+// again, even during a watch and a lease.
 func TestLogins(t *testing.T) {
 	slow(t)
 	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V36} {
@@ -296,7 +296,7 @@ func TestLogins(t *testing.T) {
 	}
 }
 
-// keepsGoing: the server restarts and forgets every token.
+// keepsGoing checks that the store keeps working after the server restarts and forgets every token.
 func keepsGoing(t *testing.T, c *etcdtest.Cluster, s *Store) {
 	t.Helper()
 	if err := put(t, s, "1"); err != nil {

@@ -104,7 +104,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A compare-and-swap that was delayed is judged when it arrives, not when it was sent.
+// The guards of a delayed compare-and-swap are checked when it arrives, not when it was sent.
 func TestDelayedGuardsAreJudgedOnArrival(t *testing.T) {
 	w := newWorld()
 	a, b := w.Client("a"), w.Client("b")

@@ -26,7 +26,7 @@ func writePIDFile(t *testing.T, dir string, pid int, dataDir string, started int
 	}
 }
 
-// TestSecondKeeperIsRefused: one per run directory and one per data directory.
+// There is one keeper per run directory, and one per data directory.
 func TestSecondKeeperIsRefused(t *testing.T) {
 	w := newWorld(t)
 	bin := pgtest.Binary(t, "regent-keeper")
@@ -95,7 +95,7 @@ func TestLaunchSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestConcurrentLaunchesShareOneKeeper: two agents starting at once get the same.
+// Two agents that start at once get the same keeper.
 func TestConcurrentLaunchesShareOneKeeper(t *testing.T) {
 	w := &world{t: t, data: pgtest.DataDir(t), run: pgtest.SocketDir(t)}
 	type result struct {
@@ -112,8 +112,7 @@ func TestConcurrentLaunchesShareOneKeeper(t *testing.T) {
 	var clients []*keeper.Client
 	for range cap(results) {
 		r := <-results
-		// One may be superseded between looking and attaching; that is no failure
-		// of the launch, and the others show it.
+		// One may be superseded between its check and its attach. That is not a failure of the launch, as the others show.
 		if r.err != nil {
 			t.Errorf("launch: %v", r.err)
 			continue
@@ -134,8 +133,8 @@ func TestConcurrentLaunchesShareOneKeeper(t *testing.T) {
 	}
 }
 
-// TestNewestConnectionWins: S10. The older one is told and closed; what it had
-// armed stays; a looker disturbs nobody.
+// The older connection is notified and closed, and its grant stays in effect (S10). A connection that only reads
+// disturbs nothing.
 func TestNewestConnectionWins(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -168,7 +167,7 @@ func TestNewestConnectionWins(t *testing.T) {
 	}
 }
 
-// TestOlderConnectionIsClosedByTheKeeper: S10 doesn't rest on the client's manners.
+// S10 must not depend on the client closing its connection.
 func TestOlderConnectionIsClosedByTheKeeper(t *testing.T) {
 	w := newWorld(t)
 	raw := w.raw()
@@ -199,9 +198,8 @@ func TestOlderConnectionIsClosedByTheKeeper(t *testing.T) {
 	}
 }
 
-// TestRestartedAgentFindsItsPostgres: the first client vanishes without closing, as
-// an agent does that is killed; the second finds the server running and armed, and
-// hears of its end although that came between the two.
+// The first client vanishes without closing, like a killed agent. The second finds the server running and armed, and
+// learns of its exit even if that happened between the two connections.
 func TestRestartedAgentFindsItsPostgres(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -220,7 +218,7 @@ func TestRestartedAgentFindsItsPostgres(t *testing.T) {
 	}
 	<-w.k.Done() // superseded by the helper, which commands now
 	signalPID(t, agent.Process.Pid, syscall.SIGKILL)
-	_ = agent.Wait() // it was killed, and says so
+	_ = agent.Wait() // it was killed, so an error is expected
 	w.k = w.launch()
 	now, err := w.k.Status(w.ctx())
 	if err != nil || now.PID != st.PID || !now.Alive || now.Armed == nil || now.Adopted {
@@ -244,8 +242,7 @@ func TestRestartedAgentFindsItsPostgres(t *testing.T) {
 	}
 }
 
-// TestHelperAgentThatHangs is no test: it is the agent that
-// TestRestartedAgentFindsItsPostgres kills.
+// TestHelperAgentThatHangs is not a test. It is the agent that TestRestartedAgentFindsItsPostgres kills.
 func TestHelperAgentThatHangs(t *testing.T) {
 	run := os.Getenv("REGENT_TEST_ATTACH")
 	if run == "" {
@@ -258,8 +255,7 @@ func TestHelperAgentThatHangs(t *testing.T) {
 	select {}
 }
 
-// TestContextsAreObeyed: with the keeper stopped, no call outlives its context, and
-// the class says what may have happened.
+// While the keeper is frozen, no call outlives its context, and the error class says what may have happened.
 func TestContextsAreObeyed(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -380,8 +376,8 @@ func TestFindBinary(t *testing.T) {
 	}
 }
 
-// TestKeeperOutlivesItsRunDirectory: it is deleted, by a service manager with the service for example, and the
-// next agent finds the keeper there all the same. Another one can't be started beside it.
+// The run directory is deleted, for example by a service manager. The next agent must still find the keeper there,
+// because it cannot start a second one.
 func TestKeeperOutlivesItsRunDirectory(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -390,7 +386,7 @@ func TestKeeperOutlivesItsRunDirectory(t *testing.T) {
 		if err := w.k.Close(); err != nil {
 			t.Fatal(err)
 		}
-		// At one stroke: the keeper puts its socket back into a directory that is being emptied.
+		// Remove it in one step, because the keeper re-creates its socket in a directory that is being emptied.
 		if err := errors.Join(os.Rename(gone, gone+".gone"), os.RemoveAll(gone+".gone")); err != nil {
 			t.Fatal(err)
 		}

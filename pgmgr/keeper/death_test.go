@@ -15,8 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// TestKilledKeepersPostgresGoesDown: S4. The kernel sends the postmaster SIGQUIT when
-// the keeper is gone; no writable server stays without its guard.
+// The kernel sends the postmaster SIGQUIT when the keeper dies, so no writable server stays unguarded (S4).
 func TestKilledKeepersPostgresGoesDown(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -52,7 +51,7 @@ func TestKilledKeepersPostgresGoesDown(t *testing.T) {
 	w.start(&g)
 }
 
-// TestKeeperDoesNotEndWhileItsPostgresLives: S4.
+// This checks S4.
 func TestKeeperDoesNotEndWhileItsPostgresLives(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -126,7 +125,7 @@ func (w *world) foreign() (pid int, wait func() error) {
 	}
 }
 
-// TestAdoptedPostmasterIsFenced: S5 with S2.
+// This checks S5 together with S2.
 func TestAdoptedPostmasterIsFenced(t *testing.T) {
 	w := newWorld(t)
 	pid, _ := w.foreign()
@@ -165,8 +164,7 @@ func TestAdoptedPostmasterIsFenced(t *testing.T) {
 	}
 }
 
-// TestAdoptedServerIsDownOnlyWhenItsLastBackendIsGone: S5 with S1. Orphans of an
-// adopted postmaster aren't the keeper's children; /proc finds them.
+// The orphans of an adopted postmaster are not the keeper's children, so it finds them in /proc (S5, S1).
 func TestAdoptedServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 	w := newWorld(t)
 	pid, _ := w.foreign()
@@ -192,7 +190,7 @@ func TestAdoptedServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 	}
 }
 
-// TestStoppingAnAdoptedServer: signals reach it through its handle.
+// Signals reach an adopted server through its pidfd.
 func TestStoppingAnAdoptedServer(t *testing.T) {
 	w := newWorld(t)
 	pid, wait := w.foreign()
@@ -210,8 +208,7 @@ func TestStoppingAnAdoptedServer(t *testing.T) {
 	}
 }
 
-// TestAdoptIsRefused: what isn't surely the postmaster of this data directory isn't
-// taken in charge.
+// A process is adopted only if it certainly is the postmaster of this data directory.
 func TestAdoptIsRefused(t *testing.T) {
 	w := newWorld(t)
 	_, err := w.k.Adopt(w.ctx(), 0)
@@ -226,7 +223,7 @@ func TestAdoptIsRefused(t *testing.T) {
 		if err := sleeper.Process.Kill(); err != nil {
 			t.Error(err)
 		}
-		_ = sleeper.Wait() // it was killed, and says so
+		_ = sleeper.Wait() // it was killed, so an error is expected
 	})
 	pid := sleeper.Process.Pid
 	now := time.Now().Unix()
@@ -240,8 +237,8 @@ func TestAdoptIsRefused(t *testing.T) {
 	refused(t, err, "is about data directory")
 }
 
-// TestAdoptJudgesThePostmaster: a real one, but of another data directory; and a process of this one,
-// but of another time.
+// The keeper refuses a real postmaster of another data directory, and a process in this data directory with the wrong
+// start time.
 func TestAdoptJudgesThePostmaster(t *testing.T) {
 	w, other := newWorld(t), newWorld(t)
 	pid, _ := other.foreign()
@@ -275,8 +272,7 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 	refused(t, err, "another process with its pid")
 }
 
-// TestPostmasterIsAdoptedAfterTheClockWasSet: S5. A primary that could not be adopted would go on for ever
-// when its lease ends.
+// A primary that could not be adopted would keep running after its lease ends (S5).
 func TestPostmasterIsAdoptedAfterTheClockWasSet(t *testing.T) {
 	w := newWorld(t)
 	pid, _ := w.foreign()
@@ -289,8 +285,7 @@ func TestPostmasterIsAdoptedAfterTheClockWasSet(t *testing.T) {
 	}
 }
 
-// TestKeeperStartsOnAFullDisk: PostgreSQL's data may lie on another one, and a server that outlived its keeper,
-// because that had adopted it, needs the next.
+// PostgreSQL's data may be on another disk. An adopted server outlives its keeper, and then needs a new one.
 func TestKeeperStartsOnAFullDisk(t *testing.T) {
 	run, fill := pgtest.SmallDisk(t)
 	w := &world{t: t, data: pgtest.DataDir(t), run: run}

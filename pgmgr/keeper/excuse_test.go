@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// left: the agent says farewell in maintenance mode, and is gone.
+// left makes the agent request a shutdown in maintenance mode, and disconnect.
 func (w *world) left() {
 	w.t.Helper()
 	refused(w.t, w.k.Shutdown(w.ctx()), "lives")
@@ -29,8 +29,8 @@ func (w *world) keeperEnds(pid int) {
 	})
 }
 
-// TestKeeperThatWasLeftEndsWithItsServer, whether that was its own or adopted, and doesn't touch
-// the one that somebody else starts in the same moment.
+// The keeper exits with its server, whether it started or adopted it. It does not touch a server that another tool
+// starts at the same moment.
 func TestKeeperThatWasLeftEndsWithItsServer(t *testing.T) {
 	for name, adopted := range map[string]bool{"own": false, "adopted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -69,8 +69,7 @@ func TestKeeperThatWasLeftEndsWithItsServer(t *testing.T) {
 	}
 }
 
-// TestKeeperThatWasLeftStillClearsUpAfterACrash: what outlives a killed postmaster is ended
-// before the keeper is (S1).
+// Processes that outlive a killed postmaster are killed before the keeper exits (S1).
 func TestKeeperThatWasLeftStillClearsUpAfterACrash(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -87,12 +86,12 @@ func TestKeeperThatWasLeftStillClearsUpAfterACrash(t *testing.T) {
 	}
 }
 
-// TestDeadlineOutlastsAFarewell: a primary under its lease is fenced, whoever has left.
+// An armed primary is fenced even after its agent has shut down.
 func TestDeadlineOutlastsAFarewell(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
-	// PostgreSQL is up: what the deadline has to outlast is the farewell and the next agent's greeting.
+	// PostgreSQL is up, so the deadline only has to outlast the shutdown request and the next agent's attach.
 	if err := w.k.Extend(w.ctx(), grant(2, 4*time.Second, time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +103,7 @@ func TestDeadlineOutlastsAFarewell(t *testing.T) {
 	w.next(keeper.ServerDown)
 }
 
-// TestNextAgentTakesTheKeeperBack: it hears of the server's end, as ever.
+// The next agent is told when the server stops, as usual.
 func TestNextAgentTakesTheKeeperBack(t *testing.T) {
 	w := newWorld(t)
 	w.standby()

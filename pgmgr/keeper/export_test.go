@@ -1,4 +1,4 @@
 package keeper
 
-// Agree lets tests judge versions that don't exist yet.
+// Agree lets tests check versions that do not exist yet.
 var Agree = agree

@@ -35,8 +35,8 @@ func (w *world) awaitText(file, want string) {
 	})
 }
 
-// An address must be gone before another member leads. So the script doesn't wait for the server's end, and lives on when
-// everything that the server leaves behind is killed.
+// The virtual IP must be gone before another member leads. So the script does not wait for the server to stop, and
+// survives when the server's remaining processes are killed.
 func TestTheScriptOfAStopNeitherWaitsForTheServerNorEndsWithIt(t *testing.T) {
 	for _, agent := range []string{"gone", "hanging"} {
 		t.Run(agent, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestTheScriptOfAStopNeitherWaitsForTheServerNorEndsWithIt(t *testing.T) {
 	}
 }
 
-// An agent that hung for a while doesn't say again what it has said.
+// An agent that hung for a while does not set the callback again.
 func TestTheScriptOfAStopIsRunForEachServer(t *testing.T) {
 	w := newWorld(t)
 	said := w.promise(`echo said >>"$1"`)

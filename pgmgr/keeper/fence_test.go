@@ -52,8 +52,8 @@ func (w *writer) state() (events.Instant, int) {
 	return w.last, w.count
 }
 
-// crowd is what a busy primary has: a writer, a backend in a long statement, one in
-// a computation, and one idle in a transaction that will want to commit.
+// crowd is the load of a busy primary: a writer, a backend in a long statement, one in a computation, and one idle in a
+// transaction that will want to commit.
 type crowd struct {
 	writer        *writer
 	long, compute <-chan outcome
@@ -136,9 +136,8 @@ func (w *world) during(deadline events.Instant) (down keeper.Event, steps []keep
 	return down, steps
 }
 
-// TestSilentAgentsPrimaryIsFencedBeforeTheDeadline: S2, the plain case. The agent
-// is connected and says nothing; all sessions are ended by the fast stop at D−B,
-// and the server shuts down cleanly.
+// This is the plain case of S2. The agent is connected but sends nothing. The fast stop at D−B ends all sessions, and
+// the server shuts down cleanly.
 func TestSilentAgentsPrimaryIsFencedBeforeTheDeadline(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -159,13 +158,12 @@ func TestSilentAgentsPrimaryIsFencedBeforeTheDeadline(t *testing.T) {
 	if e := down.Exit; !e.Fenced || !e.Ours || e.Code != 0 {
 		t.Errorf("exit %+v, want a clean one by the fence", *e)
 	}
-	// Fenced is over when the server is down: a new grant starts it again.
+	// Fencing ends when the server is down, and a new grant starts it again.
 	again := longGrant()
 	w.start(&again)
 }
 
-// TestStartedPrimaryIsArmedFromTheBeginning: S3. The grant of the start counts; no
-// renewal has to come first.
+// The grant of the start request applies at once, without a renewal (S3).
 func TestStartedPrimaryIsArmedFromTheBeginning(t *testing.T) {
 	w := newWorld(t)
 	g := grant(1, 4*time.Second+calm, calm)
@@ -181,8 +179,7 @@ func TestStartedPrimaryIsArmedFromTheBeginning(t *testing.T) {
 	}
 }
 
-// TestStoppedBackendIsFencedByStages: a backend that reacts to nothing (SIGSTOP, with
-// a transaction open) makes the fence go through all its stages.
+// A backend that reacts to nothing (SIGSTOP, with an open transaction) makes the fence go through all its stages.
 func TestStoppedBackendIsFencedByStages(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -211,8 +208,8 @@ func TestStoppedBackendIsFencedByStages(t *testing.T) {
 	}
 }
 
-// TestBackendDeafToTheFastStopIsFencedAtTheSecondStage: one that reads from a program
-// (which keeps out of its process group) can't be interrupted by SIGTERM, but ends at once on SIGQUIT. It needs no kill-tree.
+// A backend that reads from a command in another process group cannot be interrupted by SIGTERM, but exits at once on
+// SIGQUIT. It needs no kill-tree.
 func TestBackendDeafToTheFastStopIsFencedAtTheSecondStage(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -235,8 +232,7 @@ func TestBackendDeafToTheFastStopIsFencedAtTheSecondStage(t *testing.T) {
 	}
 }
 
-// TestStoppedPostmasterIsFenced: with the postmaster stopped, no signal is passed on
-// to any backend; only the kill-tree ends them, before the deadline.
+// A frozen postmaster forwards no signal to its backends. Only the kill-tree ends them, before the deadline.
 func TestStoppedPostmasterIsFenced(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -254,8 +250,7 @@ func TestStoppedPostmasterIsFenced(t *testing.T) {
 	}
 }
 
-// TestVanishedAgentsPrimaryIsFenced: the same without any connection: the deadline
-// needs nobody.
+// The deadline is enforced even when no agent is connected.
 func TestVanishedAgentsPrimaryIsFenced(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -280,9 +275,8 @@ func TestVanishedAgentsPrimaryIsFenced(t *testing.T) {
 	}
 }
 
-// TestShutdownCheckpointOutlivesTheDeadline: with all clients gone the fence leaves
-// the server to finish; here a stopped checkpointer stands for a long checkpoint.
-// Connections that PostgreSQL turns away meanwhile don't count as clients.
+// Once all clients are gone, the fence lets the server finish. A frozen checkpointer simulates a long checkpoint.
+// Connections that PostgreSQL rejects meanwhile do not count as clients.
 func TestShutdownCheckpointOutlivesTheDeadline(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -320,8 +314,8 @@ func TestShutdownCheckpointOutlivesTheDeadline(t *testing.T) {
 	}
 }
 
-// knock connects again and again until the returned function is called, which says
-// how often PostgreSQL answered that it is shutting down.
+// keepConnecting connects repeatedly until the returned function is called. That returns how often PostgreSQL answered
+// that it is shutting down.
 func (w *world) knock() func() int {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	counted := make(chan int, 1)
@@ -337,9 +331,8 @@ func (w *world) knock() func() int {
 	return func() int { cancel(); return <-counted }
 }
 
-// TestFenceDoesNotWaitForAHungCommand: a promotion that hangs in the file system
-// (here: its signal file is a pipe that nobody reads) holds up neither renewals nor
-// the fence.
+// A promotion that hangs in the file system delays neither renewals nor the fence. Here its signal file is a pipe
+// without a reader.
 func TestFenceDoesNotWaitForAHungCommand(t *testing.T) {
 	w := newWorld(t)
 	w.standby()
@@ -382,8 +375,7 @@ func TestFenceDoesNotWaitForAHungCommand(t *testing.T) {
 	}
 }
 
-// TestFrozenKeeperFencesAtOnceWhenItThaws: S24. A keeper that was stopped past the
-// deadline skips the graceful stages.
+// A keeper that was frozen past the deadline skips the graceful stages (S24).
 func TestFrozenKeeperFencesAtOnceWhenItThaws(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -393,7 +385,7 @@ func TestFrozenKeeperFencesAtOnceWhenItThaws(t *testing.T) {
 	if err := w.k.Extend(w.ctx(), last); err != nil {
 		t.Fatal(err)
 	}
-	// Freeze the keeper and the server together, as a frozen machine would.
+	// Freeze the keeper and the server together, as a frozen host would.
 	frozen := append(pgtest.ProcessesIn(w.data), st.KeeperPID)
 	all := func(sig syscall.Signal) {
 		for _, pid := range frozen { // a session that was closed may have ended since

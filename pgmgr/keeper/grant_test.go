@@ -24,7 +24,7 @@ func tryConnect(ctx context.Context, socketDir string) error {
 	return conn.Close(ctx)
 }
 
-// TestStartIsRefused: S3, before anything runs.
+// This checks S3 before anything runs.
 func TestStartIsRefused(t *testing.T) {
 	w := newWorld(t)
 	other := newWorld(t)
@@ -73,8 +73,7 @@ func TestStartIsRefused(t *testing.T) {
 	refused(t, err, "runs already")
 }
 
-// TestRecoverySignalAloneIsNoStandby: such a server becomes writable by itself when
-// its recovery ends.
+// Such a server becomes writable by itself when its recovery ends.
 func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 	w := newWorld(t)
 	if err := os.WriteFile(filepath.Join(w.data, "recovery.signal"), nil, 0o600); err != nil {
@@ -84,7 +83,7 @@ func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 	refused(t, err, "standby.signal")
 }
 
-// TestExtend: within a revision only forward, never to an older revision, never past.
+// Within a revision the deadline only moves forward. Older revisions and expired grants are refused.
 func TestExtend(t *testing.T) {
 	w := newWorld(t)
 	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server runs")
@@ -115,7 +114,7 @@ func TestExtend(t *testing.T) {
 	if got := armed(); got != later {
 		t.Errorf("a refused extension changed the grant to %+v", got)
 	}
-	// A new lease with a shorter TTL ends sooner, and so does the belief in it.
+	// A new lease with a shorter TTL ends sooner, and so does its local deadline.
 	newer := grant(6, time.Minute, time.Second)
 	must(newer, newer)
 	refused(t, w.k.Extend(w.ctx(), grant(5, 2*time.Hour, time.Second)), "older")
@@ -131,7 +130,7 @@ func TestExtend(t *testing.T) {
 	must(again, again)
 }
 
-// TestPromote: S3. Armed before it is writable, refused when it can't be armed.
+// The server is armed before it becomes writable, and is not promoted if it cannot be armed (S3).
 func TestPromote(t *testing.T) {
 	w := newWorld(t)
 	refused(t, w.k.Promote(w.ctx(), longGrant()), "isn't a standby")
@@ -163,8 +162,8 @@ func TestPromote(t *testing.T) {
 	refused(t, w.k.Promote(w.ctx(), g), "isn't a standby")
 }
 
-// TestPromotionOfAStartingServer: SIGUSR1 would end a postmaster that has no
-// handlers yet, and promotion must work as soon as it isn't refused.
+// SIGUSR1 would kill a postmaster that has no signal handlers yet. The promotion must work as soon as it is no longer
+// refused.
 func TestPromotionOfAStartingServer(t *testing.T) {
 	w := newWorld(t)
 	w.standby()
@@ -196,7 +195,7 @@ func TestPromotionOfAStartingServer(t *testing.T) {
 	}
 }
 
-// TestStoppingServerIsNotPromoted: a stop that was commanded wins.
+// A requested stop wins over a promotion.
 func TestStoppingServerIsNotPromoted(t *testing.T) {
 	w := newWorld(t)
 	w.standby()

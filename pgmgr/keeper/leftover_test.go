@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// busyForever commits again and again, and never looks at its postmaster.
+// busyForever commits in a loop, and never checks whether its postmaster is alive.
 const busyForever = `do $$ begin loop insert into busy values (1); commit; end loop; end $$`
 
 // committing starts a backend that goes on committing whatever happens to its
@@ -47,9 +47,8 @@ func (w *world) killTogether(st keeper.Status) {
 	})
 }
 
-// TestBackendsThatOutliveTheirKeeperAreNotCalledDown: S1. Nobody guards a busy backend
-// that outlived keeper and postmaster. The next keeper says that the server lives
-// until it has killed the last of them, and starts nothing before.
+// A busy backend that outlived both keeper and postmaster is unguarded. The next keeper reports the server as alive
+// until it has killed the last such backend, and starts nothing before (S1).
 func TestBackendsThatOutliveTheirKeeperAreNotCalledDown(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -82,14 +81,13 @@ func TestBackendsThatOutliveTheirKeeperAreNotCalledDown(t *testing.T) {
 	}
 }
 
-// TestOrphansAreKilledBesideADiskThatHangs: the data directory's, while commits go to another one. Nothing of
-// the keeper's that kills waits for it.
+// The data directory's disk hangs, while commits go to another disk. Killing must not wait for it.
 func TestOrphansAreKilledBesideADiskThatHangs(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
 	busy := w.committing()
-	file := filepath.Join(w.data, "postmaster.pid") // a pipe that nobody writes to is read like a file on a disk that hangs
+	file := filepath.Join(w.data, "postmaster.pid") // reading a pipe without a writer blocks, like a file on a hung disk
 	if err := errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -141,8 +139,8 @@ func TestStatusNeverDeniesALivingBackend(t *testing.T) {
 	}
 }
 
-// TestOrphansOfAForeignServer: a keeper that guards nothing sees a server that somebody
-// else runs, leaves it alone, and ends what outlives its postmaster.
+// A keeper that guards nothing leaves alone a server that was started without it, but kills the processes that outlive
+// that server's postmaster.
 func TestOrphansOfAForeignServer(t *testing.T) {
 	w := newWorld(t)
 	pid, _ := w.foreign()
@@ -167,7 +165,7 @@ func TestOrphansOfAForeignServer(t *testing.T) {
 	}
 }
 
-// TestKeeperDoesNotEndBesideOrphans: S4 counts them as its PostgreSQL.
+// For S4, orphans count as the keeper's PostgreSQL.
 func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -190,8 +188,7 @@ func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 	}
 }
 
-// TestSingleUserModeIsLeftAlone: the agent runs it while the server is down, for crash
-// recovery before a rewind. It is nobody's server.
+// The agent runs single-user mode while the server is down, for crash recovery before a rewind. That is not a server.
 func TestSingleUserModeIsLeftAlone(t *testing.T) {
 	w := newWorld(t)
 	cmd := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", w.data, "postgres")
@@ -213,7 +210,7 @@ func TestSingleUserModeIsLeftAlone(t *testing.T) {
 		}
 		return nil
 	})
-	for range 50 { // each look would wake the killer
+	for range 50 { // each scan would wake the killer
 		if st := w.status(); st.Alive {
 			t.Fatalf("status %+v counts a tool", st)
 		}

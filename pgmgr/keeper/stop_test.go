@@ -11,13 +11,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// busySQL keeps a backend busy for seconds without ever looking at its
-// postmaster, and ends in an acknowledged commit if nobody stops it.
+// busySQL keeps a backend busy for seconds without checking its postmaster. Unless it is killed, it ends in an
+// acknowledged commit.
 const busySQL = `insert into busy select g from generate_series(1, 12000000) g`
 
-// TestServerIsDownOnlyWhenItsLastBackendIsGone: S1. After SIGKILL of the
-// postmaster a busy backend goes on to its commit; the keeper ends it at once, and
-// says "down" only then.
+// After SIGKILL of the postmaster, a busy backend would go on to commit. The keeper kills it at once, and only then
+// reports "down" (S1).
 func TestServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -56,7 +55,7 @@ func TestServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 	w.start(&next)
 }
 
-// TestStopModes: each ends the whole server, and the exit says that it was ours.
+// Each mode ends the whole server, and the exit is reported as requested (Ours).
 func TestStopModes(t *testing.T) {
 	for _, mode := range []keeper.StopMode{keeper.StopFast, keeper.StopImmediate, keeper.StopKill} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -93,8 +92,7 @@ func TestStopModes(t *testing.T) {
 	}
 }
 
-// TestKillTreeEndsStoppedProcesses: neither a stopped backend nor a stopped
-// postmaster can hold up the kill-tree.
+// Neither a frozen backend nor a frozen postmaster can hold up the kill-tree.
 func TestKillTreeEndsStoppedProcesses(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -113,8 +111,7 @@ func TestKillTreeEndsStoppedProcesses(t *testing.T) {
 	}
 }
 
-// TestKillTreeStopsThePostmasterFirst: it notices nothing of what happens to its
-// children, and so starts no other in their place.
+// The stopped postmaster does not notice that its children die, so it starts no replacements.
 func TestKillTreeStopsThePostmasterFirst(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -137,8 +134,7 @@ func TestKillTreeStopsThePostmasterFirst(t *testing.T) {
 	}
 }
 
-// TestProgramsOfBackendsEndWithTheServer: COPY FROM PROGRAM starts a process that is
-// no PostgreSQL process and outlives its backend's kill.
+// COPY FROM PROGRAM starts a process that is not a PostgreSQL process, and that survives when its backend is killed.
 func TestProgramsOfBackendsEndWithTheServer(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -155,6 +151,5 @@ func TestProgramsOfBackendsEndWithTheServer(t *testing.T) {
 	if o := <-work; o.err == nil {
 		t.Error("the copy was acknowledged")
 	}
-	// A sleep that were left would be a leftover of this run, which the
-	// supervisor of the tests fails on.
+	// If the sleep survived, the tests' supervisor would find it and fail the run.
 }

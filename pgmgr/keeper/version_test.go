@@ -32,7 +32,7 @@ func TestProtocolVersionsAgreeOrSayWhichIsTooOld(t *testing.T) {
 	}
 }
 
-// raw is a connection that says what it likes.
+// raw is a connection that can send arbitrary lines.
 type raw struct {
 	t     *testing.T
 	nc    net.Conn
@@ -72,8 +72,7 @@ func (r *raw) say(line string) keeper.Message {
 	return m
 }
 
-// TestKeeperIgnoresWhatANewerAgentAdds: a field that must not be ignored raises the
-// protocol's version instead.
+// Unknown fields are ignored. A field that must not be ignored raises the protocol's version instead.
 func TestKeeperIgnoresWhatANewerAgentAdds(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -96,8 +95,7 @@ func TestKeeperIgnoresWhatANewerAgentAdds(t *testing.T) {
 	}
 }
 
-// oldKeeper answers as a keeper of protocol 1 would, and of more than this client
-// knows.
+// oldKeeper is a fake keeper of protocol 1, whose answers also have fields that this client does not know.
 type oldKeeper struct {
 	mu    sync.Mutex
 	heard []keeper.Op
@@ -133,7 +131,7 @@ func (w *world) oldKeeper(alive bool) *oldKeeper {
 }
 
 func (o *oldKeeper) serve(nc net.Conn, data string, alive bool) {
-	defer func() { _ = nc.Close() }() // whoever asked knows
+	defer func() { _ = nc.Close() }() // the client sees any error
 	lines := bufio.NewScanner(nc)
 	for lines.Scan() {
 		var r keeper.Request
@@ -168,8 +166,7 @@ func (o *oldKeeper) said(op keeper.Op) bool {
 	return false
 }
 
-// TestOlderKeeperIsUsedForWhatItKnows: an agent is upgraded under a running server.
-// What the older keeper would silently ignore isn't sent.
+// An agent is upgraded while the server runs. It does not send what the older keeper would silently ignore.
 func TestOlderKeeperIsUsedForWhatItKnows(t *testing.T) {
 	w := &world{t: t, data: pgtest.DataDir(t), run: pgtest.SocketDir(t)}
 	old := w.oldKeeper(true)
@@ -183,7 +180,7 @@ func TestOlderKeeperIsUsedForWhatItKnows(t *testing.T) {
 	}
 }
 
-// TestIdleOlderKeeperIsReplaced: nothing depends on it.
+// An idle older keeper is replaced, because nothing depends on it.
 func TestIdleOlderKeeperIsReplaced(t *testing.T) {
 	w := &world{t: t, data: pgtest.DataDir(t), run: pgtest.SocketDir(t)}
 	old := w.oldKeeper(false)
@@ -203,9 +200,8 @@ const (
 	reexecAt   = "REGENT_TEST_REEXEC_AT"
 )
 
-// TestUpgradedAgentReconnectsAtOnce: `regent upgrade` replaces the agent's program in
-// place. The process stays the same; its connection ends with the old program and the
-// new one's takes over, while the server goes on, armed as it was (S10).
+// `regent upgrade` re-executes the agent in the same process. Its connection ends, and the new binary's connection
+// takes over. The server keeps running, and stays armed (S10).
 func TestUpgradedAgentReconnectsAtOnce(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -222,7 +218,7 @@ func TestUpgradedAgentReconnectsAtOnce(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		_ = agent.Process.Kill() // it may be gone
-		_ = agent.Wait()         // it was killed, and says so
+		_ = agent.Wait()         // it was killed, so an error is expected
 	})
 	lines := bufio.NewReader(out)
 	read := func() string {
@@ -262,8 +258,7 @@ func TestUpgradedAgentReconnectsAtOnce(t *testing.T) {
 	}
 }
 
-// TestHelperAgentThatIsUpgraded is no test: it is the agent of the test above, in its
-// first and in its second life.
+// TestHelperAgentThatIsUpgraded is not a test. It is the agent of the test above, before and after it re-executes.
 func TestHelperAgentThatIsUpgraded(t *testing.T) {
 	run, data := os.Getenv(reexecRun), os.Getenv(reexecData)
 	if run == "" {

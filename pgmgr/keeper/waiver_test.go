@@ -42,9 +42,8 @@ func (w *world) status() keeper.Status {
 	return st
 }
 
-// TestPausedServerIsNotFenced: S11. It lives on when the old deadline has passed, a
-// renewal that was under way doesn't arm it again, a restarted agent learns why it
-// is disarmed, and after the resume the deadline counts again.
+// A paused server outlives the old deadline (S11). A renewal that was in flight does not arm it again, and a restarted
+// agent learns why it is disarmed. After the resume a deadline applies again.
 func TestPausedServerIsNotFenced(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
@@ -72,7 +71,7 @@ func TestPausedServerIsNotFenced(t *testing.T) {
 		t.Errorf("a new agent is told %+v, want that it is disarmed for the pause at revision 7", st)
 	}
 	c := w.crowd()
-	last := resumed(3, 8, 2*time.Second+calm, calm) // from here on, and not while the crowd gathers
+	last := resumed(3, 8, 2*time.Second+calm, calm) // counted from here, after the load was started
 	if err := w.k.Extend(w.ctx(), last); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +85,7 @@ func TestPausedServerIsNotFenced(t *testing.T) {
 	}
 }
 
-// TestDisarmingNothing: nothing is kept for the next server.
+// Disarming a server that is down has no effect on the next server.
 func TestDisarmingNothing(t *testing.T) {
 	w := newWorld(t)
 	if err := w.k.Disarm(w.ctx(), pause(7)); err != nil {
@@ -101,8 +100,8 @@ func TestDisarmingNothing(t *testing.T) {
 	}
 }
 
-// TestPrimaryWithFencingOff: its deadline is taken away, and it outlives its agent; when the setting comes back it is armed, at
-// the same revision of /config, because the setting may stand in a file; from then on it is fenced.
+// With fencing off, the primary has no deadline and outlives its agent. When fencing is turned on again, it is armed at
+// the same revision of /config, because the setting may be in a local file. From then on it is fenced.
 func TestPrimaryWithFencingOff(t *testing.T) {
 	w := newWorld(t)
 	off := keeper.Waiver{Reason: keeper.WaivedFencingOff, Config: 7}

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// pipe stands for the watchdog device: what the kernel would be told is read from it.
+// pipe substitutes for the watchdog device. The test reads from it what the kernel would receive.
 type pipe struct {
 	path string
 
@@ -62,7 +62,7 @@ func (w *world) pipe() *pipe {
 	return p
 }
 
-// told is everything that was heard, with the time of the last byte.
+// told returns everything that was received, with the time of the last byte.
 func (p *pipe) told() (string, events.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +72,7 @@ func (p *pipe) told() (string, events.Instant) {
 	return p.heard.String(), p.at[len(p.at)-1]
 }
 
-// until waits until what was told ends so.
+// until waits until the received text ends with end.
 func (p *pipe) until(w *world, end string) {
 	w.t.Helper()
 	w.eventually("the watchdog is told "+end, func() error {
@@ -92,9 +92,8 @@ func (p *pipe) watched(rev events.Revision, d, budget time.Duration) keeper.Gran
 	return g
 }
 
-// TestWatchdogBacksTheGrant: S4. It counts before PostgreSQL runs, its signs of life end
-// a timeout before the deadline, and it is switched off only when PostgreSQL is
-// proven dead.
+// The watchdog starts before PostgreSQL does. Its keepalives end one timeout before the deadline, and it is turned off
+// only when PostgreSQL is proven dead (S4).
 func TestWatchdogBacksTheGrant(t *testing.T) {
 	w := newWorld(t)
 	p := w.pipe()
@@ -113,7 +112,7 @@ func TestWatchdogBacksTheGrant(t *testing.T) {
 		t.Errorf("status %+v, want an active watchdog", st.Watchdog)
 	}
 	busy := w.session()
-	signalPID(t, busy.pid, syscall.SIGSTOP) // the fence needs its whole ladder
+	signalPID(t, busy.pid, syscall.SIGSTOP) // the fence needs all its stages
 	last := p.watched(2, 3*time.Second, 2*time.Second)
 	if err := w.k.Extend(w.ctx(), last); err != nil {
 		t.Fatal(err)
@@ -139,8 +138,7 @@ func TestWatchdogBacksTheGrant(t *testing.T) {
 	}
 }
 
-// TestLongShutdownIsNotReset: with all clients gone, a checkpoint that outlives the
-// deadline doesn't cost the machine, however long it takes.
+// Once all clients are gone, a checkpoint that outlasts the deadline does not cause a reboot, however long it takes.
 func TestLongShutdownIsNotReset(t *testing.T) {
 	w := newWorld(t)
 	p := w.pipe()
@@ -176,7 +174,7 @@ func TestLongShutdownIsNotReset(t *testing.T) {
 	p.until(w, "V")
 }
 
-// TestRequiredWatchdogIsMissing: nothing becomes writable.
+// Without the required watchdog no server becomes writable.
 func TestRequiredWatchdogIsMissing(t *testing.T) {
 	w := newWorld(t)
 	g := (&pipe{path: filepath.Join(w.run, "device")}).watched(1, time.Hour, time.Second)
@@ -194,7 +192,7 @@ func TestRequiredWatchdogIsMissing(t *testing.T) {
 	if v := w.session().must(`select pg_is_in_recovery()`); v != "t" {
 		t.Error("the refused promotion promoted")
 	}
-	// An extension is refused once it is known; it is tried again each time.
+	// An extension is refused once the failure is known. The device is tried again each time.
 	w.eventually("an extension is refused", func() error {
 		g.Deadline++
 		if err := w.k.Extend(w.ctx(), g); err != nil {
@@ -210,7 +208,7 @@ func TestRequiredWatchdogIsMissing(t *testing.T) {
 	if st := w.status(); st.Armed == nil || st.Watchdog == nil || !st.Watchdog.Active {
 		t.Errorf("status %+v, want it armed, with its watchdog", st)
 	}
-	// As automatic it does without, and says so.
+	// In automatic mode the keeper does without the device, and reports that.
 	g.Watchdog = keeper.Watchdog{Mode: keeper.WatchdogAutomatic, Device: filepath.Join(w.run, "nothing"), Timeout: time.Second}
 	g.Deadline++
 	if err := w.k.Promote(w.ctx(), g); err != nil {
@@ -224,7 +222,7 @@ func TestRequiredWatchdogIsMissing(t *testing.T) {
 	})
 }
 
-// TestPauseSwitchesTheWatchdogOff, and the resume on again.
+// A pause turns the watchdog off, and the resume turns it on again.
 func TestPauseSwitchesTheWatchdogOff(t *testing.T) {
 	w := newWorld(t)
 	p := w.pipe()
@@ -242,8 +240,8 @@ func TestPauseSwitchesTheWatchdogOff(t *testing.T) {
 	p.until(w, "VT1\n1")
 }
 
-// TestNextKeeperSwitchesTheWatchdogOff: a killed keeper leaves it counting. The next one
-// switches it off, not before the last backend of the old server is gone.
+// A killed keeper leaves the watchdog running. The next keeper turns it off, but only after the last backend of the old
+// server is gone.
 func TestNextKeeperSwitchesTheWatchdogOff(t *testing.T) {
 	w := newWorld(t)
 	p := w.pipe()

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// TestWatchdogIsJudgedWithoutOpeningIt: opening a device starts it.
+// The check must not open the device, because that starts it.
 func TestWatchdogIsJudgedWithoutOpeningIt(t *testing.T) {
 	dir := t.TempDir()
 	file, closed := filepath.Join(dir, "file"), filepath.Join(dir, "closed")

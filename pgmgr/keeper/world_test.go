@@ -21,8 +21,8 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent-keeper") }
 
-// timeout bounds every wait for something that should come soon. It is long
-// because the machine may be busy; no test waits for it to pass.
+// timeout limits every wait for something that should come soon. It is long because the host may be busy. No test waits
+// for it to expire.
 const timeout = 30 * time.Second
 
 // world is one data directory with its keeper.
@@ -82,13 +82,13 @@ func (w *world) startRequest(g *keeper.Grant) keeper.StartRequest {
 	}
 }
 
-// grant of some revision that ends after d.
+// grant returns a grant of the revision that ends after d.
 func grant(rev events.Revision, d, budget time.Duration) keeper.Grant {
 	return keeper.Grant{Revision: rev, Deadline: mono.Now().Add(d), Budget: budget}
 }
 
-// calm is the budget of fences whose stages a test judges. Beside other tests one reading of /proc can take a quarter of a
-// second, and the machine may stand still for longer: that neither skips a stage nor uses up the last.
+// calm is the budget of fences whose stages a test checks. Next to other tests one scan of /proc can take a quarter of
+// a second, and the host may freeze for longer. With this budget, that neither skips a stage nor uses up the last one.
 const calm = 6 * time.Second
 
 // longGrant doesn't end during a test.
@@ -136,7 +136,7 @@ func (w *world) session() *session {
 	return s
 }
 
-// close leaves without a word; the other end may be dead.
+// close drops the connection without a goodbye message, because the other end may be dead.
 func (s *session) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
@@ -273,7 +273,7 @@ func (w *world) frozen(pid int) {
 	})
 }
 
-// refused checks the class and the sentence of an error.
+// refused checks the class and the text of an error.
 func refused(t *testing.T, err error, sentence string) {
 	t.Helper()
 	if !errors.Is(err, keeper.ErrRefused) {

@@ -19,7 +19,7 @@ func TestConninfoQuotesAndParsesBack(t *testing.T) {
 	}
 }
 
-// FuzzConninfo: every value is read back as it was written, and can't add a keyword.
+// FuzzConninfo checks that every value is read back as it was written, and cannot add a keyword.
 func FuzzConninfo(f *testing.F) {
 	for _, s := range []string{`a b='c' \`, "host=a,b port=1,", "host='", "\u00a0=\x85"} {
 		f.Add(s)

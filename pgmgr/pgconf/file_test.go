@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzPostgresqlConf: every value is read back as it was written, and can't add a line.
+// FuzzPostgresqlConf checks that every value is read back as it was written, and cannot add a line.
 func FuzzPostgresqlConf(f *testing.F) {
 	for _, s := range []string{`ANY 1 ("a'b","c\d")`, "a\nport = 1", "a\r", `\n`, "''", "# x"} {
 		f.Add(s)

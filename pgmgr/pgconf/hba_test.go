@@ -41,7 +41,8 @@ func TestAHoldNarrowsEachRuleToTheAgentsRoles(t *testing.T) {
 	}
 }
 
-// FuzzHBA: whatever the rules, the block of a hold admits no role but the agent's, ends by rejecting all, and can be taken out again.
+// FuzzHBA checks that, for any rules, the block of a hold admits only the agent's roles, ends by rejecting all others,
+// and can be removed again.
 func FuzzHBA(f *testing.F) {
 	for _, s := range []string{
 		"host all all 0.0.0.0/0 md5\n", "local \"a b\",c app, +ops,\"po\"\"stgres\" peer # x\n",

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// FuzzTimelineHistory: the timelines of what is accepted ascend, and it is read the same when written again.
+// FuzzTimelineHistory checks that the timelines of an accepted history ascend, and that it is read the same after it is
+// written again.
 func FuzzTimelineHistory(f *testing.F) {
 	f.Add("1\t0/3000000\tno recovery target specified\n\n# x\n2 FFFFFFFF/1\n")
 	f.Fuzz(func(t *testing.T, content string) {

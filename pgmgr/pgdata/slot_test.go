@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzSlotState: a slot's file stays valid, and keeps its position, when its flag is changed.
+// FuzzSlotState checks that a slot's file stays valid, and keeps its position, when its flag is changed.
 func FuzzSlotState(f *testing.F) {
 	whole := make([]byte, 200)
 	binary.NativeEndian.PutUint32(whole[slotVersionAt:], slotVersion)

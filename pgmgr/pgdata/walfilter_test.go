@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzWALFilter: a segment is changed only if the filter says so.
+// FuzzWALFilter checks that a segment is changed only if the filter reports a change.
 func FuzzWALFilter(f *testing.F) {
 	const pageSize = 128
 	segment := make([]byte, 2*pageSize)

@@ -57,7 +57,7 @@ func TestAFailureNamesItsCause(t *testing.T) {
 	}
 }
 
-// One that hangs is ended with all that it started, and one that floods its output costs no memory.
+// A script that hangs is killed with everything that it started. One that floods its output uses no extra memory.
 func TestAScriptIsEndedWithWhatItStarted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 300*time.Millisecond, errors.New("a newer one replaced it"))

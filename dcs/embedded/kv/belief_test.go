@@ -13,18 +13,17 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The model of S13 and S6 together: raft leaders that come, go and come back, that
-// pause between stamping a command and appending it; clients whose requests and
-// answers are delayed or lost; clocks that run at different rates. It asks one
-// question: does the leader key ever go while its holder still believes?
+// This is a model of S13 and S6 together. Raft leaders change and return, and pause between stamping a command and
+// appending it. Clients' requests and answers are delayed or lost. Clocks run at different rates. The model checks one
+// thing: the leader key never disappears before its owner's local lease deadline.
 
 const (
 	modelTTL   = int64(1000)
 	modelNodes = 3
 )
 
-// office is what a node knows of its own time as raft leader. The pair is replaced
-// as a whole, after the barrier of its term.
+// leadership is what a node knows about its own term as raft leader. The pair is replaced as a whole, after the barrier
+// of its term.
 type office struct {
 	term    uint64
 	origin  int64 // the node's clock
@@ -51,7 +50,7 @@ type client struct {
 	lease  events.LeaseID
 	leases int
 	holds  bool
-	// belief is when the client stops believing, on its own clock.
+	// deadline is the client's local lease deadline, on its own clock.
 	belief int64
 	out    []request
 }
@@ -123,14 +122,14 @@ func (w *world) step() {
 	}
 }
 
-// elect makes node the leader of a new term; what it and others remember stays.
+// elect makes node the leader of a new term. No node's memory is reset.
 func (w *world) elect(node int) {
 	w.term++
 	w.leader, w.barrier = node, false
 }
 
-// passBarrier: everything of earlier terms is applied, so the leader takes its origin. The
-// last entry it applied when that was appended, or later.
+// passBarrier lets the leader read its origin, because all entries of earlier terms are applied. It applied the last
+// entry when that was appended, or later.
 func (w *world) passBarrier() {
 	if w.leader < 0 || w.barrier {
 		return
@@ -204,8 +203,8 @@ func (w *world) tick() {
 	w.appendAt(w.leader, len(w.nodes[w.leader].stamped)-1)
 }
 
-// appendOne: a stamped command gets into the log and is applied, if the node leads
-// now, in whichever term; otherwise it is lost.
+// appendOne appends and applies a stamped command if the node leads now, in whichever term. Otherwise the command is
+// lost.
 func (w *world) appendOne(node int) {
 	if len(w.nodes[node].stamped) == 0 && w.leader >= 0 {
 		node = w.leader
@@ -260,8 +259,7 @@ func (w *world) answer(r request, result kv.Result) {
 	}
 }
 
-// checkHeld: as long as a client believes, the key must be its own; then nobody else
-// can acquire it, whoever tries and when.
+// checkHeld checks that a client owns the key until its local lease deadline, so that no other client can acquire it.
 func (w *world) checkHeld() {
 	holder, _ := w.machine.Value(dcs.KeyLeader)
 	for i, c := range w.clients {
@@ -271,7 +269,7 @@ func (w *world) checkHeld() {
 	}
 }
 
-// acquisitions prove that a run did something.
+// run returns the number of acquisitions, which proves that the run did something.
 func (w *world) run(steps int) (acquisitions events.Revision) {
 	for range steps {
 		w.step()

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// log drives a machine the way raft does: encoded commands, entry terms.
+// log drives a state machine as raft does, with encoded commands and entry terms.
 type log struct {
 	t  testing.TB
 	m  *kv.Machine

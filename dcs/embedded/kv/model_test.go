@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The machine and the reference model were written apart. Given the same calls at the
-// same times, they must give the same answers and hold the same content.
+// The state machine and the reference model were written independently. Given the same calls at the same times, they
+// must give the same answers and hold the same content.
 func TestTheMachineAgreesWithTheReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		now := events.Instant(1)
