@@ -26,11 +26,11 @@ func CompactJSON(raw []byte) (json.RawMessage, error) {
 func PatchConfig(config, patch []byte) (merged json.RawMessage, changed bool, err error) {
 	base, err := parse(config)
 	if err != nil || !base.IsObject() {
-		return nil, false, fmt.Errorf("the configuration is not a JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("configuration is no JSON mapping: %w", orMismatch(err))
 	}
 	delta, err := parse(patch)
 	if err != nil || !delta.IsObject() {
-		return nil, false, fmt.Errorf("the patch is not a JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("patch is no JSON mapping: %w", orMismatch(err))
 	}
 	changed = merge(&base, delta)
 	return base.Compact(), changed, nil
@@ -40,7 +40,7 @@ func orMismatch(err error) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("a value of another type")
+	return fmt.Errorf("a value of another kind")
 }
 
 func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {

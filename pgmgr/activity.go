@@ -24,7 +24,7 @@ const (
 // completes writes.
 type activity struct {
 	dataDir string
-	last    map[int]effort
+	last    map[int]ioCounters
 	// moved is when progress was last seen. Initially it is when the watch began.
 	moved time.Time
 	// written is what the processes have written since they were first seen.
@@ -32,7 +32,7 @@ type activity struct {
 }
 
 // ioCounters are the counters of a process when it last made progress.
-type effort struct {
+type ioCounters struct {
 	read, written int64
 	// inKernel holds the process's wake-ups and the volumes' completed writes. It is empty unless the process is waiting
 	// for a disk.
@@ -40,13 +40,13 @@ type effort struct {
 }
 
 func newActivity(dataDir string) *activity {
-	return &activity{dataDir: dataDir, last: map[int]effort{}, moved: time.Now()}
+	return &activity{dataDir: dataDir, last: map[int]ioCounters{}, moved: time.Now()}
 }
 
 // note takes a reading of the processes, and reports whether any has advanced since the last one.
 func (a *activity) note(workers []pgproc.Process) (advanced bool) {
 	for _, p := range workers {
-		var now effort
+		var now ioCounters
 		now.read, now.written = p.Transferred()
 		if status := p.Read("status"); pgproc.Field(status, "State") == "D" {
 			now.inKernel = pgproc.Field(status, "voluntary_ctxt_switches")
@@ -71,7 +71,7 @@ func (a *activity) note(workers []pgproc.Process) (advanced bool) {
 }
 
 // stalledFor returns how long there has been no progress.
-func (a *activity) still() time.Duration { return time.Since(a.moved) }
+func (a *activity) stalledFor() time.Duration { return time.Since(a.moved) }
 
 // volumesOf are the directories that a server writes to: that of the WAL first, then data and tablespaces.
 func volumesOf(dataDir string) []string {

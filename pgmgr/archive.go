@@ -33,7 +33,8 @@ func (m *Manager) bridgeGaps(ctx context.Context, cfg Config, restoreCommand str
 			continue
 		}
 		for found++; found < tl; found++ {
-			m.log.Warn("the archive lacks the history file of a timeline, but has that of a later one", "missing", uint32(found), "later", uint32(tl))
+			m.log.Warn("the archive lacks the history file of a timeline, but has that of a later one", "missing", uint32(found),
+				"later", uint32(tl))
 			if err := cfg.bridge(found); err != nil {
 				return err
 			}

@@ -212,14 +212,14 @@ func expandWAL(command, name, path string) string {
 
 // noOverwriteTest matches the "test ! -f" with which a command avoids overwriting a file. The match shows where the
 // archive keeps the file.
-var refusal = regexp.MustCompile(`(?:^|[;&|]\s*)(?:test|\[) +! +-[fe] +["']?([\w./+@:,=-]*%f[\w.]*)["']? `)
+var noOverwriteTest = regexp.MustCompile(`(?:^|[;&|]\s*)(?:test|\[) +! +-[fe] +["']?([\w./+@:,=-]*%f[\w.]*)["']? `)
 
 // archivedAlready reports whether the archive has an identical file. It checks the path that archive_command tests, and
 // then asks restore_command.
 func (m *Manager) archivedAlready(ctx context.Context, cfg Config, path string) bool {
 	name := filepath.Base(path)
 	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // if it is unknown, restore_command is still tried
-	if found := refusal.FindStringSubmatch(command); found != nil {
+	if found := noOverwriteTest.FindStringSubmatch(command); found != nil {
 		there := expandWAL(found[1], name, "")
 		if !filepath.IsAbs(there) {
 			there = cfg.dataPath(there)

@@ -64,7 +64,7 @@ func (m *Manager) ArchiveReport() events.Archiving { return deref(m.archive.repo
 
 // archiveInput is what a survey needs from an observation. The survey does not use the monitor's connection, so it
 // never delays the observer.
-type archiveSight struct {
+type archiveInput struct {
 	mode       string
 	pid        int
 	recovering bool
@@ -72,8 +72,8 @@ type archiveSight struct {
 	flushed    events.LSN
 }
 
-func sightOf(st events.PostgresState, mode string) *archiveSight {
-	return &archiveSight{mode: mode, pid: st.PID, recovering: st.InRecovery, timeline: st.Timeline, flushed: FlushedLSN(st)}
+func archiveInputOf(st events.PostgresState, mode string) *archiveInput {
+	return &archiveInput{mode: mode, pid: st.PID, recovering: st.InRecovery, timeline: st.Timeline, flushed: FlushedLSN(st)}
 }
 
 // SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be archived,
@@ -457,7 +457,7 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 		if !s.archivedAlready(ctx, s.cfg, s.cfg.walPath(name)) {
 			break
 		}
-		s.log.Warn("archive_command refused a file that is already in the archive; marking it as archived", "file", name)
+		s.log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
 		if err := s.cfg.markDone(name); err != nil {
 			return err
 		}

@@ -58,7 +58,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 		return err
 	}
 	k, marked := m.marked()
-	if c.WALSegmentSize <= 0 || marked && k.Verb != verbRecover && !k.strange {
+	if c.WALSegmentSize <= 0 || marked && k.Verb != verbRecover && !k.foreign {
 		return cfg.forgetUnsaved() // there is no WAL here, or it is another server's
 	}
 	mode, err := m.archiveSetting(ctx, cfg, "archive_mode")
@@ -181,7 +181,7 @@ func (m *Manager) sharesTimeline(
 	if own, ok, err := pgdata.ReadLineage(m.config().DataDir, tl); err != nil || !ok || !pgdata.SameSwitches(own, up.lineage.Before(tl)) {
 		return false, nil
 	}
-	why, err := m.namesake(ctx, c, tl, up, upstream)
+	why, err := m.timelineCollision(ctx, c, tl, up, upstream)
 	return why == "", err
 }
 
@@ -257,7 +257,7 @@ func (m *Manager) HoldLastSegment(ctx context.Context) error {
 }
 
 // finalArchiveTimeout is how long archiving one file may take when the agent shuts down.
-const partingTimeout = 30 * time.Second
+const finalArchiveTimeout = 30 * time.Second
 
 // FinishArchiving archives the queue when the agent shuts down. If led is true, the server was the cluster's primary
 // until it stopped, so after a clean shutdown its backlog is archived too. It stops at the first failure and leaves the
@@ -286,12 +286,12 @@ func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 		m.log.Info("archiving the WAL that is left", "files", len(queued)+len(ready))
 	}
 	for _, name := range queued {
-		if err := m.pushQueued(ctx, cfg, name, partingTimeout); err != nil {
+		if err := m.pushQueued(ctx, cfg, name, finalArchiveTimeout); err != nil {
 			return err
 		}
 	}
 	for _, name := range ready {
-		if err := m.push(ctx, cfg, cfg.walPath(name), partingTimeout); err != nil {
+		if err := m.push(ctx, cfg, cfg.walPath(name), finalArchiveTimeout); err != nil {
 			return err
 		}
 		if err := cfg.markDone(name); err != nil {

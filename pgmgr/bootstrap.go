@@ -31,7 +31,7 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 	verb, byMethod := verbBootstrap, cfg.Bootstrap.Name != ""
 	if byMethod {
 		verb = verbMethod
-		defer m.seclude()()
+		defer m.markMethodRunning()()
 		if cfg.Bootstrap.Command == "" {
 			return classed(ErrBroken, op, fmt.Errorf("bootstrap.method names %s, which has no command", cfg.Bootstrap.Name))
 		}
@@ -99,7 +99,7 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 // fails or is interrupted, the marker stays and the next call wipes. Files that pg_basebackup or initdb did not write
 // are kept, because they may be the cause of the failure.
 func (m *Manager) discard(ctx context.Context, op string, cause error) error {
-	if k, _ := m.marked(); k.unread != "" || k.strange && (k.Verb == verbClone || k.Verb == verbBootstrap) {
+	if k, _ := m.marked(); k.unread != "" || k.foreign && (k.Verb == verbClone || k.Verb == verbBootstrap) {
 		m.log.Warn("the data directory is left as it is after a failure", "reason", k.describe())
 	} else if ctx.Err() == nil {
 		if err := m.wipe(ctx, op); err != nil {
@@ -192,7 +192,7 @@ func rewindFunctions() []string {
 
 // muteLogging keeps passwords out of the server's log and its statistics, and lets commits complete without a
 // synchronous standby. Settings of extensions that are not loaded are harmless placeholders.
-const mute = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_min_error_statement = 'panic';
+const muteLogging = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_min_error_statement = 'panic';
 SET log_duration = off; SET debug_print_parse = off; SET debug_print_rewritten = off; SET debug_print_plan = off;
 SET "pg_stat_statements.track_utility" = 'off'; SET "pgaudit.log" = 'none'; SET "auto_explain.log_min_duration" = '-1';
 SET synchronous_commit = 'local'; SET statement_timeout = 0; SET client_min_messages = 'error'`

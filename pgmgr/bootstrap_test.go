@@ -133,7 +133,7 @@ func (n *node) cancelWhen(path string, verb func(context.Context) error) error {
 }
 
 // wantRecreatable fails unless the interrupted directory counts as empty and cannot be started.
-func (n *node) wantAnew() {
+func (n *node) wantRecreatable() {
 	n.t.Helper()
 	st := n.observe()
 	if st.Data.Content != events.DataEmpty || st.Data.Problem == "" || st.Running {
@@ -148,7 +148,7 @@ func TestInterruptedBootstrapStartsOver(t *testing.T) {
 	a := emptyNode(t, "a")
 	err := a.cancelWhen(filepath.Join(a.config().DataDir, "PG_VERSION"), a.Bootstrap)
 	a.wantClass("interrupted bootstrap", err, ErrUnavailable)
-	a.wantAnew()
+	a.wantRecreatable()
 	a.must("bootstrap again", a.Bootstrap(a.ctx()))
 	a.startPrimary()
 }

@@ -68,7 +68,7 @@ func (m *Manager) watchCheckpointer(ctx context.Context, timeout time.Duration, 
 				advanced()
 			}
 		}
-		if timeout > 0 && work.still() >= timeout {
+		if timeout > 0 && work.stalledFor() >= timeout {
 			return fmt.Errorf("the checkpointer has made no progress for %s", timeout)
 		}
 	}

@@ -47,7 +47,7 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if err != nil {
 		return classed(ErrUnavailable, op, err)
 	}
-	if !empty && (!marked || k.strange) {
+	if !empty && (!marked || k.foreign) {
 		if c, err := m.Control(ctx); err == nil && c.SystemID != id.systemID {
 			return classed(ErrBroken, op, fmt.Errorf("system identifier is %s here and %s at %s", c.SystemID, id.systemID, upstream.Name))
 		}
@@ -63,7 +63,7 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if err := m.saveBacklog(ctx, cmp.Or(o.Primary, &upstream)); err != nil {
 		return err
 	}
-	if !empty && (!marked || k.strange || k.Verb == verbRecover) {
+	if !empty && (!marked || k.foreign || k.Verb == verbRecover) {
 		m.keepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
 	}
 	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
@@ -92,7 +92,7 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 
 // fill copies the data, and then removes the notes that were kept in case of an interruption.
 func (m *Manager) fill(ctx context.Context, cfg Config, c copying) error {
-	if err := m.copyAnyhow(ctx, cfg, c); err != nil {
+	if err := m.copyByAnyMethod(ctx, cfg, c); err != nil {
 		return err
 	}
 	if err := os.Remove(cfg.walLinkPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -112,7 +112,7 @@ func (m *Manager) keepBeforeClone(ctx context.Context, primary *events.Upstream)
 	case err != nil:
 		m.log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "err", err)
 	case d.Why != "":
-		m.keepGivenUp(ctx, d)
+		m.keepDiverged(ctx, d)
 	}
 }
 
@@ -140,7 +140,8 @@ func (m *Manager) basebackup(ctx context.Context, cfg Config, up events.Upstream
 			continue
 		}
 		if o.Name == "compress" && (version < 150000 || !strings.HasPrefix(o.Value, "server")) {
-			m.log.Warn("ignoring an option of pg_basebackup: only server-side compression can be used for a data directory, and it needs PostgreSQL 15",
+			m.log.Warn("ignoring an option of pg_basebackup: only server-side compression can be used for a data directory, "+
+				"and it needs PostgreSQL 15",
 				"option", o.arg())
 			continue
 		}

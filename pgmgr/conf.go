@@ -199,7 +199,7 @@ func (c Config) recovery(version int, role Role, up *events.Upstream) map[string
 // streamTimeout is how long both ends of a replication connection wait without traffic before they drop it. After a
 // network partition heals, the old connection would block the new one and hold the standby's slot. PostgreSQL's own
 // timeout is a minute (wal_sender_timeout), and TCP can take as long again as the partition lasted.
-const streamSilence = 10 * time.Second
+const streamTimeout = 10 * time.Second
 
 // primaryConninfo returns the walreceiver's connection string. Its application_name must be derived from the member's
 // name, because synchronous replication and the upstream's statistics identify the standby by it. The string also sets
@@ -209,7 +209,7 @@ func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	if c.Replication.Password != "" {
 		passFile = c.pgPassFile()
 	}
-	silence := strconv.FormatInt(streamSilence.Milliseconds(), 10)
+	silence := strconv.FormatInt(streamTimeout.Milliseconds(), 10)
 	info := c.Replication.toolConninfo(up.Host, up.Port, c.database(), events.StandbyName(events.NodeName(c.Name)), passFile, version).
 		Add("connect_timeout", "5").Add("keepalives_idle", "5").Add("keepalives_interval", "2").Add("keepalives_count", "3").
 		Add("tcp_user_timeout", silence)

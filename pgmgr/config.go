@@ -60,7 +60,7 @@ type Config struct {
 	// HoldConsumers makes synchronized_standby_slots follow synchronous_standby_names while the agent manages the latter.
 	HoldConsumers bool
 
-	// Held closes the server to everything but the operator and the agent (closed.go).
+	// Held closes the server to everything but the operator and the agent (hold.go).
 	Held bool
 
 	// Parameters are the merged server parameters, with values in PostgreSQL's syntax. Those that go on the command line

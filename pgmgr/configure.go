@@ -38,7 +38,7 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	if err := m.signalReload(ctx); err != nil {
 		return changed, fmt.Errorf("%s: %w", op, err)
 	}
-	m.judgeRules(ctx)
+	m.checkHBARules(ctx)
 	return changed, nil
 }
 
@@ -110,7 +110,7 @@ func (c Config) written(name string) (string, error) {
 
 // checkHBARules logs errors in pg_hba.conf. With such errors a running server keeps its previous rules, and a stopped
 // server does not start.
-func (m *Manager) judgeRules(ctx context.Context) {
+func (m *Manager) checkHBARules(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
 	var errs string

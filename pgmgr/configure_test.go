@@ -28,7 +28,7 @@ func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 		n.rules("local all nobody trust", "host replication all 127.0.0.1/32 trust")
 		n.must("lock the agent out", first(n.Configure(n.ctx())))
 		n.eventually("the agent is refused", func() error {
-			if _, err := n.trySQL("SELECT 1"); !refusesUs(err) {
+			if _, err := n.trySQL("SELECT 1"); !refusesAgent(err) {
 				return errors.Join(errors.New("not yet"), err)
 			}
 			return nil

@@ -20,7 +20,7 @@ type copying struct {
 }
 
 // copyByAnyMethod tries the configured methods in order, until one succeeds.
-func (m *Manager) copyAnyhow(ctx context.Context, cfg Config, c copying) error {
+func (m *Manager) copyByAnyMethod(ctx context.Context, cfg Config, c copying) error {
 	methods := cfg.Copies
 	if len(methods) == 0 {
 		methods = []Method{{Name: "basebackup"}}
@@ -119,7 +119,7 @@ func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error 
 
 // copyByMethod runs an operator's method.
 func (m *Manager) copyByMethod(ctx context.Context, cfg Config, method Method, c copying) error {
-	defer m.seclude()()
+	defer m.markMethodRunning()()
 	var login toolLogin
 	var size int64
 	if c.upstream.Name != "" {

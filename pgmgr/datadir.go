@@ -25,7 +25,7 @@ const (
 // empty, because it may be re-created without asking. Problem then explains that.
 func (m *Manager) observeData(ctx context.Context) events.DataDir {
 	cfg := m.config()
-	d := events.DataDir{GivenUp: m.lastGivenUp()}
+	d := events.DataDir{GivenUp: m.lastDiverged()}
 	empty, err := isEmpty(cfg.DataDir)
 	switch {
 	case err != nil:
@@ -109,7 +109,7 @@ func (m *Manager) RemoveDataDir(ctx context.Context) error {
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
 	}
-	if k, marked := m.marked(); (!marked || k.strange) && !looksLikeCluster(m.config().DataDir) {
+	if k, marked := m.marked(); (!marked || k.foreign) && !looksLikeCluster(m.config().DataDir) {
 		return classed(ErrRefused, op, fmt.Errorf("%s holds no PostgreSQL cluster", m.config().DataDir))
 	}
 	return m.wipe(ctx, op)
@@ -203,7 +203,7 @@ func pidFile(dir string) int {
 func (m *Manager) wipe(ctx context.Context, op string) error {
 	dir := m.config().DataDir
 	if k, ok := m.marked(); ok && k.Verb == verbMethod && !k.Whole {
-		return m.putAside(op)
+		return m.renameFailed(op)
 	}
 	tablespaces := m.ownTablespaces()
 	if k, ok := m.marked(); !ok || !k.disposable() {

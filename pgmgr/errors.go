@@ -107,7 +107,7 @@ func sqlCode(err error) string {
 // refusesAgent reports whether the server rejected the agent's connection for a reason that does not mean the server is
 // faulty. That includes "too many connections": a full server still serves its clients, and they would fill a new
 // primary too.
-func refusesUs(err error) bool {
+func refusesAgent(err error) bool {
 	return slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed, codeTooManyConnections},
 		sqlCode(err))
 }

@@ -145,10 +145,10 @@ func (m *Manager) lockMethod(ctx context.Context) (*os.File, error) {
 	if err != nil {
 		return nil, classed(ErrUnavailable, "find the agent's binary", err)
 	}
-	return m.lock(ctx, "method.lock", func(program string) bool { return program != filepath.Base(self) })
+	return m.lock(ctx, "method.lock", func(executable string) bool { return executable != filepath.Base(self) })
 }
 
-func (m *Manager) lock(ctx context.Context, name string, worker func(program string) bool) (*os.File, error) {
+func (m *Manager) lock(ctx context.Context, name string, worker func(executable string) bool) (*os.File, error) {
 	path := filepath.Join(m.config().RunDir, name)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -192,19 +192,19 @@ func (m *Manager) endLeftovers(ctx context.Context) error {
 }
 
 // isWriter reports whether a binary writes to a data directory, by its usual or its configured name.
-func (c Config) isWriter(program string) bool {
+func (c Config) isWriter(executable string) bool {
 	names := []string{"initdb", "postgres", "pg_basebackup", "pg_rewind"}
 	for _, name := range names {
 		if other := c.BinName[name]; other != "" {
 			names = append(names, filepath.Base(other))
 		}
 	}
-	return slices.Contains(names, program)
+	return slices.Contains(names, executable)
 }
 
 // killLeftovers kills the processes that have the lock file open and whose binary's name worker accepts, and returns
 // their number. The name check spares agents, which hold the file briefly too.
-func killLeftovers(lock string, worker func(program string) bool) int {
+func killLeftovers(lock string, worker func(executable string) bool) int {
 	killed := 0
 	for _, pid := range pgproc.All() {
 		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))

@@ -109,8 +109,9 @@ func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error 
 			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process blocked by a query would not stop it; fine if it is gone
 		}
 		if err := pause(ctx, reloadPoll); err != nil {
-			return classed(ErrUnknown, "wait for the reload", fmt.Errorf("the active primary_conninfo points to %q, and the walreceiver is connected to %q: %w",
-				hostPort(r[0]), hostPort(streams), err))
+			return classed(ErrUnknown, "wait for the reload",
+				fmt.Errorf("the active primary_conninfo points to %q, and the walreceiver is connected to %q: %w",
+					hostPort(r[0]), hostPort(streams), err))
 		}
 	}
 }

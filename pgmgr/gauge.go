@@ -26,22 +26,22 @@ func (g *Gauge) Look() Headway {
 
 func (g *Gauge) follow(look func() Headway) { g.look.Store(&look) }
 
-func (g *Gauge) say(step string) { g.follow(func() Headway { return Headway{Step: step} }) }
+func (g *Gauge) setStep(step string) { g.follow(func() Headway { return Headway{Step: step} }) }
 
 // liveOutput keeps the end of a tool's output, and can be read while the tool runs.
-type overheard struct {
+type liveOutput struct {
 	mu  sync.Mutex
 	end tail
 }
 
-func (o *overheard) Write(p []byte) (int, error) {
+func (o *liveOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.end.max = outputKept
 	return o.end.Write(p)
 }
 
-func (o *overheard) String() string {
+func (o *liveOutput) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.end.String()

@@ -37,9 +37,9 @@ func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 		if len(ancestors) == 0 {
 			continue
 		}
-		birth := ancestors[len(ancestors)-1].LSN
-		name := c.WALFile(tl, birth)
-		_, err := m.walRecordAt(ctx, c, tl, birth)
+		forkLSN := ancestors[len(ancestors)-1].LSN
+		name := c.WALFile(tl, forkLSN)
+		_, err := m.walRecordAt(ctx, c, tl, forkLSN)
 		if errors.Is(err, errNoRecord) {
 			err = removeSegment(filepath.Join(cfg.DataDir, "pg_wal", name))
 			if err == nil {
@@ -56,21 +56,21 @@ func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 // record's length, which is the first field of every record. That is enough, because a page arrives either whole or as
 // far as the upstream had written, which is past that record. Unlike pg_waldump, it needs no process. false means that
 // the record has not arrived, or that a full check is needed.
-func (c Config) begun(tl events.Timeline, birth events.LSN, control pgdata.Control) bool {
+func (c Config) begun(tl events.Timeline, forkLSN events.LSN, control pgdata.Control) bool {
 	if control.WALBlockSize <= 0 || control.WALSegmentSize <= 0 {
 		return false
 	}
-	within := uint64(birth) % uint64(control.WALBlockSize)
+	within := uint64(forkLSN) % uint64(control.WALBlockSize)
 	if within < pgdata.WALLongHeader { // the record follows the page header, whose length varies
 		return false
 	}
-	f, err := os.Open(filepath.Join(c.DataDir, "pg_wal", control.WALFile(tl, birth)))
+	f, err := os.Open(filepath.Join(c.DataDir, "pg_wal", control.WALFile(tl, forkLSN)))
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	page := make([]byte, within+4)
-	start := uint64(birth) - within
+	start := uint64(forkLSN) - within
 	if _, err := f.ReadAt(page, int64(start%uint64(control.WALSegmentSize))); err != nil {
 		return false
 	}

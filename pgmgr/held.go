@@ -27,9 +27,9 @@ type Held struct {
 // ReadHeld reads how much WAL a data directory holds. It needs no server and changes nothing. Only BinDir and BinName
 // of binaries are used. After an error, Timeline and Sure are still valid if they are not zero, but there may be more
 // WAL.
-func ReadHeld(ctx context.Context, programs Config, dataDir string) (Held, error) {
+func ReadHeld(ctx context.Context, binaries Config, dataDir string) (Held, error) {
 	m := &Manager{
-		cfg: Config{BinDir: programs.BinDir, BinName: programs.BinName, DataDir: dataDir, RunDir: "/"}, log: slog.New(slog.DiscardHandler),
+		cfg: Config{BinDir: binaries.BinDir, BinName: binaries.BinName, DataDir: dataDir, RunDir: "/"}, log: slog.New(slog.DiscardHandler),
 	}
 	c, err := m.Control(ctx)
 	if err != nil {

@@ -45,7 +45,7 @@ func TestInterruptedCloneStartsOver(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := emptyNode(t, "b")
 	b.interruptClone(a, "PG_VERSION", CloneOptions{})
-	b.wantAnew()
+	b.wantRecreatable()
 	if n := leftTools(b); n > 0 {
 		t.Errorf("%d tools were left running", n)
 	}
@@ -69,7 +69,7 @@ func TestInterruptedReplacementStartsOver(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	b.stop()
 	b.interruptClone(a, "backup_label", CloneOptions{Replace: true})
-	b.wantAnew()
+	b.wantRecreatable()
 	b.fastClone()
 	b.must("clone again, without being told to replace", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.rejoin(a)
@@ -106,7 +106,7 @@ func TestToolsLeftByAKilledAgentAreEnded(t *testing.T) {
 }
 
 // wrapped replaces one of PostgreSQL's binaries with a shell script, in which $REAL is the real binary.
-func (n *node) wrapped(program, script string) {
+func (n *node) wrapped(executable, script string) {
 	n.t.Helper()
 	cfg := n.config()
 	real := pgtest.BinDir(n.t)
@@ -117,7 +117,7 @@ func (n *node) wrapped(program, script string) {
 	for _, p := range programs {
 		to := filepath.Join(bin, filepath.Base(p))
 		_ = os.Remove(to) // of an earlier call
-		if filepath.Base(p) != program {
+		if filepath.Base(p) != executable {
 			n.must("link", os.Symlink(p, to))
 			continue
 		}

@@ -73,7 +73,7 @@ func TestACloneInterruptedAtItsEndStartsOver(t *testing.T) {
 	if !exists(filepath.Join(b.config().DataDir, "global", "pg_control")) {
 		t.Error("the copy isn't whole, so this shows nothing")
 	}
-	b.wantAnew()
+	b.wantRecreatable()
 	b.must("clone again", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.startReplica(a).awaitStreaming(a)
 }

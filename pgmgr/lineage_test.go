@@ -34,8 +34,8 @@ func TestTimelinesMustBeTheUpstreamsOrItsAncestors(t *testing.T) {
 		"the first":           {1, 2, nil, historyOf(0x10), ""},
 		"ahead":               {3, 2, nil, historyOf(0x10), "doesn't have"},
 		"a side branch":       {2, 3, nil, pgdata.Lineage{{Timeline: 1, LSN: 0x10}}, "isn't an ancestor"},
-		"same number, forked": {2, 2, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10), "branched off elsewhere"},
-		"ancestor, forked":    {2, 3, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10, 0x20), "branched off elsewhere"},
+		"same number, forked": {2, 2, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10), "branched off at another position"},
+		"ancestor, forked":    {2, 3, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10, 0x20), "branched off at another position"},
 		"fetched history":     {1, 2, map[events.Timeline]string{2: "1\t0/10\n"}, historyOf(0x10), ""},
 		"newer fetched":       {1, 3, map[events.Timeline]string{2: "1\t0/10\n", 3: "1\t0/10\n2\t0/20\n"}, historyOf(0x10, 0x20), ""},
 		"stray, too new":      {1, 1, map[events.Timeline]string{2: "1\t0/10\n"}, nil, "00000002.history"},
@@ -58,11 +58,11 @@ func TestTimelinesMustBeTheUpstreamsOrItsAncestors(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			strays, err := pgdata.NewerHistories(cfg.DataDir, c.local)
+			newerHistories, err := pgdata.NewerHistories(cfg.DataDir, c.local)
 			if err != nil {
 				t.Fatal(err)
 			}
-			local := localPosition{timeline: c.local, strays: strays}
+			local := localPosition{timeline: c.local, newerHistories: newerHistories}
 			got := lineageConflict(cfg, local, upstreamPosition{identity: identity{timeline: c.upstream}, lineage: c.lineage})
 			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 				t.Errorf("conflict %q, want %q", got, c.want)

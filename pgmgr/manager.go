@@ -53,15 +53,15 @@ type Manager struct {
 	// configured. A restart is due once the primary has lowered its own.
 	raised changes
 	// warnedOtherFiles is the start time of the last server that was reported to read other configuration files.
-	toldOthers string
+	warnedOtherFiles string
 	// diverged is the last known WAL that a rewind or reinitialization discarded, or nil.
-	givenUp *events.GivenUp
+	diverged *events.GivenUp
 	// rejected caches the parameters that this server rejects, with its messages. The key is the set of parameters that
 	// was checked, so the check does not run at every write of the configuration.
 	rejected map[string]map[string]string
 
 	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
-	secluded bool
+	methodRunning bool
 
 	standbyLeader atomic.Bool
 
@@ -100,8 +100,8 @@ func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	switch kept, _, err := cfg.keptWAL(); {
 	case err != nil:
 		log.Warn("cannot read the copies of this member's diverged WAL", "err", err)
-	case len(kept) > 0 && !exists(filepath.Join(kept[len(kept)-1].Folder, givenUpAcknowledged)):
-		m.givenUp = &kept[len(kept)-1]
+	case len(kept) > 0 && !exists(filepath.Join(kept[len(kept)-1].Folder, divergedAcknowledged)):
+		m.diverged = &kept[len(kept)-1]
 	}
 	return m, nil
 }

@@ -28,7 +28,7 @@ type marker struct {
 	Whole bool `json:"whole,omitempty"`
 
 	// foreign is true if the directory holds something other than what the operation left.
-	strange bool
+	foreign bool
 	// unread is why the marker does not apply to this directory. It is empty if the marker does apply.
 	unread string
 	path   string
@@ -51,7 +51,7 @@ const (
 
 // disposable reports whether the directory holds only the worthless leftovers of the operation, and may be wiped
 // without asking.
-func (k marker) disposable() bool { return k.remakes() && !k.strange }
+func (k marker) disposable() bool { return k.remakes() && !k.foreign }
 
 // remakes reports whether the operation, if it is interrupted, leaves nothing worth keeping.
 func (k marker) remakes() bool {
@@ -64,7 +64,7 @@ func (k marker) describe() string {
 		return "found with a marker of an interrupted operation that " + k.unread + " (if the data is intact, delete " + k.path + ")"
 	case k.Whole:
 		return "created and never started"
-	case k.strange:
+	case k.foreign:
 		return "found with files that an interrupted " + k.Verb + " did not leave (to use them, delete " + k.path + ")"
 	case k.disposable():
 		return "left incomplete by an interrupted " + k.Verb + "; it will be re-created"
@@ -98,8 +98,8 @@ func (m *Manager) marked() (k marker, ok bool) {
 		return marker{Verb: verbRewind, DataDir: dir, unread: why, path: m.markerPath()}, true
 	}
 	k.path = m.markerPath()
-	k.strange = k.remakes() && !k.made(k.DataDir) || k.Verb == verbRewind && holdsBackup(k.DataDir)
-	if k.Whole && k.strange {
+	k.foreign = k.remakes() && !k.made(k.DataDir) || k.Verb == verbRewind && holdsBackup(k.DataDir)
+	if k.Whole && k.foreign {
 		return marker{}, false // the cluster was started by other means, or was replaced by another
 	}
 	return k, true

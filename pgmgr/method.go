@@ -75,20 +75,20 @@ func withComplaint(err error, said string) error {
 }
 
 // markMethodRunning makes observers ignore any server that a method runs in the data directory, until done is called.
-func (m *Manager) seclude() (done func()) {
+func (m *Manager) markMethodRunning() (done func()) {
 	set := func(on bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.secluded = on
+		m.methodRunning = on
 	}
 	set(true)
 	return func() { set(false) }
 }
 
-func (m *Manager) isSecluded() bool {
+func (m *Manager) isMethodRunning() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.secluded
+	return m.methodRunning
 }
 
 // failedEnd is the suffix of a data directory whose bootstrap failed.
@@ -97,7 +97,7 @@ const failedEnd = ".failed"
 // renameFailed renames what a failed bootstrap left, so that an operator can find the cause. It replaces an older such
 // directory. Tablespaces and WAL outside the data directory stay, because links that a method copied may point to the
 // original's files.
-func (m *Manager) putAside(op string) error {
+func (m *Manager) renameFailed(op string) error {
 	dir := m.config().DataDir
 	if empty, err := isEmpty(dir); err == nil && empty {
 		return m.unmark()

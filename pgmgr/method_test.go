@@ -213,7 +213,7 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 	n.must("forbid renaming", errors.Join(os.WriteFile(data+"/half", nil, 0o600), os.Chmod(parent, 0o500), n.mark(verbMethod)))
 	err := n.Bootstrap(n.ctx())
 	n.wantClass("bootstrap where nothing can be put aside", err, ErrRefused)
-	if !strings.Contains(err.Error(), "so empty "+data+" by hand") || !exists(data+"/half") {
+	if !strings.Contains(err.Error(), "; empty "+data+" by hand") || !exists(data+"/half") {
 		t.Errorf("the data is gone, or the error doesn't tell: %v", err)
 	}
 	n.must("allow renaming", os.Chmod(parent, 0o700))

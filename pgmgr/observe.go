@@ -25,7 +25,7 @@ const identifyTimeout = time.Second
 // adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.ArchiveReport()}
-	if m.isSecluded() {
+	if m.isMethodRunning() {
 		return st, nil
 	}
 	ks, err := m.pm.Status(ctx)
@@ -34,7 +34,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 		st.Watchdog = w.Problem
 	}
 	if st.PID == 0 {
-		st.PID = m.strangerPID(ks)
+		st.PID = m.unmanagedPID(ks)
 		st.Running = st.Running || st.PID != 0
 	}
 	st.Data.ID = m.identify(st.Data, st.PID)
@@ -52,7 +52,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 
 // unmanagedPID returns the postmaster that the keeper is not in charge of. If the keeper reports none or does not
 // answer, it uses the process table and the pid file.
-func (m *Manager) strangerPID(ks keeper.Status) int {
+func (m *Manager) unmanagedPID(ks keeper.Status) int {
 	if ks.Foreign != 0 {
 		return ks.Foreign
 	}
@@ -75,18 +75,18 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	}
 	r, err := m.monitor.ask(ctx, cfg)
 	if err != nil {
-		st.Why, st.Refused, st.Hung = whyNotReady(err), refusesUs(err), hangs(err)
+		st.Why, st.Refused, st.Hung = whyNotReady(err), refusesAgent(err), hangs(err)
 		return
 	}
 	st.Ready = true
 	st.InRecovery = r.Recovering
 	st.Archive.On = r.ArchiveMode != "off"
-	defer func() { m.archive.seen.Store(sightOf(*st, r.ArchiveMode)) }()
+	defer func() { m.archive.seen.Store(archiveInputOf(*st, r.ArchiveMode)) }()
 	st.CheckpointTimeline = r.CheckpointTimeline
 	st.ServerVersion, st.StartedAt, st.Port = r.Version, r.StartedAt, listensAt(cfg.DataDir).port
 	pending, reads := m.monitor.pendingChanges()
 	others := cfg.readsOthers(reads)
-	m.tellOthers(*st, others)
+	m.warnOtherFiles(*st, others)
 	pending = pending.and(m.raisedNow()).and(others)
 	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.document()
 	st.ClientBackends = r.Clients

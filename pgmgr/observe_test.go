@@ -273,7 +273,7 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 			t.Errorf("as %s: the session is that of %q", c.user, got)
 		}
 	}
-	if !strings.Contains(a.logs.String(), "by the login that is configured now") {
+	if !strings.Contains(a.logs.String(), "newly configured login") {
 		t.Error("the log doesn't say that a login was refused")
 	}
 }

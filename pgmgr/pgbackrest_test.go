@@ -15,7 +15,7 @@ import (
 // backRest is a repository on a local path, and a member's configuration of pgBackRest.
 type backRest struct {
 	*testing.T
-	program, repo string
+	executable, repo string
 }
 
 // conf writes the configuration for one member, and returns the command that calls pgBackRest with it.
@@ -29,7 +29,7 @@ func (b backRest) conf(n *node) string {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	return b.program + " --config=" + file + " --stanza=shop"
+	return b.executable + " --config=" + file + " --stanza=shop"
 }
 
 // backedUp is a primary that archives its WAL with pgBackRest and has a full backup.

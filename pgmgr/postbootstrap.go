@@ -61,7 +61,7 @@ func (m *Manager) asSuperuser(ctx context.Context, op string, f func(*pgconn.PgC
 }
 
 func muteSession(ctx context.Context, conn *pgconn.PgConn) error {
-	if _, err := conn.Exec(ctx, mute).ReadAll(); err != nil {
+	if _, err := conn.Exec(ctx, muteLogging).ReadAll(); err != nil {
 		return fmt.Errorf("turn off statement logging: %w", err)
 	}
 	for _, set := range muteNewer() {

@@ -148,13 +148,13 @@ func TestConfigValidate(t *testing.T) {
 		t.Fatalf("a good configuration: %v", err)
 	}
 	for what, change := range map[string]func(*Config){
-		"isn't an absolute path": func(c *Config) { c.DataDir = "d" },
-		"in the data directory":  func(c *Config) { c.RunDir = "/d/run" },
-		"no name":                func(c *Config) { c.Name = "" },
-		"out of range":           func(c *Config) { c.Port = 70000 },
-		"superuser":              func(c *Config) { c.Superuser.Username = "" },
-		"replication user":       func(c *Config) { c.Replication.Username = "" },
-		"set by Regent":          func(c *Config) { c.Basebackup = []Option{{Name: "pgdata"}} },
+		"isn't an absolute path":    func(c *Config) { c.DataDir = "d" },
+		"inside the data directory": func(c *Config) { c.RunDir = "/d/run" },
+		"no name":                   func(c *Config) { c.Name = "" },
+		"out of range":              func(c *Config) { c.Port = 70000 },
+		"superuser":                 func(c *Config) { c.Superuser.Username = "" },
+		"replication user":          func(c *Config) { c.Replication.Username = "" },
+		"set by Regent":             func(c *Config) { c.Basebackup = []Option{{Name: "pgdata"}} },
 	} {
 		bad := good
 		change(&bad)

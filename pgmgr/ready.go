@@ -188,13 +188,13 @@ func (c *readyCheck) scripts() {
 	}
 }
 
-func runnable(program string) error {
-	_, err := exec.LookPath(program)
+func runnable(executable string) error {
+	_, err := exec.LookPath(executable)
 	if e := (&exec.Error{}); errors.As(err, &e) {
 		if inner := errors.Unwrap(e.Err); inner != nil {
 			e.Err = inner // without the path a second time
 		}
-		return fmt.Errorf("%s: %w", program, e.Err)
+		return fmt.Errorf("%s: %w", executable, e.Err)
 	}
 	return err
 }
@@ -203,11 +203,11 @@ func runnable(program string) error {
 // and for the other one.
 func (c *readyCheck) archive(s *serverFiles) {
 	check := func(name, line string) {
-		for _, program := range programsOf(line) {
-			if strings.Contains(program, "/") && !filepath.IsAbs(program) {
-				program = filepath.Join(c.cfg.DataDir, program)
+		for _, executable := range executablesOf(line) {
+			if strings.Contains(executable, "/") && !filepath.IsAbs(executable) {
+				executable = filepath.Join(c.cfg.DataDir, executable)
 			}
-			if err := runnable(program); err != nil {
+			if err := runnable(executable); err != nil {
 				c.found(FlawArchive, name, fmt.Sprintf("%s cannot run its %s: %v", c.cfg.Name, name, err),
 					fmt.Sprintf("Install the executable on %s and let PostgreSQL's user run it, or correct %s", c.cfg.Name, name))
 			}
@@ -221,7 +221,7 @@ func (c *readyCheck) archive(s *serverFiles) {
 }
 
 var (
-	plainProgram = regexp.MustCompile(`^[\w./][\w./+-]*$`)
+	plainExecutable = regexp.MustCompile(`^[\w./][\w./+-]*$`)
 	// shellWords may change where executables are found, or whether they are run.
 	shellWords = strings.Fields(
 		`. alias break case cd command continue declare eval exec exit export for function getopts hash if let local read
@@ -230,7 +230,7 @@ var (
 
 // executablesOf returns the executables that a shell command certainly needs. It stops at syntax that only a shell
 // could interpret.
-func programsOf(line string) (programs []string) {
+func executablesOf(line string) (executables []string) {
 	words, err := script.Split(line)
 	if err != nil || strings.Contains(line, "||") { // there may be a fallback
 		return nil
@@ -239,13 +239,13 @@ func programsOf(line string) (programs []string) {
 	for _, word := range words {
 		switch {
 		case strings.ContainsAny(word, ";#(`\n"),
-			begins && word != "[" && (!plainProgram.MatchString(word) || slices.Contains(shellWords, word)):
-			return programs
+			begins && word != "[" && (!plainExecutable.MatchString(word) || slices.Contains(shellWords, word)):
+			return executables
 		// built into the shell
 		case begins && !slices.Contains([]string{"[", "test", "true", "false", "echo", "printf", "kill", "pwd"}, word):
-			programs = append(programs, word)
+			executables = append(executables, word)
 		}
 		begins = word == "&&" || word == "|"
 	}
-	return programs
+	return executables
 }

@@ -178,7 +178,7 @@ func TestOnlyProgramsThatACommandSurelyNeedsAreLookedFor(t *testing.T) {
 		"exit 1":                                "",
 		":":                                     "",
 	} {
-		if got := strings.Join(programsOf(line), " "); got != want {
+		if got := strings.Join(executablesOf(line), " "); got != want {
 			t.Errorf("%q needs %q, want %q", line, got, want)
 		}
 	}

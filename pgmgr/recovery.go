@@ -61,7 +61,7 @@ func (m *Manager) observeRecovery(st *events.PostgresState) bool {
 			w.measure(dir, p, m.knownControl())
 		}
 	}
-	st.Why, st.Hung, st.Advancing = "starting up", true, w.work.still() < recoveryStalls
+	st.Why, st.Hung, st.Advancing = "starting up", true, w.work.stalledFor() < recoveryStalls
 	if st.Data.ControlState == pgdata.StateCrashRecovery {
 		st.Why = "in crash recovery"
 	}

@@ -65,7 +65,7 @@ type restorePlan struct {
 }
 
 // planRestore chooses the method and the backup. had lists the external directories of this member's data.
-func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had []outpost) (plan restorePlan, err error) {
+func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had []externalDir) (plan restorePlan, err error) {
 	cfg := m.config()
 	if plan.method, err = cfg.restoreMethod(o); err != nil {
 		return plan, err
@@ -144,17 +144,17 @@ func (m *Manager) clearForRestore(ctx context.Context, cfg Config, generation st
 	if err != nil {
 		return err
 	}
-	earlier, strays := Config{DataDir: cfg.shelf(generation)}, leftovers
+	earlier, evictTo := Config{DataDir: cfg.retainedDir(generation)}, leftovers
 	if k, marked := m.marked(); marked && k.Verb == verbMethod {
-		strays = generation
+		evictTo = generation
 	}
 	for _, step := range []func() error{
 		func() error { return m.endLeftovers(ctx) },
 		m.endMoves,
-		func() error { return m.files.removeShelf(earlier, false) },
+		func() error { return m.files.removeRetained(earlier, false) },
 		func() error { return m.Shelve(ctx, generation) },
-		func() error { return m.evictAll(cfg, version/10000, strays) },
-		func() error { return m.files.removeShelf(earlier, false) },
+		func() error { return m.evictAll(cfg, version/10000, evictTo) },
+		func() error { return m.files.removeRetained(earlier, false) },
 	} {
 		if err := step(); err != nil {
 			return err

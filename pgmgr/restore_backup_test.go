@@ -90,7 +90,7 @@ func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *tes
 			t.Fatalf("a restore that lacks a file: %v", err)
 		}
 	}
-	if cfg.dataVersion() != 0 || len(outpost{place: own}.entries()) == 0 {
+	if cfg.dataVersion() != 0 || len(externalDir{place: own}.entries()) == 0 {
 		t.Fatal("the restore should have failed after it has written to the tablespace, and before PG_VERSION")
 	}
 	s.must("go back", errors.Join(s.Shelve(s.ctx(), "new"), s.Unshelve(""), s.ClearShelves()))
@@ -137,13 +137,13 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 	s.sql("CREATE TABLE later AS SELECT generate_series(1, 300000)")
 	f = s.CheckRestore(s.ctx(),
 		events.RestoreOptions{By: "time", Target: time.Now().Add(time.Hour).UTC().Format(events.TargetTimeLayout)}, true)
-	if wantFinding(t, f.Notes, "is restored",
+	if wantFinding(t, f.Notes, "will be restored",
 		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 1 || f.Bytes < 10<<20 || f.Bytes > s.config().DataBytes()-5<<20 {
 		t.Errorf("with %d bytes of data: %+v", s.config().DataBytes(), f)
 	}
 	line, _ := asBackRest(s.config().Copies[0])
 	_, err := line.choose(s.ctx(), 99, events.RestoreOptions{})
-	wantFinding(t, []string{fmt.Sprint(err)}, "is of PostgreSQL", "runs 99")
+	wantFinding(t, []string{fmt.Sprint(err)}, "is from PostgreSQL", "runs 99")
 
 	s.with(func(c *Config) {
 		c.Copies, c.PgHBA = []Method{{Name: "tape", Command: "true", NoLeader: true}}, []string{"local all all nonsense"}
@@ -285,7 +285,7 @@ func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 
 func TestARestoreBesideProductionRefusesWhatCouldHarmIt(t *testing.T) {
 	t.Parallel()
-	h := newShelfHost(t, fakePostgres(t))
+	h := newRetainHost(t, fakePostgres(t))
 	dir := pgtest.SocketDir(t)
 	h.must(os.Rename(h.root+"/data", dir+"/data"))
 	h.root = dir
@@ -314,7 +314,7 @@ func TestARestoreBesideProductionRefusesWhatCouldHarmIt(t *testing.T) {
 
 func TestTheCheckOfARestoreLooksAtRoomAndLocations(t *testing.T) {
 	t.Parallel()
-	h := newShelfHost(t, fakePostgres(t))
+	h := newRetainHost(t, fakePostgres(t))
 	h.put("", "taken/PG_15_1/5/1")
 	plan := restorePlan{
 		locations: []string{h.root + "/ts", h.root + "/taken", h.root + "/new/place", h.root + "/taken/PG_15_1/5/1/below-a-file"},
@@ -323,7 +323,7 @@ func TestTheCheckOfARestoreLooksAtRoomAndLocations(t *testing.T) {
 	var f events.Findings
 	h.config().checkRoom(plan, &f, true)
 	h.config().checkLocations(plan, &f)
-	wantFinding(t, f.Problems, "the backup takes", "make room")
+	wantFinding(t, f.Problems, "the backup needs", "free some disk space")
 	wantFinding(t, f.Problems, h.root+"/taken", "is in the way")
 	wantFinding(t, f.Problems, h.root+"/taken/PG_15_1/5/1/below-a-file", "create that directory")
 	if len(f.Problems) != 3 {

@@ -17,13 +17,13 @@ import (
 func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, restores bool) events.Findings {
 	cfg := m.config()
 	f := events.Findings{Bytes: cfg.DataBytes()}
-	tight := cfg.checkShelves(&f)
+	tight := cfg.checkRetention(&f)
 	if _, err := m.ServerVersion(ctx); err != nil {
 		f.Refuse("%v", err)
 		return f
 	}
 	m.checkOwnStart(ctx, &f)
-	plan, err := m.planRestore(ctx, o, cfg.outposts())
+	plan, err := m.planRestore(ctx, o, cfg.externalDirs())
 	if plan.backup.Label != "" {
 		cfg.checkRoom(plan, &f, restores)
 	} else {
@@ -86,8 +86,8 @@ func (c Config) checkRoom(plan restorePlan, f *events.Findings, restores bool) {
 func (c Config) checkLocations(plan restorePlan, f *events.Findings) {
 	others := c.othersTablespaces()
 	for _, dir := range plan.locations {
-		own := slices.ContainsFunc(c.outposts(), func(o outpost) bool { return o.place == realPath(dir) }) || within(dir, c.DataDir)
-		there := outpost{place: dir, prefix: tablespacePrefix(plan.backup.major)}.entries()
+		own := slices.ContainsFunc(c.externalDirs(), func(o externalDir) bool { return o.place == realPath(dir) }) || within(dir, c.DataDir)
+		there := externalDir{place: dir, prefix: tablespacePrefix(plan.backup.major)}.entries()
 		switch {
 		case slices.Contains(others, realPath(dir)) && len(there) > 0:
 			f.Refuse("the backup has a tablespace in %s, which another server on this host uses: "+

@@ -53,7 +53,7 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 	}
 	o.Dir = resolved(o.Dir)
 	side := Config{
-		BinDir: c.programsDir(), BinName: c.BinName, DataDir: o.Dir + "/data",
+		BinDir: c.binariesDir(), BinName: c.BinName, DataDir: o.Dir + "/data",
 		RunDir: o.Dir + "/run", Scope: c.Scope, Port: o.Port, Superuser: c.Superuser,
 	}
 	asker := &Manager{cfg: c, log: log}
@@ -86,9 +86,9 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 		return server, err
 	}
 	if !choosesTimeline(o.RestoreOptions, plan.method) {
-		server.Gap = cmp.Or(m.strayedFrom(ctx, asker), server.Gap)
+		server.Gap = cmp.Or(m.followedLaterTimeline(ctx, asker), server.Gap)
 	}
-	g.say("starting")
+	g.setStep("starting")
 	if _, err = m.run(ctx,
 		tool{name: "pg_ctl", args: []string{"start", "-D", side.DataDir, "-l", side.logFile(), "-t", "3600"}}); err != nil {
 		// the server may not be running
@@ -113,7 +113,7 @@ func (c Config) maySideRestore(o SideRestore) error {
 		return fmt.Errorf("%s is too long for a Unix socket in it: use at most %d bytes", dir, longestSocketDir)
 	case o.Port == c.Port:
 		return fmt.Errorf("port %d is production's: choose another", o.Port)
-	case strings.Contains(dir, shelfInfix):
+	case strings.Contains(dir, retainedInfix):
 		return fmt.Errorf("%s is named like a retained data directory, and --finish deletes those: choose another name", dir)
 	}
 	places := append(tablespacesOf(c.DataDir), c.DataDir, c.home(), c.dataPath("pg_wal"), c.confPath(""), c.RunDir, c.spool())
@@ -164,7 +164,7 @@ func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.Re
 		"PGBACKREST_LOCK_PATH=" + cfg.RunDir, "PGBACKREST_LOG_PATH=" + cfg.RunDir, "PGDATA=" + cfg.DataDir,
 	}
 	left, err := m.fillByMethod(ctx, cfg, env...)
-	if err = errors.Join(err, cfg.cutLoose()); err != nil {
+	if err = errors.Join(err, cfg.isolate()); err != nil {
 		return "", "", err
 	}
 	settings, err := m.sideSettings(ctx, production)
@@ -206,7 +206,7 @@ func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.Re
 
 // isolate removes everything in the restored files that refers to production: configuration, slots and links. It
 // refuses data that needs such a link.
-func (c Config) cutLoose() error {
+func (c Config) isolate() error {
 	original := filepath.Join(c.RunDir, "original")
 	err := os.MkdirAll(original, 0o700)
 	for _, name := range []string{

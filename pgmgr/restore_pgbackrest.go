@@ -30,8 +30,8 @@ const infoTimeout = time.Minute
 
 // backRestLine is a method's call of pgBackRest. Each option is one word: --name or --name=value.
 type backRestLine struct {
-	program string
-	options []string
+	executable string
+	options    []string
 }
 
 // asBackRest parses the method's command. It returns false if that is not `pgbackrest restore`.
@@ -40,7 +40,7 @@ func asBackRest(m Method) (backRestLine, bool) {
 	if err != nil || filepath.Base(words[0]) != "pgbackrest" {
 		return backRestLine{}, false
 	}
-	b, restores := backRestLine{program: words[0]}, false
+	b, restores := backRestLine{executable: words[0]}, false
 	for _, word := range slices.Concat(words[1:], m.Args) {
 		switch last := len(b.options) - 1; {
 		case strings.HasPrefix(word, "--"):
@@ -58,7 +58,7 @@ func asBackRest(m Method) (backRestLine, bool) {
 
 // into returns the method with its command replaced by this one.
 func (b backRestLine) into(m Method) Method {
-	m.Command, m.Args = shellquote.Join(slices.Concat([]string{b.program}, b.options, []string{"restore"})...), nil
+	m.Command, m.Args = shellquote.Join(slices.Concat([]string{b.executable}, b.options, []string{"restore"})...), nil
 	return m
 }
 
@@ -128,7 +128,7 @@ func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, er
 	defer cancel()
 	shared := optionNamed(`stanza|config.*|repo.*|cmd-ssh|(io|protocol)-timeout|sck-.*|tcp-.*`)
 	args := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !shared(o) })
-	cmd := exec.CommandContext(ctx, b.program,
+	cmd := exec.CommandContext(ctx, b.executable,
 		slices.Concat(args, more, []string{"--log-level-console=off", "--log-level-stderr=error", "--output=json", "info"})...)
 	var said bytes.Buffer
 	cmd.Stderr, cmd.WaitDelay = &said, reapDelay
@@ -241,7 +241,7 @@ func (b backRestLine) pinned(k backup, o events.RestoreOptions) (line backRestLi
 // placed makes pgBackRest restore tablespaces and WAL to where this member had them. A backup records the locations of
 // the member on which it was taken. Mappings that the command already has are kept. locations are where the tablespaces
 // will be.
-func (b backRestLine) placed(cfg Config, k backup, had []outpost) (line backRestLine, locations []string) {
+func (b backRestLine) placed(cfg Config, k backup, had []externalDir) (line backRestLine, locations []string) {
 	own := map[string]string{}
 	for _, o := range had {
 		own[filepath.Base(o.link)] = o.place

@@ -45,7 +45,7 @@ func (m *Manager) checkTimeline(ctx context.Context, f *events.Findings) {
 
 // followedLaterTimeline returns a warning if the finished recovery replayed a later timeline than production's. It
 // returns "" if it did not, or if that is unknown.
-func (m *Manager) strayedFrom(ctx context.Context, production *Manager) string {
+func (m *Manager) followedLaterTimeline(ctx context.Context, production *Manager) string {
 	own, unknown := production.readControl(ctx)
 	h, end, _, err := m.recovered(ctx, m.config(), nil)
 	if unknown != nil || err != nil {

@@ -29,17 +29,17 @@ func TestARestoreDoesNotSilentlyFollowATimelineThatTheClusterNeverHad(t *testing
 	testset.OnlyAll(t)
 	p, archive, backup := archived(t)
 	p.restoresFrom(backup, archive)
-	stray := replicaOf(t, "stray", p)
+	otherTimeline := replicaOf(t, "stray", p)
 	if f := p.CheckRestore(p.ctx(), events.RestoreOptions{}, true); len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
-	stray.awaitReplayed(p)
-	stray.stop()
-	stray.param("archive_mode", "on")
-	stray.param("archive_command", "cp %p "+archive+"/%f")
-	stray.must("start", stray.Start(stray.ctx(), StartOptions{Standby: true}))
-	stray.promote()
-	for _, n := range []*node{stray, p} {
+	otherTimeline.awaitReplayed(p)
+	otherTimeline.stop()
+	otherTimeline.param("archive_mode", "on")
+	otherTimeline.param("archive_command", "cp %p "+archive+"/%f")
+	otherTimeline.must("start", otherTimeline.Start(otherTimeline.ctx(), StartOptions{Standby: true}))
+	otherTimeline.promote()
+	for _, n := range []*node{otherTimeline, p} {
 		n.sql("CREATE TABLE whose AS SELECT text " + pgconf.QuoteLiteral(n.name))
 		n.sql("SELECT pg_create_restore_point('mark')")
 		n.archiveAll(archive)

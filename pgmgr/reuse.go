@@ -59,7 +59,7 @@ type reuse struct {
 func (m *Manager) reusing(o ReuseOptions, g *Gauge) reuse {
 	cfg := m.config()
 	return reuse{
-		Manager: m, ReuseOptions: o, cfg: cfg, kept: Config{DataDir: cfg.shelf(o.From)},
+		Manager: m, ReuseOptions: o, cfg: cfg, kept: Config{DataDir: cfg.retainedDir(o.From)},
 		staged: Config{DataDir: cfg.home() + o.end()}, gauge: g,
 	}
 }
@@ -87,7 +87,8 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 	if err == nil && !empty {
 		err = fmt.Errorf("%s isn't empty", r.cfg.DataDir)
 	}
-	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() { // an unreadable note means starting over
+	// an unreadable note means starting over
+	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() {
 		if err = r.unstage(); err == nil {
 			err = r.stage(ctx)
 		}
@@ -133,7 +134,7 @@ func (r reuse) unstage() error {
 	if err != nil {
 		return err
 	}
-	for _, o := range r.staged.outposts() {
+	for _, o := range r.staged.externalDirs() {
 		if o.place = strings.TrimSuffix(o.place, r.end()); !empty || !exists(o.place) {
 			continue // what is there belongs to the data directory
 		}
@@ -145,8 +146,8 @@ func (r reuse) unstage() error {
 		return err
 	}
 	// A staging directory is never started, so the shared files are unchanged.
-	if exists(r.kept.dataPath(spentControl)) {
-		if err := renameDurably(r.kept.dataPath(spentControl), r.kept.dataPath(liveControl)); err != nil {
+	if exists(r.kept.dataPath(disabledControl)) {
+		if err := renameDurably(r.kept.dataPath(disabledControl), r.kept.dataPath(liveControl)); err != nil {
 			return err
 		}
 	}
@@ -159,7 +160,7 @@ func (r reuse) unstage() error {
 // stage checks the old data and builds the new. Any error other than ErrUnavailable means that the standby must be
 // reinitialized.
 func (r reuse) stage(ctx context.Context) error {
-	r.gauge.say("comparing the old data with the primary's")
+	r.gauge.setStep("comparing the old data with the primary's")
 	conn, err := r.cfg.upstreamSession(r.Source, r.cfg.rewindCredentials(), false).connect(ctx)
 	if err != nil {
 		return fromSource("connect to "+string(r.Source.Name)+" as the rewind user", err)
@@ -186,7 +187,7 @@ func (r reuse) stage(ctx context.Context) error {
 	if err := r.link(ctx, s); err != nil {
 		return err
 	}
-	r.gauge.say("syncing the new data")
+	r.gauge.setStep("syncing the new data")
 	if err := r.staged.syncVolumes(); err != nil {
 		return err
 	}
@@ -260,7 +261,7 @@ func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 		switch {
 		case err != nil:
 		case e.Mode.IsDir():
-			err = r.makeFolder(e, s.Major)
+			err = r.makeDir(e, s.Major)
 		case e.packed() && e.Path == liveControl:
 			err = unpack(pack, e, r.staged.dataPath(stagedControl))
 		case e.packed():
@@ -284,17 +285,17 @@ func (r reuse) keepOwnFiles() error {
 }
 
 // makeDir creates a directory. It puts pg_wal and the tablespaces where this member had them.
-func (r reuse) makeFolder(e seedEntry, major int) error {
+func (r reuse) makeDir(e seedEntry, major int) error {
 	path, old := r.staged.dataPath(e.Path), r.kept.dataPath(orDefault(e.Old, e.Path))
 	_, notLink := os.Readlink(old)
 	if e.Path != "pg_wal" && e.Old == "" || notLink != nil {
 		return errors.Join(os.Mkdir(path, 0o700), os.Chmod(path, e.Mode.Perm()))
 	}
-	place, shelved := strings.CutSuffix(realPath(old), shelfEnd(r.From))
-	if !shelved {
+	place, retained := strings.CutSuffix(realPath(old), retainedSuffix(r.From))
+	if !retained {
 		return fmt.Errorf("%s points to %s, which may not be this member's", old, place)
 	}
-	there := outpost{place: place}
+	there := externalDir{place: place}
 	if e.Old != "" {
 		there.prefix = fmt.Sprintf("PG_%d_", major)
 	}
@@ -328,7 +329,7 @@ func (r reuse) makeStandby(ctx context.Context, major int) (pgdata.Control, erro
 		return want, err
 	}
 	// The command line in postmaster.opts shows that the data directory owns what it links to.
-	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.cfg.programPath("postgres"), r.cfg.DataDir)
+	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.cfg.binaryPath("postgres"), r.cfg.DataDir)
 	return want, errors.Join(
 		os.WriteFile(r.staged.dataPath(stagedControl), content, 0o600),
 		os.WriteFile(r.staged.dataPath(standbySignal), nil, 0o600),
@@ -340,11 +341,11 @@ func (r reuse) link(ctx context.Context, s manifest) error {
 	from := r.kept
 	if r.KeepOld {
 		from = Config{DataDir: r.cfg.mirror(r.To)}
-		if err := mirrorFiles(ctx, r.kept, shelfEnd(r.From), from, r.To, r.gauge); err != nil {
+		if err := mirrorFiles(ctx, r.kept, retainedSuffix(r.From), from, r.To, r.gauge); err != nil {
 			return err
 		}
 	}
-	r.gauge.say("linking the tables' files")
+	r.gauge.setStep("linking the tables' files")
 	return inParallel(ctx, 4, len(s.Entries), func(i int) error {
 		e := s.Entries[i]
 		if !e.linked() {
@@ -364,11 +365,11 @@ func (r reuse) publish() error {
 		return err
 	}
 	if !r.KeepOld && exists(r.kept.DataDir) {
-		if err := renameDurably(r.kept.dataPath(liveControl), r.kept.dataPath(spentControl)); err != nil {
+		if err := renameDurably(r.kept.dataPath(liveControl), r.kept.dataPath(disabledControl)); err != nil {
 			return err
 		}
 	}
-	for _, o := range r.staged.outposts() {
+	for _, o := range r.staged.externalDirs() {
 		place := strings.TrimSuffix(o.place, r.end())
 		if place != o.place {
 			if err := o.moveTo(place, r.staged.DataDir); err != nil {

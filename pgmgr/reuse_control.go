@@ -44,7 +44,7 @@ type oldState struct {
 // describeOld reads the old data's disabled control file and the end of its WAL.
 func (m *Manager) describeOld(ctx context.Context, files []seedEntry) (oldState, error) {
 	cfg := m.config()
-	file, err := pgdata.ReadControlFile(cfg.dataPath(spentControl), cfg.dataVersion())
+	file, err := pgdata.ReadControlFile(cfg.dataPath(disabledControl), cfg.dataVersion())
 	if err != nil {
 		return oldState{}, err
 	}

@@ -130,7 +130,7 @@ func usedLength(path string, size int64) (int64, error) {
 // whole file systems, because one call per file could take minutes.
 func (c Config) syncVolumes() error {
 	places := map[uint64]string{deviceOf(c.DataDir): c.DataDir}
-	for _, o := range c.outposts() {
+	for _, o := range c.externalDirs() {
 		places[deviceOf(o.place)] = o.place
 	}
 	for _, place := range places {

@@ -93,8 +93,8 @@ func TestMirrorCopiesAgainWhatMayHaveChanged(t *testing.T) {
 		files[path] = ""
 	}
 	pass("removed", 0)
-	if shelves, err := n.Shelves(); len(shelves) > 0 || err != nil {
-		t.Errorf("shelves: %v, %v", shelves, err)
+	if retainedDirs, err := n.Shelves(); len(retainedDirs) > 0 || err != nil {
+		t.Errorf("shelves: %v, %v", retainedDirs, err)
 	}
 	n.must("remove the data", os.RemoveAll(cfg.DataDir))
 	n.must("drop", n.DropMirror(upgraded))
@@ -157,7 +157,7 @@ func TestOnlyCheckpointsAfterTheLastChangeCount(t *testing.T) {
 	}
 	describe := func(linked string, want ...events.LSN) oldState {
 		t.Helper()
-		a.must("copy", replaceFile(cfg.dataPath(liveControl), cfg.dataPath(spentControl)))
+		a.must("copy", replaceFile(cfg.dataPath(liveControl), cfg.dataPath(disabledControl)))
 		old, err := a.describeOld(a.ctx(), []seedEntry{{Old: linked}})
 		if err != nil || !slices.Equal(old.Checkpoints, want) {
 			t.Fatalf("checkpoints are %v, %v; want %v", old.Checkpoints, err, want)

@@ -115,16 +115,16 @@ func (m *Manager) DropMirror(generation string) error {
 }
 
 // mirrorFiles makes one pass. retained is the suffix of from's external directories.
-func mirrorFiles(ctx context.Context, from Config, shelved string, to Config, generation string, g *Gauge) (err error) {
+func mirrorFiles(ctx context.Context, from Config, retained string, to Config, generation string, g *Gauge) (err error) {
 	p := &mirroring{from: from, to: to, runs: len(pgproc.WorkingIn(from.DataDir)) > 0}
 	if err := errors.Join(os.MkdirAll(to.dataPath("base"), 0o700), os.MkdirAll(to.dataPath("pg_tblspc"), 0o700)); err != nil {
 		return err
 	}
-	for _, o := range from.outposts() {
+	for _, o := range from.externalDirs() {
 		if o.prefix == "" {
 			continue
 		}
-		if err := linkAside(strings.TrimSuffix(o.place, shelved)+mirrorEnd(generation),
+		if err := linkAside(strings.TrimSuffix(o.place, retained)+mirrorEnd(generation),
 			to.dataPath("pg_tblspc/"+filepath.Base(o.link))); err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (p *mirroring) intact(e mirrored) bool {
 // prune removes all files that are not up to date from one of the mirror's directories.
 func (p *mirroring) prune(place string, good map[string]bool) error {
 	as := ""
-	for _, o := range p.to.outposts() {
+	for _, o := range p.to.externalDirs() {
 		if o.place == realPath(place) {
 			as = "pg_tblspc/" + filepath.Base(o.link)
 		}

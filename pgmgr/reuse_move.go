@@ -9,7 +9,7 @@ import (
 )
 
 // moveTo moves the files of staged data to another directory, and then updates the link.
-func (o outpost) moveTo(place, dataDir string) error {
+func (o externalDir) moveTo(place, dataDir string) error {
 	if err := os.MkdirAll(place, 0o700); err != nil {
 		return err
 	}

@@ -63,11 +63,11 @@ func (e seedEntry) linked() bool { return !e.Mode.IsDir() && e.Old != "" }
 func (m *Manager) WriteSeed(ctx context.Context, generation string, g *Gauge) error {
 	const op = "prepare the upgrade of the standbys"
 	cfg := m.config()
-	next := Config{DataDir: cfg.shelf(generation)}
-	if !exists(cfg.dataPath(spentControl)) || exists(cfg.dataPath(liveControl)) || next.Stamp() != generation {
+	next := Config{DataDir: cfg.retainedDir(generation)}
+	if !exists(cfg.dataPath(disabledControl)) || exists(cfg.dataPath(liveControl)) || next.Stamp() != generation {
 		return classed(ErrRefused, op, errors.New("there is no unused upgrade with links"))
 	}
-	g.say("recording the new catalogs for the standbys")
+	g.setStep("recording the new catalogs for the standbys")
 	control, err := os.ReadFile(next.dataPath(liveControl))
 	if err != nil {
 		return classed(ErrUnavailable, op, err)
@@ -133,7 +133,7 @@ func listSeed(ctx context.Context, old, next Config) (entries []seedEntry, err e
 	if err := old.walkRelations(ctx, func(path string, info fs.FileInfo) { before[inodeOf(info)] = path }); err != nil {
 		return nil, err
 	}
-	for _, o := range old.outposts() {
+	for _, o := range old.externalDirs() {
 		if info, err := os.Stat(o.place); err == nil && o.prefix != "" {
 			before[inodeOf(info)] = "pg_tblspc/" + filepath.Base(o.link)
 		}
@@ -218,7 +218,7 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 	if pids := pgproc.WorkingIn(next.DataDir); len(pids) > 0 {
 		return false, classed(ErrRefused, op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
 	}
-	if _, err := os.Stat(old.dataPath(spentControl)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(old.dataPath(disabledControl)); errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(old.dataPath(liveControl))
 		if err != nil || exists(next.dataPath(liveControl)) {
 			return false, nil
@@ -231,24 +231,24 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 	}
 	now, unread := os.ReadFile(next.dataPath(liveControl))
 	if errors.Is(unread, fs.ErrNotExist) {
-		now, unread = os.ReadFile(next.dataPath(spentControl))
+		now, unread = os.ReadFile(next.dataPath(disabledControl))
 	}
 	if err = errors.Join(err, unread); err != nil || !bytes.Equal(first, now) {
 		return false, classed(ErrUnavailable, op, err)
 	}
 	m.forgetControl()
-	if err = renameDurably(next.dataPath(liveControl), next.dataPath(spentControl)); err == nil {
-		err = renameDurably(old.dataPath(spentControl), old.dataPath(liveControl))
+	if err = renameDurably(next.dataPath(liveControl), next.dataPath(disabledControl)); err == nil {
+		err = renameDurably(old.dataPath(disabledControl), old.dataPath(liveControl))
 	}
 	return err == nil, classed(ErrUnavailable, op, err)
 }
 
 // wherever locates the data of a generation: in the data directory, or else in its retained directory.
 func (c Config) wherever(generation string) Config {
-	if !exists(c.shelf(generation)) && c.Stamp() == generation {
+	if !exists(c.retainedDir(generation)) && c.Stamp() == generation {
 		return Config{DataDir: c.home()}
 	}
-	return Config{DataDir: c.shelf(generation)}
+	return Config{DataDir: c.retainedDir(generation)}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -48,10 +48,10 @@ func beforeUpgrade(t *testing.T, from, to int) upgradePair {
 	return p
 }
 
-func mustRun(t *testing.T, program string, args ...string) {
+func mustRun(t *testing.T, executable string, args ...string) {
 	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", program, err, out)
+	if out, err := exec.CommandContext(t.Context(), executable, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", executable, err, out)
 	}
 }
 
@@ -153,13 +153,13 @@ func (n *node) fingerprints(dir string) map[string]uint32 {
 // wantNothingLeft fails unless only the retained directory has files.
 func (n *node) wantNothingLeft() {
 	n.t.Helper()
-	n.wantNoFolders(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
+	n.wantNoDirs(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
 	if _, usable := n.Shelf(""); !usable {
 		n.t.Fatal("the old data can't be started")
 	}
 }
 
-func (n *node) wantNoFolders(more ...string) {
+func (n *node) wantNoDirs(more ...string) {
 	n.t.Helper()
 	for _, pattern := range append(more, n.config().DataDir+".[sm]*", n.short("wal.[sm]*"), n.short("space.[sm]*")) {
 		if found, _ := filepath.Glob(pattern); len(found) > 0 {
@@ -174,7 +174,7 @@ func (n *node) wantRefusal(o ReuseOptions, reason string) {
 	if ClassOf(err) != events.Refused || errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), reason) {
 		n.t.Fatalf("got %v, want a refusal with %q", err, reason)
 	}
-	n.wantNoFolders(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
+	n.wantNoDirs(n.config().DataDir+"/*", n.short("wal/*"), n.short("space/*"))
 }
 
 // altered runs f while a file has changed content, or is missing if change is nil.
@@ -231,14 +231,14 @@ func standbysReuse(t *testing.T, from, to int) {
 	for _, n := range []*node{b, c, late} {
 		n.exchange("", upgraded, a.next)
 	}
-	kept := c.fingerprints(c.config().shelf(""))
+	kept := c.fingerprints(c.config().retainedDir(""))
 	b.wantClass("reuse without a primary", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}), ErrUnavailable)
 	a.startPrimary()
 	a.sql("UPDATE t SET s = 'new' WHERE i % 5 = 0; CREATE TABLE added TABLESPACE space AS SELECT 1 i; SELECT lo_put(4711, 9, 'x'); CHECKPOINT")
 
 	late.wantRefusal(a.options(false), "has not replayed")
 	late.must("copy instead", late.Clone(late.ctx(), a.upstream(), CloneOptions{}))
-	late.wantNoFolders(late.config().dataPath(seedDir))
+	late.wantNoDirs(late.config().dataPath(seedDir))
 	a.doubts(b, oldFile)
 	a.interruptions(b)
 
@@ -250,12 +250,12 @@ func standbysReuse(t *testing.T, from, to int) {
 		began := time.Now()
 		n.must("reuse", n.ReuseFiles(n.ctx(), a.options(n == c), &Gauge{}))
 		t.Logf("%s took %s", n.name, time.Since(began))
-		n.wantNoFolders()
+		n.wantNoDirs()
 		if n == c && !modified(n.config().dataPath(newFile)).Equal(copied) {
 			t.Error("a file that the mirror had was copied again")
 		}
-		shelf, usable := n.Shelf("")
-		if shared := sameFile(filepath.Join(shelf, oldFile), n.config().dataPath(newFile)); shared != (n == b) || usable == shared {
+		retainedDir, usable := n.Shelf("")
+		if shared := sameFile(filepath.Join(retainedDir, oldFile), n.config().dataPath(newFile)); shared != (n == b) || usable == shared {
 			t.Errorf("%s: files are shared: %t, the old data can be started: %t", n.name, shared, usable)
 		}
 		if wal, spaces := n.config().linkedWAL(), n.ownTablespaces(); wal != n.short("wal") ||
@@ -273,7 +273,7 @@ func standbysReuse(t *testing.T, from, to int) {
 		n.awaitReplayed(a.node)
 		n.wantSound(a.content())
 	}
-	if !maps.Equal(kept, c.fingerprints(c.config().shelf(""))) {
+	if !maps.Equal(kept, c.fingerprints(c.config().retainedDir(""))) {
 		t.Error("the kept data has changed")
 	}
 	c.exchange(upgraded, "", oldBin)
@@ -286,7 +286,7 @@ func standbysReuse(t *testing.T, from, to int) {
 // doubts gives a standby whose files could be reused one reason after another to refuse.
 func (p upgradePair) doubts(n *node, table string) {
 	p.t.Helper()
-	o, kept := p.options(false), Config{DataDir: n.config().shelf("")}
+	o, kept := p.options(false), Config{DataDir: n.config().retainedDir("")}
 	refused := func(reason string) func() { return func() { n.wantRefusal(o, reason); n.wantNothingLeft() } }
 	flip := func(b []byte) []byte { b[len(b)/2]++; return b }
 	n.altered(kept.dataPath(table), nil, refused("lacks a file"))
@@ -351,7 +351,7 @@ func (p upgradePair) interruptions(n *node) {
 		if exists(r.staged.dataPath(liveControl)) {
 			p.t.Fatal("the new data can be started while the old can")
 		}
-		n.must("disable", os.Rename(r.kept.dataPath(liveControl), r.kept.dataPath(spentControl)))
+		n.must("disable", os.Rename(r.kept.dataPath(liveControl), r.kept.dataPath(disabledControl)))
 		n.must("move", os.Rename(r.staged.walPath("archive_status"), n.short("wal/archive_status")))
 	}
 	// A failure of the last rename.
@@ -385,7 +385,7 @@ func TestLinksAreUndoneOnlyBeforeTheFirstStart(t *testing.T) {
 	}
 	cfg := a.config()
 	a.altered(cfg.dataPath(seedControl), nil, func() { wantUndone(false) })
-	a.must("interrupt", os.Rename(cfg.dataPath(liveControl), cfg.dataPath(spentControl)))
+	a.must("interrupt", os.Rename(cfg.dataPath(liveControl), cfg.dataPath(disabledControl)))
 	wantUndone(true)
 	wantUndone(true)
 	a.exchange(upgraded, "", oldBin)

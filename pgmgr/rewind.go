@@ -54,7 +54,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return err
 	}
 	if d.Unreplayed {
-		m.keepGivenUp(ctx, d)
+		m.keepDiverged(ctx, d)
 		return orClassed(ErrUnavailable, op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
 	}
 	if err := m.recoverForRewind(ctx); err != nil {
@@ -83,9 +83,9 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	case err != nil:
 		return m.rewindFailure(ctx, op, upstream, err)
 	case strings.Contains(out, nothingToDo):
-		return m.dropStrays(ctx, upstream)
+		return m.dropStaleHistories(ctx, upstream)
 	}
-	m.keepGivenUp(ctx, d)
+	m.keepDiverged(ctx, d)
 	return m.rewindForReal(ctx, rewind, upstream)
 }
 
@@ -199,7 +199,7 @@ func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.
 // dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
 // be history files of timelines without any changes, from a promotion that died before its first record. Those files
 // are renamed, and the directory can then follow. With any other cause pg_rewind is wrong, and the call is refused.
-func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) error {
+func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstream) error {
 	const op = "rewind"
 	local, err := m.localPosition(ctx)
 	if err != nil {
@@ -209,8 +209,8 @@ func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) erro
 	if err != nil {
 		return classed(ErrUnavailable, op, err)
 	}
-	strays := local.strays
-	local.strays = nil
+	newerHistories := local.newerHistories
+	local.newerHistories = nil
 	why, err := m.divergence(ctx, local, up, upstream)
 	if err != nil {
 		return orClassed(ErrUnavailable, op, err)
@@ -218,7 +218,7 @@ func (m *Manager) dropStrays(ctx context.Context, upstream events.Upstream) erro
 	if why != "" {
 		return classed(ErrRefused, op, fmt.Errorf("pg_rewind finds nothing to do, but %s", why))
 	}
-	for tl, l := range strays {
+	for tl, l := range newerHistories {
 		if _, ok := up.lineage.ForkOf(tl); (ok || tl == up.timeline) && pgdata.SameSwitches(l, up.lineage.Before(tl)) {
 			continue
 		}
@@ -299,9 +299,9 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	// The process counts as hung if it has not written postmaster.pid in time, as in killHungStart.
 	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
 	before := modified(lock)
-	defer time.AfterFunc(bornWithin, func() {
+	defer time.AfterFunc(lockWithin, func() {
 		if modified(lock).Equal(before) {
-			cancel(fmt.Errorf("postgres had not locked its data directory after %s", bornWithin))
+			cancel(fmt.Errorf("postgres had not locked its data directory after %s", lockWithin))
 		}
 	}).Stop()
 	_, err = m.run(run, tool{name: "postgres", args: append(args, "template1"), stdin: strings.NewReader(""), writes: true})

@@ -132,9 +132,9 @@ func TestProgramsMayHaveOtherNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	names := map[string]string{}
-	for _, program := range []string{"postgres", "initdb", "pg_controldata", "pg_basebackup", "pg_rewind"} {
-		names[program] = "my" + program
-		if err := os.Symlink(filepath.Join(pgtest.BinDir(t), program), filepath.Join(bin, "my"+program)); err != nil {
+	for _, executable := range []string{"postgres", "initdb", "pg_controldata", "pg_basebackup", "pg_rewind"} {
+		names[executable] = "my" + executable
+		if err := os.Symlink(filepath.Join(pgtest.BinDir(t), executable), filepath.Join(bin, "my"+executable)); err != nil {
 			t.Fatal(err)
 		}
 	}

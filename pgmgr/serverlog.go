@@ -10,16 +10,16 @@ import (
 const (
 	// serverLogMax is the size at which the file with the server's output is rotated. One older file is kept. The files of
 	// PostgreSQL's logging_collector are left to the operator.
-	serverLogMost = 64 << 20
+	serverLogMax = 64 << 20
 	// serverLogPoll is how often the size is checked.
-	serverLogLook = 5 * time.Second
+	serverLogPoll = 5 * time.Second
 	formerLog     = ".1"
 )
 
 // KeepLogShort rotates the server's output until ctx ends, so that it cannot fill the disk.
 func (m *Manager) KeepLogShort(ctx context.Context) {
-	for pause(ctx, serverLogLook) == nil {
-		if err := turnLog(m.config().logFile(), serverLogMost); err != nil {
+	for pause(ctx, serverLogPoll) == nil {
+		if err := rotateLog(m.config().logFile(), serverLogMax); err != nil {
 			m.log.Warn("the older part of PostgreSQL's log is lost", "err", err)
 		}
 	}
@@ -28,7 +28,7 @@ func (m *Manager) KeepLogShort(ctx context.Context) {
 // rotateLog copies a file that has grown too large over the previous copy, and truncates it. It cannot rename the file,
 // because the server has it open. It truncates even if the copy fails on a full disk, because freeing the space matters
 // more.
-func turnLog(path string, most int64) error {
+func rotateLog(path string, most int64) error {
 	if fileSize(path) <= most {
 		return nil
 	}

@@ -18,11 +18,11 @@ func TestTheServersLogKeepsToItsRoom(t *testing.T) {
 	for _, word := range []string{"first", "second", "third"} {
 		raise(word)
 		before := fileSize(path)
-		a.must("leave it", turnLog(path, before))
+		a.must("leave it", rotateLog(path, before))
 		if fileSize(path) != before {
 			t.Fatal("a file that isn't too long was emptied")
 		}
-		a.must("turn", turnLog(path, before-1))
+		a.must("turn", rotateLog(path, before-1))
 		former, err := os.ReadFile(path + formerLog)
 		a.must("read the former log", err)
 		if int64(len(former)) != before || !strings.Contains(string(former), word) {
@@ -35,7 +35,7 @@ func TestTheServersLogKeepsToItsRoom(t *testing.T) {
 	}
 	a.must("block the copy", os.Remove(path+formerLog))
 	a.must("block the copy", os.MkdirAll(path+formerLog+"/x", 0o700))
-	if err := turnLog(path, 0); err == nil || fileSize(path) != 0 {
+	if err := rotateLog(path, 0); err == nil || fileSize(path) != 0 {
 		t.Errorf("without room for a copy the log keeps %d bytes: %v", fileSize(path), err)
 	}
 }

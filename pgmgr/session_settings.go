@@ -101,7 +101,7 @@ func (m *Manager) toolOptions(ctx context.Context, name string) (string, error) 
 	case "pg_upgrade", "pg_dumpall", "psql", "vacuumdb":
 		// In a major upgrade these tools log in to both versions, so use the old version's parameters. The new data is in a
 		// retained directory next to the old.
-		if end := strings.LastIndex(cfg.DataDir, shelfInfix); end > strings.LastIndexByte(cfg.DataDir, '/') {
+		if end := strings.LastIndex(cfg.DataDir, retainedInfix); end > strings.LastIndexByte(cfg.DataDir, '/') {
 			cfg.DataDir = cfg.DataDir[:end]
 		}
 		return session{version: cfg.dataVersion(), superuser: true}.pgOptions(), nil

@@ -118,7 +118,7 @@ func (m *Manager) usableSlot(
 		return nil, err
 	}
 	params, _ := cfg.serverParameters(cfg.dataVersion() * 10000)
-	if err := cfg.takesSlot(slot.Name, o.state, control, params); err != nil {
+	if err := cfg.checkSlotUsable(slot.Name, o.state, control, params); err != nil {
 		return nil, err
 	}
 	return &o, nil
@@ -253,7 +253,7 @@ func awaitReceived(ctx context.Context, conn *pgconn.PgConn, to events.LSN, tl e
 
 // checkSlotUsable returns why a server with those parameters would not start with the slot, or could not decode from
 // it.
-func (c Config) takesSlot(name string, state pgdata.SlotFile, control pgdata.Control, params map[string]string) error {
+func (c Config) checkSlotUsable(name string, state pgdata.SlotFile, control pgdata.Control, params map[string]string) error {
 	if err := state.Check(); err != nil {
 		return err
 	}
@@ -312,7 +312,7 @@ func (c Config) installSlot(name string, control pgdata.Control, params map[stri
 	if err != nil {
 		return err
 	}
-	if err := c.takesSlot(name, state, control, params); err != nil { // the last restartpoint may have removed WAL
+	if err := c.checkSlotUsable(name, state, control, params); err != nil { // the last restartpoint may have removed WAL
 		return err
 	}
 	files, err := os.ReadDir(from)

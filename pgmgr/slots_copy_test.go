@@ -68,7 +68,7 @@ func TestACopyDecodesAllThatTheConsumerHasNotConfirmed(t *testing.T) {
 	a.must("commit", open.Exec(a.ctx(), "COMMIT").Close())
 	b.awaitReplayed(a)
 	b.promote()
-	// What was decided for the standby comes late.
+	// A request that was meant for the standby arrives after its promotion.
 	b.must("advance", b.AdvanceSlots(b.ctx(), "postgres", []events.SlotAt{{Name: "cdc", LSN: b.observe().Position}}))
 	_, err = b.DropLogicalSlots(b.ctx(), []string{"cdc"}, true)
 	b.must("drop", err)
@@ -98,7 +98,7 @@ func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
 	control, err := b.Control(b.ctx())
 	b.must("control", err)
 	takes := func(level, slots string) error {
-		return b.config().takesSlot("cdc", state, control, map[string]string{"wal_level": level, "max_replication_slots": slots})
+		return b.config().checkSlotUsable("cdc", state, control, map[string]string{"wal_level": level, "max_replication_slots": slots})
 	}
 	b.sqlSlots(a)
 	refused(takes("replica", "10"), "wal_level")
@@ -165,7 +165,7 @@ func TestTransactionIDsGetTheirEpoch(t *testing.T) {
 	}
 }
 
-// The consumer reads on and the catalog is vacuumed while the standby restarts.
+// The consumer advances and the catalog is vacuumed while the standby restarts.
 func TestThePrimaryKeepsCatalogRowsUntilTheCopyIsProtected(t *testing.T) {
 	t.Parallel()
 	a, b := decodingPair(t)

@@ -63,7 +63,7 @@ type archiving struct {
 	pushing sync.Mutex
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
-	seen   atomic.Pointer[archiveSight]
+	seen   atomic.Pointer[archiveInput]
 	report atomic.Pointer[events.Archiving]
 	// failure is why the agent could not archive a file. resume is the file at which it stopped.
 	failure, resume atomic.Pointer[string]
@@ -117,7 +117,7 @@ func (c Config) spooledFor(cluster events.SystemID) error {
 	if !cluster.Valid() || !same {
 		return fmt.Errorf("the WAL in %s is not known to be of cluster %s", c.spool(), cluster)
 	}
-	replaced := exists(c.shelf(generation)) // the only evidence during a copy
+	replaced := exists(c.retainedDir(generation)) // the only evidence during a copy
 	if exists(c.dataPath(liveControl)) {
 		replaced = c.Stamp() != generation
 	}

@@ -25,8 +25,8 @@ func TestASpoolIsArchivedOnlyUnderItsOwnGeneration(t *testing.T) {
 	}
 	want("during a copy", true, cfg.makeSpool(), cfg.writeSpooled(spoolLedger, ledger{Cluster: system + "new"}))
 	want("with its data", true, fill(), writePrivate(cfg.dataPath(stampName), []byte("new")))
-	want("during the copy after --revert", false, os.Rename(cfg.DataDir, cfg.shelf("new")))
-	want("with the old data", false, fill(), os.RemoveAll(cfg.shelf("new")))
+	want("during the copy after --revert", false, os.Rename(cfg.DataDir, cfg.retainedDir("new")))
+	want("with the old data", false, fill(), os.RemoveAll(cfg.retainedDir("new")))
 	want("the old data's own", true, cfg.writeSpooled(spoolLedger, ledger{Cluster: system}))
 }
 

@@ -59,7 +59,7 @@ func TestTheArchivesPathIsTakenFromARefusalOnly(t *testing.T) {
 		"ssh far test ! -f /a/%f && scp %p far:/a/%f":       "",
 		"cp %p /staging/%f && upload /staging/%f":           "",
 	} {
-		if got := append(refusal.FindStringSubmatch(command), "", "")[1]; got != want {
+		if got := append(noOverwriteTest.FindStringSubmatch(command), "", "")[1]; got != want {
 			t.Errorf("%s: %q, want %q", command, got, want)
 		}
 	}

@@ -98,7 +98,7 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 		}
 		socket = filepath.Join(lines[4], ".s.PGSQL."+strings.TrimSpace(lines[3]))
 	}
-	return nobodyListens(ctx, socket)
+	return noListener(ctx, socket)
 }
 
 // serves reports whether a process belongs to a server in that data directory. A shell in that directory does not. A
@@ -128,7 +128,7 @@ func unreadableServer(pid int) bool {
 }
 
 // noListener reports whether the kernel confirms that nothing listens on the socket.
-func nobodyListens(ctx context.Context, socket string) bool {
+func noListener(ctx context.Context, socket string) bool {
 	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "unix", socket)
 	if err == nil {
 		_ = conn.Close() // nothing was sent

@@ -30,7 +30,7 @@ var (
 )
 
 const (
-	stallLook = 500 * time.Millisecond
+	stallPoll = 500 * time.Millisecond
 	// goneAfter is how long a starting standby waits for WAL before its upstream is asked whether it has it.
 	goneAfter = 3 * time.Second
 )
@@ -43,7 +43,7 @@ func watched(ctx context.Context, stalled func(context.Context) error, work func
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		for pause(ctx, stallLook) == nil {
+		for pause(ctx, stallPoll) == nil {
 			if why := stalled(ctx); why != nil && ctx.Err() == nil {
 				stall = why
 				cancel(why)

@@ -22,7 +22,7 @@ const (
 	readyPoll = 5 * time.Millisecond
 	// lockWithin is how soon a new server must have locked its data directory, which normally takes milliseconds. A server
 	// that has not done so is hung, and would be waited for forever. A long recovery comes only after that step.
-	bornWithin = 30 * time.Second
+	lockWithin = 30 * time.Second
 	// logKept is how much of the server's log goes into the error of a failed start.
 	logKept = 4 << 10
 )
@@ -69,7 +69,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if pid := m.strangerPID(ks); ks.PID == 0 && pid != 0 {
+	if pid := m.unmanagedPID(ks); ks.PID == 0 && pid != 0 {
 		return classed(ErrRefused, op, fmt.Errorf("a server unknown to the keeper is running in %s (pid %d)", cfg.DataDir, pid))
 	}
 	if ks.Alive {
@@ -163,7 +163,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 			return none, err
 		}
 	} else {
-		m.dropPlanted(control)
+		m.dropReserved(control)
 		m.dropHalfReceived(ctx, control)
 	}
 	if _, err := m.WriteConfig(ctx, role, o.Upstream); err != nil {
@@ -185,7 +185,8 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	}
 	args, raised := cfg.commandLine(params, control, o.Standby)
 	if len(raised) > 0 {
-		m.log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised", string(raised.document()))
+		m.log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised",
+			string(raised.document()))
 	}
 	m.setRaised(raised)
 	if marked {
@@ -198,7 +199,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		adj = nil // not available on this system, so adjust nothing
 	}
 	req := keeper.StartRequest{Args: args, Env: serverEnv(string(adj)), LogFile: cfg.logFile(), Grant: o.Grant}
-	req.Args[0] = cfg.programPath("postgres")
+	req.Args[0] = cfg.binaryPath("postgres")
 	if real, err := filepath.EvalSymlinks(req.Args[0]); err == nil && !keeper.IsServer(req.Args[0]) {
 		req.Args[0] = real // the keeper recognizes a server by its binary's name
 	}
@@ -258,16 +259,16 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 	}()
 	var last error
 	began := time.Now()
-	born := began.Add(bornWithin)
+	lockBy := began.Add(lockWithin)
 	_, written := m.counts()
-	told := telling{count: written}
+	told := reloadState{count: written}
 	for {
-		if !born.IsZero() && time.Now().After(born) {
-			born = time.Time{}
-			m.endStillborn(ctx)
+		if !lockBy.IsZero() && time.Now().After(lockBy) {
+			lockBy = time.Time{}
+			m.killHungStart(ctx)
 		}
 		m.configureStarting(ctx, &told)
-		err := m.knock(ctx)
+		err := m.tryConnect(ctx)
 		if err == nil {
 			return nil
 		}
@@ -298,7 +299,7 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 }
 
 // tryConnect tries to connect, unless postmaster.pid says that the server is still starting.
-func (m *Manager) knock(ctx context.Context) error {
+func (m *Manager) tryConnect(ctx context.Context) error {
 	dir := m.config().DataDir
 	if pid := m.foreignPostmaster(); pid != 0 && starting(dir, pid) {
 		return &pgconn.PgError{Severity: "FATAL", Code: codeCannotConnectNow, Message: "the database system is starting up"}
@@ -309,13 +310,13 @@ func (m *Manager) knock(ctx context.Context) error {
 }
 
 // reloadState is the number of the last configuration that was applied to a starting server, and when to retry.
-type telling struct {
+type reloadState struct {
 	count int
 	again time.Time
 }
 
 // configureStarting applies the configuration to a starting server, if it has changed.
-func (m *Manager) configureStarting(ctx context.Context, told *telling) {
+func (m *Manager) configureStarting(ctx context.Context, told *reloadState) {
 	given, _ := m.counts()
 	if given == told.count || time.Now().Before(told.again) {
 		return
@@ -333,13 +334,13 @@ func (m *Manager) configureStarting(ctx context.Context, told *telling) {
 }
 
 // killHungStart kills a server that has not locked its data directory, so that it can be started again.
-func (m *Manager) endStillborn(ctx context.Context) {
+func (m *Manager) killHungStart(ctx context.Context) {
 	ks, err := m.pm.Status(ctx)
 	if err != nil || ks.PID == 0 || pidFile(m.config().DataDir) == ks.PID {
 		return
 	}
 	m.log.Warn("PostgreSQL hangs before locking its data directory; killing it so that it can be started again",
-		"pid", ks.PID, "after", bornWithin)
+		"pid", ks.PID, "after", lockWithin)
 	if err := m.pm.Stop(ctx, keeper.StopKill); err != nil {
 		m.log.Warn("cannot kill the hung PostgreSQL", "pid", ks.PID, "err", err)
 	}

@@ -68,7 +68,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	if err != nil {
 		return fromKeeper(op, err)
 	}
-	if pid := m.strangerPID(ks); ks.PID == 0 && pid != 0 {
+	if pid := m.unmanagedPID(ks); ks.PID == 0 && pid != 0 {
 		return classed(ErrRefused, op, fmt.Errorf("the running server (pid %d) is not managed by the keeper", pid))
 	}
 	if !ks.Alive {
@@ -96,7 +96,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 			next = keeper.StopImmediate
 		}
 		m.log.Warn("the server doesn't stop in time", "mode", string(s.mode), "after", time.Since(s.began).Round(time.Millisecond),
-			"without_progress", s.work.still().Round(time.Millisecond), "next", string(next))
+			"without_progress", s.work.stalledFor().Round(time.Millisecond), "next", string(next))
 		s.mode = next
 	}
 }
@@ -204,7 +204,7 @@ func (s *shutdown) overdue() bool {
 	took := time.Since(s.began)
 	switch s.mode {
 	case keeper.StopFast:
-		return s.standsStill() || s.o.Limit > 0 && took >= s.o.Limit
+		return s.stalls() || s.o.Limit > 0 && took >= s.o.Limit
 	case keeper.StopImmediate:
 		return s.o.KillAfter > 0 && took >= s.o.KillAfter
 	default:
@@ -225,7 +225,7 @@ func allKilled(dataDir string) bool {
 
 // stalls reports whether a fast stop has made no progress for too long. It first removes those obstacles whose removal
 // keeps the shutdown clean.
-func (s *shutdown) standsStill() bool {
+func (s *shutdown) stalls() bool {
 	all := pgproc.OfServer(s.dir)
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
 	if s.work.note(s.workers(all)) {
@@ -238,14 +238,14 @@ func (s *shutdown) standsStill() bool {
 		if since >= archiverGrace {
 			dismissArchiver(all)
 		}
-		if s.o.Restart && (since >= archiverGrace || min(since, s.work.still()) >= restartGrace) {
+		if s.o.Restart && (since >= archiverGrace || min(since, s.work.stalledFor()) >= restartGrace) {
 			s.endSenders(senders)
 		}
 	} else if s.o.Restart && time.Since(s.began) >= restartGrace {
 		s.endSenders(slices.DeleteFunc(slices.Clone(senders), s.physical))
 	}
 	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)
-	if timeout == 0 || s.work.still() < timeout {
+	if timeout == 0 || s.work.stalledFor() < timeout {
 		return false
 	}
 	if s.checkpointed.IsZero() { // after the checkpoint, even a walsender that has sent everything may block the stop

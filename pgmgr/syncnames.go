@@ -111,7 +111,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 			return classed(ErrRefused, "check the role", errors.New("the server is a standby"))
 		}
 		// Load the names even if the first step failed, so that commits are not left waiting for the placeholder name.
-		if err := errors.Join(m.countNobody(ctx, want), m.loadNames(ctx, conn, RolePrimary, want)); err != nil {
+		if err := errors.Join(m.suspendSyncStandbys(ctx, want), m.loadNames(ctx, conn, RolePrimary, want)); err != nil {
 			return err
 		}
 		if len(want.Names) == 0 {
@@ -140,7 +140,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 // uses. After a moment in which none counts, every walsender that counts again has read the new setting.
 //
 // It uses its own session, because a timeout may close the session.
-func (m *Manager) countNobody(ctx context.Context, next events.SyncNames) error {
+func (m *Manager) suspendSyncStandbys(ctx context.Context, next events.SyncNames) error {
 	if len(next.Names) == 0 {
 		return nil
 	}

@@ -25,10 +25,10 @@ func (m *Manager) ownTablespaces() []string {
 	c := m.config()
 	k, marked := m.marked()
 	var own []string
-	if marked && !k.strange {
+	if marked && !k.foreign {
 		own = k.Tablespaces
 	}
-	worked := marked && !k.remakes() && !k.strange && !k.Started.IsZero() // pg_rewind or recovery wrote there
+	worked := marked && !k.remakes() && !k.foreign && !k.Started.IsZero() // pg_rewind or recovery wrote there
 	if worked || c.ranOrCopiedHere() {
 		own = slices.Concat(own, tablespacesOf(c.DataDir))
 	}
@@ -104,7 +104,7 @@ func realPath(path string) string {
 }
 
 // tablespaceDirName matches the directory that this major version creates in a location.
-func (m *Manager) tablespaceFolder(ctx context.Context) (*regexp.Regexp, error) {
+func (m *Manager) tablespaceDirName(ctx context.Context) (*regexp.Regexp, error) {
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (m *Manager) emptyTablespaces(ctx context.Context, locations []string) erro
 	if len(locations) == 0 {
 		return nil
 	}
-	folder, err := m.tablespaceFolder(ctx)
+	dirName, err := m.tablespaceDirName(ctx)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (m *Manager) emptyTablespaces(ctx context.Context, locations []string) erro
 			return fmt.Errorf("empty the tablespace: %w", err)
 		}
 		for _, e := range entries {
-			if !folder.MatchString(e.Name()) {
+			if !dirName.MatchString(e.Name()) {
 				continue
 			}
 			if ctx.Err() != nil {
@@ -153,7 +153,7 @@ func (m *Manager) roomForTablespaces(ctx context.Context, cfg Config, up events.
 	if len(locations) == 0 {
 		return nil, nil
 	}
-	folder, err := m.tablespaceFolder(ctx)
+	dirName, err := m.tablespaceDirName(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (m *Manager) roomForTablespaces(ctx context.Context, cfg Config, up events.
 			return nil, classed(ErrBroken, "read the tablespace directory", err)
 		}
 		for _, e := range entries {
-			if slices.Contains(own, dir) && folder.MatchString(e.Name()) {
+			if slices.Contains(own, dir) && dirName.MatchString(e.Name()) {
 				continue
 			}
 			return nil, classed(ErrBroken, "make room for a tablespace", fmt.Errorf(

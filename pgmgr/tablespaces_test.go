@@ -69,7 +69,7 @@ func TestACopyWithATablespaceIsMadeAnew(t *testing.T) {
 			return b.Clone(ctx, a.upstream(), CloneOptions{})
 		})
 		b.wantClass("interrupted clone", err, ErrUnavailable)
-		b.wantAnew()
+		b.wantRecreatable()
 		b.must("reconfigure", b.Reconfigure(fast))
 		b.must("clone again", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	}

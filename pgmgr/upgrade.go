@@ -42,7 +42,7 @@ func (c Config) ProgramsMajor(ctx context.Context) (int, error) {
 // run directory, so its locks do not conflict with operations on the running server. pg_upgrade's logs stay there.
 func (m *Manager) draft(generation, binDir string) *Manager {
 	cfg := m.config().of(RolePrimary)
-	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.shelf(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
+	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.retainedDir(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
 	return &Manager{cfg: cfg, log: m.log}
 }
 
@@ -54,14 +54,14 @@ func (c Config) draftHBA() string  { return filepath.Join(c.RunDir, hbaConf) }
 // again, even after links were made.
 func (m *Manager) Upgrade(ctx context.Context, generation string, o events.UpgradeOptions, g *Gauge) (Made, error) {
 	cfg, next := m.config(), m.draft(generation, o.BinDir)
-	g.say("creating the new data directory")
+	g.setStep("creating the new data directory")
 	if _, err := m.beginDraft(ctx, generation, o); err != nil {
 		return Made{}, err
 	}
 	if err := m.shutDownCleanly(ctx); err != nil {
 		return Made{}, err
 	}
-	said, total := &overheard{}, cfg.DataBytes()
+	said, total := &liveOutput{}, cfg.DataBytes()
 	g.follow(func() Headway {
 		step, _, _ := strings.Cut(strings.TrimSpace(lastLines(said.String(), 1)), "  ")
 		if strings.Contains(step, "user relation files") || strings.HasPrefix(step, "/") {
@@ -105,8 +105,8 @@ func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
 		return orClassed(ErrUnavailable, op, err)
 	}
 	err := m.removeDraft(cfg, next.cfg, generation)
-	if err == nil && !exists(cfg.dataPath(liveControl)) && exists(cfg.dataPath(spentControl)) {
-		err = m.files.rename(cfg.dataPath(spentControl), cfg.dataPath(liveControl))
+	if err == nil && !exists(cfg.dataPath(liveControl)) && exists(cfg.dataPath(disabledControl)) {
+		err = m.files.rename(cfg.dataPath(disabledControl), cfg.dataPath(liveControl))
 	}
 	return classed(ErrUnavailable, op, err)
 }
@@ -114,17 +114,17 @@ func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
 // removeDraft deletes the draft, including directories that initdb and pg_upgrade created before they could link to
 // them. Both tools refuse to start over while those exist.
 func (m *Manager) removeDraft(cfg, draft Config, generation string) error {
-	for _, o := range cfg.outposts() {
+	for _, o := range cfg.externalDirs() {
 		if major := draft.dataVersion(); o.prefix != "" && major > cfg.dataVersion() {
-			for _, dir := range (outpost{place: o.place, prefix: tablespacePrefix(major)}).entries() {
+			for _, dir := range (externalDir{place: o.place, prefix: tablespacePrefix(major)}).entries() {
 				_ = os.Remove(dir) // one with files is linked, or is another cluster's
 			}
 		}
 	}
-	err := m.files.removeShelf(draft, true)
-	for _, o := range cfg.outposts() {
+	err := m.files.removeRetained(draft, true)
+	for _, o := range cfg.externalDirs() {
 		if err == nil && o.prefix == "" {
-			err = m.files.remove(o.place + shelfEnd(generation))
+			err = m.files.remove(o.place + retainedSuffix(generation))
 		}
 	}
 	return err
@@ -143,9 +143,9 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 	// pg_upgrade syncs it in the end.
 	args := append([]string{"--pgdata=" + next.cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject", "--no-sync"},
 		o.InitDB...)
-	for _, out := range cfg.outposts() {
+	for _, out := range cfg.externalDirs() {
 		if out.prefix == "" {
-			args = append(args, "--waldir="+out.place+shelfEnd(generation))
+			args = append(args, "--waldir="+out.place+retainedSuffix(generation))
 		}
 	}
 	if _, err := next.run(ctx, tool{name: "initdb", args: args, commands: true}); err != nil {
@@ -209,7 +209,7 @@ func (m *Manager) pgUpgrade(ctx context.Context, next *Manager, o events.Upgrade
 		o.Jobs = min(runtime.NumCPU(), 16) // each takes a connection
 	}
 	t.name, t.commands = "pg_upgrade", true
-	t.args = append(t.args, "--old-bindir="+cfg.programsDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
+	t.args = append(t.args, "--old-bindir="+cfg.binariesDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
 		"--new-datadir="+next.cfg.DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),
 		"--old-options=-c config_file='"+cfg.confFile()+"' -c hba_file='"+next.cfg.draftHBA()+"'",
 		"--new-options=-c config_file='"+next.cfg.draftConf()+"'")
@@ -250,8 +250,8 @@ func (c Config) upgradeFailure(out string) error {
 	return fmt.Errorf("pg_upgrade: %.2000s", strings.Join(strings.Fields(text), " "))
 }
 
-func (c Config) programsDir() string {
-	return orDefault(c.BinDir, filepath.Dir(realPath(c.programPath("postgres"))))
+func (c Config) binariesDir() string {
+	return orDefault(c.BinDir, filepath.Dir(realPath(c.binaryPath("postgres"))))
 }
 
 // serversOwn matches the entries of a data directory that are PostgreSQL's and not the operator's.
@@ -302,7 +302,7 @@ func (m *Manager) Analyze(ctx context.Context, g *Gauge) error {
 		passes = [][]string{{"--analyze-in-stages", "--missing-stats-only"}, {"--analyze-only"}}
 		total += len(databases)
 	}
-	said := &overheard{}
+	said := &liveOutput{}
 	g.follow(func() Headway {
 		done := strings.Count(said.String(), "Generating ") + strings.Count(said.String(), "vacuuming database")
 		return Headway{Step: fmt.Sprintf("statistics: pass %d of %d", max(1, done), total)}

@@ -39,7 +39,7 @@ func (m *Manager) askIn(ctx context.Context, database, sql string) ([]string, er
 // afterwards.
 func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
 	cfg := m.config()
-	f := events.Findings{From: cfg.dataVersion(), BinDir: cfg.programsDir(), Bytes: cfg.DataBytes()}
+	f := events.Findings{From: cfg.dataVersion(), BinDir: cfg.binariesDir(), Bytes: cfg.DataBytes()}
 	if err := m.checkUpgrade(ctx, generation, o, primary, &f); err != nil {
 		f.Refuse("%v", err)
 	}
@@ -71,7 +71,7 @@ func (m *Manager) checkUpgrade(
 			f.Refuse("the tablespace %s is inside the data directory, and would stay with the old data: move it out", dir)
 		}
 	}
-	tight := cfg.checkShelves(f)
+	tight := cfg.checkRetention(f)
 	if len(f.Problems) > 0 {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (m *Manager) checkUpgrade(
 // warns of any other.
 func (m *Manager) checkSchema(ctx context.Context, next *Manager, f *events.Findings) {
 	var failed *schemaError
-	switch err := m.rehearse(ctx, next); {
+	switch err := m.trySchema(ctx, next); {
 	case err == nil:
 	case strings.HasPrefix(err.Error(), unknownOption):
 		f.Refuse("PostgreSQL %d doesn't know an option of a table or column (%v): install its newest minor release, or reset the option "+
@@ -278,7 +278,7 @@ const unknownOption = "unrecognized parameter"
 
 // trySchema loads the schema into the draft. pg_upgrade does that only once the cluster is down, so its check passes a
 // view on a column that the new catalog lacks. This dump differs slightly from pg_upgrade's: see failsForCertain.
-func (m *Manager) rehearse(ctx context.Context, next *Manager) error {
+func (m *Manager) trySchema(ctx context.Context, next *Manager) error {
 	cfg := m.config()
 	here, dump := cfg.local(appVerb), filepath.Join(next.cfg.RunDir, "schema.sql")
 	login, err := m.toolLogin(ctx, "pg_upgrade", events.Upstream{Host: here.host, Port: here.port}, cfg.Superuser)

@@ -54,7 +54,7 @@ func TestAStandbyThatReusesItsFilesKeepsItsOwnCertificate(t *testing.T) {
 	own, err := os.ReadFile(b.config().dataPath("server.crt"))
 	b.must("read", err)
 	f := b.checkUpgradeTo(17, false)
-	if wantFinding(t, f.Notes, "server.key lies in the data directory"); len(f.Problems) > 0 {
+	if wantFinding(t, f.Notes, "server.key is in the data directory"); len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
 	a.stopAll(b)

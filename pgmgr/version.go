@@ -27,7 +27,7 @@ type versionCache struct {
 // next restart.
 func (m *Manager) ServerVersion(ctx context.Context) (int, error) {
 	const op = "find the server's version"
-	path := m.config().programPath("postgres")
+	path := m.config().binaryPath("postgres")
 	id, err := identify(path)
 	if err != nil {
 		return 0, classed(ErrBroken, op, fmt.Errorf("no usable postgres binary: %w", err))
@@ -89,7 +89,7 @@ func (m *Manager) checkDataVersion(ctx context.Context) error {
 }
 
 // binaryPath returns the path of a binary, or "" if it is not found.
-func (c Config) programPath(name string) string {
+func (c Config) binaryPath(name string) string {
 	path := c.tool(name)
 	if c.BinDir != "" {
 		return path

@@ -157,7 +157,7 @@ func verify(pid int, file pidFile, dataDir string) (events.Instant, error) {
 	off := wall.Sub(file.started)
 	// The clock may have been set since the start. So a process also counts as the postmaster if its children are
 	// PostgreSQL processes in the data directory.
-	if (off < -startTolerance || off > startTolerance) && findStrays(dataDir).postmaster != pid {
+	if (off < -startTolerance || off > startTolerance) && findUnmanaged(dataDir).postmaster != pid {
 		return 0, refuse(
 			"process %d started %s after the time in postmaster.pid and has no PostgreSQL child processes: another process has reused the pid",
 			pid, off.Round(time.Second))

@@ -43,16 +43,17 @@ func (g *guard) arm(gr keeper.Grant) {
 	g.highest = gr.Revision
 	g.config = max(g.config, gr.Config)
 	g.setTimer(fenceBegin(gr))
-	g.dog.watch(gr.Watchdog, gr.Deadline)
+	g.watchdog.watch(gr.Watchdog, gr.Deadline)
 }
 
 // waive puts a checked waiver in effect. Called with mu held.
 func (g *guard) waive(w keeper.Waiver) {
-	g.log.Info("fencing deadline removed", "pid", g.pid, "was_armed", g.armed != nil, "why", string(w.Reason), "config_revision", uint64(w.Config))
+	g.log.Info("fencing deadline removed", "pid", g.pid, "was_armed", g.armed != nil, "why", string(w.Reason), "config_revision",
+		uint64(w.Config))
 	g.armed, g.waived = nil, &w
 	g.config = max(g.config, w.Config)
 	g.setTimer(0)
-	g.dog.release()
+	g.watchdog.release()
 }
 
 // overrules reports whether the grant is based on newer configuration than the waiver. Maintenance mode ends only at a
@@ -97,8 +98,8 @@ func (g *guard) extendLocked(gr keeper.Grant) error {
 		// shorter TTL, and replaces the deadline even with an earlier one.
 		return nil
 	}
-	if err := g.dog.refusal(gr.Watchdog); err != nil {
-		g.dog.watch(gr.Watchdog, gr.Deadline) // retry the device; the previous deadline stays in effect meanwhile
+	if err := g.watchdog.refusal(gr.Watchdog); err != nil {
+		g.watchdog.watch(gr.Watchdog, gr.Deadline) // retry the device; the previous deadline stays in effect meanwhile
 		return err
 	}
 	g.arm(gr)
@@ -143,7 +144,7 @@ func (g *guard) promote(gr keeper.Grant) error {
 	if err := g.armForPromotion(gr, file, fileErr); err != nil {
 		return err
 	}
-	if err := g.dog.await(gr.Watchdog, fenceBegin(gr)); err != nil {
+	if err := g.watchdog.await(gr.Watchdog, fenceBegin(gr)); err != nil {
 		return err
 	}
 	signalFile := filepath.Join(g.dataDir, promoteFile)

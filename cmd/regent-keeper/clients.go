@@ -21,7 +21,7 @@ func (c clients) any() bool { return len(c.seen) > 0 || c.unknown != "" }
 
 // stillAlive returns the backends that are still alive. It reads one line per process and no title, so it is fast even
 // on an overloaded host.
-func (c clients) outlived() clients {
+func (c clients) stillAlive() clients {
 	left := clients{seen: map[int]events.Instant{}}
 	for pid, started := range c.seen {
 		if p, ok := readProcess(pid); ok && p.state != 'Z' && p.started == started {
@@ -130,7 +130,7 @@ func (g *guard) members() ([]process, error) {
 		return nil, err
 	}
 	g.mu.Lock()
-	postmaster, script := g.pid, g.farewell.pid
+	postmaster, script := g.pid, g.stopCallback.pid
 	g.mu.Unlock()
 	roots := []int{os.Getpid()}
 	if postmaster != 0 {
@@ -140,7 +140,7 @@ func (g *guard) members() ([]process, error) {
 	var members []process
 	pick := func(p process) {
 		own := script != 0 && p.session == script
-		if p.state != 'Z' && p.pid != postmaster && !own && !picked[p.pid] && !anothers(p.pid) {
+		if p.state != 'Z' && p.pid != postmaster && !own && !picked[p.pid] && !ownedByOtherUser(p.pid) {
 			picked[p.pid] = true
 			members = append(members, p)
 		}
@@ -149,7 +149,7 @@ func (g *guard) members() ([]process, error) {
 		pick(p)
 	}
 	for _, p := range procs {
-		if !picked[p.pid] && p.state != 'Z' && standsIn(p.pid, g.dataDir) {
+		if !picked[p.pid] && p.state != 'Z' && runsIn(p.pid, g.dataDir) {
 			pick(p)
 		}
 	}

@@ -23,7 +23,7 @@ type fence struct {
 	// last holds the backends that survived the previous stage.
 	last clients
 	// lastScanEmpty is set if the last scan found no client backend. The next scan may then take twice as long.
-	nobody bool
+	lastScanEmpty bool
 	// clear is set if no client backend was left after D−B/4. No new session can start, so later scans get a long timeout,
 	// which an overloaded host needs.
 	clear bool
@@ -109,7 +109,7 @@ func (g *guard) fenceStep(now events.Instant) {
 		switch {
 		case f.clear:
 			waitLimit = watchTimeout
-		case f.nobody:
+		case f.lastScanEmpty:
 			waitLimit *= 2
 		}
 		switch {
@@ -129,7 +129,7 @@ func (g *guard) fenceStep(now events.Instant) {
 		return // nothing is due, or the killer has taken over and needs no timer
 	}
 	// If a backend that survived the previous stage is still alive, no full scan is needed.
-	remain := last.outlived()
+	remain := last.stillAlive()
 	if !remain.any() {
 		remain = g.clientsRemain(f.begun, settling, settling+waitLimit)
 	}
@@ -143,7 +143,7 @@ func (g *guard) fenceStep(now events.Instant) {
 
 // fenceVerdict escalates as far as the remaining clients require. Called with mu held.
 func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
-	g.part() // the virtual IP must be gone before another member leads; remaining clients are ended next
+	g.triggerCallback() // the virtual IP must be gone before another member leads; remaining clients are ended next
 	if remain.any() {
 		f.urgent, f.last = true, remain
 		if due == askedFast {
@@ -160,8 +160,8 @@ func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
 		}
 	}
 	now := mono.Now()
-	f.nobody, f.clear = true, due == watching
-	g.dog.noClients()
+	f.lastScanEmpty, f.clear = true, due == watching
+	g.watchdog.noClients()
 	switch {
 	case due == askedFast:
 		f.stage = askedImmediate

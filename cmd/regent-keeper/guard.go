@@ -37,7 +37,7 @@ type guard struct {
 	dataDir  string // with symbolic links resolved, as /proc shows it
 	log      *slog.Logger
 	timer    *timer
-	dog      *dog               // the kernel's watchdog
+	watchdog *watchdog          // the kernel's watchdog
 	emit     func(keeper.Event) // never blocks; called with mu held
 	attended func() bool        // reports whether an agent is attached; never blocks; called with mu held
 	leave    func()             // makes the keeper exit; never blocks
@@ -51,26 +51,26 @@ type guard struct {
 
 	// mu guards what follows. Nothing that can block is done while it is held, so
 	// that the fence never waits for a command, a disk or a log (S3).
-	mu       sync.Mutex
-	phase    phase
-	closed   bool // the keeper is about to exit
-	pid      int
-	pidfd    int // of an adopted postmaster, else -1
-	started  events.Instant
-	armed    *keeper.Grant
-	highest  events.Revision // the highest revision of all grants for this server
-	waived   *keeper.Waiver  // why it runs without a deadline
-	config   events.Revision // the newest revision of /config in any grant or waiver for this server
-	fence    *fence          // nil until fencing begins
-	asked    bool            // a stop was requested
-	orphaned bool            // the processes being killed were never in this keeper's charge
-	excused  bool            // the agent has shut down; see exitWithServer
-	killing  bool            // the process tree is being killed, until the server is down
-	pending  syscall.Signal  // a stop that came while starting
-	early    map[int]unix.WaitStatus
-	exit     keeper.Exit
-	lastExit *keeper.Exit
-	farewell farewell
+	mu           sync.Mutex
+	phase        phase
+	closed       bool // the keeper is about to exit
+	pid          int
+	pidfd        int // of an adopted postmaster, else -1
+	started      events.Instant
+	armed        *keeper.Grant
+	highest      events.Revision // the highest revision of all grants for this server
+	waived       *keeper.Waiver  // why it runs without a deadline
+	config       events.Revision // the newest revision of /config in any grant or waiver for this server
+	fence        *fence          // nil until fencing begins
+	asked        bool            // a stop was requested
+	orphaned     bool            // the processes being killed were never in this keeper's charge
+	agentLeft    bool            // the agent has shut down; see exitWithServer
+	killing      bool            // the process tree is being killed, until the server is down
+	pending      syscall.Signal  // a stop that came while starting
+	early        map[int]unix.WaitStatus
+	exit         keeper.Exit
+	lastExit     *keeper.Exit
+	stopCallback stopCallback
 }
 
 func newGuard(dataDir string, note *watchdogNote, log *slog.Logger) (*guard, error) {
@@ -79,30 +79,30 @@ func newGuard(dataDir string, note *watchdogNote, log *slog.Logger) (*guard, err
 		return nil, err
 	}
 	g := &guard{
-		dataDir:  dataDir,
-		log:      log,
-		timer:    t,
-		emit:     func(keeper.Event) {},
-		attended: func() bool { return false },
-		farewell: newFarewell(),
-		leave:    func() {},
-		spawns:   make(chan spawnRequest),
-		watch:    make(chan int, 1),
-		kick:     make(chan struct{}, 1),
-		reaped:   make(chan struct{}, 1),
-		pidfd:    -1,
+		dataDir:      dataDir,
+		log:          log,
+		timer:        t,
+		emit:         func(keeper.Event) {},
+		attended:     func() bool { return false },
+		stopCallback: newStopCallback(),
+		leave:        func() {},
+		spawns:       make(chan spawnRequest),
+		watch:        make(chan int, 1),
+		kick:         make(chan struct{}, 1),
+		reaped:       make(chan struct{}, 1),
+		pidfd:        -1,
 	}
-	g.dog = newDog(log, note, g.unproven)
+	g.watchdog = newWatchdog(log, note, g.unproven)
 	return g, nil
 }
 
 // status returns the current status.
 func (g *guard) status() keeper.Status {
-	s := g.lookAround()
+	s := g.scanUnmanaged()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	st := g.statusLocked()
-	g.admit(&st, s)
+	g.addUnmanaged(&st, s)
 	return st
 }
 
@@ -120,7 +120,7 @@ func (g *guard) statusLocked() keeper.Status {
 		Highest:   g.highest,
 		LastExit:  g.lastExit,
 	}
-	st.Watchdog = g.dog.state()
+	st.Watchdog = g.watchdog.state()
 	if g.armed != nil {
 		grant := *g.armed
 		st.Armed = &grant
@@ -135,10 +135,10 @@ func (g *guard) statusLocked() keeper.Status {
 // present calls f with the status and with the events that bring a newly attached agent up to date. It holds mu during
 // the call, so no event can occur in between.
 func (g *guard) present(f func(keeper.Status, []keeper.Event)) {
-	s := g.lookAround()
+	s := g.scanUnmanaged()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.excused = false
+	g.agentLeft = false
 	var past []keeper.Event
 	if g.fence != nil {
 		past = append(past, keeper.Event{Kind: keeper.FenceBegun, At: g.fence.begun, Repeated: true})
@@ -151,7 +151,7 @@ func (g *guard) present(f func(keeper.Status, []keeper.Event)) {
 		past = append(past, keeper.Event{Kind: keeper.ServerDown, At: g.lastExit.At, Exit: g.lastExit, Repeated: true})
 	}
 	st := g.statusLocked()
-	g.admit(&st, s)
+	g.addUnmanaged(&st, s)
 	f(st, past)
 }
 
@@ -164,14 +164,14 @@ func (g *guard) guards() bool {
 
 // end marks the keeper as exiting. It refuses while PostgreSQL runs (S4).
 func (g *guard) end() error {
-	s := g.lookAround()
+	s := g.scanUnmanaged()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case g.phase != down:
 		return refuse("PostgreSQL (pid %d) is running: stop it first", g.pid)
-	case len(s.alone) > 0 || s.unseen != nil:
-		return refuse("processes %v of a former server are still running, or the process scan failed (%v)", s.pids(), s.unseen)
+	case len(s.alone) > 0 || s.scanErr != nil:
+		return refuse("processes %v of a former server are still running, or the process scan failed (%v)", s.pids(), s.scanErr)
 	}
 	g.closed = true
 	return nil
@@ -206,19 +206,19 @@ func (g *guard) postmasterEnded(code, sig int) {
 	g.pid = 0
 	exit := g.exit
 	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: exit.At, Exit: &exit})
-	if g.excused && g.armed == nil && (g.pidfd >= 0 || code == 0) {
-		g.retire()
+	if g.agentLeft && g.armed == nil && (g.pidfd >= 0 || code == 0) {
+		g.exitAfterServer()
 		return
 	}
 	g.wakeKiller()
 }
 
 // resetServerState clears the state of a server that is down or failed to start. Called with mu held.
-func (g *guard) disown() {
+func (g *guard) resetServerState() {
 	g.armed, g.highest, g.waived, g.config, g.fence = nil, 0, nil, 0, nil
-	g.asked, g.orphaned, g.killing, g.pending, g.farewell.said = false, false, false, 0, false
+	g.asked, g.orphaned, g.killing, g.pending, g.stopCallback.started = false, false, false, 0, false
 	g.setTimer(0)
-	g.dog.release()
+	g.watchdog.release()
 }
 
 // serverDown records that no process of the server is left. Called with mu held.
@@ -230,13 +230,13 @@ func (g *guard) serverDown() {
 		_ = unix.Close(g.pidfd) // closing a pidfd loses no data
 	}
 	g.phase, g.pid, g.pidfd, g.started = down, 0, -1, 0
-	g.part()
-	g.disown()
+	g.triggerCallback()
+	g.resetServerState()
 	g.log.Info("server down", "pid", exit.PID, "code", exit.Code, "signal", exit.Signal,
 		"ours", exit.Ours, "fenced", exit.Fenced)
 	g.emit(keeper.Event{Kind: keeper.ServerDown, At: exit.At, Exit: &exit})
-	if g.excused {
-		g.retire()
+	if g.agentLeft {
+		g.exitAfterServer()
 	}
 }
 

@@ -20,14 +20,14 @@ func (g *guard) kill() {
 	g.setTimer(0)
 	// Stop the postmaster at once, so that it cannot fork before the killer gets to it.
 	g.signal(syscall.SIGSTOP)
-	g.strike()
+	g.killChildren()
 	g.wakeKiller()
 }
 
 // killChildren kills the processes that the kernel lists as the postmaster's children. That is much faster than reading
 // all of /proc, which on a busy host takes long enough for more commits. The killer finds all other processes
 // afterwards. Called with mu held.
-func (g *guard) strike() {
+func (g *guard) killChildren() {
 	if g.phase != running {
 		return
 	}
@@ -62,7 +62,7 @@ func (g *guard) runKiller(ctx context.Context) {
 func (g *guard) clearOut(ctx context.Context) {
 	const first, most = time.Millisecond, 100 * time.Millisecond
 	began := time.Now()
-	for pause := first; g.clearStrays(ctx) || g.clearOnce(began); pause = min(2*pause, most) {
+	for pause := first; g.clearOrphans(ctx) || g.clearOnce(began); pause = min(2*pause, most) {
 		wait := time.NewTimer(pause)
 		select {
 		case <-ctx.Done():
@@ -79,9 +79,9 @@ func (g *guard) clearOut(ctx context.Context) {
 // clearOnce makes one pass and reports whether another is needed.
 func (g *guard) clearOnce(began time.Time) bool {
 	g.mu.Lock()
-	ph, killing, own := g.phase, g.killing, g.pidfd < 0 && !g.orphaned && !g.farewell.runs()
+	ph, killing, own := g.phase, g.killing, g.pidfd < 0 && !g.orphaned && !g.stopCallback.runs()
 	clean := g.exit.Code == 0 && g.exit.Signal == 0
-	known := g.farewell.pid != 0
+	known := g.stopCallback.pid != 0
 	if killing {
 		g.signal(syscall.SIGSTOP)
 	}
@@ -97,7 +97,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 		return true
 	}
 	g.mu.Lock()
-	forking := g.farewell.forking(known)
+	forking := g.stopCallback.forking(known)
 	g.mu.Unlock()
 	if forking && !killing {
 		return true
@@ -134,7 +134,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 func (g *guard) provenDown(own bool) bool {
 	if own {
 		err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
-		if err == unix.ECHILD || !hasAnothersChild() {
+		if err == unix.ECHILD || !hasChildOfOtherUser() {
 			return err == unix.ECHILD
 		}
 	}
@@ -143,7 +143,7 @@ func (g *guard) provenDown(own bool) bool {
 }
 
 // hasChildOfOtherUser reports whether a child of the keeper belongs to another user.
-func hasAnothersChild() bool {
+func hasChildOfOtherUser() bool {
 	procs, err := readProcesses()
-	return err == nil && slices.ContainsFunc(procs, func(p process) bool { return p.ppid == os.Getpid() && anothers(p.pid) })
+	return err == nil && slices.ContainsFunc(procs, func(p process) bool { return p.ppid == os.Getpid() && ownedByOtherUser(p.pid) })
 }

@@ -67,7 +67,7 @@ func TestAnAdoptedServersChildrenAreStruckAtOnce(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			g.strike()
+			g.killChildren()
 			_ = unix.Kill(child, unix.SIGTERM) // ends it, unless the keeper has already killed it
 			var status string
 			if _, err := fmt.Fscanln(says, &status); err != nil || status != want {

@@ -109,7 +109,7 @@ func descendants(procs []process, of ...int) []process {
 // server (safety rule S1), but not of an administrator's shell in the data directory. An exiting process loses its exe
 // link before its sockets and its working directory, and counts until it has lost them all. Reading the two links does
 // not touch the file system that they point into.
-func standsIn(pid int, dir string) bool {
+func runsIn(pid int, dir string) bool {
 	if link(pid, "cwd") != dir {
 		return false
 	}
@@ -118,7 +118,7 @@ func standsIn(pid int, dir string) bool {
 }
 
 // ownedByOtherUser reports whether a process belongs to another user.
-func anothers(pid int) bool { return unix.Kill(pid, 0) == unix.EPERM }
+func ownedByOtherUser(pid int) bool { return unix.Kill(pid, 0) == unix.EPERM }
 
 // link reads a link in /proc/PID. It returns "" if the process is gone, is exiting, or belongs to another user. A
 // target that has been removed or replaced is returned under its old name.

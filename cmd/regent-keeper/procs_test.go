@@ -35,7 +35,7 @@ func TestReadProcess(t *testing.T) {
 	if link(p.pid, "cwd") != dir {
 		t.Errorf("it works in %q, want %q", link(p.pid, "cwd"), dir)
 	}
-	if standsIn(p.pid, dir) {
+	if runsIn(p.pid, dir) {
 		t.Error("a process that isn't PostgreSQL's counts as one")
 	}
 	procs, err := readProcesses()

@@ -86,7 +86,7 @@ func prepare(o options) (k *keeperProcess, err error) {
 
 // reopenRunDir re-creates the socket after it was deleted. If the whole run directory was deleted, it also re-creates
 // and locks the directory.
-func (k *keeperProcess) settleAgain(o options) (*net.UnixListener, error) {
+func (k *keeperProcess) reopenRunDir(o options) (*net.UnixListener, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(k.lock.Fd()), &st); err != nil || st.Nlink == 0 {
 		lock, err := lockRunDir(o.runDir, o.dataDir)
@@ -107,8 +107,8 @@ func (k *keeperProcess) settleAgain(o options) (*net.UnixListener, error) {
 func (k *keeperProcess) serve(o options) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	front := newFront(k.guard, k.listener, k.log, cancel)
-	k.guard.emit, k.guard.attended, k.guard.leave = front.emit, front.attended, cancel
+	frontend := newFrontend(k.guard, k.listener, k.log, cancel)
+	k.guard.emit, k.guard.attended, k.guard.leave = frontend.emit, frontend.attended, cancel
 	// Install the handlers first: SIGCHLD before the first child exists, and the others before a signal could end the
 	// keeper while PostgreSQL runs.
 	children := make(chan os.Signal, 1)
@@ -118,19 +118,19 @@ func (k *keeperProcess) serve(o options) {
 
 	go k.lines.run() // ended and waited for by lines.close
 	var wg sync.WaitGroup
-	wg.Go(func() { front.run(ctx, func() (*net.UnixListener, error) { return k.settleAgain(o) }) })
+	wg.Go(func() { frontend.run(ctx, func() (*net.UnixListener, error) { return k.reopenRunDir(o) }) })
 	wg.Go(func() { k.guard.runKiller(ctx) })
 	k.guard.wakeKiller() // a killed keeper may have left backends behind (S1)
 	wg.Go(k.guard.runFence)
-	wg.Go(func() { k.guard.runFarewells(ctx) })
-	wg.Go(func() { k.guard.dog.run(ctx) })
+	wg.Go(func() { k.guard.runCallbacks(ctx) })
+	wg.Go(func() { k.guard.watchdog.run(ctx) })
 	wg.Go(k.guard.runWatch)
 	wg.Go(func() {
 		for range children {
 			k.guard.reap()
 		}
 	})
-	wg.Go(func() { k.obey(ctx, cancel, signals) })
+	wg.Go(func() { k.handleSignals(ctx, cancel, signals) })
 	wg.Go(func() {
 		<-ctx.Done()
 		// PostgreSQL is down, and guard.closed prevents another start.
@@ -147,7 +147,7 @@ func (k *keeperProcess) serve(o options) {
 }
 
 // handleSignals makes the keeper exit on a signal, unless PostgreSQL is running (S4).
-func (k *keeperProcess) obey(ctx context.Context, cancel context.CancelFunc, signals chan os.Signal) {
+func (k *keeperProcess) handleSignals(ctx context.Context, cancel context.CancelFunc, signals chan os.Signal) {
 	defer signal.Stop(signals)
 	for {
 		select {

@@ -71,7 +71,7 @@ func (g *guard) start(r keeper.StartRequest) error {
 		return err
 	}
 	if r.Grant != nil {
-		if err := g.dog.await(r.Grant.Watchdog, fenceBegin(*r.Grant)); err != nil {
+		if err := g.watchdog.await(r.Grant.Watchdog, fenceBegin(*r.Grant)); err != nil {
 			return g.finishStart(r, spawnReply{err: err})
 		}
 	}
@@ -122,7 +122,7 @@ func (g *guard) checkStart(r keeper.StartRequest) error {
 		return refuse("cannot check whether PostgreSQL is already running: %v", err)
 	}
 	for _, p := range procs {
-		if p.state != 'Z' && standsIn(p.pid, g.dataDir) {
+		if p.state != 'Z' && runsIn(p.pid, g.dataDir) {
 			g.wakeKiller() // it may be an orphan that is to be killed
 			return refuse("PostgreSQL is already running in %s (pid %d) and is not managed by this keeper: adopt or stop it",
 				g.dataDir, p.pid)
@@ -207,7 +207,7 @@ func (g *guard) finishStart(r keeper.StartRequest, s spawnReply) error {
 	g.early = nil
 	if s.err != nil {
 		g.phase = down
-		g.disown()
+		g.resetServerState()
 		return refuse("start %s: %v", r.Args[0], s.err)
 	}
 	g.pid, g.phase, g.started = s.pid, running, mono.Now()

@@ -71,13 +71,13 @@ func TestTitlesOfARealServer(t *testing.T) {
 	for _, update := range []string{"on", "off"} {
 		for _, cluster := range []string{"", "a: walwriter"} {
 			t.Run(fmt.Sprintf("update_process_title=%s,cluster_name=%q", update, cluster), func(t *testing.T) {
-				judgeTitles(t, update, cluster)
+				checkTitles(t, update, cluster)
 			})
 		}
 	}
 }
 
-func judgeTitles(t *testing.T, update, cluster string) {
+func checkTitles(t *testing.T, update, cluster string) {
 	bin, data, sock := pgtest.BinDir(t), pgtest.DataDir(t), pgtest.SocketDir(t)
 	server := exec.Command(filepath.Join(bin, "postgres"), "-D", data, "-k", sock,
 		"-c", "update_process_title="+update, "-c", "cluster_name="+cluster,
@@ -100,7 +100,7 @@ func judgeTitles(t *testing.T, update, cluster string) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		wrong := judgeOnce(t, ask, kinds, want)
+		wrong := checkOnce(t, ask, kinds, want)
 		if len(wrong) == 0 {
 			break
 		}
@@ -135,7 +135,7 @@ func judgeTitles(t *testing.T, update, cluster string) {
 }
 
 // checkOnce compares the classification of each process with what it really is, and returns what is wrong or missing.
-func judgeOnce(t *testing.T, ask *pgconn.PgConn, sql string, want map[string]bool) []string {
+func checkOnce(t *testing.T, ask *pgconn.PgConn, sql string, want map[string]bool) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()

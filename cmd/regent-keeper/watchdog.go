@@ -21,7 +21,7 @@ import (
 // sent only while t+timeout is not after the deadline: a frozen host then reboots before another member may promote.
 // The last possible keepalive is sent too, so that a working keeper can fence before the reboot. Once no client backend
 // is left, keepalives continue past the deadline, so that the shutdown can finish.
-type dog struct {
+type watchdog struct {
 	log  *slog.Logger
 	open func(keeper.Watchdog) (watchdogDevice, error)
 	// unproven reports whether a server that an earlier keeper guarded may still be running.
@@ -30,13 +30,13 @@ type dog struct {
 	clock    func() events.Instant
 	wake     chan struct{}
 
-	mu      sync.Mutex // guards what follows; nothing that can block is done under it
-	want    keeper.Watchdog
-	until   events.Instant // the deadline
-	calm    bool           // a scan since the last step found no client backend
-	outcome keeper.WatchdogState
-	judged  keeper.Watchdog // the request that outcome belongs to
-	changed chan struct{}   // closed and replaced whenever outcome is set
+	mu         sync.Mutex // guards what follows; nothing that can block is done under it
+	want       keeper.Watchdog
+	until      events.Instant // the deadline
+	calm       bool           // a scan since the last step found no client backend
+	outcome    keeper.WatchdogState
+	outcomeFor keeper.Watchdog // the request that outcome belongs to
+	changed    chan struct{}   // closed and replaced whenever outcome is set
 
 	// Owned by run.
 	device watchdogDevice
@@ -45,8 +45,8 @@ type dog struct {
 	petted events.Instant
 }
 
-func newDog(log *slog.Logger, note *watchdogNote, unproven func() bool) *dog {
-	return &dog{
+func newWatchdog(log *slog.Logger, note *watchdogNote, unproven func() bool) *watchdog {
+	return &watchdog{
 		log: log, note: note, unproven: unproven, clock: mono.Now,
 		open:    func(w keeper.Watchdog) (watchdogDevice, error) { return openWatchdog(w, kernelCalls()) },
 		wake:    make(chan struct{}, 1),
@@ -55,34 +55,34 @@ func newDog(log *slog.Logger, note *watchdogNote, unproven func() bool) *dog {
 }
 
 // watch sets the watchdog and the deadline that a grant asks for. A zero w means no watchdog.
-func (d *dog) watch(w keeper.Watchdog, until events.Instant) {
+func (d *watchdog) watch(w keeper.Watchdog, until events.Instant) {
 	if w.Mode == "" {
 		w = keeper.Watchdog{}
 	}
 	d.mu.Lock()
-	idle := w.Mode == "" && d.want == w
+	wasIdle := w.Mode == "" && d.want == w
 	if d.want != w {
-		d.judged = keeper.Watchdog{}
+		d.outcomeFor = keeper.Watchdog{}
 	}
 	d.want, d.until = w, until
 	d.mu.Unlock()
-	if !idle {
+	if !wasIdle {
 		d.poke()
 	}
 }
 
 // release turns the watchdog off. It is called when PostgreSQL is proven dead or is disarmed.
-func (d *dog) release() { d.watch(keeper.Watchdog{}, 0) }
+func (d *watchdog) release() { d.watch(keeper.Watchdog{}, 0) }
 
 // noClients records that a scan has just found no client backend.
-func (d *dog) noClients() {
+func (d *watchdog) noClients() {
 	d.mu.Lock()
 	d.calm = true
 	d.mu.Unlock()
 	d.poke()
 }
 
-func (d *dog) poke() {
+func (d *watchdog) poke() {
 	select {
 	case d.wake <- struct{}{}:
 	default:
@@ -90,7 +90,7 @@ func (d *dog) poke() {
 }
 
 // state returns the watchdog's part of the status, or nil if no watchdog was requested.
-func (d *dog) state() *keeper.WatchdogState {
+func (d *watchdog) state() *keeper.WatchdogState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	st := d.outcome
@@ -102,10 +102,10 @@ func (d *dog) state() *keeper.WatchdogState {
 
 // refusal returns why a required watchdog does not work. It returns nil if it works, is not required, or has not been
 // tried yet.
-func (d *dog) refusal(w keeper.Watchdog) error {
+func (d *watchdog) refusal(w keeper.Watchdog) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if w.Mode != keeper.WatchdogRequired || d.judged != w || d.outcome.Active {
+	if w.Mode != keeper.WatchdogRequired || d.outcomeFor != w || d.outcome.Active {
 		return nil
 	}
 	return refuse("the watchdog is required but doesn't work: %s", d.outcome.Problem)
@@ -113,7 +113,7 @@ func (d *dog) refusal(w keeper.Watchdog) error {
 
 // await is like refusal, but first waits until the device has been tried, at most until the given time. Fencing code
 // must not call it.
-func (d *dog) await(w keeper.Watchdog, until events.Instant) error {
+func (d *watchdog) await(w keeper.Watchdog, until events.Instant) error {
 	if w.Mode != keeper.WatchdogRequired {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (d *dog) await(w keeper.Watchdog, until events.Instant) error {
 	defer late.Stop()
 	for {
 		d.mu.Lock()
-		known, changed := d.judged == w, d.changed
+		known, changed := d.outcomeFor == w, d.changed
 		d.mu.Unlock()
 		if known {
 			return d.refusal(w)
@@ -135,7 +135,7 @@ func (d *dog) await(w keeper.Watchdog, until events.Instant) error {
 }
 
 // run is the watchdog's goroutine. When ctx ends, PostgreSQL is down.
-func (d *dog) run(ctx context.Context) {
+func (d *watchdog) run(ctx context.Context) {
 	d.inherit()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -161,7 +161,7 @@ func (d *dog) run(ctx context.Context) {
 }
 
 // inherit takes over a device that a killed keeper left running.
-func (d *dog) inherit() {
+func (d *watchdog) inherit() {
 	w, left := d.note.read()
 	if !left {
 		return
@@ -171,17 +171,17 @@ func (d *dog) inherit() {
 }
 
 // step does what is due and returns the delay until the next step. 0 means to wait for a wake-up.
-func (d *dog) step() time.Duration {
+func (d *watchdog) step() time.Duration {
 	now := d.clock()
 	d.mu.Lock()
 	want, until, calm := d.want, d.until, d.calm
 	d.calm = false
 	d.mu.Unlock()
 	if want.Mode == "" {
-		return d.rest(now)
+		return d.idle(now)
 	}
 	if d.opened.Device != "" && d.opened.Device != want.Device {
-		if err := d.letGo(); err != nil {
+		if err := d.turnOff(); err != nil {
 			d.log.Error("the watchdog could not be turned off; the host may reboot", "err", err)
 			if d.device != nil {
 				_ = d.device.abandon() // the device keeps running either way
@@ -192,7 +192,7 @@ func (d *dog) step() time.Duration {
 	if d.device == nil || d.opened != want {
 		err := d.activate(want, until, now)
 		if err != nil && d.device != nil {
-			if stopErr := d.letGo(); stopErr != nil {
+			if stopErr := d.turnOff(); stopErr != nil {
 				err = fmt.Errorf("%w; also, it can't be turned off: %w", err, stopErr)
 			}
 		}
@@ -203,11 +203,11 @@ func (d *dog) step() time.Duration {
 		d.report(want, keeper.WatchdogState{Active: true, Timeout: d.actual})
 		now = d.clock() // the driver call may have been slow
 	}
-	return d.attend(now, until, calm)
+	return d.keepAlive(now, until, calm)
 }
 
 // keepAlive sends a keepalive if one is allowed, and returns the delay until the next one.
-func (d *dog) attend(now, until events.Instant, calm bool) time.Duration {
+func (d *watchdog) keepAlive(now, until events.Instant, calm bool) time.Duration {
 	const early = 20 * time.Millisecond // so that the last one isn't missed
 	last := until.Add(-d.actual)
 	switch {
@@ -220,7 +220,7 @@ func (d *dog) attend(now, until events.Instant, calm bool) time.Duration {
 
 // activate opens the device if it isn't open and sets its timeout. After an error it
 // may be open.
-func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
+func (d *watchdog) activate(want keeper.Watchdog, until, now events.Instant) error {
 	if _, err := os.Stat(want.Device); d.device == nil && errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("open the device: %w", err)
 	}
@@ -230,7 +230,8 @@ func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
 	}
 	if now.Add(want.Timeout) > until {
 		// Opening the device counts as a keepalive.
-		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", want.Timeout, until.Sub(now))
+		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", want.Timeout,
+			until.Sub(now))
 	}
 	if d.device == nil {
 		// Write the note first: a keeper that is killed after the open leaves the device running.
@@ -259,7 +260,7 @@ func (d *dog) activate(want keeper.Watchdog, until, now events.Instant) error {
 
 // idle is the step when no grant asks for a watchdog. PostgreSQL is then proven dead or may run without a deadline, so
 // the device is turned off. A device that cannot be turned off gets keepalives, so that it does not reboot the host.
-func (d *dog) rest(now events.Instant) time.Duration {
+func (d *watchdog) idle(now events.Instant) time.Duration {
 	const again = 200 * time.Millisecond
 	if d.device == nil && d.opened.Device == "" {
 		d.report(keeper.Watchdog{}, keeper.WatchdogState{})
@@ -268,7 +269,7 @@ func (d *dog) rest(now events.Instant) time.Duration {
 	if d.device == nil && d.unproven() {
 		return again
 	}
-	err := d.letGo()
+	err := d.turnOff()
 	switch {
 	case err == nil:
 	case d.device == nil:
@@ -287,7 +288,7 @@ func (d *dog) rest(now events.Instant) time.Duration {
 }
 
 // petNow sends a keepalive.
-func (d *dog) petNow(now events.Instant) {
+func (d *watchdog) petNow(now events.Instant) {
 	if err := d.device.pet(); err != nil {
 		d.log.Error("watchdog keepalive failed; the host will reboot", "err", err)
 	}
@@ -296,7 +297,7 @@ func (d *dog) petNow(now events.Instant) {
 
 // turnOff turns the device off. If an earlier keeper left it running, it opens it first. After an error the device
 // stays open, if it could be opened.
-func (d *dog) letGo() error {
+func (d *watchdog) turnOff() error {
 	if d.device == nil {
 		device, err := d.open(d.opened)
 		if err != nil {
@@ -314,7 +315,7 @@ func (d *dog) letGo() error {
 }
 
 // report publishes the outcome of a request.
-func (d *dog) report(of keeper.Watchdog, st keeper.WatchdogState) {
+func (d *watchdog) report(of keeper.Watchdog, st keeper.WatchdogState) {
 	if of.Mode != "" {
 		st.Mode, st.Device = of.Mode, of.Device
 	}
@@ -327,7 +328,7 @@ func (d *dog) report(of keeper.Watchdog, st keeper.WatchdogState) {
 		}
 		d.log.Log(context.Background(), level, "watchdog", "device", st.Device, "active", st.Active, "problem", st.Problem)
 	}
-	d.outcome, d.judged = st, of
+	d.outcome, d.outcomeFor = st, of
 	close(d.changed)
 	d.changed = make(chan struct{})
 }

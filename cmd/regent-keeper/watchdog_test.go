@@ -44,8 +44,8 @@ func (k *kernel) calls() watchdogCalls {
 }
 
 // watchdogRig is a watchdog whose device is a file.
-type kennel struct {
-	*dog
+type watchdogRig struct {
+	*watchdog
 	t        *testing.T
 	kernel   *kernel
 	path     string
@@ -55,17 +55,17 @@ type kennel struct {
 }
 
 // step runs the watchdog's step at the given time.
-func (k *kennel) step(now events.Instant) time.Duration {
+func (k *watchdogRig) step(now events.Instant) time.Duration {
 	k.now = now
-	return k.dog.step()
+	return k.watchdog.step()
 }
 
 const second = events.Instant(time.Second)
 
-func newKennel(t *testing.T) *kennel {
+func newWatchdogRig(t *testing.T) *watchdogRig {
 	t.Helper()
 	dir := t.TempDir()
-	k := &kennel{t: t, path: filepath.Join(dir, "watchdog-device"),
+	k := &watchdogRig{t: t, path: filepath.Join(dir, "watchdog-device"),
 		kernel: &kernel{options: unix.WDIOF_SETTIMEOUT | unix.WDIOF_MAGICCLOSE, timeout: 60}}
 	if err := os.WriteFile(k.path, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -75,8 +75,8 @@ func newKennel(t *testing.T) *kennel {
 }
 
 // renew replaces the watchdog with that of the next keeper in the same run directory.
-func (k *kennel) renew(dir string) {
-	k.dog = newDog(slog.New(slog.DiscardHandler), newWatchdogNote(dir), func() bool { return k.unproven })
+func (k *watchdogRig) renew(dir string) {
+	k.watchdog = newWatchdog(slog.New(slog.DiscardHandler), newWatchdogNote(dir), func() bool { return k.unproven })
 	k.open = func(w keeper.Watchdog) (watchdogDevice, error) {
 		k.opened++
 		return openWatchdog(w, k.kernel.calls())
@@ -86,7 +86,7 @@ func (k *kennel) renew(dir string) {
 }
 
 // written returns what was written to the device, and empties the file, because each open writes from the start again.
-func (k *kennel) written() string {
+func (k *watchdogRig) written() string {
 	k.t.Helper()
 	b, err := os.ReadFile(k.path)
 	if err == nil {
@@ -98,11 +98,11 @@ func (k *kennel) written() string {
 	return strings.Trim(string(b), "\x00") // zeros fill the file up to the offset of an open descriptor
 }
 
-func (k *kennel) failoverRequest(timeout time.Duration) keeper.Watchdog {
+func (k *watchdogRig) request(timeout time.Duration) keeper.Watchdog {
 	return keeper.Watchdog{Mode: keeper.WatchdogRequired, Device: k.path, Timeout: timeout}
 }
 
-func (k *kennel) want(written string, active bool) {
+func (k *watchdogRig) want(written string, active bool) {
 	k.t.Helper()
 	if got := k.written(); got != written {
 		k.t.Errorf("the device was told %q, want %q", got, written)
@@ -115,8 +115,8 @@ func (k *kennel) want(written string, active bool) {
 // A host that freezes after the last keepalive reboots no later than the deadline. While the keeper runs, it does not
 // reboot earlier.
 func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(5*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(5*time.Second), 30*second)
 	k.step(10 * second)
 	k.want("1", true)
 	if st := k.state(); st.Timeout != 5*time.Second || st.Mode != keeper.WatchdogRequired || len(k.kernel.requested) != 1 {
@@ -133,7 +133,7 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	}
 	k.want("", true)
 	// The next grant changes that.
-	k.watch(k.failoverRequest(5*time.Second), 40*second)
+	k.watch(k.request(5*time.Second), 40*second)
 	k.step(26 * second)
 	k.want("1", true)
 	// A fence that sees no client lets the shutdown continue past the deadline, one scan at a time.
@@ -163,23 +163,23 @@ func TestWatchdogThatDoesNotFit(t *testing.T) {
 	for _, tt := range []struct {
 		name, problem string
 		timeout       time.Duration
-		change        func(*kennel)
+		change        func(*watchdogRig)
 		written       string
 	}{
-		{"shorter than a second", "safety_margin", 0, func(*kennel) {}, ""},
-		{"longer than the lease", "ends after the lease", 29 * time.Second, func(*kennel) {}, ""},
-		{"the device takes longer", "takes 40s at least", 5 * time.Second, func(k *kennel) { k.kernel.least = 40 }, "V"},
-		{"a timeout that can't be set", "takes 1m0s", 5 * time.Second, func(k *kennel) { k.kernel.options = 0 }, "V"},
-		{"no device", "no such file", 5 * time.Second, func(k *kennel) { k.path += "-gone" }, ""},
+		{"shorter than a second", "safety_margin", 0, func(*watchdogRig) {}, ""},
+		{"longer than the lease", "would outlast the lease", 29 * time.Second, func(*watchdogRig) {}, ""},
+		{"the device takes longer", "is 40s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.least = 40 }, "V"},
+		{"a timeout that can't be set", "is 1m0s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.options = 0 }, "V"},
+		{"no device", "no such file", 5 * time.Second, func(k *watchdogRig) { k.path += "-gone" }, ""},
 		{"another driver", "no driver", 5 * time.Second, nil, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			k := newKennel(t)
+			k := newWatchdogRig(t)
 			device := k.path
 			if tt.change != nil {
 				tt.change(k)
 			}
-			w := k.failoverRequest(tt.timeout)
+			w := k.request(tt.timeout)
 			if tt.change == nil {
 				w.Driver = "telepathy"
 			}
@@ -207,9 +207,9 @@ func TestWatchdogThatDoesNotFit(t *testing.T) {
 // A device that cannot be turned off (nowayout) must not reboot a host on which PostgreSQL is down. It must stay open,
 // so that it keeps getting keepalives.
 func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
-	k := newKennel(t)
+	k := newWatchdogRig(t)
 	k.kernel.stopErr = unix.EBUSY
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
 	k.release()
 	k.written()
@@ -223,7 +223,7 @@ func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 		t.Errorf("state %+v, want the problem", st)
 	}
 	// The next grant uses it as it is.
-	k.watch(k.failoverRequest(4*time.Second), 90*second)
+	k.watch(k.request(4*time.Second), 90*second)
 	k.step(60 * second)
 	k.want("1", true)
 	if k.opened != 1 {
@@ -239,8 +239,8 @@ func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 // A killed keeper leaves the watchdog running. The next keeper turns it off, but only after the old server is proven
 // dead, because opening the device is a keepalive.
 func TestWatchdogOfAKilledKeeper(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
 	if err := errors.Join(k.device.abandon()); err != nil {
 		t.Fatal(err)
@@ -261,7 +261,7 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	// A third keeper has nothing to do, and neither has one after a reboot.
 	k.renew(filepath.Dir(k.path))
 	k.step(5 * second)
-	if err := k.note.write(k.failoverRequest(time.Second)); err != nil {
+	if err := k.note.write(k.request(time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	k.note.boot = "another"
@@ -274,10 +274,10 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 
 // The settings may change while a server runs.
 func TestWatchdogSettingsMayChange(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
-	k.watch(k.failoverRequest(6*time.Second), 40*second)
+	k.watch(k.request(6*time.Second), 40*second)
 	k.step(3 * second)
 	k.want("11", true)
 	if n := k.kernel.requested; len(n) != 2 || n[1] != 6 || k.opened != 1 {
@@ -288,13 +288,13 @@ func TestWatchdogSettingsMayChange(t *testing.T) {
 	if err := os.WriteFile(k.path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	k.watch(k.failoverRequest(6*time.Second), 50*second)
+	k.watch(k.request(6*time.Second), 50*second)
 	k.step(4 * second)
 	k.want("1", true)
 	k.path = first
 	k.want("V", true)
 	// One that doesn't fit any more is switched off.
-	k.watch(k.failoverRequest(time.Minute), 50*second)
+	k.watch(k.request(time.Minute), 50*second)
 	k.step(5 * second)
 	k.want("", false)
 	k.watch(keeper.Watchdog{}, 60*second)

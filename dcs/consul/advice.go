@@ -12,5 +12,5 @@ var book = advice.Book{Section: "consul", Scheme: "consul.scheme", Own: []advice
 	{Texts: []string{"Permission denied", "may not read all keys"},
 		Do: `consul.token needs a policy with key_prefix of the cluster's directory and session_prefix "", both "write"`},
 	{Texts: []string{"context deadline exceeded", "Client.Timeout exceeded"},
-		Do: "no answer in time: Consul has no majority, is overloaded or is unreachable; `consul operator raft list-peers` shows which"},
+		Do: "no answer in time: Consul lacks a majority, is overloaded or is unreachable; `consul operator raft list-peers` shows which"},
 }}

@@ -30,7 +30,7 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 		return 0, err
 	}
 	for pause := firstReplan; ; pause = min(2*pause, lastReplan) {
-		v, ops, err := s.judge(ctx, t)
+		v, ops, err := s.prepare(ctx, t)
 		if err != nil {
 			return 0, err // nothing was sent that changes anything
 		}
@@ -50,7 +50,7 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 
 // prepare reads the keys and plans the transaction. A consistent read is enough for a plan, because the plan is pinned.
 // A final result, that a guard fails or that there is nothing to do, is confirmed with a linearizable view.
-func (s *Store) judge(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, error) {
+func (s *Store) prepare(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, error) {
 	v, err := s.read(ctx, "commit")
 	if err != nil {
 		return v, nil, err

@@ -106,7 +106,7 @@ func classOf(does effect, err error) error {
 	if errors.As(err, &answer) {
 		return classOfAnswer(does, answer)
 	}
-	if hopeless(err) {
+	if isPermanent(err) {
 		return dcs.ErrBroken
 	}
 	var call *callError
@@ -128,13 +128,13 @@ var untouched = []string{
 
 // permanentAnswers lists the answers that only an operator can fix. Older servers answer an unknown token with status
 // 500.
-var hopelessAnswers = []string{"Permission denied", "ACL not found", "ACL disabled", "Invalid Session TTL", "cross datacenter lock"}
+var permanentAnswers = []string{"Permission denied", "ACL not found", "ACL disabled", "Invalid Session TTL", "cross datacenter lock"}
 
 func classOfAnswer(does effect, answer *answerError) error {
 	switch {
 	case answer.code == http.StatusForbidden, answer.code == http.StatusUnauthorized,
 		answer.code == http.StatusBadRequest, answer.code == http.StatusRequestEntityTooLarge,
-		contains(answer.text, hopelessAnswers...):
+		contains(answer.text, permanentAnswers...):
 		return dcs.ErrBroken
 	case does == reads, answer.code == http.StatusTooManyRequests, contains(answer.text, untouched...):
 		return dcs.ErrUnavailable
@@ -145,7 +145,7 @@ func classOfAnswer(does effect, answer *answerError) error {
 
 // isPermanent reports whether a connection will fail however often it is retried, because one side rejected the other's
 // certificate or does not use TLS. No request was read then.
-func hopeless(err error) bool {
+func isPermanent(err error) bool {
 	var verification *tls.CertificateVerificationError
 	if errors.As(err, &verification) || contains(err.Error(), "server gave HTTP response to HTTPS client") {
 		return true

@@ -20,11 +20,11 @@ type history struct {
 
 	mu     sync.Mutex // guards the rest
 	ops    []porcupine.Operation
-	leases map[string]*belief
+	leases map[string]*leaseBounds
 }
 
 // leaseBounds is what is known about when a lease may end.
-type belief struct {
+type leaseBounds struct {
 	group int
 	// from is the owner's local lease deadline (safety rule S6). The lease cannot end before it.
 	from int64
@@ -58,11 +58,11 @@ func (h *history) extend(lease string, group int, call int64, ttl time.Duration,
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.leases == nil {
-		h.leases = map[string]*belief{}
+		h.leases = map[string]*leaseBounds{}
 	}
 	b := h.leases[lease]
 	if b == nil {
-		b = &belief{group: group}
+		b = &leaseBounds{group: group}
 		h.leases[lease] = b
 	}
 	switch dcs.ClassOf(err) {

@@ -160,7 +160,7 @@ func (c *complaints) Failed() bool {
 
 // everything returns all properties, including those that the plain model cannot run.
 func everything() []property {
-	return slices.Concat(sentences(), []property{{name: scopeName, run: (*suite).elsewhere}}, afflictions())
+	return slices.Concat(contractProperties(), []property{{name: scopeName, run: (*suite).elsewhere}}, faultProperties())
 }
 
 // caughtBy runs a property on a store that lies and returns what it complains of.

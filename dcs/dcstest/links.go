@@ -215,7 +215,7 @@ func (s *suite) storm() {
 		rng := rand.New(rand.NewSource(seed))
 		for n := 0; ctx.Err() == nil; n++ {
 			routines.Pause(ctx, s.TTL) // no fault at the start, and between faults
-			if k := kinds[n%len(kinds)]; s.blow(ctx, rng, k) {
+			if k := kinds[n%len(kinds)]; s.injectOne(ctx, rng, k) {
 				count[k]++
 			}
 		}
@@ -237,7 +237,7 @@ func (s *suite) storm() {
 }
 
 // injectOne injects one fault for a while.
-func (s *suite) blow(ctx context.Context, rng *rand.Rand, k Kind) bool {
+func (s *suite) injectOne(ctx context.Context, rng *rand.Rand, k Kind) bool {
 	target := rng.Intn(len(s.Stores))
 	if k == KillServer || k == PauseServer || k == IsolateServer {
 		found, err := s.Faults.Leader(ctx)

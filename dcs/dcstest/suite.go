@@ -32,7 +32,7 @@ type property struct {
 }
 
 // contractProperties need only clients, and do not disturb each other.
-func sentences() []property {
+func contractProperties() []property {
 	return []property{
 		{name: "view: linearizable reads see every write completed before", run: (*suite).linearizableView},
 		{name: "view: local reads are never older than they say", run: (*suite).localView},
@@ -64,7 +64,7 @@ func sentences() []property {
 }
 
 // faultProperties affect all clients, so each runs alone.
-func afflictions() []property {
+func faultProperties() []property {
 	kill, pause, isolate := []Kind{KillServer}, []Kind{PauseServer}, []Kind{IsolateServer}
 	return []property{
 		{name: "fault: the leader is killed: nothing is lost, watches go on", run: (*suite).leaderKilled, needs: kill},
@@ -92,14 +92,14 @@ func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 	results := newTable(env.Backend)
 	t.Cleanup(func() { results.publish(t, os.Getenv("REGENT_CONFORMANCE")) })
 	t.Run("sentence", func(t *testing.T) {
-		for _, p := range append(sentences(), scopes(env, results)...) {
+		for _, p := range append(contractProperties(), scopes(env, results)...) {
 			t.Run(p.name, func(t *testing.T) {
 				t.Parallel()
 				results.run(t, p, env)
 			})
 		}
 	})
-	for _, p := range afflictions() {
+	for _, p := range faultProperties() {
 		if why := lacking(p, env.Faults); why != "" {
 			results.lacks(p.name, why)
 			t.Logf("%s: not shown, because the harness can't %s", p.name, why)
@@ -145,7 +145,7 @@ func examine(ctx context.Context, t T, p property, env Env) *suite {
 	s := &suite{T: t, Env: env, prefix: prefixOf(p.name)}
 	s.Stores = make([]dcs.Store, len(env.Stores))
 	for i, store := range env.Stores {
-		s.Stores[i] = judge{store, t, env.Overrun}
+		s.Stores[i] = checker{store, t, env.Overrun}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*env.Patience+env.Storm)
 	defer cancel()

@@ -192,7 +192,7 @@ func (c cellOf) mark(ran bool) string {
 func names(columns []results) []string {
 	var out []string
 	known := map[string]bool{}
-	for _, p := range append(append(sentences(), property{name: scopeName}), afflictions()...) {
+	for _, p := range append(append(contractProperties(), property{name: scopeName}), faultProperties()...) {
 		out, known[p.name] = append(out, p.name), true
 	}
 	var rest []string

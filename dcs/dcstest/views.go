@@ -108,7 +108,7 @@ func (s *suite) another(open func() (dcs.Store, error)) dcs.Store {
 	if err != nil {
 		s.Fatalf("open: %v", err)
 	}
-	return judge{store, s.T, s.Overrun}
+	return checker{store, s.T, s.Overrun}
 }
 
 // elsewhere checks that two clusters on the same servers do not see each other.

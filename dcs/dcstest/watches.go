@@ -18,7 +18,7 @@ type change struct {
 }
 
 // writeLog records what was written to a few keys.
-type diary struct {
+type writeLog struct {
 	mu      sync.Mutex // guards the rest
 	changes map[string][]change
 	// vague keys had a write of unknown outcome.
@@ -26,7 +26,7 @@ type diary struct {
 	last  events.Revision
 }
 
-func (d *diary) note(key, value string, rev events.Revision, err error) {
+func (d *writeLog) note(key, value string, rev events.Revision, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if dcs.ClassOf(err) == events.Unknown {
@@ -39,7 +39,7 @@ func (d *diary) note(key, value string, rev events.Revision, err error) {
 }
 
 // contradicts says how a view differs from what was written up to its revision.
-func (d *diary) contradicts(v dcs.View) error {
+func (d *writeLog) contradicts(v dcs.View) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for key, changes := range d.changes {
@@ -63,7 +63,7 @@ func (d *diary) contradicts(v dcs.View) error {
 // consistentCuts checks that every view is a consistent snapshot. Three writers put and delete while all clients watch.
 // Each view must hold, for each key, the last write up to the view's revision, and no later one.
 func (s *suite) consistentCuts() {
-	d := &diary{changes: map[string][]change{}, vague: map[string]bool{}}
+	d := &writeLog{changes: map[string][]change{}, vague: map[string]bool{}}
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	var watchers, writers sync.WaitGroup

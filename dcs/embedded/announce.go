@@ -17,7 +17,7 @@ import (
 // It sends an AppendEntries request without entries, which a leader may do at any time (Raft, §5.3: a follower that has
 // the named entry advances its commit index). Nothing is written to disk for it. The raft library does not see the
 // request, and does not need to, because it tracks entries through its own requests.
-type herald struct {
+type announcer struct {
 	store *Store
 
 	mu   sync.Mutex // guards busy
@@ -31,14 +31,14 @@ const (
 )
 
 // run announces changes until ctx ends.
-func (h *herald) run(ctx context.Context) {
+func (h *announcer) run(ctx context.Context) {
 	var done uint64
 	for {
 		changed := h.store.replica.changed.wait()
 		if at := h.store.replica.newest(); at.index > done && h.store.current() != nil {
 			done = at.index
 			for _, server := range h.store.configuration().Servers {
-				if server.ID != h.store.folder.id {
+				if server.ID != h.store.raftDir.id {
 					h.tell(ctx, server)
 				}
 			}
@@ -53,7 +53,7 @@ func (h *herald) run(ctx context.Context) {
 
 // tell starts a goroutine that announces the newest change to a server. If one is already running, that one picks up
 // newer changes.
-func (h *herald) tell(ctx context.Context, server raft.Server) {
+func (h *announcer) tell(ctx context.Context, server raft.Server) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.busy[server.ID] {
@@ -69,7 +69,7 @@ func (h *herald) tell(ctx context.Context, server raft.Server) {
 
 // another reports whether there is a newer change than the one announced. If not, it marks the server as no longer
 // busy.
-func (h *herald) another(ctx context.Context, id raft.ServerID, told uint64) bool {
+func (h *announcer) another(ctx context.Context, id raft.ServerID, told uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.store.replica.newest().index > told && h.store.current() != nil && ctx.Err() == nil {
@@ -81,15 +81,15 @@ func (h *herald) another(ctx context.Context, id raft.ServerID, told uint64) boo
 
 // announce announces the newest change to a server, and returns its index. If the server lacks the entry, it retries
 // until the server has it, or until raft's idle repetition is due anyway. An unreachable server is left to raft.
-func (h *herald) announce(ctx context.Context, server raft.Server) uint64 {
+func (h *announcer) announce(ctx context.Context, server raft.Server) uint64 {
 	s := h.store
 	began, retry := time.Now(), firstRetry
 	for {
-		office, at := s.current(), s.replica.newest()
-		if office == nil {
+		leadership, at := s.current(), s.replica.newest()
+		if leadership == nil {
 			return at.index
 		}
-		accepted, err := s.transport.announce(server, office.term, at)
+		accepted, err := s.transport.announce(server, leadership.term, at)
 		if accepted || err != nil || time.Since(began) > s.cfg.Timings.Commit || !routines.Pause(ctx, retry) {
 			return at.index
 		}
@@ -103,8 +103,8 @@ type position struct{ index, term uint64 }
 // announce tells a server, as the leader of the term, that the log is committed up to a position. It returns whether
 // the server has the log that far.
 func (t *transport) announce(server raft.Server, term uint64, at position) (accepted bool, err error) {
-	if t.silent() {
-		return false, errStandsStill
+	if t.muted() {
+		return false, errDiskStalled
 	}
 	self := t.EncodePeer(t.self, raft.ServerAddress(t.layer.addr))
 	args := raft.AppendEntriesRequest{

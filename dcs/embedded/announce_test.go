@@ -64,7 +64,7 @@ func TestAnAnnouncementIsBelievedOnlyByWhoHasTheEntry(t *testing.T) {
 			t.Fatal("nothing was ever changed")
 		}
 		for _, server := range leader.configuration().Servers {
-			if server.ID == leader.folder.id {
+			if server.ID == leader.raftDir.id {
 				continue
 			}
 			for _, c := range []struct {

@@ -72,11 +72,11 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		t.pacing.await(t.layer.ctx, id, args.Term)
 	}
 	sent := time.Now()
-	err := errStandsStill
+	err := errDiskStalled
 	switch {
 	case t.deposed(args.Term):
 		err = errDeposed
-	case !t.silent():
+	case !t.muted():
 		err = t.NetworkTransport.AppendEntries(id, target, args, resp)
 	}
 	if err == nil && resp.Success {

@@ -37,7 +37,7 @@ const (
 func (s *Store) findCluster(ctx context.Context) {
 	every := helloEvery
 	for {
-		standing := s.standing.wait()
+		leaderChanged := s.leaderChanged.wait()
 		if s.participating() {
 			break
 		}
@@ -56,14 +56,14 @@ func (s *Store) findCluster(ctx context.Context) {
 		timer := time.NewTimer(every)
 		select {
 		case <-ctx.Done():
-		case <-standing:
+		case <-leaderChanged:
 		case <-timer.C:
 		}
 		timer.Stop()
 		every = min(every*5/4, helloSlow)
 	}
 	for _, server := range s.servers() {
-		if server.ID == string(s.folder.id) && server.Addr != s.cfg.SelfAddr {
+		if server.ID == string(s.raftDir.id) && server.Addr != s.cfg.SelfAddr {
 			s.log.Warn("the store's cluster has another address for this node than self_addr; the other nodes use the cluster's",
 				"addr", server.Addr, "self_addr", s.cfg.SelfAddr)
 		}
@@ -94,7 +94,7 @@ func (s *Store) askAround(ctx context.Context) findings {
 			return findings{cluster: &answers[i]}
 		}
 	}
-	servers := []raft.Server{{ID: s.folder.id, Address: raft.ServerAddress(s.cfg.SelfAddr)}}
+	servers := []raft.Server{{ID: s.raftDir.id, Address: raft.ServerAddress(s.cfg.SelfAddr)}}
 	var missing []string
 	for i, addr := range partners {
 		why := s.objection(answers[i], failures[i], addr, servers)
@@ -107,7 +107,7 @@ func (s *Store) askAround(ctx context.Context) findings {
 	if len(missing) > 0 {
 		return findings{missing: strings.Join(missing, "; ")}
 	}
-	if !s.folder.fresh {
+	if !s.raftDir.fresh {
 		// This node has raft state but no configuration. Only a leader that knows it can bring it in.
 		return findings{missing: "this node has voted in a cluster that it doesn't know"}
 	}
@@ -156,9 +156,9 @@ func (s *Store) hello() hello {
 	_, leader := s.raft.LeaderWithID()
 	return hello{
 		Leader: leader,
-		ID:     s.folder.id, Addr: s.cfg.SelfAddr, Members: s.cfg.members(),
-		Fresh:   s.folder.fresh && s.raft.LastIndex() == 0,
-		Servers: s.servers(), Replaced: s.folder.replaced,
+		ID:     s.raftDir.id, Addr: s.cfg.SelfAddr, Members: s.cfg.members(),
+		Fresh:   s.raftDir.fresh && s.raft.LastIndex() == 0,
+		Servers: s.servers(), Replaced: s.raftDir.replaced,
 	}
 }
 
@@ -170,13 +170,13 @@ func (s *Store) bootstrap(servers []raft.Server) {
 		s.quiet.warn("cannot create the store's cluster", "", "err", err)
 		return
 	}
-	s.log.Info("created the store's cluster", "members", len(servers), "self", string(s.folder.id))
+	s.log.Info("created the store's cluster", "members", len(servers), "self", string(s.raftDir.id))
 }
 
 // meet logs what it means for this node that a peer knows a cluster.
 func (s *Store) meet(h hello) {
 	for _, server := range h.Servers {
-		if server.ID == string(s.folder.id) {
+		if server.ID == string(s.raftDir.id) {
 			s.quiet.info("found the store's cluster, which knows this node; waiting for its leader", "", "through", h.Addr)
 			return
 		}
@@ -185,10 +185,10 @@ func (s *Store) meet(h hello) {
 		if server.Name == string(s.cfg.Name) {
 			s.quiet.warn("this node's raft directory is new, and the cluster knows another server under its name: it can't vote in the "+
 				"old one's place, and uses the store through the others. Remove the old id and add the new one (regent raft "+
-				"member remove, regent raft member add)", "", "old", server.ID, "new", string(s.folder.id))
+				"member remove, regent raft member add)", "", "old", server.ID, "new", string(s.raftDir.id))
 			return
 		}
 	}
 	s.quiet.warn("the store's cluster exists and doesn't know this node: it uses the store through the others. "+
-		"Add it (regent raft member add) if it should vote", "", "new", string(s.folder.id), "through", h.Addr)
+		"Add it (regent raft member add) if it should vote", "", "new", string(s.raftDir.id), "through", h.Addr)
 }

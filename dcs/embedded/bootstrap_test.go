@@ -127,14 +127,14 @@ func TestAWipedVoterDoesNotVoteAndUsesTheStoreFromOutside(t *testing.T) {
 	c.put(c.nodes[0].store, "k", "1", "")
 	c.sameServers(3)
 	const wiped = 2
-	oldID := c.nodes[wiped].store.folder.id
+	oldID := c.nodes[wiped].store.raftDir.id
 	c.kill(wiped)
 	if err := os.RemoveAll(c.nodes[wiped].cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
 	c.start(wiped)
 	store := c.nodes[wiped].store
-	if store.folder.id == oldID {
+	if store.raftDir.id == oldID {
 		t.Fatal("a wiped directory got its old id back")
 	}
 	c.nodes[wiped].says(t, "regent raft member add")

@@ -29,9 +29,9 @@ type ClientConfig struct {
 	// Name goes into the certificate that is made from Secret.
 	Name events.NodeName
 
-	guard   *guard // shared with a Store; if nil, it is made from TLS
-	network network
-	now     func() events.Instant
+	tlsHolder *tlsHolder // shared with a Store; if nil, it is made from TLS
+	network   network
+	now       func() events.Instant
 }
 
 // LogValue keeps the secret out of logs.
@@ -84,12 +84,12 @@ func newClient(cfg ClientConfig) *Client {
 	if cfg.now == nil {
 		cfg.now = mono.Now
 	}
-	if cfg.guard == nil {
-		cfg.guard = newGuard(cfg.TLS)
+	if cfg.tlsHolder == nil {
+		cfg.tlsHolder = newTLSHolder(cfg.TLS)
 	}
 	c := &Client{addrs: cfg.Addrs, now: cfg.now, news: newSignal()}
 	c.life, c.end = context.WithCancel(context.Background())
-	c.peers = newPeers(c.life, cfg.network, cfg.guard, cfg.Cluster)
+	c.peers = newPeers(c.life, cfg.network, cfg.tlsHolder, cfg.Cluster)
 	return c
 }
 
@@ -237,19 +237,19 @@ func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan 
 	var next dcs.View
 	var send chan<- dcs.View
 	for {
-		silent := time.NewTimer(watchSilence)
+		timeout := time.NewTimer(watchSilence)
 		select {
 		case <-ctx.Done():
-			silent.Stop()
+			timeout.Stop()
 			return
 		case <-gone:
-			silent.Stop()
+			timeout.Stop()
 			return
-		case <-silent.C:
+		case <-timeout.C:
 			return
 		case answer := <-answers:
 			if answer.err() != nil || answer.View == nil {
-				silent.Stop()
+				timeout.Stop()
 				return
 			}
 			if sent.news(answer.View) {
@@ -259,7 +259,7 @@ func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan 
 			sent.revision, sent.any, send = next.Revision, true, nil
 			sent.known = sent.known || next.Age >= 0
 		}
-		silent.Stop()
+		timeout.Stop()
 	}
 }
 

@@ -96,7 +96,7 @@ func (c Config) withDefaults() Config {
 		c.now = mono.Now
 	}
 	if c.diskOf == nil {
-		c.diskOf = func(folder logAndTerms) logAndTerms { return folder }
+		c.diskOf = func(raftDir logAndTerms) logAndTerms { return raftDir }
 	}
 	return c
 }
@@ -173,10 +173,10 @@ func (s Security) TLS(node string) (*tls.Config, error) {
 
 // tlsHolder holds the port's TLS configuration, which can be replaced at any time. nil means plain text. Existing
 // connections are not affected.
-type guard struct{ atomic.Pointer[tls.Config] }
+type tlsHolder struct{ atomic.Pointer[tls.Config] }
 
-func newGuard(cfg *tls.Config) *guard {
-	g := &guard{}
+func newTLSHolder(cfg *tls.Config) *tlsHolder {
+	g := &tlsHolder{}
 	g.Store(cfg)
 	return g
 }
@@ -184,10 +184,10 @@ func newGuard(cfg *tls.Config) *guard {
 // Secure sets the TLS configuration for new connections, incoming and outgoing. Existing ones stay open. Switching
 // between plain text and TLS needs a restart of every node, and returns ErrRefused.
 func (s *Store) Secure(cfg *tls.Config) error {
-	if (cfg == nil) != (s.guard.Load() == nil) {
+	if (cfg == nil) != (s.tlsHolder.Load() == nil) {
 		return fmt.Errorf("raft port: %w: changing between plain text and TLS takes a restart", dcs.ErrRefused)
 	}
-	s.guard.Store(cfg)
+	s.tlsHolder.Store(cfg)
 	return nil
 }
 

@@ -57,7 +57,7 @@ const diskRetry = 500 * time.Millisecond
 
 // waitRetry waits for the next try. If the store is closed first, it ends the goroutine, because returning an error
 // would make raft panic.
-func (d *disk) rest() {
+func (d *disk) waitRetry() {
 	if !routines.Pause(d.ctx, diskRetry) {
 		runtime.Goexit()
 	}
@@ -89,9 +89,9 @@ func (d *disk) note(err error, entries bool) error {
 }
 
 // problem returns why the last write failed or the current one is stalled, or nil.
-func (d *disk) ailing() error {
-	if under := d.speed.standing(); under > 0 {
-		return fmt.Errorf("%w, for %v: %s", errStandsStill, under.Round(time.Millisecond), d.dir)
+func (d *disk) problem() error {
+	if under := d.speed.stalledFor(); under > 0 {
+		return fmt.Errorf("%w, for %v: %s", errDiskStalled, under.Round(time.Millisecond), d.dir)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -148,14 +148,14 @@ func (d *disk) StoreLogs(entries []*raft.Log) error {
 		if err == nil || !d.cut.Load() {
 			return err
 		}
-		d.rest()
+		d.waitRetry()
 	}
 }
 
 func (d *disk) append(entries []*raft.Log) error {
 	d.speed.begin()
 	err := d.store.StoreLogs(entries)
-	if took := d.speed.end(); took >= d.speed.still {
+	if took := d.speed.end(); took >= d.speed.stall {
 		d.log.info("the disk of the raft directory responds again", d.dir, "dir", d.dir, "stood_still", took.Round(time.Millisecond))
 	}
 	err = d.note(err, true)
@@ -194,6 +194,6 @@ func (d *disk) SetUint64(key []byte, value uint64) error {
 		if err == nil || string(key) != termKey {
 			return err
 		}
-		d.rest()
+		d.waitRetry()
 	}
 }

@@ -107,7 +107,7 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 	c := newCluster(t, 1).startAll()
 	dir := t.TempDir()
 	smallDisk(t, dir)
-	inner := &sick{InmemStore: raft.NewInmemStore()}
+	inner := &failingDisk{InmemStore: raft.NewInmemStore()}
 	d := &disk{store: inner, speed: newSpeed(Timings{}, mono.Now), queued: &queued{}, dir: dir, log: c.nodes[0].store.quiet,
 		ctx: c.nodes[0].store.life}
 	free := fill(t, dir)
@@ -121,7 +121,7 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 	if err := d.SetUint64([]byte(termKey), 7); err != nil {
 		t.Fatal(err)
 	}
-	if d.ailing() == nil {
+	if d.problem() == nil {
 		t.Error("a term that was stored makes the disk well")
 	}
 	tr := &transport{fit: d.fit}
@@ -130,7 +130,7 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 		t.Errorf("it asks for a vote: %v", err)
 	}
 	free()
-	if err := errors.Join(d.fit(), d.ailing()); err != nil {
+	if err := errors.Join(d.fit(), d.problem()); err != nil {
 		t.Errorf("with room again: %v", err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
@@ -139,21 +139,21 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 }
 
 // failingDisk is a log store whose writes fail on demand.
-type sick struct {
+type failingDisk struct {
 	*raft.InmemStore
 	failing atomic.Bool
 	full    atomic.Bool // entries find no room
 	tries   atomic.Int32
 }
 
-func (s *sick) StoreLogs(entries []*raft.Log) error {
+func (s *failingDisk) StoreLogs(entries []*raft.Log) error {
 	if s.full.Load() {
 		return syscall.ENOSPC
 	}
 	return s.InmemStore.StoreLogs(entries)
 }
 
-func (s *sick) SetUint64(key []byte, value uint64) error {
+func (s *failingDisk) SetUint64(key []byte, value uint64) error {
 	s.tries.Add(1)
 	if s.failing.Load() {
 		return syscall.ENOSPC
@@ -164,7 +164,7 @@ func (s *sick) SetUint64(key []byte, value uint64) error {
 // A term that can't be stored must never be acted on, and must not end the process.
 func TestATermWaitsUntilItIsStored(t *testing.T) {
 	c := newCluster(t, 1).startAll()
-	inner := &sick{InmemStore: raft.NewInmemStore()}
+	inner := &failingDisk{InmemStore: raft.NewInmemStore()}
 	inner.failing.Store(true)
 	d := &disk{store: inner, speed: newSpeed(Timings{}, c.nodes[0].cfg.now), queued: &queued{}, dir: "x", log: c.nodes[0].store.quiet,
 		ctx: c.nodes[0].store.life}
@@ -195,19 +195,19 @@ func TestATermWaitsUntilItIsStored(t *testing.T) {
 }
 
 // fullAfterTruncation is a raft directory that has no space for entries once the log was truncated.
-type cramped struct {
+type fullAfterTruncation struct {
 	logAndTerms
 	full  atomic.Bool
 	cut   atomic.Bool
 	tries atomic.Int32
 }
 
-func (s *cramped) DeleteRange(low, high uint64) error {
+func (s *fullAfterTruncation) DeleteRange(low, high uint64) error {
 	s.cut.Store(true)
 	return s.logAndTerms.DeleteRange(low, high)
 }
 
-func (s *cramped) StoreLogs(entries []*raft.Log) error {
+func (s *fullAfterTruncation) StoreLogs(entries []*raft.Log) error {
 	if s.cut.Load() && s.full.Load() {
 		s.tries.Add(1)
 		return syscall.ENOSPC
@@ -222,10 +222,10 @@ func TestAVoterWhoseLogWasCutWaitsForRoom(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("closed=%v", closed), func(t *testing.T) {
 			c := newCluster(t, 3)
-			disks := make([]cramped, len(c.nodes))
+			disks := make([]fullAfterTruncation, len(c.nodes))
 			for i, n := range c.nodes {
-				n.cfg.diskOf = func(folder logAndTerms) logAndTerms {
-					disks[i].logAndTerms = folder
+				n.cfg.diskOf = func(raftDir logAndTerms) logAndTerms {
+					disks[i].logAndTerms = raftDir
 					return &disks[i]
 				}
 			}
@@ -299,8 +299,8 @@ func TestTheLogIsBoundedUnderLoad(t *testing.T) {
 	}
 	for i, n := range c.nodes {
 		eventually(t, "old entries are dropped", func() bool {
-			first, err := n.store.folder.logs.FirstIndex()
-			last, err2 := n.store.folder.logs.LastIndex()
+			first, err := n.store.raftDir.logs.FirstIndex()
+			last, err2 := n.store.raftDir.logs.LastIndex()
 			return errors.Join(err, err2) == nil && last > entries/2 && last-first < 3*trailing
 		})
 		info, err := os.Stat(filepath.Join(n.cfg.DataDir, logFile))

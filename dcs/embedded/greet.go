@@ -48,14 +48,14 @@ var (
 	errNeedsTLS     = errors.New("the peer speaks TLS, this node plain text: give both the same cluster secret")
 	errOtherServer  = errors.New("another raft server answers at that address: the node's raft directory was replaced")
 	errOtherCluster = errors.New("the peer belongs to another cluster")
-	errStranger     = errors.New("the process that listens there isn't a regent node")
+	errNotRegent    = errors.New("the process that listens there isn't a regent node")
 )
 
 // settingsError reports whether err will stay until an operator changes settings.
 func settingsError(err error) bool {
 	for _, target := range []error{
 		tlsconf.ErrSecretDiffers, tlsconf.ErrPlain, tlsconf.ErrUntrusted, tlsconf.ErrRefused,
-		errNeedsTLS, errOtherCluster, errStranger,
+		errNeedsTLS, errOtherCluster, errNotRegent,
 	} {
 		if errors.Is(err, target) {
 			return true
@@ -120,7 +120,7 @@ func greetAsClient(ctx context.Context, conn net.Conn, cfg *tls.Config, kind, ta
 	case reasonCluster:
 		return nil, errOtherCluster
 	default:
-		return nil, errStranger
+		return nil, errNotRegent
 	}
 }
 
@@ -136,7 +136,7 @@ func readLine(r *bufio.Reader) (string, error) {
 		}
 		line = append(line, b)
 	}
-	return "", errStranger
+	return "", errNotRegent
 }
 
 // greetAsServer reads the greeting and returns the kind of connection. check returns "" if the target is this node, and
@@ -172,7 +172,7 @@ func greetAsServer(ctx context.Context, conn net.Conn, cfg *tls.Config, check fu
 	kind, target, ok2 := strings.Cut(rest, " ")
 	if !ok || !ok2 {
 		refuse(conn, reasonUnknown)
-		return nil, "", errStranger
+		return nil, "", errNotRegent
 	}
 	if reason := check(kind, target); reason != "" {
 		refuse(conn, reason)
@@ -182,7 +182,7 @@ func greetAsServer(ctx context.Context, conn net.Conn, cfg *tls.Config, check fu
 		case reasonCluster:
 			return nil, "", errOtherCluster
 		}
-		return nil, "", errStranger
+		return nil, "", errNotRegent
 	}
 	if _, err := io.WriteString(conn, greetingOK+"\n"); err != nil {
 		return nil, "", fmt.Errorf("greeting: %w", err)

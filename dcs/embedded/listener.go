@@ -14,9 +14,9 @@ import (
 // listener is the one port of a node: it greets each connection and gives it to
 // raft or to the RPC server.
 type listener struct {
-	inner net.Listener
-	guard *guard
-	log   *throttle
+	inner     net.Listener
+	tlsHolder *tlsHolder
+	log       *throttle
 	// check and serve are set before run and fixed from then on.
 	check func(kind, target string) string
 	serve func(ctx context.Context, conn net.Conn)
@@ -53,7 +53,7 @@ func (l *listener) handle(ctx context.Context, conn net.Conn) {
 	}
 	greetCtx, cancel := context.WithTimeout(ctx, greetingTime)
 	stop := context.AfterFunc(greetCtx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	greeted, kind, err := greetAsServer(greetCtx, conn, l.guard.Load(), l.check)
+	greeted, kind, err := greetAsServer(greetCtx, conn, l.tlsHolder.Load(), l.check)
 	cancelled := !stop()
 	cancel()
 	if err != nil || cancelled {

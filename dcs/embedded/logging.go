@@ -44,11 +44,11 @@ type throttle struct {
 	logger *slog.Logger
 	now    func() events.Instant
 	mu     sync.Mutex // guards told
-	told   map[string]telling
+	told   map[string]logState
 }
 
 // logState is the throttle's state for one message.
-type telling struct {
+type logState struct {
 	logged events.Instant
 	asked  events.Instant // when it last occurred, logged or not
 	gap    time.Duration  // until it may be logged again
@@ -61,7 +61,7 @@ const (
 )
 
 func newThrottle(logger *slog.Logger, now func() events.Instant) *throttle {
-	return &throttle{logger: logger, now: now, told: map[string]telling{}}
+	return &throttle{logger: logger, now: now, told: map[string]logState{}}
 }
 
 func (t *throttle) warn(msg, about string, args ...any) {

@@ -162,7 +162,7 @@ func (s *Store) serveChange(ctx context.Context, ch change, relay bool) (Server,
 		return s.removeMember(ctx, ch.Remove, ch.Force)
 	}
 	addr, id := s.raft.LeaderWithID()
-	if !relay || addr == "" || id == s.folder.id {
+	if !relay || addr == "" || id == s.raftDir.id {
 		return Server{}, fmt.Errorf("%w: %w", dcs.ErrUnavailable, errNoLeader)
 	}
 	answer, sent, err := s.peers.call(ctx, string(addr), request{Verb: verbChange, Change: &ch})
@@ -269,9 +269,10 @@ func (s *Store) removeMember(ctx context.Context, which string, force bool) (Ser
 		return Server{}, fmt.Errorf("remove %s: %w: it is the last voter", which, dcs.ErrRefused)
 	}
 	if gone.Suffrage == raft.Voter && !force {
-		if silent := s.tooFew(ctx, rest); silent != nil {
-			return Server{}, fmt.Errorf("remove %s: %w: %s, and the others alone are not a majority of the %d voters that would be left: the store would "+
-				"stop working. Repair or remove those first", which, dcs.ErrRefused, strings.Join(silent, "; "), len(rest))
+		if unhealthy := s.tooFew(ctx, rest); unhealthy != nil {
+			return Server{},
+				fmt.Errorf("remove %s: %w: %s, and the others alone are not a majority of the %d voters that would be left: the store would "+
+					"stop working. Repair or remove those first", which, dcs.ErrRefused, strings.Join(unhealthy, "; "), len(rest))
 		}
 	}
 	if err := s.configure(ctx, func() raft.Future { return s.raft.RemoveServer(gone.ID, 0, queueTime(ctx)) }); err != nil {
@@ -291,19 +292,19 @@ func (s *Store) tooFew(ctx context.Context, voters []raft.Server) []string {
 	ctx, cancel := context.WithTimeout(ctx, recovering)
 	defer cancel()
 	for {
-		silent := s.silent(ctx, voters)
-		if len(voters)-len(silent) > len(voters)/2 {
+		unhealthy := s.unhealthy(ctx, voters)
+		if len(voters)-len(unhealthy) > len(voters)/2 {
 			return nil
 		}
 		if !routines.Pause(ctx, catchUpPoll) {
-			return silent
+			return unhealthy
 		}
 	}
 }
 
 // unhealthy describes the voters that do not follow this leader closely.
-func (s *Store) silent(ctx context.Context, voters []raft.Server) []string {
-	voters = slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == s.folder.id })
+func (s *Store) unhealthy(ctx context.Context, voters []raft.Server) []string {
+	voters = slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == s.raftDir.id })
 	answers := s.askStatus(ctx, voters)
 	var out []string
 	for i, voter := range voters {

@@ -97,7 +97,7 @@ func TestANodeIsAddedAndRemoved(t *testing.T) {
 		t.Errorf("read through the others: %s", got)
 	}
 	if _, err := repeated(t, func() (Server, error) { return client.AddMember(c.ctx(), addr, true) }); !errors.Is(err, dcs.ErrRefused) ||
-		!strings.Contains(err.Error(), "former life") {
+		!strings.Contains(err.Error(), "holds old state") {
 		t.Errorf("a removed voter with its old directory was taken back: %v", err)
 	}
 }
@@ -134,7 +134,7 @@ func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 			away = (away + 1) % 4
 		}
 	}
-	id := string(c.nodes[away].store.folder.id)
+	id := string(c.nodes[away].store.raftDir.id)
 	c.kill(away)
 	eventually(t, "the node that is away is removed", func() bool {
 		_, err := client.RemoveMember(c.ctx(), id, false)
@@ -154,7 +154,7 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	client := c.operator()
 	leader := c.leader()
 	wiped := c.follower(leader)
-	name, addr, old := string(c.nodes[wiped].cfg.Name), c.nodes[wiped].cfg.SelfAddr, string(c.nodes[wiped].store.folder.id)
+	name, addr, old := string(c.nodes[wiped].cfg.Name), c.nodes[wiped].cfg.SelfAddr, string(c.nodes[wiped].store.raftDir.id)
 	c.kill(wiped)
 	if err := os.RemoveAll(c.nodes[wiped].cfg.DataDir); err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 	other := 3 - leader - down
 	c.kill(down)
 	_, err := repeated(t, func() (Server, error) { return client.RemoveMember(c.ctx(), string(c.nodes[other].cfg.Name), false) })
-	if !errors.Is(err, dcs.ErrRefused) || !strings.Contains(err.Error(), "stand still") {
+	if !errors.Is(err, dcs.ErrRefused) || !strings.Contains(err.Error(), "stop working") {
 		t.Errorf("a healthy voter was removed: %v", err)
 	}
 	if _, err := repeated(t, func() (Server, error) { return client.RemoveMember(c.ctx(), "nobody", false) }); !errors.Is(err,

@@ -55,7 +55,7 @@ func (s *Store) participating() bool {
 
 // named reports whether this node is in the newest configuration that it has received.
 func (s *Store) named() bool {
-	return slices.ContainsFunc(s.configuration().Servers, func(server raft.Server) bool { return server.ID == s.folder.id })
+	return slices.ContainsFunc(s.configuration().Servers, func(server raft.Server) bool { return server.ID == s.raftDir.id })
 }
 
 // membership tracks whether this node is inside or outside the cluster, until ctx ends.
@@ -70,19 +70,19 @@ func (s *Store) membership(ctx context.Context) {
 // and learns from a partner that it is not in the configuration.
 func (s *Store) stay(ctx context.Context) {
 	for ctx.Err() == nil {
-		standing := s.standing.wait()
+		leaderChanged := s.leaderChanged.wait()
 		if !s.named() {
 			s.leave(false)
 			return
 		}
-		var look <-chan time.Time
+		var recheck <-chan time.Time
 		if _, leader := s.raft.LeaderWithID(); leader == "" {
-			look = time.After(helloSlow)
+			recheck = time.After(helloSlow)
 		}
 		select {
 		case <-ctx.Done():
-		case <-standing:
-		case <-look:
+		case <-leaderChanged:
+		case <-recheck:
 			if s.missed(ctx) {
 				s.leave(true)
 				return
@@ -96,7 +96,7 @@ func (s *Store) missed(ctx context.Context) bool {
 	for _, addr := range s.cfg.partners() {
 		h, err := s.ask(ctx, addr)
 		if err == nil && h.Leader != "" && len(h.Servers) > 0 &&
-			!slices.ContainsFunc(h.Servers, func(server Server) bool { return server.ID == string(s.folder.id) }) {
+			!slices.ContainsFunc(h.Servers, func(server Server) bool { return server.ID == string(s.raftDir.id) }) {
 			return true
 		}
 	}
@@ -108,5 +108,5 @@ func (s *Store) leave(untold bool) {
 	s.enter(false)
 	s.log.Warn("this node was removed from the store's cluster: it has no vote, and uses the store through the others. "+
 		"To let it vote again, stop it, remove its raft directory, start it, and add it (regent raft member add)",
-		"self", string(s.folder.id))
+		"self", string(s.raftDir.id))
 }

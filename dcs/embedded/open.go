@@ -30,17 +30,17 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	}
 	cfg.TLS = secured
 	quiet := newThrottle(cfg.Logger, cfg.now)
-	folder, err := openFolder(cfg.DataDir, cfg.Name, raftLogger(quiet))
+	raftDir, err := openRaftDir(cfg.DataDir, cfg.Name, raftLogger(quiet))
 	if err != nil {
 		return nil, err
 	}
 	inner, err := cfg.network.Listen(cfg.BindAddr)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("raft port: %w: %w", dcs.ErrBroken, err), folder.close())
+		return nil, errors.Join(fmt.Errorf("raft port: %w: %w", dcs.ErrBroken, err), raftDir.close())
 	}
-	s, err := assemble(cfg, quiet, folder, inner)
+	s, err := assemble(cfg, quiet, raftDir, inner)
 	if err != nil {
-		return nil, errors.Join(err, inner.Close(), folder.close())
+		return nil, errors.Join(err, inner.Close(), raftDir.close())
 	}
 	if cfg.TLS == nil {
 		s.log.Warn("the raft port is plain text: anyone who reaches it can take over the cluster; set raft.password",
@@ -51,24 +51,24 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 }
 
 // assemble builds the store around raft. It starts none of this package's goroutines.
-func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (*Store, error) {
+func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener) (*Store, error) {
 	s := &Store{
-		cfg: cfg, log: cfg.Logger, quiet: quiet, folder: folder, replica: newReplica(cfg.now),
-		standing: newSignal(), health: newSignal(), leaderWaits: map[uint64]leaderWait{},
+		cfg: cfg, log: cfg.Logger, quiet: quiet, raftDir: raftDir, replica: newReplica(cfg.now),
+		leaderChanged: newSignal(), health: newSignal(), leaderWaits: map[uint64]leaderWait{},
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.enter(false)
-	s.guard = newGuard(cfg.TLS)
-	s.peers = newPeers(s.life, cfg.network, s.guard, cfg.Cluster)
+	s.tlsHolder = newTLSHolder(cfg.TLS)
+	s.peers = newPeers(s.life, cfg.network, s.tlsHolder, cfg.Cluster)
 	s.outside = newClient(ClientConfig{
-		Addrs: cfg.partners(), Cluster: cfg.Cluster, guard: s.guard, network: cfg.network, now: cfg.now,
+		Addrs: cfg.partners(), Cluster: cfg.Cluster, tlsHolder: s.tlsHolder, network: cfg.network, now: cfg.now,
 	})
 	layer := &streamLayer{
-		network: cfg.network, guard: s.guard, addr: raft.ServerAddress(cfg.SelfAddr), log: quiet, ctx: s.life,
+		network: cfg.network, tlsHolder: s.tlsHolder, addr: raft.ServerAddress(cfg.SelfAddr), log: quiet, ctx: s.life,
 		ready: make(chan net.Conn), conns: map[net.Conn]struct{}{},
 	}
 	s.listener = &listener{
-		inner: inner, guard: s.guard, log: quiet, raft: layer, conns: map[net.Conn]struct{}{},
+		inner: inner, tlsHolder: s.tlsHolder, log: quiet, raft: layer, conns: map[net.Conn]struct{}{},
 		check: s.checkGreeting, serve: s.serveRPC,
 	}
 	// Raft asks for the configuration only while it runs, that is, after it was created.
@@ -79,7 +79,7 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 		}
 		return raft.Configuration{}
 	})
-	s.transport.self = folder.id
+	s.transport.self = raftDir.id
 	s.transport.leads = func(id raft.ServerID, term uint64) bool {
 		r := running.Load()
 		return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
@@ -96,19 +96,19 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 		return nil, errors.Join(err, s.transport.Close(), s.outside.Close())
 	}
 	// The newest entries are cached below, because raft rereads them for every request.
-	if err := s.replica.queued.fill(folder); err != nil {
+	if err := s.replica.queued.fill(raftDir); err != nil {
 		s.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w: %w", dcs.ErrBroken, err), s.transport.Close(), s.outside.Close())
 	}
-	s.disk = &disk{store: cfg.diskOf(folder.logs), speed: newSpeed(cfg.Timings, cfg.now), queued: &s.replica.queued, dir: cfg.DataDir,
+	s.disk = &disk{store: cfg.diskOf(raftDir.logs), speed: newSpeed(cfg.Timings, cfg.now), queued: &s.replica.queued, dir: cfg.DataDir,
 		log: quiet, ctx: s.life}
-	s.transport.silent, s.transport.fit = s.disk.silent, s.disk.fit
+	s.transport.muted, s.transport.fit = s.disk.muted, s.disk.fit
 	recent, err := raft.NewLogCache(recentEntries, s.disk)
 	if err != nil {
 		s.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w: %w", dcs.ErrBroken, err), s.transport.Close(), s.outside.Close())
 	}
-	r, err := raft.NewRaft(raftConfig(cfg, folder.id, quiet, notices), s.replica, recent, s.disk, folder.snaps, s.transport)
+	r, err := raft.NewRaft(raftConfig(cfg, raftDir.id, quiet, notices), s.replica, recent, s.disk, raftDir.snaps, s.transport)
 	if err != nil {
 		s.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w: %w", dcs.ErrBroken, err), s.transport.Close(), s.outside.Close())
@@ -116,7 +116,7 @@ func assemble(cfg Config, quiet *throttle, folder *folder, inner net.Listener) (
 	running.Store(r)
 	s.replica.running.Store(true)
 	s.raft = r
-	s.offices = &offices{store: s, notices: notices, news: make(chan struct{}, 1)}
+	s.leadershipTracker = &leadershipTracker{store: s, notices: notices, news: make(chan struct{}, 1)}
 	return s, nil
 }
 
@@ -152,9 +152,9 @@ func (s *Store) start(inner net.Listener) {
 	s.raft.RegisterObserver(observer)
 	s.run.Go(func() { s.listener.run(s.life) })
 	s.run.Go(func() { s.transport.run(s.life, s.cfg.now, s.raft, s.applied) })
-	s.run.Go(func() { s.offices.follow(s.life) })
-	s.run.Go(func() { s.offices.run(s.life) })
-	s.run.Go(func() { (&herald{store: s, busy: map[raft.ServerID]bool{}}).run(s.life) })
+	s.run.Go(func() { s.leadershipTracker.follow(s.life) })
+	s.run.Go(func() { s.leadershipTracker.run(s.life) })
+	s.run.Go(func() { (&announcer{store: s, busy: map[raft.ServerID]bool{}}).run(s.life) })
 	s.run.Go(func() { s.place(s.life) })
 	s.run.Go(func() { s.membership(s.life) })
 	s.run.Go(func() {
@@ -183,8 +183,8 @@ func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 		case o := <-from:
 			if leader, ok := o.Data.(raft.LeaderObservation); ok {
 				s.leaderIs(leader.LeaderID)
-				s.standing.notify()
-				if leader.LeaderID != "" && leader.LeaderID != told && leader.LeaderID != s.folder.id {
+				s.leaderChanged.notify()
+				if leader.LeaderID != "" && leader.LeaderID != told && leader.LeaderID != s.raftDir.id {
 					told = leader.LeaderID
 					s.log.Info("the embedded store has a leader", "node", nameOf(leader.LeaderID), "addr", string(leader.LeaderAddr))
 				}

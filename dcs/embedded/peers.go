@@ -14,19 +14,19 @@ import (
 
 // peers holds one connection per address for calls. It is safe for concurrent use.
 type peers struct {
-	network network
-	guard   *guard
-	cluster string
-	ctx     context.Context // ends with the owner; dials and calls end with it
-	wg      sync.WaitGroup
+	network   network
+	tlsHolder *tlsHolder
+	cluster   string
+	ctx       context.Context // ends with the owner; dials and calls end with it
+	wg        sync.WaitGroup
 
 	mu     sync.Mutex // guards lines and closed
 	lines  map[string]*line
 	closed bool
 }
 
-func newPeers(ctx context.Context, n network, g *guard, cluster string) *peers {
-	return &peers{network: n, guard: g, cluster: cluster, ctx: ctx, lines: map[string]*line{}}
+func newPeers(ctx context.Context, n network, g *tlsHolder, cluster string) *peers {
+	return &peers{network: n, tlsHolder: g, cluster: cluster, ctx: ctx, lines: map[string]*line{}}
 }
 
 // line is one connection with its pending calls.
@@ -68,7 +68,7 @@ func (p *peers) call(ctx context.Context, addr string, req request) (answer resp
 	case <-l.gone:
 		return response{}, true, fmt.Errorf("call %s: the connection ended before the answer came", addr)
 	case <-ctx.Done():
-		if l.silent() {
+		if l.idle() {
 			p.drop(addr, l) // the host may be gone; the next call dials again
 		} else {
 			l.cancel(id)
@@ -103,7 +103,7 @@ func (p *peers) probe(ctx context.Context, addr string) error {
 	p.mu.Lock()
 	l := p.lines[addr]
 	p.mu.Unlock()
-	if l == nil || !l.silent() {
+	if l == nil || !l.idle() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -126,7 +126,7 @@ func (p *peers) line(ctx context.Context, addr string) (*line, error) {
 	dialCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	conn, err := dialPeer(dialCtx, p.network, p.guard.Load(), addr, greetingRPC, url.QueryEscape(p.cluster))
+	conn, err := dialPeer(dialCtx, p.network, p.tlsHolder.Load(), addr, greetingRPC, url.QueryEscape(p.cluster))
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ const (
 	// probeTimeout limits the check of an idle connection.
 	probeTimeout = 500 * time.Millisecond
 	// idleAfter is how long a connection may receive nothing before an unanswered call closes it.
-	silence = time.Second
+	idleAfter = time.Second
 )
 
 // send writes a message, within ctx. If sent is false, nothing was written.
@@ -237,10 +237,10 @@ func (l *line) cancel(id uint64) {
 	_, _ = l.send(ctx, request{ID: id, Verb: verbCancel})
 }
 
-func (l *line) silent() bool {
+func (l *line) idle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return time.Since(l.heard) > silence
+	return time.Since(l.heard) > idleAfter
 }
 
 // receive hands answers to their calls until the connection ends. It never blocks

@@ -31,7 +31,7 @@ const (
 func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
-		changed, standing, health, turned := s.replica.changed.wait(), s.standing.wait(), s.health.wait(), s.disk.speed.turned.wait()
+		changed, leaderChanged, health, turned := s.replica.changed.wait(), s.leaderChanged.wait(), s.health.wait(), s.disk.speed.turned.wait()
 		var again <-chan time.Time
 		from := s.misplaced()
 		if wait := m.wait(from != "", s.cfg.now()); wait == 0 {
@@ -48,7 +48,7 @@ func (s *Store) place(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-standing:
+		case <-leaderChanged:
 		case <-turned:
 		case <-health:
 			m.pause = s.cfg.Timings.TransferPause
@@ -92,21 +92,21 @@ func (m *moves) failed() { m.pause = min(2*m.pause, placeRetryMax) }
 
 // These are the kinds of node that raft's leadership moves away from.
 const (
-	slowNode    = "a node whose disk is slow"
-	holdersNode = "the lock holder's node"
+	slowNode        = "a node whose disk is slow"
+	lockHoldersNode = "the lock holder's node"
 )
 
 // misplaced returns which of those kinds this node is, if it leads raft and there are other voters. Otherwise it
 // returns "".
 func (s *Store) misplaced() string {
-	if s.current() == nil || s.disk.speed.standing() > 0 || len(s.otherVoters()) == 0 {
+	if s.current() == nil || s.disk.speed.stalledFor() > 0 || len(s.otherVoters()) == 0 {
 		return ""
 	}
 	switch {
 	case s.disk.speed.usual() >= s.disk.speed.slow:
 		return slowNode
-	case s.replica.holder() == s.cfg.Name:
-		return holdersNode
+	case s.replica.lockHolder() == s.cfg.Name:
+		return lockHoldersNode
 	}
 	return ""
 }
@@ -114,7 +114,7 @@ func (s *Store) misplaced() string {
 func (s *Store) otherVoters() []raft.Server {
 	var out []raft.Server
 	for _, server := range s.configuration().Servers {
-		if server.ID != s.folder.id && server.Suffrage == raft.Voter {
+		if server.ID != s.raftDir.id && server.Suffrage == raft.Voter {
 			out = append(out, server)
 		}
 	}
@@ -149,14 +149,14 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 func (s *Store) healthiest(ctx context.Context) (best raft.Server, found bool) {
 	voters := s.otherVoters()
 	return successor(voters, s.askStatus(ctx, voters), s.healthy(), leaderDisk{
-		usual: s.disk.speed.usual(), slow: s.disk.speed.slow, holder: s.replica.holder(), self: s.cfg.Name,
+		usual: s.disk.speed.usual(), slow: s.disk.speed.slow, lockHolder: s.replica.lockHolder(), self: s.cfg.Name,
 	})
 }
 
 // leaderDisk describes a leader's own disk, and whether it is the lock holder's node.
 type leaderDisk struct {
-	usual, slow  time.Duration
-	holder, self events.NodeName
+	usual, slow      time.Duration
+	lockHolder, self events.NodeName
 }
 
 // successor chooses the next leader. A leader with a slow disk considers the lock holder's node last, because
@@ -166,7 +166,7 @@ func successor(voters []raft.Server, answers []*Status, h health, own leaderDisk
 		h.write = own.usual / 2
 		elsewhere := slices.Clone(answers)
 		for i, voter := range voters {
-			if nameOf(voter.ID) == string(own.holder) {
+			if nameOf(voter.ID) == string(own.lockHolder) {
 				elsewhere[i] = nil
 			}
 		}
@@ -175,7 +175,7 @@ func successor(voters []raft.Server, answers []*Status, h health, own leaderDisk
 				return best, true
 			}
 		}
-		if own.holder != own.self {
+		if own.lockHolder != own.self {
 			return best, false
 		}
 	}
@@ -186,7 +186,7 @@ func successor(voters []raft.Server, answers []*Status, h health, own leaderDisk
 // healthy is what this leader expects of a voter now.
 func (s *Store) healthy() health {
 	return health{
-		leader: string(s.folder.id), applied: s.raft.AppliedIndex(), age: 4*s.cfg.Timings.Commit + s.cfg.Timings.Heartbeat,
+		leader: string(s.raftDir.id), applied: s.raft.AppliedIndex(), age: 4*s.cfg.Timings.Commit + s.cfg.Timings.Heartbeat,
 	}
 }
 

@@ -59,7 +59,7 @@ func (m *promises) of(id raft.ServerID) promise {
 
 // noteRequest records what a request reveals about its sender. A candidate may lose entries later in the same term, so
 // only its term counts. A pre-vote request counts for nothing, because its sender is not in that term yet.
-func (m *promises) overhear(command any) {
+func (m *promises) noteRequest(command any) {
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
 		m.note(promise{raft.ServerID(req.ID), req.Term, stored(req)})
@@ -85,7 +85,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 // promised is the newest term and entry in the directory.
-func (f *folder) promised() (promise, error) {
+func (f *raftDir) promised() (promise, error) {
 	p := promise{ID: f.id}
 	term, err := f.logs.GetUint64([]byte(termKey))
 	if err != nil && err.Error() != "not found" { // raft compares this text too
@@ -110,16 +110,16 @@ func (f *folder) promised() (promise, error) {
 // unreachable partner and no leader, the start takes this long.
 const askPromises = 300 * time.Millisecond
 
-var errOldFolder = errors.New("the raft directory is older than what this server has confirmed to others: it was restored from a backup, or " +
+var errOldDir = errors.New("the raft directory is older than what this server has confirmed to others: it was restored from a backup, or " +
 	"its disk lost writes. With it this node could vote twice. Move the directory away, start, and replace the " +
 	"member (regent raft member remove, regent raft member add)")
 
 // keepsPromises refuses a directory that has forgotten what another node remembers.
 func (s *Store) keepsPromises(ctx context.Context) error {
-	if s.folder.fresh {
+	if s.raftDir.fresh {
 		return nil
 	}
-	has, err := s.folder.promised()
+	has, err := s.raftDir.promised()
 	if err != nil {
 		return err
 	}
@@ -144,13 +144,13 @@ func (s *Store) keepsPromises(ctx context.Context) error {
 		if h == nil {
 			continue
 		}
-		if err := s.folder.contradicted(h); err != nil {
+		if err := s.raftDir.contradicted(h); err != nil {
 			return fmt.Errorf("raft directory %s: %w", s.cfg.DataDir, err)
 		}
 		switch {
 		case h.Promised != nil && h.Promised.broken(has):
 			return fmt.Errorf("raft directory %s: %w: %w (it ends at entry %d of term %d, %s remembers entry %d of term %d)",
-				s.cfg.DataDir, dcs.ErrBroken, errOldFolder, has.Index, has.Term, h.Addr, h.Promised.Index, h.Promised.Term)
+				s.cfg.DataDir, dcs.ErrBroken, errOldDir, has.Index, has.Term, h.Addr, h.Promised.Index, h.Promised.Term)
 		case h.Leader == h.ID:
 			return nil
 		}

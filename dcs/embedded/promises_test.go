@@ -33,7 +33,7 @@ func TestAFolderPutBackFromABackupIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	store, err := Open(t.Context(), c.nodes[old].cfg)
-	if !errors.Is(err, dcs.ErrBroken) || !errors.Is(err, errOldFolder) {
+	if !errors.Is(err, dcs.ErrBroken) || !errors.Is(err, errOldDir) {
 		t.Errorf("a directory from a backup was opened: %v", err)
 	}
 	if store != nil {
@@ -56,13 +56,13 @@ func TestWhatBreaksAPromise(t *testing.T) {
 	}
 	var m promises
 	header := raft.RPCHeader{ID: []byte("a")}
-	m.overhear(&raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 50})
+	m.noteRequest(&raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 50})
 	if got := m.of("a"); got != (promise{ID: "a", Term: 3}) {
 		t.Errorf("after a request for votes: %+v", got)
 	}
-	m.overhear(&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 50, Entries: make([]*raft.Log, 2)})
-	m.overhear(&raft.RequestPreVoteRequest{RPCHeader: header, Term: 9})
-	m.overhear(&raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 70})
+	m.noteRequest(&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 50, Entries: make([]*raft.Log, 2)})
+	m.noteRequest(&raft.RequestPreVoteRequest{RPCHeader: header, Term: 9})
+	m.noteRequest(&raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 70})
 	if got := m.of("a"); got != (promise{ID: "a", Term: 3, Index: 52}) {
 		t.Errorf("after what a leader sent: %+v", got)
 	}

@@ -33,17 +33,17 @@ var (
 // applyHere proposes a command on this node, which must be the leader. A result
 // comes with a nil error; without one, fate says what may have become of it.
 func (s *Store) applyHere(ctx context.Context, c kv.Command) (kv.Result, fate, error) {
-	office := s.current()
-	if office == nil {
+	leadership := s.current()
+	if leadership == nil {
 		return kv.Result{}, never, errNotLeading
 	}
-	if s.disk.speed.standing() > 0 {
-		return kv.Result{}, never, errStandsStill
+	if s.disk.speed.stalledFor() > 0 {
+		return kv.Result{}, never, errDiskStalled
 	}
 	asked := s.cfg.now()
-	c.Term, c.Stamp = office.term, int64(asked.Sub(office.origin))
+	c.Term, c.Stamp = leadership.term, int64(asked.Sub(leadership.origin))
 	if c.Op == kv.OpTick {
-		c.Between = int64(office.between)
+		c.Between = int64(leadership.between)
 	}
 	data, err := c.Encode()
 	if err != nil {
@@ -81,7 +81,7 @@ func queueTime(ctx context.Context) time.Duration {
 // passed on once isn't passed on again.
 func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv.Result, fate, error) {
 	if relay && s.participating() {
-		return retry(ctx, s.life, c, s.standing, s.try)
+		return retry(ctx, s.life, c, s.leaderChanged, s.try)
 	}
 	return s.applyHere(ctx, c)
 }
@@ -89,20 +89,20 @@ func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv
 // propose executes a command on whichever node leads. It retries within ctx while that is safe: always after a try that
 // certainly had no effect, and after an unclear one only if the command is idempotent.
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
-	return classed(c)(retry(ctx, s.life, c, s.standing, s.try))
+	return classed(c)(retry(ctx, s.life, c, s.leaderChanged, s.try))
 }
 
 // try makes one attempt: here, on the leader, or through any other node if this one is outside the cluster.
 func (s *Store) try(ctx context.Context, c kv.Command) (kv.Result, fate, error) {
-	still := s.disk.speed.standing() > 0
-	if s.current() != nil && !still {
+	stalled := s.disk.speed.stalledFor() > 0
+	if s.current() != nil && !stalled {
 		return s.applyHere(ctx, c)
 	}
 	addr, id := s.raft.LeaderWithID()
-	if !s.participating() || still && id == s.folder.id {
+	if !s.participating() || stalled && id == s.raftDir.id {
 		return s.outside.try(ctx, c)
 	}
-	if addr == "" || id == s.folder.id {
+	if addr == "" || id == s.raftDir.id {
 		return kv.Result{}, never, errNoLeader
 	}
 	// Stop waiting for this leader's answer once raft follows another one.

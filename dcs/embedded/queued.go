@@ -17,7 +17,7 @@ type queued struct {
 }
 
 // fill finds such commands when a node starts. They are those after its newest snapshot, which raft restores at once.
-func (q *queued) fill(f *folder) error {
+func (q *queued) fill(f *raftDir) error {
 	snaps, err := f.snaps.List()
 	if err != nil {
 		return fmt.Errorf("raft directory: list snapshots: %w", err)

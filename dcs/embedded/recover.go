@@ -37,31 +37,31 @@ type Copy struct {
 // Inspect reads a raft directory that no agent uses. It returns ErrFolderInUse if one does, and ErrRefused if the
 // directory holds nothing.
 func Inspect(dir string, name events.NodeName) (Copy, error) {
-	folder, err := openCopy(dir, name)
+	raftDir, err := openCopy(dir, name)
 	if err != nil {
 		return Copy{}, err
 	}
-	out, err := folder.read()
-	return out, errors.Join(err, folder.close())
+	out, err := raftDir.read()
+	return out, errors.Join(err, raftDir.close())
 }
 
 // Recover turns the copy in an unused raft directory into a cluster of one server at selfAddr, and returns the result.
 // The server gets a new id, so it and any returning voters of the old cluster refuse each other. If the call fails or
 // is interrupted, repeat it.
 func Recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
-	folder, err := openCopy(dir, name)
+	raftDir, err := openCopy(dir, name)
 	if err != nil {
 		return Copy{}, err
 	}
-	out, err := folder.recover(dir, name, selfAddr)
-	return out, errors.Join(err, folder.close())
+	out, err := raftDir.recover(dir, name, selfAddr)
+	return out, errors.Join(err, raftDir.close())
 }
 
-func openCopy(dir string, name events.NodeName) (*folder, error) {
+func openCopy(dir string, name events.NodeName) (*raftDir, error) {
 	if !exists(filepath.Join(dir, logFile)) {
 		return nil, fmt.Errorf("raft directory %s: %w: there is no copy of the store in it", dir, dcs.ErrRefused)
 	}
-	f, err := openFolder(dir, name, hclog.NewNullLogger())
+	f, err := openRaftDir(dir, name, hclog.NewNullLogger())
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func openCopy(dir string, name events.NodeName) (*folder, error) {
 	return f, nil
 }
 
-func (f *folder) recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
+func (f *raftDir) recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
 	id, err := newID(name)
 	if err != nil {
 		return Copy{}, err
@@ -100,7 +100,7 @@ func (f *folder) recover(dir string, name events.NodeName, selfAddr string) (Cop
 }
 
 // read replays the directory into a private state machine, and changes nothing.
-func (f *folder) read() (Copy, error) {
+func (f *raftDir) read() (Copy, error) {
 	replica := newReplica(mono.Now)
 	out := Copy{ID: string(f.id), Name: nameOf(f.id)}
 	_, transport := raft.NewInmemTransport("")
@@ -135,7 +135,7 @@ func (f *folder) read() (Copy, error) {
 		out.Term, out.Index = entry.Term, entry.Index
 	}
 	v := replica.content()
-	out.Revision, out.Keys, out.Holder = v.Revision, len(v.KVs), string(replica.holder())
+	out.Revision, out.Keys, out.Holder = v.Revision, len(v.KVs), string(replica.lockHolder())
 	return out, nil
 }
 

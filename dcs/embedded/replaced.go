@@ -21,8 +21,9 @@ import (
 
 const replacedFile = "replaced-ids"
 
-var errReplaced = errors.New("the store was recovered from another node's copy, and the voter of this directory counts as lost: with it the " +
-	"old store could come back next to the new one. Move the directory away, start, and add the node (regent raft member add)")
+var errReplaced = errors.New(
+	"the store was recovered from another node's copy, and the voter of this directory counts as lost: with it the " +
+		"old store could come back next to the new one. Move the directory away, start, and add the node (regent raft member add)")
 
 var errNotLost = errors.New(
 	"the store that this recovered directory replaces is alive. To keep the old store, move this directory away " +
@@ -67,7 +68,7 @@ func replace(dir string, servers []Server) error {
 }
 
 // contradicted returns why this directory's server must not start, given a partner's answer.
-func (f *folder) contradicted(h *hello) error {
+func (f *raftDir) contradicted(h *hello) error {
 	switch {
 	case slices.Contains(h.Replaced, f.id):
 		return fmt.Errorf("%w: %w (%s has replaced it)", dcs.ErrBroken, errReplaced, h.Addr)

@@ -92,7 +92,7 @@ func (r *replica) newest() position {
 }
 
 // lockHolder returns the value of the leader key, or "" if there is none.
-func (r *replica) holder() events.NodeName {
+func (r *replica) lockHolder() events.NodeName {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name, _ := r.machine.Value(dcs.KeyLeader)

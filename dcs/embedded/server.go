@@ -28,7 +28,7 @@ type session struct {
 func (s *Store) checkGreeting(kind, target string) string {
 	switch kind {
 	case greetingRaft:
-		if target != string(s.folder.id) {
+		if target != string(s.raftDir.id) {
 			return reasonServer
 		}
 	case greetingRPC:

@@ -10,20 +10,20 @@ import (
 )
 
 // countingContext is a context that counts its live children.
-type family struct {
+type countingContext struct {
 	context.Context
 	children atomic.Int32
 }
 
 // AfterFunc is how the context package makes a child known to a parent that isn't its own.
-func (f *family) AfterFunc(end func()) func() bool {
+func (f *countingContext) AfterFunc(end func()) func() bool {
 	f.children.Add(1)
 	stop := context.AfterFunc(f.Context, end)
 	return func() bool { f.children.Add(-1); return stop() }
 }
 
 // Value hides the context inside, which children would join instead.
-func (f *family) Value(any) any { return nil }
+func (f *countingContext) Value(any) any { return nil }
 
 // A connection between nodes lasts for weeks, and must keep nothing of the calls that were answered.
 func TestAnsweredCallsLeaveNothingWithTheirConnection(t *testing.T) {
@@ -31,7 +31,7 @@ func TestAnsweredCallsLeaveNothingWithTheirConnection(t *testing.T) {
 	conn, other := net.Pipe()
 	life, end := context.WithCancel(t.Context())
 	defer end()
-	connection := &family{Context: life}
+	connection := &countingContext{Context: life}
 	se := &session{store: c.nodes[0].store, conn: conn, calls: map[uint64]context.CancelFunc{}}
 	read := make(chan error, 1)
 	go func() { _, err := io.Copy(io.Discard, other); read <- err }()

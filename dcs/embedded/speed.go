@@ -24,7 +24,7 @@ type speed struct {
 	now func() events.Instant
 	// slow is the median write time from which a disk counts as slow. stall is the duration from which a running write
 	// counts as stalled.
-	slow, still time.Duration
+	slow, stall time.Duration
 	turned      *signal // signals that the disk has become slow, or fast again
 
 	mu    sync.Mutex     // guards the rest
@@ -35,7 +35,7 @@ type speed struct {
 // newSpeed derives the thresholds from the leader lease. Half of it is slow, because a renewal needs the other half for
 // the network and the followers. All of it is a stall, because a leader may not be out of contact for longer.
 func newSpeed(t Timings, now func() events.Instant) *speed {
-	return &speed{now: now, slow: t.LeaderLease / 2, still: t.LeaderLease, turned: newSignal()}
+	return &speed{now: now, slow: t.LeaderLease / 2, stall: t.LeaderLease, turned: newSignal()}
 }
 
 func (s *speed) begin() {
@@ -78,24 +78,24 @@ func (s *speed) usualLocked() time.Duration {
 }
 
 // stalledFor returns how long the running write has taken if it is stalled, and 0 otherwise.
-func (s *speed) standing() time.Duration {
+func (s *speed) stalledFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.began == 0 {
 		return 0
 	}
-	if under := s.now().Sub(s.began); under >= s.still {
+	if under := s.now().Sub(s.began); under >= s.stall {
 		return under
 	}
 	return 0
 }
 
 // errDiskStalled means that a write to the raft directory is taking longer than the leader lease.
-var errStandsStill = errors.New("the disk of the raft directory is stalled")
+var errDiskStalled = errors.New("the disk of the raft directory is stalled")
 
 // muted reports whether this node must stop sending as the leader, because its disk is stalled.
-func (d *disk) silent() bool {
-	under := d.speed.standing()
+func (d *disk) muted() bool {
+	under := d.speed.stalledFor()
 	if under > 0 {
 		d.log.warn("the disk of the raft directory is stalled: this node sends nothing until the disk responds, so that another "+
 			"node can lead the store",

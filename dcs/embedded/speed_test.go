@@ -15,16 +15,16 @@ import (
 )
 
 // slowDisk is a raft directory whose writes take longer on demand.
-type lame struct {
+type slowDisk struct {
 	logAndTerms
 	mu   sync.Mutex // guards the rest
 	by   time.Duration
 	gate chan struct{} // nil: open
 }
 
-func (l *lame) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+func (l *slowDisk) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-func (l *lame) StoreLogs(entries []*raft.Log) error {
+func (l *slowDisk) StoreLogs(entries []*raft.Log) error {
 	l.mu.Lock()
 	by, gate := l.by, l.gate
 	l.mu.Unlock()
@@ -35,14 +35,14 @@ func (l *lame) StoreLogs(entries []*raft.Log) error {
 	return l.logAndTerms.StoreLogs(entries)
 }
 
-func (l *lame) slowDown(by time.Duration) {
+func (l *slowDisk) slowDown(by time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.by = by
 }
 
 // stop blocks writes until goOn is called.
-func (l *lame) stop() (goOn func()) {
+func (l *slowDisk) stop() (goOn func()) {
 	gate := make(chan struct{})
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,13 +56,13 @@ func (l *lame) stop() (goOn func()) {
 }
 
 // slowDiskCluster returns three nodes whose disks the test controls.
-func lameCluster(t *testing.T) (*cluster, []*lame) {
+func slowDiskCluster(t *testing.T) (*cluster, []*slowDisk) {
 	c := newCluster(t, 3)
-	disks := []*lame{{}, {}, {}}
+	disks := []*slowDisk{{}, {}, {}}
 	for i, n := range c.nodes {
 		n.cfg.Timings.TransferPause = 300 * time.Millisecond
-		n.cfg.diskOf = func(folder logAndTerms) logAndTerms {
-			disks[i].logAndTerms = folder
+		n.cfg.diskOf = func(raftDir logAndTerms) logAndTerms {
+			disks[i].logAndTerms = raftDir
 			return disks[i]
 		}
 	}
@@ -78,7 +78,7 @@ func lameCluster(t *testing.T) (*cluster, []*lame) {
 // use the store. It follows again when its disk responds.
 func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	old := c.leader()
 	goOn := disks[old].stop()
 	defer goOn()
@@ -93,7 +93,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	began = time.Now()
 	c.put(c.nodes[old].store, "own", "1", "")
 	t.Logf("a write through the node whose disk stands still took %v", time.Since(began).Round(time.Millisecond))
-	c.nodes[old].says(t, "the disk of the raft directory stands still")
+	c.nodes[old].says(t, "the disk of the raft directory is stalled")
 	if st := c.nodes[old].store.status(); st.Trouble == "" {
 		t.Errorf("it doesn't say what it has: %+v", st)
 	}
@@ -104,7 +104,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 		_, ok := v.Get("own")
 		return err == nil && ok && st.Role == RoleVoter && st.Trouble == "" && v.Age >= 0 && v.Age < time.Second
 	})
-	c.nodes[old].says(t, "the disk of the raft directory went on")
+	c.nodes[old].says(t, "the disk of the raft directory responds again")
 	if got := c.get(c.nodes[next].store, "k"); got != "1" {
 		t.Errorf("k is %s", got)
 	}
@@ -113,7 +113,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 // If no other node can lead, the leader resumes when the stall ends.
 func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	old := c.leader()
 	c.stop(c.follower(old))
 	term := c.nodes[old].store.status().Term
@@ -132,7 +132,7 @@ func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 // The leader's writes are slow, and those of another voter are not. That voter takes over.
 func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	lagging := c.leader()
 	limit := c.nodes[lagging].store.disk.speed.slow
 	disks[lagging].slowDown(limit + limit/3)
@@ -163,10 +163,10 @@ func TestTheSuccessorOfALeaderHasAFasterDisk(t *testing.T) {
 	id := func(name string) raft.ServerID { return raft.ServerID(name + "-0f3e7b1c-0001-0001-0001-000000000001") }
 	voters := []raft.Server{{ID: id("b")}, {ID: id("c")}}
 	for _, tt := range []struct {
-		what    string
-		a, b, c time.Duration
-		holder  events.NodeName
-		want    string // empty: it stays
+		what       string
+		a, b, c    time.Duration
+		lockHolder events.NodeName
+		want       string // empty: it stays
 	}{
 		{"the holder's node is left for any that is fast", 1 * ms, 2 * ms, 3 * ms, "a", "b"},
 		{"the holder's node is not left for a slow one", 1 * ms, 200 * ms, 3 * ms, "a", "c"},
@@ -181,7 +181,7 @@ func TestTheSuccessorOfALeaderHasAFasterDisk(t *testing.T) {
 			return &Status{ID: string(id(name)), LeaderID: "a", Write: write}
 		}
 		best, found := successor(voters, []*Status{answer("b", tt.b), answer("c", tt.c)}, health{leader: "a", age: time.Second},
-			leaderDisk{usual: tt.a, slow: slow, holder: tt.holder, self: "a"})
+			leaderDisk{usual: tt.a, slow: slow, lockHolder: tt.lockHolder, self: "a"})
 		if got := nameOf(best.ID); found != (tt.want != "") || found && got != tt.want {
 			t.Errorf("%s: %s, %v, want %q", tt.what, best.ID, found, tt.want)
 		}
@@ -214,14 +214,14 @@ func TestADiskIsJudgedByItsRecentWrites(t *testing.T) {
 		t.Errorf("usual is %d, want 10: one stall among fast writes is none", s.usual())
 	}
 	s.begin()
-	if now = now.Add(299); s.standing() != 0 {
-		t.Errorf("after 299: %d", s.standing())
+	if now = now.Add(299); s.stalledFor() != 0 {
+		t.Errorf("after 299: %d", s.stalledFor())
 	}
-	if now = now.Add(1); s.standing() != 300 {
-		t.Errorf("after 300: %d", s.standing())
+	if now = now.Add(1); s.stalledFor() != 300 {
+		t.Errorf("after 300: %d", s.stalledFor())
 	}
 	s.end()
-	if s.standing() != 0 {
+	if s.stalledFor() != 0 {
 		t.Error("it has ended")
 	}
 }

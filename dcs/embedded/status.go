@@ -62,7 +62,7 @@ func (s *Store) Status(ctx context.Context) (Status, error) {
 func (s *Store) status() Status {
 	addr, id := s.raft.LeaderWithID()
 	out := Status{
-		ID: string(s.folder.id), Name: string(s.cfg.Name), Addr: s.cfg.SelfAddr, Role: RoleOutside,
+		ID: string(s.raftDir.id), Name: string(s.cfg.Name), Addr: s.cfg.SelfAddr, Role: RoleOutside,
 		LeaderID: string(id), LeaderAddr: string(addr), Term: s.raft.CurrentTerm(),
 		Applied: s.raft.AppliedIndex(), Servers: s.servers(), Age: s.localView().Age,
 	}
@@ -71,7 +71,7 @@ func (s *Store) status() Status {
 	}
 	out.Write = s.disk.speed.usual()
 	out.Slow = out.Write >= s.disk.speed.slow
-	if err := s.disk.ailing(); err != nil {
+	if err := s.disk.problem(); err != nil {
 		out.Trouble = err.Error()
 	}
 	inside := s.participating()

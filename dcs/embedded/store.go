@@ -24,13 +24,13 @@ type Store struct {
 	cfg       Config
 	log       *slog.Logger
 	quiet     *throttle
-	folder    *folder
+	raftDir   *raftDir
 	replica   *replica
 	transport *transport
 	raft      *raft.Raft
 	listener  *listener
 	disk      *disk
-	guard     *guard
+	tlsHolder *tlsHolder
 	peers     *peers
 	// outside is the client through which this node uses the store while it is not part of the cluster.
 	outside *Client
@@ -50,15 +50,15 @@ type Store struct {
 	run     sync.WaitGroup
 	futures routines.Group
 
-	offices *offices
-	office  atomic.Pointer[office]
-	tenure  atomic.Uint64
+	leadershipTracker *leadershipTracker
+	leadership        atomic.Pointer[leadership]
+	tenure            atomic.Uint64
 	// quorumAt is an events.Instant; see noteQuorum.
 	quorumAt atomic.Int64
 	// leaderChanged signals that leadership may have changed, here or elsewhere. health signals that another voter came
 	// back, or that the voters changed.
-	standing *signal
-	health   *signal
+	leaderChanged *signal
+	health        *signal
 
 	watchLeader  sync.Mutex // guards the two below
 	leaderWaits  map[uint64]leaderWait
@@ -180,5 +180,5 @@ func (s *Store) shutDown() error {
 	s.peers.close()
 	errRaft := s.raft.Shutdown().Error()
 	s.run.Wait()
-	return errors.Join(errRaft, s.outside.Close(), s.folder.close())
+	return errors.Join(errRaft, s.outside.Close(), s.raftDir.close())
 }

@@ -18,12 +18,12 @@ import (
 // streamLayer carries raft's connections over the shared port. It keeps track of
 // them, because raft's transport leaves them open when it closes.
 type streamLayer struct {
-	network network
-	guard   *guard
-	addr    raft.ServerAddress
-	log     *throttle
-	ctx     context.Context // ends when the store is closed, and cancels dials
-	ready   chan net.Conn
+	network   network
+	tlsHolder *tlsHolder
+	addr      raft.ServerAddress
+	log       *throttle
+	ctx       context.Context // ends when the store is closed, and cancels dials
+	ready     chan net.Conn
 
 	mu    sync.Mutex // guards conns and done
 	conns map[net.Conn]struct{}
@@ -64,7 +64,7 @@ func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
-	conn, err := dialPeer(ctx, l.network, l.guard.Load(), addr, greetingRaft, id)
+	conn, err := dialPeer(ctx, l.network, l.tlsHolder.Load(), addr, greetingRaft, id)
 	if err != nil {
 		switch {
 		case errors.Is(err, errOtherServer):
@@ -154,7 +154,7 @@ type transport struct {
 	pacing   pacing
 	promises promises
 	// muted reports whether this node's disk is stalled. See speed.go.
-	silent func() bool
+	muted func() bool
 	// fit returns why this node could not lead, or nil. See disk.go.
 	fit func() error
 	// leads reports whether this node leads in the term, and the server is in the configuration.
@@ -180,7 +180,7 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 		layer:   layer,
 		leads:   func(raft.ServerID, uint64) bool { return false },
 		deposed: func(uint64) bool { return false },
-		silent:  func() bool { return false },
+		muted:   func() bool { return false },
 		fit:     func() error { return nil },
 		recheck: cfg.Timings.Election,
 		pacing:  pacing{every: min(cfg.Timings.Heartbeat, cfg.Timings.LeaderLease) * 2 / 5},
@@ -226,7 +226,7 @@ func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.
 		case <-ctx.Done():
 			return
 		case rpc := <-t.NetworkTransport.Consumer():
-			t.promises.overhear(rpc.Command)
+			t.promises.noteRequest(rpc.Command)
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && req.Term >= r.CurrentTerm() {
 				if req.Term == term {
 					t.heard.note(before, req.LeaderCommitIndex, applied())

@@ -16,7 +16,7 @@ func TestAVoterThatOthersHaveNotHeardOfIsElected(t *testing.T) {
 	newcomer := c.follower(leader)
 	uninformed := 3 - leader - newcomer
 	r := c.nodes[leader].store.raft
-	id := c.nodes[newcomer].store.folder.id
+	id := c.nodes[newcomer].store.raftDir.id
 	voters := func(i int) int {
 		n := 0
 		for _, s := range c.nodes[i].store.configuration().Servers {

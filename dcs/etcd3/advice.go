@@ -12,5 +12,5 @@ var book = advice.Book{Section: "etcd3", Scheme: "etcd3.protocol", Own: []advice
 		Do: "the user may not use these keys: `etcdctl role grant-permission ROLE readwrite --prefix=true` for the cluster's directory"},
 	{Texts: []string{"database space exceeded"}, Do: "etcd is full: compact and defragment it, then `etcdctl alarm disarm`"},
 	{Texts: []string{"context deadline exceeded"},
-		Do: "no answer in time: etcd has no majority, is overloaded or is unreachable; `etcdctl endpoint status --cluster` shows which"},
+		Do: "no answer in time: etcd lacks a majority, is overloaded or is unreachable; `etcdctl endpoint status --cluster` shows which"},
 }}

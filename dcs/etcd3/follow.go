@@ -29,14 +29,14 @@ func (s *Store) startFollowing() {
 // starts over when the watch ends for any reason. So a fresh read bridges any gap (compaction, a new leader, a dead
 // server).
 func (s *Store) follow() {
-	pause, judged := resumeMin, false
+	pause, checked := resumeMin, false
 	for s.life.Err() == nil {
 		ctx, cancel := context.WithTimeout(s.life, readMax)
 		now, err := s.read(ctx)
 		cancel()
-		if err == nil && !judged {
-			judged = true
-			s.calls.Start(s.judgeVersion)
+		if err == nil && !checked {
+			checked = true
+			s.calls.Start(s.checkVersion)
 		}
 		if err == nil {
 			began := s.cfg.now()
@@ -54,7 +54,7 @@ func (s *Store) follow() {
 	}
 }
 
-var errSilent = errors.New("the server sent no keepalive")
+var errNoKeepalive = errors.New("the server sent no keepalive")
 
 // stream applies one server's changes after a revision until it ends, and says why it did.
 func (s *Store) stream(after events.Revision) error {
@@ -69,7 +69,7 @@ func (s *Store) stream(after events.Revision) error {
 	changes := watcher.Watch(ctx, s.cfg.Prefix, clientv3.WithPrefix(), clientv3.WithRev(int64(after)))
 	err = s.apply(ctx, e, watcher, changes)
 	wire.end(nil)
-	if errors.Is(err, errSilent) {
+	if errors.Is(err, errNoKeepalive) {
 		s.pool.failed(e, s.cfg.now())
 	}
 	return fmt.Errorf("etcd server %s: %w", e.url, errors.Join(err, watcher.Close()))
@@ -94,7 +94,7 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 			asked = false
 		case <-quiet.C:
 			if asked {
-				return errSilent
+				return errNoKeepalive
 			}
 			// etcd's proxy does not support progress requests, and may have lost its own watch. Read the keys instead.
 			limited, cancel := context.WithTimeout(ctx, s.cfg.quiet)
@@ -106,7 +106,7 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 			}
 			cancel()
 			if err != nil {
-				return fmt.Errorf("%w: %w", errSilent, err)
+				return fmt.Errorf("%w: %w", errNoKeepalive, err)
 			}
 		}
 		quiet.Reset(s.cfg.quiet)

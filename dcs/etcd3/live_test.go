@@ -110,7 +110,7 @@ func TestAnIdleWatchGoesOn(t *testing.T) {
 			defer s.Close()
 			<-views
 			routines.Pause(t.Context(), 6*cfg.quiet)
-			if text := said.String(); strings.Contains(text, "starts over") {
+			if text := said.String(); strings.Contains(text, "restarting the watch") {
 				t.Errorf("the watch didn't last:\n%s", text)
 			}
 		})
@@ -143,7 +143,7 @@ func TestByWayOfEtcdsProxy(t *testing.T) {
 		}
 	}
 	routines.Pause(t.Context(), 4*cfg.quiet)
-	if text := said.String(); strings.Contains(text, "starts over") {
+	if text := said.String(); strings.Contains(text, "restarting the watch") {
 		t.Errorf("the watch didn't last:\n%s", text)
 	}
 	if err := s.Revoke(t.Context(), l.ID); err != nil {

@@ -24,7 +24,7 @@ func endsLeasesEarly(version string) bool {
 }
 
 // checkVersion warns if the server has that bug.
-func (s *Store) judgeVersion() {
+func (s *Store) checkVersion() {
 	e := s.pool.order()[0]
 	if r, err := s.status(s.life, e); err == nil && endsLeasesEarly(r.Version) {
 		s.log.Warn("this version of etcd may end leases too early when its leader hangs: upgrade it to 3.4.31, 3.5.13 or newer",

@@ -35,14 +35,14 @@ type Client struct {
 
 	mu      sync.Mutex // guards what follows
 	nextID  uint64
-	waiting map[uint64]question
+	waiting map[uint64]pendingRequest
 	heard   time.Time     // when the newest answered request was sent (taken just before sending)
 	down    chan struct{} // closed and replaced at each ServerDown
 	ended   error         // why the connection ended; nil while it is open
 }
 
 // pendingRequest is a request that has no answer yet.
-type question struct {
+type pendingRequest struct {
 	asked  time.Time
 	answer chan Message
 }
@@ -102,7 +102,7 @@ func dial(ctx context.Context, runDir string) (*Client, error) {
 		events:  newEventQueue(),
 		done:    make(chan struct{}),
 		writing: make(chan struct{}, 1),
-		waiting: map[uint64]question{},
+		waiting: map[uint64]pendingRequest{},
 		down:    make(chan struct{}),
 	}
 	c.wg.Add(2)
@@ -279,7 +279,7 @@ func (c *Client) call(ctx context.Context, r Request) (Status, error) {
 	}
 	c.nextID++
 	r.ID = c.nextID
-	c.waiting[r.ID] = question{time.Now(), answer}
+	c.waiting[r.ID] = pendingRequest{time.Now(), answer}
 	c.mu.Unlock()
 	defer func() {
 		c.mu.Lock()

@@ -34,9 +34,9 @@ func TestSecondKeeperIsRefused(t *testing.T) {
 		name, run, data, sentence string
 		code                      int
 	}{
-		{"same directories", w.run, w.data, "a keeper serves run directory", keeper.ExitOccupied},
+		{"same directories", w.run, w.data, "another keeper already uses run directory", keeper.ExitOccupied},
 		{"other run directory", pgtest.SocketDir(t), w.data, "has locked data directory", keeper.ExitElsewhere},
-		{"run directory in the data directory", w.data + "/run", w.data, "lies in data directory", keeper.ExitFailed},
+		{"run directory in the data directory", w.data + "/run", w.data, "is inside data directory", keeper.ExitFailed},
 	} {
 		for _, detach := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, detach=%v", tt.name, detach), func(t *testing.T) {
@@ -179,7 +179,7 @@ func TestOlderConnectionIsClosedByTheKeeper(t *testing.T) {
 		}
 		return raw.say(strings.TrimSpace(string(line)))
 	}
-	if m := say(keeper.Request{ID: 1, Op: keeper.OpDisarm}); !strings.Contains(m.Refused, "attach first") {
+	if m := say(keeper.Request{ID: 1, Op: keeper.OpDisarm}); !strings.Contains(m.Refused, "has not attached") {
 		t.Errorf("a command before attaching was answered %+v", m)
 	}
 	if m := say(keeper.Request{ID: 2, Op: keeper.OpAttach}); m.Refused != "" || m.Status == nil {

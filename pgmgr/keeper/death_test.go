@@ -56,7 +56,7 @@ func TestKeeperDoesNotEndWhileItsPostgresLives(t *testing.T) {
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
-	refused(t, w.k.Shutdown(w.ctx()), "lives")
+	refused(t, w.k.Shutdown(w.ctx()), "is running: stop it first")
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE} {
 		signalPID(t, st.KeeperPID, sig)
 	}
@@ -131,7 +131,7 @@ func TestAdoptedPostmasterIsFenced(t *testing.T) {
 	pid, _ := w.foreign()
 	_, err := w.k.Start(w.ctx(), w.startRequest(&keeper.Grant{Revision: 1, Deadline: mono.Now().Add(time.Hour), Budget: time.Second}))
 	refused(t, err, "adopt or stop it")
-	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server runs")
+	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server is running")
 	c := w.crowd()
 	signalPID(t, c.idle.pid, syscall.SIGSTOP)
 	st, err := w.k.Adopt(w.ctx(), 0)
@@ -234,7 +234,7 @@ func TestAdoptIsRefused(t *testing.T) {
 	refused(t, err, "names process")
 	writePIDFile(t, w.data, pid, "/elsewhere", now)
 	_, err = w.k.Adopt(w.ctx(), 0)
-	refused(t, err, "is about data directory")
+	refused(t, err, "names data directory")
 }
 
 // The keeper refuses a real postmaster of another data directory, and a process in this data directory with the wrong
@@ -244,7 +244,7 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 	pid, _ := other.foreign()
 	writePIDFile(t, w.data, pid, w.data, time.Now().Unix())
 	_, err := w.k.Adopt(w.ctx(), 0)
-	refused(t, err, "works in")
+	refused(t, err, "working directory of process")
 
 	single := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", w.data, "postgres")
 	input, err := single.StdinPipe()
@@ -269,7 +269,7 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 	})
 	writePIDFile(t, w.data, single.Process.Pid, w.data, time.Now().Unix()-60)
 	_, err = w.k.Adopt(w.ctx(), 0)
-	refused(t, err, "another process with its pid")
+	refused(t, err, "another process has reused the pid")
 }
 
 // A primary that could not be adopted would keep running after its lease ends (S5).

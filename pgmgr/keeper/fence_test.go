@@ -293,7 +293,7 @@ func TestShutdownCheckpointOutlivesTheDeadline(t *testing.T) {
 	if err := w.k.Extend(w.ctx(), last); err != nil {
 		t.Fatal(err)
 	}
-	turnedAway := w.knock()
+	turnedAway := w.keepConnecting()
 	past := last.Deadline.Add(200 * time.Millisecond)
 	w.eventually("the deadline passes", func() error {
 		if mono.Now() < past {
@@ -316,7 +316,7 @@ func TestShutdownCheckpointOutlivesTheDeadline(t *testing.T) {
 
 // keepConnecting connects repeatedly until the returned function is called. That returns how often PostgreSQL answered
 // that it is shutting down.
-func (w *world) knock() func() int {
+func (w *world) keepConnecting() func() int {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	counted := make(chan int, 1)
 	go func() {
@@ -365,7 +365,7 @@ func TestFenceDoesNotWaitForAHungCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, <-promoted, "ended before it could be promoted")
+	refused(t, <-promoted, "exited before it could be promoted")
 	cancel()
 	if err := reader.Close(); err != nil {
 		t.Error(err)

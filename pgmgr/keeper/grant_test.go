@@ -33,11 +33,11 @@ func TestStartIsRefused(t *testing.T) {
 		change         func(*keeper.StartRequest)
 	}{
 		{"no grant and no standby", "standby.signal", func(*keeper.StartRequest) {}},
-		{"deadline past", "past", func(r *keeper.StartRequest) {
+		{"deadline past", "has expired", func(r *keeper.StartRequest) {
 			g := grant(1, -time.Second, time.Second)
 			r.Grant = &g
 		}},
-		{"fencing would begin at once", "past", func(r *keeper.StartRequest) {
+		{"fencing would begin at once", "has expired", func(r *keeper.StartRequest) {
 			g := grant(1, time.Second, 2*time.Second)
 			r.Grant = &g
 		}},
@@ -70,7 +70,7 @@ func TestStartIsRefused(t *testing.T) {
 	g := longGrant()
 	w.start(&g)
 	_, err := w.k.Start(w.ctx(), w.startRequest(&g))
-	refused(t, err, "runs already")
+	refused(t, err, "is already running")
 }
 
 // Such a server becomes writable by itself when its recovery ends.
@@ -86,7 +86,7 @@ func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 // Within a revision the deadline only moves forward. Older revisions and expired grants are refused.
 func TestExtend(t *testing.T) {
 	w := newWorld(t)
-	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server runs")
+	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server is running")
 	first := grant(5, time.Hour, time.Second)
 	w.start(&first)
 	armed := func() keeper.Grant {
@@ -110,7 +110,7 @@ func TestExtend(t *testing.T) {
 	must(later, later)
 	must(first, later) // a renewal whose answer came late
 	refused(t, w.k.Extend(w.ctx(), grant(4, 2*time.Hour, time.Second)), "older")
-	refused(t, w.k.Extend(w.ctx(), grant(5, -time.Second, time.Second)), "past")
+	refused(t, w.k.Extend(w.ctx(), grant(5, -time.Second, time.Second)), "has expired")
 	if got := armed(); got != later {
 		t.Errorf("a refused extension changed the grant to %+v", got)
 	}
@@ -135,10 +135,10 @@ func TestPromote(t *testing.T) {
 	w := newWorld(t)
 	refused(t, w.k.Promote(w.ctx(), longGrant()), "isn't a standby")
 	w.standby()
-	refused(t, w.k.Promote(w.ctx(), longGrant()), "no server runs")
+	refused(t, w.k.Promote(w.ctx(), longGrant()), "no server is running")
 	w.start(nil)
 	s := w.session()
-	refused(t, w.k.Promote(w.ctx(), grant(3, -time.Second, time.Second)), "past")
+	refused(t, w.k.Promote(w.ctx(), grant(3, -time.Second, time.Second)), "has expired")
 	if st, err := w.k.Status(w.ctx()); err != nil || st.Armed != nil {
 		t.Errorf("status %+v (%v), want a standby that isn't armed", st, err)
 	}
@@ -175,7 +175,7 @@ func TestPromotionOfAStartingServer(t *testing.T) {
 	w.eventually("the promotion is accepted", func() error {
 		err := w.k.Promote(w.ctx(), longGrant())
 		if err != nil {
-			refused(t, err, "only being started")
+			refused(t, err, "still starting")
 			refusals++
 		}
 		return err

@@ -59,7 +59,7 @@ func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 	replaced := false
 	for {
 		client, err := connectChecked(ctx, c)
-		if err == nil && !replaced && client.retire(ctx) {
+		if err == nil && !replaced && client.shutdownIfOutdated(ctx) {
 			replaced = true // only once: the binary on disk may be just as old
 			continue
 		}
@@ -85,7 +85,7 @@ func Launch(ctx context.Context, c LaunchConfig) (*Client, error) {
 // shutdownIfOutdated shuts down a keeper with an older protocol that guards no server, and reports whether it did. If
 // so, the client is closed. It waits for the keeper to close the connection, because until then Launch could connect to
 // the same keeper again.
-func (c *Client) retire(ctx context.Context) bool {
+func (c *Client) shutdownIfOutdated(ctx context.Context) bool {
 	if c.protocol >= Protocol || c.Shutdown(ctx) != nil { // Shutdown is refused while a server runs (S4)
 		return false
 	}

@@ -181,7 +181,7 @@ func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 		if err == nil {
 			break
 		}
-		refused(t, err, "live")
+		refused(t, err, "running")
 	}
 	if !gone(busy.pid) {
 		t.Error("the keeper ended while a backend was alive")
@@ -216,7 +216,7 @@ func TestSingleUserModeIsLeftAlone(t *testing.T) {
 		}
 	}
 	_, err = w.k.Start(w.ctx(), w.startRequest(&keeper.Grant{Revision: 1, Budget: 1}))
-	refused(t, err, "runs already")
+	refused(t, err, "is already running")
 	if err := in.Close(); err != nil {
 		t.Error(err)
 	}

@@ -64,7 +64,8 @@ func (w Watchdog) Unusable(ttl time.Duration) error {
 		return fmt.Errorf(
 			"a timeout of %s is too short for a watchdog device: raise ttl or lower safety_margin (-1 is half of ttl)", w.Timeout)
 	case w.Timeout >= events.Belief(ttl):
-		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", w.Timeout, events.Belief(ttl))
+		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", w.Timeout,
+			events.Belief(ttl))
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("there is no %s", w.Device)
 	case err != nil:

@@ -179,7 +179,7 @@ func TestRequiredWatchdogIsMissing(t *testing.T) {
 	w := newWorld(t)
 	g := (&pipe{path: filepath.Join(w.run, "device")}).watched(1, time.Hour, time.Second)
 	_, err := w.k.Start(w.ctx(), w.startRequest(&g))
-	refused(t, err, "watchdog is required and doesn't work: open")
+	refused(t, err, "watchdog is required but doesn't work: open")
 	if left := pgtest.ProcessesIn(w.data); len(left) > 0 {
 		t.Errorf("processes %v run", left)
 	}

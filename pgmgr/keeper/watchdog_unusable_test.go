@@ -28,9 +28,9 @@ func TestWatchdogIsJudgedWithoutOpeningIt(t *testing.T) {
 		{"a device", keeper.Watchdog{Device: "/dev/null", Timeout: 25 * time.Second}, ""},
 		{"a file for tests", keeper.Watchdog{Device: file, Driver: keeper.DriverTesting, Timeout: 25 * time.Second}, ""},
 		{"nothing", keeper.Watchdog{Device: filepath.Join(dir, "none"), Timeout: 25 * time.Second}, "there is no "},
-		{"a file", keeper.Watchdog{Device: file, Timeout: 25 * time.Second}, "is no device"},
-		{"too short", keeper.Watchdog{Device: "/dev/null"}, "less than a device can do"},
-		{"longer than the belief", keeper.Watchdog{Device: "/dev/null", Timeout: ttl}, "ends after the lease"},
+		{"a file", keeper.Watchdog{Device: file, Timeout: 25 * time.Second}, "is not a device"},
+		{"too short", keeper.Watchdog{Device: "/dev/null"}, "too short for a watchdog device"},
+		{"longer than the lease", keeper.Watchdog{Device: "/dev/null", Timeout: ttl}, "would outlast the lease"},
 		{"not ours", keeper.Watchdog{Device: closed, Driver: keeper.DriverTesting, Timeout: 25 * time.Second}, "can't be written"},
 	} {
 		if strings.HasPrefix(tt.want, "can't") && os.Getuid() == 0 {

@@ -76,9 +76,9 @@ type Server struct {
 }
 
 // quick are the settings of a server that elects and ends sessions in a second or two.
-func quick(folder string) map[string]any {
+func quick(dir string) map[string]any {
 	return map[string]any{
-		"server": true, "data_dir": filepath.Join(folder, "data"), "node_name": filepath.Base(folder),
+		"server": true, "data_dir": filepath.Join(dir, "data"), "node_name": filepath.Base(dir),
 		"client_addr": "127.0.0.1", "bind_addr": "127.0.0.1", "bootstrap_expect": 1, "log_level": "warn",
 		"session_ttl_min": "250ms", "performance": map[string]any{"raft_multiplier": 1, "rpc_hold_timeout": "1s"},
 		"leave_on_terminate": false, "skip_leave_on_interrupt": true, "disable_update_check": true,

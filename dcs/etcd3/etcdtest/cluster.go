@@ -88,13 +88,13 @@ func Start(tb testing.TB, opt Options) *Cluster {
 	defer cancel()
 	if opt.TLS == nil {
 		if _, err := c.Leader(ctx); err != nil {
-			tb.Fatalf("etcd doesn't come up: %v\n%s", err, c.servers[0].lastWords())
+			tb.Fatalf("etcd doesn't come up: %v\n%s", err, c.servers[0].logTail())
 		}
 		return c
 	}
 	for _, s := range c.servers {
 		if err := s.listens(ctx); err != nil {
-			tb.Fatalf("etcd doesn't come up: %v\n%s", err, s.lastWords())
+			tb.Fatalf("etcd doesn't come up: %v\n%s", err, s.logTail())
 		}
 	}
 	return c
@@ -171,13 +171,13 @@ func (c *Cluster) stop() {
 	c.links.close()
 	if c.tb.Failed() {
 		for _, s := range c.servers {
-			c.tb.Logf("%s said:\n%s", s.name, s.lastWords())
+			c.tb.Logf("%s said:\n%s", s.name, s.logTail())
 		}
 	}
 }
 
 // logTail returns the end of a server's log.
-func (s *Server) lastWords() string { return s.process.Tail(12) }
+func (s *Server) logTail() string { return s.process.Tail(12) }
 
 func (s *Server) listens(ctx context.Context) error {
 	for {

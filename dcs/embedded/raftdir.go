@@ -22,7 +22,7 @@ import (
 
 // raftDir is the raft directory, locked by this process. It holds the log, the votes, the snapshots and the server's
 // id.
-type folder struct {
+type raftDir struct {
 	// logs also stores raft's votes. This is the only place that chooses the log store.
 	logs  *raftboltdb.BoltStore
 	snaps *raft.FileSnapshotStore
@@ -46,7 +46,7 @@ const (
 var ErrFolderInUse = errors.New("another process, probably another agent of this member, is using the raft directory: stop it (fuser " +
 	"RAFT-DIRECTORY/raft.db names it), or give this member a directory of its own in raft.data_dir")
 
-func openFolder(dir string, name events.NodeName, logger hclog.Logger) (*folder, error) {
+func openRaftDir(dir string, name events.NodeName, logger hclog.Logger) (*raftDir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("raft directory: %w: %w", dcs.ErrBroken, err)
 	}
@@ -61,14 +61,14 @@ func openFolder(dir string, name events.NodeName, logger hclog.Logger) (*folder,
 	if err != nil {
 		return nil, fmt.Errorf("raft directory %s: %w: %w", dir, dcs.ErrBroken, err)
 	}
-	f := &folder{logs: logs}
+	f := &raftDir{logs: logs}
 	if err := f.fill(dir, name, logger); err != nil {
 		return nil, errors.Join(fmt.Errorf("raft directory %s: %w: %w", dir, dcs.ErrBroken, err), logs.Close())
 	}
 	return f, nil
 }
 
-func (f *folder) fill(dir string, name events.NodeName, logger hclog.Logger) error {
+func (f *raftDir) fill(dir string, name events.NodeName, logger hclog.Logger) error {
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, logger)
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
@@ -143,7 +143,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func (f *folder) close() error {
+func (f *raftDir) close() error {
 	if err := f.logs.Close(); err != nil {
 		return fmt.Errorf("close raft directory: %w", err)
 	}

@@ -13,7 +13,7 @@ import (
 // left makes the agent request a shutdown in maintenance mode, and disconnect.
 func (w *world) left() {
 	w.t.Helper()
-	refused(w.t, w.k.Shutdown(w.ctx()), "lives")
+	refused(w.t, w.k.Shutdown(w.ctx()), "is running: stop it first")
 	if err := w.k.Close(); err != nil {
 		w.t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 const maxConns = 32
 
 // frontend serves the socket. Any connection may read the status, but only the attached one may send commands.
-type front struct {
+type frontend struct {
 	guard    *guard
 	listener *net.UnixListener
 	log      *slog.Logger
@@ -43,12 +43,12 @@ type front struct {
 	current *conn
 }
 
-func newFront(g *guard, l *net.UnixListener, log *slog.Logger, quit context.CancelFunc) *front {
-	return &front{guard: g, listener: l, log: log, quit: quit, conns: map[*conn]bool{}, left: make(chan struct{}, 1), linger: time.Minute}
+func newFrontend(g *guard, l *net.UnixListener, log *slog.Logger, quit context.CancelFunc) *frontend {
+	return &frontend{guard: g, listener: l, log: log, quit: quit, conns: map[*conn]bool{}, left: make(chan struct{}, 1), linger: time.Minute}
 }
 
 // run accepts connections until ctx ends. It then closes them all and waits for them. again re-creates the socket.
-func (f *front) run(ctx context.Context, again func() (*net.UnixListener, error)) {
+func (f *frontend) run(ctx context.Context, again func() (*net.UnixListener, error)) {
 	var accepting sync.WaitGroup
 	accepting.Go(func() { f.accept(ctx, f.listener) })
 	f.stayReachable(ctx, func(l *net.UnixListener) { accepting.Go(func() { f.accept(ctx, l) }) }, again)
@@ -67,8 +67,8 @@ func (f *front) run(ctx context.Context, again func() (*net.UnixListener, error)
 //
 // For the same reason the keeper exits after a while without an agent and without a server. The next agent may use
 // another run directory.
-func (f *front) stayReachable(ctx context.Context, serve func(*net.UnixListener), again func() (*net.UnixListener, error)) {
-	const look = 100 * time.Millisecond
+func (f *frontend) stayReachable(ctx context.Context, serve func(*net.UnixListener), again func() (*net.UnixListener, error)) {
+	const poll = 100 * time.Millisecond
 	for {
 		select {
 		case <-ctx.Done():
@@ -91,14 +91,14 @@ func (f *front) stayReachable(ctx context.Context, serve func(*net.UnixListener)
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(look):
+			case <-time.After(poll):
 			}
 		}
 	}
 }
 
 // accept serves one listener until ctx ends.
-func (f *front) accept(ctx context.Context, l *net.UnixListener) {
+func (f *frontend) accept(ctx context.Context, l *net.UnixListener) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
 	for {
@@ -120,7 +120,7 @@ func (f *front) accept(ctx context.Context, l *net.UnixListener) {
 }
 
 // admit starts serving a connection if the peer is the keeper's own user or root.
-func (f *front) admit(nc *net.UnixConn) {
+func (f *frontend) admit(nc *net.UnixConn) {
 	uid, err := peerUID(nc)
 	if err != nil || (uid != uint32(os.Geteuid()) && uid != 0) {
 		f.log.Warn("connection rejected", "uid", uid, "err", err)
@@ -163,7 +163,7 @@ func peerUID(nc *net.UnixConn) (uint32, error) {
 }
 
 // serve reads requests until the connection ends.
-func (f *front) serve(c *conn) {
+func (f *frontend) serve(c *conn) {
 	lines := bufio.NewReader(c.nc)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -191,7 +191,7 @@ func (f *front) serve(c *conn) {
 }
 
 // emit queues an event for the attached connection. It never blocks.
-func (f *front) emit(e keeper.Event) {
+func (f *frontend) emit(e keeper.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.current != nil {
@@ -200,10 +200,10 @@ func (f *front) emit(e keeper.Event) {
 }
 
 // attended reports whether an agent is attached.
-func (f *front) attended() bool { return !f.commands(nil) }
+func (f *frontend) attended() bool { return !f.commands(nil) }
 
 // attach makes c the attached connection, and sends it the current status.
-func (f *front) attach(c *conn, id uint64) {
+func (f *frontend) attach(c *conn, id uint64) {
 	f.guard.present(func(st keeper.Status, past []keeper.Event) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -222,7 +222,7 @@ func (f *front) attach(c *conn, id uint64) {
 }
 
 // commands reports whether c is the attached connection. For nil it reports whether no connection is attached.
-func (f *front) commands(c *conn) bool {
+func (f *frontend) commands(c *conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current == c
@@ -230,7 +230,7 @@ func (f *front) commands(c *conn) bool {
 
 // command runs one request. Quick requests, which include all that affect fencing, run at once. Requests that touch
 // files run in a goroutine, one at a time.
-func (f *front) command(c *conn, r keeper.Request) {
+func (f *frontend) command(c *conn, r keeper.Request) {
 	f.commanding.Lock()
 	defer f.commanding.Unlock()
 	switch {
@@ -273,7 +273,7 @@ func (f *front) command(c *conn, r keeper.Request) {
 }
 
 // slowCommand returns the function for a command that touches files, and nil for other commands.
-func (f *front) slowCommand(r keeper.Request) func() error {
+func (f *frontend) slowCommand(r keeper.Request) func() error {
 	switch {
 	case r.Op == keeper.OpStart && r.Start != nil:
 		return func() error { return f.guard.start(*r.Start) }
@@ -285,12 +285,12 @@ func (f *front) slowCommand(r keeper.Request) func() error {
 	return nil
 }
 
-func (f *front) quickCommand(r keeper.Request) error {
+func (f *frontend) quickCommand(r keeper.Request) error {
 	switch {
 	case r.Op == keeper.OpExtend && r.Grant != nil:
 		return f.guard.extend(*r.Grant)
 	case r.Op == keeper.OpPromise:
-		return f.guard.promise(r.Command)
+		return f.guard.setCallback(r.Command)
 	case r.Op == keeper.OpDisarm:
 		return f.guard.disarm(r.Waiver)
 	case r.Op == keeper.OpStop:
@@ -298,14 +298,14 @@ func (f *front) quickCommand(r keeper.Request) error {
 	case r.Op == keeper.OpShutdown:
 		err := f.guard.end()
 		if err != nil {
-			f.guard.excuse()
+			f.guard.exitWithServer()
 		}
 		return err
 	}
 	return refuse("this keeper (%s) doesn't know the request %q, or its argument is missing", version, r.Op)
 }
 
-func (f *front) answer(c *conn, r keeper.Request, err error) {
+func (f *frontend) answer(c *conn, r keeper.Request, err error) {
 	st := f.guard.status()
 	m := keeper.Message{ID: r.ID, Status: &st}
 	if err != nil {

@@ -23,7 +23,7 @@ type localPosition struct {
 	writable bool
 	running  bool
 	// newerHistories are the history files in pg_wal of timelines newer than the local one.
-	strays map[events.Timeline]pgdata.Lineage
+	newerHistories map[events.Timeline]pgdata.Lineage
 }
 
 // upstreamPosition is the upstream's history.
@@ -47,7 +47,7 @@ type upstreamPosition struct {
 // that may not refer to this data.
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
 	switch k, ok := m.marked(); {
-	case k.strange || k.unread != "": // nothing shows that this data is damaged (S45)
+	case k.foreign || k.unread != "": // nothing shows that this data is damaged (S45)
 		return events.Divergence{}, classed(ErrBroken, "check for divergence", fmt.Errorf("the data directory was %s", k.describe()))
 	case ok && k.Verb != verbRecover:
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.describe()}, nil
@@ -85,7 +85,8 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 	}
 	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.timeline}
 	if upstream.Recovering && m.config().trails(up, local) {
-		d.Verdict, d.Why = events.VerdictFollow, fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
+		d.Verdict, d.Why = events.VerdictFollow,
+			fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
 		return d, local, up, nil
 	}
 	if up.recovering && !upstream.Recovering {
@@ -99,7 +100,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 		return d, local, up, orClassed(ErrUnavailable, op, err)
 	}
 	if d.Why != "" && d.ForkLSN == 0 {
-		d.ForkLSN = m.config().parting(local, up)
+		d.ForkLSN = m.config().forkPoint(local, up)
 	}
 	return d, local, up, nil
 }
@@ -107,7 +108,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 // forkPoint returns where the local history and the upstream's fork, according to the history files, when the local
 // timeline is not an ancestor. The files say nothing about two primaries on one timeline. In that case it returns the
 // end of the shorter history.
-func (c Config) parting(local localPosition, up upstreamPosition) events.LSN {
+func (c Config) forkPoint(local localPosition, up upstreamPosition) events.LSN {
 	own, _, err := pgdata.ReadLineage(c.DataDir, local.timeline)
 	if err != nil {
 		return min(local.lsn, up.lsn)
@@ -126,7 +127,8 @@ func followWhy(d events.Divergence) string {
 	if d.LocalTimeline == d.UpstreamTimeline {
 		return fmt.Sprintf("both are on timeline %d", d.LocalTimeline)
 	}
-	return fmt.Sprintf("the local WAL on timeline %d doesn't go beyond %s, where the upstream's history left that timeline", d.LocalTimeline, d.ForkLSN)
+	return fmt.Sprintf("the local WAL on timeline %d doesn't go beyond %s, where the upstream's history left that timeline",
+		d.LocalTimeline, d.ForkLSN)
 }
 
 // divergence returns why the histories differ, or "" if the local one is part of the upstream's.
@@ -134,7 +136,7 @@ func (m *Manager) divergence(ctx context.Context, local localPosition, up upstre
 	why := lineageConflict(m.config(), local, up)
 	if why == "" {
 		var err error
-		if why, err = m.namesakes(ctx, local, up, upstream); err != nil {
+		if why, err = m.timelineCollisions(ctx, local, up, upstream); err != nil {
 			return "", err
 		}
 	}
@@ -154,7 +156,7 @@ func (m *Manager) divergence(ctx context.Context, local localPosition, up upstre
 				local.lsn, local.timeline, upstream.Name, up.lsn), nil
 		}
 		if local.writable {
-			return m.twin(ctx, local, upstream)
+			return m.compareSameTimeline(ctx, local, upstream)
 		}
 	}
 	return why, nil
@@ -173,10 +175,10 @@ func lineageConflict(cfg Config, local localPosition, up upstreamPosition) strin
 	if own, ok, err := pgdata.ReadLineage(cfg.DataDir, t); err == nil && ok && !pgdata.SameSwitches(own, up.lineage.Before(t)) {
 		return fmt.Sprintf("timeline %d branched off at another position here than in the upstream's history", t)
 	}
-	for stray, l := range local.strays {
-		_, ancestor := up.lineage.ForkOf(stray)
-		if stray > up.timeline || !ancestor && stray != up.timeline || !pgdata.SameSwitches(l, up.lineage.Before(stray)) {
-			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(stray))
+	for otherTimeline, l := range local.newerHistories {
+		_, ancestor := up.lineage.ForkOf(otherTimeline)
+		if otherTimeline > up.timeline || !ancestor && otherTimeline != up.timeline || !pgdata.SameSwitches(l, up.lineage.Before(otherTimeline)) {
+			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(otherTimeline))
 		}
 	}
 	return ""
@@ -260,7 +262,7 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	if !answered {
 		p.fromControl(m.config())
 	}
-	p.strays, err = pgdata.NewerHistories(m.config().DataDir, p.timeline)
+	p.newerHistories, err = pgdata.NewerHistories(m.config().DataDir, p.timeline)
 	return p, classed(ErrBroken, op, err)
 }
 

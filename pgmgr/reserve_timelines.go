@@ -19,7 +19,7 @@ import (
 
 // reservedMark is the first line of such a file, and PostgreSQL ignores it. A start as a standby removes the file,
 // because it would send recovery after a timeline that no member has.
-const plantedMark = "# begun by another member, as the store says\n"
+const reservedMark = "# begun by another member, as the store says\n"
 
 // ReserveTimelines keeps the next promotion from reusing the number of a timeline that was begun elsewhere. lines is
 // the cluster's history, starting with the server's own timeline.
@@ -37,7 +37,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 		return classed(ErrRefused, op, fmt.Errorf("history of timeline %d: %w", lines[0].Timeline, err))
 	}
 	var b strings.Builder
-	b.WriteString(plantedMark)
+	b.WriteString(reservedMark)
 	for _, l := range own {
 		fmt.Fprintf(&b, "%d\t%s\t%s\n", l.Timeline, l.LSN, l.Reason)
 	}
@@ -61,7 +61,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 
 // dropReserved removes the reservations of a promotion that did not happen. Those below the server's own timeline stay,
 // because its standbys request them.
-func (m *Manager) dropPlanted(c pgdata.Control) {
+func (m *Manager) dropReserved(c pgdata.Control) {
 	cfg := m.config()
 	newer, err := pgdata.NewerHistories(cfg.DataDir, c.Timeline())
 	if err != nil {
@@ -70,7 +70,7 @@ func (m *Manager) dropPlanted(c pgdata.Control) {
 	for tl := range newer {
 		path := filepath.Join(cfg.DataDir, "pg_wal", pgdata.HistoryFile(tl))
 		b, err := os.ReadFile(path)
-		if err == nil && strings.HasPrefix(string(b), plantedMark) {
+		if err == nil && strings.HasPrefix(string(b), reservedMark) {
 			err = os.Remove(path)
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -24,21 +24,21 @@ import (
 const (
 	// divergedSuffix is appended to the data directory's path to name the directory for copies of diverged WAL. Stored and
 	// exported names call that WAL "given up".
-	givenUpSuffix = ".given-up"
+	divergedSuffix = ".given-up"
 	// divergedSets is how many of the newest copies are kept. divergedBytes limits the size of each.
-	givenUpSets  = 3
-	givenUpBytes = 1 << 30
+	divergedSets  = 3
+	divergedBytes = 1 << 30
 	// divergedNote is the file that describes a copy. It is written last, so a copy without it is incomplete.
-	givenUpNote = "given-up.json"
+	divergedNote = "given-up.json"
 	// divergedAcknowledged is the file that marks a copy whose loss is no longer reported.
-	givenUpAcknowledged = "acknowledged"
+	divergedAcknowledged = "acknowledged"
 )
 
 // keepDiverged saves the WAL that only this data directory has, before a rewind or a reinitialization discards it, and
 // logs how much is lost. The copy starts at the segment of the fork, and goes next to the data directory. An operator
 // who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
 // matters more. d must be a result that calls for a rewind or a clone.
-func (m *Manager) keepGivenUp(ctx context.Context, d events.Divergence) {
+func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence) {
 	g := events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
 	c, err := m.Control(ctx)
 	if err == nil && c.WALSegmentSize <= 0 {
@@ -53,7 +53,7 @@ func (m *Manager) keepGivenUp(ctx context.Context, d events.Divergence) {
 		g.Folder, err = m.config().keepWAL(ctx, g, names, int64(c.WALSegmentSize))
 	}
 	m.mu.Lock()
-	m.givenUp = &g
+	m.diverged = &g
 	m.mu.Unlock()
 	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes()}
 	if err != nil {
@@ -65,9 +65,9 @@ func (m *Manager) keepGivenUp(ctx context.Context, d events.Divergence) {
 
 // lastDiverged returns the diverged WAL that was discarded last. It returns nil if there was none, or if its copy has
 // been deleted.
-func (m *Manager) lastGivenUp() *events.GivenUp {
+func (m *Manager) lastDiverged() *events.GivenUp {
 	m.mu.Lock()
-	g := m.givenUp
+	g := m.diverged
 	m.mu.Unlock()
 	if g != nil && g.Folder != "" && !exists(g.Folder) {
 		return nil
@@ -77,16 +77,16 @@ func (m *Manager) lastGivenUp() *events.GivenUp {
 
 // AcknowledgeGivenUp stops the reporting of the last discarded WAL, also for later agents. The copy stays.
 func (m *Manager) AcknowledgeGivenUp() error {
-	g := m.lastGivenUp()
+	g := m.lastDiverged()
 	if g != nil && g.Folder != "" {
-		if _, err := atomicfile.Update(filepath.Join(g.Folder, givenUpAcknowledged), nil, 0o600); err != nil {
+		if _, err := atomicfile.Update(filepath.Join(g.Folder, divergedAcknowledged), nil, 0o600); err != nil {
 			return classed(ErrUnavailable, "acknowledge lost WAL", err)
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.givenUp == g { // a newer loss must still be reported
-		m.givenUp = nil
+	if m.diverged == g { // a newer loss must still be reported
+		m.diverged = nil
 	}
 	return nil
 }
@@ -94,35 +94,35 @@ func (m *Manager) AcknowledgeGivenUp() error {
 // keptWAL lists the copies of diverged WAL, oldest first, and the directories of incomplete copies. It ignores
 // directories with other names.
 func (c Config) keptWAL() (kept []events.GivenUp, broken []string, err error) {
-	all := c.DataDir + givenUpSuffix
+	all := c.DataDir + divergedSuffix
 	entries, err := os.ReadDir(all)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, nil, fmt.Errorf("list the copies of diverged WAL: %w", err)
 	}
 	for _, e := range entries {
-		if !givenUpName.MatchString(e.Name()) {
+		if !divergedName.MatchString(e.Name()) {
 			continue
 		}
-		g, folder := events.GivenUp{}, filepath.Join(all, e.Name())
-		b, err := os.ReadFile(filepath.Join(folder, givenUpNote))
+		g, copyDir := events.GivenUp{}, filepath.Join(all, e.Name())
+		b, err := os.ReadFile(filepath.Join(copyDir, divergedNote))
 		switch {
 		case errors.Is(err, os.ErrNotExist):
-			broken = append(broken, folder)
+			broken = append(broken, copyDir)
 			continue
 		case err != nil:
 			return nil, nil, fmt.Errorf("read the description of diverged WAL: %w", err)
 		}
 		if err := json.Unmarshal(b, &g); err != nil {
-			return nil, nil, fmt.Errorf("read the description of diverged WAL: %s: %w", folder, err)
+			return nil, nil, fmt.Errorf("read the description of diverged WAL: %s: %w", copyDir, err)
 		}
-		g.Folder = folder
+		g.Folder = copyDir
 		kept = append(kept, g)
 	}
 	return kept, broken, nil
 }
 
 // divergedName matches the directories that keepWAL creates. They sort by time.
-var givenUpName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
+var divergedName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
 
 // walFrom lists the segments of any timeline that hold WAL at or after a position, oldest first. It skips recycled
 // segments, which still have their old page addresses.
@@ -189,15 +189,15 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 		}
 	}
 	total := int64(len(names)) * size
-	if total > givenUpBytes {
-		return "", fmt.Errorf("keep %d segments: that is more than %d MB", len(names), givenUpBytes>>20)
+	if total > divergedBytes {
+		return "", fmt.Errorf("keep %d segments: that is more than %d MB", len(names), divergedBytes>>20)
 	}
-	for _, folder := range broken {
-		if err := os.RemoveAll(folder); err != nil {
+	for _, copyDir := range broken {
+		if err := os.RemoveAll(copyDir); err != nil {
 			return "", fmt.Errorf("remove an incomplete copy: %w", err)
 		}
 	}
-	all := c.DataDir + givenUpSuffix
+	all := c.DataDir + divergedSuffix
 	g.Folder = filepath.Join(all, fmt.Sprintf("%s-timeline-%d", time.Now().UTC().Format("20060102T150405Z"), g.Timeline))
 	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(g.Folder, 0o700)); err != nil {
 		return "", fmt.Errorf("keep WAL: %w", err)
@@ -209,7 +209,7 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("keep WAL: %w", err), os.RemoveAll(g.Folder))
 	}
-	for _, k := range kept[:max(0, len(kept)+1-givenUpSets)] {
+	for _, k := range kept[:max(0, len(kept)+1-divergedSets)] {
 		if err := os.RemoveAll(k.Folder); err != nil {
 			return g.Folder, fmt.Errorf("remove the oldest copy of diverged WAL: %w", err)
 		}
@@ -218,9 +218,9 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 }
 
 // room fails if a copy would take more than half of the free space, because the rejoin needs space too.
-func (c Config) room(folder string, bytes int64) error {
+func (c Config) room(copyDir string, bytes int64) error {
 	var fs unix.Statfs_t
-	if err := unix.Statfs(folder, &fs); err != nil {
+	if err := unix.Statfs(copyDir, &fs); err != nil {
 		return fmt.Errorf("check the free space: %w", err)
 	}
 	if free := int64(fs.Bavail) * fs.Bsize; 2*bytes > free {
@@ -250,7 +250,7 @@ func (c Config) copyWAL(ctx context.Context, g events.GivenUp, names []string) e
 	if err != nil {
 		return err
 	}
-	_, err = atomicfile.Update(filepath.Join(g.Folder, givenUpNote), b, 0o600)
+	_, err = atomicfile.Update(filepath.Join(g.Folder, divergedNote), b, 0o600)
 	return errors.Join(err, atomicfile.SyncDir(g.Folder))
 }
 

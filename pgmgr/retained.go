@@ -26,12 +26,12 @@ import (
 // calls may follow: see retained_move.go.
 
 const (
-	shelfInfix = ".kept-"
+	retainedInfix = ".kept-"
 	// stampName is the file that records the generation of a data directory, and of each copy of it.
 	stampName = "regent.generation"
 	// disabledControl is the name that pg_upgrade gives the control file of data whose files it has linked.
-	spentControl = "global/pg_control.old"
-	liveControl  = "global/pg_control"
+	disabledControl = "global/pg_control.old"
+	liveControl     = "global/pg_control"
 	// versionName substitutes for PG_VERSION in retained data that lacks it. The names of its tablespace directories
 	// depend on the version.
 	versionName = "regent.version"
@@ -40,9 +40,11 @@ const (
 	removedEnd = ".removed"
 )
 
-func shelfEnd(generation string) string { return shelfInfix + orDefault(generation, "original") }
+func retainedSuffix(generation string) string {
+	return retainedInfix + orDefault(generation, "original")
+}
 
-func (c Config) shelf(generation string) string { return c.home() + shelfEnd(generation) }
+func (c Config) retainedDir(generation string) string { return c.home() + retainedSuffix(generation) }
 
 // Stamp returns the generation recorded in the data directory, or "" if there is none.
 func (c Config) Stamp() string {
@@ -51,7 +53,7 @@ func (c Config) Stamp() string {
 }
 
 // externalDir is a directory outside a data directory that holds its WAL or a tablespace.
-type outpost struct {
+type externalDir struct {
 	link, place string
 	// prefix starts the names of this data's entries there. Different versions share a tablespace location.
 	prefix string
@@ -59,15 +61,15 @@ type outpost struct {
 
 func tablespacePrefix(major int) string { return fmt.Sprintf("PG_%d_", major) }
 
-func (c Config) outposts() []outpost {
-	all := []outpost{{link: c.dataPath("pg_wal")}}
+func (c Config) externalDirs() []externalDir {
+	all := []externalDir{{link: c.dataPath("pg_wal")}}
 	entries, _ := os.ReadDir(c.dataPath("pg_tblspc"))  // incomplete data has none
 	assumed, _ := os.ReadFile(c.dataPath(versionName)) // most data has none
 	prefix := tablespacePrefix(cmp.Or(c.dataVersion(), atoi(string(assumed))))
 	for _, e := range entries {
-		all = append(all, outpost{link: c.dataPath("pg_tblspc/" + e.Name()), prefix: prefix})
+		all = append(all, externalDir{link: c.dataPath("pg_tblspc/" + e.Name()), prefix: prefix})
 	}
-	var found []outpost
+	var found []externalDir
 	for _, o := range all {
 		if _, err := os.Readlink(o.link); err != nil {
 			continue
@@ -80,7 +82,7 @@ func (c Config) outposts() []outpost {
 }
 
 // each calls f for each entry that belongs to the data directory.
-func (o outpost) each(f func(path string) error) error {
+func (o externalDir) each(f func(path string) error) error {
 	entries, err := os.ReadDir(o.place)
 	for _, e := range entries {
 		if err == nil && strings.HasPrefix(e.Name(), o.prefix) {
@@ -132,24 +134,24 @@ func (m *Manager) Shelve(ctx context.Context, generation string) error {
 }
 
 func (m *Manager) shelve(ctx context.Context, cfg Config, generation string) error {
-	end, shelf := shelfEnd(generation), cfg.shelf(generation)
+	end, retainedDir := retainedSuffix(generation), cfg.retainedDir(generation)
 	if err := m.endMoves(); err != nil {
 		return err
 	}
 	if empty, err := isEmpty(cfg.DataDir); err != nil || empty {
 		return err
 	}
-	if empty, err := isEmpty(shelf); err != nil || !empty {
+	if empty, err := isEmpty(retainedDir); err != nil || !empty {
 		if err != nil || looksLikeCluster(cfg.DataDir) {
-			return errors.Join(fmt.Errorf("%s is in the way: move it elsewhere", shelf), err)
+			return errors.Join(fmt.Errorf("%s is in the way: move it elsewhere", retainedDir), err)
 		}
 		return m.clearHome(cfg) // the data is already retained, and something was written here since
 	}
 	if err := m.labelData(ctx, cfg); err != nil {
 		return err
 	}
-	move := shelfMove{End: end}
-	for _, o := range cfg.outposts() {
+	move := moveNote{End: end}
+	for _, o := range cfg.externalDirs() {
 		if strings.HasSuffix(o.place, end) || slices.Contains(cfg.othersTablespaces(), o.place) {
 			continue
 		}
@@ -163,8 +165,8 @@ func (m *Manager) shelve(ctx context.Context, cfg Config, generation string) err
 		}
 		move.add(cfg, o, o.place)
 	}
-	m.log.Info("moving the data to its retained directory", "folder", shelf)
-	return m.files.move(cfg.home(), shelf, move, true)
+	m.log.Info("moving the data to its retained directory", "folder", retainedDir)
+	return m.files.move(cfg.home(), retainedDir, move, true)
 }
 
 // labelData writes the version and the marker into the data directory, so that they move with it.
@@ -183,7 +185,7 @@ func (m *Manager) labelData(ctx context.Context, cfg Config) error {
 
 // vacate renames what an earlier retained directory of the same name left next to an external directory. It never
 // deletes that, because the operator may have moved the retained directory away to keep it.
-func (m *Manager) vacate(o outpost, end string) error {
+func (m *Manager) vacate(o externalDir, end string) error {
 	if empty, err := isEmpty(o.place + end); err != nil || empty || len(o.entries()) == 0 {
 		return err
 	}
@@ -206,12 +208,12 @@ func (m *Manager) Unshelve(generation string) error {
 }
 
 func (m *Manager) unshelve(cfg Config, generation string) error {
-	kept := Config{DataDir: cfg.shelf(generation)}
+	kept := Config{DataDir: cfg.retainedDir(generation)}
 	if err := m.endMoves(); err != nil || !exists(kept.DataDir) {
 		return err
 	}
-	if !exists(kept.dataPath(liveControl)) && exists(kept.dataPath(spentControl)) {
-		return m.files.removeShelf(kept, false)
+	if !exists(kept.dataPath(liveControl)) && exists(kept.dataPath(disabledControl)) {
+		return m.files.removeRetained(kept, false)
 	}
 	if looksLikeCluster(cfg.DataDir) {
 		return fmt.Errorf("%s holds other data, which has to be moved away first", cfg.DataDir)
@@ -219,10 +221,10 @@ func (m *Manager) unshelve(cfg Config, generation string) error {
 	if err := m.clearHome(cfg); err != nil {
 		return err
 	}
-	move := shelfMove{End: shelfEnd(generation)}
-	for _, o := range kept.outposts() {
+	move := moveNote{End: retainedSuffix(generation)}
+	for _, o := range kept.externalDirs() {
 		if place, moved := strings.CutSuffix(o.place, move.End); moved {
-			if err := m.evict(cfg, outpost{place: place, prefix: o.prefix}, leftovers); err != nil {
+			if err := m.evict(cfg, externalDir{place: place, prefix: o.prefix}, leftovers); err != nil {
 				return err
 			}
 			move.add(kept, o, place)
@@ -237,7 +239,7 @@ func (m *Manager) unshelve(cfg Config, generation string) error {
 
 // Shelf returns the retained directory of a generation, and whether it holds data that can be started.
 func (m *Manager) Shelf(generation string) (dir string, usable bool) {
-	kept := Config{DataDir: m.config().shelf(generation)}
+	kept := Config{DataDir: m.config().retainedDir(generation)}
 	return kept.DataDir, kept.dataVersion() != 0 && exists(kept.dataPath(liveControl)) && exists(kept.dataPath("base"))
 }
 
@@ -247,7 +249,7 @@ func (m *Manager) Shelves() ([]string, error) {
 	entries, err := os.ReadDir(parent)
 	var found []string
 	for _, e := range entries {
-		if e.IsDir() && strings.HasPrefix(e.Name(), name+shelfInfix) {
+		if e.IsDir() && strings.HasPrefix(e.Name(), name+retainedInfix) {
 			found = append(found, filepath.Join(parent, e.Name()))
 		}
 	}
@@ -260,22 +262,22 @@ func (m *Manager) ClearShelves() error {
 	if err := m.endMoves(); err != nil {
 		return orClassed(ErrUnavailable, op, err)
 	}
-	shelves, err := m.Shelves()
-	for _, dir := range shelves {
+	retainedDirs, err := m.Shelves()
+	for _, dir := range retainedDirs {
 		m.log.Info("deleting a retained data directory", "folder", dir)
-		err = errors.Join(err, m.files.removeShelf(Config{DataDir: dir}, false))
+		err = errors.Join(err, m.files.removeRetained(Config{DataDir: dir}, false))
 	}
 	return orClassed(ErrUnavailable, op, err)
 }
 
 // removeRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the
 // unfinished result of an upgrade, which alone has files in external directories that are not its own.
-func (f fileOps) removeShelf(c Config, draft bool) error {
+func (f fileOps) removeRetained(c Config, draft bool) error {
 	if pids := pgproc.WorkingIn(c.DataDir); len(pids) > 0 {
 		return fmt.Errorf("processes are running in %s: %v", c.DataDir, pids)
 	}
 	name := strings.TrimSuffix(c.DataDir, removedEnd)
-	gone, at := Config{DataDir: name + removedEnd}, strings.LastIndex(name, shelfInfix)
+	gone, at := Config{DataDir: name + removedEnd}, strings.LastIndex(name, retainedInfix)
 	if err := f.removeRenamed(gone, Config{DataDir: name[:at]}, name[at:], draft); err != nil || !exists(c.DataDir) {
 		return err
 	}
@@ -287,11 +289,11 @@ func (f fileOps) removeShelf(c Config, draft bool) error {
 
 // removeRenamed never deletes files that the live data directory links to.
 func (f fileOps) removeRenamed(gone, live Config, end string, draft bool) error {
-	used := live.outposts()
-	for _, o := range gone.outposts() {
+	used := live.externalDirs()
+	for _, o := range gone.externalDirs() {
 		var err error
 		switch {
-		case slices.ContainsFunc(used, func(u outpost) bool {
+		case slices.ContainsFunc(used, func(u externalDir) bool {
 			return u.place == o.place && (u.prefix == o.prefix || strings.HasSuffix(o.place, end))
 		}):
 		case strings.HasSuffix(o.place, end):
@@ -307,7 +309,7 @@ func (f fileOps) removeRenamed(gone, live Config, end string, draft bool) error 
 }
 
 // checkRetention finds what prevents retaining the data, and returns the disks that lack space for a second copy.
-func (c Config) checkShelves(f *events.Findings) (tight []string) {
+func (c Config) checkRetention(f *events.Findings) (tight []string) {
 	need, where := map[uint64]int64{}, map[uint64]string{}
 	for place, size := range c.sizes() {
 		var it, parent unix.Stat_t
@@ -337,7 +339,7 @@ func (c Config) checkShelves(f *events.Findings) (tight []string) {
 // sizes returns the size of the data in each of its directories, without WAL.
 func (c Config) sizes() map[string]int64 {
 	sizes := map[string]int64{c.home(): treeBytes(c.home())}
-	for _, o := range c.outposts() {
+	for _, o := range c.externalDirs() {
 		sizes[o.place] = 0
 		if o.prefix != "" {
 			_ = o.each(func(path string) error { sizes[o.place] += treeBytes(path); return nil }) // an estimate

@@ -11,17 +11,17 @@ import (
 // unmanaged describes the PostgreSQL processes that run in the data directory while the keeper guards no server. They
 // are either a server that was started without this keeper, or backends that survived when a keeper and its postmaster
 // were killed together (safety rule S1).
-type strays struct {
+type unmanaged struct {
 	// postmaster is a process that has children in the data directory, and so can be adopted. It is 0 if there is none.
 	postmaster int
 	// alone are the processes with neither parent nor child in the data directory. Each is an orphaned backend, or a
 	// postmaster that has not forked yet.
 	alone []process
 	// scanErr is set if the processes could not be listed. Anything may be running then.
-	unseen error
+	scanErr error
 }
 
-func (s strays) pids() []int {
+func (s unmanaged) pids() []int {
 	var pids []int
 	for _, p := range s.alone {
 		pids = append(pids, p.pid)
@@ -29,34 +29,34 @@ func (s strays) pids() []int {
 	return pids
 }
 
-func (s strays) any() bool { return s.postmaster != 0 || len(s.alone) > 0 || s.unseen != nil }
+func (s unmanaged) any() bool { return s.postmaster != 0 || len(s.alone) > 0 || s.scanErr != nil }
 
 // findUnmanaged scans for unmanaged processes. It never blocks (see readProcesses).
 //
 // Every process of a server is a session leader. A process that is not, and has neither parent nor child in the data
 // directory, is PostgreSQL in single-user mode. It is ignored: it serves no clients, and its own lock file keeps
 // servers from starting.
-func findStrays(dir string) strays {
+func findUnmanaged(dir string) unmanaged {
 	procs, err := readProcesses()
 	if err != nil {
-		return strays{unseen: err}
+		return unmanaged{scanErr: err}
 	}
-	standing := map[int]bool{}
+	inDir := map[int]bool{}
 	for _, p := range procs {
-		if p.state != 'Z' && standsIn(p.pid, dir) {
-			standing[p.pid] = true
+		if p.state != 'Z' && runsIn(p.pid, dir) {
+			inDir[p.pid] = true
 		}
 	}
 	parents := map[int]bool{}
 	for _, p := range procs {
-		if standing[p.pid] && standing[p.ppid] {
+		if inDir[p.pid] && inDir[p.ppid] {
 			parents[p.ppid] = true
 		}
 	}
-	var s strays
+	var s unmanaged
 	for _, p := range procs {
 		switch {
-		case !standing[p.pid] || standing[p.ppid]:
+		case !inDir[p.pid] || inDir[p.ppid]:
 		case parents[p.pid]:
 			s.postmaster = p.pid
 		case p.session == p.pid:
@@ -68,14 +68,14 @@ func findStrays(dir string) strays {
 
 // scanUnmanaged finds unmanaged processes if the keeper guards no server, and wakes the killer to check them. Called
 // without mu.
-func (g *guard) lookAround() strays {
+func (g *guard) scanUnmanaged() unmanaged {
 	g.mu.Lock()
 	guarding := g.phase != down
 	g.mu.Unlock()
 	if guarding {
-		return strays{}
+		return unmanaged{}
 	}
-	s := findStrays(g.dataDir)
+	s := findUnmanaged(g.dataDir)
 	if s.any() {
 		g.wakeKiller()
 	}
@@ -83,7 +83,7 @@ func (g *guard) lookAround() strays {
 }
 
 // addUnmanaged adds the unmanaged processes to a status. Called with mu held.
-func (g *guard) admit(st *keeper.Status, s strays) {
+func (g *guard) addUnmanaged(st *keeper.Status, s unmanaged) {
 	if g.phase == down && s.any() {
 		st.Alive, st.Foreign = true, s.postmaster
 	}
@@ -92,10 +92,10 @@ func (g *guard) admit(st *keeper.Status, s strays) {
 // clearOrphans starts killing orphaned backends, and reports whether it did. They cannot be adopted: no postmaster can
 // shut them down, and only the keeper would ever fence them. A server that has a postmaster is left for adoption (S5).
 // Called by the killer.
-func (g *guard) clearStrays(ctx context.Context) bool {
-	s := g.lookAround()
-	if s.unseen != nil {
-		g.log.Error("scan for processes in the data directory", "err", s.unseen)
+func (g *guard) clearOrphans(ctx context.Context) bool {
+	s := g.scanUnmanaged()
+	if s.scanErr != nil {
+		g.log.Error("scan for processes in the data directory", "err", s.scanErr)
 	}
 	if s.postmaster != 0 || len(s.alone) == 0 {
 		return false
@@ -132,7 +132,7 @@ func (g *guard) clearStrays(ctx context.Context) bool {
 // started the current server, because nothing was running then. An adopted server is accounted for once it has a grant
 // or a waiver.
 func (g *guard) unproven() bool {
-	s := g.lookAround()
+	s := g.scanUnmanaged()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.phase == down {

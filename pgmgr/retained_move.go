@@ -25,7 +25,7 @@ const (
 )
 
 // moveNote is the content of that note.
-type shelfMove struct {
+type moveNote struct {
 	// End is the suffix of the retained external directories.
 	End    string       `json:"end"`
 	Places []movedPlace `json:"places"`
@@ -39,7 +39,7 @@ type movedPlace struct {
 	Prefix string `json:"prefix"`
 }
 
-func (v *shelfMove) add(c Config, o outpost, place string) {
+func (v *moveNote) add(c Config, o externalDir, place string) {
 	link := strings.TrimPrefix(o.link, filepath.Clean(c.DataDir)+"/")
 	v.Places = append(v.Places, movedPlace{Link: link, Place: place, Prefix: o.prefix})
 }
@@ -76,7 +76,7 @@ func (f fileOps) remove(path string) error {
 		return nil
 	}
 	if err == nil && info.IsDir() {
-		err = outpost{place: path}.each(func(entry string) error { f.step(); return os.RemoveAll(entry) })
+		err = externalDir{place: path}.each(func(entry string) error { f.step(); return os.RemoveAll(entry) })
 	}
 	if err != nil {
 		return err
@@ -108,13 +108,13 @@ func (f fileOps) link(dir, name, target string) error {
 }
 
 // move moves a data directory to its retained directory, or back. The caller has cleared the destinations.
-func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
+func (f fileOps) move(from, to string, v moveNote, retained bool) error {
 	note, err := json.Marshal(v)
 	if err == nil {
 		err = f.write(filepath.Join(from, moveName), note)
 	}
 	if err == nil {
-		err = f.gather(from, v, shelved)
+		err = f.gather(from, v, retained)
 	}
 	if err == nil {
 		err = f.rename(from, to)
@@ -126,19 +126,19 @@ func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
 }
 
 // gather moves a directory's external files to the retained or the live side, and then updates its links.
-func (f fileOps) gather(dir string, v shelfMove, shelved bool) error {
+func (f fileOps) gather(dir string, v moveNote, retained bool) error {
 	for _, p := range v.Places {
 		from, to := p.Place+v.End, p.Place
-		if shelved {
+		if retained {
 			from, to = to, from
 		}
-		if err := f.moveEntries(outpost{place: from, prefix: p.Prefix}, to); err != nil {
+		if err := f.moveEntries(externalDir{place: from, prefix: p.Prefix}, to); err != nil {
 			return err
 		}
 		if err := f.link(dir, p.Link, to); err != nil {
 			return err
 		}
-		if !shelved {
+		if !retained {
 			f.step()
 			_ = os.Remove(from) // an empty directory does no harm
 		}
@@ -147,7 +147,7 @@ func (f fileOps) gather(dir string, v shelfMove, shelved bool) error {
 }
 
 // moveEntries never replaces a file.
-func (f fileOps) moveEntries(from outpost, to string) error {
+func (f fileOps) moveEntries(from externalDir, to string) error {
 	f.step()
 	if err := errors.Join(os.MkdirAll(to, 0o700), atomicfile.SyncDir(filepath.Dir(to))); err != nil || !exists(from.place) {
 		return err
@@ -167,17 +167,17 @@ func (f fileOps) moveEntries(from outpost, to string) error {
 // consistent.
 func (m *Manager) endMoves() error {
 	home := m.config().home()
-	shelves, err := m.Shelves()
+	retainedDirs, err := m.Shelves()
 	if err != nil && exists(filepath.Dir(home)) {
 		return err
 	}
-	for _, dir := range append(shelves, home) {
+	for _, dir := range append(retainedDirs, home) {
 		path := filepath.Join(dir, moveName)
 		note, err := os.ReadFile(path)
 		if errors.Is(err, os.ErrNotExist) || strings.HasSuffix(dir, removedEnd) && dir != home {
 			continue
 		}
-		var v shelfMove
+		var v moveNote
 		if err == nil {
 			err = json.Unmarshal(note, &v)
 		}
@@ -195,7 +195,7 @@ func (m *Manager) endMoves() error {
 }
 
 // entries returns the paths of the entries that belong to the data directory, as far as they can be read.
-func (o outpost) entries() (paths []string) {
+func (o externalDir) entries() (paths []string) {
 	_ = o.each(func(path string) error { paths = append(paths, path); return nil })
 	return paths
 }
@@ -212,7 +212,7 @@ func unusedName(path string) string {
 // evict moves files out of an external directory that retained data came from. They were written there since, by a
 // restore or a copy that left no link to them. They become part of a generation's retained directory, and are deleted
 // with it.
-func (m *Manager) evict(cfg Config, o outpost, generation string) error {
+func (m *Manager) evict(cfg Config, o externalDir, generation string) error {
 	found := false
 	err := o.each(func(string) error { found = true; return nil })
 	switch {
@@ -223,14 +223,14 @@ func (m *Manager) evict(cfg Config, o outpost, generation string) error {
 	case slices.Contains(cfg.othersTablespaces(), o.place):
 		return fmt.Errorf("%s is used by another server on this host now", o.place)
 	}
-	shelf, beside := cfg.shelf(generation), o.place+shelfEnd(generation)
-	links := filepath.Join(shelf, "pg_tblspc")
+	retainedDir, beside := cfg.retainedDir(generation), o.place+retainedSuffix(generation)
+	links := filepath.Join(retainedDir, "pg_tblspc")
 	m.files.step()
 	if err := errors.Join(os.MkdirAll(links, 0o700), os.MkdirAll(beside, 0o700)); err != nil {
 		return err
 	}
-	if !slices.Contains(tablespacesOf(shelf), beside) {
-		if err := m.files.link(shelf, "pg_tblspc/"+filepath.Base(unusedName(filepath.Join(links, "unlinked"))), beside); err != nil {
+	if !slices.Contains(tablespacesOf(retainedDir), beside) {
+		if err := m.files.link(retainedDir, "pg_tblspc/"+filepath.Base(unusedName(filepath.Join(links, "unlinked"))), beside); err != nil {
 			return err
 		}
 	}
@@ -254,20 +254,20 @@ func (m *Manager) evictAll(cfg Config, major int, generation string) error {
 
 // vacated returns the external directories that retained data has when it is in use. Those of the most recently used
 // data come last.
-func (m *Manager) vacated() (found []outpost) {
-	shelves, _ := m.Shelves() // then none is known
+func (m *Manager) vacated() (found []externalDir) {
+	retainedDirs, _ := m.Shelves() // then none is known
 	used := func(dir string) int64 {
 		if info, err := os.Stat(filepath.Join(dir, liveControl)); err == nil {
 			return info.ModTime().Unix()
 		}
 		return 0
 	}
-	slices.SortStableFunc(shelves, func(a, b string) int { return int(used(a) - used(b)) })
-	for _, dir := range shelves {
-		for _, o := range (Config{DataDir: dir}).outposts() {
-			place, moved := strings.CutSuffix(o.place, dir[strings.LastIndex(dir, shelfInfix):])
+	slices.SortStableFunc(retainedDirs, func(a, b string) int { return int(used(a) - used(b)) })
+	for _, dir := range retainedDirs {
+		for _, o := range (Config{DataDir: dir}).externalDirs() {
+			place, moved := strings.CutSuffix(o.place, dir[strings.LastIndex(dir, retainedInfix):])
 			if moved && o.prefix != tablespacePrefix(0) {
-				found = append(found, outpost{link: o.link, place: place, prefix: o.prefix})
+				found = append(found, externalDir{link: o.link, place: place, prefix: o.prefix})
 			}
 		}
 	}
@@ -280,10 +280,10 @@ func (m *Manager) clearHome(cfg Config) error {
 		return err
 	}
 	m.files.step()
-	if err := os.MkdirAll(cfg.shelf(leftovers), 0o700); err != nil {
+	if err := os.MkdirAll(cfg.retainedDir(leftovers), 0o700); err != nil {
 		return err
 	}
-	to := unusedName(filepath.Join(cfg.shelf(leftovers), "files"))
+	to := unusedName(filepath.Join(cfg.retainedDir(leftovers), "files"))
 	m.log.Warn("files that belong to no data directory are moved out of the way", "from", cfg.home(), "to", to)
 	return m.files.rename(cfg.home(), to)
 }

@@ -34,12 +34,12 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 	if err != nil {
 		return "", err
 	}
-	return m.namesake(ctx, control, tl, up, upstream)
+	return m.timelineCollision(ctx, control, tl, up, upstream)
 }
 
 // compareSameTimeline compares two servers that were both primaries on one timeline, which history files cannot tell
 // apart. The WAL around the last local checkpoint must be byte for byte the same at the upstream.
-func (m *Manager) twin(ctx context.Context, local localPosition, upstream events.Upstream) (string, error) {
+func (m *Manager) compareSameTimeline(ctx context.Context, local localPosition, upstream events.Upstream) (string, error) {
 	c := local.control
 	r, err := m.walRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
 	if errors.Is(err, errNoRecord) {
@@ -65,9 +65,10 @@ func (m *Manager) twin(ctx context.Context, local localPosition, upstream events
 
 // timelineCollisions checks the local timeline, and newer ones that were partly received and that the control file does
 // not know yet.
-func (m *Manager) namesakes(ctx context.Context, local localPosition, up upstreamPosition, upstream events.Upstream) (string, error) {
-	for _, tl := range append(slices.Sorted(maps.Keys(local.strays)), local.timeline) {
-		if why, err := m.namesake(ctx, local.control, tl, up, upstream); why != "" || err != nil {
+func (m *Manager) timelineCollisions(ctx context.Context, local localPosition, up upstreamPosition,
+	upstream events.Upstream) (string, error) {
+	for _, tl := range append(slices.Sorted(maps.Keys(local.newerHistories)), local.timeline) {
+		if why, err := m.timelineCollision(ctx, local.control, tl, up, upstream); why != "" || err != nil {
 			return why, err
 		}
 	}
@@ -78,16 +79,16 @@ func (m *Manager) namesakes(ctx context.Context, local localPosition, up upstrea
 // primary dies before any member has learned of its timeline, the next primary reuses the number, and may even branch
 // off at the same position. The first record of a timeline tells them apart, because it holds the time of the
 // promotion. The result is "" if they are the same, or if either side no longer has that record.
-func (m *Manager) namesake(
+func (m *Manager) timelineCollision(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, up upstreamPosition, upstream events.Upstream,
 ) (string, error) {
 	ancestors := up.lineage.Before(tl)
 	if len(ancestors) == 0 {
 		return "", nil
 	}
-	birth := ancestors[len(ancestors)-1].LSN
-	r, err := m.walRecordAt(ctx, c, tl, birth)
-	if errors.Is(err, errNoRecord) || err == nil && r.start-birth > events.LSN(pgdata.WALLongHeader) {
+	forkLSN := ancestors[len(ancestors)-1].LSN
+	r, err := m.walRecordAt(ctx, c, tl, forkLSN)
+	if errors.Is(err, errNoRecord) || err == nil && r.start-forkLSN > events.LSN(pgdata.WALLongHeader) {
 		return "", nil
 	}
 	if err != nil {
@@ -98,7 +99,7 @@ func (m *Manager) namesake(
 		return "", err
 	}
 	return fmt.Sprintf("the local timeline %d differs from %s's timeline of that number: both began at %s, with different WAL",
-		tl, upstream.Name, birth), nil
+		tl, upstream.Name, forkLSN), nil
 }
 
 // sameWAL compares a record, with what is before it on its page, with the upstream's
@@ -115,7 +116,7 @@ func (m *Manager) sameWAL(
 		return false, false, err
 	}
 	conn, err := cfg.upstreamSession(upstream, cfg.rewindCredentials(), false).connect(ctx)
-	if refusesUs(err) && cfg.rewindCredentials().Password == "" {
+	if refusesAgent(err) && cfg.rewindCredentials().Password == "" {
 		// The superuser has no password, so it can log in only locally, as the operating system's user.
 		if conn, err = cfg.upstreamSession(upstream, cfg.Replication, true).connect(ctx); err == nil {
 			defer hangUp(conn)

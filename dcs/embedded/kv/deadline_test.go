@@ -24,17 +24,17 @@ const (
 
 // leadership is what a node knows about its own term as raft leader. The pair is replaced as a whole, after the barrier
 // of its term.
-type office struct {
+type leadership struct {
 	term    uint64
 	origin  int64 // the node's clock
 	between int64
 }
 
 type raftNode struct {
-	rate    float64
-	offset  int64
-	office  *office // nil: doesn't think that it leads
-	stamped []request
+	rate       float64
+	offset     int64
+	leadership *leadership // nil: doesn't think that it leads
+	stamped    []request
 }
 
 type request struct {
@@ -51,8 +51,8 @@ type client struct {
 	leases int
 	holds  bool
 	// deadline is the client's local lease deadline, on its own clock.
-	belief int64
-	out    []request
+	deadline int64
+	out      []request
 }
 
 type world struct {
@@ -110,7 +110,7 @@ func (w *world) step() {
 	case action < 28:
 		w.passBarrier()
 	case action < 30:
-		w.nodes[w.pick(modelNodes, "node")].office = nil // notices its loss at last
+		w.nodes[w.pick(modelNodes, "node")].leadership = nil // notices its loss at last
 	case action < 54:
 		w.send(w.pick(len(w.clients), "client"))
 	case action < 58:
@@ -146,7 +146,7 @@ func (w *world) passBarrier() {
 	if w.faults.originBefore {
 		origin -= modelTTL / 2
 	}
-	w.nodes[w.leader].office = &office{term: w.term, origin: origin, between: origin - w.nodeClockAt(w.leader, applied)}
+	w.nodes[w.leader].leadership = &leadership{term: w.term, origin: origin, between: origin - w.nodeClockAt(w.leader, applied)}
 }
 
 func (w *world) send(i int) {
@@ -177,26 +177,26 @@ func (w *world) send(i int) {
 // it leads, which stamps it at once.
 func (w *world) deliver(i, node int) {
 	c, n := &w.clients[i], &w.nodes[node]
-	if n.office == nil && w.leader >= 0 {
+	if n.leadership == nil && w.leader >= 0 {
 		node = w.leader // most find the one that leads
 		n = &w.nodes[node]
 	}
-	if len(c.out) == 0 || n.office == nil {
+	if len(c.out) == 0 || n.leadership == nil {
 		return
 	}
 	at := w.pick(len(c.out), "request")
 	r := c.out[at]
 	c.out = append(c.out[:at:at], c.out[at+1:]...)
-	r.cmd.V, r.cmd.Term, r.cmd.Stamp = kv.Version, n.office.term, w.nodeClock(node)-n.office.origin
+	r.cmd.V, r.cmd.Term, r.cmd.Stamp = kv.Version, n.leadership.term, w.nodeClock(node)-n.leadership.origin
 	n.stamped = append(n.stamped, r)
 }
 
 // tick is the leader's own, stamped and appended at once.
 func (w *world) tick() {
-	if w.leader < 0 || w.nodes[w.leader].office == nil {
+	if w.leader < 0 || w.nodes[w.leader].leadership == nil {
 		return
 	}
-	o := w.nodes[w.leader].office
+	o := w.nodes[w.leader].leadership
 	w.nodes[w.leader].stamped = append(w.nodes[w.leader].stamped, request{client: -1, cmd: kv.Command{
 		V: kv.Version, Op: kv.OpTick, Term: o.term, Stamp: w.nodeClock(w.leader) - o.origin, Between: o.between,
 	}})
@@ -251,10 +251,10 @@ func (w *world) answer(r request, result kv.Result) {
 		}
 	default:
 		if r.cmd.Op == kv.OpGrant && c.lease == "" {
-			c.lease, c.belief, c.holds = r.lease, 0, false
+			c.lease, c.deadline, c.holds = r.lease, 0, false
 		}
 		if r.lease == c.lease {
-			c.belief = max(c.belief, r.sentAt+int64(float64(modelTTL)*(1-w.margin)))
+			c.deadline = max(c.deadline, r.sentAt+int64(float64(modelTTL)*(1-w.margin)))
 		}
 	}
 }
@@ -263,7 +263,7 @@ func (w *world) answer(r request, result kv.Result) {
 func (w *world) checkHeld() {
 	holder, _ := w.machine.Value(dcs.KeyLeader)
 	for i, c := range w.clients {
-		if left := c.belief - w.clientClock(i); c.holds && left > 0 && holder != string(byte('0'+i)) {
+		if left := c.deadline - w.clientClock(i); c.holds && left > 0 && holder != string(byte('0'+i)) {
 			w.bad = fmt.Sprintf("at %d client %d believes for %d more, and the holder is %q", w.now, i, left, holder)
 		}
 	}

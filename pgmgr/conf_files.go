@@ -211,11 +211,11 @@ func sameFile(a, b string) bool {
 }
 
 // warnOtherFiles logs, once per start of the server, that it reads other configuration files.
-func (m *Manager) tellOthers(st events.PostgresState, found changes) {
+func (m *Manager) warnOtherFiles(st events.PostgresState, found changes) {
 	m.mu.Lock()
-	told := m.toldOthers == st.StartedAt
+	told := m.warnedOtherFiles == st.StartedAt
 	if len(found) > 0 {
-		m.toldOthers = st.StartedAt
+		m.warnedOtherFiles = st.StartedAt
 	}
 	m.mu.Unlock()
 	if !told && len(found) > 0 {
@@ -229,5 +229,5 @@ func (m *Manager) tellOthers(st events.PostgresState, found changes) {
 func (m *Manager) othersSince() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.toldOthers
+	return m.warnedOtherFiles
 }

@@ -20,16 +20,16 @@ type noServer struct{ Postmaster }
 func (noServer) Status(context.Context) (keeper.Status, error) { return keeper.Status{}, nil }
 
 // retainHost has fake data with an external tablespace and WAL directory. Each file holds the name of its generation.
-type shelfHost struct {
+type retainHost struct {
 	*Manager
 	t    *testing.T
 	root string
 	old  map[string]string
 }
 
-func newShelfHost(t *testing.T, bin string) *shelfHost {
+func newRetainHost(t *testing.T, bin string) *retainHost {
 	root, err := os.MkdirTemp(filepath.Dir(bin), "host")
-	h := &shelfHost{t: t, root: realPath(root)}
+	h := &retainHost{t: t, root: realPath(root)}
 	h.must(err)
 	h.Manager, err = New(Config{
 		BinDir: bin, DataDir: h.root + "/data", RunDir: h.root + "/run", Name: "n", Port: 1,
@@ -57,27 +57,27 @@ func fakePostgres(t *testing.T) string {
 	return bin
 }
 
-func (h *shelfHost) must(err error) {
+func (h *retainHost) must(err error) {
 	h.t.Helper()
 	if err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-func (h *shelfHost) put(content string, names ...string) {
+func (h *retainHost) put(content string, names ...string) {
 	for _, name := range names {
 		h.must(os.MkdirAll(filepath.Dir(h.root+"/"+name), 0o700))
 		h.must(os.WriteFile(h.root+"/"+name, []byte(content), 0o600))
 	}
 }
 
-func (h *shelfHost) link(name, to string) {
+func (h *retainHost) link(name, to string) {
 	h.must(os.MkdirAll(filepath.Dir(h.root+"/"+name), 0o700))
 	h.must(os.Symlink(h.root+"/"+to, h.root+"/"+name))
 }
 
 // inUse returns the content of the data directory and its external directories.
-func (h *shelfHost) inUse() map[string]string {
+func (h *retainHost) inUse() map[string]string {
 	return treeOf(h.t, h.root+"/data", h.root+"/ts", h.root+"/wal")
 }
 
@@ -106,7 +106,7 @@ func treeOf(t *testing.T, dirs ...string) map[string]string {
 }
 
 // killedAt runs the calls until the nth change of a file, and reports whether there was one.
-func (h *shelfHost) killedAt(n int, calls func()) (killed bool) {
+func (h *retainHost) killedAt(n int, calls func()) (killed bool) {
 	type kill struct{}
 	h.files.before = func() {
 		if n--; n < 0 {
@@ -126,7 +126,7 @@ func (h *shelfHost) killedAt(n int, calls func()) (killed bool) {
 }
 
 // wantOld fails unless exactly the old data is in use, also when all that is kept has been deleted.
-func (h *shelfHost) wantOld(when string) {
+func (h *retainHost) wantOld(when string) {
 	h.t.Helper()
 	for range 2 {
 		if now := h.inUse(); !maps.Equal(now, h.old) || Unfinished(h.root+"/run") {
@@ -135,7 +135,7 @@ func (h *shelfHost) wantOld(when string) {
 		h.must(h.ClearShelves())
 	}
 	for path := range treeOf(h.t, h.root) {
-		if strings.Contains(path, shelfInfix) {
+		if strings.Contains(path, retainedInfix) {
 			h.t.Fatalf("%s: %s is never deleted", when, path)
 		}
 	}
@@ -144,32 +144,32 @@ func (h *shelfHost) wantOld(when string) {
 func TestTheOldDataComesBackFromWhateverARestoreHasLeft(t *testing.T) {
 	t.Parallel()
 	bin := fakePostgres(t)
-	outside := func(h *shelfHost) {
+	outside := func(h *retainHost) {
 		h.put("new", "ts/PG_15_1/5/2", "wal/0002", "wal/0003", "wal/archive_status/0003.ready")
 	}
-	links := func(h *shelfHost) { h.link("data/pg_wal", "wal"); h.link("data/pg_tblspc/16384", "ts") }
-	for name, leave := range map[string]func(*shelfHost){
-		"nothing":            func(*shelfHost) {},
+	links := func(h *retainHost) { h.link("data/pg_wal", "wal"); h.link("data/pg_tblspc/16384", "ts") }
+	for name, leave := range map[string]func(*retainHost){
+		"nothing":            func(*retainHost) {},
 		"only files outside": outside,
-		"no links": func(h *shelfHost) {
+		"no links": func(h *retainHost) {
 			outside(h)
 			h.put("new", "data/backup.manifest", "data/global/pg_control.pgbackrest.tmp")
 		},
-		"no PG_VERSION": func(h *shelfHost) { outside(h); links(h) },
-		"everything":    func(h *shelfHost) { outside(h); links(h); h.put("15", "data/PG_VERSION", "data/global/pg_control") },
+		"no PG_VERSION": func(h *retainHost) { outside(h); links(h) },
+		"everything":    func(h *retainHost) { outside(h); links(h); h.put("15", "data/PG_VERSION", "data/global/pg_control") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for n, killed := 0, true; killed; n++ {
-				h := newShelfHost(t, bin)
+				h := newRetainHost(t, bin)
 				h.must(h.Shelve(t.Context(), ""))
 				h.must(h.mark(verbMethod))
 				leave(h)
-				shelved := false
+				retained := false
 				back := func() {
-					if !shelved {
+					if !retained {
 						h.must(h.Shelve(t.Context(), "new"))
 					}
-					shelved = true
+					retained = true
 					h.must(h.Unshelve(""))
 				}
 				if killed = h.killedAt(n, back); killed {
@@ -186,13 +186,13 @@ func TestAnInterruptedMoveCanBeTurnedAround(t *testing.T) {
 	t.Parallel()
 	bin := fakePostgres(t)
 	for n, killed := 0, true; killed; n++ {
-		h := newShelfHost(t, bin)
+		h := newRetainHost(t, bin)
 		killed = h.killedAt(n, func() { h.must(h.Shelve(t.Context(), "")) })
 		h.must(h.Unshelve(""))
 		h.wantOld(fmt.Sprint("putting aside killed at change ", n))
 	}
 	for n, killed := 0, true; killed; n++ {
-		h := newShelfHost(t, bin)
+		h := newRetainHost(t, bin)
 		h.must(h.Shelve(t.Context(), ""))
 		h.put("15", "data/PG_VERSION", "data/global/pg_control", "ts/PG_15_1/5/2", "wal/0002", "wal/0003")
 		h.link("data/pg_wal", "wal")
@@ -219,14 +219,14 @@ func TestAnUnusedUpgradeIsRemovedWhereverThatIsInterrupted(t *testing.T) {
 	bin := fakePostgres(t)
 	for _, linked := range []bool{true, false} {
 		for n, killed := 0, true; killed; n++ {
-			h := newShelfHost(t, bin)
+			h := newRetainHost(t, bin)
 			h.put("17", "data.kept-new/PG_VERSION", "data.kept-new/global/pg_control", "data.kept-new/base/1/1", "wal.kept-new/0001")
 			h.must(os.Mkdir(h.root+"/ts/PG_17_1", 0o700))
 			if linked {
 				h.put("new", "ts/PG_17_1/5/1")
 				h.link("data.kept-new/pg_wal", "wal.kept-new")
 				h.link("data.kept-new/pg_tblspc/16384", "ts")
-				h.must(os.Rename(h.root+"/data/"+liveControl, h.root+"/data/"+spentControl))
+				h.must(os.Rename(h.root+"/data/"+liveControl, h.root+"/data/"+disabledControl))
 			}
 			killed = h.killedAt(n, func() { h.must(h.ScrapUpgrade(t.Context(), "new")) })
 			h.must(h.ScrapUpgrade(t.Context(), "new"))
@@ -242,7 +242,7 @@ func TestAHalfDeletedShelfIsNotUsable(t *testing.T) {
 	t.Parallel()
 	bin := fakePostgres(t)
 	for n, killed := 0, true; killed; n++ {
-		h := newShelfHost(t, bin)
+		h := newRetainHost(t, bin)
 		h.must(h.Shelve(t.Context(), ""))
 		killed = h.killedAt(n, func() { h.must(h.ClearShelves()) })
 		if _, usable := h.Shelf(""); usable {
@@ -258,7 +258,7 @@ func TestAHalfDeletedShelfIsNotUsable(t *testing.T) {
 
 func TestFilesOfAShelfThatWasMovedAwayAreNeitherMixedInNorDeleted(t *testing.T) {
 	t.Parallel()
-	h := newShelfHost(t, fakePostgres(t))
+	h := newRetainHost(t, fakePostgres(t))
 	h.put("earlier", "ts.kept-original/PG_15_1/5/9", "wal.kept-original/0009")
 	h.must(h.Shelve(t.Context(), ""))
 	h.put("late", "data/patroni.dynamic.json")
@@ -278,7 +278,7 @@ func TestARestoreStartsOverOnEmptyPlaces(t *testing.T) {
 	t.Parallel()
 	bin := fakePostgres(t)
 	for n, killed := 0, true; killed; n++ {
-		h := newShelfHost(t, bin)
+		h := newRetainHost(t, bin)
 		h.must(h.Shelve(t.Context(), ""))
 		h.must(h.mark(verbMethod))
 		h.put("new", "data/backup.manifest", "ts/PG_15_1/5/2", "ts2/PG_15_1/5/3", "wal/0002")

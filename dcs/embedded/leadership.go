@@ -14,7 +14,7 @@ import (
 
 // leadership is one term of this node as the leader, with the origin of its clock. The two are always replaced together
 // (safety rule S13), because a stamp counts from origin and is valid only in term.
-type office struct {
+type leadership struct {
 	term   uint64
 	origin events.Instant
 	// between is how long before origin this node last applied an entry. The newest stamp was taken before that, on
@@ -25,7 +25,7 @@ type office struct {
 }
 
 // leadershipTracker follows raft's leadership changes, and sets up a leadership when this node gains one.
-type offices struct {
+type leadershipTracker struct {
 	store *Store
 	// notices receives raft's leadership changes. raft blocks until they are read.
 	notices chan bool
@@ -34,8 +34,8 @@ type offices struct {
 }
 
 // current returns this node's leadership, or nil if it is not the leader or not ready yet.
-func (s *Store) current() *office {
-	o := s.office.Load()
+func (s *Store) current() *leadership {
+	o := s.leadership.Load()
 	if o == nil || o.tenure != s.tenure.Load() || s.raft.State() != raft.Leader {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (s *Store) current() *office {
 }
 
 // follow reads raft's notices without delay, because raft waits for it.
-func (o *offices) follow(ctx context.Context) {
+func (o *leadershipTracker) follow(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -51,14 +51,14 @@ func (o *offices) follow(ctx context.Context) {
 		case leader := <-o.notices:
 			o.store.tenure.Add(1)
 			if !leader {
-				o.store.office.Store(nil)
+				o.store.leadership.Store(nil)
 			}
 			o.store.pace(leader)
 			select {
 			case o.news <- struct{}{}:
 			default:
 			}
-			o.store.standing.notify()
+			o.store.leaderChanged.notify()
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (s *Store) pace(leader bool) {
 
 // run sets up each leadership that this node gains, and then keeps the clock going. It proposes a tick only when the
 // next lease ends, so an idle cluster writes nothing while no lease is about to end.
-func (o *offices) run(ctx context.Context) {
+func (o *leadershipTracker) run(ctx context.Context) {
 	s := o.store
 	for ctx.Err() == nil {
 		deadlines := s.replica.deadlines.wait()
@@ -108,7 +108,7 @@ func (o *offices) run(ctx context.Context) {
 }
 
 // take waits until all entries of earlier terms are applied here, and only then reads the clock's origin.
-func (o *offices) take(ctx context.Context) bool {
+func (o *leadershipTracker) take(ctx context.Context) bool {
 	s := o.store
 	tenure, term := s.tenure.Load(), s.raft.CurrentTerm()
 	asked := s.cfg.now()
@@ -121,36 +121,36 @@ func (o *offices) take(ctx context.Context) bool {
 	if applied == 0 {
 		applied = origin // no entry was ever applied
 	}
-	s.office.Store(&office{term: term, origin: origin, between: origin.Sub(applied), tenure: tenure})
+	s.leadership.Store(&leadership{term: term, origin: origin, between: origin.Sub(applied), tenure: tenure})
 	s.log.Info("this node leads the embedded store", "term", term)
-	s.standing.notify()
+	s.leaderChanged.notify()
 	// A first entry moves the state machine into this term, and expires the leases that ended meanwhile.
 	o.tick(ctx)
 	return true
 }
 
 // untilTick returns a timer for the end of the next lease, or due when it is past.
-func (o *offices) untilTick() (timer <-chan time.Time, due bool) {
+func (o *leadershipTracker) untilTick() (timer <-chan time.Time, due bool) {
 	s := o.store
-	office := s.current()
-	if office == nil {
+	leadership := s.current()
+	if leadership == nil {
 		return nil, false
 	}
 	term, at, ok := s.replica.nextDeadline()
 	if !ok {
 		return nil, false
 	}
-	if term != office.term {
+	if term != leadership.term {
 		return nil, true // the first tick of this term was lost
 	}
-	left := at - s.cfg.now().Sub(office.origin)
+	left := at - s.cfg.now().Sub(leadership.origin)
 	if left <= 0 {
 		return nil, true
 	}
 	return time.After(left), false
 }
 
-func (o *offices) tick(ctx context.Context) {
+func (o *leadershipTracker) tick(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	_, _, err := o.store.applyHere(ctx, kv.Command{V: kv.Version, Op: kv.OpTick})

@@ -11,17 +11,17 @@ import (
 
 // checker forwards calls to a store, and fails the test on any result that the contract forbids: an error with no class
 // or two, a return after the deadline, a linearizable view of unknown age, or a lease with the wrong id or no TTL.
-type judge struct {
+type checker struct {
 	store   dcs.Store
 	t       T
 	overrun time.Duration
 }
 
-var _ dcs.Store = judge{}
+var _ dcs.Store = checker{}
 
 // begin returns a function that checks how the call that begins now ends. Lateness counts from when this process
 // noticed the deadline, because a frozen host delays both alike.
-func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
+func (j checker) begin(ctx context.Context) (end func(op string, err error)) {
 	over := make(chan time.Time, 1)
 	stop := context.AfterFunc(ctx, func() { over <- time.Now() })
 	return func(op string, err error) {
@@ -37,7 +37,7 @@ func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
 }
 
 // class checks that an error has exactly one class.
-func (j judge) class(op string, err error) {
+func (j checker) class(op string, err error) {
 	j.t.Helper()
 	if err == nil {
 		return
@@ -53,7 +53,7 @@ func (j judge) class(op string, err error) {
 	}
 }
 
-func (j judge) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
+func (j checker) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	v, err := j.store.View(ctx, c)
@@ -64,7 +64,7 @@ func (j judge) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	return v, err
 }
 
-func (j judge) Watch(ctx context.Context) (<-chan dcs.View, error) {
+func (j checker) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	w, err := j.store.Watch(ctx)
@@ -72,7 +72,7 @@ func (j judge) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	return w, err
 }
 
-func (j judge) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
+func (j checker) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	rev, err := j.store.Commit(ctx, t)
@@ -83,7 +83,7 @@ func (j judge) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	return rev, err
 }
 
-func (j judge) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
+func (j checker) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	l, err := j.store.Grant(ctx, id, ttl)
@@ -94,7 +94,7 @@ func (j judge) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) 
 	return l, err
 }
 
-func (j judge) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
+func (j checker) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	l, err := j.store.Renew(ctx, id)
@@ -105,7 +105,7 @@ func (j judge) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) 
 	return l, err
 }
 
-func (j judge) Revoke(ctx context.Context, id events.LeaseID) error {
+func (j checker) Revoke(ctx context.Context, id events.LeaseID) error {
 	j.t.Helper()
 	end := j.begin(ctx)
 	err := j.store.Revoke(ctx, id)
@@ -113,4 +113,4 @@ func (j judge) Revoke(ctx context.Context, id events.LeaseID) error {
 	return err
 }
 
-func (j judge) Close() error { return j.store.Close() }
+func (j checker) Close() error { return j.store.Close() }

@@ -18,7 +18,7 @@ import (
 
 // archiveProbeTimeout limits the request to the archive. Without an answer the standby is pinned, which at worst costs
 // a restart.
-const strayLookTimeout = 5 * time.Second
+const archiveProbeTimeout = 5 * time.Second
 
 var notAChild = regexp.MustCompile(
 	`requested timeline (\d+) (is not a child of this server's history|does not contain minimum recovery point)`)
@@ -40,7 +40,7 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 			pin = max(pin, pgdata.ParseTimelineHex(f.Name()[:8]))
 		}
 	}
-	within, cancel := context.WithTimeout(ctx, strayLookTimeout)
+	within, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
 	path := cfg.spool("RECOVERYHISTORY")
 	defer func() { _ = os.Remove(path) }()
@@ -60,7 +60,7 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 		m.log.Warn("restore_command does not say whether the archive has a later timeline than the cluster",
 			"starting_on_timeline", uint32(pin))
 	} else {
-		m.tellOfStray(pin+1, pin)
+		m.warnForeignTimeline(pin+1, pin)
 	}
 	return pin
 }
@@ -74,9 +74,9 @@ func continues(history []byte, tl events.Timeline, from events.LSN) bool {
 	return found && fork >= from
 }
 
-func (m *Manager) tellOfStray(stray, pin events.Timeline) {
+func (m *Manager) warnForeignTimeline(otherTimeline, pin events.Timeline) {
 	m.log.Warn("the archive has a timeline that is not the cluster's, and a restore would follow it; move its files out of the archive",
-		"file", pgdata.HistoryFile(stray), "starting_on_timeline", uint32(pin))
+		"file", pgdata.HistoryFile(otherTimeline), "starting_on_timeline", uint32(pin))
 }
 
 // timelineToPin returns the timeline to pin the standby to after a start that failed with this error, or 0 if pinning
@@ -86,7 +86,7 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure err
 	if found == nil || !o.Standby || !m.PollsSlowly() {
 		return 0
 	}
-	stray, pin := events.Timeline(atoi(found[1])), m.knownControl().Timeline()
+	otherTimeline, pin := events.Timeline(atoi(found[1])), m.knownControl().Timeline()
 	if o.Upstream != nil {
 		up, err := m.identifyUpstream(ctx, m.config(), *o.Upstream)
 		if err != nil {
@@ -94,9 +94,9 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure err
 		}
 		pin = up.timeline
 	}
-	if pin >= stray {
+	if pin >= otherTimeline {
 		return 0 // it is the cluster's, and this member has diverged from it
 	}
-	m.tellOfStray(stray, pin)
+	m.warnForeignTimeline(otherTimeline, pin)
 	return pin
 }

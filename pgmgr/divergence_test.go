@@ -293,15 +293,15 @@ func TestSameTimelineNumberOfAnotherPromotionIsRewound(t *testing.T) {
 	if d.LocalTimeline != 2 || d.UpstreamTimeline != 2 {
 		t.Errorf("divergence %+v", d)
 	}
-	b.wantNamesake(c, true)
+	b.wantTimelineCollision(c, true)
 	// Both are on timeline 2: pg_rewind sees nothing to do, and must not be believed.
 	b.wantClass("rewind", b.Rewind(b.ctx(), c.upstream()), ErrRefused)
 	b.must("clone", b.Clone(b.ctx(), c.upstream(), CloneOptions{Replace: true}))
 	b.rejoin(c)
-	b.wantNamesake(c, false)
+	b.wantTimelineCollision(c, false)
 }
 
-func (n *node) wantNamesake(of *node, want bool) {
+func (n *node) wantTimelineCollision(of *node, want bool) {
 	n.t.Helper()
 	if why, err := n.Namesake(n.ctx(), 2, of.upstream()); err != nil || (why != "") != want {
 		n.t.Errorf("timeline 2 is another than the upstream's: %q, %v; want %v", why, err, want)
@@ -342,12 +342,12 @@ func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	if d.LocalTimeline != d.UpstreamTimeline || d.LocalLSN >= a.observe().Position {
 		t.Errorf("divergence %+v: only the WAL's content was to tell", d)
 	}
-	b.wantNamesake(a, true)
+	b.wantTimelineCollision(a, true)
 	b.wantClass("rewind", b.Rewind(b.ctx(), a.upstream()), ErrRefused)
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
 	b.rejoin(a)
 	b.wantVerdict(a, events.VerdictFollow)
-	b.wantNamesake(a, false)
+	b.wantTimelineCollision(a, false)
 }
 
 // halfReceive simulates a walreceiver that learns of a new timeline and is cut off in the middle of its first segment.
@@ -434,11 +434,11 @@ func TestHistoryFileOfAPromotionThatCameToNothingIsSetAside(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
 	b.stop()
-	stray := filepath.Join(b.config().DataDir, "pg_wal", "00000002.history")
-	b.must("write a history file", os.WriteFile(stray, []byte("1\t0/1000000\tno recovery target specified\n"), 0o600))
+	otherTimeline := filepath.Join(b.config().DataDir, "pg_wal", "00000002.history")
+	b.must("write a history file", os.WriteFile(otherTimeline, []byte("1\t0/1000000\tno recovery target specified\n"), 0o600))
 	b.wantVerdict(a, events.VerdictRewind)
 	b.must("rewind", b.Rewind(b.ctx(), a.upstream()))
-	if exists(stray) {
+	if exists(otherTimeline) {
 		t.Error("the history file is still in recovery's sight")
 	}
 	b.wantVerdict(a, events.VerdictFollow)

@@ -20,23 +20,23 @@ func TestARewindKeepsWhatOnlyThisMemberHad(t *testing.T) {
 		t.Errorf("the fork at %s and the end are told alike: %s", d.ForkLSN, d.Why)
 	}
 	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
-	a.wantGivenUp(d.ForkLSN)
+	a.wantDiverged(d.ForkLSN)
 	a.rejoin(b)
 
 	next, err := New(a.config(), a.k, slog.New(slog.DiscardHandler))
 	a.must("make another manager", err)
-	if was, is := a.lastGivenUp(), next.lastGivenUp(); is == nil || *is != *was {
+	if was, is := a.lastDiverged(), next.lastDiverged(); is == nil || *is != *was {
 		t.Errorf("the next manager knows of %v, not of %v", is, was)
 	}
-	folder := a.lastGivenUp().Folder
+	folder := a.lastDiverged().Folder
 	a.must("acknowledge", a.AcknowledgeGivenUp())
 	third, err := New(a.config(), a.k, slog.New(slog.DiscardHandler))
 	a.must("make a third manager", err)
-	if a.observe().Data.GivenUp != nil || third.lastGivenUp() != nil || !exists(folder) {
+	if a.observe().Data.GivenUp != nil || third.lastDiverged() != nil || !exists(folder) {
 		t.Error("what was acknowledged is still told, or its copy is gone")
 	}
 	a.must("remove what was kept", os.RemoveAll(folder))
-	if g := next.lastGivenUp(); g != nil {
+	if g := next.lastDiverged(); g != nil {
 		t.Errorf("what is gone is still told: %v", g)
 	}
 }
@@ -48,7 +48,7 @@ func TestANewCopyKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	c, up := replicaOf(t, "c", b), b.upstream()
 	d := a.wantVerdict(b, events.VerdictRewind)
 	a.must("clone", a.Clone(a.ctx(), c.upstream(), CloneOptions{Replace: true, Primary: &up}))
-	a.wantGivenUp(d.ForkLSN)
+	a.wantDiverged(d.ForkLSN)
 	before := a.observe().Data.GivenUp
 	a.must("clone again", a.Clone(a.ctx(), c.upstream(), CloneOptions{Replace: true, Primary: &up}))
 	if now := a.observe().Data.GivenUp; now != before {
@@ -70,8 +70,8 @@ func TestANewCopyKeepsWhatARewindWouldWaitFor(t *testing.T) {
 	b.promote()
 	d, up := a.wantVerdict(b, events.VerdictWait), b.upstream()
 	a.keepBeforeClone(a.ctx(), &up)
-	a.wantGivenUp(d.ForkLSN)
-	first := *a.lastGivenUp()
+	a.wantDiverged(d.ForkLSN)
+	first := *a.lastDiverged()
 	a.keepBeforeClone(a.ctx(), &up)
 	if kept, broken, err := a.config().keptWAL(); err != nil || len(kept) != 1 || len(broken) != 0 || kept[0] != first {
 		t.Errorf("kept %v and %v (%v), not %v alone", kept, broken, err, first)
@@ -85,11 +85,11 @@ func TestANewCopyAfterARecoveryKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	d := c.wantVerdict(b, events.VerdictRewind)
 	c.must("recover", c.RecoverAlone(c.ctx()))
 	c.must("clone", c.Clone(c.ctx(), b.upstream(), CloneOptions{Replace: true}))
-	c.wantGivenUp(d.ForkLSN)
+	c.wantDiverged(d.ForkLSN)
 }
 
 // wantDiverged checks that the lost rows can still be read from the saved WAL.
-func (n *node) wantGivenUp(fork events.LSN) {
+func (n *node) wantDiverged(fork events.LSN) {
 	n.t.Helper()
 	g := n.observe().Data.GivenUp
 	if g == nil || g.Fork != fork || g.End <= fork || g.Folder == "" {
@@ -108,7 +108,7 @@ func (n *node) wantGivenUp(fork events.LSN) {
 func TestWhatIsGivenUpIsBounded(t *testing.T) {
 	t.Parallel()
 	c := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	all := c.DataDir + givenUpSuffix
+	all := c.DataDir + divergedSuffix
 	if err := os.MkdirAll(filepath.Join(c.DataDir, "pg_wal"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 		if note == "" {
 			continue // an incomplete copy
 		}
-		if err := os.WriteFile(filepath.Join(all, name, givenUpNote), []byte(note), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(all, name, divergedNote), []byte(note), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -138,7 +138,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 	if err != nil || !slices.Equal(left, want) {
 		t.Errorf("left: %v (%v), want %v", left, err, want)
 	}
-	names := make([]string, givenUpBytes>>24+1)
+	names := make([]string, divergedBytes>>24+1)
 	if _, err := c.keepWAL(t.Context(), events.GivenUp{Timeline: 4}, names, 1<<24); err == nil {
 		t.Error("more than the bound was kept")
 	}
