@@ -49,14 +49,14 @@ func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {
 		old := into.Get(key)
 		switch {
 		case item.IsNull():
-			// Removing a key that holds null is no change, but the key goes.
+			// Removing a key that holds null does not count as a change, but the key is removed.
 			changed = changed || !old.IsNull()
 			into.Remove(key)
 		case !into.Has(key):
 			into.Set(key, item)
 			changed = true
 		case item.IsObject() && old.IsObject():
-			// Items are shared with nobody: both were parsed for this call.
+			// Modifying the items is safe, because both values were parsed for this call.
 			changed = merge(&old, item) || changed
 			into.Set(key, old)
 		case item.IsObject() || pythonText(old) != pythonText(item):

@@ -45,7 +45,7 @@ func TestInterruptedCloneStartsOver(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := emptyNode(t, "b")
 	b.interruptClone(a, "PG_VERSION", CloneOptions{})
-	b.wantAnew()
+	b.wantRecreatable()
 	if n := leftTools(b); n > 0 {
 		t.Errorf("%d tools were left running", n)
 	}
@@ -69,7 +69,7 @@ func TestInterruptedReplacementStartsOver(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	b.stop()
 	b.interruptClone(a, "backup_label", CloneOptions{Replace: true})
-	b.wantAnew()
+	b.wantRecreatable()
 	b.fastClone()
 	b.must("clone again, without being told to replace", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.rejoin(a)
@@ -105,9 +105,8 @@ func TestToolsLeftByAKilledAgentAreEnded(t *testing.T) {
 	b.rejoin(a)
 }
 
-// wrapped replaces one of PostgreSQL's programs by a shell script, in which $REAL
-// is the real one.
-func (n *node) wrapped(program, script string) {
+// wrapped replaces one of PostgreSQL's binaries with a shell script, in which $REAL is the real binary.
+func (n *node) wrapped(executable, script string) {
 	n.t.Helper()
 	cfg := n.config()
 	real := pgtest.BinDir(n.t)
@@ -118,7 +117,7 @@ func (n *node) wrapped(program, script string) {
 	for _, p := range programs {
 		to := filepath.Join(bin, filepath.Base(p))
 		_ = os.Remove(to) // of an earlier call
-		if filepath.Base(p) != program {
+		if filepath.Base(p) != executable {
 			n.must("link", os.Symlink(p, to))
 			continue
 		}
@@ -201,7 +200,8 @@ func TestRewindThatCannotBeginLeavesTheDirectoryAlone(t *testing.T) {
 	a.rejoin(b)
 }
 
-// crashedBeside makes a primary, and a member that crashed as a standby of the one before, with WAL that the primary never got.
+// crashedBeside returns a primary, and a member that crashed as a standby of the previous primary, with WAL that the
+// new one never received.
 func crashedBeside(t *testing.T) (primary, crashed *node) {
 	t.Helper()
 	a := newNode(t, "a").startPrimary()

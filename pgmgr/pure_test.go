@@ -148,13 +148,13 @@ func TestConfigValidate(t *testing.T) {
 		t.Fatalf("a good configuration: %v", err)
 	}
 	for what, change := range map[string]func(*Config){
-		"isn't an absolute path": func(c *Config) { c.DataDir = "d" },
-		"in the data directory":  func(c *Config) { c.RunDir = "/d/run" },
-		"no name":                func(c *Config) { c.Name = "" },
-		"out of range":           func(c *Config) { c.Port = 70000 },
-		"superuser":              func(c *Config) { c.Superuser.Username = "" },
-		"replication user":       func(c *Config) { c.Replication.Username = "" },
-		"set by Regent":          func(c *Config) { c.Basebackup = []Option{{Name: "pgdata"}} },
+		"isn't an absolute path":    func(c *Config) { c.DataDir = "d" },
+		"inside the data directory": func(c *Config) { c.RunDir = "/d/run" },
+		"no name":                   func(c *Config) { c.Name = "" },
+		"out of range":              func(c *Config) { c.Port = 70000 },
+		"superuser":                 func(c *Config) { c.Superuser.Username = "" },
+		"replication user":          func(c *Config) { c.Replication.Username = "" },
+		"set by Regent":             func(c *Config) { c.Basebackup = []Option{{Name: "pgdata"}} },
 	} {
 		bad := good
 		change(&bad)
@@ -238,8 +238,7 @@ func TestAFailedToolsErrorIsToldWhateverFollowsIt(t *testing.T) {
 	}
 }
 
-// PostgreSQL 12 and 13 store passwords for md5 by default, with which nobody gets past a pg_hba that
-// asks for SCRAM.
+// PostgreSQL 12 and 13 store md5 passwords by default, which cannot pass a pg_hba rule that requires SCRAM.
 func TestPasswordsAreStoredAsPgHBAAsksForThem(t *testing.T) {
 	const scram = "host all all all scram-sha-256"
 	for name, c := range map[string]struct {

@@ -16,24 +16,26 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// After pg_upgrade with links a standby has nearly all of the new data already, under the old names. It builds the new
-// data in a staging directory beside the data directory, with one beside each place outside, and renames that into place.
-// Until the staging directory has its note, a repeated call starts over; from then on it completes the renames.
+// After pg_upgrade --link, a standby already has nearly all of the new data, under the old file names. It builds the
+// new data in a staging directory next to the data directory, plus one next to each external directory, and renames
+// them into place. Until the staging directory has its note, a repeated call starts over. After that, it completes the
+// renames.
 
 const (
-	// stagedNote says that the staging directory is whole and on disk, and whether it shares its files with the old data.
+	// stagedNote is the file that marks the staging directory as complete and durable. It also says whether the files are
+	// shared with the old data.
 	stagedNote = "regent.staged"
-	// stagedControl is the control file until the new data may be started.
+	// stagedControl is the name of the control file until the new data may be started.
 	stagedControl = "global/pg_control.staged"
 )
 
-// ReuseOptions say of what a standby's new data is made.
+// ReuseOptions say what a standby's new data is built from.
 type ReuseOptions struct {
-	// From is the generation on the shelf, To the one that the primary has made of it.
+	// From is the retained generation. To is the generation that the primary's upgrade created from it.
 	From, To string
 	// Source is the upgraded primary.
 	Source events.Upstream
-	// KeepOld leaves the shelf as it is, and takes the mirror's files.
+	// KeepOld leaves the retained data usable, and takes the mirror's files instead.
 	KeepOld bool
 }
 
@@ -57,17 +59,18 @@ type reuse struct {
 func (m *Manager) reusing(o ReuseOptions, g *Gauge) reuse {
 	cfg := m.config()
 	return reuse{
-		Manager: m, ReuseOptions: o, cfg: cfg, kept: Config{DataDir: cfg.shelf(o.From)},
+		Manager: m, ReuseOptions: o, cfg: cfg, kept: Config{DataDir: cfg.retainedDir(o.From)},
 		staged: Config{DataDir: cfg.home() + o.end()}, gauge: g,
 	}
 }
 
-// ReuseFiles fills the empty data directory with a standby of the upgraded primary, from the primary's seed and the
-// relation files of the shelved data. Without KeepOld that data can't be started afterwards. The mirror is used up.
-// The call succeeds also if the data directory holds the new generation already.
+// ReuseFiles fills the empty data directory with a standby of the upgraded primary. It uses the primary's seed and the
+// relation files of the retained data. Without KeepOld the retained data cannot be started afterwards. The mirror is
+// consumed. The call also succeeds if the data directory already holds the new generation.
 //
-// ErrRefused: the files can't be trusted or used; nothing is left of the attempt, and the standby has to be copied.
-// ErrUnavailable, or a kill: call again, or call AbandonReuse before anything else fills the data directory.
+// ErrRefused means that the files cannot be trusted or used. Nothing is left of the attempt, and the standby must be
+// reinitialized. After ErrUnavailable or a kill, call again, or call AbandonReuse before anything else fills the data
+// directory.
 func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) error {
 	const op = "reuse the old data's files"
 	r := m.reusing(o, g)
@@ -84,7 +87,8 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 	if err == nil && !empty {
 		err = fmt.Errorf("%s isn't empty", r.cfg.DataDir)
 	}
-	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() { // unread: start over
+	// an unreadable note means starting over
+	if note, _ := os.ReadFile(r.staged.dataPath(stagedNote)); err == nil && string(note) != o.note() {
 		if err = r.unstage(); err == nil {
 			err = r.stage(ctx)
 		}
@@ -107,7 +111,7 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 // AbandonReuse removes what an unfinished ReuseFiles has left, and the mirror. The old data can be started again then.
 // Data that has reached the data directory stays.
 func (m *Manager) AbandonReuse(ctx context.Context, o ReuseOptions) error {
-	const op = "give up reusing the old data's files"
+	const op = "abandon the reuse of the old data's files"
 	if ctx.Err() != nil {
 		return classed(ErrUnavailable, op, context.Cause(ctx))
 	}
@@ -121,7 +125,7 @@ func (r reuse) abandon() error {
 	return r.DropMirror(r.To)
 }
 
-// unstage takes back the steps of publish, last to first, and removes the staging directory.
+// unstage undoes the steps of publish in reverse order, and removes the staging directory.
 func (r reuse) unstage() error {
 	if !exists(r.staged.dataPath(stagedNote)) {
 		return removeAside(r.staged.DataDir, r.end())
@@ -130,9 +134,9 @@ func (r reuse) unstage() error {
 	if err != nil {
 		return err
 	}
-	for _, o := range r.staged.outposts() {
+	for _, o := range r.staged.externalDirs() {
 		if o.place = strings.TrimSuffix(o.place, r.end()); !empty || !exists(o.place) {
-			continue // what lies there belongs to the data directory
+			continue // what is there belongs to the data directory
 		}
 		if err := o.moveTo(o.place+r.end(), r.staged.DataDir); err != nil {
 			return err
@@ -141,9 +145,9 @@ func (r reuse) unstage() error {
 	if err := renameDurably(r.staged.dataPath(liveControl), r.staged.dataPath(stagedControl)); err != nil {
 		return err
 	}
-	// Nobody starts a staging directory, so the shared files are unchanged.
-	if exists(r.kept.dataPath(spentControl)) {
-		if err := renameDurably(r.kept.dataPath(spentControl), r.kept.dataPath(liveControl)); err != nil {
+	// A staging directory is never started, so the shared files are unchanged.
+	if exists(r.kept.dataPath(disabledControl)) {
+		if err := renameDurably(r.kept.dataPath(disabledControl), r.kept.dataPath(liveControl)); err != nil {
 			return err
 		}
 	}
@@ -153,9 +157,10 @@ func (r reuse) unstage() error {
 	return removeAside(r.staged.DataDir, r.end())
 }
 
-// stage checks the old data and builds the new. An error that isn't ErrUnavailable is a reason to make a copy.
+// stage checks the old data and builds the new. Any error other than ErrUnavailable means that the standby must be
+// reinitialized.
 func (r reuse) stage(ctx context.Context) error {
-	r.gauge.say("comparing the old data with the primary's")
+	r.gauge.setStep("comparing the old data with the primary's")
 	conn, err := r.cfg.upstreamSession(r.Source, r.cfg.rewindCredentials(), false).connect(ctx)
 	if err != nil {
 		return fromSource("connect to "+string(r.Source.Name)+" as the rewind user", err)
@@ -182,7 +187,7 @@ func (r reuse) stage(ctx context.Context) error {
 	if err := r.link(ctx, s); err != nil {
 		return err
 	}
-	r.gauge.say("syncing the new data")
+	r.gauge.setStep("syncing the new data")
 	if err := r.staged.syncVolumes(); err != nil {
 		return err
 	}
@@ -213,7 +218,7 @@ func (r reuse) check(ctx context.Context, s manifest) error {
 		}
 	}
 	return inParallel(ctx, 8, len(s.Entries), func(i int) error {
-		// Each server keeps its own free space map and visibility map, and does without.
+		// Free space maps and visibility maps differ between servers and are optional, so only main forks are compared.
 		if f, ok := parseRelationFile(s.Entries[i].Old); ok && f.fork == "" {
 			return r.checkFile(s.Entries[i], f.segment, lastUsed[f.relation])
 		}
@@ -241,7 +246,7 @@ func (r reuse) checkFile(e seedEntry, segment, lastUsed int) error {
 	return err
 }
 
-// fetch makes the directories, and the files that the pack has.
+// fetch creates the directories, and the files that are in the pack.
 func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 	var done atomic.Int64
 	var total int64
@@ -256,7 +261,7 @@ func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 		switch {
 		case err != nil:
 		case e.Mode.IsDir():
-			err = r.makeFolder(e, s.Major)
+			err = r.makeDir(e, s.Major)
 		case e.packed() && e.Path == liveControl:
 			err = unpack(pack, e, r.staged.dataPath(stagedControl))
 		case e.packed():
@@ -270,27 +275,27 @@ func (r reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 	return nil
 }
 
-// keepOwnFiles puts this member's configuration files, certificates and links in the place of the primary's: the check has
-// started the new version with them.
+// keepOwnFiles replaces the primary's configuration files, certificates and links with this member's. The upgrade check
+// started the new version with those.
 func (r reuse) keepOwnFiles() error {
 	if err := r.kept.carryFiles(r.staged); err != nil {
-		return fmt.Errorf("take over the configuration: %w", err)
+		return fmt.Errorf("copy the configuration: %w", err)
 	}
 	return writePrivate(r.staged.dataPath(stampName), []byte(r.To))
 }
 
-// makeFolder puts pg_wal and the tablespaces where this member had them.
-func (r reuse) makeFolder(e seedEntry, major int) error {
+// makeDir creates a directory. It puts pg_wal and the tablespaces where this member had them.
+func (r reuse) makeDir(e seedEntry, major int) error {
 	path, old := r.staged.dataPath(e.Path), r.kept.dataPath(orDefault(e.Old, e.Path))
 	_, notLink := os.Readlink(old)
 	if e.Path != "pg_wal" && e.Old == "" || notLink != nil {
 		return errors.Join(os.Mkdir(path, 0o700), os.Chmod(path, e.Mode.Perm()))
 	}
-	place, shelved := strings.CutSuffix(realPath(old), shelfEnd(r.From))
-	if !shelved {
-		return fmt.Errorf("%s leads to %s, which may not be this member's", old, place)
+	place, retained := strings.CutSuffix(realPath(old), retainedSuffix(r.From))
+	if !retained {
+		return fmt.Errorf("%s points to %s, which may not be this member's", old, place)
 	}
-	there := outpost{place: place}
+	there := externalDir{place: place}
 	if e.Old != "" {
 		there.prefix = fmt.Sprintf("PG_%d_", major)
 	}
@@ -323,8 +328,8 @@ func (r reuse) makeStandby(ctx context.Context, major int) (pgdata.Control, erro
 	if err != nil {
 		return want, err
 	}
-	// By the command line a data directory is known to own what it links to.
-	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.cfg.programPath("postgres"), r.cfg.DataDir)
+	// The command line in postmaster.opts shows that the data directory owns what it links to.
+	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.cfg.binaryPath("postgres"), r.cfg.DataDir)
 	return want, errors.Join(
 		os.WriteFile(r.staged.dataPath(stagedControl), content, 0o600),
 		os.WriteFile(r.staged.dataPath(standbySignal), nil, 0o600),
@@ -336,11 +341,11 @@ func (r reuse) link(ctx context.Context, s manifest) error {
 	from := r.kept
 	if r.KeepOld {
 		from = Config{DataDir: r.cfg.mirror(r.To)}
-		if err := mirrorFiles(ctx, r.kept, shelfEnd(r.From), from, r.To, r.gauge); err != nil {
+		if err := mirrorFiles(ctx, r.kept, retainedSuffix(r.From), from, r.To, r.gauge); err != nil {
 			return err
 		}
 	}
-	r.gauge.say("linking the tables' files")
+	r.gauge.setStep("linking the tables' files")
 	return inParallel(ctx, 4, len(s.Entries), func(i int) error {
 		e := s.Entries[i]
 		if !e.linked() {
@@ -348,7 +353,7 @@ func (r reuse) link(ctx context.Context, s manifest) error {
 		}
 		err := os.Link(from.dataPath(e.Old), r.staged.dataPath(e.Path))
 		if err != nil && !exists(r.kept.dataPath(e.Old)) {
-			return nil // check has let it pass
+			return nil // check has accepted that it is missing
 		}
 		return err
 	})
@@ -360,11 +365,11 @@ func (r reuse) publish() error {
 		return err
 	}
 	if !r.KeepOld && exists(r.kept.DataDir) {
-		if err := renameDurably(r.kept.dataPath(liveControl), r.kept.dataPath(spentControl)); err != nil {
+		if err := renameDurably(r.kept.dataPath(liveControl), r.kept.dataPath(disabledControl)); err != nil {
 			return err
 		}
 	}
-	for _, o := range r.staged.outposts() {
+	for _, o := range r.staged.externalDirs() {
 		place := strings.TrimSuffix(o.place, r.end())
 		if place != o.place {
 			if err := o.moveTo(place, r.staged.DataDir); err != nil {
@@ -380,11 +385,11 @@ func (r reuse) publish() error {
 	if err := moveDir(r.staged.DataDir, r.cfg.home()); err != nil {
 		return err
 	}
-	r.log.Info("the new data was made from this member's own files", "old_data_kept", r.KeepOld)
+	r.log.Info("the new data was built from this member's own files", "old_data_kept", r.KeepOld)
 	return r.finish()
 }
 
-// finish follows the last rename.
+// finish cleans up after the last rename.
 func (r reuse) finish() error {
 	return errors.Join(atomicfile.SyncDir(filepath.Dir(r.cfg.home())),
 		os.RemoveAll(r.cfg.dataPath(stagedNote)), os.RemoveAll(r.cfg.walLinkPath()))

@@ -15,10 +15,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// kernel answers the ioctls; everything that is written goes into a real file.
+// kernel fakes the ioctls. Writes go to a real file.
 type kernel struct {
 	options   uint32
-	least     int   // seconds; the device can't do less
+	least     int   // the device's minimum timeout in seconds
 	stopErr   error // of WDIOS_DISABLECARD
 	timeout   int
 	requested []int // what was set, in order
@@ -43,9 +43,9 @@ func (k *kernel) calls() watchdogCalls {
 	}
 }
 
-// kennel is a dog on a device that is a file.
-type kennel struct {
-	*dog
+// watchdogRig is a watchdog whose device is a file.
+type watchdogRig struct {
+	*watchdog
 	t        *testing.T
 	kernel   *kernel
 	path     string
@@ -54,18 +54,18 @@ type kennel struct {
 	now      events.Instant
 }
 
-// step is the dog's at some moment.
-func (k *kennel) step(now events.Instant) time.Duration {
+// step runs the watchdog's step at the given time.
+func (k *watchdogRig) step(now events.Instant) time.Duration {
 	k.now = now
-	return k.dog.step()
+	return k.watchdog.step()
 }
 
 const second = events.Instant(time.Second)
 
-func newKennel(t *testing.T) *kennel {
+func newWatchdogRig(t *testing.T) *watchdogRig {
 	t.Helper()
 	dir := t.TempDir()
-	k := &kennel{t: t, path: filepath.Join(dir, "watchdog-device"),
+	k := &watchdogRig{t: t, path: filepath.Join(dir, "watchdog-device"),
 		kernel: &kernel{options: unix.WDIOF_SETTIMEOUT | unix.WDIOF_MAGICCLOSE, timeout: 60}}
 	if err := os.WriteFile(k.path, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -74,9 +74,9 @@ func newKennel(t *testing.T) *kennel {
 	return k
 }
 
-// renew is the next keeper's dog in the same run directory.
-func (k *kennel) renew(dir string) {
-	k.dog = newDog(slog.New(slog.DiscardHandler), newWatchdogNote(dir), func() bool { return k.unproven })
+// renew replaces the watchdog with that of the next keeper in the same run directory.
+func (k *watchdogRig) renew(dir string) {
+	k.watchdog = newWatchdog(slog.New(slog.DiscardHandler), newWatchdogNote(dir), func() bool { return k.unproven })
 	k.open = func(w keeper.Watchdog) (watchdogDevice, error) {
 		k.opened++
 		return openWatchdog(w, k.kernel.calls())
@@ -85,9 +85,8 @@ func (k *kennel) renew(dir string) {
 	k.inherit()
 }
 
-// written is what the device was told; each opening writes from the start again, so
-// it is emptied by reading.
-func (k *kennel) written() string {
+// written returns what was written to the device, and empties the file, because each open writes from the start again.
+func (k *watchdogRig) written() string {
 	k.t.Helper()
 	b, err := os.ReadFile(k.path)
 	if err == nil {
@@ -96,14 +95,14 @@ func (k *kennel) written() string {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return strings.Trim(string(b), "\x00") // where an open file had got to
+	return strings.Trim(string(b), "\x00") // zeros fill the file up to the offset of an open descriptor
 }
 
-func (k *kennel) failoverRequest(timeout time.Duration) keeper.Watchdog {
+func (k *watchdogRig) request(timeout time.Duration) keeper.Watchdog {
 	return keeper.Watchdog{Mode: keeper.WatchdogRequired, Device: k.path, Timeout: timeout}
 }
 
-func (k *kennel) want(written string, active bool) {
+func (k *watchdogRig) want(written string, active bool) {
 	k.t.Helper()
 	if got := k.written(); got != written {
 		k.t.Errorf("the device was told %q, want %q", got, written)
@@ -113,11 +112,11 @@ func (k *kennel) want(written string, active bool) {
 	}
 }
 
-// TestSignsOfLifeEndBeforeTheDeadline: what stands still after the last one is reset no
-// later than the deadline; while the keeper runs, not before.
+// A host that freezes after the last keepalive reboots no later than the deadline. While the keeper runs, it does not
+// reboot earlier.
 func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(5*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(5*time.Second), 30*second)
 	k.step(10 * second)
 	k.want("1", true)
 	if st := k.state(); st.Timeout != 5*time.Second || st.Mode != keeper.WatchdogRequired || len(k.kernel.requested) != 1 {
@@ -134,10 +133,10 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	}
 	k.want("", true)
 	// The next grant changes that.
-	k.watch(k.failoverRequest(5*time.Second), 40*second)
+	k.watch(k.request(5*time.Second), 40*second)
 	k.step(26 * second)
 	k.want("1", true)
-	// A fence that sees no client lets the shutdown outlive the deadline, look by look.
+	// A fence that sees no client lets the shutdown continue past the deadline, one scan at a time.
 	k.step(38 * second)
 	k.want("", true)
 	k.noClients()
@@ -159,28 +158,28 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	}
 }
 
-// TestWatchdogThatDoesNotFit: the device is left, or not even opened.
+// A device whose timeout does not fit is closed again, or not opened at all.
 func TestWatchdogThatDoesNotFit(t *testing.T) {
 	for _, tt := range []struct {
 		name, problem string
 		timeout       time.Duration
-		change        func(*kennel)
+		change        func(*watchdogRig)
 		written       string
 	}{
-		{"shorter than a second", "safety_margin", 0, func(*kennel) {}, ""},
-		{"longer than the lease", "ends after the lease", 29 * time.Second, func(*kennel) {}, ""},
-		{"the device takes longer", "takes 40s at least", 5 * time.Second, func(k *kennel) { k.kernel.least = 40 }, "V"},
-		{"a timeout that can't be set", "takes 1m0s", 5 * time.Second, func(k *kennel) { k.kernel.options = 0 }, "V"},
-		{"no device", "no such file", 5 * time.Second, func(k *kennel) { k.path += "-gone" }, ""},
+		{"shorter than a second", "safety_margin", 0, func(*watchdogRig) {}, ""},
+		{"longer than the lease", "would outlast the lease", 29 * time.Second, func(*watchdogRig) {}, ""},
+		{"the device takes longer", "is 40s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.least = 40 }, "V"},
+		{"a timeout that can't be set", "is 1m0s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.options = 0 }, "V"},
+		{"no device", "no such file", 5 * time.Second, func(k *watchdogRig) { k.path += "-gone" }, ""},
 		{"another driver", "no driver", 5 * time.Second, nil, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			k := newKennel(t)
+			k := newWatchdogRig(t)
 			device := k.path
 			if tt.change != nil {
 				tt.change(k)
 			}
-			w := k.failoverRequest(tt.timeout)
+			w := k.request(tt.timeout)
 			if tt.change == nil {
 				w.Driver = "telepathy"
 			}
@@ -205,12 +204,12 @@ func TestWatchdogThatDoesNotFit(t *testing.T) {
 	}
 }
 
-// TestWatchdogThatCanNotBeSwitchedOff (nowayout) must not reset a machine on which
-// PostgreSQL is down, nor be closed, which would leave nobody to pet it.
+// A device that cannot be turned off (nowayout) must not reboot a host on which PostgreSQL is down. It must stay open,
+// so that it keeps getting keepalives.
 func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
-	k := newKennel(t)
+	k := newWatchdogRig(t)
 	k.kernel.stopErr = unix.EBUSY
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
 	k.release()
 	k.written()
@@ -224,7 +223,7 @@ func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 		t.Errorf("state %+v, want the problem", st)
 	}
 	// The next grant uses it as it is.
-	k.watch(k.failoverRequest(4*time.Second), 90*second)
+	k.watch(k.request(4*time.Second), 90*second)
 	k.step(60 * second)
 	k.want("1", true)
 	if k.opened != 1 {
@@ -237,12 +236,11 @@ func TestWatchdogThatCanNotBeSwitchedOff(t *testing.T) {
 	k.want("V", false)
 }
 
-// TestWatchdogOfAKilledKeeper: it counts on. The next keeper switches it off, but not
-// before everything that the killed one guarded is proven dead: opening it is a sign
-// of life.
+// A killed keeper leaves the watchdog running. The next keeper turns it off, but only after the old server is proven
+// dead, because opening the device is a keepalive.
 func TestWatchdogOfAKilledKeeper(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
 	if err := errors.Join(k.device.abandon()); err != nil {
 		t.Fatal(err)
@@ -260,10 +258,10 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	k.unproven = false
 	k.step(4 * second)
 	k.want("V", false)
-	// A third has nothing to do, and neither has one after a reboot.
+	// A third keeper has nothing to do, and neither has one after a reboot.
 	k.renew(filepath.Dir(k.path))
 	k.step(5 * second)
-	if err := k.note.write(k.failoverRequest(time.Second)); err != nil {
+	if err := k.note.write(k.request(time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	k.note.boot = "another"
@@ -274,12 +272,12 @@ func TestWatchdogOfAKilledKeeper(t *testing.T) {
 	}
 }
 
-// TestWatchdogSettingsMayChange under a running server.
+// The settings may change while a server runs.
 func TestWatchdogSettingsMayChange(t *testing.T) {
-	k := newKennel(t)
-	k.watch(k.failoverRequest(4*time.Second), 30*second)
+	k := newWatchdogRig(t)
+	k.watch(k.request(4*time.Second), 30*second)
 	k.step(2 * second)
-	k.watch(k.failoverRequest(6*time.Second), 40*second)
+	k.watch(k.request(6*time.Second), 40*second)
 	k.step(3 * second)
 	k.want("11", true)
 	if n := k.kernel.requested; len(n) != 2 || n[1] != 6 || k.opened != 1 {
@@ -290,13 +288,13 @@ func TestWatchdogSettingsMayChange(t *testing.T) {
 	if err := os.WriteFile(k.path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	k.watch(k.failoverRequest(6*time.Second), 50*second)
+	k.watch(k.request(6*time.Second), 50*second)
 	k.step(4 * second)
 	k.want("1", true)
 	k.path = first
 	k.want("V", true)
 	// One that doesn't fit any more is switched off.
-	k.watch(k.failoverRequest(time.Minute), 50*second)
+	k.watch(k.request(time.Minute), 50*second)
 	k.step(5 * second)
 	k.want("", false)
 	k.watch(keeper.Watchdog{}, 60*second)

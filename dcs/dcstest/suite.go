@@ -11,8 +11,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 )
 
-// T is what a property needs of a test. *testing.T is one; the suite's own tests
-// bring another, which expects complaints.
+// T is what a property needs from a test. *testing.T implements it. The suite's own tests use another implementation,
+// which expects failures.
 type T interface {
 	Helper()
 	Error(args ...any)
@@ -27,13 +27,12 @@ type T interface {
 type property struct {
 	name string
 	run  func(*suite)
-	// needs lists the faults it can't do without. Any of several that will do are
-	// the property's own business.
+	// needs lists the faults that the property requires. If any one of several will do, the property checks that itself.
 	needs []Kind
 }
 
-// sentences need nothing but clients, and don't disturb each other.
-func sentences() []property {
+// contractProperties need only clients, and do not disturb each other.
+func contractProperties() []property {
 	return []property{
 		{name: "view: linearizable reads see every write completed before", run: (*suite).linearizableView},
 		{name: "view: local reads are never older than they say", run: (*suite).localView},
@@ -64,8 +63,8 @@ func sentences() []property {
 	}
 }
 
-// afflictions disturb everyone, so each runs alone.
-func afflictions() []property {
+// faultProperties affect all clients, so each runs alone.
+func faultProperties() []property {
 	kill, pause, isolate := []Kind{KillServer}, []Kind{PauseServer}, []Kind{IsolateServer}
 	return []property{
 		{name: "fault: the leader is killed: nothing is lost, watches go on", run: (*suite).leaderKilled, needs: kill},
@@ -80,8 +79,8 @@ func afflictions() []property {
 	}
 }
 
-// Run runs the suite on the store that newEnv makes: the sentences side by side, then the
-// faults one after another.
+// Run runs the suite on the store that newEnv creates: the contract properties in parallel, and then the fault
+// properties one after another.
 func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 	env, err := newEnv(t).withDefaults()
 	if err != nil {
@@ -93,14 +92,14 @@ func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 	results := newTable(env.Backend)
 	t.Cleanup(func() { results.publish(t, os.Getenv("REGENT_CONFORMANCE")) })
 	t.Run("sentence", func(t *testing.T) {
-		for _, p := range append(sentences(), scopes(env, results)...) {
+		for _, p := range append(contractProperties(), scopes(env, results)...) {
 			t.Run(p.name, func(t *testing.T) {
 				t.Parallel()
 				results.run(t, p, env)
 			})
 		}
 	})
-	for _, p := range afflictions() {
+	for _, p := range faultProperties() {
 		if why := lacking(p, env.Faults); why != "" {
 			results.lacks(p.name, why)
 			t.Logf("%s: not shown, because the harness can't %s", p.name, why)
@@ -112,7 +111,7 @@ func Run(t *testing.T, newEnv func(t *testing.T) Env) {
 
 const scopeName = "scope: another cluster's keys and watches are its own"
 
-// scopes is the sentence that needs a second cluster on the same servers.
+// scopes returns the property that needs a second cluster on the same servers.
 func scopes(env Env, results *table) []property {
 	p := property{name: scopeName, run: (*suite).elsewhere}
 	if env.Elsewhere == nil {
@@ -146,7 +145,7 @@ func examine(ctx context.Context, t T, p property, env Env) *suite {
 	s := &suite{T: t, Env: env, prefix: prefixOf(p.name)}
 	s.Stores = make([]dcs.Store, len(env.Stores))
 	for i, store := range env.Stores {
-		s.Stores[i] = judge{store, t, env.Overrun}
+		s.Stores[i] = checker{store, t, env.Overrun}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*env.Patience+env.Storm)
 	defer cancel()

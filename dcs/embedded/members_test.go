@@ -24,7 +24,7 @@ func (c *cluster) operator() *Client {
 	return client
 }
 
-// repeated calls f until it answers something certain, as an operator is told to.
+// repeated calls f until its result is certain, as an operator is told to do.
 func repeated(t *testing.T, f func() (Server, error)) (Server, error) {
 	t.Helper()
 	var server Server
@@ -97,7 +97,7 @@ func TestANodeIsAddedAndRemoved(t *testing.T) {
 		t.Errorf("read through the others: %s", got)
 	}
 	if _, err := repeated(t, func() (Server, error) { return client.AddMember(c.ctx(), addr, true) }); !errors.Is(err, dcs.ErrRefused) ||
-		!strings.Contains(err.Error(), "former life") {
+		!strings.Contains(err.Error(), "holds old state") {
 		t.Errorf("a removed voter with its old directory was taken back: %v", err)
 	}
 }
@@ -114,8 +114,7 @@ func awaitRevision(t *testing.T, watch <-chan dcs.View, rev events.Revision) {
 	})
 }
 
-// The leader itself can be removed, and a node that was away when it was removed learns
-// it from the others.
+// The leader itself can be removed. A node that was down when it was removed learns that from the others.
 func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 4).startAll()
@@ -135,7 +134,7 @@ func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 			away = (away + 1) % 4
 		}
 	}
-	id := string(c.nodes[away].store.folder.id)
+	id := string(c.nodes[away].store.raftDir.id)
 	c.kill(away)
 	eventually(t, "the node that is away is removed", func() bool {
 		_, err := client.RemoveMember(c.ctx(), id, false)
@@ -148,14 +147,14 @@ func TestTheLeaderAndAnAbsentNodeAreRemoved(t *testing.T) {
 	c.put(c.nodes[away].store, "k", "2", "")
 }
 
-// "Identities": a wiped voter takes its place again only by the operator's hand.
+// A wiped voter rejoins only when an operator replaces it.
 func TestAWipedVoterIsReplaced(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	client := c.operator()
 	leader := c.leader()
 	wiped := c.follower(leader)
-	name, addr, old := string(c.nodes[wiped].cfg.Name), c.nodes[wiped].cfg.SelfAddr, string(c.nodes[wiped].store.folder.id)
+	name, addr, old := string(c.nodes[wiped].cfg.Name), c.nodes[wiped].cfg.SelfAddr, string(c.nodes[wiped].store.raftDir.id)
 	c.kill(wiped)
 	if err := os.RemoveAll(c.nodes[wiped].cfg.DataDir); err != nil {
 		t.Fatal(err)
@@ -177,7 +176,7 @@ func TestAWipedVoterIsReplaced(t *testing.T) {
 	c.put(c.nodes[wiped].store, "k", "1", "")
 }
 
-// Removing a healthy voter while another is down would leave a cluster that can't decide.
+// Removing a healthy voter while another is down would leave a cluster without a majority.
 func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -187,7 +186,7 @@ func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 	other := 3 - leader - down
 	c.kill(down)
 	_, err := repeated(t, func() (Server, error) { return client.RemoveMember(c.ctx(), string(c.nodes[other].cfg.Name), false) })
-	if !errors.Is(err, dcs.ErrRefused) || !strings.Contains(err.Error(), "stand still") {
+	if !errors.Is(err, dcs.ErrRefused) || !strings.Contains(err.Error(), "stop working") {
 		t.Errorf("a healthy voter was removed: %v", err)
 	}
 	if _, err := repeated(t, func() (Server, error) { return client.RemoveMember(c.ctx(), "nobody", false) }); !errors.Is(err,

@@ -14,17 +14,17 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// lame is a raft directory whose writes take longer on demand.
-type lame struct {
+// slowDisk is a raft directory whose writes take longer on demand.
+type slowDisk struct {
 	logAndTerms
 	mu   sync.Mutex // guards the rest
 	by   time.Duration
 	gate chan struct{} // nil: open
 }
 
-func (l *lame) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+func (l *slowDisk) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-func (l *lame) StoreLogs(entries []*raft.Log) error {
+func (l *slowDisk) StoreLogs(entries []*raft.Log) error {
 	l.mu.Lock()
 	by, gate := l.by, l.gate
 	l.mu.Unlock()
@@ -35,14 +35,14 @@ func (l *lame) StoreLogs(entries []*raft.Log) error {
 	return l.logAndTerms.StoreLogs(entries)
 }
 
-func (l *lame) slowDown(by time.Duration) {
+func (l *slowDisk) slowDown(by time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.by = by
 }
 
-// stop makes writes stand still until they may go on.
-func (l *lame) stop() (goOn func()) {
+// stop blocks writes until goOn is called.
+func (l *slowDisk) stop() (goOn func()) {
 	gate := make(chan struct{})
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,30 +55,30 @@ func (l *lame) stop() (goOn func()) {
 	})
 }
 
-// lameCluster is three nodes whose disks obey.
-func lameCluster(t *testing.T) (*cluster, []*lame) {
+// slowDiskCluster returns three nodes whose disks the test controls.
+func slowDiskCluster(t *testing.T) (*cluster, []*slowDisk) {
 	c := newCluster(t, 3)
-	disks := []*lame{{}, {}, {}}
+	disks := []*slowDisk{{}, {}, {}}
 	for i, n := range c.nodes {
 		n.cfg.Timings.TransferPause = 300 * time.Millisecond
-		n.cfg.diskOf = func(folder logAndTerms) logAndTerms {
-			disks[i].logAndTerms = folder
+		n.cfg.diskOf = func(raftDir logAndTerms) logAndTerms {
+			disks[i].logAndTerms = raftDir
 			return disks[i]
 		}
 	}
 	c.startAll()
-	// Until a node knows itself a part of the cluster it asks through any other, for as long as that takes.
+	// Until a node knows that it is part of the cluster, it sends its calls through the other nodes.
 	eventually(t, "all take part", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool { return !n.store.participating() })
 	})
 	return c, disks
 }
 
-// A write of the leader's stands still: it falls silent, another leads, and its own node
-// uses the store all the same; when its disk goes on it follows.
+// A write on the leader stalls. The leader stops sending, another node takes over, and the old leader's node can still
+// use the store. It follows again when its disk responds.
 func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	old := c.leader()
 	goOn := disks[old].stop()
 	defer goOn()
@@ -93,7 +93,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	began = time.Now()
 	c.put(c.nodes[old].store, "own", "1", "")
 	t.Logf("a write through the node whose disk stands still took %v", time.Since(began).Round(time.Millisecond))
-	c.nodes[old].says(t, "the disk of the raft directory stands still")
+	c.nodes[old].says(t, "the disk of the raft directory is stalled")
 	if st := c.nodes[old].store.status(); st.Trouble == "" {
 		t.Errorf("it doesn't say what it has: %+v", st)
 	}
@@ -104,16 +104,16 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 		_, ok := v.Get("own")
 		return err == nil && ok && st.Role == RoleVoter && st.Trouble == "" && v.Age >= 0 && v.Age < time.Second
 	})
-	c.nodes[old].says(t, "the disk of the raft directory went on")
+	c.nodes[old].says(t, "the disk of the raft directory responds again")
 	if got := c.get(c.nodes[next].store, "k"); got != "1" {
 		t.Errorf("k is %s", got)
 	}
 }
 
-// Nobody else can lead: the silence is in vain, and ends with the stall.
+// If no other node can lead, the leader resumes when the stall ends.
 func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	old := c.leader()
 	c.stop(c.follower(old))
 	term := c.nodes[old].store.status().Term
@@ -129,10 +129,10 @@ func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 	}
 }
 
-// The leader's writes are slow, those of another voter aren't: that one leads from then on.
+// The leader's writes are slow, and those of another voter are not. That voter takes over.
 func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 	slow(t)
-	c, disks := lameCluster(t)
+	c, disks := slowDiskCluster(t)
 	lagging := c.leader()
 	limit := c.nodes[lagging].store.disk.speed.slow
 	disks[lagging].slowDown(limit + limit/3)
@@ -143,7 +143,7 @@ func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 		return next != lagging
 	})
 	c.nodes[lagging].says(t, "moved the raft leader off a node whose disk is slow")
-	// Not even to spare the holder's node does the slow one lead again.
+	// The slow node does not lead again, not even to move leadership off the lock holder's node.
 	c.put(c.nodes[next].store, dcs.KeyLeader, string(c.nodes[next].cfg.Name), "")
 	eventually(t, "the healthy node that isn't the holder's leads", func() bool {
 		now := c.leader()
@@ -157,16 +157,16 @@ func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
 	}
 }
 
-// Who leads instead, by how long each one's writes usually take.
+// The successor is chosen by each voter's usual write time.
 func TestTheSuccessorOfALeaderHasAFasterDisk(t *testing.T) {
 	const ms, slow = time.Millisecond, 150 * time.Millisecond
 	id := func(name string) raft.ServerID { return raft.ServerID(name + "-0f3e7b1c-0001-0001-0001-000000000001") }
 	voters := []raft.Server{{ID: id("b")}, {ID: id("c")}}
 	for _, tt := range []struct {
-		what    string
-		a, b, c time.Duration
-		holder  events.NodeName
-		want    string // empty: it stays
+		what       string
+		a, b, c    time.Duration
+		lockHolder events.NodeName
+		want       string // empty: it stays
 	}{
 		{"the holder's node is left for any that is fast", 1 * ms, 2 * ms, 3 * ms, "a", "b"},
 		{"the holder's node is not left for a slow one", 1 * ms, 200 * ms, 3 * ms, "a", "c"},
@@ -181,7 +181,7 @@ func TestTheSuccessorOfALeaderHasAFasterDisk(t *testing.T) {
 			return &Status{ID: string(id(name)), LeaderID: "a", Write: write}
 		}
 		best, found := successor(voters, []*Status{answer("b", tt.b), answer("c", tt.c)}, health{leader: "a", age: time.Second},
-			leaderDisk{usual: tt.a, slow: slow, holder: tt.holder, self: "a"})
+			leaderDisk{usual: tt.a, slow: slow, lockHolder: tt.lockHolder, self: "a"})
 		if got := nameOf(best.ID); found != (tt.want != "") || found && got != tt.want {
 			t.Errorf("%s: %s, %v, want %q", tt.what, best.ID, found, tt.want)
 		}
@@ -214,14 +214,14 @@ func TestADiskIsJudgedByItsRecentWrites(t *testing.T) {
 		t.Errorf("usual is %d, want 10: one stall among fast writes is none", s.usual())
 	}
 	s.begin()
-	if now = now.Add(299); s.standing() != 0 {
-		t.Errorf("after 299: %d", s.standing())
+	if now = now.Add(299); s.stalledFor() != 0 {
+		t.Errorf("after 299: %d", s.stalledFor())
 	}
-	if now = now.Add(1); s.standing() != 300 {
-		t.Errorf("after 300: %d", s.standing())
+	if now = now.Add(1); s.stalledFor() != 300 {
+		t.Errorf("after 300: %d", s.stalledFor())
 	}
 	s.end()
-	if s.standing() != 0 {
+	if s.stalledFor() != 0 {
 		t.Error("it has ended")
 	}
 }

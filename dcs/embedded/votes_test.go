@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader makes a server a voter and dies before the third one heard of it: those two are a
-// majority and must find a leader, although one has a shorter log and the other is no voter for it.
+// A leader makes a server a voter, and dies before the third server learns of it. The two survivors are a majority and
+// must elect a leader, although one has a shorter log and does not know the other as a voter.
 func TestAVoterThatOthersHaveNotHeardOfIsElected(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
@@ -16,7 +16,7 @@ func TestAVoterThatOthersHaveNotHeardOfIsElected(t *testing.T) {
 	newcomer := c.follower(leader)
 	uninformed := 3 - leader - newcomer
 	r := c.nodes[leader].store.raft
-	id := c.nodes[newcomer].store.folder.id
+	id := c.nodes[newcomer].store.raftDir.id
 	voters := func(i int) int {
 		n := 0
 		for _, s := range c.nodes[i].store.configuration().Servers {

@@ -24,7 +24,7 @@ func tryConnect(ctx context.Context, socketDir string) error {
 	return conn.Close(ctx)
 }
 
-// TestStartIsRefused: S3, before anything runs.
+// This checks S3 before anything runs.
 func TestStartIsRefused(t *testing.T) {
 	w := newWorld(t)
 	other := newWorld(t)
@@ -33,11 +33,11 @@ func TestStartIsRefused(t *testing.T) {
 		change         func(*keeper.StartRequest)
 	}{
 		{"no grant and no standby", "standby.signal", func(*keeper.StartRequest) {}},
-		{"deadline past", "past", func(r *keeper.StartRequest) {
+		{"deadline past", "has expired", func(r *keeper.StartRequest) {
 			g := grant(1, -time.Second, time.Second)
 			r.Grant = &g
 		}},
-		{"fencing would begin at once", "past", func(r *keeper.StartRequest) {
+		{"fencing would begin at once", "has expired", func(r *keeper.StartRequest) {
 			g := grant(1, time.Second, 2*time.Second)
 			r.Grant = &g
 		}},
@@ -70,11 +70,10 @@ func TestStartIsRefused(t *testing.T) {
 	g := longGrant()
 	w.start(&g)
 	_, err := w.k.Start(w.ctx(), w.startRequest(&g))
-	refused(t, err, "runs already")
+	refused(t, err, "is already running")
 }
 
-// TestRecoverySignalAloneIsNoStandby: such a server becomes writable by itself when
-// its recovery ends.
+// Such a server becomes writable by itself when its recovery ends.
 func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 	w := newWorld(t)
 	if err := os.WriteFile(filepath.Join(w.data, "recovery.signal"), nil, 0o600); err != nil {
@@ -84,10 +83,10 @@ func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 	refused(t, err, "standby.signal")
 }
 
-// TestExtend: within a revision only forward, never to an older revision, never past.
+// Within a revision the deadline only moves forward. Older revisions and expired grants are refused.
 func TestExtend(t *testing.T) {
 	w := newWorld(t)
-	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server runs")
+	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server is running")
 	first := grant(5, time.Hour, time.Second)
 	w.start(&first)
 	armed := func() keeper.Grant {
@@ -111,11 +110,11 @@ func TestExtend(t *testing.T) {
 	must(later, later)
 	must(first, later) // a renewal whose answer came late
 	refused(t, w.k.Extend(w.ctx(), grant(4, 2*time.Hour, time.Second)), "older")
-	refused(t, w.k.Extend(w.ctx(), grant(5, -time.Second, time.Second)), "past")
+	refused(t, w.k.Extend(w.ctx(), grant(5, -time.Second, time.Second)), "has expired")
 	if got := armed(); got != later {
 		t.Errorf("a refused extension changed the grant to %+v", got)
 	}
-	// A new lease with a shorter TTL ends sooner, and so does the belief in it.
+	// A new lease with a shorter TTL ends sooner, and so does its local deadline.
 	newer := grant(6, time.Minute, time.Second)
 	must(newer, newer)
 	refused(t, w.k.Extend(w.ctx(), grant(5, 2*time.Hour, time.Second)), "older")
@@ -131,15 +130,15 @@ func TestExtend(t *testing.T) {
 	must(again, again)
 }
 
-// TestPromote: S3. Armed before it is writable, refused when it can't be armed.
+// The server is armed before it becomes writable, and is not promoted if it cannot be armed (S3).
 func TestPromote(t *testing.T) {
 	w := newWorld(t)
 	refused(t, w.k.Promote(w.ctx(), longGrant()), "isn't a standby")
 	w.standby()
-	refused(t, w.k.Promote(w.ctx(), longGrant()), "no server runs")
+	refused(t, w.k.Promote(w.ctx(), longGrant()), "no server is running")
 	w.start(nil)
 	s := w.session()
-	refused(t, w.k.Promote(w.ctx(), grant(3, -time.Second, time.Second)), "past")
+	refused(t, w.k.Promote(w.ctx(), grant(3, -time.Second, time.Second)), "has expired")
 	if st, err := w.k.Status(w.ctx()); err != nil || st.Armed != nil {
 		t.Errorf("status %+v (%v), want a standby that isn't armed", st, err)
 	}
@@ -163,8 +162,8 @@ func TestPromote(t *testing.T) {
 	refused(t, w.k.Promote(w.ctx(), g), "isn't a standby")
 }
 
-// TestPromotionOfAStartingServer: SIGUSR1 would end a postmaster that has no
-// handlers yet, and promotion must work as soon as it isn't refused.
+// SIGUSR1 would kill a postmaster that has no signal handlers yet. The promotion must work as soon as it is no longer
+// refused.
 func TestPromotionOfAStartingServer(t *testing.T) {
 	w := newWorld(t)
 	w.standby()
@@ -176,7 +175,7 @@ func TestPromotionOfAStartingServer(t *testing.T) {
 	w.eventually("the promotion is accepted", func() error {
 		err := w.k.Promote(w.ctx(), longGrant())
 		if err != nil {
-			refused(t, err, "only being started")
+			refused(t, err, "still starting")
 			refusals++
 		}
 		return err
@@ -196,7 +195,7 @@ func TestPromotionOfAStartingServer(t *testing.T) {
 	}
 }
 
-// TestStoppingServerIsNotPromoted: a stop that was commanded wins.
+// A requested stop wins over a promotion.
 func TestStoppingServerIsNotPromoted(t *testing.T) {
 	w := newWorld(t)
 	w.standby()

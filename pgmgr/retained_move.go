@@ -13,10 +13,10 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 )
 
-// Moving a data directory takes many renames if it has tablespaces or WAL outside. So the destinations are cleared first, and
-// then the directory gets a note that lists the places. While it has the note, the files on both sides are its own. The
-// rename of the directory itself decides the move: after an interruption, endMoves brings the files to the side where
-// the directory is.
+// Moving a data directory takes many renames if it has external tablespaces or WAL. So the destinations are cleared
+// first, and then the directory gets a note that lists its external directories. While it has the note, it owns the
+// files at both the source and the destination. The rename of the directory itself commits the move. After an
+// interruption, endMoves brings the files to the side where the directory is.
 
 const (
 	moveName = "regent.moving"
@@ -24,21 +24,22 @@ const (
 	leftovers = "leftovers"
 )
 
-// shelfMove is the note.
-type shelfMove struct {
-	// End is what the names of the shelf's places end in.
+// moveNote is the content of that note.
+type moveNote struct {
+	// End is the suffix of the retained external directories.
 	End    string       `json:"end"`
 	Places []movedPlace `json:"places"`
 }
 
-// movedPlace is an outpost: Link is relative to the directory, and Place is where the files lie when they are in use.
+// movedPlace is an external directory. Link is relative to the data directory, and Place is where the files are when
+// they are in use.
 type movedPlace struct {
 	Link   string `json:"link"`
 	Place  string `json:"place"`
 	Prefix string `json:"prefix"`
 }
 
-func (v *shelfMove) add(c Config, o outpost, place string) {
+func (v *moveNote) add(c Config, o externalDir, place string) {
 	link := strings.TrimPrefix(o.link, filepath.Clean(c.DataDir)+"/")
 	v.Places = append(v.Places, movedPlace{Link: link, Place: place, Prefix: o.prefix})
 }
@@ -75,7 +76,7 @@ func (f fileOps) remove(path string) error {
 		return nil
 	}
 	if err == nil && info.IsDir() {
-		err = outpost{place: path}.each(func(entry string) error { f.step(); return os.RemoveAll(entry) })
+		err = externalDir{place: path}.each(func(entry string) error { f.step(); return os.RemoveAll(entry) })
 	}
 	if err != nil {
 		return err
@@ -106,14 +107,14 @@ func (f fileOps) link(dir, name, target string) error {
 	return f.rename(next, filepath.Join(dir, name))
 }
 
-// move takes a directory to its shelf, or back. The caller has cleared the destinations.
-func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
+// move moves a data directory to its retained directory, or back. The caller has cleared the destinations.
+func (f fileOps) move(from, to string, v moveNote, retained bool) error {
 	note, err := json.Marshal(v)
 	if err == nil {
 		err = f.write(filepath.Join(from, moveName), note)
 	}
 	if err == nil {
-		err = f.gather(from, v, shelved)
+		err = f.gather(from, v, retained)
 	}
 	if err == nil {
 		err = f.rename(from, to)
@@ -124,20 +125,20 @@ func (f fileOps) move(from, to string, v shelfMove, shelved bool) error {
 	return f.remove(filepath.Join(to, moveName))
 }
 
-// gather brings a directory's files outside to one side, and its links after them.
-func (f fileOps) gather(dir string, v shelfMove, shelved bool) error {
+// gather moves a directory's external files to the retained or the live side, and then updates its links.
+func (f fileOps) gather(dir string, v moveNote, retained bool) error {
 	for _, p := range v.Places {
 		from, to := p.Place+v.End, p.Place
-		if shelved {
+		if retained {
 			from, to = to, from
 		}
-		if err := f.moveEntries(outpost{place: from, prefix: p.Prefix}, to); err != nil {
+		if err := f.moveEntries(externalDir{place: from, prefix: p.Prefix}, to); err != nil {
 			return err
 		}
 		if err := f.link(dir, p.Link, to); err != nil {
 			return err
 		}
-		if !shelved {
+		if !retained {
 			f.step()
 			_ = os.Remove(from) // an empty directory does no harm
 		}
@@ -146,7 +147,7 @@ func (f fileOps) gather(dir string, v shelfMove, shelved bool) error {
 }
 
 // moveEntries never replaces a file.
-func (f fileOps) moveEntries(from outpost, to string) error {
+func (f fileOps) moveEntries(from externalDir, to string) error {
 	f.step()
 	if err := errors.Join(os.MkdirAll(to, 0o700), atomicfile.SyncDir(filepath.Dir(to))); err != nil || !exists(from.place) {
 		return err
@@ -162,20 +163,21 @@ func (f fileOps) moveEntries(from outpost, to string) error {
 	return errors.Join(err, atomicfile.SyncDir(to), atomicfile.SyncDir(from.place))
 }
 
-// endMoves leaves the data directory and every shelf whole, wherever a move was interrupted.
+// endMoves completes or undoes any interrupted move, so that the data directory and every retained directory are
+// consistent.
 func (m *Manager) endMoves() error {
 	home := m.config().home()
-	shelves, err := m.Shelves()
+	retainedDirs, err := m.Shelves()
 	if err != nil && exists(filepath.Dir(home)) {
 		return err
 	}
-	for _, dir := range append(shelves, home) {
+	for _, dir := range append(retainedDirs, home) {
 		path := filepath.Join(dir, moveName)
 		note, err := os.ReadFile(path)
 		if errors.Is(err, os.ErrNotExist) || strings.HasSuffix(dir, removedEnd) && dir != home {
 			continue
 		}
-		var v shelfMove
+		var v moveNote
 		if err == nil {
 			err = json.Unmarshal(note, &v)
 		}
@@ -186,14 +188,14 @@ func (m *Manager) endMoves() error {
 			err = m.files.remove(path)
 		}
 		if err != nil {
-			return fmt.Errorf("end the interrupted move of %s: %w", dir, err)
+			return fmt.Errorf("clean up the interrupted move of %s: %w", dir, err)
 		}
 	}
 	return nil
 }
 
-// entries are the paths of what belongs to the data directory there, as far as the place can be read.
-func (o outpost) entries() (paths []string) {
+// entries returns the paths of the entries that belong to the data directory, as far as they can be read.
+func (o externalDir) entries() (paths []string) {
 	_ = o.each(func(path string) error { paths = append(paths, path); return nil })
 	return paths
 }
@@ -201,15 +203,16 @@ func (o outpost) entries() (paths []string) {
 func unusedName(path string) string {
 	for n := 1; ; n++ {
 		name := path + "-" + strconv.Itoa(n)
-		if _, err := os.Lstat(name); err != nil { // another error than absence shows when the name is used
+		if _, err := os.Lstat(name); err != nil { // any other error will surface when the name is used
 			return name
 		}
 	}
 }
 
-// evict moves files out of a place that shelved data was taken from. They were written since, by a restore or a copy that
-// left no link to them. They become part of a generation's shelf, and are deleted with that.
-func (m *Manager) evict(cfg Config, o outpost, generation string) error {
+// evict moves files out of an external directory that retained data came from. They were written there since, by a
+// restore or a copy that left no link to them. They become part of a generation's retained directory, and are deleted
+// with it.
+func (m *Manager) evict(cfg Config, o externalDir, generation string) error {
 	found := false
 	err := o.each(func(string) error { found = true; return nil })
 	switch {
@@ -220,14 +223,14 @@ func (m *Manager) evict(cfg Config, o outpost, generation string) error {
 	case slices.Contains(cfg.othersTablespaces(), o.place):
 		return fmt.Errorf("%s is used by another server on this host now", o.place)
 	}
-	shelf, beside := cfg.shelf(generation), o.place+shelfEnd(generation)
-	links := filepath.Join(shelf, "pg_tblspc")
+	retainedDir, beside := cfg.retainedDir(generation), o.place+retainedSuffix(generation)
+	links := filepath.Join(retainedDir, "pg_tblspc")
 	m.files.step()
 	if err := errors.Join(os.MkdirAll(links, 0o700), os.MkdirAll(beside, 0o700)); err != nil {
 		return err
 	}
-	if !slices.Contains(tablespacesOf(shelf), beside) {
-		if err := m.files.link(shelf, "pg_tblspc/"+filepath.Base(unusedName(filepath.Join(links, "unlinked"))), beside); err != nil {
+	if !slices.Contains(tablespacesOf(retainedDir), beside) {
+		if err := m.files.link(retainedDir, "pg_tblspc/"+filepath.Base(unusedName(filepath.Join(links, "unlinked"))), beside); err != nil {
 			return err
 		}
 	}
@@ -236,7 +239,8 @@ func (m *Manager) evict(cfg Config, o outpost, generation string) error {
 	return m.files.moveEntries(o, to)
 }
 
-// evictAll clears the places that any shelf was taken from, as far as the files have that version.
+// evictAll clears the external directories that any retained data came from. Of tablespaces it moves only the files of
+// that major version.
 func (m *Manager) evictAll(cfg Config, major int, generation string) error {
 	for _, o := range m.vacated() {
 		if o.prefix == "" || o.prefix == tablespacePrefix(major) {
@@ -248,21 +252,22 @@ func (m *Manager) evictAll(cfg Config, major int, generation string) error {
 	return nil
 }
 
-// vacated are the places that shelved data has when it is in use. Those of the data that was in use last come last.
-func (m *Manager) vacated() (found []outpost) {
-	shelves, _ := m.Shelves() // then none is known
+// vacated returns the external directories that retained data has when it is in use. Those of the most recently used
+// data come last.
+func (m *Manager) vacated() (found []externalDir) {
+	retainedDirs, _ := m.Shelves() // then none is known
 	used := func(dir string) int64 {
 		if info, err := os.Stat(filepath.Join(dir, liveControl)); err == nil {
 			return info.ModTime().Unix()
 		}
 		return 0
 	}
-	slices.SortStableFunc(shelves, func(a, b string) int { return int(used(a) - used(b)) })
-	for _, dir := range shelves {
-		for _, o := range (Config{DataDir: dir}).outposts() {
-			place, moved := strings.CutSuffix(o.place, dir[strings.LastIndex(dir, shelfInfix):])
+	slices.SortStableFunc(retainedDirs, func(a, b string) int { return int(used(a) - used(b)) })
+	for _, dir := range retainedDirs {
+		for _, o := range (Config{DataDir: dir}).externalDirs() {
+			place, moved := strings.CutSuffix(o.place, dir[strings.LastIndex(dir, retainedInfix):])
 			if moved && o.prefix != tablespacePrefix(0) {
-				found = append(found, outpost{link: o.link, place: place, prefix: o.prefix})
+				found = append(found, externalDir{link: o.link, place: place, prefix: o.prefix})
 			}
 		}
 	}
@@ -275,10 +280,10 @@ func (m *Manager) clearHome(cfg Config) error {
 		return err
 	}
 	m.files.step()
-	if err := os.MkdirAll(cfg.shelf(leftovers), 0o700); err != nil {
+	if err := os.MkdirAll(cfg.retainedDir(leftovers), 0o700); err != nil {
 		return err
 	}
-	to := unusedName(filepath.Join(cfg.shelf(leftovers), "files"))
+	to := unusedName(filepath.Join(cfg.retainedDir(leftovers), "files"))
 	m.log.Warn("files that belong to no data directory are moved out of the way", "from", cfg.home(), "to", to)
 	return m.files.rename(cfg.home(), to)
 }

@@ -13,29 +13,28 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The model of S13 and S6 together: raft leaders that come, go and come back, that
-// pause between stamping a command and appending it; clients whose requests and
-// answers are delayed or lost; clocks that run at different rates. It asks one
-// question: does the leader key ever go while its holder still believes?
+// This is a model of S13 and S6 together. Raft leaders change and return, and pause between stamping a command and
+// appending it. Clients' requests and answers are delayed or lost. Clocks run at different rates. The model checks one
+// thing: the leader key never disappears before its owner's local lease deadline.
 
 const (
 	modelTTL   = int64(1000)
 	modelNodes = 3
 )
 
-// office is what a node knows of its own time as raft leader. The pair is replaced
-// as a whole, after the barrier of its term.
-type office struct {
+// leadership is what a node knows about its own term as raft leader. The pair is replaced as a whole, after the barrier
+// of its term.
+type leadership struct {
 	term    uint64
 	origin  int64 // the node's clock
 	between int64
 }
 
 type raftNode struct {
-	rate    float64
-	offset  int64
-	office  *office // nil: doesn't think that it leads
-	stamped []request
+	rate       float64
+	offset     int64
+	leadership *leadership // nil: doesn't think that it leads
+	stamped    []request
 }
 
 type request struct {
@@ -51,9 +50,9 @@ type client struct {
 	lease  events.LeaseID
 	leases int
 	holds  bool
-	// belief is when the client stops believing, on its own clock.
-	belief int64
-	out    []request
+	// deadline is the client's local lease deadline, on its own clock.
+	deadline int64
+	out      []request
 }
 
 type world struct {
@@ -111,7 +110,7 @@ func (w *world) step() {
 	case action < 28:
 		w.passBarrier()
 	case action < 30:
-		w.nodes[w.pick(modelNodes, "node")].office = nil // notices its loss at last
+		w.nodes[w.pick(modelNodes, "node")].leadership = nil // notices its loss at last
 	case action < 54:
 		w.send(w.pick(len(w.clients), "client"))
 	case action < 58:
@@ -123,14 +122,14 @@ func (w *world) step() {
 	}
 }
 
-// elect makes node the leader of a new term; what it and others remember stays.
+// elect makes node the leader of a new term. No node's memory is reset.
 func (w *world) elect(node int) {
 	w.term++
 	w.leader, w.barrier = node, false
 }
 
-// passBarrier: everything of earlier terms is applied, so the leader takes its origin. The
-// last entry it applied when that was appended, or later.
+// passBarrier lets the leader read its origin, because all entries of earlier terms are applied. It applied the last
+// entry when that was appended, or later.
 func (w *world) passBarrier() {
 	if w.leader < 0 || w.barrier {
 		return
@@ -147,7 +146,7 @@ func (w *world) passBarrier() {
 	if w.faults.originBefore {
 		origin -= modelTTL / 2
 	}
-	w.nodes[w.leader].office = &office{term: w.term, origin: origin, between: origin - w.nodeClockAt(w.leader, applied)}
+	w.nodes[w.leader].leadership = &leadership{term: w.term, origin: origin, between: origin - w.nodeClockAt(w.leader, applied)}
 }
 
 func (w *world) send(i int) {
@@ -178,34 +177,34 @@ func (w *world) send(i int) {
 // it leads, which stamps it at once.
 func (w *world) deliver(i, node int) {
 	c, n := &w.clients[i], &w.nodes[node]
-	if n.office == nil && w.leader >= 0 {
+	if n.leadership == nil && w.leader >= 0 {
 		node = w.leader // most find the one that leads
 		n = &w.nodes[node]
 	}
-	if len(c.out) == 0 || n.office == nil {
+	if len(c.out) == 0 || n.leadership == nil {
 		return
 	}
 	at := w.pick(len(c.out), "request")
 	r := c.out[at]
 	c.out = append(c.out[:at:at], c.out[at+1:]...)
-	r.cmd.V, r.cmd.Term, r.cmd.Stamp = kv.Version, n.office.term, w.nodeClock(node)-n.office.origin
+	r.cmd.V, r.cmd.Term, r.cmd.Stamp = kv.Version, n.leadership.term, w.nodeClock(node)-n.leadership.origin
 	n.stamped = append(n.stamped, r)
 }
 
 // tick is the leader's own, stamped and appended at once.
 func (w *world) tick() {
-	if w.leader < 0 || w.nodes[w.leader].office == nil {
+	if w.leader < 0 || w.nodes[w.leader].leadership == nil {
 		return
 	}
-	o := w.nodes[w.leader].office
+	o := w.nodes[w.leader].leadership
 	w.nodes[w.leader].stamped = append(w.nodes[w.leader].stamped, request{client: -1, cmd: kv.Command{
 		V: kv.Version, Op: kv.OpTick, Term: o.term, Stamp: w.nodeClock(w.leader) - o.origin, Between: o.between,
 	}})
 	w.appendAt(w.leader, len(w.nodes[w.leader].stamped)-1)
 }
 
-// appendOne: a stamped command gets into the log and is applied, if the node leads
-// now, in whichever term; otherwise it is lost.
+// appendOne appends and applies a stamped command if the node leads now, in whichever term. Otherwise the command is
+// lost.
 func (w *world) appendOne(node int) {
 	if len(w.nodes[node].stamped) == 0 && w.leader >= 0 {
 		node = w.leader
@@ -252,26 +251,25 @@ func (w *world) answer(r request, result kv.Result) {
 		}
 	default:
 		if r.cmd.Op == kv.OpGrant && c.lease == "" {
-			c.lease, c.belief, c.holds = r.lease, 0, false
+			c.lease, c.deadline, c.holds = r.lease, 0, false
 		}
 		if r.lease == c.lease {
-			c.belief = max(c.belief, r.sentAt+int64(float64(modelTTL)*(1-w.margin)))
+			c.deadline = max(c.deadline, r.sentAt+int64(float64(modelTTL)*(1-w.margin)))
 		}
 	}
 }
 
-// checkHeld: as long as a client believes, the key must be its own; then nobody else
-// can acquire it, whoever tries and when.
+// checkHeld checks that a client owns the key until its local lease deadline, so that no other client can acquire it.
 func (w *world) checkHeld() {
 	holder, _ := w.machine.Value(dcs.KeyLeader)
 	for i, c := range w.clients {
-		if left := c.belief - w.clientClock(i); c.holds && left > 0 && holder != string(byte('0'+i)) {
+		if left := c.deadline - w.clientClock(i); c.holds && left > 0 && holder != string(byte('0'+i)) {
 			w.bad = fmt.Sprintf("at %d client %d believes for %d more, and the holder is %q", w.now, i, left, holder)
 		}
 	}
 }
 
-// acquisitions prove that a run did something.
+// run returns the number of acquisitions, which proves that the run did something.
 func (w *world) run(steps int) (acquisitions events.Revision) {
 	for range steps {
 		w.step()

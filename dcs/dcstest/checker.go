@@ -9,20 +9,19 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// judge passes calls on to a store and complains of every answer that no call may
-// give: an error of no class or of two, a return after the deadline, a successful
-// linearizable view of unknown age, a lease of another id or without time.
-type judge struct {
+// checker forwards calls to a store, and fails the test on any result that the contract forbids: an error with no class
+// or two, a return after the deadline, a linearizable view of unknown age, or a lease with the wrong id or no TTL.
+type checker struct {
 	store   dcs.Store
 	t       T
 	overrun time.Duration
 }
 
-var _ dcs.Store = judge{}
+var _ dcs.Store = checker{}
 
-// begin returns what judges how the call that begins now ends. That it is late counts from when
-// this process heard of the deadline: a machine that stands still delays the one like the other.
-func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
+// begin returns a function that checks how the call that begins now ends. Lateness counts from when this process
+// noticed the deadline, because a frozen host delays both alike.
+func (j checker) begin(ctx context.Context) (end func(op string, err error)) {
 	over := make(chan time.Time, 1)
 	stop := context.AfterFunc(ctx, func() { over <- time.Now() })
 	return func(op string, err error) {
@@ -37,8 +36,8 @@ func (j judge) begin(ctx context.Context) (end func(op string, err error)) {
 	}
 }
 
-// class judges a call's error.
-func (j judge) class(op string, err error) {
+// class checks that an error has exactly one class.
+func (j checker) class(op string, err error) {
 	j.t.Helper()
 	if err == nil {
 		return
@@ -54,7 +53,7 @@ func (j judge) class(op string, err error) {
 	}
 }
 
-func (j judge) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
+func (j checker) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	v, err := j.store.View(ctx, c)
@@ -65,7 +64,7 @@ func (j judge) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 	return v, err
 }
 
-func (j judge) Watch(ctx context.Context) (<-chan dcs.View, error) {
+func (j checker) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	w, err := j.store.Watch(ctx)
@@ -73,7 +72,7 @@ func (j judge) Watch(ctx context.Context) (<-chan dcs.View, error) {
 	return w, err
 }
 
-func (j judge) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
+func (j checker) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	rev, err := j.store.Commit(ctx, t)
@@ -84,7 +83,7 @@ func (j judge) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	return rev, err
 }
 
-func (j judge) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
+func (j checker) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	l, err := j.store.Grant(ctx, id, ttl)
@@ -95,7 +94,7 @@ func (j judge) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) 
 	return l, err
 }
 
-func (j judge) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
+func (j checker) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	j.t.Helper()
 	end := j.begin(ctx)
 	l, err := j.store.Renew(ctx, id)
@@ -106,7 +105,7 @@ func (j judge) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) 
 	return l, err
 }
 
-func (j judge) Revoke(ctx context.Context, id events.LeaseID) error {
+func (j checker) Revoke(ctx context.Context, id events.LeaseID) error {
 	j.t.Helper()
 	end := j.begin(ctx)
 	err := j.store.Revoke(ctx, id)
@@ -114,4 +113,4 @@ func (j judge) Revoke(ctx context.Context, id events.LeaseID) error {
 	return err
 }
 
-func (j judge) Close() error { return j.store.Close() }
+func (j checker) Close() error { return j.store.Close() }

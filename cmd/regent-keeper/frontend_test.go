@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestAKeeperThatNobodyNeedsEnds: its agent was killed, and its server has ended. It would keep the data
-// directory locked against an agent with another run directory.
+// The agent was killed, and its server has stopped. If the keeper stayed, it would keep the data directory locked
+// against an agent with another run directory.
 func TestAKeeperThatNobodyNeedsEnds(t *testing.T) {
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s"), Net: "unix"})
 	if err != nil {
@@ -22,7 +22,7 @@ func TestAKeeperThatNobodyNeedsEnds(t *testing.T) {
 	})
 	g := lateGuard(t, running)
 	quit := make(chan struct{})
-	f := newFront(g, l, slog.New(slog.DiscardHandler), func() { close(quit) })
+	f := newFrontend(g, l, slog.New(slog.DiscardHandler), func() { close(quit) })
 	f.linger = 300 * time.Millisecond
 	f.left <- struct{}{}
 	ended := make(chan struct{})
