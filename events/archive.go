@@ -10,7 +10,7 @@ type Archived struct {
 
 // Archiving is what a member knows of the WAL archive, and what it still has to put there (safety rules S40 to S43).
 type Archiving struct {
-	// On: archive_mode is on or always, and the member's agent keeps track of the archive.
+	// On is set if archive_mode is on or always, and the member's agent keeps track of the archive.
 	On    bool     `json:"on,omitempty"`
 	Known Archived `json:"known,omitzero"`
 	// Waiting counts the files that this member has yet to archive. The oldest was written at Since, in seconds since 1970.
@@ -22,8 +22,8 @@ type Archiving struct {
 	Gap string `json:"gap,omitempty"`
 }
 
-// News reports whether a is to be published before the next heartbeat. Standbys copy the WAL that they don't know to be
-// archived, so under heavy writes they have to hear of it often.
+// News reports whether a has to be published before the next loop_wait. Standbys keep a copy of the WAL that they don't
+// know to be archived, so under heavy writes they need frequent updates.
 func (a Archiving) News(published Archiving) bool {
 	return a.Known.Timeline != published.Known.Timeline || a.Known.To >= published.Known.To+32<<20
 }

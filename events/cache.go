@@ -2,7 +2,7 @@ package events
 
 import "encoding/json"
 
-// CacheFile tells one patroni.dynamic.json from another.
+// CacheFile identifies one version of patroni.dynamic.json.
 type CacheFile struct {
 	// System and Data are those of the data directory that it is in.
 	System SystemID `json:"system,omitempty"`
@@ -16,6 +16,7 @@ type ConfigCache struct {
 	File CacheFile `json:"file"`
 	// Config is its content, a JSON mapping; nil: it has no setting.
 	Config json.RawMessage `json:"config,omitempty"`
-	// Restored: the directory holds a backup that no server has recovered yet, so the file is the original's.
+	// Restored is set if the directory holds a backup that no server has recovered yet. The file then came with the
+	// backup.
 	Restored bool `json:"restored,omitempty"`
 }

@@ -23,7 +23,7 @@ type ClusterView struct {
 	Failover FailoverRequest `json:"failover"`
 	History  History         `json:"history"`
 	Failsafe Failsafe        `json:"failsafe,omitzero"`
-	// Move is what the config key says of a move to another store; nil: nothing.
+	// Move is what the config key says about a DCS migration, or nil.
 	Move *StoreMove `json:"move,omitempty"`
 }
 
@@ -37,7 +37,7 @@ func (v ClusterView) Member(name NodeName) (Member, bool) {
 	return Member{}, false
 }
 
-// LeaderPosition is how far the leader's WAL went, by what it last wrote here.
+// LeaderPosition returns the last WAL position that the leader has published.
 func (v ClusterView) LeaderPosition() LSN {
 	m, _ := v.Member(v.Leader.Name)
 	return max(m.XLogLocation, v.Status.Optime)
@@ -63,8 +63,8 @@ type Leader struct {
 // Locked reports whether some member holds the leader key.
 func (l Leader) Locked() bool { return l.Name != "" }
 
-// Member is a member key. Only what decisions need is typed; fields that Regent
-// doesn't know stay in the store's value, which only their member rewrites.
+// Member is a member key. Only the fields that decisions need are decoded. Others stay in the store's value, which only
+// that member rewrites.
 type Member struct {
 	Name    NodeName `json:"name"`
 	Lease   LeaseID  `json:"lease,omitempty"`
@@ -77,17 +77,17 @@ type Member struct {
 	Version  string `json:"version,omitempty"`
 	// Regent is the member's Regent version; empty means that it is a Patroni.
 	Regent string `json:"regent,omitempty"`
-	// HandOff is the lease to which the leader key may be moved (S15); empty if
-	// the member doesn't take part in hand-off.
+	// HandOff is the lease to which the leader key may be moved (S15). It is empty if the member doesn't support
+	// hand-overs.
 	HandOff      LeaseID `json:"hand_off,omitempty"`
 	XLogLocation LSN     `json:"xlog_location,omitempty"`
-	// ReceiveLSN and ReplayLSN of a standby, for people; decisions use XLogLocation.
+	// ReceiveLSN and ReplayLSN are a standby's positions. The comparison of WAL in a race uses XLogLocation.
 	ReceiveLSN       LSN      `json:"receive_lsn,omitempty"`
 	ReplayLSN        LSN      `json:"replay_lsn,omitempty"`
 	ReplicationState string   `json:"replication_state,omitempty"`
 	Timeline         Timeline `json:"timeline,omitempty"`
-	// CheckpointPending: promoted, and the first checkpoint on the new timeline
-	// isn't there yet; nobody may rewind from it (checkpoint_after_promote:false).
+	// CheckpointPending is set after a promotion, until the first checkpoint on the new timeline. No member may rewind
+	// from it until then (checkpoint_after_promote:false).
 	CheckpointPending bool `json:"checkpoint_pending,omitempty"`
 	PendingRestart    bool `json:"pending_restart,omitempty"`
 	// PendingReason is what that restart would change, in Patroni's form; published only.
@@ -95,7 +95,7 @@ type Member struct {
 	Pause         bool            `json:"pause,omitempty"`
 	// ScheduledRestart is a restart to come, in Patroni's form.
 	ScheduledRestart json.RawMessage `json:"scheduled_restart,omitempty"`
-	// Takeover: the member takes part in takeovers before the end of a lease (S32).
+	// Takeover is set if the member supports takeovers before the end of a lease (S32).
 	Takeover bool `json:"takeover,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
@@ -104,36 +104,38 @@ type Member struct {
 	// Unfit says why the member's last promotion failed; empty: it did not. Others
 	// need not wait for it in a race.
 	Unfit string `json:"unfit,omitempty"`
-	// Orphan is a primary that this member found alive in a race: nobody leads, and it takes
-	// writes. Its own agent may be dead, so that nobody else tells of it.
+	// Orphan is a primary that this member found in a race, which accepts writes although there is no leader. Its own
+	// agent may be dead, so that nothing else reports it.
 	Orphan NodeName `json:"orphan,omitempty"`
-	// Barred is why the member can't lead as its host is; empty: it can.
+	// Barred is why the member's host keeps it from leading, or empty.
 	Barred string `json:"barred,omitempty"`
 	// Unfenced is why the member's primary runs without a fence deadline (WaivedPause,
 	// WaivedFencingOff); empty: it has one, or needs none.
 	Unfenced string `json:"unfenced,omitempty"`
-	// GivenUp is what the member lost by rejoining, in a sentence; empty: nothing that its agent knows of.
+	// GivenUp describes the diverged WAL that the member discarded when it rejoined. It is empty if its agent knows of
+	// none.
 	GivenUp string `json:"given_up,omitempty"`
-	// Outage is what clients saw when this member took over from another one; 0: it hasn't, or doesn't know yet.
+	// Outage is how long clients could not write when this member took over. It is 0 if it has not taken over, or doesn't
+	// know yet.
 	Outage time.Duration `json:"outage,omitempty"`
-	// StuckSlots are the logical slots that hold WAL on this standby for nobody, separated by commas.
+	// StuckSlots are the logical slots that retain WAL on this standby without a reader, separated by commas.
 	StuckSlots string `json:"stuck_slots,omitempty"`
 	// Slots are the permanent slots, as this member has them. Patroni and older releases publish none.
 	Slots []SlotReport `json:"slots,omitempty"`
-	// RestartDue: the standby is about to be restarted for its copies of logical slots.
+	// RestartDue is set if the standby is about to be restarted for its copies of logical slots.
 	RestartDue bool `json:"restart_due,omitempty"`
-	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay: it doesn't stream, because it has yet to
-	// replay the WAL that it has.
+	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay is set if it doesn't stream because it has
+	// yet to replay the WAL that it has.
 	ApplyDelay  time.Duration `json:"apply_delay,omitempty"`
 	AwaitsDelay bool          `json:"awaits_delay,omitempty"`
 	// Archive is what the member knows of the WAL archive, and has yet to put there.
 	Archive Archiving `json:"archive,omitzero"`
-	// Stranded is why a replica doesn't stream, when waiting doesn't help; empty: it does, or may.
+	// Stranded is why a replica doesn't stream, if waiting won't help. It is empty otherwise.
 	Stranded string `json:"stranded,omitempty"`
-	// StandbyCluster: the member knows the cluster as one. It tells those who missed that, should the store forget it.
+	// StandbyCluster is set if the member knows this as a standby cluster. If the store loses the config key, members that
+	// missed the demotion learn of it here.
 	StandbyCluster bool `json:"standby_cluster,omitempty"`
-	// Move is the epoch of the move between stores for which this member has reached
-	// the target; empty: none.
+	// Move is the epoch of the DCS migration whose target this member has reached, or empty.
 	Move string `json:"move,omitempty"`
 	Tags Tags   `json:"tags"`
 }
@@ -176,7 +178,7 @@ type DynamicConfig struct {
 // Stored is the key's version, whatever its value; 0: it is absent.
 func (c DynamicConfig) Stored() Revision { return max(c.Version, c.Broken) }
 
-// FailoverRequest is the "failover" key: an operator's request, addressed to whoever leads.
+// FailoverRequest is the "failover" key: an operator's switchover or failover request, addressed to the leader.
 type FailoverRequest struct {
 	Version   Revision `json:"version,omitempty"`
 	Leader    NodeName `json:"leader,omitempty"`    // set: switchover, from this leader

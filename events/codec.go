@@ -358,7 +358,7 @@ func Unmarshal(k Kind, b []byte) (Event, error) {
 	}
 }
 
-// unmarshalProgress decodes what tells whether PostgreSQL gets on with its work.
+// unmarshalProgress decodes the events about PostgreSQL's progress and stalls.
 func unmarshalProgress(k Kind, b []byte) (Event, error) {
 	switch k {
 	case KindStopAdvanced:
@@ -370,7 +370,7 @@ func unmarshalProgress(k Kind, b []byte) (Event, error) {
 	}
 }
 
-// unmarshalRequest decodes what operators and other members ask for, and are answered.
+// unmarshalRequest decodes the requests of operators and other members, and the answers to them.
 func unmarshalRequest(k Kind, b []byte) (Event, error) {
 	switch k {
 	case KindFailsafeAsked:

@@ -2,7 +2,7 @@ package events
 
 import "fmt"
 
-// How pg_upgrade brings the tables' files to the new data.
+// The ways in which pg_upgrade transfers the relation files to the new data directory.
 const (
 	TransferClone = "clone"
 	TransferCopy  = "copy"
@@ -11,13 +11,13 @@ const (
 
 // UpgradeOptions describe a major upgrade.
 type UpgradeOptions struct {
-	// BinDir has the new version's programs.
+	// BinDir has the new version's binaries.
 	BinDir string `json:"bin_dir"`
 	// Transfer may be empty for a check, which chooses.
 	Transfer string `json:"transfer,omitempty"`
 	// Jobs is the number of processes; 0: one for each processor.
 	Jobs int `json:"jobs,omitempty"`
-	// DropSlots allows to lose logical slots.
+	// DropSlots allows the upgrade to drop logical slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
 	// InitDB are those of the check's Findings.
 	InitDB []string `json:"initdb,omitempty"`
@@ -51,13 +51,13 @@ type Findings struct {
 	// Tight are those of the Problems that say that there is no room for the data twice.
 	Tight []string `json:"tight,omitempty"`
 	Bytes int64    `json:"bytes,omitempty"`
-	// From and To are an upgrade's major versions, BinDir has the programs of the first.
+	// From and To are an upgrade's major versions. BinDir has the binaries of From.
 	From   int    `json:"from,omitempty"`
 	To     int    `json:"to,omitempty"`
 	BinDir string `json:"bin_dir,omitempty"`
 	// Way is an upgrade's transfer, or a restore's method.
 	Way string `json:"way,omitempty"`
-	// InitDB are the options by which new data is like the old.
+	// InitDB are the initdb options that make the new data directory match the old one.
 	InitDB []string `json:"initdb,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`

@@ -14,8 +14,8 @@ type Event interface {
 // Kind names a type of event.
 type Kind string
 
-// Entry is an event as the journal holds it: numbered, and stamped with the time
-// at which the agent's loop took it in. At orders and measures; Wall is for people.
+// Entry is an event as the journal holds it, with its number and the time at which the agent's loop received it. At is
+// used for ordering and durations, and Wall only for display and for scheduled actions.
 type Entry struct {
 	Seq   uint64
 	At    Instant
@@ -43,22 +43,22 @@ type AgentStarted struct {
 	Version  string   `json:"version"`
 	Boot     string   `json:"boot"` // kernel boot id; another one voids every Instant (S9)
 	Settings Settings `json:"settings"`
-	// Run is unlike that of any other run of any agent.
+	// Run is unique to this run of this agent.
 	Run string `json:"run,omitempty"`
-	// Arrived is the epoch of the move that has led to this store, as this member read
-	// it in the store before; empty: none, or none that is remembered.
+	// Arrived is the epoch of the DCS migration that led to this store, as this member read it in the previous store. It
+	// is empty if none is remembered.
 	Arrived string `json:"arrived,omitempty"`
-	// KeeperBase is what the stores that were left had reached: the keeper counts on from there.
+	// KeeperBase is the highest revision of the previous stores. It is added to the revisions that are sent to the keeper.
 	KeeperBase Revision `json:"keeper_base,omitempty"`
 	// Cache is patroni.dynamic.json as it was found; nil: there is no data, or the file can't be read.
 	Cache *ConfigCache `json:"cache,omitempty"`
 }
 
-// Tick is the heartbeat, every loop_wait: it catches what an edge missed.
+// Tick comes every loop_wait. It catches any change for which an event was missed.
 type Tick struct{}
 
-// TimerFired says that a deadline of the machine has come. Some deadlines have
-// events of their own: PrimaryStartTimeout, LeaseLost (expired), Tick.
+// TimerFired says that a deadline of the state machine has come. Some deadlines have their own events:
+// PrimaryStartTimeout, LeaseLost (expired) and Tick.
 type TimerFired struct {
 	Name string `json:"name"`
 }
@@ -66,8 +66,8 @@ type TimerFired struct {
 // Reconsider follows every step that fired a trigger, until the machine is at rest (S22).
 type Reconsider struct{}
 
-// TimeJumped says that the loop stood still (machine frozen or suspended, agent
-// stopped): nothing that was believed before it is believed any more (S24).
+// TimeJumped says that the agent's loop did not run for a while, because the host was frozen or suspended, or the agent
+// was stopped. Nothing that was known before is relied on any more (S24).
 type TimeJumped struct {
 	By time.Duration `json:"by"`
 }
@@ -77,12 +77,13 @@ type JournalDegraded struct {
 	Why string `json:"why"`
 }
 
-// ShutdownRequested: the agent was asked to end (SIGTERM, SIGINT).
+// ShutdownRequested says that the agent was asked to shut down (SIGTERM, SIGINT).
 type ShutdownRequested struct {
 	By string `json:"by"`
 }
 
-// ByChangeover asks for the end of the last machine of a cluster whose data is to be replaced. Its process goes on.
+// ByChangeover is the cause of a shutdown that stops the cluster's last state machine for a major upgrade or restore.
+// The agent's process keeps running.
 const ByChangeover = "an upgrade or restore"
 
 // ---- the store ----
@@ -94,27 +95,27 @@ type ClusterObserved struct {
 	Read Instant `json:"read,omitempty"`
 }
 
-// DCSUnavailable: calls to the store began to fail without an answer.
+// DCSUnavailable says that calls to the store have begun to fail without an answer.
 type DCSUnavailable struct {
 	Why string `json:"why"`
 }
 
-// DCSRestored: the store answers again.
+// DCSRestored says that the store answers again.
 type DCSRestored struct{}
 
-// DCSReplaced: what answers in the store's place began to be another one, or an older copy of it.
+// DCSReplaced says that a different store, or a backup of this one, has begun to answer.
 type DCSReplaced struct {
 	Why string `json:"why"`
 }
 
-// LeaseAcquired: the leader key is this member's, attached to its lease.
+// LeaseAcquired says that the leader key is this member's, attached to its lease.
 type LeaseAcquired struct {
 	ID       ActionID `json:"id"`
 	Revision Revision `json:"revision"`
 }
 
-// LeaseRenewed: the store confirmed the lease. SentAt is from before the request
-// left (S6); Keys were read linearizably afterwards (S8).
+// LeaseRenewed says that the store has confirmed the lease. SentAt is from before the request was sent (S6). Keys were
+// read linearizably afterwards (S8).
 type LeaseRenewed struct {
 	ID     ActionID      `json:"id"`
 	Lease  LeaseID       `json:"lease"`
@@ -123,7 +124,7 @@ type LeaseRenewed struct {
 	Keys   []string      `json:"keys,omitempty"`
 }
 
-// RenewalFailed: no answer. It says nothing about the lease; the belief's deadline does.
+// RenewalFailed says that a renewal got no answer. The lease may still be valid: only the local deadline decides that.
 type RenewalFailed struct {
 	ID    ActionID `json:"id"`
 	Class Class    `json:"class"`
@@ -135,36 +136,36 @@ type LossCause string
 
 // The causes of LeaseLost.
 const (
-	// LossExpired: the belief's deadline came without a confirmed renewal.
+	// LossExpired means that the local lease deadline came without a confirmed renewal.
 	LossExpired LossCause = "expired"
-	// LossTaken: another holder was read.
+	// LossTaken means that the leader key names another member.
 	LossTaken LossCause = "taken"
-	// LossRefused: the store answered that the lease is not ours.
+	// LossRefused means that the store answered that the lease is not this member's.
 	LossRefused LossCause = "refused"
 )
 
-// LeaseLost: this member may not act under its lease any longer.
+// LeaseLost says that this member may no longer act under its lease.
 type LeaseLost struct {
 	Cause LossCause `json:"cause"`
 	Lease LeaseID   `json:"lease,omitempty"`
-	By    NodeName  `json:"by,omitempty"` // the other holder, when taken
+	By    NodeName  `json:"by,omitempty"` // the new leader, with LossTaken
 }
 
 // ---- PostgreSQL on this host ----
 
-// PostgresObserved is a whole observation. Began is when looking began: what an
-// operation changed after that, the observation may not show yet.
+// PostgresObserved is a complete observation, which started at Began. It may not show what an operation changed after
+// that.
 type PostgresObserved struct {
 	State PostgresState `json:"state"`
 	Began Instant       `json:"began"`
 }
 
-// PostgresUp: the server accepts connections after a start.
+// PostgresUp says that the server accepts connections after a start.
 type PostgresUp struct {
 	PID int `json:"pid"`
 }
 
-// PostgresDown: no process of the data directory is left (S1).
+// PostgresDown says that no process of the data directory is left (S1).
 type PostgresDown struct {
 	PID    int  `json:"pid"`
 	Code   int  `json:"code"`
@@ -173,15 +174,15 @@ type PostgresDown struct {
 	Fenced bool `json:"fenced,omitempty"` // the fence deadline ended it
 }
 
-// PrimaryStartTimeout: primary_start_timeout is over and PostgreSQL isn't up.
+// PrimaryStartTimeout says that primary_start_timeout is over, and PostgreSQL isn't up.
 type PrimaryStartTimeout struct{}
 
-// FenceBegun: the keeper is stopping the server by itself.
+// FenceBegun says that the keeper is stopping the server by itself.
 type FenceBegun struct {
 	Why string `json:"why"`
 }
 
-// KeeperLost: the agent lost its keeper; KeeperFound: it has one (again).
+// KeeperLost says that the agent has lost the connection to its keeper.
 type KeeperLost struct {
 	Why string `json:"why"`
 }
@@ -192,10 +193,10 @@ type KeeperFound struct {
 	Armed    bool    `json:"armed,omitempty"`
 	Deadline Instant `json:"deadline,omitempty"`
 	Adopted  bool    `json:"adopted,omitempty"`
-	// Waived is why the server runs without a deadline (WaivedPause,
-	// WaivedFencingOff), as an agent before this one arranged; empty: nobody did.
+	// Waived is why a previous run of the agent left the server without a deadline (WaivedPause, WaivedFencingOff), or
+	// empty.
 	Waived string `json:"waived,omitempty"`
-	// WaivedAt is the version of the config key at which that reason held, as the keeper counts.
+	// WaivedAt is the version of the config key at which that reason held, in the keeper's numbering.
 	WaivedAt Revision `json:"waived_at,omitempty"`
 }
 
@@ -205,27 +206,28 @@ const (
 	WaivedFencingOff = "fencing_off"
 )
 
-// UnexpectedPrimary: PostgreSQL left recovery and this agent had not promoted it.
+// UnexpectedPrimary says that PostgreSQL has left recovery, although this agent did not promote it.
 type UnexpectedPrimary struct {
 	Timeline Timeline `json:"timeline,omitempty"`
 }
 
-// CleanShutdown: the primary that is being stopped has written its last checkpoint.
-// No client session is left and none can begin, though archiving, and sending to
-// standbys, may go on: the leadership may move on (S15). The end of the stop follows.
+// CleanShutdown says that the primary that is being stopped has written its shutdown checkpoint. No client session is
+// left and none can begin, so the leader lock may be handed over (S15). Archiving and streaming may go on. The outcome
+// of the stop follows.
 type CleanShutdown struct {
 	ID  ActionID `json:"id"` // of the stop
 	End LSN      `json:"end"`
-	// Checkpoint is from where on there are only checkpoints and the like, which no client misses; 0: it isn't known.
+	// Checkpoint is the position after which the WAL has only checkpoints and the like, and no client's data. It is 0 if
+	// that isn't known.
 	Checkpoint LSN `json:"checkpoint,omitempty"`
 }
 
-// WalReceiverEnded: the standby stopped streaming.
+// WalReceiverEnded says that the standby has stopped streaming.
 type WalReceiverEnded struct {
 	Upstream string `json:"upstream,omitempty"`
 }
 
-// SyncLost: a standby that commits waited for is gone.
+// SyncLost says that a synchronous standby has disconnected.
 type SyncLost struct {
 	Standby NodeName `json:"standby"`
 	Mode    string   `json:"mode"` // its sync_state: sync or quorum
@@ -240,11 +242,12 @@ type PeerObserved struct {
 	Peer Peer     `json:"peer"`
 }
 
-// PulseChanged: what is heard of another member, its agent's heartbeats or its PostgreSQL, is not what it was.
+// PulseChanged says that another member's agent or PostgreSQL has become reachable or unreachable, or that its
+// heartbeats say something new.
 type PulseChanged struct {
 	Member NodeName `json:"member"`
 	Pulse  Pulse    `json:"pulse"`
-	// Misses is the leader of whom that member, by its heartbeats, hears nothing.
+	// Misses is the leader that, by that member's heartbeats, it can't reach.
 	Misses NodeName `json:"misses,omitempty"`
 	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
 	Leads Revision `json:"leads,omitempty"`
@@ -258,42 +261,44 @@ type Peer struct {
 	State     string   `json:"state,omitempty"`
 	Primary   bool     `json:"primary,omitempty"`
 	Timeline  Timeline `json:"timeline,omitempty"`
-	// Position is max(received, replayed), or a primary's; of a member that isn't
-	// reachable because its server is down, what its control file vouches for.
+	// Position is a primary's position, or the maximum of what a standby has received and replayed. If the server is down,
+	// it is the position that the control file guarantees.
 	Position LSN `json:"position,omitempty"`
-	// Replayed is how far a standby has replayed; 0: it isn't known. ReplayBlocked: a query holds its replay up.
+	// Replayed is how far a standby has replayed, or 0 if that isn't known. ReplayBlocked is set if a query holds its
+	// replay up.
 	Replayed      LSN  `json:"replayed,omitempty"`
 	ReplayBlocked bool `json:"replay_blocked,omitempty"`
-	// AtLeast: its WAL may go on behind Position. The server has crashed, or has not replayed
-	// yet what it had when it was started.
+	// AtLeast is set if the WAL may continue beyond Position. The server has crashed, or has not yet replayed the WAL that
+	// it had at its start.
 	AtLeast bool `json:"at_least,omitempty"`
-	// Yields is why its server, which is down, isn't about to come back; empty: it may be.
+	// Yields is why its server, which is down, is not about to come back. It is empty if the server may come back.
 	Yields string `json:"yields,omitempty"`
-	// Answered: its agent answered, whatever its server does.
+	// Answered is set if its agent answered, whatever the state of its server.
 	Answered bool `json:"answered,omitempty"`
 	Tags     Tags `json:"tags"`
-	// Barred: its host lacks what it needs to lead (a watchdog that is required).
+	// Barred is set if its host lacks something that a leader needs, such as a required watchdog.
 	Barred bool `json:"barred,omitempty"`
 	// Detached is the version of the sync key under which it has promised to confirm nothing beyond Position (S31); nil: it hasn't.
 	Detached *Revision `json:"detached,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
-	// NoData: its data directory is empty.
+	// NoData is set if its data directory is empty.
 	NoData bool `json:"no_data,omitempty"`
-	// SyncSeen is the newest version of the sync key that it remembers, in the store that the move Arrived led to.
+	// SyncSeen is the newest version of the sync key that it remembers. Arrived identifies the store of that version, by
+	// the DCS migration that led there.
 	SyncSeen Revision `json:"sync_seen,omitempty"`
 	Arrived  string   `json:"arrived,omitempty"`
 }
 
-// MayLead reports whether the peer, if it answers, is one to whom the leadership may go.
+// MayLead reports whether the peer's tags and host allow it to lead.
 func (p Peer) MayLead() bool { return !p.Tags.NoFailover && !p.Barred }
 
-// FailsafeAsked: a primary that the store doesn't answer asks this member to promise that
-// it won't lead for a while (S12). The answer is a Respond to ID.
+// FailsafeAsked says that a primary which can't reach the store asks this member to promise not to lead for a while
+// (S12). The answer is a Respond to ID.
 type FailsafeAsked struct {
 	ID   string   `json:"id"`
 	From NodeName `json:"from"`
-	// TTL is for how long; 0: for this member's own ttl, which is all that a Patroni asks for.
+	// TTL is the length of the promise. 0 means this member's own ttl, which is what a Patroni asks for.
 	TTL time.Duration `json:"ttl,omitempty"`
 	// Slots are those of the primary that asks; nil: it doesn't say. The pointer keeps the event comparable.
 	Slots *SlotPositions `json:"slots,omitempty"`
@@ -301,7 +306,7 @@ type FailsafeAsked struct {
 
 // FailsafeAnswered is what a member answered to this primary, or that it didn't.
 type FailsafeAnswered struct {
-	ID       ActionID `json:"id"` // the asking
+	ID       ActionID `json:"id"` // of the AskFailsafe action
 	Member   NodeName `json:"member"`
 	Accepted bool     `json:"accepted,omitempty"`
 	Why      string   `json:"why,omitempty"` // if it wasn't
@@ -311,7 +316,7 @@ type FailsafeAnswered struct {
 
 // ---- operators ----
 
-// SwitchoverRequested: an operator wants the leadership to move while the primary lives.
+// SwitchoverRequested says that an operator has requested a switchover.
 type SwitchoverRequested struct {
 	ID   string   `json:"id"`
 	From NodeName `json:"from"`
@@ -320,15 +325,15 @@ type SwitchoverRequested struct {
 	ScheduledAt string `json:"scheduled_at,omitempty"`
 	// DropSlots allows a candidate that lacks logical slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
-	// By is the client that has asked, for people.
+	// By identifies the client, for display.
 	By string `json:"by,omitempty"`
 }
 
-// FailoverRequested: an operator wants the candidate to lead, primary alive or not.
+// FailoverRequested says that an operator wants the candidate to lead, whether or not the primary is alive.
 type FailoverRequested struct {
 	ID string   `json:"id"`
 	To NodeName `json:"to"`
-	// By is the client that has asked, for people.
+	// By identifies the client, for display.
 	By string `json:"by,omitempty"`
 }
 
@@ -339,7 +344,7 @@ type LeaderRequestRefused struct {
 	Why  string   `json:"why"`
 }
 
-// RestartRequested: an operator wants PostgreSQL restarted in its role.
+// RestartRequested says that an operator wants PostgreSQL restarted in its current role.
 type RestartRequested struct {
 	ID string `json:"id"`
 	// Timeout of the start; 0: primary_start_timeout.
@@ -348,8 +353,8 @@ type RestartRequested struct {
 	Schedule *RestartSchedule `json:"schedule,omitempty"`
 }
 
-// RestartSchedule is a restart at a later time. What is judged at that time: the
-// role, the server's version, whether a restart is pending.
+// RestartSchedule is a restart at a later time. Its conditions are checked at that time: the role, the server's
+// version, and whether a restart is pending.
 type RestartSchedule struct {
 	// At is when, as the operator wrote it (RFC 3339), Wall the same in nanoseconds
 	// since the Unix epoch.
@@ -357,39 +362,38 @@ type RestartSchedule struct {
 	Wall int64  `json:"wall"`
 	// Role that the member must have then; empty: any.
 	Role string `json:"role,omitempty"`
-	// OlderThan: only a server of an older version is restarted; 0: any. Version is
-	// the same as written.
+	// OlderThan, unless it is 0, restarts only a server of an older version. Version is the same as the operator wrote it.
 	OlderThan int    `json:"older_than,omitempty"`
 	Version   string `json:"version,omitempty"`
-	// Pending: only if a restart is pending.
+	// Pending restarts the server only if a restart is pending.
 	Pending bool          `json:"pending,omitempty"`
 	Timeout time.Duration `json:"timeout,omitempty"`
-	// StartedAt is the server's start time when the restart was asked for: one that
-	// was restarted since needs no other.
+	// StartedAt is the server's start time when the restart was scheduled. A server that has been restarted since is not
+	// restarted again.
 	StartedAt string `json:"started_at,omitempty"`
 }
 
-// RemovalRequested: an operator says that another member is gone for good.
+// RemovalRequested says that an operator has declared another member gone for good.
 type RemovalRequested struct {
 	ID     string   `json:"id"`
 	Member NodeName `json:"member"`
 }
 
-// RestartWithdrawn: an operator doesn't want the scheduled restart any more.
+// RestartWithdrawn says that an operator has cancelled the scheduled restart.
 type RestartWithdrawn struct {
 	ID string `json:"id"`
 }
 
-// ReinitRequested: an operator wants this replica built again.
+// ReinitRequested says that an operator wants this replica reinitialized.
 type ReinitRequested struct {
 	ID string `json:"id"`
 	// Force cancels what is under way on the server.
 	Force bool `json:"force,omitempty"`
-	// FromLeader: copy from nobody but the leader.
+	// FromLeader requires the leader as the source of the copy.
 	FromLeader bool `json:"from_leader,omitempty"`
 }
 
-// PauseChanged: maintenance mode was switched, as read in the dynamic configuration.
+// PauseChanged says that maintenance mode was turned on or off in the dynamic configuration.
 type PauseChanged struct {
 	Paused   bool     `json:"paused"`
 	Revision Revision `json:"revision"`
@@ -398,13 +402,14 @@ type PauseChanged struct {
 // ConfigChanged carries the settings in effect from now on.
 type ConfigChanged struct {
 	Settings Settings `json:"settings"`
-	// Unusable is why this member can't keep the configuration. Settings then say only whether maintenance mode is on;
-	// Unread: not even that could be read.
+	// Unusable is why this member can't apply the configuration. Settings then say only whether maintenance mode is on.
+	// Unread is set if not even that could be read.
 	Unusable string `json:"unusable,omitempty"`
 	Unread   bool   `json:"unread,omitempty"`
 	// Server numbers the configuration that the agent holds ready for PostgreSQL; 0: there is no new one.
 	Server int `json:"server,omitempty"`
-	// Fallback: in spite of Unusable the Settings are complete. They replace those that the agent was started with.
+	// Fallback is set if the Settings are complete in spite of Unusable. They replace those with which the agent was
+	// started.
 	Fallback bool `json:"fallback,omitempty"`
 }
 
@@ -427,31 +432,33 @@ type Result struct {
 	Revision Revision      `json:"revision,omitempty"`
 	Timeline Timeline      `json:"timeline,omitempty"`
 	EndLSN   LSN           `json:"end_lsn,omitempty"` // end of the shutdown checkpoint
-	// CheckpointLSN is from where on there are only checkpoints and the like, which no client misses; 0: it isn't known.
+	// CheckpointLSN is the position after which the WAL has only checkpoints and the like, and no client's data. It is 0
+	// if that isn't known.
 	CheckpointLSN LSN `json:"checkpoint_lsn,omitempty"`
-	Position      LSN `json:"position,omitempty"` // what a candidate flushed; where the WAL was when the names were in effect
-	// Held: the target's leader key hangs on the lease, or the target is settled (ADR 0024).
+	Position      LSN `json:"position,omitempty"` // what a candidate has flushed, or where SetSyncNames took effect
+	// Held is set if the target's leader key is attached to the lease, or if the target is settled (ADR 0024).
 	Held bool `json:"held,omitempty"`
-	// GivenUp is what this operation took away.
+	// GivenUp is the diverged WAL that this operation discarded.
 	GivenUp    *GivenUp       `json:"given_up,omitempty"`
 	Divergence *Divergence    `json:"divergence,omitempty"`
 	Postgres   *PostgresState `json:"postgres,omitempty"` // observed when the action ended
-	// Backlog: the operation has not begun, because WAL that is not archived could be neither saved nor archived.
+	// Backlog is set if the operation did not begin, because unarchived WAL could be neither saved nor archived.
 	Backlog bool `json:"backlog,omitempty"`
-	// Stalled: a standby was stopped because it got no WAL to become consistent with. Gone: its upstream has removed that WAL.
+	// Stalled is set if a standby was stopped because it got no WAL to become consistent. Gone is set if its upstream has
+	// removed that WAL.
 	Stalled bool `json:"stalled,omitempty"`
 	Gone    bool `json:"gone,omitempty"`
-	// Reloaded: PostgreSQL was told to read its configuration again.
+	// Reloaded is set if PostgreSQL was told to reload its configuration.
 	Reloaded bool `json:"reloaded,omitempty"`
-	// Keeper is what it went by when it refused a deadline.
+	// Keeper has the keeper's revisions, if it refused a deadline.
 	Keeper *KeeperMarks `json:"keeper,omitempty"`
 }
 
-// KeeperMarks are the revisions that a keeper goes by. It takes none that is older than what it has seen.
+// KeeperMarks are the latest revisions that a keeper has seen. It refuses older ones.
 type KeeperMarks struct {
 	Leader Revision `json:"leader,omitempty"` // of the latest leadership
-	// Armed: it has a deadline. Config and Waived are the versions of the config key at which it got that, and at which
-	// it was told to do without one; 0: it has neither.
+	// Armed is set if it has a deadline. Config is the version of the config key at which it was armed, and Waived that at
+	// which it was disarmed. Each is 0 if there is none.
 	Armed  bool     `json:"armed,omitempty"`
 	Config Revision `json:"config,omitempty"`
 	Waived Revision `json:"waived,omitempty"`

@@ -1,32 +1,32 @@
 package events
 
-// StoreMove is what the "config" key says of a move to another store (ADR 0024). In the
-// store that is left it is the tombstone, in the one that is moved to the promise of one.
+// StoreMove is what the "config" key says about a DCS migration (ADR 0024). In the old store it is a tombstone. In the
+// new store, the target, it marks the copy.
 type StoreMove struct {
-	// Epoch tells one move from another.
+	// Epoch identifies the migration.
 	Epoch string    `json:"epoch"`
 	Phase MovePhase `json:"phase"`
 	// To describes the target for people, and says which section a file must have.
 	To string `json:"to,omitempty"`
-	// Members must come along, besides all others that have a member key.
+	// Members must take part, in addition to all members that have a key.
 	Members []NodeName `json:"members,omitempty"`
-	// By and Run are the holder that carries the move out, and the run of its agent.
+	// By is the leader that carries the migration out, and Run the run of its agent.
 	By  NodeName `json:"by,omitempty"`
 	Run string   `json:"run,omitempty"`
 }
 
-// MovePhase is how far a move is.
+// MovePhase is the progress of a DCS migration.
 type MovePhase string
 
 // The phases. Both and Target are the tombstone's, Incoming and Settled the target's.
 const (
-	// MoveBoth: the old store decides, and nobody takes the leader key.
+	// MoveBoth means that the old store is authoritative, and no member may take the leader key.
 	MoveBoth MovePhase = "both"
-	// MoveTarget: the target decides, for ever.
+	// MoveTarget means that the target is authoritative, for good.
 	MoveTarget MovePhase = "target"
-	// MoveIncoming: this store is a copy that doesn't decide yet.
+	// MoveIncoming means that this store is a copy that is not authoritative yet.
 	MoveIncoming MovePhase = "incoming"
-	// MoveSettled: this store decides; it was a move's target.
+	// MoveSettled means that this store was a migration's target, and is authoritative.
 	MoveSettled MovePhase = "settled"
 )
 

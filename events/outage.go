@@ -2,20 +2,20 @@ package events
 
 import "time"
 
-// OutageMeasured: this member's PostgreSQL takes writes after a time in which no member's did.
+// OutageMeasured says that this member's PostgreSQL accepts writes, after a time in which no member's did.
 type OutageMeasured struct {
 	// From was the primary before; this member itself after a restart or a crash.
 	From NodeName `json:"from"`
-	// Began is the last commit there, by that member's clock; if nobody was writing, its last sign of life. Nanoseconds
-	// since 1970, as those below.
+	// Began is the time of the last commit there, by that member's clock. If no client was writing, it is when that
+	// primary was last known to be alive. All three times are in nanoseconds since 1970.
 	Began int64 `json:"began"`
 	// Opened is when writes were possible here.
 	Opened int64 `json:"opened"`
-	// Written is when the first one ended; 0: nobody was writing, or came back soon.
+	// Written is when the first write here was committed, or 0 if no client wrote soon after.
 	Written int64 `json:"written,omitempty"`
 }
 
-// Length is what clients saw.
+// Length returns how long clients could not write.
 func (o OutageMeasured) Length() time.Duration {
 	return time.Duration(max(o.Opened, o.Written) - o.Began)
 }

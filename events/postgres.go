@@ -7,46 +7,46 @@ import (
 	"time"
 )
 
-// PostgresState is one whole observation of the PostgreSQL on this host. It is
-// level-triggered: each one replaces the last, so a lost or doubled one heals.
+// PostgresState is one complete observation of the PostgreSQL on this host. Each one replaces the last, so a lost or
+// duplicate observation does no harm.
 type PostgresState struct {
 	// Data says what the data directory holds.
 	Data DataDir `json:"data"`
-	// Running: some process of the data directory is alive (safety rule S1).
+	// Running is set if any process of the data directory is alive (safety rule S1).
 	Running bool `json:"running"`
 	// PID of the postmaster, 0 if none.
 	PID int `json:"pid,omitempty"`
 	// Ended is how the keeper's last server ended, nil while one runs or if none ended under
 	// this keeper: an observation may come before the event that tells the same.
 	Ended *PostgresDown `json:"ended,omitempty"`
-	// Ready: it answered the monitoring query. Running and not Ready is starting,
-	// stopping, hung, or out of connections; Why says which, as far as known.
+	// Ready is set if the server answered the monitoring query. One that is Running and not Ready is starting, stopping,
+	// hung, or out of connections. Why says which, if that is known.
 	Ready bool   `json:"ready"`
 	Why   string `json:"why,omitempty"`
-	// Refused: it isn't Ready because it refuses the agent, for a wrong password for example. It
-	// lives, and may serve everybody else.
+	// Refused is set if it isn't Ready because it refuses the agent, for example for a wrong password. It may be serving
+	// all other clients.
 	Refused bool `json:"refused,omitempty"`
-	// Hung: it isn't Ready because it gave no answer in time, or is starting or stopping. Other failures may be
+	// Hung is set if it isn't Ready because it did not answer in time, or is starting or stopping. Other failures may be
 	// the agent's own.
 	Hung bool `json:"hung,omitempty"`
-	// Advancing: it isn't Ready because it is starting or in crash recovery, and that makes progress.
+	// Advancing is set if it isn't Ready because it is starting or in crash recovery, and that makes progress.
 	Advancing bool `json:"advancing,omitempty"`
-	// InRecovery: a standby. Meaningful when Ready.
+	// InRecovery is set for a standby. It is valid only with Ready.
 	InRecovery bool `json:"in_recovery,omitempty"`
-	// Position: on a primary the flushed WAL position.
+	// Position is a primary's flushed WAL position.
 	Position LSN `json:"position,omitempty"`
 	// Received is what the standby flushed, Replayed what it replayed.
 	Received LSN `json:"received,omitempty"`
 	Replayed LSN `json:"replayed,omitempty"`
 	// ReplayPaused and ReplayedAt (of the last replayed transaction) feed the REST API.
 	ReplayPaused bool `json:"replay_paused,omitempty"`
-	// Replaying: the standby has not come to the end of its own WAL since it was started, so
-	// that its WAL goes on behind Replayed.
+	// Replaying is set until the standby has reached the end of the WAL that it had at its start. Its WAL continues beyond
+	// Replayed.
 	Replaying  bool   `json:"replaying,omitempty"`
 	ReplayedAt string `json:"replayed_at,omitempty"`
 	// ReplayBlockedBy names the session that the standby's replay waits for; empty: none.
 	ReplayBlockedBy string `json:"replay_blocked_by,omitempty"`
-	// ReplayDelayed: replay waits for recovery_min_apply_delay to pass.
+	// ReplayDelayed is set while replay waits for recovery_min_apply_delay.
 	ReplayDelayed bool `json:"replay_delayed,omitempty"`
 	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.
 	PinnedTo Timeline `json:"pinned_to,omitempty"`
@@ -57,10 +57,9 @@ type PostgresState struct {
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
 	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
 	Outgrown string `json:"outgrown,omitempty"`
-	// Timeline: a primary's current, a standby's received or replayed one.
+	// Timeline is a primary's current timeline, or the one that a standby receives or replays.
 	Timeline Timeline `json:"timeline,omitempty"`
-	// Upstream of the walreceiver, from its effective primary_conninfo's
-	// application_name-free host:port; Streaming: its status is "streaming".
+	// Upstream is host:port of the walreceiver's connection. Streaming is set if its status is "streaming".
 	Upstream  string `json:"upstream,omitempty"`
 	Streaming bool   `json:"streaming,omitempty"`
 	// ConfiguredUpstream is host:port of the primary_conninfo in effect.
@@ -69,17 +68,17 @@ type PostgresState struct {
 	// promotion, until the first checkpoint.
 	CheckpointTimeline Timeline `json:"checkpoint_timeline,omitempty"`
 	ServerVersion      int      `json:"server_version,omitempty"`
-	// Port is where it listens: not where it is to listen, between a reload and the restart that it waits for.
+	// Port is the port on which it listens. A changed port takes effect only at the next restart.
 	Port int `json:"port,omitempty"`
 	// StartedAt is the postmaster's start time as PostgreSQL prints it.
 	StartedAt string `json:"started_at,omitempty"`
-	// SyncNames is synchronous_standby_names of a primary, as in effect; SyncHeld: it was
-	// put there by synchronous mode, and isn't the configuration's own.
+	// SyncNames is a primary's current synchronous_standby_names. SyncHeld is set if synchronous mode has set that, and
+	// not the configuration.
 	SyncNames string `json:"sync_names,omitempty"`
 	SyncHeld  bool   `json:"sync_held,omitempty"`
-	// RemoteApply: commits wait until synchronous standbys have replayed them (synchronous_commit).
+	// RemoteApply is set if commits wait until synchronous standbys have replayed them (synchronous_commit).
 	RemoteApply bool `json:"remote_apply,omitempty"`
-	// LocalCommit: commits wait for no standby, whoever is named (synchronous_commit is local or off).
+	// LocalCommit is set if commits wait for no standby, because synchronous_commit is local or off.
 	LocalCommit bool `json:"local_commit,omitempty"`
 	// Standbys connected to this server.
 	Standbys       []StandbyState `json:"standbys,omitempty"`
@@ -89,15 +88,14 @@ type PostgresState struct {
 	PendingReason json.RawMessage `json:"pending_reason,omitempty"`
 	// SlotCopies are the logical slots that this standby has fetched, and gets with its next start.
 	SlotCopies []string `json:"slot_copies,omitempty"`
-	// SyncsSlots: sync_replication_slots is on (since 17).
+	// SyncsSlots is set if sync_replication_slots is on (since 17).
 	SyncsSlots bool `json:"syncs_slots,omitempty"`
 	// Archive is the state of WAL archiving on this member, whether or not the server runs.
 	Archive Archiving `json:"archive,omitzero"`
-	// ClientBackends counts sessions of clients, ours excluded.
+	// ClientBackends counts the client sessions, without the agent's own.
 	ClientBackends int `json:"client_backends,omitempty"`
-	// Watchdog is why the kernel's watchdog, which is required (watchdog.mode), doesn't
-	// work, so that the keeper would refuse to make this server the primary; empty: it
-	// works as far as is known, or nobody insists.
+	// Watchdog is why the kernel's watchdog doesn't work although watchdog.mode requires it. The keeper would then refuse
+	// to make this server the primary. It is empty if no such problem is known.
 	Watchdog string `json:"watchdog,omitempty"`
 }
 
@@ -111,13 +109,13 @@ type DataDir struct {
 	ID DataID `json:"id,omitempty"`
 	// CacheSum is the hash of the patroni.dynamic.json that this run of the agent last wrote into this data; empty: it wrote none.
 	CacheSum string `json:"cache_sum,omitempty"`
-	// Standby: standby.signal or recovery.signal is in place.
+	// Standby is set if standby.signal or recovery.signal exists.
 	Standby bool `json:"standby,omitempty"`
-	// Recovering: it is to recover what was restored, and to end recovery by itself then.
+	// Recovering is set if the server is to recover a restored backup, and then end recovery by itself.
 	Recovering bool `json:"recovering,omitempty"`
 	// Upstream is HOST:PORT of the primary_conninfo in the files of a standby; it counts when that is started.
 	Upstream string `json:"upstream,omitempty"`
-	// Restored: a backup lies here that no server has recovered yet.
+	// Restored is set if the directory holds a backup that no server has recovered yet.
 	Restored bool `json:"restored,omitempty"`
 	// ControlState is pg_controldata's "Database cluster state" ("in production", "shut down", …).
 	ControlState       string   `json:"control_state,omitempty"`
@@ -127,19 +125,19 @@ type DataDir struct {
 	MinRecoveryTL      Timeline `json:"min_recovery_tl,omitempty"`
 	// RedoLSN is where the last checkpoint began: pages changed since may still be dirty.
 	RedoLSN LSN `json:"redo_lsn,omitempty"`
-	// CanRewind: wal_log_hints or data checksums are on.
+	// CanRewind is set if wal_log_hints or data checksums are on.
 	CanRewind bool `json:"can_rewind,omitempty"`
-	// GivenUp is what the last rewind or new copy took away, if the agent has seen one.
+	// GivenUp is the diverged WAL that the last rewind or reinitialization discarded, if the agent has seen one.
 	GivenUp *GivenUp `json:"given_up,omitempty"`
 }
 
-// GivenUp is WAL that a member alone had, and lost by rejoining the others.
+// GivenUp is diverged WAL that only this member had, and that it discarded when it rejoined the cluster.
 type GivenUp struct {
 	Timeline Timeline `json:"timeline"`
 	// The member's history left the others' at Fork, and went on to End.
 	Fork LSN `json:"fork"`
 	End  LSN `json:"end"`
-	// Folder holds a copy of that WAL; empty: it couldn't be kept.
+	// Folder is the directory with a copy of that WAL, or empty if none could be kept.
 	Folder string `json:"folder,omitempty"`
 }
 
@@ -156,8 +154,8 @@ func (g GivenUp) String() string {
 		g.Timeline, where)
 }
 
-// End is a position that the WAL surely reaches, and its timeline. There may be more
-// behind it, unless the server was shut down cleanly.
+// End returns a position that the WAL is certain to reach, and its timeline. There may be more WAL after it, unless the
+// server was shut down cleanly.
 func (d DataDir) End() (LSN, Timeline) {
 	if d.MinRecoveryLSN > d.CheckpointLSN {
 		return d.MinRecoveryLSN, max(d.MinRecoveryTL, d.CheckpointTimeline)
@@ -191,23 +189,23 @@ type StandbyState struct {
 	SyncPriority int      `json:"sync_priority,omitempty"`
 }
 
-// Verdict of judging this data directory's history against an upstream's (S23).
+// Verdict is the result of comparing this data directory's timeline history with an upstream's (S23).
 type Verdict string
 
 // The verdicts.
 const (
-	// VerdictFollow: our history is a prefix of the upstream's; streaming will do.
+	// VerdictFollow means that the local history is a prefix of the upstream's, so the standby can stream.
 	VerdictFollow Verdict = "follow"
-	// VerdictRewind: we have WAL that the upstream's history doesn't have.
+	// VerdictRewind means that there is local WAL which the upstream's history doesn't have.
 	VerdictRewind Verdict = "rewind"
-	// VerdictClone: diverged, and pg_rewind can't work here.
+	// VerdictClone means that the histories have diverged, and pg_rewind can't work here.
 	VerdictClone Verdict = "clone"
-	// VerdictWait: the upstream can't be judged yet (still in recovery, or its
-	// first checkpoint on the new timeline isn't there).
+	// VerdictWait means that no comparison is possible yet. The upstream is still in recovery, or has not had its first
+	// checkpoint on the new timeline.
 	VerdictWait Verdict = "wait"
 )
 
-// Divergence is a verdict with what it was read from.
+// Divergence is a verdict with the facts behind it.
 type Divergence struct {
 	Verdict          Verdict  `json:"verdict"`
 	Why              string   `json:"why"`
@@ -215,8 +213,9 @@ type Divergence struct {
 	LocalLSN         LSN      `json:"local_lsn,omitempty"`
 	UpstreamTimeline Timeline `json:"upstream_timeline,omitempty"`
 	ForkLSN          LSN      `json:"fork_lsn,omitempty"`
-	// Gone: the upstream has removed the WAL that we need next. Only an archive may still have it.
+	// Gone is set if the upstream has removed the WAL that is needed next. Only an archive may still have it.
 	Gone bool `json:"gone,omitempty"`
-	// Unreplayed: a delayed replica has only received what lies beyond the fork. Its rewind removes that WAL, and needs no pg_rewind.
+	// Unreplayed is set if a delayed replica has received the WAL beyond the fork, but not replayed it. Its rewind only
+	// removes that WAL, and needs no pg_rewind.
 	Unreplayed bool `json:"unreplayed,omitempty"`
 }

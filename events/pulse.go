@@ -6,21 +6,21 @@ import "time"
 const (
 	// PulseEvery is the time between two of them.
 	PulseEvery = 250 * time.Millisecond
-	// PulseLate is for how long nothing has come from a member when it is reported as silent.
+	// PulseLate is how long a member must be unreachable before that is reported.
 	PulseLate = time.Second
 )
 
-// Pulse is what is heard of another member.
+// Pulse says whether another member is reachable.
 type Pulse string
 
-// The pulses.
+// The values of Pulse.
 const (
-	// PulseBeats: its agent sends heartbeats.
+	// PulseBeats means that its agent sends heartbeats.
 	PulseBeats Pulse = "beats"
-	// PulseServes: its agent doesn't, and its PostgreSQL answers.
+	// PulseServes means that its agent doesn't, but its PostgreSQL answers.
 	PulseServes Pulse = "serves"
-	// PulseSilent: neither has answered for PulseLate.
+	// PulseSilent means that neither has answered for PulseLate.
 	PulseSilent Pulse = "silent"
-	// PulseGone: both refuse connections.
+	// PulseGone means that both refuse connections.
 	PulseGone Pulse = "gone"
 )

@@ -13,20 +13,22 @@ type Settings struct {
 	PrimaryStopTimeout   time.Duration `json:"primary_stop_timeout,omitempty"`
 	MaximumLagOnFailover int64         `json:"maximum_lag_on_failover"` // bytes
 	CheckTimeline        bool          `json:"check_timeline,omitempty"`
-	// Sync: synchronous mode is on. SyncStrict: no commit without a standby.
+	// Sync is set in synchronous mode. SyncStrict blocks commits while there is no synchronous standby.
 	Sync       bool `json:"sync,omitempty"`
 	SyncStrict bool `json:"sync_strict,omitempty"`
-	// SyncCount is how many standbys a commit waits for; 0 means 1. SyncQuorum: any of all that stream.
+	// SyncCount is how many standbys a commit waits for, and 0 means 1. With SyncQuorum, any of the streaming standbys
+	// will do.
 	SyncCount  int  `json:"sync_count,omitempty"`
 	SyncQuorum bool `json:"sync_quorum,omitempty"`
-	// TakeoverAfter is how long a leader may be silent in synchronous mode; 0: until its lease ends.
+	// TakeoverAfter is how long a leader may be unreachable in synchronous mode before a standby takes over. With 0,
+	// standbys wait until its lease ends.
 	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`
 	// RaceBackoff is how long a standby stays out of a race while WAL still comes.
 	RaceBackoff time.Duration `json:"race_backoff,omitempty"`
-	// Failsafe: without the store a primary goes on while all members vouch for it (S12).
+	// Failsafe lets a primary keep running without the store, as long as all members promise not to lead (S12).
 	Failsafe bool `json:"failsafe,omitempty"`
-	// MaximumLagOnSync in bytes: who is further behind the best isn't chosen as the
-	// synchronous standby; 0 or less: no limit.
+	// MaximumLagOnSync is how many bytes a standby may be behind the best one, and still be chosen as a synchronous
+	// standby. 0 or less means no limit.
 	MaximumLagOnSync    int64         `json:"maximum_lag_on_sync,omitempty"`
 	MaxTimelinesHistory int           `json:"max_timelines_history,omitempty"`
 	MemberSlotsTTL      time.Duration `json:"member_slots_ttl,omitempty"`
@@ -37,29 +39,29 @@ type Settings struct {
 	// IgnoreSlots are never dropped.
 	IgnoreSlots []SlotMatch `json:"ignore_slots,omitempty"`
 	Pause       bool        `json:"pause,omitempty"`
-	// FencingOff: no deadline ends a primary whose agent is gone.
+	// FencingOff is set if the keeper does not stop a primary whose agent is gone.
 	FencingOff bool `json:"fencing_off,omitempty"`
 	// ConfigVersion is the version of the config key that these were made from; 0:
 	// the local file's.
 	ConfigVersion Revision `json:"config_version,omitempty"`
 	UseSlots      bool     `json:"use_slots,omitempty"`
 	UsePgRewind   bool     `json:"use_pg_rewind,omitempty"`
-	// RemoveDataDir: rebuild from scratch when pg_rewind can't work
-	// (remove_data_directory_on_rewind_failure or …_on_diverged_timelines).
+	// RemoveDataDir allows a reinitialization when pg_rewind can't work (remove_data_directory_on_rewind_failure or
+	// …_on_diverged_timelines).
 	RemoveDataDir bool `json:"remove_data_dir,omitempty"`
 	// StopWait is how long a step of a planned stop may go without progress.
 	StopWait time.Duration `json:"stop_wait"`
 	// StallTimeout is how long a server that runs may be unable to work; 0: it isn't checked.
 	StallTimeout time.Duration `json:"stall_timeout,omitempty"`
-	// Restores: a way to make a replica is configured that needs no member to copy from.
+	// Restores is set if a replica method is configured that needs no member to copy from.
 	Restores bool `json:"restores,omitempty"`
 	// Standby is nil in a cluster that has a primary of its own.
 	Standby *StandbyCluster `json:"standby,omitempty"`
-	// StandbyData: PostgreSQL's files were written for a standby cluster. It counts at the agent's start.
+	// StandbyData is set if PostgreSQL's files were written for a standby cluster. It is read only at the agent's start.
 	StandbyData bool `json:"standby_data,omitempty"`
-	// Archive: a standby here has a restore_command.
+	// Archive is set if a standby here has a restore_command.
 	Archive bool `json:"archive,omitempty"`
-	// MayBootstrap: the file has a bootstrap section.
+	// MayBootstrap is set if the member's file has a bootstrap section.
 	MayBootstrap bool `json:"may_bootstrap,omitempty"`
 	Tags         Tags `json:"tags"`
 	// ConnURL is what others connect to; it carries no credentials. Port is where PostgreSQL is to listen.
@@ -68,7 +70,7 @@ type Settings struct {
 	APIURL  string `json:"api_url,omitempty"`
 	// ProxyURL leads to the pooler beside the server; empty: there is none.
 	ProxyURL string `json:"proxy_url,omitempty"`
-	// ByRole: PostgreSQL's configuration is another one for each role.
+	// ByRole is set if PostgreSQL's configuration depends on its role.
 	ByRole bool `json:"by_role,omitempty"`
 	// Callbacks are the names of those that the configuration has a script for.
 	Callbacks []string `json:"callbacks,omitempty"`
@@ -76,18 +78,18 @@ type Settings struct {
 	BootstrapConfig string `json:"bootstrap_config,omitempty"`
 }
 
-// MarginPermille is how much of a lease the holder does not believe: clocks may
-// differ in rate by less than this (3 % stands against 1 % drift; see the property
-// test in dcs/embedded/kv).
+// MarginPermille is the part of a lease that the leader does not rely on. Clock rates may differ by less than this. The
+// 3 % cover a drift of 1 %; see the property test in dcs/embedded/kv.
 const MarginPermille = 30
 
-// Belief is how long after SentAt a lease of that ttl may be acted upon.
+// Belief returns how long after SentAt a member may act under a lease with that ttl. That gives the local lease
+// deadline.
 func Belief(ttl time.Duration) time.Duration {
 	return ttl - ttl*MarginPermille/1000
 }
 
-// StopBudget is B of the safety rules: the time before the belief's end at which
-// the server is being stopped. At least 400 ms, at most 3 s.
+// StopBudget returns B of the safety rules: how long before the local lease deadline the stop of the server begins. It
+// is between 400 ms and 3 s.
 func StopBudget(ttl time.Duration) time.Duration {
 	return min(max(400*time.Millisecond, ttl/10), 3*time.Second)
 }

@@ -12,26 +12,27 @@ type SlotState struct {
 	Type       string `json:"type"`
 	Active     bool   `json:"active,omitempty"`
 	RestartLSN LSN    `json:"restart_lsn,omitempty"`
-	// Lost: the server has given it up, and WAL that it stood for is gone.
+	// Lost is set if the server has invalidated the slot, and its WAL is gone.
 	Lost bool `json:"lost,omitempty"`
 	// Database and Plugin of a logical slot.
 	Database string `json:"database,omitempty"`
 	Plugin   string `json:"plugin,omitempty"`
-	// Synced: PostgreSQL itself keeps it like the primary's slot of that name (since 17).
+	// Synced is set if PostgreSQL synchronizes it with the primary's slot of that name (since 17).
 	Synced bool `json:"synced,omitempty"`
-	// Failover: standbys that synchronize slots themselves are to have it (since 17).
+	// Failover is set if standbys that synchronize slots should have it (since 17).
 	Failover bool `json:"failover,omitempty"`
-	// TwoPhase: prepared transactions are decoded when they are prepared (since 14).
+	// TwoPhase is set if prepared transactions are decoded when they are prepared (since 14).
 	TwoPhase bool `json:"two_phase,omitempty"`
 	// Consumer is the application_name and address of the replication connection that reads from it, if one does.
 	Consumer string `json:"consumer,omitempty"`
 	// Confirmed is up to where the consumer of a logical slot has everything; 0 while the slot is being made.
 	Confirmed LSN `json:"confirmed,omitempty"`
-	// HoldsRows: it has an xmin or a catalog_xmin, so that vacuum leaves rows for it.
+	// HoldsRows is set if it has an xmin or a catalog_xmin, so that vacuum leaves rows for it.
 	HoldsRows bool `json:"holds_rows,omitempty"`
 }
 
-// Position is where the slot's reader goes on, as the status key tells it; 0: nowhere.
+// Position returns where the slot's reader continues, as it is published in the status key. It is 0 if the slot is not
+// usable.
 func (s SlotState) Position() LSN {
 	switch {
 	case s.Lost:
@@ -93,7 +94,7 @@ type SlotLoss struct {
 	Why  string `json:"why"`
 	// At is when the primary noticed it, RFC 3339.
 	At string `json:"at"`
-	// Unsure: the cluster has lost changes, and nobody knows whether the consumer had read them.
+	// Unsure is set if the cluster has lost changes, and it isn't known whether the consumer had read them.
 	Unsure bool `json:"unsure,omitempty"`
 }
 
@@ -113,6 +114,7 @@ func (l SlotLoss) Remedy() string {
 	return "Copy its data again"
 }
 
-// CanHoldConsumers reports whether a version of PostgreSQL has a synchronized_standby_slots that Regent can manage. Before 17.7
-// and 18.1 it refuses the name of a slot that doesn't exist, and strict mode has no other way to wait for nobody in particular.
+// CanHoldConsumers reports whether a version of PostgreSQL has a synchronized_standby_slots that Regent can manage.
+// Before 17.7 and 18.1 it refuses the name of a slot that doesn't exist. Strict mode needs such a name to hold
+// consumers back while there is no standby.
 func CanHoldConsumers(version int) bool { return version >= 170007 && version != 180000 }

@@ -1,18 +1,20 @@
 package events
 
-// StopAdvanced: a stop of PostgreSQL is making progress, however long it has taken. It comes every few seconds meanwhile.
+// StopAdvanced says that a stop of PostgreSQL is making progress, however long it has taken. It is sent every few
+// seconds.
 type StopAdvanced struct {
 	ID ActionID `json:"id"` // of the stop
-	// Killed: all that is left of the server has been killed, and waits in the kernel for a volume that hangs. None of it
-	// will run again, so the leader lock may move on (S1). The end of the stop follows when the volume answers.
+	// Killed is set if all remaining processes of the server have been killed, and wait in the kernel for a hanging
+	// volume. None of them will run again, so the leader lock may be released (S1). The outcome of the stop follows when
+	// the volume answers.
 	Killed bool `json:"killed,omitempty"`
 }
 
-// StallChanged: a server that runs has become unable to work, or able again. The zero value says that it works.
+// StallChanged says that a running server has become unable to work, or able again. The zero value means that it works.
 type StallChanged struct {
 	Cause StallCause `json:"cause,omitempty"`
 	Why   string     `json:"why,omitempty"`
-	// Failed: it has lasted for regent.stall_timeout.
+	// Failed is set once the stall has lasted for regent.stall_timeout.
 	Failed bool `json:"failed,omitempty"`
 }
 
@@ -21,10 +23,11 @@ type StallCause string
 
 // The causes, the worst first.
 const (
-	// StallVolume: the volume of the data, of the WAL or of a tablespace completes no write.
+	// StallVolume means that the volume of the data, of the WAL or of a tablespace completes no write.
 	StallVolume StallCause = "volume"
-	// StallSessions: the server takes no new session, for a cause of its own.
+	// StallSessions means that the server accepts no new session, for a cause of its own.
 	StallSessions StallCause = "sessions"
-	// StallFull: max_connections is used up. That never counts as failed: the clients would fill another server too.
+	// StallFull means that max_connections is used up. That never counts as failed, since the clients would fill another
+	// server too.
 	StallFull StallCause = "full"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// StandbyCluster is what a cluster follows that has no primary of its own.
+// StandbyCluster is the source that a standby cluster follows.
 type StandbyCluster struct {
 	// Remote has no Host where WAL comes from an archive alone.
 	Remote Upstream `json:"remote"`
@@ -33,7 +33,7 @@ func SaysStandby(config []byte) bool {
 	})
 }
 
-// Or adds a server that is tried after those that u has.
+// Or adds a server that is tried after those in u.
 func (u Upstream) Or(host string, port int) Upstream {
 	if u.Host == "" {
 		u.Host, u.Port = host, port

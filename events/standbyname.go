@@ -11,8 +11,8 @@ import (
 // MaxStandbyName is how many bytes of an application_name PostgreSQL keeps.
 const MaxStandbyName = 63
 
-// StandbyName is the application_name under which a member streams, and commits wait for it. PostgreSQL
-// takes ASCII only, and makes question marks of the rest: bytes beyond it are written as in a URL.
+// StandbyName returns the application_name under which a member streams, and by which commits wait for it. PostgreSQL
+// replaces non-ASCII bytes with question marks, so these are percent-encoded as in a URL.
 func StandbyName(n NodeName) string {
 	var b strings.Builder
 	for i := range len(n) {

@@ -3,9 +3,9 @@ package events
 // Status is the "status" key.
 type Status struct {
 	Version     Revision `json:"version,omitempty"`
-	Optime      LSN      `json:"optime,omitempty"` // the holder's last known position
+	Optime      LSN      `json:"optime,omitempty"` // the leader's last known position
 	RetainSlots []string `json:"retain_slots,omitempty"`
-	// Final is where the last leader's WAL ended; nil: it did not stop in order, or somebody leads.
+	// Final is the last leader's final LSN. It is nil if that leader did not publish one, or if there is a leader.
 	Final *FinalPosition `json:"final,omitempty"`
 	// Slots are the positions of the writer's slots, sorted by name. They outlast its leadership.
 	Slots []SlotAt `json:"slots,omitempty"`
@@ -31,16 +31,18 @@ func (s Status) Slot(name string) LSN {
 	return 0
 }
 
-// FinalPosition is what a leader leaves behind that was stopped in order while nobody had everything.
+// FinalPosition is what a leader publishes if it stops and no candidate has received all its WAL.
 type FinalPosition struct {
-	// LSN is from where on there are only checkpoints and the like, with which nobody's row is lost, End where the last one ends.
+	// LSN is the position after which the WAL has only checkpoints and the like, and no client's data. End is the end of
+	// the WAL.
 	LSN      LSN      `json:"lsn"`
 	End      LSN      `json:"end"`
 	Timeline Timeline `json:"timeline"`
-	// Holders are the members that have everything.
+	// Holders are the members that have all that WAL.
 	Holders []NodeName `json:"holders,omitempty"`
-	// Planned: it was a switchover or a clean stop of the agent, which may lose nothing however long the wait (S34).
+	// Planned is set after a switchover or a clean shutdown of the agent. Nothing may be lost then, however long the wait
+	// (S34).
 	Planned bool `json:"planned,omitempty"`
-	// Open: the WAL may go on behind End, so only the Holders are known to have everything.
+	// Open is set if the WAL may continue beyond End, so that only the Holders are known to have all of it.
 	Open bool `json:"open,omitempty"`
 }

@@ -18,5 +18,5 @@ type SyncData struct {
 	LSN    LSN      `json:"lsn,omitempty"`
 }
 
-// DataID tells a member's data directory from every copy and backup of it. Empty: it isn't known.
+// DataID distinguishes a member's data directory from every copy and backup of it. It is empty if it isn't known.
 type DataID string

@@ -7,23 +7,22 @@ import (
 	"strings"
 )
 
-// SyncNames is what synchronous_standby_names is to say. The zero value: commits wait
-// for nobody.
+// SyncNames is a value for synchronous_standby_names. With the zero value, commits wait for no standby.
 type SyncNames struct {
-	// Names: each commit waits for Any of them, or for every one if that is 0.
+	// Names are the standbys. Each commit waits for Any of them, or for all if Any is 0.
 	Names []NodeName `json:"names,omitempty"`
 	Any   int        `json:"any,omitempty"`
-	// Hold: without names, commits wait until there is one (strict mode).
+	// Hold makes commits block while Names is empty (strict mode).
 	Hold bool `json:"hold,omitempty"`
-	// Own: synchronous mode is off, and the setting of the configuration counts.
+	// Own is set if synchronous mode is off, so that the configured value applies.
 	Own bool `json:"own,omitempty"`
 }
 
-// SyncHolder is the name that strict mode waits for while there is no standby: nobody
-// may be called that. It is Patroni's, so that its tools know it.
+// SyncHolder is the placeholder that strict mode waits for while there is no standby. No member may have this name. It
+// is the same as Patroni's, so that Patroni's tools recognize it.
 const SyncHolder = "__patroni_strict_sync_replica_placeholder__"
 
-// Text is the setting's value; Own has none of its own.
+// Text returns the value of synchronous_standby_names. It does not cover Own.
 func (n SyncNames) Text() string {
 	names := slices.Clone(n.Names)
 	if len(names) == 0 && n.Hold {
@@ -59,9 +58,8 @@ func quoteSyncName(name string) string {
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
-// ParseSyncNames reads the setting's value: names are those that each commit waits for,
-// and holds says that commits wait for somebody. Where any of several will do, or the
-// text can't be read, nobody can be counted on.
+// ParseSyncNames parses synchronous_standby_names. names are the standbys that every commit waits for, and holds says
+// whether commits wait at all. names is empty if any of several standbys will do, or the text can't be parsed.
 func ParseSyncNames(text string) (names []NodeName, holds bool) {
 	if n := ReadSyncNames(text); n.Any == 0 {
 		names = n.Names
@@ -69,8 +67,8 @@ func ParseSyncNames(text string) (names []NodeName, holds bool) {
 	return names, strings.TrimSpace(text) != ""
 }
 
-// ReadSyncNames is what can be counted on under the setting's value: nobody if the text can't be read, or any standby at
-// all will do. The first two of three are, for certain, any two of them.
+// ReadSyncNames returns what a value of synchronous_standby_names guarantees. That is nothing if the text can't be
+// parsed, or matches any standby. FIRST 2 of three standbys guarantees only as much as ANY 2.
 func ReadSyncNames(text string) (out SyncNames) {
 	all, numbered, rest := syncList(text)
 	n, err := strconv.Atoi(cmp.Or(numbered, "1"))
@@ -88,8 +86,8 @@ func ReadSyncNames(text string) (out SyncNames) {
 	return out
 }
 
-// syncList takes the setting apart: the names, how many of them count ("" if the text
-// doesn't say), and what could not be read.
+// syncList splits the value into the names, the number of synchronous standbys ("" if it is not given), and the rest
+// that could not be parsed.
 func syncList(text string) (all []string, number, rest string) {
 	words, rest := syncWords(text)
 	if len(words) > 0 && (strings.EqualFold(words[0], "first") || strings.EqualFold(words[0], "any")) {

@@ -12,10 +12,11 @@ type Upstream struct {
 	Port int      `json:"port"`
 	// More are further servers, as HOST:PORT with commas; the primary among them all is meant.
 	More string `json:"more,omitempty"`
-	// Remote: it is outside of the cluster. Recovering: it may be a standby for good, and is compared with as it is.
+	// Remote is set for a server outside of the cluster. Recovering is set if it may stay a standby, so that histories are
+	// compared without waiting for its promotion.
 	Remote     bool `json:"remote,omitempty"`
 	Recovering bool `json:"recovering,omitempty"`
-	// NoSlot: it may keep no replication slot for this member, so none is asked for.
+	// NoSlot is set if it may have no replication slot for this member, so none is requested.
 	NoSlot bool `json:"no_slot,omitempty"`
 }
 

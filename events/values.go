@@ -64,8 +64,8 @@ type Revision uint64
 // store). Opaque to everyone but its store. Empty means "no lease".
 type LeaseID string
 
-// Instant is a point on this machine's CLOCK_BOOTTIME, in nanoseconds (safety
-// rule S9). Instants of different boots don't compare. Zero means "never".
+// Instant is a point on this host's CLOCK_BOOTTIME, in nanoseconds (safety rule S9). Instants of different boots don't
+// compare. Zero means "never".
 type Instant int64
 
 // Add returns i shifted by d.
@@ -77,19 +77,18 @@ func (i Instant) Sub(j Instant) time.Duration { return time.Duration(i - j) }
 // Before reports whether i lies before j.
 func (i Instant) Before(j Instant) bool { return i < j }
 
-// Class is how a call that left the process ended. The machine branches on the
-// class, never on an error's text.
+// Class says how a call to another process ended. The state machine branches on the class, never on an error's text.
 type Class string
 
 // The four classes of outcomes.
 const (
-	// Done: it took effect.
+	// Done means that it took effect.
 	Done Class = "done"
-	// Refused: the other side answered "no" (lost compare-and-swap, illegal now). Nothing changed.
+	// Refused means that the other side said no, for example to a compare-and-swap. Nothing changed.
 	Refused Class = "refused"
-	// Unavailable: it did not take effect and may be tried again.
+	// Unavailable means that it did not take effect, and may be tried again.
 	Unavailable Class = "unavailable"
-	// Unknown: it may have taken effect. Observe before anything else.
+	// Unknown means that it may have taken effect. Observe before doing anything else.
 	Unknown Class = "unknown"
 )
 
@@ -105,5 +104,5 @@ func Size(n int64) string {
 	return fmt.Sprintf("%.1f %s", size, units[0])
 }
 
-// PhaseAside is what a member tells as its phase while no machine runs, because an upgrade or restore replaces its data.
+// PhaseAside is the phase that a member reports while its state machine is suspended for a major upgrade or restore.
 const PhaseAside = "aside"

@@ -37,8 +37,8 @@ func TestSystemIDsAreDigits(t *testing.T) {
 	}
 }
 
-// The holder stops believing before the lease can end, whatever the ttl, and has
-// time to stop its server before that; the budget's bounds are those of S2.
+// For any ttl, the local deadline comes before the lease can end, and leaves the leader time to stop its server. The
+// limits of the stop budget are those of S2.
 func TestBeliefEndsBeforeTheLease(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ttl := time.Duration(rapid.Int64Range(int64(time.Second), int64(time.Hour)).Draw(t, "ttl"))

@@ -7,14 +7,14 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// absorb takes one fact into the state. It decides nothing.
+// absorb applies one event to the state. It decides nothing.
 func absorb(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.AgentStarted:
 		absorbStart(e.State, ev)
 		e.Memory.readCache(ev.Cache)
 	case events.Tick, events.TimerFired, events.Reconsider:
-		// Time is all they bring, and it has been taken in. A timer that fired is gone.
+		// These events only advance the time, which Step has done. A timer that fired is no longer set.
 		e.Timer = SetTimer{}
 	case events.TimeJumped:
 		absorbJump(e)
@@ -62,7 +62,7 @@ func absorb(e *effects) {
 		absorbRequest(e)
 	case events.OutageMeasured:
 		e.absorbOutage(ev)
-	case events.LeaderRequestRefused: // it is in the journal, which is all
+	case events.LeaderRequestRefused: // it only has to be in the journal
 	case events.PauseChanged:
 		set := e.Settings
 		set.Pause, set.ConfigVersion = ev.Paused, max(set.ConfigVersion, ev.Revision)
@@ -72,15 +72,15 @@ func absorb(e *effects) {
 	case events.ActionFinished:
 		absorbOutcome(e, ev)
 	default:
-		e.Defects++ // a kind that nobody has decided about; the report finds it
+		e.Defects++ // an event kind that is not handled; Survey reports it
 	}
 	if e.Timer.At <= e.Now {
 		e.Timer = SetTimer{}
 	}
 }
 
-// Instants go on through a suspend, so every deadline has moved with the
-// time. What was read before the jump is old, and read again (S24).
+// absorbJump handles a freeze or a suspend. Instants keep counting through a suspend, so all deadlines are still right.
+// Whatever was read before the jump is stale, and is read again (S24).
 func absorbJump(e *effects) {
 	e.order(RefreshView{})
 	e.NextTick = e.Now
@@ -94,12 +94,11 @@ func absorbPeer(e *effects, ev events.PeerObserved) {
 	}
 }
 
-// absorbStart begins a run. Of the former run only what would make loops if it
-// were forgotten is kept (S21); every lease belief and every running action is
-// void (S10, S20), and the world is observed again.
+// absorbStart begins a run of the agent. It keeps from the previous run only what prevents retry loops (S21). The lease
+// deadline and all running actions are void (S10, S20), and everything is observed again.
 func absorbStart(s *State, ev events.AgentStarted) {
 	old := *s
-	if old.Scope != "" && old.Scope != ev.Scope { // it joins another cluster: only what is true of its data still is
+	if old.Scope != "" && old.Scope != ev.Scope { // it joins another cluster: keep only facts about its data
 		old = State{Seq: old.Seq, Now: old.Now, Wall: old.Wall, Defects: old.Defects, Postgres: Postgres{Wrote: old.Postgres.Wrote}}
 	}
 	*s = State{
@@ -111,7 +110,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		Memory: old.Memory.begun(ev.Boot == old.Boot, ev.Arrived == old.Arrived),
 		Keeper: Keeper{Base: ev.KeeperBase},
 	}
-	s.Postgres.Wrote = old.Postgres.Wrote // that its history is to be judged is true until it has been
+	s.Postgres.Wrote = old.Postgres.Wrote // stays set until the histories have been compared
 	if old.Move.Epoch != ev.Arrived {
 		s.Move.Epoch = old.Move.Epoch
 	}
@@ -121,7 +120,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.StandbyData = ev.Settings.StandbyData
 	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == ev.Boot, old.Vouches())
-	s.Store.ResumedAt = s.Now // nobody knows how long ago it was (S11)
+	s.Store.ResumedAt = s.Now // maintenance mode may have ended just now (S11)
 	if ev.Settings.Pause {
 		s.Pause.Since = s.Now
 	}
@@ -130,7 +129,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.Slots = slices.Clone(old.Slots)
 	for i := range s.Slots {
-		s.Slots[i].At = s.Now // nobody looked meanwhile, and instants of another boot mean nothing (S9)
+		s.Slots[i].At = s.Now // nothing was observed meanwhile, and instants of another boot are void (S9)
 	}
 	s.Rejoin.agentRestarted()
 	s.Revive.RetryAt = 0
@@ -139,7 +138,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Lease.Former = append(s.Lease.Former, old.Move.Lease)
 	}
 	if ev.Boot != old.Boot {
-		s.Lease.Former = nil // a copy of the machine would remember them too
+		s.Lease.Former = nil // a clone of this host would remember the same leases
 		// Instants of another boot mean nothing (S9).
 		s.Rejoin.holdUntil(0)
 		s.Revive = ReviveWork{}
@@ -150,9 +149,8 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	v := ev.View
 	e.confirmPause(v, ev.Read)
 	if older := e.Store.Known && v.Revision < e.Store.View.Revision; older || v.Revision < e.Store.Floor {
-		// A watch never goes back, and a read that was sent before the newer view came
-		// was merely overtaken. A read sent since then can only be older if the
-		// store's content was restored from a backup.
+		// A watch never goes back. A read that was sent before the newer view arrived was merely overtaken. A read that was
+		// sent later can be older only if the store was restored from a backup.
 		if ev.Read <= max(e.Store.At, e.Store.FloorAt) {
 			e.noteRead(ev.Read)
 			return
@@ -180,9 +178,9 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	e.noteDivergedWAL(v.Members)
 }
 
-// noteOusted watches whether the leader loses its lease early. One that died was silent for about its
-// ttl before; one that wrote just now has lost its keys by an operator, or by a store that took its
-// session for overdue. It lives, and what it acknowledges would be lost with its leadership.
+// noteOusted detects a leader whose lease was ended early. A leader that died has written nothing for about a ttl when
+// its keys expire. If it wrote just before, then an operator removed its keys, or the store wrongly expired its
+// session. Its primary is still running, and a failover would lose the commits that it acknowledges.
 func (s *State) noteOusted(before, now events.ClusterView) {
 	m, published := before.Member(before.Leader.Name)
 	_, there := now.Member(m.Name)
@@ -202,7 +200,7 @@ func (s *State) noteOusted(before, now events.ClusterView) {
 	}
 }
 
-// noteRead notes that a linearizable read, sent then, was answered.
+// noteRead records that a linearizable read, sent at that time, was answered.
 func (s *State) noteRead(sent events.Instant) {
 	if sent != 0 {
 		s.Store.Read = max(s.Store.Read, sent)
@@ -210,7 +208,7 @@ func (s *State) noteRead(sent events.Instant) {
 	}
 }
 
-// noteGone remembers since when the bootstrapper's member key is missing (S17).
+// noteGone records since when the key of the bootstrapping member has been missing (S17).
 func (s *State) noteGone() {
 	by := s.view().Initialize.By
 	var gone []MemberGone
@@ -249,12 +247,12 @@ func absorbLease(e *effects) {
 			e.lose(ev.Cause)
 			e.once(RefreshView{})
 		case events.LossExpired:
-			// The clock says so to every rule; the event is for the record.
+			// The rules see the expiry by the clock. The event is only for the journal.
 		}
 	}
 }
 
-// acquired: a write of this member has put the leader key on its lease.
+// acquired records that a write of this member has attached the leader key to its lease.
 func (e *effects) acquired(rev events.Revision) {
 	e.gain(rev)
 	e.confirmed()
@@ -262,7 +260,7 @@ func (e *effects) acquired(rev events.Revision) {
 	e.once(RefreshView{})
 }
 
-// absorbLeaseGone: the store says that the lease does not exist any more.
+// absorbLeaseGone handles the store's answer that the lease no longer exists.
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
 	e.forgetRenewal()
 	if gone == e.Lease.ID {
@@ -285,7 +283,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	if !e.landed(ev.ID, RenewLease{}.Kind()) {
 		return
 	}
-	e.Store.ReplacedAt = 0 // another store doesn't know the lease
+	e.Store.ReplacedAt = 0 // a replaced store would not know the lease
 	if ev.Lease != e.Lease.ID {
 		// The lease of a former run, adopted from the leader key (S10).
 		e.Lease = Lease{ID: ev.Lease, Asked: ev.TTL, Inherited: true}
@@ -296,7 +294,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	leads := slices.Contains(ev.Keys, "leader")
 	misses := !leads && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
 	if misses && e.holds() && e.leader().Locked() && !e.outlived() {
-		// The view is to tell whether somebody deleted the key, or has it now. Until then the belief is what it was.
+		// The next view will show whether the key was deleted or taken. Until then the lease deadline does not move.
 		e.Lease.Failures++
 		e.refresh()
 		return
@@ -328,10 +326,10 @@ func absorbKeeper(e *effects) {
 		e.Keeper = Keeper{Base: e.Keeper.Base, Up: true, Armed: ev.Armed, Adopted: ev.Adopted, Sent: ev.Deadline}
 		e.waived(ev)
 		if ev.Armed {
-			// Only this member's agent has it armed: the server was made writable by us.
+			// Only this member's agent arms the keeper, so it was this agent that made the server writable.
 			e.Postgres.Promoted = true
 		} else if ev.PID != 0 && e.believes() && e.Postgres.Promoted {
-			// A new keeper found our primary unarmed: its predecessor died (S4).
+			// The previous keeper died, and the new one has found the primary without a deadline (S4).
 			e.arm()
 		}
 	case events.FenceBegun:
@@ -370,8 +368,8 @@ func absorbRequest(e *effects) {
 	e.Requests = append(slices.Clone(e.Requests), r)
 }
 
-// landed takes an action out of flight, and reports whether it was there: an
-// outcome that comes twice, or after its action was superseded, changes nothing.
+// completed removes an action from Flight, and reports whether it was there. A duplicate outcome, or the outcome of a
+// superseded action, is thus ignored.
 func (e *effects) landed(id events.ActionID, kind string) bool {
 	i := slices.IndexFunc(e.Flight, func(f Flight) bool { return f.ID == id && f.Kind == kind })
 	if i < 0 {

@@ -8,7 +8,7 @@ func absorbPostgres(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.PostgresObserved:
 		if ev.Began < e.Postgres.After {
-			e.order(ObservePostgres{}) // an operation ended since: look again
+			e.order(ObservePostgres{}) // an operation has ended since: observe again
 			return
 		}
 		e.observe(ev.State)
@@ -26,20 +26,20 @@ func absorbPostgres(e *effects) {
 	case events.StallChanged:
 		e.Stall = ev
 	case events.UnexpectedPrimary:
-		e.Postgres.Wrote, e.Postgres.Judged = true, 0 // it may be stopped before the next look
+		e.Postgres.Wrote, e.Postgres.Judged = true, 0 // it may be stopped before the next observation
 		e.order(ObservePostgres{})
 	case events.WalReceiverEnded, events.SyncLost:
-		// Edges that say "look now": the whole observation that follows decides.
+		// These events only prompt an observation, and the rules decide on that.
 		e.order(ObservePostgres{})
 	}
 }
 
-// observe takes in a whole observation.
+// observe applies a complete observation of PostgreSQL.
 func (s *State) observe(p events.PostgresState) {
 	was, seenAt := s.pg(), s.Postgres.At
 	s.Postgres.Known, s.Postgres.At, s.Postgres.State = true, s.Now, p
 	if p.Running {
-		s.Postgres.Down = nil // how a former server ended says nothing about the next end
+		s.Postgres.Down = nil // the previous server's exit says nothing about the next one
 	} else {
 		s.disarmed()
 		if x := p.Ended; x != nil && was.Running && (was.PID == 0 || was.PID == x.PID) {
@@ -56,7 +56,7 @@ func (s *State) observe(p events.PostgresState) {
 	s.noticeLingering()
 	s.noteConfirmations(was.Standbys)
 	s.noteImpostors()
-	switch { // what else goes wrong between the agent and it says neither
+	switch { // any other failure of the probe proves neither
 	case !p.Running || p.Ready || p.Refused:
 		s.Postgres.Silent = 0
 	case p.Hung && s.Postgres.Silent == 0:
@@ -76,7 +76,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Yields, s.Takeover.Waits = "", waitsFromTheStart(p.ServerVersion)
 	}
 	if s.Phase == Init && p.Data.Restored && !s.Rejoin.Copied {
-		// Somebody wanted this copy, whatever there was before.
+		// An operator restored this backup on purpose, so what was remembered before no longer applies.
 		s.Memory = Memory{Cache: Cache{File: s.Memory.Cache.File, Restored: true}}
 	}
 	if p.Running && (!was.Running || was.PID != p.PID) {
@@ -85,7 +85,7 @@ func (s *State) observe(p events.PostgresState) {
 	switch same := was.Running && was.PID == p.PID; {
 	case !p.Running || !same && !p.Streaming:
 		s.Postgres.StreamEnd = 0
-	case p.Streaming, was.Streaming: // it has ended since the last look
+	case p.Streaming, was.Streaming: // it streamed at some time since the last observation
 		s.Postgres.StreamEnd = s.Now
 	}
 	s.Memory.noteCached(p.Data)
@@ -97,15 +97,15 @@ func (s *State) observe(p events.PostgresState) {
 			s.Postgres.Judged = s.Store.LeaderSince
 		}
 		if s.Phase == Following {
-			s.Unfit = Unfit{} // somebody leads; the next time it may go better
+			s.Unfit = Unfit{} // another member leads; the next promotion here may succeed
 		}
-		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // which waits while commits do for this standby
+		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // a reinit may be waiting for sync release
 			s.Rejoin.succeeded()
 		}
 	}
 }
 
-// weighStream finds out whether the stream is worth something.
+// checkStream finds out whether the stream is a real one, or only a walreceiver that connects and is refused.
 func (s *State) weighStream(was events.PostgresState) {
 	p, pg := s.pg(), &s.Postgres
 	same := was.Running && was.PID == p.PID
@@ -116,7 +116,7 @@ func (s *State) weighStream(was events.PostgresState) {
 	if pg.StreamSince == 0 || !same {
 		pg.StreamSince, pg.Lasts = s.Now, false
 	}
-	// Received is 0 before the first stream, and then where that begins: no WAL has come by that.
+	// Received is 0 before the first stream, and then jumps to where the stream begins. That jump is not new WAL.
 	brought := same && was.Received != 0 && p.Received > was.Received
 	pg.Lasts = pg.Lasts || brought || s.Now.Sub(pg.StreamSince) >= waitLimit
 	if pg.Lasts {
@@ -124,8 +124,8 @@ func (s *State) weighStream(was events.PostgresState) {
 	}
 }
 
-// noticeLingering: the control file says "shut down", and the server that was a primary still runs.
-// While a server starts the file may say the same, hence the look at whether this one has served.
+// noticeLingering detects a former primary that still runs although its control file says "shut down". The file may say
+// the same while a server starts, so only a server that has answered as a primary counts.
 func (s *State) noticeLingering() {
 	p := s.pg()
 	switch {
@@ -136,23 +136,23 @@ func (s *State) noticeLingering() {
 	}
 }
 
-// absorbDown: the whole server is gone, proven by its parent (S1).
+// absorbDown handles the keeper's proof that all processes of the server are gone (S1).
 func absorbDown(e *effects, ev events.PostgresDown) {
 	if pid := e.pg().PID; pid != 0 && ev.PID != 0 && pid != ev.PID {
-		e.order(ObservePostgres{}) // another server than the one observed since
+		e.order(ObservePostgres{}) // the event is about an earlier server
 		return
 	}
 	down := ev
 	e.Postgres.Down = &down
-	// After a start whose server has not been seen yet, this may be late news of the server before it. Only a look tells.
+	// If a server was started and has not been observed yet, this may be a late event about the previous one. Only an
+	// observation can tell.
 	if e.pg().Running || e.Postgres.At >= e.Postgres.After {
 		e.serverGone()
 	}
 	e.order(ObservePostgres{}) // also for the control file
 }
 
-// serverGone takes in the proof that no process of the server is left. It is as
-// good as an observation made now, as far as that goes.
+// serverGone records that no process of the server is left. In that respect it is as good as a fresh observation.
 func (s *State) serverGone() {
 	p := s.pg()
 	p.Running, p.Ready, p.PID, p.Streaming, p.Why = false, false, 0, false, "the server is down"
@@ -163,17 +163,17 @@ func (s *State) serverGone() {
 	s.disarmed()
 }
 
-// disarmed: no server, nothing armed. While one is being started as a primary that
-// says nothing, since the keeper is armed before the postmaster exists (S3), and
-// without renewals passed on it would stop the new server.
+// disarmed records that no server runs, so the keeper is not armed. That does not hold while a primary is being
+// started: the keeper is armed before the postmaster exists (S3), and would stop the new server if it got no more
+// deadlines.
 func (s *State) disarmed() {
 	if !s.doing(StartPrimary{}) {
 		s.Postgres.Promoted, s.Keeper.Armed = false, false
 	}
 }
 
-// commanded: a start as primary, or a promotion, has ended. What may have happened
-// counts as armed: passing renewals on to a server that isn't there does no harm.
+// noteMadeWritable handles the end of a promotion, or of a start as a primary. After an unknown outcome the keeper
+// counts as armed, since it does no harm to send deadlines for a server that isn't there.
 func (s *State) commanded(class events.Class) {
 	switch {
 	case class == events.Done || class == events.Unknown:
@@ -181,11 +181,11 @@ func (s *State) commanded(class events.Class) {
 	case !s.pg().Running:
 		s.disarmed()
 	default:
-		s.Keeper.Sent = 0 // the deadline has not got there
+		s.Keeper.Sent = 0 // the keeper has not received the deadline
 	}
 }
 
-// absorbOutcome takes in the end of an action.
+// absorbOutcome applies the outcome of an action.
 func absorbOutcome(e *effects, ev events.ActionFinished) {
 	if !e.landed(ev.ID, ev.Action) {
 		return
@@ -256,7 +256,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	}
 }
 
-// calledStore: if it was a call to the store, the next one may have to wait.
+// calledStore delays the next call to the store, if the outcome of this one requires that.
 func (e *effects) calledStore(ev events.ActionFinished) {
 	if kindTraits(ev.Action).store == tendsStore {
 		e.Store.TendedAt, e.Store.Tended = e.Now, max(e.Store.Tended, ev.Result.Revision)
@@ -266,7 +266,7 @@ func (e *effects) calledStore(ev events.ActionFinished) {
 	}
 }
 
-// operated: if it was PostgreSQL's operation, that is over, and PostgreSQL is looked at.
+// operationEnded ends the current PostgreSQL operation if this is its outcome, and has the server observed.
 func (e *effects) operated(ev events.ActionFinished) {
 	if e.Op == nil || e.Op.ID != ev.ID {
 		return
@@ -283,17 +283,17 @@ func (e *effects) operated(ev events.ActionFinished) {
 	}
 }
 
-// outcomeRevoke: a lease was ended, as far as is known.
+// outcomeRevoke treats the lease as revoked, whatever the outcome's class.
 func (e *effects) outcomeRevoke(ev events.ActionFinished) {
 	switch {
 	case e.Lease.ID == "" && e.Phase == Stopping:
-		e.Lease.Void = e.leader().Lease // a former run's, asked for once
+		e.Lease.Void = e.leader().Lease // a previous run's lease is revoked only once
 	case ev.Result.Lease == e.Lease.ID:
 		e.Lease, e.Holder = Lease{}, Holder{}
 	}
 }
 
-// outcomeGrant: a lease of our own, unless one was adopted meanwhile.
+// outcomeGrant stores the new lease, or revokes it if another one was adopted meanwhile.
 func (e *effects) outcomeGrant(ev events.ActionFinished) {
 	switch {
 	case ev.Class != events.Done:

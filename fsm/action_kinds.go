@@ -221,7 +221,7 @@ func everyKind() []Action {
 	}
 }
 
-// kindTraits are those of the actions of a kind, as the journal names it.
+// kindTraits returns the traits of the action that has this name in the journal.
 func kindTraits(kind string) traits {
 	for _, a := range everyKind() {
 		if a.Kind() == kind {

@@ -18,47 +18,48 @@ type Action interface {
 // Ordered is an action with its identity.
 type Ordered struct {
 	ID events.ActionID `json:"id"`
-	// Needs is the lease without which the action must not be carried out. Its
-	// executor gives up at the belief's end, Until.
+	// Needs is the lease without which the action must not be carried out. The executor abandons the action at Until, the
+	// local lease deadline.
 	Needs  events.LeaseID `json:"needs,omitempty"`
 	Until  events.Instant `json:"until,omitempty"`
 	Action Action         `json:"-"`
 }
 
-// lane says what an action must not run beside.
+// lane says which actions may run at the same time.
 type lane int
 
 const (
-	// laneFree: no restriction; at most one action of a kind is in flight.
+	// laneFree has no restriction, except that at most one action of a kind is in flight.
 	laneFree lane = iota
-	// lanePostgres: operations on the server or its data directory, one at a time.
+	// lanePostgres is for operations on the server or its data directory. They run one at a time.
 	lanePostgres
-	// laneSilent: no outcome comes back.
+	// laneNoOutcome is for actions that report no outcome.
 	laneSilent
 )
 
-// leadership says what an action needs of it. All but anybody's end with the belief in the lease.
+// leadership says whether an action needs the leader lock. One that does is abandoned at the local lease deadline.
 type leadership int
 
 const (
 	anybody leadership = iota
-	// holderOnly: what only the holder may write.
+	// leaderOnly marks a write that only the leader may make.
 	holderOnly
-	// makesWritable: it makes the server take writes.
+	// makesWritable marks an action after which the server accepts writes.
 	makesWritable
 )
 
-// storeUse says whether an action calls the store. Renewals don't count: they have a cadence of their own.
+// storeUse says whether an action calls the store. Renewals don't count, because they have their own schedule.
 type storeUse int
 
 const (
 	noStore storeUse = iota
 	callsStore
-	// tendsStore: it writes a shared key that is written again for as long as the view says that it needs it.
+	// maintainsKey marks a write of a shared key that is repeated for as long as the view shows the key as outdated.
 	tendsStore
 )
 
-// traits are all that the machine knows of a kind of action. They are written without names, so that none is forgotten.
+// traits are all that the state machine knows about a kind of action. Their literals have no field names, so that the
+// compiler finds a forgotten field.
 type traits struct {
 	lane  lane
 	lease leadership
@@ -75,36 +76,38 @@ type GrantLease struct {
 	TTL time.Duration `json:"ttl"`
 }
 
-// RenewLease renews; its outcome is LeaseRenewed, RenewalFailed or LeaseLost.
+// RenewLease renews the lease. Its outcome is LeaseRenewed, RenewalFailed or LeaseLost.
 type RenewLease struct {
 	Lease   events.LeaseID `json:"lease"`
 	Timeout time.Duration  `json:"timeout"` // of this try (S7)
 }
 
-// AcquireLeader takes the leader key in one transaction: the key absent, and what
-// eligibility was judged on as it was read (S14).
+// AcquireLeader takes the leader key in one transaction. The key must be absent, and the keys that made this member
+// eligible must be unchanged (S14).
 type AcquireLeader struct {
 	Lease events.LeaseID  `json:"lease"`
 	Sync  events.Revision `json:"sync"` // 0: sync must be absent
-	// Config is the version of the config key, 0: it must be absent. By it synchronous mode is on or
-	// off, and no move to another store has begun (ADR 0024).
+	// Config is the version of the config key, or 0 if it must be absent. That key says whether synchronous mode is on,
+	// and whether a DCS migration has begun (ADR 0024).
 	Config events.Revision `json:"config,omitempty"`
-	// Failsafe is the version of the failsafe key, 0: it must be absent. It names who may lead (S12).
+	// Failsafe is the version of the failsafe key, or 0 if it must be absent. That key names the members that may lead
+	// (S12).
 	Failsafe events.Revision `json:"failsafe,omitempty"`
-	// Optime is written to the status key if it isn't 0, so that the end of the last leader's WAL, which
-	// that names, doesn't stand for the new one's.
+	// Optime, unless it is 0, is written to the status key. The write removes the last leader's final LSN, which must not
+	// be mistaken for the new leader's.
 	Optime events.LSN `json:"optime,omitempty"`
 }
 
-// ReleaseLeader deletes the leader key if it is this member's, status first.
+// ReleaseLeader writes the status key, and then deletes the leader key if it is this member's.
 type ReleaseLeader struct {
 	Lease  events.LeaseID `json:"lease"`
 	Optime events.LSN     `json:"optime,omitempty"` // 0: leave the status key alone
 	// Version is the leader key's (S33); 0: any.
 	Version events.Revision `json:"version,omitempty"`
-	// Final is where the WAL ends, for good; nil: it isn't known.
+	// Final is the final LSN, or nil if it isn't known.
 	Final *events.FinalPosition `json:"final,omitempty"`
-	// Forgotten: the store has lost the key, and the status key with it. That one is written, if nobody has led since.
+	// Forgotten is set if the store has lost the leader key and the status key. The status key is then written, unless
+	// another member has led since.
 	Forgotten bool `json:"forgotten,omitempty"`
 }
 
@@ -119,8 +122,8 @@ type HandOver struct {
 	Version events.Revision `json:"version,omitempty"` // the leader key's (S33); 0: any
 }
 
-// AskPosition asks a candidate what it has flushed, until it has At or has got no further for Timeout. On another
-// timeline than Timeline, unless that is 0, it has another history, or is still changing over.
+// AskPosition polls a candidate's flushed position, until it reaches At or has not advanced for Timeout. Unless
+// Timeline is 0, the candidate must be on that timeline. On any other it has diverged, or is still switching.
 type AskPosition struct {
 	Name     events.NodeName `json:"name"`
 	APIURL   string          `json:"api_url"`
@@ -129,12 +132,13 @@ type AskPosition struct {
 	Timeout  time.Duration   `json:"timeout"`
 }
 
-// Met reports whether the answer is that of a standby that has it all. One that somebody promoted is further, on WAL of its own.
+// Met reports whether the answer comes from a standby that has all the WAL. A server that was promoted by hand may be
+// further, but with WAL of its own.
 func (a AskPosition) Met(p events.Peer) bool {
 	return p.Reachable && !p.Primary && p.Position >= a.At && (a.Timeline == 0 || p.Timeline == a.Timeline)
 }
 
-// ProbePeers asks all of them at once; one PeerObserved each, then the outcome.
+// ProbePeers asks all peers in parallel. One PeerObserved follows for each, and then the outcome.
 type ProbePeers struct {
 	Peers   []PeerAddr    `json:"peers"`
 	Timeout time.Duration `json:"timeout"`
@@ -144,8 +148,8 @@ type ProbePeers struct {
 type PeerAddr struct {
 	Name   events.NodeName `json:"name"`
 	APIURL string          `json:"api_url"`
-	// Postgres is asked itself if the member's agent doesn't answer: it may be a primary
-	// that maintenance mode left without one (S11).
+	// Postgres is asked directly if the member's agent doesn't answer. It may be a primary that kept running without an
+	// agent in maintenance mode (S11).
 	Postgres *events.Upstream `json:"postgres,omitempty"`
 }
 
@@ -169,13 +173,13 @@ type WriteInitialize struct {
 	Version  events.Revision `json:"version,omitempty"`
 }
 
-// WriteConfig creates the config key, if absent, or replaces one that an older copy of the store brought back.
+// WriteConfig creates the config key if it is absent, or replaces one that a backup of the store has brought back.
 type WriteConfig struct {
 	Version events.Revision `json:"version,omitempty"` // as it was read; 0: absent
 	JSON    string          `json:"json"`
 }
 
-// WriteStatus publishes the holder's position and the slots to keep.
+// WriteStatus publishes the leader's position and the slots to keep.
 type WriteStatus struct {
 	Optime      events.LSN        `json:"optime"`
 	Slots       []SlotPosition    `json:"slots,omitempty"`
@@ -199,23 +203,23 @@ type WriteHistory struct {
 	Version  events.Revision `json:"version,omitempty"`
 }
 
-// ClearFailover empties the request key, if it is still at Version.
+// ClearFailover empties the failover key, if it is still at Version.
 type ClearFailover struct {
 	Version events.Revision `json:"version"`
 }
 
-// RequestFailover writes an operator's request to the request key.
+// RequestFailover writes a switchover or failover request to the failover key.
 type RequestFailover struct {
 	From events.NodeName `json:"from,omitempty"`
 	To   events.NodeName `json:"to,omitempty"`
-	// At is when, as the request key has it; empty: now.
+	// At is the scheduled time in the key's format, or empty for now.
 	At string `json:"at,omitempty"`
 	// DropSlots allows a candidate that lacks logical slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
 }
 
-// WriteSync puts the sync key, with this member as the leader, or deletes it: in one
-// transaction with the leader key being this member's, and "sync" as it was read (S14).
+// WriteSync writes the sync key, with this member as the leader, or deletes it. The transaction requires that the
+// leader key is this member's and the sync key unchanged (S14).
 type WriteSync struct {
 	Standbys []events.NodeName `json:"standbys,omitempty"`
 	Quorum   int               `json:"quorum,omitempty"`
@@ -225,7 +229,7 @@ type WriteSync struct {
 	Lease    events.LeaseID    `json:"lease"`
 }
 
-// RevokeLease ends this member's lease, and its keys with it: the last act.
+// RevokeLease ends a lease of this member, and deletes its keys with it.
 type RevokeLease struct {
 	Lease events.LeaseID `json:"lease"`
 }
@@ -241,12 +245,12 @@ type Bootstrap struct{}
 // PostBootstrap creates roles and passwords in the new cluster.
 type PostBootstrap struct{}
 
-// Clone copies the data directory from a peer, or makes it from a backup where From is nobody.
+// Clone copies the data directory from a peer. If From is empty, it restores a backup.
 type Clone struct {
 	From events.Upstream `json:"from"`
-	// Cluster is whose data a backup has to be.
+	// Cluster is the system identifier that a backup must have.
 	Cluster events.SystemID `json:"cluster,omitempty"`
-	// Replace: what the data directory holds may be removed for it.
+	// Replace allows the contents of the data directory to be removed first.
 	Replace bool `json:"replace,omitempty"`
 }
 
@@ -259,7 +263,7 @@ type StartStandby struct {
 type StartPrimary struct {
 	// Data is the identity that the data directory must have (S36); empty: any.
 	Data events.DataID `json:"data,omitempty"`
-	// Reach is a position that its WAL must reach. A refusal for that has the position that it does reach as its result.
+	// Reach is a position that the WAL must reach. If it doesn't, the start is refused, and the result has the real end.
 	Reach events.LSN `json:"reach,omitempty"`
 	Fence Fence      `json:"fence"`
 }
@@ -267,24 +271,25 @@ type StartPrimary struct {
 // Stop stops PostgreSQL; done means that the whole server is down (S1).
 type Stop struct {
 	Mode string `json:"mode"` // fast, immediate, kill
-	// Checkpoint marks a planned stop, which begins with one unless PrepareStop has Prepared it.
+	// Checkpoint marks a planned stop. It begins with a checkpoint, unless Prepared says that PrepareStop has run one.
 	Checkpoint bool `json:"checkpoint,omitempty"`
 	Prepared   bool `json:"prepared,omitempty"`
-	// Restart: the same primary is started again at once, so neither standbys nor the archiver are waited for.
+	// Restart is set if the same primary is started again at once. The stop then waits for neither standbys nor the
+	// archiver.
 	Restart bool `json:"restart,omitempty"`
-	// Patience is how long a mode may go without progress before the next harsher one. Limit, unless it is 0, ends
-	// a fast stop even if it makes progress.
+	// Patience is the timeout of each shutdown mode: after that long without progress, the next harsher mode is used.
+	// Limit, unless it is 0, ends a fast shutdown even if it makes progress.
 	Patience time.Duration `json:"patience"`
 	Limit    time.Duration `json:"limit,omitempty"`
 }
 
-// Promote leaves recovery, armed first (S3). In synchronous mode, what commits wait for
-// is put in effect before that; nil: it is the configuration's.
+// Promote arms the keeper, and then ends recovery (S3). In synchronous mode it first sets synchronous_standby_names to
+// Sync. If Sync is nil, the configured value applies.
 type Promote struct {
 	Fence Fence             `json:"fence"`
 	Sync  *events.SyncNames `json:"sync,omitempty"`
-	// Taken are the switches to timelines that others have begun where this member's goes on: the new one gets
-	// another number.
+	// Taken are the timeline switches that other members have made from this member's timeline on. The new timeline gets a
+	// number that none of them uses.
 	Taken []events.HistoryLine `json:"taken,omitempty"`
 }
 
@@ -294,18 +299,18 @@ type SetSyncNames struct {
 	Sync events.SyncNames `json:"sync"`
 }
 
-// Follow re-points the running standby by reload; nil detaches it.
+// Follow points the running standby at another upstream by a reload. A nil Upstream detaches it.
 type Follow struct {
 	Upstream *events.Upstream `json:"upstream,omitempty"`
-	// Timeline is the one on which its history was judged; if the server is on another by now it is refused:
-	// the upstream before may have been promoted meanwhile. So it is, with a Divergence, if the upstream has another timeline
-	// of that number. 0: any.
+	// Timeline is the one on which the standby's history was compared, or 0 for any. The action is refused if the server
+	// is on another one by now, because its previous upstream may have been promoted. It is also refused, with a
+	// Divergence, if the new upstream has a different timeline of that number.
 	Timeline events.Timeline `json:"timeline,omitempty"`
-	// Certain: done means that no walreceiver is left and none can begin, if it takes a restart (S31).
+	// Certain requires that afterwards no walreceiver is left and none can start, even if that takes a restart (S31).
 	Certain bool `json:"certain,omitempty"`
 }
 
-// Judge compares histories with the upstream's (S23).
+// Judge compares the local timeline history with the upstream's (S23).
 type Judge struct {
 	Upstream events.Upstream `json:"upstream"`
 }
@@ -323,15 +328,14 @@ type ExtendFence struct {
 	Fence Fence `json:"fence"`
 }
 
-// Disarm takes the keeper's deadline away for a reason that held at that version of
-// the config key (S11).
+// Disarm removes the keeper's deadline, for a reason that held at that version of the config key (S11).
 type Disarm struct {
 	Reason string          `json:"reason"`
 	Config events.Revision `json:"config"`
 }
 
-// Fence is what arms the keeper. Config is the version of the config key that asked for
-// a deadline: a keeper that was disarmed at a later one refuses.
+// Fence arms the keeper with a deadline. Config is the version of the config key that requires one. A keeper that was
+// disarmed at a later version refuses the fence.
 type Fence struct {
 	Revision events.Revision `json:"revision"`
 	Deadline events.Instant  `json:"deadline"`
@@ -346,7 +350,7 @@ type Cancel struct {
 
 // ---- the agent ----
 
-// SetTimer replaces the machine's one timer. No outcome; the named deadline's event follows.
+// SetTimer replaces the state machine's only timer. It has no outcome; the event of the named deadline follows.
 type SetTimer struct {
 	Name string         `json:"name"`
 	At   events.Instant `json:"at"`
@@ -357,7 +361,7 @@ type Respond struct {
 	ID   string `json:"id"`
 	OK   bool   `json:"ok"`
 	Text string `json:"text"`
-	// Durable: not before what led to it is on disk; if it can't be, the answer is no (S12).
+	// Durable holds the answer back until the journal is on disk. If the journal can't be synced, the answer is no (S12).
 	Durable bool `json:"durable,omitempty"`
 }
 

@@ -114,8 +114,8 @@ func TestActionsArePlainData(t *testing.T) {
 	}
 }
 
-// What makes a server writable, and what only the holder may write, says which lease
-// it stands under and until when, so that an executor can give up in time.
+// An action that makes a server writable, or that only the leader may order, names its lease and deadline. The executor
+// can then abandon it in time.
 func TestActionsUnderTheLeaseSaySo(t *testing.T) {
 	for _, a := range allActions() {
 		s := State{Now: 100, Settings: events.Settings{TTL: 10e9}, Lease: Lease{ID: "mine", TTL: 10e9, Trust: 10e9, Sent: 50}}

@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// backoffEnd is until when primary_race_backoff keeps this standby out of a race: a primary that has lost the key and still sends WAL
-// may be about to take it back. A stream that has ended, or brings nothing for a heartbeat, isn't waited for. 0: nothing is.
+// backoffEnd returns until when primary_race_backoff keeps this standby out of a race, or 0 if it doesn't. A primary
+// that has lost the leader key and still sends WAL may be about to take the key back. The wait ends early when the
+// stream ends, or brings nothing for a loop_wait.
 func (s *State) backoffEnd() events.Instant {
 	free := s.Memory.Free
 	if s.Settings.RaceBackoff == 0 || free == 0 || s.Phase != Following || !s.pg().Streaming || s.request().Candidate != "" || s.standby() {

@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// leaseDeadline is D: the instant until which this member may act as the holder, by its lease or
-// by what all others have promised (S12). Zero with neither.
+// leaseDeadline returns the local lease deadline, D in the safety rules. Until then this member may act as the leader,
+// by its lease or by the promises of failsafe mode (S12). It is 0 if there is neither.
 func (s *State) leaseDeadline() events.Instant {
 	end := s.leaseEnd()
 	if s.holds() {
@@ -19,21 +19,21 @@ func (s *State) leaseDeadline() events.Instant {
 	return s.Move.earlier(s.Now, end)
 }
 
-// leaseEnd is until when the lease may be believed, counted from before the last confirmed
-// renewal left (S6). Zero without a lease, or with one that keeps nobody else from leading.
+// leaseEnd returns until when the lease can be relied on, counted from before the last confirmed renewal was sent (S6).
+// It is 0 without a lease, and if the lease keeps no other member from leading.
 func (s *State) leaseEnd() events.Instant {
 	if s.Lease.ID == "" || s.Lease.Sent == 0 || s.promisedOnly() {
 		return 0
 	}
 	end := s.Lease.Sent.Add(events.Belief(s.Lease.trust()))
 	if next := s.Lease.Next; next != nil && s.Lease.Moving {
-		// The leader key may hang on either.
+		// The leader key may be attached to either lease.
 		end = min(end, next.Sent.Add(events.Belief(next.trust())))
 	}
 	return end
 }
 
-// trust is how much of the lease's ttl counts.
+// trust returns how much of the lease's ttl counts towards the local deadline.
 func (l *Lease) trust() time.Duration {
 	if l.Trust == 0 {
 		return l.TTL
@@ -41,7 +41,7 @@ func (l *Lease) trust() time.Duration {
 	return l.Trust
 }
 
-// budget is B: how long before D the server is being stopped (S2).
+// budget returns B: how long before the lease deadline the stop of the server begins (S2).
 func (s *State) budget() time.Duration {
 	if s.Lease.ID == "" {
 		return events.StopBudget(s.Settings.TTL) // under promises alone (S12)
@@ -49,20 +49,20 @@ func (s *State) budget() time.Duration {
 	return events.StopBudget(s.Lease.trust())
 }
 
-// fenceAt is D−B, after which this member must not act as holder any more.
+// fenceAt returns D−B, after which this member must no longer act as the leader.
 func (s *State) fenceAt() events.Instant { return s.leaseDeadline().Add(-s.budget()) }
 
-// holds reports whether the leader key is this member's, as far as the store's
-// last answer goes. Acting as holder takes believes() as well.
+// holds reports whether the leader key is this member's, by the store's last answer. That alone does not allow it to
+// act as the leader: see mayActAsLeader.
 func (s *State) holds() bool { return s.Holder.Revision != 0 }
 
-// believes reports whether this member may act as holder now.
+// mayActAsLeader reports whether this member holds the leader key, and can rely on that now.
 func (s *State) believes() bool { return s.holds() && s.Now.Before(s.fenceAt()) && !s.given() }
 
-// Leads is believes, for readers outside the machine, at a time of theirs.
+// Leads reports whether this member holds the leader key at that time, and its lease deadline has not passed.
 func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(s.leaseDeadline()) }
 
-// BeliefEnd is leaseDeadline for readers outside the machine.
+// BeliefEnd returns the local lease deadline. Exported and stored names call the time up to it the "belief".
 func (s *State) BeliefEnd() events.Instant { return s.leaseDeadline() }
 
 // gain records that the leader key is this member's at that revision.
@@ -78,7 +78,7 @@ func (s *State) gain(rev events.Revision) {
 	s.floor(rev)
 }
 
-// floor makes views older than this member's own write to the leader key past.
+// floor marks all views as stale that are older than this member's own write to the leader key.
 func (s *State) floor(rev events.Revision) {
 	if rev > s.Store.Floor {
 		s.Store.Floor, s.Store.FloorAt = rev, s.Now
@@ -94,9 +94,8 @@ func (s *State) lose(cause events.LossCause) {
 	}
 }
 
-// reconcileHolder holds the belief about the leader key against the last view and
-// the last renewal. A key that names this member makes it the holder only after a
-// renewal has confirmed, linearizably, that the key hangs on its lease (S8, S15).
+// reconcileLeadership updates Holder from the last view and the last renewal. A leader key that names this member makes
+// it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
 func (s *State) reconcileHolder() {
 	l := s.leader()
 	mine := l.Name == s.Self && l.Lease == s.Lease.ID && s.Lease.ID != ""
@@ -109,15 +108,15 @@ func (s *State) reconcileHolder() {
 		}
 	case s.holds() && l.Locked() && l.Name != s.Self:
 		s.lose(events.LossTaken)
-	case s.holds() && !l.Locked() && taken: // deleted by hand, and somebody has led since
+	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
 		s.lose(events.LossRefused)
 	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlived():
 		s.lose(events.LossRefused)
 	}
 }
 
-// outlived: the view shows the leader key on a lease of ours that is known to be gone, and the
-// leadership has outlived that by promises: the key is gone as well, and is taken back (S12).
+// outlivedLease reports whether the view shows the leader key on a lease that is known to be gone, while this member
+// still leads by the promises of failsafe mode. The key is then gone as well, and will be taken back (S12).
 func (s *State) outlived() bool {
 	l := s.leader()
 	return s.vouched() && l.Name == s.Self && l.Lease == s.Lease.Void
@@ -130,8 +129,8 @@ func (s *State) claimed() bool {
 	return l.Name == s.Self && !s.holds() && l.Lease != "" && l.Lease != s.Lease.Void
 }
 
-// unsure reports whether the leader key names this member and it is being found out
-// whether that still holds. Nothing is decided on such a view.
+// lockUnconfirmed reports whether the leader key names this member, and the agent is still finding out whether that
+// holds. Nothing is decided on such a view.
 func (s *State) unsure() (bool, string) {
 	l := s.leader()
 	switch {
@@ -159,22 +158,21 @@ func (s *State) unsure() (bool, string) {
 	}
 }
 
-// adoptable: a restarted agent has found the primary that its predecessor armed. Until
-// the keeper's deadline comes there is time to confirm the lease and write the key again, answer or not (S10).
+// adoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
+// deadline there is time to confirm the lease and rewrite the leader key, even if calls to the store fail (S10).
 func (s *State) adoptable() bool {
 	return s.Phase == Joining && (s.claimed() || s.given()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
 }
 
-// lookAgain reads the store if only that can end being unsure.
+// rereadLock reads the store, if only a read can confirm the leader key.
 func (e *effects) lookAgain() {
 	if e.Store.View.Revision < e.Store.Floor || e.askingAnew() && e.Now >= e.Store.RetryAt {
 		e.refresh()
 	}
 }
 
-// renewEvery is the renewal's own cadence (S7). A lease that carries nothing but the
-// member's key has no writes to protect: half the renewals will do, and a replica costs
-// the store half as much.
+// renewEvery returns the interval between renewals (S7). A lease that carries only the member key protects no writes.
+// It is renewed half as often, which halves a replica's load on the store.
 func (s *State) renewEvery() time.Duration {
 	share := events.Belief(s.Lease.trust()) / 4
 	if !s.holds() && s.leader().Name != s.Self {
@@ -197,7 +195,7 @@ func (s *State) renewAt() events.Instant {
 	return s.Lease.Sent.Add(s.renewEvery())
 }
 
-// mustHold are the rules of every phase that is safe only under the lease.
+// mustHold returns the rules that every phase needs which is safe only under the lease.
 func mustHold(applies func(s *State) bool) []rule {
 	return []rule{
 		{
@@ -240,7 +238,7 @@ func mustHold(applies func(s *State) bool) []rule {
 			do: func(e *effects) {
 				mode := "fast"
 				if e.Now >= e.leaseDeadline() {
-					mode = "immediate" // a freeze has eaten the budget (S24)
+					mode = "immediate" // a freeze has used up the stop budget (S24)
 				}
 				e.beginDemotion(DemoteWork{Why: "the store did not confirm the lease in time", Mode: mode, Offer: true})
 			},

@@ -135,7 +135,7 @@ func TestWhenAViewMakesAMemberTheHolder(t *testing.T) {
 	})
 }
 
-// The run before may have sent a request that gives up this version of the key (S33).
+// The previous run may have sent a request that releases this version of the key (S33).
 func TestAKeyOnAnInheritedLeaseIsNotReliedOnAsItIs(t *testing.T) {
 	leasedCases[bool]{
 		"a lease of this run":       {func(*State) {}, true},

@@ -7,7 +7,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The store counts from some moment between the request and its answer, so only the request's is safe (S6).
+// The store starts the lease at some moment between the request and its answer, so only the time of the request is safe
+// (S6).
 func TestALeaseIsCountedFromItsRequest(t *testing.T) {
 	const ttl = 30 * time.Second
 	sent := events.Instant(100 * time.Second)

@@ -6,20 +6,21 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Patroni keeps the dynamic configuration in patroni.dynamic.json, and runbooks read, edit and delete that file. Regent has the
-// journal for this. So the file counts only where the journal knows nothing of the cluster, or somebody else has changed the file.
+// Patroni keeps the dynamic configuration in patroni.dynamic.json, and runbooks read, edit and delete that file. Regent
+// uses its journal instead. So the file counts only if the journal knows nothing of the cluster, or if something other
+// than this agent has changed it.
 
 // Cache is what a member remembers of patroni.dynamic.json.
 type Cache struct {
 	// File is the one that this member last wrote or found.
 	File events.CacheFile `json:"file,omitzero"`
-	// Restored: that one came with a backup, perhaps of another cluster, and doesn't count (S29).
+	// Restored is set if that file came with a backup, perhaps of another cluster. It doesn't count then (S29).
 	Restored bool `json:"restored,omitempty"`
-	// Config was taken from it, and counts until the store has shown a configuration under a leader.
+	// Config is the file's content. It counts until the store has shown a configuration under a leader.
 	Config json.RawMessage `json:"config,omitempty"`
 }
 
-// readCache takes in the file as it is at the agent's start.
+// readCache applies the file as the agent found it at its start.
 func (m *Memory) readCache(found *events.ConfigCache) {
 	if found == nil {
 		return
@@ -29,7 +30,8 @@ func (m *Memory) readCache(found *events.ConfigCache) {
 	if known.System != file.System {
 		m.Cache.Config = nil
 	}
-	// A copy, a rewind or an upgrade brings another member's file, or none. A release that never wrote the file leaves Patroni's, or none.
+	// A clone, a rewind or an upgrade brings another member's file, or none. A release that never wrote the file leaves
+	// Patroni's, or none.
 	sameData := known.Sum != "" && known.System == file.System && known.Data == file.Data
 	remembered := m.System == file.System && m.Config != nil
 	switch {
@@ -56,7 +58,8 @@ func (m *Memory) takeCache(config json.RawMessage) {
 	}
 }
 
-// Cached is the configuration from patroni.dynamic.json if that counts in place of the config key; else nil.
+// Cached returns the configuration from patroni.dynamic.json if that counts in place of the config key, and nil
+// otherwise.
 func (s *State) Cached(v events.ClusterView) json.RawMessage {
 	c := s.Memory.Cache
 	if v.Config.Stored() != 0 || s.Postgres.Known && s.pg().Data.SystemID != c.File.System {
@@ -65,8 +68,9 @@ func (s *State) Cached(v events.ClusterView) json.RawMessage {
 	return c.Config
 }
 
-// ToCache is what patroni.dynamic.json is to hold now; nil: it is left as it is. Data has an identity only once a server has run on
-// it, so the file is written again after a copy, a rewind or an upgrade, and never during one.
+// ToCache returns what patroni.dynamic.json should hold now, or nil to leave it as it is. Data has an identity only
+// after a server has run on it. So the file is written again after a clone, a rewind or an upgrade, and never during
+// one.
 func (s *State) ToCache() json.RawMessage {
 	if d := s.pg().Data; d.Content != events.DataCluster || d.ID == "" || s.Store.Read == 0 || s.foreign() {
 		return nil

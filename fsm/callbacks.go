@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// What becomes of PostgreSQL is told to scripts of the operator's (callbacks), which move an address for example. They
-// run beside everything else: no lease and no promotion waits for them.
+// Callbacks are the operator's scripts. They are told when PostgreSQL starts, stops or changes its role, for example to
+// move a virtual IP. They run in parallel with everything else: no renewal and no promotion waits for them.
 
 // The callbacks, by the names that they have in the configuration.
 const (
@@ -19,18 +19,18 @@ const (
 	OnRoleChange = "on_role_change"
 )
 
-// Roles as scripts are told them.
+// The roles that are passed to callbacks.
 const (
 	rolePrimary = "primary"
 	roleReplica = "replica"
 	roleDemoted = "demoted" // a primary that was stopped, so that another can lead
 )
 
-// Call runs a callback. A newer one ends it.
+// Call runs a callback. A newer call ends one that is still running.
 type Call struct {
 	On   string `json:"on"`
 	Role string `json:"role"`
-	// After is who led before: its script has to end first, or Patience.
+	// After is the previous leader. The call waits until that member's callback has ended, for at most Patience.
 	After    *PeerAddr     `json:"after,omitempty"`
 	Patience time.Duration `json:"patience,omitempty"`
 }
@@ -39,19 +39,19 @@ type Call struct {
 func (Call) Kind() string   { return "call" }
 func (Call) traits() traits { return traits{laneFree, anybody, noStore} }
 
-// CallWork is what scripts know.
+// CallWork is what the callbacks have been told.
 type CallWork struct {
-	// Role as they were told it last; empty: this run has told nothing yet.
+	// Role is the last role that they were told, or empty if this run has made no call yet.
 	Role string `json:"role,omitempty"`
-	// PID of the server that they take for running; 0: none.
+	// PID is the server that they know as running, or 0.
 	PID int `json:"pid,omitempty"`
-	// Restarts: the server that comes next is the same one restarted.
+	// Restarts is set if the next server is a restart of the same one.
 	Restarts bool `json:"restarts,omitempty"`
 	// Leader is another member that leads, or has led last.
 	Leader PeerAddr `json:"leader,omitzero"`
 }
 
-// keepCalls tells scripts what has changed since they were told last.
+// keepCalls runs a callback if something has changed since the last one.
 func (e *effects) keepCalls() {
 	w, p := &e.Calls, e.pg()
 	if l := e.leader().Name; e.otherLeads() && w.Leader.Name != l {
@@ -64,8 +64,8 @@ func (e *effects) keepCalls() {
 	case w.PID != 0 && e.gone():
 		e.callStopped()
 	case !p.Running || !p.Ready || e.Demote.Shut || e.Demote.CutOff || p.PID == w.PID && w.Role == e.toldRole():
-	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a session that it left has answered
-	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // a rogue, about to be stopped
+	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a leftover backend has answered
+	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // promoted by hand, about to be stopped
 	default:
 		e.callServing(e.toldRole())
 	}
@@ -78,8 +78,8 @@ func servedRole(p events.PostgresState) string {
 	return rolePrimary
 }
 
-// gone: the server that scripts take for running was stopped, and isn't about to come back as what it was. A primary is
-// gone as soon as no client can write any more.
+// serverStopped reports whether the server that the callbacks know as running has stopped, and is not about to return
+// in the same role. A primary counts as stopped as soon as no client can write.
 func (s *State) gone() bool {
 	switch s.Phase {
 	case Restarting, Reviving, Leading, Promoting:
@@ -92,8 +92,8 @@ func (s *State) gone() bool {
 	}
 }
 
-// callStopped tells of a stop. Where a file has no script for that, but one for changes of the role, a former primary
-// tells that one at once: an address must not stay until the server is back as a replica.
+// callStopped reports a stop. If there is no on_stop script, a former primary calls on_role_change at once: a virtual
+// IP must not stay until the server is back as a replica.
 func (e *effects) callStopped() {
 	w, on, role := &e.Calls, OnStop, e.Calls.Role
 	if role == rolePrimary && e.Phase != Stopping {
@@ -106,7 +106,7 @@ func (e *effects) callStopped() {
 	e.call(on, role)
 }
 
-// callServing tells of a server that answers in a role.
+// callServing reports a server that answers in that role.
 func (e *effects) callServing(role string) {
 	w, on := &e.Calls, OnStart
 	switch {
@@ -119,7 +119,7 @@ func (e *effects) callServing(role string) {
 	e.call(on, role)
 }
 
-// callReloaded tells that PostgreSQL has read its configuration again.
+// callReloaded reports that PostgreSQL has reloaded its configuration.
 func (e *effects) callReloaded() {
 	if e.Calls.PID != 0 && e.Calls.PID == e.pg().PID && e.Calls.Role == e.toldRole() {
 		e.call(OnReload, e.Calls.Role)
@@ -143,7 +143,7 @@ func (e *effects) call(on, role string) {
 // Calling reports whether a callback runs, or is about to.
 func (s *State) Calling() bool { return s.InFlight(Call{}) }
 
-// callingRule keeps an agent that ends until its last callback has ended.
+// callingRule delays the agent's exit until its last callback has ended.
 func callingRule() rule {
 	return rule{
 		id: "calling", when: func(s *State) (bool, string) {
@@ -153,5 +153,5 @@ func callingRule() rule {
 	}
 }
 
-// callsEnd is until when an agent that ends waits for its callbacks.
+// callsEnd returns until when an exiting agent waits for its callbacks.
 func (s *State) callsEnd() events.Instant { return s.Demote.StageAt.Add(s.Settings.StopWait) }

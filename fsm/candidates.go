@@ -17,8 +17,8 @@ func (s *State) situation() succession.Situation {
 	}
 }
 
-// mayRace reports whether this member may try for the leader lock now, or why not. It gathers many facts: ask it only when a
-// leader is looked for.
+// mayRace reports whether this member may try for the leader lock now, or why not. It gathers many facts, so call it
+// only when a new leader is needed.
 func (s *State) mayRace() (bool, string) {
 	c := succession.Candidate{
 		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.Unfit.Until, FailedWhy: s.Unfit.Why,
@@ -32,10 +32,10 @@ func (s *State) mayRace() (bool, string) {
 	return c.MayRace()
 }
 
-// standsAside says why this member does not lead, whatever happens in the cluster; empty: it may.
+// standsAside returns why this member never leads, whatever happens in the cluster, or "" if it may lead.
 func (s *State) standsAside() string { return s.situation().StandsAside(s.Configuration.Unusable) }
 
-// failsafeBars says why failsafe mode keeps this member from taking the leader lock; empty: it doesn't.
+// failsafeBars returns why failsafe mode keeps this member from taking the leader lock, or "" if it doesn't.
 func (s *State) failsafeBars() string { return s.situation().FailsafeBars(s.promises()) }
 
 func (s *State) promises() succession.Promises {
@@ -43,7 +43,7 @@ func (s *State) promises() succession.Promises {
 	return succession.Promises{To: f.Promise.To, Until: f.Promise.Until, Unproven: f.Unproven && s.Now < s.unprovenEnd(), OffSince: f.OffSince}
 }
 
-// race is the race as it stands now. Don't keep it over a change of the state.
+// race returns the current state of the race. The result is invalid once the state changes.
 func (s *State) race() *succession.Race {
 	m := &s.Memory
 	return &succession.Race{
@@ -58,13 +58,14 @@ func (s *State) race() *succession.Race {
 	}
 }
 
-// handover is what this leader knows of its successors, with these standbys connected.
+// handover returns what this leader knows of its successors, with these standbys connected.
 func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 	return succession.Handover{Situation: s.situation(), Timeline: s.Postgres.Led, Standbys: standbys}
 }
 
-// relieved: while nobody is a primary another member could become it. Candidates are told by what they publish
-// and by the sync key; but who led before waits with its PostgreSQL down, and the key was claimed for this promotion.
+// othersCanLead reports whether another member could become the primary while there is none. Candidates are found by
+// their member keys and the sync key. Two more kinds of members count: the previous leader, which waits with its
+// PostgreSQL stopped, and those that the sync key named before it was claimed for this promotion.
 func (s *State) relieved() bool {
 	return len(s.handover(nil).Candidates()) > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		waits := m.State == "stopped" && !s.situation().Outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)

@@ -8,26 +8,27 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// The member that replicatefrom names may run by its key and still send nothing: its host has just died, it is cut off
-// from here, or it lacks the WAL. Then the tag is set aside for a while, in the member key too, so that the leader
-// keeps a slot, be it a Patroni. Without that the ladder would end in a new copy, which cures none of it.
+// The member that replicatefrom names may be running by its key, and still send no WAL: its host has just died, it
+// can't be reached from here, or it lacks the WAL. The tag is then ignored for a while. It is also left out of the
+// member key, so that the leader keeps a slot, even if it is a Patroni. Otherwise rejoining would end in a
+// reinitialization, which fixes none of these causes.
 
 const (
-	// detourStalls is after how many judgements that found nothing wrong the upstream is given up.
+	// detourStalls is the number of history comparisons without a finding after which the upstream is bypassed.
 	detourStalls = 2
-	// detourFor is when it is tried again, unless it has left and come back before.
+	// detourFor is how long it is bypassed, unless it leaves the cluster and returns before that.
 	detourFor = 5 * time.Minute
 )
 
-// Detour is a member that isn't streamed from although replicatefrom names it.
+// Detour names a member that this one does not stream from, although replicatefrom names it.
 type Detour struct {
 	Around events.NodeName `json:"around,omitempty"`
-	// Lease is that of its key: another one shows that its agent has started over.
+	// Lease is the lease of that member's key. A different one shows that its agent was restarted.
 	Lease events.LeaseID `json:"lease,omitempty"`
 	Until events.Instant `json:"until,omitempty"`
 }
 
-// stalled counts that the upstream is followed and sends nothing.
+// stalled records that the standby follows this upstream and receives nothing.
 func (s *State) stalled(up events.NodeName) {
 	s.Rejoin.countStall()
 	if up != s.leader().Name && s.Rejoin.Stalls >= detourStalls && !s.Postgres.Lasts {
@@ -37,7 +38,7 @@ func (s *State) stalled(up events.NodeName) {
 	}
 }
 
-// endDetour ends a detour that is over, or needless: who doesn't run isn't followed anyway.
+// endDetour ends a detour that has expired or is not needed. A member that isn't running is not followed anyway.
 func (s *State) endDetour() {
 	d := s.Detour
 	if m, _ := s.view().Member(d.Around); s.Now >= d.Until || m.State != "running" || m.Lease != d.Lease ||
@@ -46,7 +47,7 @@ func (s *State) endDetour() {
 	}
 }
 
-// routed are the tags without replicatefrom while that is set aside.
+// routed returns the tags, without replicatefrom during a detour.
 func (s *State) routed(tags events.Tags) events.Tags {
 	if s.Detour.Around == "" {
 		return tags
@@ -60,7 +61,7 @@ func (s *State) routed(tags events.Tags) events.Tags {
 	return tags
 }
 
-// bypassed ends a sentence with why replicatefrom isn't heeded; empty: it is, or isn't set.
+// bypassed returns the end of a sentence that says why replicatefrom is ignored, or "" if it is obeyed or not set.
 func (s *State) bypassed() string {
 	why := topology.Bypassed(s.view(), events.Member{Name: s.Self, Tags: s.Settings.Tags}, s.leader().Name)
 	if why == "" && s.Detour.Around != "" {

@@ -7,11 +7,12 @@ func (e *effects) catchUp() {
 		return
 	}
 	e.Race.streamFrom(from)
-	up.NoSlot = true // a standby need not keep slots for the others
+	up.NoSlot = true // a standby may have no slots for other members
 	e.operate(Follow{Upstream: &up, Timeline: e.pg().Timeline})
 }
 
-// endRace ends a race that was not won. A member that was streamed from is left: should it lead, it is followed with a slot.
+// endRace ends a race that this member did not win. It detaches from a member that it was catching up from. If that
+// member becomes the leader, it is followed again with a slot.
 func (e *effects) endRace() {
 	if e.Race.Source != "" {
 		e.operate(Follow{})
@@ -19,7 +20,8 @@ func (e *effects) endRace() {
 	e.Race.reset()
 }
 
-// caughtUpRule leaves the member that was streamed from, as every upstream is left before a vote.
+// caughtUpRule detaches from the member that this one has caught up from. A standby must have no upstream when it
+// votes.
 func caughtUpRule() rule {
 	return rule{
 		id: "caught-up", when: func(s *State) (bool, string) {

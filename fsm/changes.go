@@ -9,14 +9,13 @@ import (
 	"strings"
 )
 
-// The state as a tree of the names that its JSON form has, so that two states can be
-// compared part by part, and one part replaced. Structs are walked into, and so are
-// lists of structs of one length, by index; everything else is a leaf.
+// This file treats the state as a tree with the names of its JSON form, so that two states can be compared part by part
+// and one part can be replaced. Structs are inner nodes, and so are lists of structs of equal length. Everything else
+// is a leaf.
 
-// eachChange visits the leaves in which two values of one type differ, in the order of
-// their declaration, until visit returns false. It reports whether it never did. Steps of
-// an idle member go through it many times a second, so names are looked up only where
-// something differs.
+// eachChange visits the leaves in which two values of one type differ, in the order of their declaration. It stops and
+// returns false when visit returns false. An idle member calls it many times a second, so names are looked up only
+// where something differs.
 func eachChange(before, after reflect.Value, way []turning, visit func(path []string, to reflect.Value) bool) bool {
 	switch {
 	case before.Kind() == reflect.Struct:
@@ -47,14 +46,13 @@ func eachChange(before, after reflect.Value, way []turning, visit func(path []st
 	return !named || visit(path, after)
 }
 
-// turning is a step on the way to a part: the field of a struct, or without a type the
-// index in a list.
+// pathStep is one element of a path: a field of the struct typ, or a list index if typ is nil.
 type turning struct {
 	typ   reflect.Type
 	index int
 }
 
-// pathOf names the parts on the way; false when JSON doesn't have one of them.
+// pathOf returns the JSON names of the path's elements, or false if one of them is not in the JSON form.
 func pathOf(way []turning) ([]string, bool) {
 	path := make([]string, len(way))
 	for i, t := range way {
@@ -88,7 +86,7 @@ func same(a, b reflect.Value) bool {
 	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
-// walked: a list of structs that has elements.
+// walked reports whether v is a non-empty list of structs.
 func walked(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct && v.Len() > 0
 }
@@ -104,8 +102,7 @@ func fieldName(f reflect.StructField) string {
 
 var errNoSuchPart = errors.New("there is no such part")
 
-// put replaces the leaf at a path. Lists on the way are copied, because other copies of
-// the state refer to them.
+// put replaces the leaf at a path. It copies the lists along the path, because other copies of the state share them.
 func put(v reflect.Value, path []string, raw json.RawMessage) error {
 	if len(path) == 0 {
 		fresh := reflect.New(v.Type())

@@ -13,11 +13,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// An idle member renews its lease, looks at its server and comes to the decision that
-// is in effect already, several times a second and for months. The journal folds such a
-// stretch into one record: how many events there were, and what they changed in the
-// state. A replay puts the changes in place and is where it would be had it stepped
-// every event; whatever mattered is journaled as it was.
+// An idle member renews its lease, observes its server and repeats the same decision several times a second, for
+// months. The journal folds such a "quiet stretch" into one record, with the number of events and their changes to the
+// state. A replay applies the changes, and reaches the same state as if it had stepped every event. Events that matter
+// are journaled one by one.
 
 // Stretch is what the journal keeps of a quiet stretch, written when it has ended.
 type Stretch struct {
@@ -26,7 +25,7 @@ type Stretch struct {
 	Kinds map[events.Kind]int `json:"kinds"`
 	// Since is the wall time of the first event; the record's own is that of the last.
 	Since int64 `json:"since"`
-	// The decision that every one of them confirmed. Text may hold figures: the last ones.
+	// These fields are the decision that all the events confirmed. Figures in Text are those of the last event.
 	Phase  Phase  `json:"phase"`
 	Rule   string `json:"rule"`
 	Text   string `json:"text"`
@@ -37,10 +36,9 @@ type Stretch struct {
 	Digest string `json:"digest"`
 }
 
-// Quiet reports whether a step brought nothing but time and figures: a routine fact
-// confirmed the decision in effect, routine actions followed, and in the state only
-// what may vary has changed. Everything else is to be journaled by itself. A field of
-// the state that nobody has listed in varies counts as something that matters.
+// Quiet reports whether a step can be folded: a routine event confirmed the current decision, only routine actions
+// followed, and only clocks and counters changed. Any other step is journaled by itself. That includes a change to a
+// field of the state that varies does not list.
 func Quiet(before, after State, ev events.Event, d Decision) bool {
 	return routineFact(ev) && !d.Fired() && !d.Refused && routineActions(d.Actions) &&
 		slices.Equal(unusual(before.Flight), unusual(after.Flight)) &&
@@ -49,7 +47,7 @@ func Quiet(before, after State, ev events.Event, d Decision) bool {
 		})
 }
 
-// routineFact: the events that come of themselves while nothing happens.
+// routineFact reports whether an idle member gets this event regularly.
 func routineFact(ev events.Event) bool {
 	switch e := ev.(type) {
 	case events.Tick, events.TimerFired, events.LeaseRenewed, events.ClusterObserved, events.PostgresObserved:
@@ -61,7 +59,7 @@ func routineFact(ev events.Event) bool {
 	}
 }
 
-// routineAction: the kinds of actions by which a member at rest stays what it is.
+// routineAction reports whether an idle member orders this kind of action regularly.
 func routineAction(kind string) bool {
 	switch kind {
 	case SetTimer{}.Kind(), ObservePostgres{}.Kind(), RenewLease{}.Kind(), ExtendFence{}.Kind(), PublishMember{}.Kind(), WriteStatus{}.Kind(),
@@ -81,14 +79,13 @@ func routineActions(ordered []Ordered) bool {
 	})
 }
 
-// unusual are the actions in flight that are no routine.
+// unusual returns the actions in flight that are not routine.
 func unusual(flight []Flight) []Flight {
 	return slices.DeleteFunc(slices.Clone(flight), func(f Flight) bool { return routineAction(f.Kind) })
 }
 
-// varies reports whether a path of the state may change without anything having
-// happened: clocks, counters of the store, positions in the WAL, and the figures in the
-// words of the same decision. An index is written as *.
+// varies reports whether a path of the state changes while the member is idle: clocks, revisions of the store, WAL
+// positions, and the figures in the text of an unchanged decision. A list index is written as *.
 func varies(path []string) bool {
 	pattern := slices.Clone(path)
 	for i, name := range pattern {
@@ -128,8 +125,8 @@ func varies(path []string) bool {
 	}
 }
 
-// Fold makes the record of a quiet stretch from the states at its ends. Count, Kinds
-// and Since are the caller's. The error says that the states can't be encoded.
+// Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold
+// fails if the states can't be encoded.
 func Fold(before, after State) (Stretch, error) {
 	out := Stretch{
 		Phase: after.Phase, Rule: after.Last.Reason.Rule, Text: after.Last.Reason.Text, Status: after.Last.Status,
@@ -152,11 +149,11 @@ func Fold(before, after State) (Stretch, error) {
 	return out, err
 }
 
-// ErrStretch: a stretch does not fit the state that it is put upon.
+// ErrStretch means that a stretch does not fit the state to which it is applied.
 var ErrStretch = errors.New("the quiet stretch doesn't fit the state")
 
-// Unfold returns the state at the stretch's end. An error, which wraps ErrStretch, says
-// that the state has no such parts: it was written under another schema.
+// Unfold returns the state at the end of the stretch. It returns an error that wraps ErrStretch if the state lacks a
+// changed part, which means that the stretch was written under another schema.
 func (f Stretch) Unfold(before State) (State, error) {
 	after := before
 	for path, raw := range f.Changes {
@@ -167,8 +164,8 @@ func (f Stretch) Unfold(before State) (State, error) {
 	return after, nil
 }
 
-// Verify checks the state that Unfold led to, bit for bit. It holds for states of the
-// program that wrote the stretch: another may know more parts of a state.
+// Verify checks the result of Unfold against the digest. Use it only in the binary that wrote the stretch, since
+// another one may have more fields in its state.
 func (f Stretch) Verify(after State) error {
 	switch sum, err := digest(after); {
 	case err != nil:

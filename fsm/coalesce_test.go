@@ -18,8 +18,8 @@ type folding struct {
 	folded int
 }
 
-// stepped folds what is quiet, and at everything else checks that the fold leads to the
-// very state, and from there to the very decision.
+// stepped folds the quiet steps. At every other step it checks that unfolding gives exactly the same state and
+// decision.
 func (f *folding) stepped(n *node, before, after State, entry events.Entry, d Decision) {
 	f.t.Helper()
 	if Quiet(before, after, entry.Event, d) {
@@ -103,7 +103,7 @@ func TestAFoldedStretchLeadsToTheSameStateAndDecisions(t *testing.T) {
 	t.Logf("%d quiet steps in %d stretches, %d others", f.quiet, f.folded, f.loud)
 }
 
-// A healthy cluster has nothing to tell.
+// An idle, healthy cluster produces only quiet steps.
 func TestAnIdleClusterIsQuiet(t *testing.T) {
 	w := newWorld(t, 7, 3, args{})
 	if !w.run(30*time.Second, w.healthy) {
@@ -194,7 +194,7 @@ func TestEveryPartOfTheStateHasAName(t *testing.T) {
 	}
 }
 
-// The list of what may vary is short, and everything else is told.
+// Only the few fields that varies lists may change in a quiet step.
 func TestWhatMattersIsNotQuiet(t *testing.T) {
 	base := State{Schema: StateSchema, Phase: Leading}
 	base.Store.View.Members = []events.Member{{Name: "pg01", XLogLocation: 7}}

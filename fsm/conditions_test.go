@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Single conditions that no script or world turns on. `make mutants` finds them.
+// These tests cover single conditions that no script or simulation depends on. `make mutants` finds them.
 
 func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -32,7 +32,7 @@ func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 	}
 }
 
-// A member that may not lead asks nobody, so it would never find the primary gone.
+// A member that may not lead sends no probes, so it would never find the primary dead.
 func TestWhoDoesNotRaceVotesWithoutAskingAnOrphan(t *testing.T) {
 	s := election()
 	s.Lease.ID, s.Pause.Left = "L", &events.Member{Name: "a"}
@@ -218,7 +218,7 @@ func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
 	}
 }
 
-// A leader key that names this member may hang on its old lease, also before a renewal has confirmed that.
+// A leader key that names this member may be attached to its old lease, even before a renewal has confirmed that.
 func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 	for leader, want := range map[events.NodeName]events.LeaseID{"a": "new", "b": "old"} {
 		e := &effects{State: election()}
@@ -229,7 +229,7 @@ func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 	}
 }
 
-// The holder is a standby, short of the position on record. It is never promoted like that.
+// The leader is a standby that has not reached the recorded position. It is never promoted in that state.
 func TestAHolderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*State)

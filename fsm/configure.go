@@ -6,11 +6,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Configure brings PostgreSQL's configuration, the latest that the agent holds ready, to the server that runs. It
-// takes its turn among the operations, and gives way to any of them: they bring it as well, or can do without it.
+// Configure applies the agent's latest PostgreSQL configuration to the running server. It queues with the PostgreSQL
+// operations, and any of them cancels it: they apply the configuration too, or don't need it.
 type Configure struct {
 	Number int `json:"number"`
-	// StandbyLeader: it is the configuration for that role, from now on.
+	// StandbyLeader selects the configuration for that role from now on.
 	StandbyLeader bool `json:"standby_leader,omitempty"`
 }
 
@@ -18,24 +18,24 @@ type Configure struct {
 func (Configure) Kind() string   { return "configure" }
 func (Configure) traits() traits { return traits{laneFree, anybody, noStore} }
 
-// ConfigureWork is how far PostgreSQL's configuration is. The numbers are the agent's, of this run.
+// ConfigureWork tracks which configuration PostgreSQL has. The agent numbers the configurations of each run.
 type ConfigureWork struct {
 	Ready  int            `json:"ready,omitempty"` // the latest
 	Sent   int            `json:"sent,omitempty"`  // with the last action
-	Done   int            `json:"done,omitempty"`  // written, and told to a server
+	Done   int            `json:"done,omitempty"`  // written and reloaded
 	Again  events.Instant `json:"again,omitempty"` // not before this, after a failure
 	Failed string         `json:"failed,omitempty"`
-	// PID is the server that has the configuration for its Role; 0: none is known to.
+	// PID is the server that has the configuration for Role, or 0 if none is known to have it.
 	PID  int    `json:"pid,omitempty"`
 	Role string `json:"role,omitempty"`
-	// StandbyLeader is what the last action said of that.
+	// StandbyLeader is the value that was sent with the last action.
 	StandbyLeader bool `json:"standby_leader,omitempty"`
-	// Unusable is why this member can't keep what is shared, and so stands aside.
+	// Unusable is why this member can't apply the dynamic configuration. It does not lead then.
 	Unusable string `json:"unusable,omitempty"`
 }
 
-// configured puts settings in effect. Ones that this member can't keep leave it as it is, but for maintenance mode,
-// and aside.
+// configured puts new settings into effect. If this member can't apply them, it keeps its current settings, except for
+// maintenance mode, and becomes ineligible to lead.
 func (e *effects) configured(ev events.ConfigChanged) {
 	set := ev.Settings
 	if ev.Unusable != "" {
@@ -46,7 +46,7 @@ func (e *effects) configured(ev events.ConfigChanged) {
 		if !ev.Unread {
 			set.Pause = ev.Settings.Pause
 		}
-		if ev.Settings.BootstrapConfig != "" { // whoever can keep it gets it back
+		if ev.Settings.BootstrapConfig != "" { // it is written back for members that can apply it
 			set.BootstrapConfig = ev.Settings.BootstrapConfig
 		}
 	}
@@ -57,11 +57,12 @@ func (e *effects) configured(ev events.ConfigChanged) {
 	e.adjust(set)
 }
 
-// aside are the tags of a member that can't keep what the cluster promises: it doesn't take over, and no commit waits
-// for it, since nobody else may be there to take over then. Members of both programs see that.
+// ineligibleTags adds nofailover and nosync for a member that can't apply the dynamic configuration. It must not take
+// over. Commits must not wait for it either, since then no other member could take over. Both Regent and Patroni obey
+// the tags.
 func aside(tags events.Tags) events.Tags {
 	all := map[string]json.RawMessage{}
-	_ = json.Unmarshal(tags.Raw, &all) // no tags: none are lost
+	_ = json.Unmarshal(tags.Raw, &all) // invalid only if there are no tags
 	all["nofailover"], all["nosync"] = json.RawMessage("true"), json.RawMessage("true")
 	raw, err := json.Marshal(all)
 	if err != nil {
@@ -71,7 +72,7 @@ func aside(tags events.Tags) events.Tags {
 	return tags
 }
 
-// misfits: the server has changed its role, and runs with the configuration for the one before.
+// roleChanged reports whether the server has changed its role, and still runs with the configuration for the old one.
 func (w *ConfigureWork) misfits(p events.PostgresState) bool {
 	if !p.Ready {
 		return false
@@ -82,8 +83,8 @@ func (w *ConfigureWork) misfits(p events.PostgresState) bool {
 	return w.Role != servedRole(p)
 }
 
-// keepConfigured has a changed configuration written and read. A server that refuses the agent, or is silent, gets it
-// too: it may be what fixes that. One that is down gets it with its next start.
+// keepConfigured has a changed configuration written and reloaded. A server that refuses the agent or doesn't answer
+// gets it too, because the change may be the fix. A server that is down gets it at its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
 	turned := w.misfits(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader() || w.Failed != ""
@@ -95,7 +96,7 @@ func (e *effects) keepConfigured() {
 	e.order(Configure{Number: w.Ready, StandbyLeader: w.StandbyLeader})
 }
 
-// outcomeConfigure: doing it again changes nothing that is right, so whatever isn't certain is done again.
+// outcomeConfigure schedules a retry after any outcome but Done. Repeating the action is harmless.
 func (e *effects) outcomeConfigure(ev events.ActionFinished) {
 	w := &e.Configuration
 	if ev.Class == events.Done {

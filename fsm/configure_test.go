@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A member that stands aside keeps its own tags, and says to both programs' members that it
-// neither takes over nor is to be waited for.
+// A member that can't apply the configuration keeps its own tags, and adds nofailover and nosync for both Regent and
+// Patroni.
 func TestStandingAsideKeepsTheOtherTags(t *testing.T) {
 	for raw, want := range map[string]string{
 		``:                                      `{"nofailover":true,"nosync":true}`,

@@ -9,11 +9,12 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// After an early takeover the old primary acknowledges no replicated commit, but clients would go on finding it until its lease
-// ends. So a primary that may have been replaced stops serving (S37). Nothing that is promised depends on when it does.
+// After an early takeover the old primary can acknowledge no replicated commit. But clients would still connect to it
+// until its lease ends. So a primary that may have been replaced stops serving (S37). No guarantee depends on when it
+// stops.
 
-// unreached are the standbys in the sync key that this leader has not reached for that long: neither their agents nor their
-// servers answer, and they confirm no WAL.
+// unreached returns the standbys in the sync key that this leader has not reached for that long: neither their agents
+// nor their servers answer, and they confirm no WAL.
 func (s *State) unreached(now events.Instant, d time.Duration) (out []events.NodeName) {
 	for _, h := range s.Takeover.Heard {
 		if h.Since != 0 && now.Sub(max(h.Since, h.Confirmed)) >= d && quorum.Has(s.syncKey().Standbys, h.Last.Member) {
@@ -23,8 +24,8 @@ func (s *State) unreached(now events.Instant, d time.Duration) (out []events.Nod
 	return out
 }
 
-// noteConfirmations: a standby that doesn't answer may stream well from behind a firewall. One that has never answered
-// is not held against the leader while there is nothing to confirm.
+// noteConfirmations records which unreachable standbys still confirm WAL, since one may stream well from behind a
+// firewall. A standby that has never answered also counts as confirming while it has all WAL.
 func (s *State) noteConfirmations(before []events.StandbyState) {
 	for i, h := range s.Takeover.Heard {
 		was, is := quorum.Streams(before, h.Last.Member), quorum.Streams(s.pg().Standbys, h.Last.Member)
@@ -38,13 +39,14 @@ func (s *State) noteConfirmations(before []events.StandbyState) {
 	}
 }
 
-// replaceable reports that the standbys which this leader has not reached for that long could take over by themselves.
+// replaceable reports whether the standbys that this leader has not reached for that long are enough to take over.
 func (s *State) replaceable(now events.Instant, d time.Duration) bool {
 	silent := s.unreached(now, d)
 	return len(silent) > 0 && s.holds() && s.takeoverBars() == "" && quorum.Elects(s.syncKey(), silent)
 }
 
-// takeoverWait is how long the others wait before they take over: longer where only one of them can miss the leader.
+// takeoverWait returns how long the standbys wait before they take over. They wait longer if only one of them can miss
+// the leader.
 func (s *State) takeoverWait(now events.Instant) time.Duration {
 	if len(s.unheard(now, 0)) < 2 {
 		return s.aloneAfter()
@@ -52,11 +54,11 @@ func (s *State) takeoverWait(now events.Instant) time.Duration {
 	return s.Settings.TakeoverAfter
 }
 
-// storeContact is when the last request was sent that the store has answered for certain.
+// storeContact returns when the last request was sent that the store is known to have answered.
 func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease.Sent) }
 
-// heardSuccessor is a member whose heartbeats say that it took the leader key after this one; empty: there is none. A firewall that
-// rejects what comes in lets the primary hear the others, while to them it is gone.
+// heardSuccessor returns a member whose heartbeats say that it took the leader key after this one, or "". Behind a
+// firewall that rejects incoming connections the primary hears the others, while they consider it dead.
 func (s *State) heardSuccessor() events.NodeName {
 	for _, h := range s.Takeover.Heard {
 		if h.Last.Leads > s.Holder.Revision && s.holds() && s.takeoverBars() == "" {
@@ -66,15 +68,16 @@ func (s *State) heardSuccessor() events.NodeName {
 	return ""
 }
 
-// CutOff reports that this leader has heard of a successor, or may have been replaced without knowing: for as long as a takeover takes, it
-// has reached neither the store nor the standbys that can take over. Its commits wait, and clients belong elsewhere.
+// CutOff reports whether this leader has heard of a successor, or may have been replaced without knowing. The latter is
+// so if, for as long as a takeover takes, it has reached neither the store nor the standbys that can take over. Its
+// commits are blocked then, and clients should connect elsewhere.
 func (s *State) CutOff(now events.Instant) bool {
 	wait := s.takeoverWait(now)
 	return s.heardSuccessor() != "" || s.replaceable(now, wait) && now.Sub(s.storeContact()) >= wait
 }
 
-// cutOffRule stops the primary, and gives up the belief in the lease but not the leader key. If the next renewal shows that
-// nobody took over, the member is promoted again.
+// cutOffRule stops the primary. The member no longer acts as the leader, but does not release the leader key. If the
+// next renewal shows that no other member took over, it is promoted again.
 func cutOffRule() rule {
 	return rule{
 		id: "cut-off", trigger: PrimaryCutOff, only: func(s *State) bool { return s.replaceable(s.Now, 0) || s.heardSuccessor() != "" },
@@ -93,14 +96,14 @@ func cutOffRule() rule {
 	}
 }
 
-// keepContact reads the store more often than the lease is renewed, while the standbys are not reached.
+// keepContact reads the store between renewals while the standbys are unreachable.
 func (e *effects) keepContact() {
 	if at := e.contactDue(); at != 0 && e.Now >= at {
 		e.refresh()
 	}
 }
 
-// contactDue is when that is next; 0: it isn't needed.
+// contactDue returns when keepContact reads next, or 0 if it need not.
 func (s *State) contactDue() events.Instant {
 	if s.Phase != Leading || !s.replaceable(s.Now, s.Settings.TakeoverAfter/6) {
 		return 0

@@ -1,21 +1,21 @@
-// Package fsm is the decision-making heart of Regent: a pure state machine.
+// Package fsm makes Regent's decisions. It is a pure state machine.
 //
 //	              ┌────────────── Step ──────────────┐
 //	entry ──────▶ │ absorb ─▶ decide ─▶ fire ─▶ upkeep │ ──────▶ State', Decision
 //	(event + time)│  facts    one rule   table  leases │        (reason, actions)
 //	              └───────────────────────────────────┘
 //
-// Step is total and deterministic. It reads no clock and does no I/O: time comes
-// with each entry, and what is to be done leaves as plain data. So a decision can
-// be explained (every one carries its reason, "no action" too), replayed from the
-// journal, and simulated.
+// Step is total and deterministic. It reads no clock and does no I/O: each entry carries the time, and actions are
+// returned as plain data. So every decision can be explained, replayed from the journal, and simulated. "No action" is
+// a decision too, and has a reason.
 //
-// Two vocabularies are kept apart. An event is a fact in the past tense (package
-// events). A trigger is the label of an edge of the transition table, chosen by at
-// most one rule per step. looplab/fsm, which calls triggers "events", arbitrates
-// whether the edge exists, and draws the picture; it runs no callbacks.
+// An event is a fact in the past tense (package events). A trigger is the label of an edge in the transition table, and
+// each step chooses at most one. looplab/fsm, which calls triggers "events", checks that the edge exists and draws the
+// diagram. It runs no callbacks.
 //
-// Reading order: phase.go, table.go, rule.go, then step_<phase>.go for the phase
-// at hand; testdata/scripts holds the scripts that specify the behaviour. Who may
-// lead, and who first, is decided by the tables of package succession.
+// Some exported and stored names are older than today's terms: "holder" is the leader, "belief" the time until the
+// local lease deadline, "pulse" a heartbeat, "judge" the comparison of timeline histories, and "move" a DCS migration.
+//
+// Read phase.go, table.go and rule.go first, and then step_<phase>.go for the phase at hand. The scripts in
+// testdata/scripts specify the behaviour. The tables of package succession decide who may lead, and who goes first.
 package fsm

@@ -14,7 +14,7 @@ func (s *State) cannotStream() bool {
 	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewound)
 }
 
-// needsClone: is only a full copy left, and is it allowed?
+// needsClone reports whether a reinitialization is the only way left to rejoin, and is allowed.
 func (s *State) needsClone() (bool, string) {
 	r := s.Rejoin
 	var text string
@@ -46,8 +46,9 @@ func (s *State) needsClone() (bool, string) {
 	return true, text
 }
 
-// noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own settings.
-// It has the WAL that it needs next, from an archive or in pg_wal, whatever the leader has removed.
+// noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own
+// settings. Such a standby has the WAL that it needs next, from an archive or in pg_wal, whatever the leader has
+// removed.
 func (s *State) noteReplay(was events.PostgresState) {
 	p := s.pg()
 	advanced := was.Ready && was.PID == p.PID && p.Replayed > was.Replayed
@@ -59,7 +60,7 @@ func (s *State) noteReplay(was events.PostgresState) {
 	}
 }
 
-// cascadedFrom is the member that this one streams from in place of the leader; empty: there is none.
+// cascadedFrom returns the member that this one streams from instead of the leader, or "".
 func (s *State) cascadedFrom() events.NodeName {
 	if up := s.upstream(); up != nil && up.Name != s.leader().Name {
 		return up.Name

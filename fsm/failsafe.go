@@ -10,48 +10,44 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// Failsafe mode (S12): a primary that the store doesn't answer goes on as long as all members
-// that the failsafe key names promise not to lead. The store's lease and the promises are two
-// independent reasons to believe; each alone is enough, so the belief ends with the later one.
-// ADR 0025 has the schedules that show what each guard here is for.
+// In failsafe mode (S12) a primary that can't reach the store keeps running, as long as all members in the failsafe key
+// promise not to lead. The lease and the promises are independent, and either is enough. So the local lease deadline is
+// the later of their ends. ADR 0025 has the scenario behind each guard in this file.
 
-// FailsafeWork is this member's part in failsafe mode: as the holder who asks, and as a
-// member who is asked.
+// FailsafeWork is this member's state in failsafe mode, both as the leader that asks and as a member that is asked.
 type FailsafeWork struct {
-	// Since is when the promises began to carry the leadership; 0: the lease does.
+	// Since is when the leadership began to rest on promises, or 0 while it rests on the lease.
 	Since events.Instant `json:"since,omitempty"`
-	// Until is until when the promises are good, reckoned from before they were asked for.
+	// Until is when the promises end, counted from before they were asked for.
 	Until events.Instant `json:"until,omitempty"`
-	// From is the revision at which this leadership began: an older view of the failsafe key
-	// may be a former holder's.
+	// From is the revision at which this leadership began. In an older view the failsafe key may be a previous leader's.
 	From  events.Revision `json:"from,omitempty"`
 	Round FailsafeRound   `json:"round"`
-	// Why is what kept the last round from being a success; empty: it was one, or there was none.
+	// Why is the reason that the last round failed, or empty.
 	Why string `json:"why,omitempty"`
-	// Doubt are members named in a write of the key that was sent and not yet seen, or not
-	// known to have failed: they are asked as well. At is the version that it was to replace.
+	// Doubt are the members in a write of the failsafe key whose outcome is not known yet. They are asked as well. At is
+	// the version that the write replaces.
 	Doubt []events.FailsafeMember `json:"doubt,omitempty"`
 	At    events.Revision         `json:"at,omitempty"`
-	// Deleted: that write was to delete the key, which would let anybody lead.
+	// Deleted is set if that write deletes the key, after which any member may lead.
 	Deleted bool `json:"deleted,omitempty"`
 	// GoneSince is since when the key names members that have no member key.
 	GoneSince events.Instant `json:"gone_since,omitempty"`
 
 	Promise FailsafePromise `json:"promise,omitzero"`
-	// Started is when this run began. Unproven: what was promised before it isn't known.
+	// Started is when this run began. Unproven is set if earlier promises are not known.
 	Started  events.Instant `json:"started"`
 	Unproven bool           `json:"unproven,omitempty"`
-	// WasOn: the run before knew that the mode is on. That counts until the store has said
-	// what is in effect; the file doesn't know, and a promise too many harms nobody.
+	// WasOn is set if the previous run knew that the mode is on. That counts until the store has been read. The member's
+	// file doesn't say, and an unnecessary promise is harmless.
 	WasOn bool `json:"was_on,omitempty"`
-	// OffSince is since when the mode is known to be off; 0: it is on.
+	// OffSince is when the mode was last seen to be turned off, or when this run began.
 	OffSince events.Instant `json:"off_since,omitempty"`
-	// Landing is until when an acquisition of this member may still land, whose outcome
-	// nobody knows.
+	// Landing is until when an AcquireLeader with an unknown outcome may still take effect.
 	Landing events.Instant `json:"landing,omitempty"`
 }
 
-// FailsafeRound is one asking of all.
+// FailsafeRound is one request for promises, sent to all members.
 type FailsafeRound struct {
 	ID       events.ActionID   `json:"id,omitzero"` // under way; zero: none is
 	Sent     events.Instant    `json:"sent,omitempty"`
@@ -61,7 +57,7 @@ type FailsafeRound struct {
 	Refused  bool              `json:"refused,omitempty"` // by one of them
 }
 
-// FailsafePromise is this member's word not to lead. It is on disk before it is given.
+// FailsafePromise is this member's promise not to lead. It is written to disk before it is given.
 type FailsafePromise struct {
 	To    events.NodeName `json:"to,omitempty"`
 	Until events.Instant  `json:"until,omitempty"`
@@ -71,26 +67,26 @@ type FailsafePromise struct {
 // leaderAlready is Patroni's answer of a member that is a primary itself.
 const leaderAlready = "Running as a leader"
 
-// ---- the holder ----
+// ---- the leader ----
 
-// vouched: the promises carry the leadership, for long enough to do something under them.
+// onPromises reports whether the leadership rests on promises, and these last beyond the stop budget.
 func (s *State) vouched() bool {
 	f := &s.Failsafe
 	return s.holds() && f.Since != 0 && s.Now < f.Until.Add(-events.StopBudget(s.Settings.TTL))
 }
 
-// promisedOnly: the promises have outlived the lease that the leader key hung on. Another lease is no
-// reason to believe before the key hangs on that one.
+// promisedOnly reports whether the promises have outlived the lease that carried the leader key. A new lease does not
+// count until the key is attached to it.
 func (s *State) promisedOnly() bool { return s.Failsafe.Since != 0 && !s.Lease.Leads }
 
-// mayAsk: this member is a primary that may go on without the store at all.
+// mayAsk reports whether this member is a primary that may keep running without the store.
 func (s *State) mayAsk() bool {
 	leads := s.Phase == Leading || s.Phase == Reviving || s.Phase == Restarting && s.Restart.Primary
 	return s.Settings.Failsafe && !s.Settings.Pause && s.Shutdown == "" && s.holds() && leads
 }
 
-// askAt is when the members are to be asked next; 0: not at all. The first time when half of
-// the belief is gone without a renewal: until then the lease is as good as ever.
+// askAt returns when the members are to be asked next, or 0 for never. They are first asked when half of the lease has
+// passed without a renewal. Until then the lease is enough.
 func (s *State) askAt() events.Instant {
 	f := &s.Failsafe
 	ttl, half := events.Belief(s.Settings.TTL), s.Lease.Sent.Add(events.Belief(s.Lease.trust())/2)
@@ -108,8 +104,8 @@ func (s *State) askAt() events.Instant {
 	}
 }
 
-// vouchers are the members to be asked: all that may lead, as far as this member can know.
-// The text says why nobody can be.
+// membersToAsk returns all members that may lead, as far as this one can know. If that can't be known, the text says
+// why.
 func (s *State) vouchers() (list []PeerAddr, text string) {
 	k := s.view().Failsafe
 	switch {
@@ -131,7 +127,7 @@ func (s *State) vouchers() (list []PeerAddr, text string) {
 	return slices.CompactFunc(list, func(a, b PeerAddr) bool { return a.Name == b.Name }), ""
 }
 
-// keepFailsafe asks the members when the store has been silent for too long.
+// keepFailsafe asks the members for promises when the store has been unreachable for too long.
 func (e *effects) keepFailsafe() {
 	at := e.askAt()
 	if at == 0 || e.Now < at || e.InFlight(AskFailsafe{}) {
@@ -156,9 +152,8 @@ func (e *effects) keepFailsafe() {
 	}
 }
 
-// absorbAnswer takes in what a member answered. The last one of all that accept extends the
-// belief: from before the first question, for that is where each promise's time begins at
-// the earliest.
+// absorbAnswer applies a member's answer. When the last member has accepted, the lease deadline is extended. It is
+// counted from before the first request was sent, since no promise can have begun earlier.
 func (e *effects) absorbAnswer(ev events.FailsafeAnswered) {
 	r := &e.Failsafe.Round
 	switch {
@@ -174,7 +169,7 @@ func (e *effects) absorbAnswer(ev events.FailsafeAnswered) {
 	}
 }
 
-// vouch: everybody has promised.
+// acceptPromises extends the lease deadline after all members have promised.
 func (e *effects) vouch() {
 	f := &e.Failsafe
 	f.Until, f.Why = max(f.Until, f.Round.Sent.Add(events.Belief(f.Round.TTL))), ""
@@ -186,7 +181,7 @@ func (e *effects) vouch() {
 	}
 }
 
-// outcomeAsk: every member has answered, or its time is over.
+// outcomeAsk ends a round. Each member has answered or timed out.
 func (e *effects) outcomeAsk(ev events.ActionFinished) {
 	r := &e.Failsafe.Round
 	if r.ID != ev.ID {
@@ -200,27 +195,27 @@ func (e *effects) outcomeAsk(ev events.ActionFinished) {
 	e.Failsafe.Why = quorum.Join(missing, ", ") + " did not answer"
 }
 
-// confirmed: the store has confirmed the leadership, so promises aren't needed. Those that
-// were given stand.
+// leaseConfirmed records that the store has confirmed the leadership, so no more promises are needed. Those already
+// given remain valid.
 func (s *State) confirmed() {
 	f := &s.Failsafe
 	f.Since, f.Round, f.Why = 0, FailsafeRound{}, ""
 }
 
-// unvouched: this member doesn't lead any more, or has just begun to.
+// resetPromises discards the promises that this member has received, when it loses or gains the leadership.
 func (s *State) unvouched(from events.Revision) {
 	f := &s.Failsafe
 	s.confirmed()
 	f.Until, f.From, f.GoneSince = 0, from, 0
 }
 
-// keepFailsafeKey writes who may lead, and so is to be asked. While promises are relied on
-// nobody is added: he has promised nothing. Who is gone is dropped after a ttl: when the store comes
-// back, all members' keys have gone for a moment, and whoever isn't named may not lead.
+// keepFailsafeKey writes which members may lead, and therefore have to be asked. While the leader relies on promises it
+// adds no member, since a new one has promised nothing. A member that has left is dropped only after a ttl: when the
+// store comes back, all member keys are missing for a moment, and a member that is not named may not lead.
 func (e *effects) keepFailsafeKey() {
 	f, k := &e.Failsafe, e.view().Failsafe
 	if !e.InFlight(WriteFailsafe{}) && k.Version != f.At {
-		f.Doubt, f.Deleted, f.At = nil, false, 0 // it has happened, or can't any more
+		f.Doubt, f.Deleted, f.At = nil, false, 0 // the write has happened, or no longer can
 	}
 	want, gone := e.electorate()
 	switch {
@@ -233,7 +228,7 @@ func (e *effects) keepFailsafeKey() {
 		return
 	}
 	if !e.Settings.Failsafe {
-		want = nil // whoever isn't named may not lead, even when the mode is off
+		want = nil // a key would bar unnamed members even with the mode off
 	}
 	if slices.Equal(want, k.Members) && (want != nil || k.Version == 0) {
 		return
@@ -245,7 +240,7 @@ func (e *effects) keepFailsafeKey() {
 	}
 }
 
-// electorate is what the key should say, and whether it names members that are gone.
+// wantedFailsafeMembers returns what the failsafe key should say, and whether it now names members that have left.
 func (s *State) electorate() (want []events.FailsafeMember, gone bool) {
 	want = []events.FailsafeMember{{Name: s.Self, APIURL: s.Settings.APIURL}}
 	for _, m := range s.view().Members {
@@ -276,7 +271,7 @@ func union(a, b []events.FailsafeMember) []events.FailsafeMember {
 	return out
 }
 
-// failsafeRule says that the promises carry the leadership.
+// failsafeRule reports that the leadership rests on promises.
 func failsafeRule() rule {
 	return rule{
 		id: "failsafe", when: func(s *State) (bool, string) {
@@ -298,7 +293,7 @@ func failsafeRule() rule {
 	}
 }
 
-// unconfirmed is why the belief is ending.
+// unconfirmed explains why the lease deadline is about to pass.
 func (s *State) unconfirmed() string {
 	text := "no renewal was confirmed for " + s.Now.Sub(s.Lease.Sent).Round(time.Millisecond).String()
 	if s.Lease.ID == "" || s.promisedOnly() {
@@ -318,8 +313,8 @@ func (s *State) unconfirmed() string {
 
 // ---- the member that is asked ----
 
-// absorbAsked gives a promise, or refuses it. A promise once given stands for its time,
-// whatever becomes of the mode, of the one it was given to, or of this agent.
+// absorbAsked gives a promise, or refuses it. A promise binds for its full time, whatever happens to the mode, to the
+// primary that asked, or to this agent.
 func (e *effects) absorbAsked(ev events.FailsafeAsked) {
 	if why := e.refusesPromise(ev.From); why != "" {
 		e.order(Respond{ID: ev.ID, Text: why})
@@ -333,11 +328,11 @@ func (e *effects) absorbAsked(ev events.FailsafeAsked) {
 	e.order(Respond{ID: ev.ID, OK: true, Text: "Accepted", Durable: true})
 }
 
-// Vouches reports whether failsafe mode is on, as far as this member knows: the store may be
-// away since before it started.
+// Vouches reports whether failsafe mode is on, as far as this member knows. The store may have been unreachable since
+// before the agent started.
 func (s *State) Vouches() bool { return s.Settings.Failsafe || s.Failsafe.WasOn && s.Store.Read == 0 }
 
-// refusesPromise says why this member can't promise not to lead; empty: it can.
+// refusesPromise returns why this member can't promise not to lead, or "" if it can.
 func (s *State) refusesPromise(from events.NodeName) string {
 	l := s.leader()
 	switch {
@@ -362,14 +357,13 @@ func (s *State) refusesPromise(from events.NodeName) string {
 	}
 }
 
-// unprovenEnd is until when a member that can't know what it promised doesn't lead.
+// unprovenEnd returns until when a member must not lead if it can't know what it has promised.
 func (s *State) unprovenEnd() events.Instant {
 	return s.Failsafe.Started.Add(max(s.Settings.TTL, s.Failsafe.Promise.TTL))
 }
 
-// begun carries failsafe mode into another run of the agent. Instants of another boot mean
-// nothing, and an empty journal knows of no promise: then the longest that may have been
-// given binds from now on.
+// begun carries the failsafe state into a new run of the agent. Instants of another boot are void, and an empty journal
+// knows of no promise. In both cases the longest possible promise binds from now on.
 func (old FailsafeWork) begun(now events.Instant, proven, on bool) FailsafeWork {
 	f := FailsafeWork{Started: now, OffSince: now, WasOn: on, Promise: old.Promise, Unproven: !proven, Landing: old.Landing}
 	if !proven {
@@ -381,8 +375,7 @@ func (old FailsafeWork) begun(now events.Instant, proven, on bool) FailsafeWork 
 	return f
 }
 
-// FailsafeActive reports whether failsafe mode carries a primary: this member, or the one
-// that it has given its promise to.
+// FailsafeActive reports whether failsafe mode keeps a primary running: this member's, or one that has its promise.
 func (s *State) FailsafeActive(now events.Instant) bool {
 	f := &s.Failsafe
 	return f.Since != 0 && s.holds() && s.mayAsk() && now < f.Until || now < f.Promise.Until

@@ -6,20 +6,20 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// AskFailsafe asks all of them at once to promise not to lead for TTL; one
-// FailsafeAnswered each, then the outcome.
+// AskFailsafe asks all members in parallel to promise not to lead for TTL. One FailsafeAnswered follows for each, and
+// then the outcome.
 type AskFailsafe struct {
 	Members []PeerAddr    `json:"members"`
 	TTL     time.Duration `json:"ttl"`
 	Timeout time.Duration `json:"timeout"`
-	// ConnURL, APIURL and Slots are what a Patroni wants to know of the one who asks.
+	// ConnURL, APIURL and Slots describe the primary that asks. A Patroni needs them.
 	ConnURL string         `json:"conn_url"`
 	APIURL  string         `json:"api_url"`
 	Slots   []SlotPosition `json:"slots,omitempty"`
 }
 
-// WriteFailsafe puts the failsafe key, or deletes it when nobody is named, if the leader key
-// is this member's and the key still at Version.
+// WriteFailsafe writes the failsafe key, or deletes it if Members is empty. The leader key must be this member's, and
+// the failsafe key still at Version.
 type WriteFailsafe struct {
 	Members []events.FailsafeMember `json:"members,omitempty"`
 	Version events.Revision         `json:"version,omitempty"` // 0: it must be absent

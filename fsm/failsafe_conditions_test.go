@@ -26,7 +26,7 @@ func failsafeNames(members []events.FailsafeMember) string {
 	return strings.Join(names, ",")
 }
 
-// failsafePrimary is a, in failsafe mode with the replica b. The store answers, so nobody has been asked.
+// failsafePrimary is a, in failsafe mode with the replica b. The store answers, so no member has been asked.
 func failsafePrimary() *effects {
 	e := leasedPrimary()
 	e.Settings.Failsafe, e.Settings.APIURL, e.Failsafe.From = true, "http://a", 7

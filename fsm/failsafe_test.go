@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The belief ends with the later of lease and promises; but the lease in a move's target
-// binds whatever the members of the old store have promised (ADR 0024, M2).
+// The lease deadline is the later end of the lease and the promises. But during a DCS migration, the lease in the
+// target limits it whatever the members have promised (ADR 0024, M2).
 func TestTheBeliefEndsWithTheLaterOfLeaseAndPromises(t *testing.T) {
 	const ttl = 10 * time.Second
 	at := func(d time.Duration) events.Instant { return events.Instant(100 * time.Second).Add(d) }
@@ -39,8 +39,8 @@ func TestTheBeliefEndsWithTheLaterOfLeaseAndPromises(t *testing.T) {
 	}
 }
 
-// What a promise is worth never exceeds what was promised: the holder reckons from before it
-// asked, the member from when it was asked, and for no shorter time.
+// The leader never relies on a promise for longer than it binds. The leader counts from before it asked. The member
+// counts from when it was asked, and for at least as long.
 func TestPromisesOutliveWhatIsBelievedByThem(t *testing.T) {
 	m := New()
 	for _, ttls := range [][2]time.Duration{{10 * time.Second, 10 * time.Second}, {30 * time.Second, 5 * time.Second},

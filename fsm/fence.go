@@ -4,10 +4,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The keeper takes no revision that is older than what it has seen, and revisions of two stores don't compare. Those
-// of this one count from what the stores before it had reached.
+// The keeper refuses a revision that is older than one it has seen, but the revisions of two stores don't compare. So
+// this store's revisions are offset by Keeper.Base, the highest revision of the stores before it.
 
-// toKeeper is a revision of this store as the keeper counts.
+// toKeeper converts a revision of this store to the keeper's numbering.
 func (k *Keeper) toKeeper(rev events.Revision) events.Revision {
 	if rev == 0 {
 		return 0
@@ -15,7 +15,7 @@ func (k *Keeper) toKeeper(rev events.Revision) events.Revision {
 	return rev + k.Base
 }
 
-// fromKeeper undoes it. What was said under a store before this one is older than all here.
+// fromKeeper is the inverse of toKeeper. A revision of an earlier store becomes 1, which is older than any here.
 func (k *Keeper) fromKeeper(rev events.Revision) events.Revision {
 	if rev <= k.Base {
 		return min(rev, 1)
@@ -23,16 +23,16 @@ func (k *Keeper) fromKeeper(rev events.Revision) events.Revision {
 	return rev - k.Base
 }
 
-// latest is until when the server may be writable, should the agent die now.
+// latest returns until when the server may stay writable if the agent dies now.
 func (k *Keeper) latest() events.Instant { return max(k.Sent, k.Earlier) }
 
-// fence is the deadline for the keeper: the end of the belief.
+// fence returns the local lease deadline in the form that the keeper takes.
 func (s *State) fence() Fence {
 	k := &s.Keeper
 	return Fence{Revision: k.toKeeper(s.Holder.Revision), Deadline: s.leaseDeadline(), Budget: s.budget(), Config: k.toKeeper(s.Pause.Armable)}
 }
 
-// Freshest is a fence with the end of the belief as it is now: renewals go on while an operation waits for its turn.
+// Freshest updates a fence to the current lease deadline. Renewals go on while an operation waits for its turn.
 func (s *State) Freshest(f Fence) Fence {
 	if now := s.fence(); now.Revision == f.Revision {
 		f.Deadline = max(f.Deadline, now.Deadline)
@@ -40,8 +40,7 @@ func (s *State) Freshest(f Fence) Fence {
 	return f
 }
 
-// extendFence tells the keeper the new end of the belief, unless there is none to be
-// told. While the deadline is being taken away, that comes first.
+// extendFence sends the keeper the new lease deadline, if there is one. It sends nothing while a Disarm is in flight.
 func (e *effects) extendFence() {
 	f := e.fence()
 	if !e.Keeper.Armed || e.InFlight(Disarm{}) {
@@ -57,7 +56,7 @@ func (e *effects) extendFence() {
 	e.order(ExtendFence{Fence: f})
 }
 
-// outcomeFence: only a refusal matters.
+// outcomeFence handles a refused deadline. Other outcomes don't matter.
 func (e *effects) outcomeFence(ev events.ActionFinished) {
 	switch {
 	case ev.Class != events.Refused:
@@ -70,15 +69,16 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 	}
 }
 
-// countsOn: a primary may outlive its store without a move: in maintenance mode that can be re-created, or put back from
-// a backup. Then the keeper takes what this member says now for older than what it knows, and counts on from there.
+// rebaseKeeper handles a refusal for an outdated revision, and reports whether that was the cause. A primary can
+// outlive its store without a migration: in maintenance mode the store can be re-created, or restored from a backup.
+// The new revisions are then below the keeper's, so they are offset by what the keeper has seen.
 func (e *effects) countsOn(m *events.KeeperMarks) bool {
 	f := e.fence()
 	if m == nil || e.Store.Read == 0 || !e.holds() || f.Revision != e.Keeper.Revision || !m.Armed && e.unfenced() != "" {
 		return false
 	}
 	if f.Revision >= m.Leader && (m.Waived == 0 || f.Config > m.Waived) {
-		return false // it refused for something else
+		return false // it refused for another reason
 	}
 	e.Keeper.Base = max(m.Leader, m.Config, m.Waived)
 	return true

@@ -37,7 +37,7 @@ func leader(config events.Revision) *effects {
 	return &effects{State: s}
 }
 
-// A primary that has outlived its store gets its deadline all the same, after what the keeper has seen.
+// A primary that has outlived its store still gets a deadline, with revisions above those that the keeper has seen.
 func TestTheKeeperCountsOnWhenThePrimaryOutlivedItsStore(t *testing.T) {
 	refused := func(m *events.KeeperMarks) events.ActionFinished {
 		return events.ActionFinished{Action: ExtendFence{}.Kind(), Class: events.Refused, Why: "older", Result: events.Result{Keeper: m}}

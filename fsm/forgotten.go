@@ -7,11 +7,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A store may lose everything, or come back from an older copy. Then it decides nothing: what the members
-// remember binds until a leader has written its copies back.
+// A store may lose all its keys, or be restored from a backup. Its content then decides nothing. What the members
+// remember is binding until a leader has written it back.
 
-// forgets reports whether the view is of a store that has forgotten the cluster which this member remembers, and
-// whose data it has.
+// forgets reports whether the view shows a store that has lost the cluster which this member remembers and has the data
+// of.
 func (s *State) forgets(v events.ClusterView) bool {
 	m := s.Memory
 	if v.Leader.Locked() || !m.System.Valid() || s.pg().Data.SystemID != m.System {
@@ -22,8 +22,8 @@ func (s *State) forgets(v events.ClusterView) bool {
 
 func (s *State) forgotten() bool { return s.Store.Known && s.forgets(s.view()) }
 
-// SyncSeen is the version of the sync key that this member remembers; 0: none of this store. A member that was down
-// before the store was put back from a backup learns only from its peers that there was a newer one.
+// SyncSeen returns the version of the sync key that this member remembers, or 0 if it is not of this store. A member
+// that was down before the store was restored from a backup can learn of a newer key only from its peers.
 func (s *State) SyncSeen() events.Revision {
 	if s.Memory.Newest == 0 {
 		return 0
@@ -31,8 +31,8 @@ func (s *State) SyncSeen() events.Revision {
 	return s.Memory.Sync.Version
 }
 
-// Recall is the dynamic configuration that counts in the place of a config key that is gone, or that an older copy of
-// the store brought back; nil: there is none. A key that was written since counts.
+// Recall returns the remembered dynamic configuration, if the config key is gone or was restored from a backup. It
+// returns nil otherwise, and also if the key has been written since.
 func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	if cached := s.Cached(v); cached != nil {
 		return cached
@@ -49,14 +49,14 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	return m.Config
 }
 
-// writtenSince: the config key was written after the store had lost its keys, as by `regent resume`. It is no part of an older copy,
-// which would have an initialize key.
+// writtenSince reports whether the config key was written after the store had lost its keys, for example by `regent
+// resume`. It can't come from a backup, because that would have an initialize key too.
 func (m Memory) writtenSince(v events.ClusterView) bool {
 	return v.Initialize.Version == 0 && (m.Returned != 0 || m.Newest != 0 && v.Config.Version > m.Newest)
 }
 
-// recalled is the view with the sync key as it was last known: an older one, or none, would let members lead
-// that lack what was acknowledged. Its version stays that of the store, by which writes are guarded.
+// recalled returns the view with the last known sync key. An older key, or none, would let members lead that lack
+// acknowledged commits. The version stays the store's, because it guards writes.
 func (s *State) recalled(v events.ClusterView) events.ClusterView {
 	if k := s.Memory.Sync; k.Leader != "" && s.forgets(v) {
 		k.Version = v.Sync.Version
@@ -65,11 +65,11 @@ func (s *State) recalled(v events.ClusterView) events.ClusterView {
 	return v
 }
 
-// replacedUntil is until when the store that was opened may come back before this run gives it up.
+// replacedUntil returns until when this run waits for the original store to come back.
 func (s *State) replacedUntil() events.Instant { return s.Store.ReplacedAt.Add(s.Settings.TTL) }
 
-// keepStore ends the run when nothing but another store has answered for a ttl, and this member's primary, if it was
-// one, has been stopped: what it believed came from the former store. In maintenance mode PostgreSQL stays as it is.
+// keepStore ends the run when only a different store has answered for a ttl. A primary must have been stopped first,
+// because its lease came from the original store. In maintenance mode PostgreSQL is left as it is.
 func (e *effects) keepStore() {
 	writable := e.primaryUp() && !e.HeedsPause()
 	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.believes() || writable || e.busy() || e.Shutdown != "" {

@@ -175,7 +175,7 @@ func TestWhenAnAgentStartsOverWithAReplacedStore(t *testing.T) {
 	}.check(t, base, "it starts over", func(s *State) bool { return len(raceOrders[BeginAnew](s, (*effects).keepStore)) > 0 })
 }
 
-// So `regent resume` and `edit-config` work while nobody leads.
+// That way `regent resume` and `edit-config` work while there is no leader.
 func TestAConfigurationThatIsWrittenIntoAnEmptiedStoreCounts(t *testing.T) {
 	write := func(s *State, at events.Revision) {
 		s.Store.View.Revision, s.Store.View.Config = at, events.DynamicConfig{Version: at, Raw: json.RawMessage(`{"ttl":30}`)}

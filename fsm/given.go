@@ -6,13 +6,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A release or a hand-over whose answer was lost may arrive at any later time, and would take the leader key from under a primary
-// whose keeper knows nothing of it. So both are guarded by the key's version, and nobody leads under a version that he has sent away (S33).
-// What a run before this one has sent isn't known for certain. Key and lease are given up when the server has stopped, so a stopped one
-// is made writable only after the key has moved to a lease of this run. Under a running one the key may have been sent to a lease of
-// another ttl, so the version that a run finds counts as sent away.
+// A release or a hand-over whose answer was lost may reach the store at any later time. It would take the leader key
+// from a primary whose keeper does not know. So both are guarded by the key's version, and a member never leads under a
+// version that it has tried to release (S33).
+//
+// A new run can't know for certain what the previous run has sent. A leader releases key and lease only after its
+// server has stopped. So a stopped server is made writable only after the key has moved to a lease of the new run.
+// Under a running server the previous run may have been moving the key to a lease with another ttl. So the version that
+// a new run finds always counts as released.
 
-// RetakeLeader writes the leader key again as it is, which gives it another version.
+// RetakeLeader rewrites the leader key unchanged, which gives it a new version.
 type RetakeLeader struct {
 	Lease   events.LeaseID  `json:"lease"`
 	Version events.Revision `json:"version"`
@@ -22,7 +25,7 @@ type RetakeLeader struct {
 func (RetakeLeader) Kind() string   { return "retake-leader" }
 func (RetakeLeader) traits() traits { return traits{laneFree, anybody, callsStore} }
 
-// keyVersion is that of the leader key which this member holds.
+// keyVersion returns the version of the leader key that this member holds.
 func (s *State) keyVersion() events.Revision {
 	if s.Store.View.Revision < s.Store.Floor {
 		return s.Holder.Revision
@@ -30,27 +33,30 @@ func (s *State) keyVersion() events.Revision {
 	return cmp.Or(s.Store.View.Leader.Version, s.Holder.Revision)
 }
 
-// given: the key may yet go, by a request of this member's. One that is still giving it up makes nothing writable anyway.
+// lockAtRisk reports whether an earlier request of this member may still remove the leader key. It is false while the
+// member is releasing the key anyway, since it makes nothing writable then.
 func (s *State) given() bool { return s.sentAway() || s.inherits() }
 
 func (s *State) sentAway() bool {
 	return s.Store.Given != 0 && s.Store.Given == s.keyVersion() && s.keeps()
 }
 
-// inherits: an armed server may be a primary that hasn't been looked at yet, whose deadline has to move on.
+// onInheritedLease reports whether the leader key must first move from a previous run's lease to a new one. It is false
+// while the keeper is armed: the server may be a primary that has not been observed yet, and its deadline has to be
+// extended.
 func (s *State) inherits() bool { return s.Lease.Inherited && s.keeps() && !s.Keeper.Armed }
 
 func (s *State) keeps() bool { return s.holds() && s.Phase != Demoting && s.Phase != Stopping }
 
-// reviewInherited trusts a former run's lease when that run has left its primary running. In maintenance mode nothing is promised, and
-// a standby leader takes no writes.
+// reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
+// mode, which guarantees nothing, and on a standby leader, which takes no writes.
 func (s *State) reviewInherited() {
 	if s.holds() && (s.primaryUp() || s.paused() || s.standby()) {
 		s.Lease.Inherited = false
 	}
 }
 
-// releaseKey frees the leader key; end and final say where the WAL ends, if that is known.
+// releaseKey releases the leader key. end and final say where the WAL ends, if that is known.
 func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
 	if e.unrevoked() { // the deposed leader would take it back (S32)
 		return
@@ -65,11 +71,11 @@ func (e *effects) sendAway(a Action) {
 	}
 }
 
-// keepKey makes what may be on its way miss the key, once no rule gives that up any more.
+// keepKey rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
 func (e *effects) keepKey() {
 	if e.Store.Given != 0 && e.keeps() && e.keyVersion() > e.Store.Given {
 		if e.Store.Given = 0; e.believes() {
-			e.extendFence() // which the last renewal couldn't
+			e.extendFence() // the last renewal could not extend it
 		}
 	}
 	if e.sentAway() && !e.inherits() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
@@ -77,7 +83,7 @@ func (e *effects) keepKey() {
 	}
 }
 
-// retake is followed by a read, which tells how it went.
+// retake rewrites the leader key. Its outcome prompts a read, which shows the result.
 func (e *effects) retake(version events.Revision) {
 	if !e.InFlight(RefreshView{}) {
 		e.once(RetakeLeader{Lease: e.Lease.ID, Version: version})

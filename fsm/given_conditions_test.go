@@ -22,7 +22,7 @@ func TestWhichVersionOfTheLeaderKeyGuardsARequest(t *testing.T) {
 	}.check(t, leasedPrimary, (*effects).keyVersion)
 }
 
-// S33. A member that is giving up the key anyway has nothing to protect.
+// S33. A member that is releasing the key anyway has nothing to protect.
 func TestWhoMustProtectTheLeaderKeyFromALateRequest(t *testing.T) {
 	sentAway := func() *effects {
 		e := leasedPrimary()
@@ -63,7 +63,7 @@ func TestOnlyAReleaseThatWasSentCountsAsSent(t *testing.T) {
 	})
 }
 
-// Version 7 of the leader key was sent away, so the keeper was not told of the last renewal.
+// A release of version 7 of the leader key was sent, so the keeper was not told of the last renewal.
 func TestAKeyThatWasSentAwayIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 	type result struct {
 		orders string

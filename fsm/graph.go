@@ -7,14 +7,13 @@ import (
 	looplab "github.com/looplab/fsm"
 )
 
-// Mermaid draws the transition table as a Mermaid state diagram. It is looplab's
-// own drawing, so it can't show an edge that the arbiter doesn't have. A fresh
-// machine is drawn, because drawing one in use is a data race and would mark
-// whatever phase it is in.
+// Mermaid draws the transition table as a Mermaid state diagram. looplab draws it, so it can't show an edge that the
+// arbiter doesn't have. It draws a new arbiter: drawing one in use would be a data race, and would highlight its
+// current phase.
 func Mermaid() string {
 	drawing, err := looplab.VisualizeForMermaidWithGraphType(newArbiter().m, looplab.StateDiagram)
 	if err != nil {
-		return "" // the one error is an unknown kind of diagram, and this kind is looplab's own
+		return "" // it fails only for an unknown kind of diagram
 	}
 	return drawing
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// impersonated are the members under whose name something else streams from this primary. A member whose server doesn't
-// answer its agent, or waits for a restart, may stream without saying so.
+// impersonated returns the members under whose name another program streams from this primary. A member whose server
+// doesn't answer its agent, or waits for a restart, may be streaming without publishing that.
 func (s *State) impersonated() (out []events.NodeName) {
 	for _, m := range s.view().Members {
 		unsure := (m.State == "starting" || m.PendingRestart) && len(quorum.Streams(s.pg().Standbys, m.Name)) < 2
@@ -17,7 +17,7 @@ func (s *State) impersonated() (out []events.NodeName) {
 	return out
 }
 
-// noteImpostors keeps since when there are any.
+// noteImpostors records since when there have been any.
 func (s *State) noteImpostors() {
 	switch {
 	case len(s.impersonated()) == 0:
@@ -27,8 +27,8 @@ func (s *State) noteImpostors() {
 	}
 }
 
-// impostors is what the member key says of them. A standby that has just connected looks like one until its agent has published
-// that, so they are reported after two heartbeats. Commits stop waiting for them at once.
+// impostors returns their names for the member key. A standby that has just connected looks like one until its agent
+// has published that it streams, so they are reported only after two loop_waits. Commits stop waiting for them at once.
 func (s *State) impostors() string {
 	if s.Sync.Suspect == 0 || s.Now.Sub(s.Sync.Suspect) < 2*s.Settings.LoopWait {
 		return ""

@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// Violations checks one step against what must always hold. It is used by every
-// test and simulation that steps the machine; the agent counts what it finds.
+// Violations checks one step against the invariants. Every test and simulation that steps the state machine calls it,
+// and the agent counts what it finds.
 func Violations(before, after State, d Decision) []string {
 	var out []string
 	bad := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
@@ -42,7 +42,7 @@ func Violations(before, after State, d Decision) []string {
 				bad("hand-over is not guarded by the config key that was read")
 			}
 			if h, ok := o.Action.(HandOver); ok && (h.To == after.Self || after.Demote.Shut && after.doing(Stop{})) {
-				continue // to a lease of our own; or nothing but the server's last processes is left (S15)
+				continue // to this member's own next lease; or only the server's last processes are left (S15)
 			}
 			if after.pg().Running && !after.Demote.Killed && after.pg().Data.Content != "empty" && !after.paused() {
 				bad("%s is ordered while PostgreSQL runs", o.Action.Kind())
@@ -73,9 +73,9 @@ func Violations(before, after State, d Decision) []string {
 	return out
 }
 
-// acquiredUnderMove: the leader key is taken under the config key that was read (or, where
-// it rests on synchronous mode being off, under the one that says so: if they differ, it is
-// refused), and not at all where a move to another store bars it (ADR 0024).
+// acquiredUnderMove checks an AcquireLeader against ADR 0024. It must not be ordered while a DCS migration bars it, and
+// must be guarded by the config key that was read. If it relies on synchronous mode being off, the guard may instead be
+// the version that says so. If the two differ, the store refuses it.
 func acquiredUnderMove(s State, a AcquireLeader) []string {
 	var out []string
 	off := s.view().Sync.Leader != "" && !s.Settings.Sync && a.Config == s.Settings.ConfigVersion
@@ -88,8 +88,8 @@ func acquiredUnderMove(s State, a AcquireLeader) []string {
 	return out
 }
 
-// bare: PostgreSQL accepts writes without a lease behind it, and nothing is done about
-// it. What the agent has found at its start is judged once everything has been seen.
+// unprotectedPrimary reports whether PostgreSQL accepts writes without a valid lease, and is not being stopped. A
+// primary that the agent finds at its start is exempt until everything has been observed.
 func bare(s *State) bool {
 	if !s.primaryUp() || s.believes() || s.unseen() || s.paused() {
 		return false

@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// syncViolations are what must never be ordered in synchronous mode: it would let somebody
-// lead who lacks what was acknowledged.
+// syncViolations finds actions that must never be ordered in synchronous mode, because they would let a member lead
+// that lacks acknowledged commits.
 func syncViolations(before, after *State, d Decision) (out []string) {
 	bad := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	for _, o := range d.Actions {

@@ -4,16 +4,13 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A lease keeps the ttl it was granted with, so a changed ttl takes a new lease; so does
-// a stopped primary that a former run has left (S33).
-// The holder moves its leader key over in one guarded transaction before it lets
-// the old lease go; until the outcome is known, belief rests on both.
+// A lease keeps the ttl with which it was granted, so a changed ttl needs a new lease. So does a stopped primary that a
+// previous run has left (S33). The leader moves its key to the new lease in one guarded transaction, and then revokes
+// the old lease. Until the outcome is known, the earlier of the two ends counts.
 //
-// A shorter ttl needs care: the keeper's deadline can't be taken back, and once the
-// key hangs on the new lease others may lead when that one ends, even if the agent
-// dies in between. So the belief first shrinks with the renewals of the old lease
-// (Lease.Trust), and the key is moved only when the keeper's deadline lies within
-// what the new lease is good for.
+// A shorter ttl needs care. The keeper's deadline can't be moved back. Once the key is on the new lease, other members
+// may lead when that lease ends, even if the agent dies in between. So the renewals of the old lease first count for
+// less (Lease.Trust), and the key is moved only when the keeper's deadline lies within the new lease.
 
 // changeTTL gets a lease of the new ttl, when nothing else is going on.
 func (e *effects) changeTTL() {
@@ -28,10 +25,11 @@ func (e *effects) changeTTL() {
 	}
 }
 
-// outdated: another lease is to take this one's place.
+// outdated reports whether the lease has to be replaced.
 func (s *State) outdated() bool { return s.Lease.Asked != s.Settings.TTL || s.inherits() }
 
-// succeeds: an inherited lease is left as soon as it is known that no primary runs under it, unless the key is to be given up.
+// mayReplaceInherited reports whether an inherited lease can be replaced now. That is so as soon as it is known that no
+// primary runs under it, unless the leader key is about to be released.
 func (s *State) succeeds() bool { return s.inherits() && s.Phase != Init && !empty(s) }
 
 // moveLease puts the new lease in the place of the old one.
@@ -40,25 +38,25 @@ func (e *effects) moveLease() {
 	switch l := e.leader(); {
 	case l.Name == e.Self && l.Lease == next.ID && e.Store.View.Revision >= e.Store.Floor:
 		e.adoptNext(l.Version)
-	case e.InFlight(AcquireLeader{}), e.InFlight(SeizeLeader{}): // the key is on its way to the old one
+	case e.InFlight(AcquireLeader{}), e.InFlight(SeizeLeader{}): // the key is being attached to the old lease
 	case !e.holds() && l.Name != e.Self:
 		e.adoptNext(0)
 	case e.InFlight(HandOver{}):
 	case e.Lease.Doubt != 0 && e.Store.Read <= e.Lease.Doubt:
 		e.refresh()
 	case e.Keeper.latest() > next.Sent.Add(events.Belief(next.trust())) || e.Now >= next.Sent.Add(events.Belief(next.trust())/2):
-		// Not in time. A move that arrived just before the new lease's end would take the key along (S33).
+		// It is too late. A move that arrived just before the new lease ends would lose the key with it (S33).
 		if e.Lease.Doubt != 0 && e.Lease.From == l.Version {
 			e.retake(l.Version)
 		} else {
 			e.dropNext()
 		}
 	case e.Lease.Moving && e.Lease.From != e.keyVersion():
-		e.dropNext() // it was given up
+		e.dropNext() // the move was cancelled by rewriting the key
 	case e.believes() && (e.Phase == Leading || e.Phase == Relaying):
 		e.moveToNext(e.position())
 	case e.succeeds():
-		e.moveToNext(e.view().Status.Optime) // a stopped server tells no position
+		e.moveToNext(e.view().Status.Optime) // a stopped server reports no position
 	}
 }
 
@@ -69,8 +67,8 @@ func (e *effects) moveToNext(optime events.LSN) {
 	})
 }
 
-// adoptNext makes the new lease the one that counts. rev is the leader key's
-// version when the key hangs on it, 0 when this member doesn't hold it.
+// adoptNext makes the new lease the current one. rev is the version of the leader key on that lease, or 0 if this
+// member doesn't hold the key.
 func (e *effects) adoptNext(rev events.Revision) {
 	old := e.Lease.ID
 	next := *e.Lease.Next
@@ -87,18 +85,17 @@ func (e *effects) adoptNext(rev events.Revision) {
 	e.order(RevokeLease{Lease: old})
 }
 
-// dropNext: the leader key stays where it is, and no move can arrive any more. The new lease is forgotten at once: whatever the
-// answer, its end may come at any time.
+// dropNext discards the new lease, when no move of the leader key can arrive any more. The lease is forgotten at once,
+// because the revocation may take effect at any time, whatever its outcome.
 func (e *effects) dropNext() {
 	e.order(RevokeLease{Lease: e.Lease.Next.ID})
 	e.Lease.Next, e.Lease.Moving, e.Lease.From, e.Lease.Doubt = nil, false, 0, 0
 	e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait)
 }
 
-// outcomeMove: the leader key was moved to the new lease, or not. What is not known
-// is read, and moveLease goes on from there. Up to then the new lease must not go: the
-// key would go with it. That includes a refusal after an attempt whose outcome was not
-// known, which may be what it is refused for.
+// outcomeMove handles the outcome of moving the leader key to the new lease. After an unknown outcome the store is
+// read, and moveLease continues from there. Until then the new lease must not be revoked, because the key may be on it.
+// The same holds for a refusal that follows an unknown outcome, since the earlier attempt may have caused it.
 func (e *effects) outcomeMove(ev events.ActionFinished) {
 	if e.Lease.Next == nil {
 		return

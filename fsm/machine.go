@@ -8,9 +8,8 @@ import (
 	looplab "github.com/looplab/fsm"
 )
 
-// arbiter answers one question: does the table have this edge? looplab/fsm is
-// given no callbacks and no context but Background, because a cancelled context or
-// a panicking callback wedges it for good (docs/dev/decisions).
+// arbiter checks whether the table has an edge. looplab/fsm gets no callbacks and only the background context, because
+// a cancelled context or a panicking callback blocks it permanently (docs/dev/decisions).
 type arbiter struct {
 	m *looplab.FSM
 }
@@ -32,7 +31,6 @@ func descriptors() looplab.Events {
 	return out
 }
 
-// errNoEdge: the table has no such edge.
 var errNoEdge = errors.New("no such edge")
 
 // fire returns the phase that t leads to from p.

@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// PatroniVersion is the Patroni behaviour that members publish, because other
-// Patronis branch on it; "regent" beside it says who we are.
+// PatroniVersion is the version that members publish, because Patroni members adapt their behaviour to it. The field
+// "regent" next to it has Regent's own version.
 const PatroniVersion = "4.1.4"
 
-// Member is what this member publishes of itself.
+// Member returns the content of this member's key.
 func (s *State) Member() events.Member {
 	p := s.pg()
 	m := events.Member{
@@ -53,8 +53,8 @@ func (s *State) Member() events.Member {
 	return m
 }
 
-// connURL is where others find the server now: a changed port counts after the restart that it waits for. An address
-// with another port than the server's own leads through something else, which has its own time.
+// connURL returns the server's current address. A changed port counts only after the restart. An address with a port
+// other than the server's leads through a proxy or the like, and is left as it is.
 func (s *State) connURL() string {
 	url, runs, set := s.Settings.ConnURL, s.pg().Port, s.Settings.Port
 	if runs == 0 || set == 0 {
@@ -105,14 +105,15 @@ func (s *State) Role() string {
 	}
 }
 
-// absorbOutage keeps the figure for the member's key, by which all members tell the same.
+// absorbOutage keeps the length of the outage for the member key, so that all members report the same figure.
 func (s *State) absorbOutage(ev events.OutageMeasured) {
 	if s.holds() && ev.From != s.Self {
 		s.Holder.Outage = ev.Length()
 	}
 }
 
-// ReinitSource is the server that this member would copy for the request. Nil: it would refuse, or has to wait for one.
+// ReinitSource returns the server that this member would copy for the request. It is nil if the member would refuse, or
+// would have to wait for a source.
 func (s *State) ReinitSource(ev events.ReinitRequested) *events.Upstream {
 	if s.refuseReinit(ev.Force) != "" {
 		return nil

@@ -8,56 +8,56 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Memory is what this member knows of the cluster by itself, for when the store doesn't: members leave
-// the store when their agents stop, and a store may lose everything. It outlives the agent.
+// Memory is what this member remembers of the cluster, for when the store doesn't: a member's key vanishes when its
+// agent stops, and a store may lose all its keys. It survives a restart of the agent.
 type Memory struct {
-	// Members are the others in the last view that had a leader; Departed are those that had left in
-	// order before, the latest first.
+	// Members are the other members in the last view that had a leader. Departed are those that had left before, the
+	// latest first.
 	Members  []events.Member `json:"members,omitempty"`
 	Departed []events.Member `json:"departed,omitempty"`
-	// LeftAt is when one last did.
+	// LeftAt is when a member last left.
 	LeftAt events.Instant `json:"left_at,omitempty"`
-	// Leader led last, as far as was seen, since Since; Version is its key's.
+	// Leader is the last leader that was seen, Version that of its key, and Since when that was first seen.
 	Leader  events.NodeName `json:"leader,omitempty"`
 	Version events.Revision `json:"version,omitempty"`
 	Since   events.Instant  `json:"since,omitempty"`
-	// Position is how far its WAL went, by what it last published.
+	// Position is the last WAL position that it published.
 	Position events.LSN `json:"position,omitempty"`
-	// Free is since when the leader key has been seen free, FreeWall the same for people; 0: it is
-	// held. Status is the status key's version then: another one shows that somebody has led since.
+	// Free is since when the leader key has been seen free, or 0 while it is held. FreeWall is the same by the wall clock.
+	// Status is the status key's version at that time. Another version shows that a member has led since.
 	Free     events.Instant  `json:"free,omitempty"`
 	FreeWall int64           `json:"free_wall,omitempty"`
 	Status   events.Revision `json:"status,omitempty"`
-	// Newest is the revision of the last view that had a leader. One that is older is of another store, or
-	// of an older copy of this one.
+	// Newest is the revision of the last view that had a leader. An older view is of another store, or of a backup of this
+	// one.
 	Newest events.Revision `json:"newest,omitempty"`
-	// Returned is the revision at which an older copy of the store was first seen, Older its config key's version
-	// then; 0: there is none.
+	// Returned is the revision at which a restored backup of the store was first seen, or 0. Older is the version of its
+	// config key at that time.
 	Returned events.Revision `json:"returned,omitempty"`
 	Older    events.Revision `json:"older,omitempty"`
-	// Config and Sync are the keys' last known contents, System the cluster that they are of.
+	// Config and Sync are the last known contents of those keys, and System identifies their cluster.
 	Config json.RawMessage `json:"config,omitempty"`
 	Sync   events.Sync     `json:"sync"`
 	System events.SystemID `json:"system,omitempty"`
 	// Usable is the last Config that this member could apply, for as long as it can't apply the present one.
 	Usable json.RawMessage `json:"usable,omitempty"`
-	// Kind says whether it is a standby cluster, by the last word on that; empty: there was none.
+	// Kind says whether this is a standby cluster, by the latest information. It is empty if there was none.
 	Kind string `json:"kind,omitempty"`
 	// Cache is what is known of patroni.dynamic.json.
 	Cache Cache `json:"cache,omitzero"`
 }
 
-// maxDeparted bounds whom is asked beside those that the store knew last.
+// maxDeparted limits how many departed members a race asks.
 const maxDeparted = 8
 
-// remember takes a view into the memory.
+// remember updates Memory from a view.
 func (s *State) remember(v events.ClusterView) {
 	m := &s.Memory
 	switch {
 	case v.Revision >= m.Newest:
 		m.Returned = 0
 	case s.Store.Read == 0:
-		return // perhaps this node's own copy, which is being brought up to date
+		return // perhaps this node's own copy of the store, which is still catching up
 	case m.Returned == 0:
 		m.Returned, m.Older = v.Revision, v.Config.Version
 	}
@@ -65,7 +65,7 @@ func (s *State) remember(v events.ClusterView) {
 		m.rememberKind(v.Config)
 	}
 	if m.Returned != 0 && v.Leader.Locked() && max(v.Leader.Version, v.Status.Version) <= m.Returned {
-		return // it led when the copy was made
+		return // it was the leader when the backup was made
 	}
 	if !v.Leader.Locked() {
 		if m.Free == 0 || m.Status != v.Status.Version {
@@ -92,14 +92,14 @@ func (s *State) remember(v events.ClusterView) {
 	m.Members = others
 	if v.Initialize.SystemID.Valid() {
 		m.System, m.Sync = v.Initialize.SystemID, v.Sync
-		if v.Config.Version != m.Older { // else who leads has not written the newer one back yet
+		if v.Config.Version != m.Older { // otherwise the leader has yet to restore the newer one
 			m.keepUsable(s.Configuration.Unusable == "")
 			m.Config, m.Older, m.Cache.Config = v.Config.Raw, 0, nil
 		}
 	}
 }
 
-// keepUsable comes before Config is replaced by one that this member can apply, or not.
+// keepUsable maintains Usable. Call it before Config is replaced, and say whether this member can apply the new one.
 func (m *Memory) keepUsable(usable bool) {
 	if usable {
 		m.Usable = nil
@@ -108,7 +108,7 @@ func (m *Memory) keepUsable(usable bool) {
 	}
 }
 
-// departed are the members that were known and aren't there any more, each once.
+// departed returns the members that were known and have left, each once.
 func departed(known, there []events.Member) []events.Member {
 	var out []events.Member
 	for _, x := range known {
@@ -120,7 +120,7 @@ func departed(known, there []events.Member) []events.Member {
 	return out
 }
 
-// begun is what a new run of the agent begins with. Instants of another boot mean nothing (S9), nor do
+// begun returns the memory with which a new run of the agent starts. Instants of another boot are void (S9), and so are
 // revisions of another store.
 func (m Memory) begun(sameBoot, sameStore bool) Memory {
 	if !sameStore {
@@ -132,7 +132,7 @@ func (m Memory) begun(sameBoot, sameStore bool) Memory {
 	return m
 }
 
-// Peers are whom a race asks: those that the store knows, and those that it has forgotten.
+// Peers returns the members that a race asks: those in the store, and those that this member only remembers.
 func (s *State) Peers() []events.Member {
 	var out []events.Member
 	for _, list := range [][]events.Member{s.view().Members, s.Memory.Members, s.Memory.Departed} {

@@ -9,14 +9,14 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// Moving the cluster to another store while it runs. ADR 0024 has the protocol and the
-// schedule that shows why it gives no second primary; its rules M1 to M3 are cited here.
+// This file migrates a running cluster to another store. Names call a DCS migration a "move", and the new store the
+// "target". ADR 0024 has the protocol and shows why it gives no second primary. M1 to M3 are its rules.
 
-// MoveWork is this member's part in a move.
+// MoveWork is this member's state in a DCS migration.
 type MoveWork struct {
-	// Epoch of the move that the rest is about; empty: none.
+	// Epoch identifies the migration, and is empty if there is none.
 	Epoch string `json:"epoch,omitempty"`
-	// Reached: the target was opened and read.
+	// Reached is set once the target has been opened and read.
 	Reached bool `json:"reached,omitempty"`
 	// Lease, TTL and Sent are this member's lease in the target, as in Lease.
 	Lease events.LeaseID `json:"lease,omitempty"`
@@ -28,34 +28,34 @@ type MoveWork struct {
 	Copied events.Revision `json:"copied,omitempty"`
 	Config events.Revision `json:"config,omitempty"`
 	Sync   events.Revision `json:"sync,omitempty"`
-	// Leads: the target's leader key hangs on the lease there, so the belief ends with the
-	// earlier of the two leases (M2).
+	// Leads is set while the target's leader key is attached to the lease there. The local lease deadline is then the
+	// earlier of the two leases' ends (M2).
 	Leads bool `json:"leads,omitempty"`
-	// Switch is the version of the config key at which the switch was sent; 0: it wasn't,
-	// or it is known not to have happened. Unsure: it may be under way still.
+	// Switch is the version of the config key at which SwitchStore was sent. It is 0 if none was sent, or it is known to
+	// have failed. Unsure is set if it may still take effect.
 	Switch events.Revision `json:"switch,omitempty"`
 	Unsure bool            `json:"unsure,omitempty"`
-	// Switched: the target decides. Changed: the run's end was ordered.
+	// Switched is set once the target is authoritative. Changed is set once ChangeStore has been ordered.
 	Switched bool `json:"switched,omitempty"`
 	Changed  bool `json:"changed,omitempty"`
-	// RetryAt holds back the next attempt after one that failed; Why is what failed.
+	// RetryAt delays the next attempt after a failure, and Why is the cause.
 	RetryAt events.Instant `json:"retry_at,omitempty"`
 	Why     string         `json:"why,omitempty"`
 }
 
-// end is until when the lease in the target may be acted under.
+// end returns the local deadline of the lease in the target.
 func (m *MoveWork) end() events.Instant { return m.Sent.Add(events.Belief(m.TTL)) }
 
-// fresh: the lease in the target is good for more than being let go in time.
+// fresh reports whether the lease in the target has enough time left to be relied on: twice the stop budget.
 func (m *MoveWork) fresh(now events.Instant) bool {
 	return m.Lease != "" && now < m.end().Add(-2*events.StopBudget(m.TTL))
 }
 
-// sent: the target decides, or may decide by now, whatever the last view says.
+// sent reports whether the target is authoritative or may be by now, whatever the last view says.
 func (m *MoveWork) sent() bool { return m.Switch != 0 || m.Switched }
 
-// earlier bounds the belief by the lease in the target (M2). One that is about to end
-// binds only if the target may decide by now; else it is let go, and nobody is demoted.
+// earlier limits the lease deadline to the end of the lease in the target (M2). A lease that is about to end counts
+// only if the target may be authoritative by now. Otherwise it is abandoned, and the leader is not demoted.
 func (m *MoveWork) earlier(now, end events.Instant) events.Instant {
 	if m.sent() || m.Leads && m.fresh(now) {
 		return min(end, m.end())
@@ -63,15 +63,15 @@ func (m *MoveWork) earlier(now, end events.Instant) events.Instant {
 	return end
 }
 
-// acquire takes the leader key, unless a move bars that, if what this member's eligibility rests
-// on still holds. The guard on the config key keeps out who has not heard of a move (M1), or of
-// synchronous mode: a member that counts it as off goes by the settings in effect.
+// acquire takes the leader key, unless a migration or failsafe mode bars that. The write is guarded by the keys that
+// made this member eligible. The guard on the config key stops a member that has not yet heard of a migration (M1) or
+// of synchronous mode. For the latter, a member that considers the mode off uses the version of its current settings.
 func (e *effects) acquire() {
 	if succession.MoveBars(e.view().Move) != "" && !(e.holds() && e.view().Move.Is(events.MoveBoth)) {
 		return
 	}
 	if e.failsafeBars() != "" && !e.holds() && !e.Keeper.Armed && e.Phase != Bootstrapping {
-		return // a primary whose deadline stands is the one that was promised to, if any was
+		return // an armed primary is exempt: any promise was given to it
 	}
 	config := e.view().Config.Stored()
 	if e.view().Sync.Leader != "" && !e.Settings.Sync {
@@ -84,27 +84,26 @@ func (e *effects) acquire() {
 	e.once(a)
 }
 
-// unclaimedMove: a former run of this agent may have sent the switch. Until the claim of
-// this run has changed the config key, so that the switch is refused, the leader key isn't
-// believed to be ours.
+// unclaimedMove reports whether a previous run of this agent may have sent SwitchStore. This run does not rely on the
+// leader key until its own claim has changed the config key, which makes that request fail.
 func (s *State) unclaimedMove() bool {
 	m := s.view().Move
 	return m.Is(events.MoveTarget) || m.Is(events.MoveBoth) && m.By == s.Self && m.Run != s.Run
 }
 
-// Newest is the highest revision of this store that this member has heard of. The keeper
-// goes by revisions, and those of the next store begin anywhere.
+// Newest returns the highest revision of this store that this member has seen. The keeper compares revisions, and those
+// of the next store may begin lower.
 func (s *State) Newest() events.Revision {
 	return max(s.Store.View.Revision, s.Store.Floor, s.Settings.ConfigVersion, s.Pause.Armable, s.Holder.Revision)
 }
 
-// keepMove carries this member's part in a move out.
+// keepMove does this member's part of a DCS migration.
 func (e *effects) keepMove() {
 	t := e.view().Move
 	switch {
 	case e.Move.Changed:
 	case !e.Store.Known:
-		// A former run was on the way. If the store doesn't come back, the target may know.
+		// A previous run was migrating. If the old store stays unreachable, the target may show that the migration has ended.
 		if e.Move.Switched {
 			e.changeStore()
 		} else if e.Move.Epoch != "" && e.Store.DownSince != 0 && e.Now >= e.Move.RetryAt {
@@ -130,7 +129,7 @@ func (e *effects) keepMove() {
 func (e *effects) keepBoth(t *events.StoreMove) {
 	m := &e.Move
 	if m.Switch != 0 && (e.view().Config.Stored() > m.Switch || e.view().Sync.Version != m.Sync) {
-		m.Switch, m.Unsure = 0, false // a key that guards it has changed, and config says "both" still: it can't happen any more
+		m.Switch, m.Unsure = 0, false // a guarded key has changed in the phase "both", so the switch can no longer happen
 	}
 	switch {
 	case m.Switched: // the view is older than the outcome
@@ -144,13 +143,13 @@ func (e *effects) keepBoth(t *events.StoreMove) {
 	if e.holds() {
 		e.keepTarget()
 	} else {
-		m.Leads = false // PostgreSQL is no primary any more, or is being stopped
+		m.Leads = false // PostgreSQL is no longer a primary, or is being stopped
 	}
 	silent := e.Store.DownSince != 0
 	switch {
 	case e.Now < m.RetryAt:
 	case !m.Reached || silent:
-		// While the old store is silent the target may know that the move has ended.
+		// While the old store is unreachable, the target may show that the migration has ended.
 		e.once(OpenTarget{Epoch: m.Epoch})
 	case (e.Phase == Leading && e.primaryUp() || e.Phase == Relaying && e.standbyUp()) && e.believes() && !e.busy() && !silent &&
 		e.Shutdown == "":
@@ -158,8 +157,8 @@ func (e *effects) keepBoth(t *events.StoreMove) {
 	}
 }
 
-// keepTarget renews the lease in the target, and lets the target go before it would cost
-// the leadership, as long as the switch was not sent.
+// keepTarget renews the lease in the target. Until SwitchStore has been sent, it abandons that lease rather than lose
+// the leadership over it.
 func (e *effects) keepTarget() {
 	m := &e.Move
 	if m.Lease == "" {
@@ -187,7 +186,7 @@ func (m *MoveWork) renewAt() events.Instant {
 	}
 }
 
-// bringOver is the holder's next step.
+// advanceMigration orders the leader's next step.
 func (e *effects) bringOver(t *events.StoreMove) {
 	m, v := &e.Move, e.view()
 	stale := m.Copied == 0 || m.Config != v.Config.Stored() || m.Sync != v.Sync.Version
@@ -209,13 +208,12 @@ func (e *effects) bringOver(t *events.StoreMove) {
 			e.once(AcquireTarget{Lease: m.Lease, Config: m.Copied})
 		}
 	case m.fresh(e.Now) && !e.InFlight(CopyTarget{}) && (!e.Keeper.Armed || e.Keeper.latest() <= m.end()):
-		// A deadline that the keeper was given before can't be taken back.
+		// The keeper's deadline can't be moved back, so it must lie within the lease in the target.
 		e.switchStore()
 	}
 }
 
-// switchStore writes that the target decides. From here on both leases bind until it is
-// known what came of it.
+// switchStore writes that the target is authoritative. Until the outcome is known, both leases limit the deadline.
 func (e *effects) switchStore() {
 	e.once(SwitchStore{Lease: e.Lease.ID, Config: e.Move.Config, Sync: e.Move.Sync})
 	if e.InFlight(SwitchStore{}) {
@@ -223,7 +221,7 @@ func (e *effects) switchStore() {
 	}
 }
 
-// moveWaits says what the holder's part in a move waits for; empty: nothing.
+// moveWaits returns what the leader waits for before it continues the migration, or "".
 func (s *State) moveWaits() string {
 	v := s.view()
 	switch {
@@ -250,8 +248,8 @@ func (s *State) moveWaits() string {
 	return ""
 }
 
-// leaveStore is changeStore for who may hold the leader key. As long as an operation is under way, such as the
-// recovery of a crashed primary, this run goes on, and its belief rests on the lease in the target.
+// leaveStore is changeStore for a member that may hold the leader key. While an operation is under way, such as the
+// recovery of a crashed primary, this run continues and relies on the lease in the target.
 func (e *effects) leaveStore() {
 	e.changeStore()
 	if !e.Move.Changed && e.holds() {
@@ -259,8 +257,7 @@ func (e *effects) leaveStore() {
 	}
 }
 
-// changeStore ends this run, so that the next one works on the target, when nothing is
-// under way that it would cut in two.
+// changeStore ends this run, so that the next one uses the target. It waits until that interrupts no operation.
 func (e *effects) changeStore() {
 	switch {
 	case e.Move.Changed || e.busy() || e.Shutdown != "":
@@ -271,7 +268,7 @@ func (e *effects) changeStore() {
 	}
 }
 
-// outcomeMoving: a part of a move has ended.
+// outcomeMoving applies the outcome of an action of a migration.
 func (e *effects) outcomeMoving(ev events.ActionFinished) {
 	m, done := &e.Move, ev.Class == events.Done
 	if done {
@@ -311,7 +308,7 @@ func (e *effects) outcomeMoving(ev events.ActionFinished) {
 		case done:
 			m.Leads = m.fresh(e.Now) && e.holds()
 		default:
-			m.Copied = 0 // somebody else's copy, or it is ours already: the next renewal tells
+			m.Copied = 0 // the copy is another member's, or the key is already held: the next renewal shows which
 		}
 	case SwitchStore{}.Kind():
 		e.outcomeSwitch(ev)
@@ -320,8 +317,8 @@ func (e *effects) outcomeMoving(ev events.ActionFinished) {
 	}
 }
 
-// outcomeRenewTarget: a lease that is gone binds no longer, unless the switch may have
-// happened: then others may lead now.
+// outcomeRenewTarget applies a renewal in the target. A lease that is gone no longer limits the deadline, unless the
+// switch may have happened. In that case other members may lead now.
 func (e *effects) outcomeRenewTarget(ev events.ActionFinished) {
 	m := &e.Move
 	switch {
@@ -337,8 +334,8 @@ func (e *effects) outcomeRenewTarget(ev events.ActionFinished) {
 	}
 }
 
-// outcomeSwitch: the switch has happened, or not, or nobody knows. One that was refused has
-// not happened, unless another one was on its way before it.
+// outcomeSwitch applies the outcome of SwitchStore. A refusal proves that the switch has not happened, unless an
+// earlier attempt had an unknown outcome.
 func (e *effects) outcomeSwitch(ev events.ActionFinished) {
 	m := &e.Move
 	switch {

@@ -6,23 +6,24 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Actions of a move to another store (ADR 0024). "Target" in a name means that it is the
-// target that is asked; the others ask the store that decides until then.
+// These are the actions of a DCS migration (ADR 0024). Those with "Target" in their name call the new store. The others
+// call the store that this run uses.
 
-// OpenTarget opens the target, if it isn't open, and reads it linearizably. Done tells
-// whether it says that the move of that epoch is settled (Result.Held).
+// OpenTarget opens the target if need be, and reads it linearizably. Result.Held says whether the migration of that
+// epoch is settled there.
 type OpenTarget struct {
 	Epoch string `json:"epoch"`
 }
 
-// ClaimMove makes this run the one that carries the move out: config as it was read, the
-// leader key this member's under Lease.
+// ClaimMove makes this run responsible for the migration. The config key must be unchanged, and the leader key this
+// member's under Lease.
 type ClaimMove struct {
 	Config events.Revision `json:"config"`
 	Lease  events.LeaseID  `json:"lease"`
 }
 
-// WithdrawMove takes the tombstone back: config as it was read, the leader key absent.
+// WithdrawMove removes the migration's tombstone from the config key. That key must be unchanged, and the leader key
+// absent.
 type WithdrawMove struct {
 	Config events.Revision `json:"config"`
 }
@@ -32,36 +33,36 @@ type GrantTarget struct {
 	TTL time.Duration `json:"ttl"`
 }
 
-// RenewTarget renews it. Done tells whether the target's leader key hangs on it (Result.Held).
+// RenewTarget renews the lease in the target. Result.Held says whether the target's leader key is attached to it.
 type RenewTarget struct {
 	Lease   events.LeaseID `json:"lease"`
 	Timeout time.Duration  `json:"timeout"`
 }
 
-// CopyTarget copies the permanent keys, whose config and sync must still be at those
-// versions; the copy of config says that it is incoming. Done tells the copy's version
-// (Result.Revision). Refused when the target has a cluster that isn't this one, or decides.
+// CopyTarget copies the permanent keys, and marks the copy of the config key as incoming. The config key and the sync
+// key must still be at those versions. Result.Revision is the version of the copy. The action is refused if the target
+// has another cluster, or is already authoritative.
 type CopyTarget struct {
 	Epoch  string          `json:"epoch"`
 	Config events.Revision `json:"config"`
 	Sync   events.Revision `json:"sync"`
 }
 
-// AcquireTarget takes the target's leader key: absent, and the copy of config as it was written.
+// AcquireTarget takes the target's leader key. That must be absent, and the copy of the config key unchanged.
 type AcquireTarget struct {
 	Lease  events.LeaseID  `json:"lease"`
 	Config events.Revision `json:"config"` // of the copy
 }
 
-// SwitchStore writes that the target decides: the leader key this member's under Lease,
-// config and sync as they were copied.
+// SwitchStore writes that the target is authoritative. The leader key must be this member's under Lease, and the config
+// key and the sync key unchanged since they were copied.
 type SwitchStore struct {
 	Lease  events.LeaseID  `json:"lease"`
 	Config events.Revision `json:"config"`
 	Sync   events.Revision `json:"sync"`
 }
 
-// SettleMove writes, in the store that was moved to, that it decides: config as it was read.
+// SettleMove marks the new store as authoritative, in its own config key. That key must be unchanged.
 type SettleMove struct {
 	Config events.Revision `json:"config"`
 }

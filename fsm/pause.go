@@ -8,11 +8,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Maintenance mode (S11), and primaries without a fence deadline. Two certainties are
-// kept apart. That the mode is *asked for* (Settings.Pause) is enough to leave things
-// undone: no race, no start. That it was *read linearizably* (Pause.Revision) is needed
-// before anything dangerous is left standing: a primary without the lease, a keeper
-// without a deadline.
+// This file handles maintenance mode (S11), and primaries without a fence deadline. It distinguishes two levels of
+// certainty. That the mode is requested (Settings.Pause) is enough to refrain from something, such as a race or a
+// start. That it was read linearizably (Pause.Revision) is required before anything dangerous is tolerated, such as a
+// primary without the lease or a keeper without a deadline.
 
 // Pause is what is known of maintenance mode.
 type Pause struct {
@@ -23,31 +22,31 @@ type Pause struct {
 	Revision events.Revision `json:"revision,omitempty"`
 	// Armable is the latest version of the config key that asked for a fence deadline.
 	Armable events.Revision `json:"armable,omitempty"`
-	// Kept is the version of the config key at which the keeper was told of the mode by an
-	// agent before this one; 0: it wasn't, or a linearizable read has answered since.
+	// Kept is the version of the config key at which a previous run told the keeper of the mode. It is 0 if none did, or
+	// if a linearizable read has been answered since.
 	Kept events.Revision `json:"kept,omitempty"`
-	// Denied: older settings than that say that the mode is off.
+	// Denied is set if settings that are older than Kept say that the mode is off.
 	Denied bool `json:"denied,omitempty"`
-	// Left is the member, as last published, that the leader key was lost by while the
-	// mode was on, or after it by one that had not said that its deadline stands again. Its
-	// PostgreSQL may be a primary still, whatever became of its agent. When this run began with a
-	// free leader key, it is who led last, as far as is known: the mode may have come and gone.
+	// Left is the last published key of a former leader whose PostgreSQL may still be a primary, whatever became of its
+	// agent. That member lost the leader key in maintenance mode, or afterwards but before it had published that its
+	// deadline is back. If this run began with a free leader key, Left is the last known leader, because the mode may have
+	// been on in between.
 	Left *events.Member `json:"left,omitempty"`
-	// Off is the version of the config key at which the run before last saw the mode off, and a leader
-	// that knew. If that is the version still, the mode has not come and gone. 0: it isn't known.
+	// Off is the version of the config key at which the previous run last saw the mode off, under a leader that knew it.
+	// If the version is unchanged, the mode has not been on in between. It is 0 if that isn't known.
 	Off events.Revision `json:"off,omitempty"`
-	// Origin says what the data was when the first run of an agent here found it, empty: nobody has looked.
+	// Origin says what the data was when an agent first found it here. It is empty until then.
 	Origin string `json:"origin,omitempty"`
 }
 
 // The values of Pause.Origin.
 const (
 	originOwn   = "own"
-	originStray = "stray" // a standby's whose files don't name the server that it follows
+	originStray = "stray" // a standby whose files don't name its upstream
 )
 
-// noteLeft watches whether the leader key is lost by a member without a fence deadline.
-// Its agent may have died before the mode ended, and its lease end long after.
+// noteLeft detects that a member without a fence deadline has lost the leader key. Its agent may have died before
+// maintenance mode ended, and its lease may have expired much later.
 func (s *State) noteLeft(before, now events.ClusterView) {
 	switch m, ok := before.Member(before.Leader.Name); {
 	case now.Leader.Locked():
@@ -58,9 +57,9 @@ func (s *State) noteLeft(before, now events.ClusterView) {
 	}
 }
 
-// begunAfter is what a run begins with. While no agent runs here the leader key may go in maintenance
-// mode, and the mode end, so whoever led last is suspected to be a primary still, until the first view
-// shows a leader, or that the mode was off all the time.
+// begunAfter initializes Pause for a new run. While no agent ran here, the leader key may have expired in maintenance
+// mode, and the mode may have ended. So the last leader is suspected to be a primary still. That ends when the first
+// view shows a leader, or shows that the mode was off all the time.
 func (s *State) begunAfter(old *State) {
 	s.Pause.Left, s.Pause.Origin = old.Pause.Left, old.Pause.Origin
 	m, ok := old.view().Member(old.leader().Name)
@@ -73,13 +72,13 @@ func (s *State) begunAfter(old *State) {
 	}
 }
 
-// stayedOff: the first view of this run shows that the mode was off since the run before.
+// stayedOff reports whether the first view of this run shows that the mode has been off since the previous run.
 func (s *State) stayedOff(v events.ClusterView) bool {
 	return s.Pause.Off != 0 && v.Config.Version == s.Pause.Off
 }
 
-// suspectUpstream: the leader key was free when this run began, and no journal knows who had it.
-// It may have been the server that the standby follows, if no agent speaks for that one.
+// suspectUpstream handles a run that begins with a free leader key and no record of the last leader. That may have been
+// this standby's upstream, if no member key has that address.
 func (e *effects) suspectUpstream() {
 	addr := cmp.Or(e.pg().ConfiguredUpstream, e.pg().Data.Upstream)
 	m := events.Member{Name: events.NodeName(addr), ConnURL: "postgres://" + addr}
@@ -99,17 +98,17 @@ func (e *effects) suspectUpstream() {
 	}
 }
 
-// paused: maintenance mode is on, and that is certain.
+// paused reports whether maintenance mode is on, as confirmed by a linearizable read.
 func (s *State) paused() bool { return s.Settings.Pause && s.Pause.Revision != 0 }
 
-// HeedsPause reports whether maintenance mode is on and nothing here can stop PostgreSQL
-// any more but an operator: the keeper of a primary has let go of its deadline. It is what
-// a member publishes, so whoever waited for that may kill the agent.
+// HeedsPause reports whether maintenance mode is on, and only an operator can stop PostgreSQL here: the keeper of a
+// primary has dropped its deadline. The member publishes this, and an operator who has waited for it may kill the
+// agent.
 func (s *State) HeedsPause() bool {
 	return s.Settings.Pause && !(s.pg().Running && s.Keeper.Armed)
 }
 
-// unfenced is why a primary here is to run without a deadline; empty: it isn't.
+// unfenced returns why a primary here should run without a deadline, or "" if it needs one.
 func (s *State) unfenced() string {
 	switch {
 	case s.paused():
@@ -121,8 +120,8 @@ func (s *State) unfenced() string {
 	}
 }
 
-// Unfenced is why the primary here runs without a fence deadline; empty: it has one,
-// or there is no primary.
+// Unfenced returns why the primary here runs without a fence deadline. It is empty if it has one, or there is no
+// primary.
 func (s *State) Unfenced() string {
 	if !s.primaryUp() || s.Keeper.Armed {
 		return ""
@@ -130,8 +129,8 @@ func (s *State) Unfenced() string {
 	return s.unfenced()
 }
 
-// adjust puts other settings in effect. When a primary is to have a deadline again, the
-// holder arms its keeper in the same step (S11).
+// adjust puts new settings into effect. If the primary needs a deadline again, the leader arms its keeper in the same
+// step (S11).
 func (e *effects) adjust(set events.Settings) {
 	was, before := e.unfenced(), e.Settings
 	e.Pause.Denied = !set.Pause && set.ConfigVersion < e.Pause.Kept && e.Store.Read == 0
@@ -161,7 +160,7 @@ func (e *effects) adjust(set events.Settings) {
 	}
 }
 
-// rearm gives the primary under the lease its deadline back, whoever promoted it (S3).
+// rearm gives the leader's primary its deadline back, also if this agent did not promote it (S3).
 func (e *effects) rearm() {
 	if e.Phase == Leading && e.believes() && e.primaryUp() {
 		e.Keeper.Sent = 0
@@ -169,7 +168,7 @@ func (e *effects) rearm() {
 	}
 }
 
-// arm notes that the server was made a primary by this agent, and sees to its deadline.
+// arm records that this agent is responsible for the primary, and sends the keeper a deadline.
 func (e *effects) arm() {
 	e.Postgres.Promoted = true
 	if e.unfenced() == "" {
@@ -180,9 +179,9 @@ func (e *effects) arm() {
 	}
 }
 
-// confirmPause notes what a linearizable read says of maintenance mode. The settings
-// come from the config key, so they count only when they are of the version read. A view
-// that was overtaken by a newer one will do as well: that has the same config key.
+// confirmPause applies what a linearizable read says about maintenance mode. The settings come from the config key, so
+// they count only if they are of the version that was read. A view that a newer one has overtaken is good enough, as
+// long as it has that version.
 func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 	if read == 0 || v.Config.Version != e.Settings.ConfigVersion || e.Recall(v) != nil {
 		return
@@ -198,10 +197,9 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 	}
 }
 
-// waived takes in that the keeper was told to do without a deadline by an agent before
-// this one. Until the store has answered a linearizable read, what held then is taken to
-// hold still (S11): settings that are older don't count, and without a quorum the first
-// view of the embedded store is this node's own old copy.
+// waived records that a previous run disarmed the keeper for maintenance mode. The mode counts as on until the store
+// has answered a linearizable read (S11). Older settings are ignored: without a quorum, the first view of the embedded
+// store is this node's own stale copy.
 func (e *effects) waived(ev events.KeeperFound) {
 	at := max(e.Keeper.fromKeeper(ev.WaivedAt), 1)
 	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || !e.Settings.Pause && e.Settings.ConfigVersion >= at {
@@ -211,10 +209,9 @@ func (e *effects) waived(ev events.KeeperFound) {
 	e.adjust(e.Settings)
 }
 
-// keepPause reads the store when maintenance mode was seen and isn't certain, takes the
-// deadline away from a primary that is to run without one, and sees to it that every
-// other one has one. The keeper goes by revisions, so a renewal that is still under way
-// doesn't arm it again.
+// keepPause confirms maintenance mode by a read, disarms the keeper of a primary that should have no deadline, and arms
+// that of any other primary. The keeper compares revisions, so a deadline that is still in transit does not arm it
+// again.
 func (e *effects) keepPause() {
 	if e.Settings.Pause && e.Pause.Revision == 0 && e.Store.Read <= e.Pause.Since {
 		e.refresh()
@@ -233,8 +230,8 @@ func (e *effects) keepPause() {
 	e.once(Disarm{Reason: why, Config: e.Keeper.toKeeper(at)})
 }
 
-// outcomeDisarm: the deadline was taken away, or not. When it is wanted again
-// meanwhile, it is given back whatever happened.
+// outcomeDisarm applies the outcome of a Disarm. If a deadline is needed again by now, the keeper is armed whatever the
+// outcome.
 func (e *effects) outcomeDisarm(ev events.ActionFinished) {
 	e.Keeper.DisarmAfter = e.Now.Add(min(e.Settings.LoopWait, time.Second))
 	switch {

@@ -11,20 +11,20 @@ const (
 	Bootstrapping Phase = "bootstrapping" // creating a new cluster
 	Cloning       Phase = "cloning"       // copying the data directory from a peer
 	Starting      Phase = "starting"      // starting PostgreSQL as a standby
-	Following     Phase = "following"     // a standby of the holder
-	Rejoining     Phase = "rejoining"     // finding a way back to the holder's history
-	Racing        Phase = "racing"        // no holder; comparing with the peers
+	Following     Phase = "following"     // a standby of the leader
+	Rejoining     Phase = "rejoining"     // getting back onto the leader's timeline history
+	Racing        Phase = "racing"        // no leader; comparing positions with the peers
 	Promoting     Phase = "promoting"     // lease held; leaving recovery
 	Leading       Phase = "leading"       // lease held; accepting writes
 	Relaying      Phase = "relaying"      // lease held in a standby cluster; following the remote
 	Reviving      Phase = "reviving"      // lease held; PostgreSQL down, restarting in place
-	Demoting      Phase = "demoting"      // stopping PostgreSQL and giving the lease away
+	Demoting      Phase = "demoting"      // stopping PostgreSQL and releasing the leader lock
 	Restarting    Phase = "restarting"    // an operator's restart, role kept
 	Stopping      Phase = "stopping"      // the agent is ending
 	Stopped       Phase = "stopped"       // the agent has ended
 )
 
-// Phases in the order in which a person would tell the story.
+// Phases returns all phases, in the order in which the documentation describes them.
 func Phases() []Phase {
 	return []Phase{
 		Init, Joining, Bootstrapping, Cloning, Starting, Following, Rejoining, Racing,
@@ -35,8 +35,8 @@ func Phases() []Phase {
 // Trigger labels an edge. The empty trigger is "no transition".
 type Trigger string
 
-// The triggers. A guard's result is part of the name, so that the diagram tells
-// the truth; none of them is also the name of a phase.
+// The triggers. Each name includes the result of its condition, so that the diagram is accurate. None is also the name
+// of a phase.
 const (
 	WorldObserved      Trigger = "world_observed"
 	InitializeClaimed  Trigger = "initialize_claimed"

@@ -10,11 +10,11 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// A planned stop of the primary (switchover, restart, the agent's end) is prepared while the primary still serves: the
-// successor catches up in replay, and dirty buffers are written out. On a large database that may take an hour, so it
-// happens in the phase Leading, where all of a leader's other duties go on.
+// A planned stop of the primary (a switchover, a restart, the agent's shutdown) is prepared while the primary still
+// serves: the successor catches up in replay, and dirty buffers are written out. On a large database that may take an
+// hour. So it happens in the phase Leading, where the leader's other work goes on.
 
-// PrepareStop runs checkpoints until one is short. It fails when the checkpointer stands still for Timeout.
+// PrepareStop runs checkpoints until one is short. It fails if the checkpointer makes no progress for Timeout.
 type PrepareStop struct {
 	Timeout time.Duration `json:"timeout"`
 }
@@ -32,9 +32,9 @@ func (UnblockReplay) traits() traits { return traits{laneFree, anybody, noStore}
 
 // PrepareWork is how far the preparation of a planned stop is.
 type PrepareWork struct {
-	// Since is when the stop was first wanted; 0: none is.
+	// Since is when the stop was first requested, or 0 if none is.
 	Since events.Instant `json:"since,omitempty"`
-	// Done is when the last of so many Rounds of PrepareStop ended. Failed: in vain.
+	// Rounds counts the PrepareStop actions. Done is when the last one ended, and Failed is set if it failed.
 	Done   events.Instant `json:"done,omitempty"`
 	Rounds int            `json:"rounds,omitempty"`
 	Failed bool           `json:"failed,omitempty"`
@@ -46,13 +46,13 @@ type PrepareWork struct {
 }
 
 const (
-	// checkpointCounts is for how long after PrepareStop few buffers are taken to be dirty.
+	// checkpointCounts is how long after a PrepareStop the number of dirty buffers is assumed to be small.
 	checkpointCounts = time.Second
-	// prepareRounds ends the turns between a checkpoint and a successor that falls behind during it.
+	// prepareRounds limits how often a checkpoint and the successor's catching up after it may alternate.
 	prepareRounds = 3
 )
 
-// plannedStop reports whether a stop of the working primary is due, and who is to take over; empty: nobody.
+// plannedStop reports whether a stop of the working primary is due, and returns the successor if there is one.
 func (s *State) plannedStop() (due bool, successor events.NodeName) {
 	if s.Phase != Leading || !s.primaryUp() || !s.believes() {
 		return false, ""
@@ -129,7 +129,8 @@ func preparingRule() rule {
 	}
 }
 
-// replayLag is how much of the primary's WAL a standby has yet to replay; 0: it keeps up, or it isn't known.
+// replayLag returns how many bytes of the primary's WAL a standby has yet to replay. It is 0 if the standby keeps up,
+// or the lag isn't known.
 func (s *State) replayLag(name events.NodeName) int64 {
 	i := slices.IndexFunc(s.pg().Standbys, func(st events.StandbyState) bool { return quorum.Same(st.Name, name) })
 	if name == "" || i < 0 || s.pg().Standbys[i].Replayed == 0 {
@@ -144,8 +145,8 @@ func (s *State) replayLag(name events.NodeName) int64 {
 	return lag
 }
 
-// catchingUp: the lag is worth waiting for as long as it shrinks. A standby of an idle primary reports its replay only
-// once in loop_wait.
+// catchingUp reports whether the lag is still shrinking, and so is worth waiting for. A standby of an idle primary
+// reports its replay position only once per loop_wait.
 func (s *State) catchingUp(lag int64) bool {
 	w := s.Prepare
 	return lag > 0 && (w.LeastLag == 0 || lag < w.LeastLag || s.Now.Sub(w.Gained) < s.Settings.StopWait+s.Settings.LoopWait)
@@ -156,12 +157,12 @@ func (s *State) needsCheckpoint() bool {
 	return int64(p.Position)-int64(p.Data.RedoLSN) > succession.LittleWAL && !s.checkpointed() && s.Prepare.Rounds < prepareRounds
 }
 
-// checkpointed: the stop need not begin with a checkpoint, because one has just been made or has failed.
+// checkpointed reports whether the stop can skip its checkpoint, because one has just been run or has failed.
 func (s *State) checkpointed() bool {
 	return s.Prepare.Failed || s.Prepare.Done != 0 && s.Now.Sub(s.Prepare.Done) < checkpointCounts
 }
 
-// keepPreparing works towards a planned stop, and forgets the work when none is due any more.
+// keepPreparing prepares a planned stop, and discards the progress when no stop is due any more.
 func (e *effects) keepPreparing() {
 	due, successor := e.plannedStop()
 	w := &e.Prepare
@@ -190,7 +191,7 @@ func (e *effects) outcomePrepare(ev events.ActionFinished) {
 	w.Done, w.Rounds, w.Failed, w.LeastLag = e.Now, w.Rounds+1, ev.Class != events.Done, 0
 }
 
-// namedSuccessor: an operator wants this standby to take over now. The leader waits for its replay.
+// namedSuccessor reports whether an operator wants this standby to take over now. The leader waits for its replay then.
 func (s *State) namedSuccessor() bool {
 	if f := s.view().Failover; s.Phase != Following || !f.Pending() || f.Candidate != s.Self {
 		return false

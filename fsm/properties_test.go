@@ -6,9 +6,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever happens, in whatever order and however often: no panic, no edge refused,
-// no invariant broken, no restlessness, no change of the state that was given, always
-// a reason and a timer, and a replay from a snapshot decides the same.
+// For any sequence of events: nothing panics, no edge is refused, no invariant is broken, the state machine does not
+// loop, and the given state is not changed. Every step has a reason and a timer, and a replay from a snapshot decides
+// the same.
 func TestAnyStoryIsHandled(t *testing.T) {
 	begin := situations(t)
 	rapid.Check(t, func(t *rapid.T) {

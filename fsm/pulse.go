@@ -7,19 +7,20 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Who hears whom decides when a takeover is tried. Whether that is safe never depends on it.
+// Heartbeats between members decide when a takeover is tried. Its safety never depends on them.
 
-// Heard is another member's pulse, and Since when nothing has come from it; 0: something does.
+// Heard is the state of another member's heartbeats. Since is when it became unreachable, or 0 while it is reachable.
 type Heard struct {
 	Last  events.PulseChanged `json:"last"`
 	Since events.Instant      `json:"since,omitempty"`
-	// Once: it has been heard. Else it may stream well from behind a firewall.
+	// Once is set if it has ever been reached. If not, it may be streaming well from behind a firewall.
 	Once bool `json:"once,omitempty"`
-	// Confirmed is when it last confirmed WAL to this primary during a silence.
+	// Confirmed is when it last confirmed WAL to this primary while it was unreachable.
 	Confirmed events.Instant `json:"confirmed,omitempty"`
 }
 
-// Listens are the members whose pulse is wanted: all by whom the sync key names, the leader's by the others.
+// Listens returns the members whose heartbeats this one needs. A member in the sync key listens to all others, and any
+// other member only to the leader.
 func (s *State) Listens() (out []PeerAddr) {
 	if !s.Settings.Sync || s.Settings.TakeoverAfter == 0 {
 		return nil
@@ -32,7 +33,7 @@ func (s *State) Listens() (out []PeerAddr) {
 	return out
 }
 
-// Hears is what the machine knows of a member's pulse; the zero value: nothing.
+// Hears returns the state of a member's heartbeats, or the zero value if nothing is known.
 func (s *State) Hears(n events.NodeName) Heard {
 	for _, h := range s.Takeover.Heard {
 		if h.Last.Member == n {
@@ -42,7 +43,7 @@ func (s *State) Hears(n events.NodeName) Heard {
 	return Heard{}
 }
 
-// Misses is the leader, if nothing is heard of it; this member's heartbeats say so.
+// Misses returns the leader if it is unreachable, and "" otherwise. This member's heartbeats carry that name.
 func (s *State) Misses() events.NodeName {
 	if l := s.leader().Name; s.Hears(l).Since != 0 {
 		return l
@@ -50,7 +51,8 @@ func (s *State) Misses() events.NodeName {
 	return ""
 }
 
-// absorbPulse counts a silence from what the sensor vouches for, not from the last heartbeat: it may be this member that stood still.
+// absorbHeartbeat records a change of a member's heartbeats. The member counts as unreachable only for the time that
+// the sensor has confirmed, not since its last heartbeat, because this member itself may have been frozen.
 func (s *State) absorbPulse(ev events.PulseChanged) {
 	h := s.Hears(ev.Member)
 	h.Last = ev
@@ -67,7 +69,7 @@ func (s *State) absorbPulse(ev events.PulseChanged) {
 	s.Takeover.Heard = append(others, h)
 }
 
-// reviewPulses forgets those that nobody keeps up to date.
+// reviewHeartbeats forgets the members that this one no longer listens to.
 func (s *State) reviewPulses() {
 	if len(s.Takeover.Heard) == 0 {
 		return
@@ -82,7 +84,7 @@ func (s *State) reviewPulses() {
 	s.Takeover.Heard = kept
 }
 
-// unheard are the members of which nothing has been heard for that long.
+// unreachableFor returns the members that have been unreachable for at least that long.
 func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeName) {
 	for _, h := range s.Takeover.Heard {
 		if h.Since != 0 && now.Sub(h.Since) >= d {
@@ -92,12 +94,13 @@ func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeN
 	return out
 }
 
-// fallenSilent are the standbys that a leader lets go, before they may take over: a broken link is to cost no leader.
+// lostStandbys returns the standbys that the leader removes from the sync key because they have become unreachable. It
+// does so before they may take over, so that a broken link causes no failover.
 func (s *State) fallenSilent() []events.NodeName {
 	return slices.DeleteFunc(s.unheard(s.Now, s.Settings.TakeoverAfter/2), func(n events.NodeName) bool { return !s.Hears(n).Once })
 }
 
-// stalePulses: after a freeze nobody has been silent for any time.
+// resetHeartbeats forgets after a freeze how long members have been unreachable.
 func (s *State) stalePulses() {
 	s.Takeover.Heard = slices.Clone(s.Takeover.Heard)
 	for i, h := range s.Takeover.Heard {

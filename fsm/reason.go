@@ -11,7 +11,7 @@ type Reason struct {
 	Rule string `json:"rule"`
 	// Text says in one sentence what was found, with the values it was read from.
 	Text string `json:"text"`
-	// Rejected are the rules that were asked before and why they did not apply.
+	// Rejected are the rules that were checked before, and why they did not apply.
 	Rejected []Rejected `json:"rejected,omitempty"`
 }
 
@@ -21,7 +21,7 @@ type Rejected struct {
 	Why  string `json:"why"`
 }
 
-// Decision is what one step came to.
+// Decision is the result of one step.
 type Decision struct {
 	Seq     uint64         `json:"seq"`
 	At      events.Instant `json:"at"`
@@ -29,8 +29,8 @@ type Decision struct {
 	From    Phase          `json:"from"`
 	To      Phase          `json:"to"`
 	Trigger Trigger        `json:"trigger,omitempty"`
-	// Refused: a rule chose a trigger for which the table has no edge. That is a
-	// defect of the rules; the machine stays where it was.
+	// Refused is set if a rule chose a trigger for which the table has no edge. That is a defect in the rules, and the
+	// phase does not change.
 	Refused bool   `json:"refused,omitempty"`
 	Reason  Reason `json:"reason"`
 	// Status is the Patroni-compatible line for logs.

@@ -6,9 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A member is built again because an operator asked for it: the server is stopped, and a
-// copy takes the place of its data. The request outlives the agent (RejoinWork, S21), so
-// one that is killed between the two goes on.
+// An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. The request
+// survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues.
 
 // absorbReinit accepts or refuses the request.
 func (e *effects) absorbReinit(ev events.ReinitRequested) {
@@ -23,7 +22,7 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	e.order(Respond{ID: ev.ID, OK: true, Text: "reinitialize started"})
 }
 
-// refuseReinit says why the member can't be built again now; empty: it can.
+// refuseReinit returns why the member can't be reinitialized now, or "" if it can.
 func (s *State) refuseReinit(force bool) string {
 	switch {
 	case s.holds() || s.leader().Name == s.Self:
@@ -56,8 +55,7 @@ func reinitable(p Phase) bool {
 	}
 }
 
-// reinitRule leaves a phase in which the server would be kept. The ladder's last rung
-// does the rest.
+// reinitRule leaves a phase in which the server would keep running. The clone rules of the phase Rejoining do the rest.
 func reinitRule() rule {
 	return rule{
 		id: "reinitialize", trigger: ReinitAccepted,
@@ -75,7 +73,7 @@ func reinitRule() rule {
 	}
 }
 
-// reinitWaitingRule holds the ladder's other rungs back while nobody can be copied from.
+// reinitWaitingRule keeps the other rejoin steps from running while there is no member to copy from.
 func reinitWaitingRule() rule {
 	return rule{
 		id: "reinitialize-waiting", when: func(s *State) (bool, string) {

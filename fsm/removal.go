@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// absorbRemoval lets go of a member that is gone for good: races ask it no more, and its slot's time is over. Without a
-// leader it is refused, since that member may be the one to wait for (S26).
+// absorbRemoval forgets a member that is gone for good: races no longer ask it, and its slot is dropped. The request is
+// refused while there is no leader, since the race may have to wait for that member (S26).
 func (e *effects) absorbRemoval(ev events.RemovalRequested) {
 	slot, local := SlotName(ev.Member), e.slotSituation()
 	_, listed := local.SlotMember(slot)
@@ -35,19 +35,20 @@ func (e *effects) absorbRemoval(ev events.RemovalRequested) {
 	}
 }
 
-// Remains is what one member has of another.
+// Remains is what one member still keeps of another.
 type Remains struct {
-	// Remembered: a race would ask it.
+	// Remembered is set if a race would ask the other member.
 	Remembered bool
-	// Slot: one is kept for it, here or by this leader's word on the standbys, and would end with its removal.
+	// Slot is set if a slot is kept for it that its removal would drop: here, or on the standbys by this leader's status
+	// key.
 	Slot bool
-	// Foreign: there is a slot of its name that stays, a permanent or ignored one, or one that never was a member's.
+	// Foreign is set if a slot of its name would stay: a permanent or ignored slot, or one that never was a member's.
 	Foreign bool
-	// InUse: its slot had a reader at the last observation.
+	// InUse is set if its slot had a reader at the last observation.
 	InUse bool
 }
 
-// RemainsOf tells what is left here of the member of that name.
+// RemainsOf returns what this member still keeps of the named one.
 func (s *State) RemainsOf(name events.NodeName) (r Remains) {
 	slot, local := SlotName(name), s.slotSituation()
 	seen, have := local.SeenSlot(slot), local.Slot(slot)

@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Derived is what the journal keeps of a decision beside the event: enough to read
-// it as a story, and a digest of all of it, against which a replay is compared.
+// Derived is what the journal keeps of a decision: enough for a person to read, and a digest of the actions and the
+// state, with which a replay is compared.
 type Derived struct {
 	From    Phase    `json:"from"`
 	To      Phase    `json:"to"`

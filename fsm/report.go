@@ -8,20 +8,19 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Handled is one cell of the report: what comes of an event of that kind in that phase.
+// Handled is one cell of the report: the effects of an event of that kind in that phase.
 type Handled struct {
 	Phase Phase
 	Kind  events.Kind
-	// Moves are the edges that were taken, as "trigger → phase"; Orders the kinds of
-	// actions that were ordered. Neither: the fact was noted, and nothing is to be done.
+	// Moves are the edges that were taken, as "trigger → phase". Orders are the kinds of actions that were ordered. If
+	// both are empty, the event only changed the state.
 	Moves  []string
 	Orders []string
 }
 
-// Survey steps every sample event on every one of the states, and says what came of
-// it per phase and kind of event: the answer to "what does a member in this phase do
-// when that happens?". Faults are what must not be: a refused edge, a violated
-// invariant, a kind that the machine doesn't know, a pair that no state covers.
+// Survey steps every sample event on every state, and returns the effects by phase and kind of event. Faults are
+// defects that it found: a refused edge, a violated invariant, an unknown kind of event, or a pair of phase and kind
+// that no state covers.
 func Survey(states []State, samples func(*State) []events.Event) (cells []Handled, faults []string) {
 	v := survey{machine: New(), cells: map[[2]string]*Handled{}, faults: map[string]bool{}}
 	for i := range states {
@@ -87,8 +86,7 @@ func (v *survey) try(s State, ev events.Event) {
 	v.faults[from+": the machine does not come to rest"] = true
 }
 
-// when is the earliest time at which the event would come: deadlines' events bring
-// their deadline with them.
+// when returns the earliest time at which the event could arrive. The event of a deadline can't arrive before it.
 func when(s *State, ev events.Event) events.Instant {
 	at := s.Now + 1
 	switch e := ev.(type) {

@@ -21,8 +21,8 @@ func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 	holdCurrent(t, "../docs/dev/fsm-events.md", ReportMarkdown(cells))
 }
 
-// representatives keeps one or two states for each situation: the same rule in
-// force, the same actions under way.
+// representatives keeps one or two states for each situation, which is a current rule together with the actions in
+// flight.
 func representatives(visited []State) []State {
 	var kept stateSample
 	for i := range visited {

@@ -6,20 +6,19 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// rule is one line of a phase's decision list. The list is asked from the top;
-// the first rule that applies decides, and those before it become the decision's
-// rejected alternatives. The last rule of each list always applies.
+// rule is one line of a phase's decision list. The rules are checked from the top. The first that applies decides, and
+// those before it become the decision's rejected alternatives. The last rule of each list always applies.
 type rule struct {
 	id string
 	// trigger that the rule chooses; empty: the phase is kept.
 	trigger Trigger
-	// only, if set, says whether the rule is asked at all; one that isn't is no rejected alternative either.
+	// only, if set, says whether the rule is checked at all. A rule that isn't is not listed as rejected either.
 	only func(s *State) bool
 	// when says whether the rule applies, and why (or why not) in a few words.
 	when func(s *State) (bool, string)
 	// do emits the actions and changes the work in progress, after the edge was fired.
 	do func(e *effects)
-	// status is the Patroni-compatible line; nil: the reason's own words.
+	// status returns the Patroni-compatible log line. If it is nil, the reason is used.
 	status func(s *State) string
 }
 
@@ -44,8 +43,8 @@ func (e *effects) order(a Action) events.ActionID {
 	return id
 }
 
-// once emits the action unless one of its kind is in flight already, or a call to
-// the store has just failed without an answer.
+// once emits the action, unless one of its kind is in flight or a call to the store has just failed without an answer.
+// The write of a shared key also waits, for up to a loop_wait, for a view that shows the previous write.
 func (e *effects) once(a Action) {
 	if e.InFlight(a) || (Stored(a) && e.Now < e.Store.RetryAt) {
 		return
@@ -69,7 +68,7 @@ func (e *effects) operate(a Action) {
 	e.Op = &Flight{ID: id, Kind: a.Kind(), Since: e.Now}
 }
 
-// abandon cancels the operation under way and looks at what it leaves.
+// abandon cancels the current operation, and has PostgreSQL observed.
 func (e *effects) abandon() {
 	e.drop(e.Op.ID)
 	e.order(Cancel{ID: e.Op.ID})
@@ -120,7 +119,7 @@ func phaseRules(p Phase) []rule {
 	}
 }
 
-// shutdownRule stands at the top of every phase that an asked-for end interrupts.
+// shutdownRule is at the top of every phase that a shutdown of the agent interrupts.
 func shutdownRule() rule {
 	return rule{
 		id: "shutdown-asked", trigger: ShutdownAsked,
@@ -134,7 +133,7 @@ func shutdownRule() rule {
 	}
 }
 
-// told chooses a rule's words: why it applies, or why it doesn't.
+// reasonFor returns applies, with the reason why the rule applies or why it doesn't.
 func told(applies bool, why, whyNot string) (bool, string) {
 	if applies {
 		return true, why
@@ -142,13 +141,13 @@ func told(applies bool, why, whyNot string) (bool, string) {
 	return false, whyNot
 }
 
-// unresponsive: the server runs, and its monitoring query was not answered.
+// unresponsive reports whether the server runs and has not answered the monitoring query.
 func (s *State) unresponsive() (bool, string) {
 	return told(s.pg().Running && !s.pg().Ready, "PostgreSQL runs and does not answer: "+orNone(s.pg().Why), "PostgreSQL answers, or is down")
 }
 
-// unserving: the same, unless it refuses the agent, for a wrong password for example. Such a server may
-// serve everybody else, and another member would refuse its agent too.
+// hanging is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a
+// server may be serving all other clients, and another member's server would refuse its agent too.
 func (s *State) unserving() (bool, string) {
 	if s.refusing() {
 		return false, "PostgreSQL lives, and refuses the agent: " + s.pg().Why
@@ -158,7 +157,8 @@ func (s *State) unserving() (bool, string) {
 
 func (s *State) refusing() bool { return s.pg().Running && s.pg().Refused }
 
-// silentStatus is the line for a server that runs and doesn't answer: the cause, where it is known, else Patroni's words.
+// unresponsiveStatus returns the log line for a server that runs and doesn't answer: the cause if it is known, and
+// otherwise Patroni's words.
 func silentStatus(words string) func(*State) string {
 	return func(s *State) string {
 		if s.refusing() {

@@ -8,12 +8,12 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// What an operator wants later: a restart of this member's server, remembered by the
-// member (S21), and a switchover, remembered by the request key. Both are judged when
-// their time has come, by the wall clock: it is what the operator meant.
+// An operator can schedule a restart, which the member remembers (S21), or a switchover, which is stored in the
+// failover key. Both are checked when their time has come by the wall clock, since that is the clock the operator
+// meant.
 
-// late is how long after its time something scheduled may still begin. Later than that
-// nobody was there to do it, and the operator counts on it no more.
+// late returns how long after its time a scheduled action may still begin. If it is later, no agent was running at that
+// time, and the operator no longer expects the action.
 func (s *State) late() time.Duration {
 	return max(s.Settings.LoopWait+s.Settings.LoopWait/2, 10*time.Second)
 }
@@ -23,8 +23,8 @@ func (s *State) instantOf(wall int64) events.Instant {
 	return s.Now.Add(time.Duration(wall - s.Wall))
 }
 
-// postponed reports whether the request key's wish is for later, and says until when.
-// One that can't be read, or whose time is long over, is not: it is to be refused.
+// postponed reports whether the request in the failover key is scheduled for later, and says for when. A request with
+// an invalid time, or one long past, is not postponed but refused.
 func (s *State) postponed() (bool, string) {
 	at := s.view().Failover.ScheduledAt
 	t, err := time.Parse(time.RFC3339, at)
@@ -40,8 +40,7 @@ func (s *State) postponed() (bool, string) {
 	}
 }
 
-// missed says why a scheduled wish can't be granted any more; empty: it can, or it
-// isn't a scheduled one.
+// missed returns why a scheduled request can no longer be granted. It is empty if it can, or is not scheduled.
 func (s *State) missed() string {
 	at := s.view().Failover.ScheduledAt
 	if at == "" {
@@ -58,7 +57,7 @@ func (s *State) missed() string {
 	}
 }
 
-// scheduledRestart judges the restart to come: due, to be dropped, or neither; and why.
+// scheduledRestart reports whether the scheduled restart is due, or has to be dropped, and why.
 func (s *State) scheduledRestart() (due, drop bool, text string) {
 	r, p := s.Schedule, s.pg()
 	switch {
@@ -83,7 +82,7 @@ func (s *State) scheduledRestart() (due, drop bool, text string) {
 	}
 }
 
-// dropScheduleRule forgets a scheduled restart that is not to be made.
+// dropScheduleRule cancels a scheduled restart whose conditions are not met.
 func dropScheduleRule() rule {
 	return rule{
 		id: "drop-scheduled-restart", when: func(s *State) (bool, string) {
@@ -98,7 +97,7 @@ func dropScheduleRule() rule {
 	}
 }
 
-// absorbSchedule takes in a restart for later, or that there is to be none.
+// absorbSchedule schedules a restart, or withdraws one.
 func (e *effects) absorbSchedule() {
 	switch ev := e.entry.Event.(type) {
 	case events.RestartRequested:
@@ -122,7 +121,7 @@ func (e *effects) absorbSchedule() {
 	}
 }
 
-// ScheduledRestart is the restart to come in the form of Patroni's member key; nil: none.
+// ScheduledRestart returns the scheduled restart in the format of Patroni's member key, or nil.
 func (s *State) ScheduledRestart() json.RawMessage {
 	r := s.Schedule
 	if r == nil {

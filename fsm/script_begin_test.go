@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Where scripts begin: members that are at work already.
+// The initial states of scripts: members that are already running.
 
 // replica is a standby of pg01 that has been streaming for a while; its lease is L-NAME.
 func (e *env) replica(d *datadriven.TestData, a args) {
@@ -29,7 +29,7 @@ func (e *env) replica(d *datadriven.TestData, a args) {
 	})
 }
 
-// primary is the holder with its lease L-NAME, followed by pg02 and pg03.
+// primary is the leader with its lease L-NAME, followed by pg02 and pg03.
 func (e *env) primary(d *datadriven.TestData, a args) {
 	a = a.with(args{
 		"self": "pg01", "rev": "10", "members": "pg01:primary,pg02:replica,pg03:replica", "optime": "900", "lsn": "900",

@@ -9,10 +9,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Moves between stores in scripts: move=PHASE:EPOCH[:BY[:RUN]] on a line "cluster".
+// A script describes a DCS migration by move=PHASE:EPOCH[:BY[:RUN]] on a line "cluster".
 
-// unremarkable leaves out of an action that it is guarded by the config key as last seen,
-// which every race and hand-over is.
+// unremarkable removes the guard on the last seen config key from an action's description. Every race and hand-over has
+// it.
 func (e *env) unremarkable(action Action) Action {
 	seen := e.s.Store.View.Config.Stored()
 	switch a := action.(type) {

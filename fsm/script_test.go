@@ -53,7 +53,7 @@ func runScripts(t *testing.T) (visited []State) {
 	return visited
 }
 
-// env is one agent's machine under a script.
+// env is one agent's state machine under a script.
 type env struct {
 	t       *testing.T
 	m       *Machine
@@ -63,7 +63,7 @@ type env struct {
 	out     strings.Builder
 	last    map[string]events.ActionID // latest action of each kind
 	kinds   map[events.ActionID]string
-	held    map[string]bool // kinds whose outcomes the script tells itself
+	held    map[string]bool // kinds of actions whose outcomes the script supplies itself
 	fed     events.Event    // the latest event, for "again"
 	said    string
 	quiet   bool
@@ -147,8 +147,7 @@ func (e *env) step(ev events.Event) {
 	}
 }
 
-// fault notes in the script's output what must never happen. A rewrite shows it
-// where it happened; the next run fails on it.
+// fault writes a violation into the script's output. A rewrite shows where it happened, and the next run fails on it.
 func (e *env) fault(format string, a ...any) {
 	line := fmt.Sprintf(format, a...)
 	fmt.Fprintf(&e.out, "VIOLATION: %s\n", line)
@@ -232,9 +231,8 @@ func (e *env) describe(action Action) string {
 	}
 }
 
-// run carries out one line. What every script would have to say again and again,
-// that the member key, the status key and the keeper's deadline were written, is
-// said for it unless it asked to tell those itself ("hold").
+// run carries out one line. It supplies the routine outcomes, which are the writes of the member key, the status key
+// and the keeper's deadline. With "hold" a script supplies these itself.
 func (e *env) run(d *datadriven.TestData) {
 	a := parseArgs(d)
 	switch d.Cmd {
@@ -288,7 +286,7 @@ func (e *env) run(d *datadriven.TestData) {
 	e.now = e.now.Add(time.Millisecond) // nothing is instantaneous
 }
 
-// settle tells the outcomes that no script is about.
+// settle supplies the outcomes that no script is about.
 func (e *env) settle() {
 	for _, kind := range []string{"publish-member", "write-status", "extend-fence"} {
 		for _, f := range e.s.Flight {

@@ -7,23 +7,23 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The facts by which package succession decides whom a race waits for (S25 to S27), and what a leader leaves for that race.
+// This file has the facts by which package succession decides which members a race waits for (S25 to S27), and what a
+// leader publishes for that race when it stops.
 
-// lasted reports whether this member's server streamed until its leader's end, as far as is known: what is
-// missing here then was on its way when the leader died. A stream that broke before shows by what the leader
-// went on to publish.
+// streamedToEnd reports whether this member's server is known to have streamed until its leader died. Any WAL that it
+// lacks was then in transit. A stream that broke earlier is recognized because the leader went on to publish positions.
 func (s *State) lasted() bool {
 	m, end := s.Memory, s.Postgres.StreamEnd
-	// Without a word from the leader in this run its position is from before, and it may have written on since.
+	// If this run has not seen the leader's position grow, the remembered position may be outdated.
 	if s.Store.HeardAt != 0 && s.pg().Received != 0 && m.Position <= s.position() {
 		return true
 	}
-	late := min(s.Settings.LoopWait/2, time.Second) // what the leader wrote last may be heard after its end
+	late := min(s.Settings.LoopWait/2, time.Second) // the leader's last write to the store may arrive after its death
 	return end != 0 && end >= m.Since && s.Store.HeardAt <= end.Add(late)
 }
 
-// replaying: this member can't say yet how far its own WAL goes. A replay that stands still has to be ended by a
-// promotion, so it is waited for only while it goes on.
+// replaying reports whether this member can't say yet how far its own WAL goes. Only a promotion ends a replay that is
+// stuck, so the member waits only while replay advances.
 func (s *State) replaying() bool {
 	return s.pg().Replaying && s.Now < s.replayTimeout()
 }
@@ -33,7 +33,8 @@ func (s *State) replayTimeout() events.Instant {
 	return min(max(s.Postgres.ReplayedAt, up).Add(s.situation().ComebackWait()), up.Add(s.situation().RecoveryWait()))
 }
 
-// noteAwaited remembers who is waited for by its own answer. A host that is busy starting PostgreSQL may miss the next probe.
+// noteAwaited remembers the peers that answered and are waited for. A host that is busy starting PostgreSQL may miss
+// the next probe.
 func (s *State) noteAwaited() {
 	for _, p := range s.Race.Peers {
 		if waits, _ := s.race().Awaits(p); waits && p.Answered && !slices.Contains(s.Race.Awaited, p.Name) {
@@ -42,14 +43,14 @@ func (s *State) noteAwaited() {
 	}
 }
 
-// registered: the member's key is in the store, so its agent lives, or has died within the ttl. On a busy machine it
-// may be slower to answer than anybody's patience.
+// registered reports whether the member's key is in the store, so that its agent is alive or died within the ttl. On a
+// busy host a living agent may miss any timeout.
 func (s *State) registered(n events.NodeName) bool {
 	_, there := s.view().Member(n)
 	return there
 }
 
-// final is where this leader's WAL has ended, for whoever comes next; nil: it didn't end in order.
+// final returns this leader's final LSN for its successor, or nil if the end of its WAL isn't known.
 func (s *State) final() *events.FinalPosition {
 	d := s.Demote
 	if d.End == 0 || s.Postgres.Led == 0 {
@@ -69,8 +70,9 @@ func (s *State) final() *events.FinalPosition {
 	return f
 }
 
-// timelineAt is the timeline that this leader's history was on at a position, as far as the store knows: a leader that was
-// told to end right after its promotion has written nothing, and whoever has its parent's WAL has everything.
+// timelineAt returns the timeline of this leader's history at a position, as far as the store knows. A leader that was
+// shut down right after its promotion has written nothing, so a standby with all WAL of the parent timeline lacks
+// nothing.
 func (s *State) timelineAt(at events.LSN) events.Timeline {
 	if h := s.view().History; h.Timeline() == s.Postgres.Led {
 		for _, l := range h.Lines {
@@ -82,16 +84,16 @@ func (s *State) timelineAt(at events.LSN) events.Timeline {
 	return s.Postgres.Led
 }
 
-// racesBlind: this agent ends, and a Patroni could lead. It doesn't read where this leader's WAL has ended, so what
-// holds it back is a leader key that is left to expire; this member may be back before.
+// patroniMayRace reports whether this agent is shutting down, and a Patroni could lead. Patroni doesn't read the final
+// LSN. It can only be held back by letting the leader key expire, and this member may be back before that.
 func (s *State) racesBlind() bool {
 	return s.Phase == Stopping && !s.syncActive() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		return m.Name != s.Self && m.Regent == "" && m.APIURL != "" && !m.Tags.NoFailover
 	})
 }
 
-// waitDeadlines are the ends of the waits of this file, of a leader's stay, of a standby leader's pauses, and of the time
-// in which others may lead a cluster that the store has forgotten.
+// waitDeadlines returns the ends of these waits: those in this file, a leader's delayed shutdown, a standby leader's
+// retries, and the time in which other members may lead a cluster that the store has lost.
 func (s *State) waitDeadlines() []SetTimer {
 	d := []SetTimer{{"remote", s.Relay.JudgeAt}, {"relay", s.Relay.RetryAt}}
 	if s.Phase == Leading && s.Shutdown != "" {

@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// trioRacing: a has died, and its keys expired a second ago. b streamed until then, and has what a last published.
+// trioRacing is a race after a has died, whose keys expired a second ago. b streamed until then, and has what a last
+// published.
 func trioRacing(s *State) {
 	s.Memory = Memory{
 		Members: []events.Member{trioMember("a", "primary"), trioMember("c", "replica")}, System: s.pg().Data.SystemID, Newest: 9,
@@ -22,7 +23,7 @@ func trioRacing(s *State) {
 	trioWithout("a")(s)
 }
 
-// trioRestarted: b's server was started after the leader's end, and has not streamed since.
+// trioRestarted changes that so that b's server was started after the leader died, and has not streamed since.
 func trioRestarted(s *State) { s.Postgres.State.Received, s.Postgres.StreamEnd = 0, 0 }
 
 // trioAnswer is a peer's answer in the race.

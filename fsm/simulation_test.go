@@ -15,9 +15,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Worlds that are given trouble, and then peace: at no time do two members accept
-// writes, and peace brings a primary that all others follow, within a minute. A failing
-// seed prints its story, and how to play it again.
+// Each simulated world gets random faults, and then none. Two members must never accept writes at the same time. Within
+// a minute after the faults, there must be a primary that all others follow. A failing seed prints its events, and the
+// command to repeat it.
 func TestTheClusterSurvives(t *testing.T) {
 	seeds := 24
 	if testing.Short() {
@@ -55,8 +55,8 @@ func TestTheClusterSurvives(t *testing.T) {
 	}
 }
 
-// heals reports whether the cluster is healthy within a minute, or, where somebody waits for a member that has lost its
-// data or its voice, when that wait is over.
+// heals reports whether the cluster is healthy within a minute. If a member is waiting for one that has lost its data
+// or is unreachable, that wait is added.
 func (w *world) heals() bool {
 	if w.run(time.Minute, w.healthy) {
 		return true
@@ -67,7 +67,8 @@ func (w *world) heals() bool {
 
 var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds (make sim)")
 
-// chosenSeeds are that many, or as many as the flag says, and the rare ones: worlds with what few others have.
+// chosenSeeds returns that many seeds, or as many as the flag says, and the rare ones, which reach situations that few
+// others do.
 func chosenSeeds(seeds int, rare ...int) []int {
 	if *seedsAsked > 0 {
 		seeds = *seedsAsked
@@ -101,7 +102,7 @@ func (w *world) endLate(by mem.Lateness) {
 	}
 }
 
-// situations are states that machines in trouble come through.
+// situations are states that state machines reach under faults.
 func situations(t testing.TB) []State {
 	var visited []State
 	for seed := range 4 {
@@ -126,9 +127,8 @@ func situations(t testing.TB) []State {
 	return representatives(visited)
 }
 
-// trouble is one thing going wrong, or an operator's request. Deleting the leader key by
-// hand is not among them: while its holder's agent is dead or frozen, that takes the
-// promise away with the key.
+// trouble injects one fault, or an operator's request. It never deletes the leader key by hand: while the leader's
+// agent is dead or frozen, that voids the guarantee.
 func (w *world) trouble() {
 	n := w.nodes[w.pick(len(w.nodes))]
 	if p := w.primary(); p != nil && w.pick(2) == 0 {
@@ -194,7 +194,7 @@ func (w *world) trouble() {
 		}
 	case 12:
 		if w.syncOn {
-			return // it promises nothing in maintenance mode
+			return // nothing is guaranteed in maintenance mode
 		}
 		w.maintenance(true)
 		if w.pick(3) > 0 {
@@ -212,7 +212,7 @@ func (w *world) trouble() {
 			n.take(events.RestartRequested{ID: "l", Schedule: &events.RestartSchedule{At: "later", Wall: int64(at)}})
 		}
 	case 13:
-		if n.up && !n.frozen && !w.syncOn { // a failover may cost what is asked
+		if n.up && !n.frozen && !w.syncOn { // a failover may lose acknowledged commits
 			w.note("%s failover asked for", n.name)
 			n.take(events.FailoverRequested{ID: "f", To: n.name})
 		}
@@ -287,8 +287,8 @@ func (w *world) peace() {
 	w.maintenance(false)
 }
 
-// In peace a switchover and a clean end of the holder's agent lose nothing, and take
-// no longer than stopping and promoting do; the death of a node takes ttl and a race.
+// Without faults, a switchover and a clean shutdown of the leader's agent lose nothing, and take only the time to stop
+// and promote. The death of a node takes a ttl and a race.
 func TestChangesOfTheLeader(t *testing.T) {
 	seeds := 6
 	if testing.Short() {
@@ -322,7 +322,7 @@ func TestChangesOfTheLeader(t *testing.T) {
 	}
 }
 
-// change lets the leader change, and looks at what that costs.
+// change changes the leader, and checks the outage and the loss.
 func (w *world) change(what string, outage time.Duration, lossless bool, do func(*node)) {
 	w.t.Helper()
 	w.run(200*time.Millisecond, nil) // the replicas' agents have seen them stream

@@ -12,7 +12,7 @@ import (
 // SlotName is the replication slot that a member of that name streams through.
 func SlotName(n events.NodeName) string { return events.SlotName(n) }
 
-// slotSituation is what package slots needs to know. Don't keep it over a change of the state.
+// slotSituation returns what package slots needs to know. The result is invalid once the state changes.
 func (s *State) slotSituation() *slots.Situation {
 	w := &s.Permanent
 	creating := slices.ContainsFunc(s.Flight, func(f Flight) bool { return f.ID == w.Keep.ID || f.ID == w.Logical.ID })
@@ -41,7 +41,7 @@ func (e *effects) keepSlots() {
 	e.noteAhead()
 	keep, logical := SyncSlots(plan.Keep), SyncSlots(plan.Logical)
 	if e.recordLosses() {
-		logical.Create = nil // once it is there again, nothing else would tell of the loss
+		logical.Create = nil // a re-created slot would hide the loss
 	}
 	e.slotJob(&w.Keep, keep, plan.Missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
 	e.wakeSlots(plan.TouchAt)
@@ -54,7 +54,7 @@ func (e *effects) keepSlots() {
 	e.wakeSlots(e.copyTurn())
 }
 
-// slotJob orders work that is needed when its time has come, and reports whether it did.
+// slotJob orders the work if it is needed and due, and reports whether it did.
 func (e *effects) slotJob(j *SlotJob, a SyncSlots, needed bool) bool {
 	if !needed {
 		j.Failed = ""
@@ -71,7 +71,7 @@ func (e *effects) slotJob(j *SlotJob, a SyncSlots, needed bool) bool {
 	return true
 }
 
-// wakeSlots has the machine stepped at that time, or earlier.
+// wakeSlots makes sure that the state machine is stepped no later than at that time.
 func (s *State) wakeSlots(at events.Instant) {
 	if next := &s.Postgres.SlotsAgain; at > s.Now && (*next <= s.Now || at < *next) {
 		*next = at
@@ -82,8 +82,8 @@ func (s *State) noteSlot(kind slots.News, slot, why string) {
 	s.Permanent.Notes = append(slices.Clone(s.Permanent.Notes), slots.Note{Kind: kind, Slot: slot, Why: why})
 }
 
-// inheritSlots: a new holder keeps slots for those that the one before it kept them for. That
-// one itself is among them, and needs the WAL since then when it comes back.
+// inheritSlots makes a new leader keep slots for the same members as the previous leader did. That one is among them,
+// and needs the WAL since the failover when it returns.
 func (s *State) inheritSlots() {
 	if !s.Settings.UseSlots {
 		return
@@ -101,8 +101,8 @@ func (s *State) inheritSlots() {
 	}
 }
 
-// outcomeSlots: what came of it is seen before more is done, whatever the outcome says. A member that comes
-// now is not to wait a heartbeat for its slot.
+// outcomeSlots has PostgreSQL observed before more slot work is done, whatever the outcome. After a success the pause
+// is short, so that a member that joins now need not wait a loop_wait for its slot.
 func (e *effects) outcomeSlots(ev events.ActionFinished) {
 	w, again := &e.Permanent, e.Settings.LoopWait
 	job := &w.Keep
@@ -129,7 +129,7 @@ func (s *State) SlotReports() []events.SlotReport { return s.slotSituation().Rep
 // RelaysFeedback reports whether this member needs hot_standby_feedback only for the standbys that stream through it.
 func (s *State) RelaysFeedback() bool { return s.slotSituation().RelaysFeedback() }
 
-// StuckSlots names the logical slots that hold WAL on this standby for nobody.
+// StuckSlots names the logical slots that retain WAL on this standby, although nothing reads or advances them.
 func (s *State) StuckSlots() string {
 	var names []string
 	for _, slot := range s.Stuck {

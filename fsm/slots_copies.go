@@ -9,17 +9,18 @@ import (
 	"github.com/pgregent/regent/fsm/slots"
 )
 
-// A standby gets the copies of logical slots that it has fetched by a restart (ADR 0028). This file decides when.
+// A standby needs a restart to install the copies of logical slots that it has fetched (ADR 0028). This file decides
+// when.
 
 const (
-	// copyCalm is how long no other member must have been in a restart before this one begins its own: time for
-	// the store to tell of one that has just begun.
+	// copyQuietTime is how long no other member must have been restarting before this one restarts. In that time the store
+	// shows a restart that has just begun.
 	copyCalm = time.Second
 	// copyTimeout is how long a member that never finishes its start holds the others up.
 	copyTimeout = 5 * time.Minute
 )
 
-// copyChecked takes in from where on the primary protects the copy that it was asked about.
+// copyChecked records the position from which on the primary protects the copy that it was asked about.
 func (s *State) copyChecked(from events.LSN) {
 	w := &s.Permanent
 	if i := slices.IndexFunc(w.Copies, func(c slots.Copy) bool { return c.Name == w.Checked }); i >= 0 {
@@ -28,7 +29,7 @@ func (s *State) copyChecked(from events.LSN) {
 	}
 }
 
-// inheritCopies says what consumers have to expect of a standby that takes over.
+// inheritCopies records, when a standby takes over, what that means for the consumers of its slots.
 func (s *State) inheritCopies() {
 	s.Permanent.Inherited = nil
 	if !s.standbyUp() {
@@ -52,7 +53,7 @@ func (s *State) inheritCopies() {
 	}
 }
 
-// seeCalm keeps the times that standbys take their turns by.
+// noteCopyTurn records the times by which standbys take turns to restart.
 func (s *State) seeCalm() {
 	w := &s.Permanent
 	if len(s.pg().SlotCopies) == 0 {
@@ -69,7 +70,7 @@ func (s *State) seeCalm() {
 	}
 }
 
-// unrest says why this is no time to take a standby away; empty: it is.
+// copyRestartBlocked returns why a standby should not be restarted now, or "" if it may be.
 func (s *State) unrest() string {
 	switch f := s.view().Failover; {
 	case s.Settings.Pause:
@@ -88,9 +89,9 @@ func (s *State) unrest() string {
 	return ""
 }
 
-// copyTurn is when this standby may restart; 0: not as things are. Fetched copies show as a pending restart, and the names
-// give the order. Each one before it has time to be released from synchronous duty and to begin, and no more: its restart
-// may be one that waits for an operator.
+// copyTurn returns when this standby may restart, or 0 if it may not for now. Standbys with fetched copies publish a
+// pending restart, and go in the order of their names. Each earlier one gets just enough time to leave the sync key and
+// begin. It gets no more, because its pending restart may be one that waits for an operator.
 func (s *State) copyTurn() events.Instant {
 	if s.Permanent.Calm == 0 {
 		return 0
@@ -126,7 +127,7 @@ func (s *State) copyRestart() (bool, string) {
 	}
 }
 
-// countCopyRestart: restarts that lead to no safe copy become rarer, from one a minute to one in about an hour.
+// countCopyRestart backs off restarts that lead to no safe copy, from one a minute to about one an hour.
 func (s *State) countCopyRestart() {
 	if w := &s.Permanent; len(s.pg().SlotCopies) > 0 {
 		w.RestartAfter = s.Now.Add(time.Minute << min(w.Restarts, 6))
@@ -158,7 +159,7 @@ func (s *State) RestartDue() bool {
 		case have != nil && !have.Lost:
 			return false
 		case w.Logical.Failed != "" && local.LeaderSlot(p.Name) < s.pg().Data.RedoLSN:
-			return missingFor <= min(2*s.Settings.LoopWait, slots.CopyGrace) // time for the leader to say that the consumer has read on
+			return missingFor <= min(2*s.Settings.LoopWait, slots.CopyGrace) // time for the leader to publish that the consumer has advanced
 		default:
 			return missingFor <= slots.CopyGrace
 		}

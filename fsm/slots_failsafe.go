@@ -6,19 +6,19 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Without the store, the positions of slots travel with failsafe mode's questions and answers. An outage of hours would
-// otherwise fill every disk that has a slot which nobody reads.
+// While the store is unreachable, the requests and answers of failsafe mode carry the positions of slots. Otherwise an
+// outage of hours would fill every disk that has a slot without a reader.
 
 // FailsafeSlots are positions that did not come through the store.
 type FailsafeSlots struct {
-	// Told are those of the primary From, on a standby.
+	// Told, on a standby, are the slot positions of the primary From.
 	From events.NodeName      `json:"from,omitempty"`
 	Told events.SlotPositions `json:"told,omitempty"`
-	// Readers are the standbys' own, on the primary, by the names of their slots.
+	// Readers, on the primary, are the standbys' own positions, by the names of their slots.
 	Readers events.SlotPositions `json:"readers,omitempty"`
 }
 
-// notePrimarySlots believes only a primary that this member has given its promise to.
+// notePrimarySlots records a primary's slot positions, but only if this member gives it a promise.
 func (s *State) notePrimarySlots(ev events.FailsafeAsked) {
 	if s.refusesPromise(ev.From) != "" {
 		return
@@ -38,8 +38,8 @@ func (s *State) noteStandbyPosition(ev events.FailsafeAnswered) {
 	s.Permanent.Failsafe = FailsafeSlots{Readers: append(others, events.SlotAt{Name: slot, LSN: ev.Position})}
 }
 
-// followFailsafeSlots advances a standby's slots to the primary's. The leader key may have expired meanwhile, so it is the history
-// key that says whether positions mean the same on both. No slot is made or dropped.
+// followFailsafeSlots advances a standby's slots to the primary's positions. The leader key may have expired by now, so
+// the history key decides whether both are on the same timeline. No slot is created or dropped.
 func (e *effects) followFailsafeSlots() {
 	f, promise := e.Permanent.Failsafe, e.Failsafe.Promise
 	switch {

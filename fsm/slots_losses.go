@@ -33,12 +33,13 @@ func (s *State) addLoss(loss events.SlotLoss) {
 	if logical && !covers(s.SlotLosses(), loss) {
 		loss.At = time.Unix(0, s.Wall).UTC().Format(time.RFC3339)
 		s.Permanent.Unrecorded = append(slices.Clone(s.Permanent.Unrecorded), loss)
-		s.Publish.Status = false // not only with the next heartbeat
+		s.Publish.Status = false // write it now, not after the next loop_wait
 	}
 }
 
-// recordLosses puts what the notes say into the status key, and reports whether some of it isn't there yet. A former
-// leader forgets what it could not record: a successor notices a missing slot for itself, but not WAL that was given up before its time.
+// recordLosses writes the losses among the notes to the status key, and reports whether any is not there yet. A former
+// leader forgets the losses that it could not record. Its successor notices a missing slot by itself, but not WAL that
+// was lost before it took over.
 func (e *effects) recordLosses() bool {
 	w := &e.Permanent
 	w.Unrecorded = slices.DeleteFunc(slices.Clone(w.Unrecorded), func(l events.SlotLoss) bool {
@@ -55,8 +56,8 @@ func (e *effects) recordLosses() bool {
 	return len(w.Unrecorded) > 0
 }
 
-// noteAhead names the consumers that had read beyond where this leader took over. Only the history tells where that
-// was: the last look at the standby may have been a heartbeat old.
+// noteAhead records the consumers that had read beyond the position at which this leader was promoted. Only the history
+// key has that position, since the last observation of the standby may have been a loop_wait old.
 func (s *State) noteAhead() {
 	h := s.view().History
 	if !s.primaryUp() || len(h.Lines) == 0 || h.Timeline() != s.pg().Timeline {
@@ -70,15 +71,15 @@ func (s *State) noteAhead() {
 	s.Permanent.Inherited = nil
 }
 
-// GaveUp is what a member's key last said of the WAL that it has given up.
+// GaveUp is what a member's key last said about diverged WAL that the member has discarded.
 type GaveUp struct {
 	Member events.NodeName `json:"member"`
 	What   string          `json:"what,omitempty"`
 }
 
-// noteDivergedWAL raises the alarm when a member is seen to give up WAL. A primary that was cut off could not publish how far
-// its consumers had read, so any of them may have that WAL, unless they were held back. What a member reports when it is first seen
-// is from an earlier time.
+// noteDivergedWAL records a possible loss when a member is seen to discard diverged WAL. A primary that was cut off
+// could not publish how far its consumers had read. So any of them may have read that WAL, unless
+// synchronized_standby_slots held them back. What a member reports when it is first seen is old news, and is ignored.
 func (s *State) noteDivergedWAL(members []events.Member) {
 	w := &s.Permanent
 	for _, m := range members {

@@ -79,7 +79,7 @@ func TestPublishedPositionsOfSlots(t *testing.T) {
 	}
 }
 
-// A standby advances its slots each heartbeat, for months.
+// A standby advances its slots every loop_wait, for months.
 func TestAdvancingSlotsIsQuiet(t *testing.T) {
 	const cluster = "cluster rev=20 leader=pg01/L-pg01@10 members=(pg01:primary,pg02,pg03) positions=cdc:700"
 	e := played(t, "replica slots permanent=cdc:logical idle=(pg01,pg03,cdc:logical:700) positions=cdc:700; done sync-slots lsn=700;"+

@@ -1,18 +1,18 @@
 package fsm
 
-// A phase that takes several steps keeps a stage: what it waits for. Stages are part of the journal's snapshots, so
-// their texts stay. The empty one means that there is no such work.
+// A phase with several steps has a stage, which says what it waits for. Stages are stored in the journal's snapshots,
+// so their values must not change. The empty stage means that no such work is under way.
 
-// DemoteStage is how far giving up the leadership is.
+// DemoteStage is the progress of a demotion.
 type DemoteStage string
 
 const (
-	demoteStop    DemoteStage = "stop"    // PostgreSQL ends
-	demoteAsk     DemoteStage = "ask"     // a candidate says whether it has everything
-	demoteMove    DemoteStage = "move"    // the leader key is given to its lease
-	demoteVerify  DemoteStage = "verify"  // nobody knows whether it was: the store is read
+	demoteStop    DemoteStage = "stop"    // PostgreSQL is being stopped
+	demoteAsk     DemoteStage = "ask"     // a candidate is asked whether it has all WAL
+	demoteMove    DemoteStage = "move"    // the leader key is moved to its lease
+	demoteVerify  DemoteStage = "verify"  // the outcome is unknown: the store is read
 	demoteRelease DemoteStage = "release" // the leader key is deleted
-	demoteWord    DemoteStage = "word"    // the key was gone: where the WAL ends is written all the same
+	demoteWord    DemoteStage = "word"    // the key was gone: the final LSN is published anyway
 	demoteDone    DemoteStage = "done"
 )
 
@@ -49,23 +49,23 @@ func (s BootStage) next() BootStage {
 type RaceStage string
 
 const (
-	raceDetach  RaceStage = "detach"  // from the old upstream, and then everybody is asked
-	raceJudge   RaceStage = "judge"   // the answers come in
+	raceDetach  RaceStage = "detach"  // leave the old upstream, before the peers are asked
+	raceJudge   RaceStage = "judge"   // waiting for the answers
 	raceWait    RaceStage = "wait"    // until the next round
 	raceAcquire RaceStage = "acquire" // the leader key
 )
 
-// RejoinStage is the rung of the ladder back to the holder's history.
+// RejoinStage is the current step in getting back onto the leader's timeline history.
 type RejoinStage string
 
 const (
 	rejoinJudge  RejoinStage = "judge"  // the histories are compared
-	rejoinStop   RejoinStage = "stop"   // PostgreSQL ends before anything else
+	rejoinStop   RejoinStage = "stop"   // PostgreSQL is stopped first
 	rejoinRewind RejoinStage = "rewind" // pg_rewind
 	rejoinClone  RejoinStage = "clone"  // a new copy
 	rejoinCloned RejoinStage = "cloned" // it is there, and not started yet
-	rejoinStart  RejoinStage = "start"  // as a standby of the holder
-	// rejoinStartAlone: as a standby of nobody, because nobody leads.
+	rejoinStart  RejoinStage = "start"  // as a standby of the leader
+	// rejoinStartAlone starts a standby without an upstream, because there is no leader.
 	rejoinStartAlone RejoinStage = "start-alone"
 )
 

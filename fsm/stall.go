@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// cannotWork is why this member's server can't work although it runs; empty: it can, as far as is known.
+// cannotWork returns why this member's server can't work although it runs, or "" if no such cause is known.
 func (s *State) cannotWork() string {
 	if s.Stall.Cause == events.StallFull {
 		return ""
@@ -10,8 +10,8 @@ func (s *State) cannotWork() string {
 	return s.Stall.Why
 }
 
-// stalledRule replaces a primary that runs and can't work. One that takes no new session can still be shut down
-// cleanly, so nothing is lost. One whose volume hangs can't.
+// stalledRule replaces a primary that runs and can't work. One that accepts no new session can still be shut down
+// cleanly, so nothing is lost. One whose volume hangs has to be killed.
 func stalledRule() rule {
 	return rule{
 		id: "stalled", trigger: PrimaryStalled,

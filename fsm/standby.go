@@ -8,10 +8,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A standby cluster has no primary: its leader follows a server elsewhere, the remote (ADR 0029). Two certainties are
-// kept apart. Any sign of a standby cluster is enough to make nothing writable (readOnly). To follow the remote, and be
-// rewound to it, the settings have to name it, and the dynamic configuration must not be known to say otherwise
-// (standby): the file's bootstrap.dcs still names the remote years after a promotion.
+// A standby cluster has no primary. Its leader follows a server elsewhere, the remote (ADR 0029). There are two levels
+// of certainty. Any sign of a standby cluster is enough to make nothing writable (readOnly). To follow the remote or be
+// rewound to it (standby), the settings must name it, and the dynamic configuration must not be known to say otherwise.
+// The reason is that bootstrap.dcs in the file still names the remote years after a promotion.
 
 // The values of Memory.Kind.
 const (
@@ -19,7 +19,7 @@ const (
 	kindStandby = "standby"
 )
 
-// rememberKind takes the config key's word, unless an older copy of the store has brought that back.
+// rememberKind takes the kind of cluster from the config key, unless that key comes from a backup of the store.
 func (m *Memory) rememberKind(c events.DynamicConfig) {
 	switch {
 	case c.Version == 0 || c.Version == m.Older:
@@ -30,12 +30,14 @@ func (m *Memory) rememberKind(c events.DynamicConfig) {
 	}
 }
 
-// kindUnreadable: the configuration can't be applied, and has a standby_cluster that names no remote. It may be meant to.
+// kindUnreadable reports whether the configuration can't be applied, and has a standby_cluster section without a
+// remote. The operator may have meant a standby cluster.
 func (s *State) kindUnreadable(c events.DynamicConfig) bool {
 	return s.Configuration.Unusable != "" && bytes.Contains(c.Raw, []byte(`"standby_cluster"`)) && !events.SaysStandby(c.Raw)
 }
 
-// noteKind takes the data directory's word where there is no other, and forgets a cluster of which nothing is left.
+// noteKind takes the kind of cluster from the data directory if there is no other source. It forgets the kind when
+// neither data nor keys are left.
 func (s *State) noteKind() {
 	v, d := s.view(), s.pg().Data
 	switch {
@@ -45,14 +47,14 @@ func (s *State) noteKind() {
 		s.Memory.Kind, s.StandbyData = "", false
 	}
 	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.standby() {
-		s.Pause.Left = nil // that the data follows a primary without an agent is no reason not to lead here
+		s.Pause.Left = nil // the remote has no agent, and is no reason not to lead here
 	}
 }
 
 // standby reports whether this is a standby cluster, and what it follows is known.
 func (s *State) standby() bool { return s.Settings.Standby != nil && s.Memory.Kind != kindOwn }
 
-// readOnly says why nothing may be promoted or started writable; empty: it may.
+// readOnly returns why nothing may be promoted or started as a primary, or "" if it may.
 func (s *State) readOnly() string {
 	switch c := s.view().Config; {
 	case s.standby():
@@ -70,8 +72,9 @@ func (s *State) readOnly() string {
 	}
 }
 
-// hearsay: the store has lost the config key, and this member may have missed a demotion. One on an older timeline than
-// ours has missed the promotion after that.
+// standbyByPeers is for a store that has lost the config key. It returns a reason if a peer knows this as a standby
+// cluster, since this member may have missed the demotion. A peer on an older timeline doesn't count: it has missed a
+// later promotion.
 func (s *State) hearsay() string {
 	for _, m := range s.view().Members {
 		if m.StandbyCluster && m.Name != s.Self && (m.Timeline == 0 || m.Timeline >= s.pg().Timeline) {
@@ -84,7 +87,7 @@ func (s *State) hearsay() string {
 // ReadOnly reports whether this member makes nothing writable, because its cluster is a standby cluster, or may be.
 func (s *State) ReadOnly() bool { return s.readOnly() != "" }
 
-// kindUnknown: this member could lead neither as a primary nor as a standby leader.
+// kindUnknown reports whether this member can lead neither as a primary nor as a standby leader.
 func (s *State) kindUnknown() bool { return s.ReadOnly() && !s.standby() }
 
 // remote is what a standby leader streams from; nil: nothing.
@@ -96,19 +99,19 @@ func (s *State) remote() *events.Upstream {
 	return &up
 }
 
-// standbyLeader reports whether that is this member's role. It stays so until a promotion has ended.
+// standbyLeader reports whether this member is the standby leader. It stays one until its promotion has ended.
 func (s *State) standbyLeader() bool {
 	named := s.holds() || s.Phase == Joining && s.claimed()
 	return named && !s.primaryUp() && (s.ReadOnly() || s.Calls.Role == events.RoleStandbyLeader && s.standbyUp())
 }
 
-// keepsRecovery: the settings don't name the remote, and the server goes on with its files that do. So a promotion
-// still reads the remote's archive to its end.
+// keepsRecovery reports whether the server keeps its recovery settings, although the dynamic configuration no longer
+// names the remote. That way a promotion still reads the remote's archive to its end.
 func (s *State) keepsRecovery() bool {
 	return !s.standby() && s.standbyUp() && (s.Memory.Kind == kindStandby || s.standbyLeader())
 }
 
-// toldRole is the role of the server that answers, as scripts are told it.
+// toldRole returns the running server's role, as it is passed to callbacks.
 func (s *State) toldRole() string {
 	if s.standbyLeader() {
 		return events.RoleStandbyLeader
@@ -116,7 +119,8 @@ func (s *State) toldRole() string {
 	return servedRole(s.pg())
 }
 
-// ReplicationState is where a standby has its WAL from, in Patroni's words; empty: nowhere, or it replays none.
+// ReplicationState returns the source of a standby's WAL in Patroni's words. It is empty if there is none, or replay is
+// stopped.
 func (s *State) ReplicationState() string {
 	switch p := s.pg(); {
 	case !p.InRecovery || p.Outgrown != "":
@@ -130,20 +134,21 @@ func (s *State) ReplicationState() string {
 	}
 }
 
-// serves reports whether the leader's PostgreSQL is what it is going to be, so that histories can be compared with it.
+// serves reports whether the leader's PostgreSQL has its final role, so that histories can be compared with it.
 func (s *State) serves(leader events.Member) bool {
 	return leader.IsPrimary() || s.ReadOnly() && leader.Role == events.RoleStandbyLeader
 }
 
-// rewindSource is a primary where there is one: pg_rewind takes no standby before PostgreSQL 14, and before 16 only
-// one that has had a restartpoint on its timeline.
+// rewindSource returns the remote if there is one, and the leader otherwise. A primary is preferable: pg_rewind accepts
+// no standby before PostgreSQL 14, and before 16 only one that has had a restartpoint on its timeline.
 func (s *State) rewindSource() events.Upstream {
 	up := *s.primary()
 	up.Recovering = s.ReadOnly()
 	return *cmp.Or(s.remote(), &up)
 }
 
-// leftBehind is forked where no history key tells: the standby leader is on a later timeline, and replay stands still.
+// leftBehind is forked for a standby cluster, which has no history key. It reports whether the standby leader is on a
+// later timeline while replay here makes no progress.
 func (s *State) leftBehind() (bool, string) {
 	m, _ := s.view().Member(s.leader().Name)
 	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(waitLimit, s.Settings.LoopWait))
@@ -153,8 +158,9 @@ func (s *State) leftBehind() (bool, string) {
 	return true, fmt.Sprintf("%s is on timeline %d, and replay stands still on %d", m.Name, m.Timeline, s.pg().Timeline)
 }
 
-// weighVerdict is a replica's verdict against a standby leader, whose history isn't the last word: one that doesn't
-// stream may be the one that has to be rewound, and that it has nothing new to send is no fault of the replica's.
+// adjustVerdict adjusts a replica's verdict if it was compared with a standby leader. A standby leader that doesn't
+// stream may itself be the one that has to be rewound. And if it has nothing new to send, that does not count against
+// the replica.
 func (e *effects) weighVerdict(d *events.Divergence) *events.Divergence {
 	if d == nil || !e.ReadOnly() {
 		return d
@@ -173,8 +179,8 @@ func (e *effects) weighVerdict(d *events.Divergence) *events.Divergence {
 	}
 }
 
-// standByRule ends whatever is writable or about to be, and keeps the leader key. The stop is a clean one, so a standby
-// cluster that streams from here gets everything.
+// standByRule stops a server that is writable or about to be, and keeps the leader key. The shutdown is clean, so a
+// standby cluster that streams from this one gets all WAL.
 func standByRule(applies func(*State) bool) rule {
 	return rule{
 		id: "stand-by", trigger: ClusterDemoted, only: (*State).ReadOnly,
@@ -198,7 +204,7 @@ func standByRule(applies func(*State) bool) rule {
 	}
 }
 
-// relayRule stands before every rule that would make the holder's server writable.
+// relayRule comes before every rule that would make the leader's server writable.
 func relayRule() rule {
 	return rule{
 		id: "relay", trigger: StandbyLeaderChosen, only: (*State).ReadOnly,
@@ -220,7 +226,8 @@ func relayRule() rule {
 	}
 }
 
-// shareRule writes the dynamic configuration before there is any data that could be taken for a cluster of its own.
+// shareRule writes the dynamic configuration before the remote is copied, so that the data is never mistaken for an
+// independent cluster.
 func shareRule() rule {
 	return rule{
 		id: "share-standby", only: (*State).standby,
@@ -237,7 +244,7 @@ func (s *State) mayCreate() bool { return empty(s) && s.Boots.Stage == bootClaim
 
 func seedStatus(*State) string { return "trying to bootstrap a new standby leader" }
 
-// seedRule copies the remote: for a new standby cluster, or one in which nobody has data any more.
+// seedRule copies the remote, for a new standby cluster or for one in which no member has data any more.
 func seedRule() rule {
 	return rule{
 		id: "seed", trigger: CloneNeeded, only: (*State).standby,
@@ -254,7 +261,7 @@ func seedRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.Boots = BootstrapWork{} // after a failure the claim is cleared, and anybody may try
+			e.Boots = BootstrapWork{} // after a failure the claim is cleared, and any member may try
 			e.Rejoin.beginClone("", events.RemoteName)
 			e.operate(Clone{From: e.Settings.Standby.Remote, Cluster: e.view().Initialize.SystemID})
 		},
@@ -262,12 +269,13 @@ func seedRule() rule {
 	}
 }
 
-// seeded: the cluster isn't recorded yet, and the data that it begins with is this member's.
+// seeded reports whether the cluster is still being created, and begins with this member's data.
 func (s *State) seeded() bool {
 	return s.view().Initialize.By == s.Self && (s.standby() || !s.pg().Data.WasPrimary() && !s.Postgres.Wrote)
 }
 
-// firstUpstream is whom a new copy is started with. One of the remote may need its WAL to become consistent.
+// firstUpstream returns the upstream with which a new copy is started. A copy of the remote may need the remote's WAL
+// to become consistent.
 func (s *State) firstUpstream() *events.Upstream {
 	if s.Rejoin.Source == events.RemoteName && !s.Settings.Tags.NoStream {
 		return s.remote()

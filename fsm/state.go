@@ -11,9 +11,8 @@ import (
 // StateSchema is the version of State's JSON form in journal snapshots (S20).
 const StateSchema = 1
 
-// State is everything the machine knows. It is a value: Step returns a changed
-// copy, and what slices and pointers refer to is replaced, never changed in place,
-// so that a copy may be read by anyone at any time.
+// State is everything that the state machine knows. It is a value, and Step returns a changed copy. Whatever its slices
+// and pointers refer to is replaced, never changed in place, so any goroutine may read a copy at any time.
 type State struct {
 	Schema   int             `json:"schema"`
 	Seq      uint64          `json:"seq"` // of the last entry absorbed
@@ -25,13 +24,13 @@ type State struct {
 	Version  string          `json:"version"`
 	Settings events.Settings `json:"settings"`
 	Run      string          `json:"run,omitempty"`     // of the agent (see events.AgentStarted)
-	Arrived  string          `json:"arrived,omitempty"` // the move that led to this store
+	Arrived  string          `json:"arrived,omitempty"` // the DCS migration that led to this store
 	Phase    Phase           `json:"phase"`
 	Since    events.Instant  `json:"since"` // when the phase was entered
 	Chain    int             `json:"chain"` // Reconsiders in a row (S22)
 	Defects  int             `json:"defects,omitempty"`
 	NextTick events.Instant  `json:"next_tick"`
-	Timer    SetTimer        `json:"timer"` // the one armed in the shell
+	Timer    SetTimer        `json:"timer"` // the timer that the agent has set
 	Flight   []Flight        `json:"flight,omitempty"`
 	Op       *Flight         `json:"op,omitempty"` // the PostgreSQL operation under way
 	Shutdown string          `json:"shutdown,omitempty"`
@@ -39,10 +38,10 @@ type State struct {
 	ShutdownAt events.Instant `json:"shutdown_at,omitempty"`
 	Requests   []Request      `json:"requests,omitempty"`
 	Journal    string         `json:"journal,omitempty"` // why the journal is degraded
-	// StandbyData: when the agent started, PostgreSQL's files were those of a standby cluster.
+	// StandbyData is set if PostgreSQL's files were those of a standby cluster when the agent started.
 	StandbyData bool `json:"standby_data,omitempty"`
-	// Yields is why this member let others lead although its server may have more than they: that
-	// isn't about to come back. Empty: it may be.
+	// Yields is why other members should not wait for this one's server, although it may have more WAL: it is not about to
+	// come back. It is empty if the server may come back.
 	Yields string `json:"yields,omitempty"`
 
 	Store    StoreState    `json:"store"`
@@ -99,7 +98,7 @@ type Request struct {
 	To      events.NodeName `json:"to,omitempty"`
 	Timeout time.Duration   `json:"timeout,omitempty"` // of a restart or start
 	At      events.Instant  `json:"at,omitempty"`      // when it came, of a restart or start
-	// Written is the action that writes it to the request key.
+	// Written is the action that writes the request to the failover key.
 	Written events.ActionID `json:"written"`
 }
 
@@ -110,29 +109,29 @@ type StoreState struct {
 	At    events.Instant     `json:"at"` // when the view was taken in
 	// Read is when the last linearizable read that has been answered was sent.
 	Read events.Instant `json:"read,omitempty"`
-	// Floor: this member's own writes to the leader key happened at this revision;
-	// older views are past.
+	// Floor is the revision of this member's own last write to the leader key. Older views are stale.
 	Floor   events.Revision `json:"floor,omitempty"`
 	FloorAt events.Instant  `json:"floor_at,omitempty"`
-	// Given is the version of the leader key that this member last sent away, or that a former run may have (S33).
+	// Given is the version of the leader key that this member last tried to release or hand over, or that a previous run
+	// may have (S33).
 	Given events.Revision `json:"given,omitempty"`
 	// LeaderSince is when the leader key was first seen as it is.
 	LeaderSince events.Instant `json:"leader_since,omitempty"`
 	// HeardAt is when the leader's position in the store was last seen to grow.
 	HeardAt events.Instant `json:"heard_at,omitempty"`
-	// Ousted is the member, as last published, whose leader key and member key vanished sooner than
-	// its silence explains: somebody ended its lease early, and its primary may live.
+	// Ousted is the last published key of a leader whose keys vanished too early for an expiry. Its lease was ended by
+	// someone else, and its primary may still be running.
 	Ousted *events.Member `json:"ousted,omitempty"`
-	// AskedAt is when the request key was first seen as it is.
+	// AskedAt is when the current version of the failover key was first seen.
 	AskedAt events.Instant `json:"asked_at,omitempty"`
-	// Answered is the version of the request key that has been dealt with.
+	// Answered is the version of the failover key that has been dealt with.
 	Answered events.Revision `json:"answered,omitempty"`
-	// Refusal is the last one that this member has given as the leader.
+	// Refusal is the last request that this member has refused as the leader.
 	Refusal Refusal `json:"refusal,omitzero"`
 	// ResumedAt is when maintenance mode was seen to be over.
 	ResumedAt events.Instant `json:"resumed_at,omitempty"`
-	// TendedAt is when a write of a shared key ended; the next one waits for a view
-	// that shows what came of it, which is at Tended if it is known to have happened.
+	// TendedAt is when the last write of a shared key ended, and Tended its revision if it succeeded. The next write waits
+	// for a view that shows the result.
 	TendedAt events.Instant  `json:"tended_at,omitempty"`
 	Tended   events.Revision `json:"tended,omitempty"`
 	// RetryAt holds back the next read after one that failed.
@@ -140,7 +139,8 @@ type StoreState struct {
 	// DownSince is when the store stopped answering; 0: it answers.
 	DownSince events.Instant `json:"down_since,omitempty"`
 	Why       string         `json:"why,omitempty"`
-	// ReplacedAt is since when only another store has answered, or an older copy; 0: the one that was opened does.
+	// ReplacedAt is since when only a different store, or a backup of this one, has answered. It is 0 while the original
+	// does.
 	ReplacedAt events.Instant `json:"replaced_at,omitempty"`
 }
 
@@ -149,44 +149,43 @@ type StoreState struct {
 type Lease struct {
 	ID  events.LeaseID `json:"id,omitempty"`
 	TTL time.Duration  `json:"ttl,omitempty"` // as granted
-	// Trust is how much of TTL counts for the belief: no more than the ttl that is set
-	// now, so that a shorter one is obeyed before there is a lease of it.
+	// Trust is how much of TTL counts for the local deadline. It is at most the ttl in the current settings, so a shorter
+	// ttl takes effect before the lease is replaced.
 	Trust time.Duration `json:"trust,omitempty"`
 	// Asked is the ttl that was asked for; Next is a lease of another ttl that is to
 	// take this one's place.
 	Asked time.Duration `json:"asked,omitempty"`
 	Next  *Lease        `json:"next,omitempty"`
-	// Moving: the leader key may hang on Next by now, or later while it has the version From.
+	// Moving is set if the leader key may be on Next by now, or may still get there while it has the version From.
 	Moving bool            `json:"moving,omitempty"`
 	From   events.Revision `json:"from,omitempty"`
-	// Doubt is when it last was not known whether an attempt to move the key there had succeeded; a later
-	// read tells. Zero: it was known of all of them.
+	// Doubt is when an attempt to move the key last had an unknown outcome, or 0. A read sent after that shows the result.
 	Doubt events.Instant `json:"doubt,omitempty"`
 	Sent  events.Instant `json:"sent,omitempty"`
 	// Tried is when the last renewal was sent, answered or not.
 	Tried    events.Instant `json:"tried,omitempty"`
 	Failures int            `json:"failures,omitempty"` // renewals failed in a row
-	// Leads: the last renewal showed the leader key attached to the lease.
+	// Leads is set if the last renewal showed the leader key attached to the lease.
 	Leads bool `json:"leads,omitempty"`
 	// Void is a lease under this member's name that the store said is gone.
 	Void events.LeaseID `json:"void,omitempty"`
-	// Former are the leases of the run before, if that was since the machine booted: the
-	// leader key may still hang on one of them (S10).
+	// Former are the leases of the previous run, if that was since the host booted. The leader key may still be attached
+	// to one of them (S10).
 	Former []events.LeaseID `json:"former,omitempty"`
-	// Revoked is one whose end was asked for, and may come at any time: no later run adopts it (S33).
+	// Revoked is a lease whose revocation was requested, and may take effect at any time. No later run adopts it (S33).
 	Revoked events.LeaseID `json:"revoked,omitempty"`
-	// Inherited: it is a former run's, and this one hasn't held the key with a primary running under it. The journal may lack that run's
-	// last requests, so its end may have been asked for all the same (S33).
+	// Inherited is set for a previous run's lease, until this run holds the leader key with a running primary. The journal
+	// may lack that run's last requests, so it may have requested the revocation (S33).
 	Inherited bool `json:"inherited,omitempty"`
 	// GrantAfter holds back the next attempt to get a lease.
 	GrantAfter events.Instant `json:"grant_after,omitempty"`
 }
 
-// Holder says since which revision this member holds the leader key; zero: it doesn't.
+// Holder says since which revision this member holds the leader key. Revision is 0 if it doesn't.
 type Holder struct {
 	Revision events.Revision `json:"revision,omitempty"`
 	Since    events.Instant  `json:"since,omitempty"`
-	// Outage is what clients saw of the change to this leader.
+	// Outage is how long clients could not write during the change to this leader.
 	Outage time.Duration `json:"outage,omitempty"`
 	// Lost tells why the leadership ended last.
 	Lost events.LossCause `json:"lost,omitempty"`
@@ -199,40 +198,35 @@ type Postgres struct {
 	State events.PostgresState `json:"state"`
 	// Down is the last exit of a whole server, until one is seen to run again.
 	Down *events.PostgresDown `json:"down,omitempty"`
-	// Promoted: this agent promoted the server (or started it as a primary) that
-	// is running now; what else is a primary is a rogue.
+	// Promoted is set if this agent promoted the running server, or started it as a primary. Any other primary is a rogue.
 	Promoted bool `json:"promoted,omitempty"`
-	// Wrote: since its history was last judged the server was a primary, or streamed from one that nobody chose, so it may have
-	// WAL that nobody else has. What a standby streams from an upstream that lacks it
-	// is written over it, and a comparison comes too late then (S23).
+	// Wrote is set if the server may have WAL that no other member has. Since its history was last compared it was a
+	// primary, or streamed from a rogue one. An upstream that lacks this WAL would overwrite it, and a later comparison
+	// would find nothing (S23).
 	Wrote bool `json:"wrote,omitempty"`
-	// Judged is the leadership (its LeaderSince) of whose history ours was last found
-	// to be a part.
+	// Judged is the LeaderSince of the last leader whose history was found to contain the local one.
 	Judged events.Instant `json:"judged,omitempty"`
-	// Compared is the same, found by a judgement: the leader having streamed to us isn't enough.
+	// Compared is like Judged, but is set only by a comparison. A stream from the leader is not enough.
 	Compared events.Instant `json:"compared,omitempty"`
-	// After: observations that began before it are past (an operation ended then).
+	// After is when the last operation ended. Observations that began before are stale.
 	After events.Instant `json:"after,omitempty"`
-	// Look is when to observe again before the next heartbeat.
+	// Look is when to poll the server again, ahead of the next loop_wait.
 	Look events.Instant `json:"look,omitempty"`
-	// SlotsAgain and CheckpointAgain: such an attempt has just been made, and what
-	// came of it is to be seen first.
+	// SlotsAgain and CheckpointAgain delay the next attempt, so that the result of the last one is observed first.
 	SlotsAgain      events.Instant `json:"slots_again,omitempty"`
 	CheckpointAgain events.Instant `json:"checkpoint_again,omitempty"`
 	// Served is the process id of the server that last answered as a primary.
 	Served int `json:"served,omitempty"`
 	// Led is the timeline on which it did.
 	Led events.Timeline `json:"led,omitempty"`
-	// Lingers is since when a primary that somebody else stopped has written its last checkpoint
-	// and goes on running; 0: it doesn't.
+	// Lingers is since when a primary that was stopped from outside has kept running after its shutdown checkpoint, or 0.
 	Lingers events.Instant `json:"lingers,omitempty"`
-	// Silent is since when the server hangs; 0: it doesn't, as far as was seen.
+	// Silent is since when the server has been seen to hang, or 0.
 	Silent events.Instant `json:"silent,omitempty"`
-	// StreamedAt is when a stream that is worth something was last seen: one that Lasts.
+	// StreamedAt is when a stream that Lasts was last seen.
 	StreamedAt events.Instant `json:"streamed_at,omitempty"`
-	// StreamSince is since when each look has seen a stream; 0: the last one saw none. It Lasts once
-	// it has done so for a while or has brought WAL: a walreceiver that is refused what it asks for
-	// streams for a moment too, every few seconds.
+	// StreamSince is since when every observation has shown a stream, or 0. Lasts is set once that has gone on for a
+	// while, or has brought WAL. A walreceiver whose request is refused also streams for a moment, every few seconds.
 	StreamSince events.Instant `json:"stream_since,omitempty"`
 	Lasts       bool           `json:"lasts,omitempty"`
 	// StreamEnd is until when this server streamed from its leader, as far as is known; 0: it has not
@@ -257,15 +251,15 @@ type Keeper struct {
 	Armed   bool   `json:"armed,omitempty"`
 	Adopted bool   `json:"adopted,omitempty"`
 	Fencing bool   `json:"fencing,omitempty"`
-	// Base is what it counts from: revisions of this store come after those of the ones before.
+	// Base is added to this store's revisions, so that they come after those of earlier stores.
 	Base events.Revision `json:"base,omitempty"`
-	// Sent is the last deadline asked for, Revision the leadership it was asked under, as the keeper counts.
+	// Sent is the last deadline that was sent. Revision identifies its leadership, in the keeper's numbering.
 	Sent     events.Instant  `json:"sent,omitempty"`
 	Revision events.Revision `json:"revision,omitempty"`
-	// Earlier is one that was asked for before, and lies beyond. The keeper takes none back, so it may be in effect.
+	// Earlier is a deadline that was sent before Sent, and lies after it. The keeper never moves a deadline back, so it
+	// may be in effect.
 	Earlier events.Instant `json:"earlier,omitempty"`
-	// DisarmAfter holds back the next attempt to take the deadline away; Refuses: the
-	// last one was refused.
+	// DisarmAfter delays the next Disarm. Refuses is set if the last one was refused.
 	DisarmAfter events.Instant `json:"disarm_after,omitempty"`
 	Refuses     bool           `json:"refuses,omitempty"`
 }
@@ -275,52 +269,55 @@ type BootstrapWork struct {
 	Stage BootStage `json:"stage,omitempty"`
 	// Claim is the version of the initialize key as claimed.
 	Claim events.Revision `json:"claim,omitempty"`
-	// Shared: the dynamic configuration is in the store, or is left for later after so many Tries.
+	// Shared is set once the dynamic configuration is in the store, or has been left for later after too many Tries.
 	Shared bool `json:"shared,omitempty"`
 	Tries  int  `json:"tries,omitempty"`
-	// ReadFirst: the record was refused then; the store is read before another try.
+	// ReadFirst is when a write failed. The store is read before the next attempt.
 	ReadFirst events.Instant `json:"read_first,omitempty"`
 	Why       string         `json:"why,omitempty"` // of a failure
 }
 
-// DemoteWork is how far giving up the leadership is.
+// DemoteWork is the progress of a demotion.
 type DemoteWork struct {
 	Stage   DemoteStage    `json:"stage,omitempty"`
 	StageAt events.Instant `json:"stage_at,omitempty"`
 	Why     string         `json:"why,omitempty"`
 	Mode    string         `json:"mode,omitempty"`
-	HandOff bool           `json:"hand_off,omitempty"` // try to give the lease to a candidate
-	// Offer: the same after a stop that had a reason of its own, if the lease outlives it.
+	HandOff bool           `json:"hand_off,omitempty"` // try to hand the leader key to a candidate
+	// Offer is like HandOff, for a stop that had another cause. It applies if the lease outlives the stop.
 	Offer bool `json:"offer,omitempty"`
-	// Keep: the leader key stays here, for the standby leader that this member becomes, or until it knows that it was not replaced.
+	// Keep is set if the leader key is not released: this member becomes the standby leader, or waits to learn whether it
+	// was replaced.
 	Keep bool `json:"keep,omitempty"`
-	// CutOff: another member may be the primary by now, so this one's address is released before the shutdown is complete.
+	// CutOff is set if another member may be the primary by now. Callbacks then release the virtual IP before the shutdown
+	// is complete.
 	CutOff bool `json:"cut_off,omitempty"`
-	// Relayed is what a standby leader was last seen to have. Its heir needs that much; the rest is the remote's to send.
+	// Relayed is the last known position of a standby leader. Its successor needs that much, and gets the rest from the
+	// remote.
 	Relayed events.LSN `json:"relayed,omitempty"`
-	// Planned: an operator stops a primary that works, so nothing may be lost (S34). Written is how far its WAL was
-	// known to go before. Open: that is all that End says, because the real end could not be found.
+	// Planned is set if an operator stops a working primary, so that nothing may be lost (S34). Written is its last known
+	// position before the stop. Open is set if the real end of the WAL could not be found, so that End is only Written.
 	Planned bool       `json:"planned,omitempty"`
 	Written events.LSN `json:"written,omitempty"`
 	Open    bool       `json:"open,omitempty"`
-	// Killed: what is left of the server is killed, and hangs in the kernel (S1).
+	// Killed is set if the server's remaining processes have been killed, and hang in the kernel (S1).
 	Killed bool `json:"killed,omitempty"`
-	// Shut: the server has written its last checkpoint; its last processes may live.
+	// Shut is set once the server has written its shutdown checkpoint. Its last processes may still run.
 	Shut  bool            `json:"shut,omitempty"`
 	To    events.NodeName `json:"to,omitempty"`    // the candidate asked for, or chosen
 	Asked events.NodeName `json:"asked,omitempty"` // by an operator
-	// Anyone: whom the operator asked for need not be a synchronous standby.
+	// Anyone is set if the operator's candidate need not be a synchronous standby.
 	Anyone bool       `json:"anyone,omitempty"`
 	End    events.LSN `json:"end,omitempty"`
-	// Checkpoint is from where on up to End no client misses anything; 0: it isn't known.
+	// Checkpoint is the position after which the WAL up to End has no client's data, or 0 if that isn't known.
 	Checkpoint events.LSN        `json:"checkpoint,omitempty"`
 	Until      events.Instant    `json:"until,omitempty"`  // of waiting for the candidate
 	Failed     []events.NodeName `json:"failed,omitempty"` // candidates that did not answer
-	// Standbys as connected before the stop: whom to ask.
+	// Standbys are those that were connected before the stop. They are the ones to ask.
 	Standbys []events.StandbyState `json:"standbys,omitempty"`
-	// Leave: the agent ends, and leaves PostgreSQL and the lease as they are.
+	// Leave is set if the agent exits, and leaves PostgreSQL and the lease as they are.
 	Leave bool `json:"leave,omitempty"`
-	// Expire: the leader key is left to expire, since a Patroni takes a free one at once.
+	// Expire is set if the leader key is left to expire, because a Patroni would take a free one at once.
 	Expire   bool           `json:"expire,omitempty"`
 	Kills    int            `json:"kills,omitempty"`    // stops that failed
 	RetryAt  events.Instant `json:"retry_at,omitempty"` // of the next stop after one that failed
@@ -328,7 +325,7 @@ type DemoteWork struct {
 	ExitText string         `json:"exit_text,omitempty"`
 }
 
-// ReviveWork is the restart of a crashed primary (start deadline kept: S21).
+// ReviveWork is the restart of a crashed primary. Its deadline survives a restart of the agent (S21).
 type ReviveWork struct {
 	Began    events.Instant `json:"began,omitempty"`
 	Deadline events.Instant `json:"deadline,omitempty"`
@@ -336,7 +333,7 @@ type ReviveWork struct {
 	Tries    int            `json:"tries,omitempty"`
 	RetryAt  events.Instant `json:"retry_at,omitempty"`
 	Why      string         `json:"why,omitempty"`
-	// Short: the start was refused, because the WAL ends before the position on record (S36).
+	// Short is set if the start was refused because the WAL ends before the recorded position (S36).
 	Short bool `json:"short,omitempty"`
 }
 
@@ -355,10 +352,10 @@ type RestartWork struct {
 type Published struct {
 	Member events.Member  `json:"member"`
 	Lease  events.LeaseID `json:"lease,omitempty"`
-	// Position and Status: written since the last heartbeat.
+	// Position and Status are set if the member key and the status key have been written since the last Tick.
 	Position bool `json:"position,omitempty"`
 	Status   bool `json:"status,omitempty"`
-	// Again: a write failed; not before this.
+	// Again delays the next write after a failed one.
 	Again events.Instant `json:"again,omitempty"`
 }
 

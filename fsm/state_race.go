@@ -17,10 +17,10 @@ type RaceWork struct {
 	Probe    events.ActionID `json:"probe"`
 	Peers    []events.Peer   `json:"peers,omitempty"`
 	Verdict  string          `json:"verdict,omitempty"`
-	Waits    bool            `json:"waits,omitempty"`  // the verdict is to wait for somebody who may have more
+	Waits    bool            `json:"waits,omitempty"`  // the verdict is to wait for a member that may have more WAL
 	Source   events.NodeName `json:"source,omitempty"` // a member that is ahead, and streamed from
 	Gained   events.Instant  `json:"gained,omitempty"` // when WAL last came from Source
-	Ahead    events.Instant  `json:"ahead,omitempty"`  // since when nothing but members that are ahead keeps this one from leading
+	Ahead    events.Instant  `json:"ahead,omitempty"`  // since when only members that are ahead keep this one from leading
 	Orphan   events.NodeName `json:"orphan,omitempty"` // a primary that answered in the last round
 	RetryAt  events.Instant  `json:"retry_at,omitempty"`
 	Deferred bool            `json:"deferred,omitempty"` // a peer of equal rank was given its head start
@@ -30,7 +30,7 @@ type RaceWork struct {
 	Sync events.Revision `json:"sync,omitempty"`
 	// Former is the upstream that was left for the race.
 	Former string `json:"former,omitempty"`
-	// Kept: that one lives, and is followed again until it doesn't.
+	// Kept is set if that upstream is still a primary, and is followed again until it stops.
 	Kept bool `json:"kept,omitempty"`
 }
 
@@ -53,7 +53,7 @@ func (r *RaceWork) beginRound(now events.Instant, sync events.Revision) {
 // expect notes the probe whose answers count.
 func (r *RaceWork) expect(probe events.ActionID) { r.Probe = probe }
 
-// survey is a round without a race: a leader that is to end asks who is on the way back.
+// survey starts a round outside of a race. A leader that is shutting down uses it to find members that are starting.
 func (r *RaceWork) survey(probe events.ActionID, again events.Instant) {
 	r.Probe, r.Peers, r.RetryAt = probe, nil, again
 }

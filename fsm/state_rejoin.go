@@ -8,41 +8,41 @@ import (
 
 // Only this file writes State.Rejoin.
 
-// RejoinWork is the ladder back to the holder's history. It survives a restart of
-// the agent (S21), so that no rung is retried for ever.
+// RejoinWork is the progress of getting back onto the leader's timeline history: by following, then by pg_rewind, then
+// by a new copy. It survives a restart of the agent (S21), so that no step is retried for ever.
 type RejoinWork struct {
 	Stage   RejoinStage        `json:"stage,omitempty"`
-	Leader  events.NodeName    `json:"leader,omitempty"` // whom the work is for
-	Since   events.Instant     `json:"since,omitempty"`  // LeaderSince when the judgement began
+	Leader  events.NodeName    `json:"leader,omitempty"` // the leader to rejoin
+	Since   events.Instant     `json:"since,omitempty"`  // its LeaderSince when the comparison began
 	Source  events.NodeName    `json:"source,omitempty"` // of the copy
 	Verdict *events.Divergence `json:"verdict,omitempty"`
-	// Tries counts attempts per rung against this leader's timeline.
+	// The counters below count the attempts of each step since the leader has been on this Timeline.
 	Timeline  events.Timeline `json:"timeline,omitempty"`
 	Rewinds   int             `json:"rewinds,omitempty"`
 	PutOff    int             `json:"put_off,omitempty"` // rewinds and starts that could not begin
 	Clones    int             `json:"clones,omitempty"`
-	Copied    bool            `json:"copied,omitempty"` // a clone went through
+	Copied    bool            `json:"copied,omitempty"` // a clone has succeeded
 	Starts    int             `json:"starts,omitempty"`
 	Stalls    int             `json:"stalls,omitempty"` // followed, but never streamed
 	Gone      bool            `json:"gone,omitempty"`   // the leader has removed the WAL that is needed next
 	NotBefore events.Instant  `json:"not_before,omitempty"`
-	// Rewound: pg_rewind has changed the data in this run of the agent, and it has not been seen to replay since.
+	// Rewound is set if pg_rewind has changed the data in this run of the agent, and no replay has been seen since.
 	Rewound bool `json:"rewound,omitempty"`
 	// Via is the member that the last start was to stream from in place of the leader; empty: there was none.
 	Via events.NodeName `json:"via,omitempty"`
-	// Unanswered counts judgements in a row that failed, as a rule because the leader
-	// can't be reached; JudgeAfter holds back the next one.
+	// Unanswered counts consecutive failed comparisons, usually because the leader is unreachable. JudgeAfter delays the
+	// next one.
 	Unanswered int            `json:"unanswered,omitempty"`
 	JudgeAfter events.Instant `json:"judge_after,omitempty"`
 	Why        string         `json:"why,omitempty"`
-	// Reinit: an operator wants a new copy; FromLeader: of the leader's data.
+	// Reinit is set if an operator has requested a reinitialization. FromLeader requires the leader as its source.
 	Reinit     bool `json:"reinit,omitempty"`
 	FromLeader bool `json:"from_leader,omitempty"`
 }
 
 func (r *RejoinWork) reset() { *r = RejoinWork{} }
 
-// succeeded notes that the standby streams. After a later break the ladder begins at its first rung.
+// succeeded records that the standby streams. After a later break, rejoining begins again with the first step.
 func (r *RejoinWork) succeeded() { *r = RejoinWork{Leader: r.Leader} }
 
 // askReinit notes an operator's request for a new copy.
@@ -50,7 +50,8 @@ func (r *RejoinWork) askReinit(fromLeader bool) {
 	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Why: "an operator asked to start over"}
 }
 
-// agentRestarted keeps the counts of attempts (S21), and forgets the evidence: the data may be another by now.
+// agentRestarted keeps the counts of attempts (S21). It forgets the evidence, since the data may have been replaced
+// meanwhile.
 func (r *RejoinWork) agentRestarted() {
 	r.endStage()
 	r.Unanswered, r.JudgeAfter, r.Rewound = 0, 0, false
@@ -71,7 +72,7 @@ func (r *RejoinWork) explain(why string) { r.Why = why }
 // follow notes the leader that the standby is pointed at.
 func (r *RejoinWork) follow(leader events.NodeName) { r.Leader = leader }
 
-// beginComparison starts to compare histories with a leader on that timeline. Against a new timeline every rung is new.
+// beginComparison starts to compare histories with a leader on that timeline. A new timeline resets all counters.
 func (r *RejoinWork) beginComparison(leader events.NodeName, since events.Instant, timeline events.Timeline) {
 	if timeline != r.Timeline {
 		*r = RejoinWork{Timeline: timeline}
@@ -135,7 +136,7 @@ func (r *RejoinWork) beginStart(via events.NodeName) {
 	r.Stage, r.Starts, r.Via = rejoinStart, r.Starts+1, via
 }
 
-// beginStartAlone counts a start as a standby of nobody.
+// beginStartAlone counts a start as a standby without an upstream.
 func (r *RejoinWork) beginStartAlone() { r.Stage, r.Starts = rejoinStartAlone, r.Starts+1 }
 
 // started notes that the standby is up.

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/fsm/slots"
 )
 
-// keepStatus publishes the holder's position and those of its slots, once a heartbeat.
+// keepStatus publishes the leader's position and those of its slots, once per loop_wait.
 func (e *effects) keepStatus() {
 	v, at := e.view(), e.position()
 	if e.Lease.ID == "" || e.Publish.Status || e.Now < e.Publish.Again || at == 0 || e.InFlight(WriteStatus{}) {
@@ -39,7 +39,7 @@ func (e *effects) keepStatus() {
 	}
 }
 
-// retained are the members' slots that the holder keeps, as published in the status key.
+// retained returns the members' slots that the leader keeps, for the status key.
 func (s *State) retained() []string {
 	out := []string{SlotName(s.Self)}
 	for _, seen := range s.Slots {
@@ -51,9 +51,10 @@ func (s *State) retained() []string {
 	return slices.Compact(out)
 }
 
-// slotPositions are the slots' positions for the status key, the holder's own included. A permanent slot that is to be
-// recreated stays in it, so that whoever creates it knows that there was one. Standbys advance their copies to these positions,
-// in failsafe mode too, so that of a missing logical slot moves on only once the store has its loss.
+// slotPositions returns the positions of the slots for the status key, including the leader's own. A permanent slot
+// that has to be re-created stays in the list, so that the member that creates it knows that it existed. Standbys
+// advance their copies to these positions, also in failsafe mode. So the position of a missing logical slot moves only
+// after the store has recorded its loss.
 func (s *State) slotPositions() []SlotPosition {
 	local := s.slotSituation()
 	out := []SlotPosition{{Name: SlotName(s.Self), LSN: s.position()}}

@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// A leader that is asked to end while nobody streams from it, but a member is on its way back, goes on serving until
-// that one streams: a server that is down streams nothing, so whatever is missing then is waited for without a
-// primary. A rolling restart in a hurry is such a case.
+// A leader may be asked to shut down while no member streams from it, but one is starting. It then keeps serving until
+// that member streams. Otherwise the standby would miss WAL, and the cluster would have to wait for it without a
+// primary. A hurried rolling restart is such a case.
 
-// stayRule stands above the rule that ends a leading agent.
+// stayRule comes before the rule that shuts a leader's agent down.
 func stayRule() rule {
 	return rule{
 		id: "staying", when: func(s *State) (bool, string) { return s.stays() },
@@ -65,18 +65,19 @@ func (s *State) stays() (bool, string) {
 	}
 }
 
-// justLeft is how long a member whose agent has ended may take until that answers again, in a restart.
+// justLeft is how long a restarted agent may take until it answers again.
 const justLeft = 2 * time.Second
 
-// returning: a member that could take over answers, and doesn't stream yet.
+// returning reports whether a member that could take over answers, although it doesn't stream yet.
 func (s *State) returning() bool {
 	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Answered && p.MayLead() && p.Yields == "" })
 }
 
-// stayEnd is until when a leader that was asked to end waits for a replica.
+// stayEnd returns until when a leader that is shutting down waits for a replica.
 func (s *State) stayEnd() events.Instant { return s.ShutdownAt.Add(s.Settings.StopWait) }
 
-// heirStreams: a member that could take over gets everything while PostgreSQL is being stopped.
+// successorStreams reports whether a member that could take over is streaming, and so will get all WAL during the
+// shutdown.
 func (s *State) heirStreams() bool {
 	able := s.handover(s.pg().Standbys).Able()
 	return slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {

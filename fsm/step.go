@@ -7,12 +7,12 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// MaxChain is how many Reconsiders may follow each other before the machine is
-// said to be restless, which is a defect (S22).
+// MaxChain is how many Reconsider events may follow each other. A longer chain means that the state machine is looping,
+// which is a defect (S22).
 const MaxChain = 16
 
-// Machine steps states. It holds no state but looplab's scratch machine, and is
-// not safe for concurrent use; the state's owner owns the machine.
+// Machine computes steps. It holds no state of its own except looplab's arbiter, and is not safe for concurrent use.
+// The goroutine that owns the State owns the Machine.
 type Machine struct {
 	arbiter *arbiter
 	rules   map[Phase][]rule
@@ -54,7 +54,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	return s, d
 }
 
-// decide asks the phase's rules and fires the trigger of the first that applies.
+// decide checks the phase's rules, and fires the trigger of the first that applies.
 func (m *Machine) decide(e *effects) Decision {
 	d := Decision{Seq: e.Seq, At: e.Now, Event: e.entry.Event.Kind(), From: e.Phase, To: e.Phase}
 	if m.rules[e.Phase] == nil {

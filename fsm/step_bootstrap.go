@@ -7,16 +7,16 @@ import (
 // claimFailed is Patroni's line for a member that didn't get to create the cluster.
 const claimFailed = "failed to acquire initialize lock"
 
-// bootstrappingRules create a cluster: initdb, leader key, start writable under
-// the lease (S3), roles, record. The lease comes before the first writable start,
-// so that even a bootstrapper that hangs is fenced.
+// bootstrappingRules create a cluster: run initdb, take the leader key, start the primary under the lease (S3), create
+// the roles, and record the system identifier. The lease comes before the first writable start, so that the server is
+// fenced even if the bootstrapping agent hangs.
 func bootstrappingRules() []rule {
 	writable := func(s *State) bool {
 		switch s.Boots.Stage {
 		case bootStart, bootRoles, bootRecord:
 			return true
 		default:
-			return s.primaryUp() // who started it?
+			return s.primaryUp() // this agent did not start it
 		}
 	}
 	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(writable)...)
@@ -63,10 +63,9 @@ func bootstrappingRules() []rule {
 	)
 }
 
-// resumeRule goes on with a bootstrap that was interrupted: by the loss of the
-// lease, or by the agent's end. The claim is still this member's, and nobody else
-// may create the cluster. Without this, members would wait for a bootstrapper that
-// does something else, or a cluster without its roles would be recorded.
+// resumeRule continues a bootstrap that was interrupted by the loss of the lease or by the agent's exit. The claim is
+// still this member's, so no other member may create the cluster. Without this rule the others would wait for ever, or
+// a cluster without its roles would be recorded.
 func resumeRule() rule {
 	return rule{
 		id: "resume-bootstrap", trigger: InitializeClaimed,
@@ -111,7 +110,7 @@ func (e *effects) advanceBootstrap() {
 		case e.otherLeads():
 			e.Boots.Why = "the leader key was taken by " + string(e.leader().Name)
 		case !e.holds() && !e.claimed() && !e.shared():
-			// Whoever sees a leader may rely on the configuration being there, as with Patroni.
+			// As with Patroni, the config key must exist before there is a leader.
 			e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
 		case e.Lease.ID != "" && !e.holds() && !e.claimed():
 			e.acquire()
@@ -136,16 +135,16 @@ func (e *effects) advanceBootstrap() {
 	}
 }
 
-// shared: there is nothing left to write of the dynamic configuration.
+// shared reports whether the dynamic configuration no longer has to be written.
 func (s *State) shared() bool {
 	return s.Boots.Shared || s.view().Config.Version != 0 || s.Settings.BootstrapConfig == ""
 }
 
-// configTries is how often the dynamic configuration is written before the leader key is taken without it: a
-// store may answer and yet not take it, because it is too long for example.
+// configTries is how often the write of the dynamic configuration is tried before the leader key is taken without it. A
+// reachable store may still reject it, for example because it is too long.
 const configTries = 3
 
-// outcomeConfig: the dynamic configuration was written, or not. Refused means that it is there.
+// outcomeConfig applies the outcome of WriteConfig during a bootstrap. A refusal means that the key exists.
 func (e *effects) outcomeConfig(ev events.ActionFinished) {
 	if e.Phase != Bootstrapping {
 		return
@@ -189,7 +188,7 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 	case ev.Class == events.Refused && theirs.Valid() && theirs != e.pg().Data.SystemID:
 		e.Boots.Why = "another member has created the cluster meanwhile"
 	case ev.Class == events.Refused:
-		// The one before it, whose outcome nobody knew, may have been carried out.
+		// An earlier attempt with an unknown outcome may have succeeded.
 		e.Boots.ReadFirst = e.Now
 	}
 	if done {
@@ -197,7 +196,7 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 	}
 }
 
-// outcomeAcquire: the leader key was not taken, or nobody knows.
+// outcomeAcquire handles an attempt to take the leader key that failed, or whose outcome is unknown.
 func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	if ev.Class != events.Done {
 		e.Store.RetryAt = 0
@@ -207,7 +206,7 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 		e.Failsafe.Landing = e.Now.Add(e.Settings.TTL)
 	}
 	if e.Phase == Bootstrapping && ev.Class != events.Done {
-		// Refused may mean: by our own try, whose outcome nobody knew.
+		// The cause of a refusal may be an earlier attempt with an unknown outcome.
 		e.Boots.ReadFirst = e.Now
 	}
 	if e.Phase == Racing {

@@ -24,8 +24,8 @@ func cloningRules() []rule {
 				case s.Rejoin.Source != s.Rejoin.Leader || there || !s.otherLeads() || s.leader().Name == s.Rejoin.Source:
 					return false, "the copy's source has not been replaced"
 				default:
-					// A dead host's silence can last for hours; that of a replica's agent says
-					// nothing about its PostgreSQL.
+					// A connection to a dead host can hang for hours. Only a leader's missing key counts: that a replica's agent is
+					// gone says nothing about its PostgreSQL.
 					return true, fmt.Sprintf("%s, which was copied from, is gone, and %s leads", s.Rejoin.Source, s.leader().Name)
 				}
 			},
@@ -75,8 +75,7 @@ func cloneFailedStatus(s *State) string {
 	return "failed to bootstrap " + source(s)
 }
 
-// aloneGrace is how long a standby that was started with nobody to follow may take to
-// answer when there is somebody to follow.
+// aloneGrace is how long a standby that was started without an upstream may take to answer, once there is a leader.
 const aloneGrace = 3 * time.Second
 
 // startingRules wait for a standby to come up.
@@ -95,8 +94,8 @@ func startingRules() []rule {
 			status: secondaryStatus,
 		},
 		{
-			// A standby that needs WAL to become consistent never answers while it has
-			// nobody to get it from, and what doesn't answer can't be re-pointed.
+			// A standby that needs WAL to become consistent never answers without an upstream, and it can't be pointed at one
+			// while it doesn't answer.
 			id: "leader-appeared", when: func(s *State) (bool, string) {
 				switch {
 				case s.Rejoin.Stage != rejoinStartAlone || !s.otherLeads():
@@ -132,7 +131,7 @@ func startingRules() []rule {
 	}
 }
 
-// rogueRule: a primary that this agent did not make.
+// rogueRule stops a primary that this agent did not promote.
 func rogueRule() rule {
 	return rule{
 		id: "rogue-primary", trigger: RoguePrimary,
@@ -147,9 +146,8 @@ func rogueRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			// The checkpoint puts the rogue timeline into the control file, without
-			// which pg_rewind before PostgreSQL 16 sees no divergence (S23). It must
-			// not delay the fence by much: fast mode writes it while shutting down.
+			// A checkpoint puts the rogue timeline into the control file. Without that, pg_rewind before PostgreSQL 16 sees no
+			// divergence (S23). It must not delay the fence, so it is left to the fast shutdown.
 			e.beginDemotion(DemoteWork{Why: "promoted behind the agent's back", Mode: "fast"})
 		},
 		status: func(*State) string {
@@ -158,7 +156,7 @@ func rogueRule() rule {
 	}
 }
 
-// cloneable: is there somebody to copy from?
+// cloneable reports whether there is a member to copy from.
 func (s *State) cloneable() (bool, string) {
 	if !s.otherLeads() {
 		return false, "nobody leads"
@@ -172,7 +170,8 @@ func (s *State) cloneable() (bool, string) {
 	return true, "no usable data here, and " + string(s.leader().Name) + " leads"
 }
 
-// restorable: nobody is there to copy from, and a backup may do. One that is soon to lead is waited for.
+// restorable reports whether a backup should be restored, because there is no member to copy from. It first waits a ttl
+// for another member to become the leader.
 func (s *State) restorable() (bool, string) {
 	switch {
 	case !empty(s):
@@ -196,15 +195,16 @@ func (e *effects) beginRestore() {
 	e.operate(Clone{Cluster: e.view().Initialize.SystemID})
 }
 
-// cloneSource is whom to copy. While the sync key names this member it may lead, and what a replica has may lack
-// commits that clients were told of. So it may if the holder isn't promoted after all.
+// cloneSource returns the server to copy. While the sync key names this member, that is the leader: this member may be
+// promoted, and a replica may lack acknowledged commits. The same holds in synchronous mode while the leader has not
+// been promoted yet.
 func (s *State) cloneSource() *events.Upstream {
 	m, _ := s.view().Member(s.leader().Name)
 	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	return topology.Source(s.view(), s.Self, s.Rejoin.FromLeader || third || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
 }
 
-// beginClone starts a copy; the rung is counted before it is tried (S21).
+// beginClone starts a copy. The attempt is counted before it is made (S21).
 func (e *effects) beginClone() {
 	from := e.cloneSource()
 	e.Rejoin.beginClone(e.leader().Name, from.Name)
@@ -213,7 +213,7 @@ func (e *effects) beginClone() {
 	e.operate(Clone{From: *from, Replace: e.Rejoin.Reinit || !empty(e.State)})
 }
 
-// upstream is whom this member is to follow. Nil: nobody.
+// upstream returns the server that this member should follow, or nil.
 func (s *State) upstream() *events.Upstream {
 	if !s.otherLeads() || s.abstains() {
 		return nil
@@ -222,8 +222,8 @@ func (s *State) upstream() *events.Upstream {
 	return topology.Address(s.view(), topology.Follows(s.view(), me, s.leader().Name))
 }
 
-// primary is where the holder's PostgreSQL is; nil while another doesn't lead, or has
-// not said.
+// primary returns the address of the leader's PostgreSQL. It is nil unless another member leads and has published one,
+// and while this member has voted.
 func (s *State) primary() *events.Upstream {
 	if !s.otherLeads() || s.abstains() {
 		return nil

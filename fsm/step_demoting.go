@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// offerWait bounds the search for a member that has everything, after a stop that
-// nobody asked for: the server is down, so nobody can still receive anything.
+// offerWait limits the search for a member with all WAL after an unplanned stop. The server is down, so no standby can
+// receive any more.
 const offerWait = 300 * time.Millisecond
 
-// beginDemotion starts giving up the leadership: PostgreSQL first (S1), the key after.
+// beginDemotion starts a demotion. PostgreSQL is stopped first (S1), and the leader key is released afterwards.
 func (e *effects) beginDemotion(w DemoteWork) {
 	w.Standbys = e.pg().Standbys
 	if w.HandOff && e.standbyLeader() {
@@ -39,11 +39,11 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	e.operate(e.stop(w.Mode, w.HandOff))
 }
 
-// beginStop is the same for an agent that ends.
+// beginStop is beginDemotion for an agent that is shutting down.
 func (e *effects) beginStop(code int, text string) {
 	claim := e.Boots.Claim
 	if e.Demote.Stage != "" && e.Demote.Stage != demoteDone {
-		// The lease is being given up already; go on with that.
+		// A demotion is already under way. Continue with that.
 		e.Demote.Exit, e.Demote.ExitText = code, text
 		return
 	}
@@ -72,9 +72,9 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 	switch ev.Action {
 	case Stop{}.Kind():
 		switch {
-		case e.Demote.Stage != demoteStop: // the key is on its way already
+		case e.Demote.Stage != demoteStop: // the key is already being handed over or released
 		case done:
-			// One that was stopped right after its promotion may never have been seen as the primary that it was.
+			// A server that was stopped right after its promotion may never have been observed as a primary.
 			if _, tl := e.pg().Data.End(); ev.Result.EndLSN != 0 {
 				e.Postgres.Led = max(e.Postgres.Led, tl)
 			}
@@ -111,14 +111,14 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 	}
 }
 
-// outcomeElsewhere: a key was released, or a server stopped, outside of a demotion.
+// outcomeElsewhere handles the release of the key, or a stop of the server, outside of a demotion.
 func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 	done := ev.Class == events.Done
 	switch ev.Action {
 	case HandOver{}.Kind():
 		e.outcomeMove(ev)
 	case ReleaseLeader{}.Kind():
-		if done || ev.Class == events.Refused { // by an attempt whose answer was lost, perhaps
+		if done || ev.Class == events.Refused { // an attempt whose answer was lost may have released it
 			e.released(ev)
 		}
 	case Stop{}.Kind():
@@ -137,7 +137,7 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	case events.Done:
 		e.released(ev)
 	case events.Refused:
-		// The candidate's lease is gone, or the key is no longer ours: the next read tells.
+		// The candidate's lease is gone, or the key is no longer this member's. The next read shows which.
 		e.Demote.Failed = append(append([]events.NodeName(nil), e.Demote.Failed...), e.Demote.To)
 		e.Demote.Stage, e.Demote.StageAt = demoteVerify, e.Now
 	default:
@@ -146,7 +146,7 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	}
 }
 
-// released: the key is not ours any more, and older views don't count.
+// released records that the leader key is no longer this member's, and that older views are stale.
 func (e *effects) released(ev events.ActionFinished) {
 	e.Lease.Leads = false
 	e.Holder = Holder{}
@@ -158,7 +158,7 @@ func (e *effects) released(ev events.ActionFinished) {
 	e.refresh()
 }
 
-// demotingRules give the leadership up; what happens next is found out by rejoining.
+// demotingRules carry a demotion out. The phase Rejoining decides what comes next.
 func demotingRules() []rule {
 	return append(append([]rule{shutdownRule()}, giveUpRules()...), rule{
 		id: "demoted", trigger: Demoted,
@@ -176,7 +176,7 @@ func demotingRules() []rule {
 	})
 }
 
-// giveUpRules are the stages of giving up, in order.
+// giveUpRules are the stages of a demotion, in order.
 func giveUpRules() []rule {
 	return []rule{
 		{
@@ -197,7 +197,7 @@ func giveUpRules() []rule {
 				case !s.pg().Running || s.busy():
 					return false, "PostgreSQL is down"
 				case s.Demote.Stage == demoteDone && s.Phase != Stopping:
-					return false, "the lease is given up" // rejoining fences a rogue
+					return false, "the lease is given up" // the phase Rejoining stops a rogue
 				}
 				return true, "PostgreSQL was started by somebody else; it is stopped again before the key is given up"
 			},
@@ -208,8 +208,8 @@ func giveUpRules() []rule {
 			status: func(s *State) string { return "Demoting self (" + s.Demote.Mode + ")" },
 		},
 		{
-			// The store may have lost its keys while this leader was ending. Without a word from it the others wait
-			// for a member that is on its way back no longer than for a dead one.
+			// The store may have lost its keys while this leader was stopping. Without its final LSN, the others would wait for
+			// this member no longer than for a dead one.
 			id: "leaving-word", when: func(s *State) (bool, string) {
 				return told(s.Demote.Stage == demoteWord, "the leader key was gone; leaving word of where the WAL ends", "no word is to be left")
 			},
@@ -222,7 +222,7 @@ func giveUpRules() []rule {
 				case e.unlocked() && e.view().Status.Version == 0:
 					e.once(ReleaseLeader{Optime: e.Demote.End, Final: e.final(), Forgotten: true})
 				default:
-					e.Demote.Stage = demoteDone // somebody has led since
+					e.Demote.Stage = demoteDone // another member has led since
 				}
 			},
 		},
@@ -313,8 +313,9 @@ func giveUpRules() []rule {
 	}
 }
 
-// heirs are whom the key can be given to, best first. Each is asked for everything, so synchronous mode only
-// says who comes first. Others have to be Regents: it would keep a Patroni, which races for the key, from taking it.
+// handoverTargets returns the members to which the leader key can be handed, the best first. Each must have all WAL
+// anyway, so synchronous mode only affects the order. A member outside the sync key must be a Regent, unless this is a
+// failover: a Patroni races for the key, and synchronous mode would bar it.
 func (s *State) heirs() []events.NodeName {
 	d := s.Demote
 	list := s.handover(d.Standbys).Candidates()
@@ -326,8 +327,8 @@ func (s *State) heirs() []events.NodeName {
 	return list
 }
 
-// candidateLeft is who is to be asked next whether he has everything: the best one that hasn't
-// failed at it, nobody once stop_wait is over.
+// candidateLeft returns the next candidate to ask for its position: the best one that has not failed yet. It is empty
+// once stop_wait is over.
 func (s *State) candidateLeft() events.NodeName {
 	d := s.Demote
 	left := dropFailed(s.heirs(), d.Failed)
@@ -353,13 +354,14 @@ func (e *effects) askCandidate() {
 		Name: d.To, APIURL: m.APIURL, At: d.End, Timeline: e.Postgres.Led, Timeout: min(d.Until.Sub(e.Now), e.Settings.StopWait/2),
 	}
 	if m.HandOff == "" {
-		// A Patroni tells its timeline as of its last loop. It isn't given the key, but races for it.
+		// A Patroni reports the timeline of its last loop, which may be stale. It is not handed the key anyway, but races for
+		// it.
 		ask.Timeline = 0
 	}
 	e.order(ask)
 }
 
-// heard notes what a standby has flushed, as it says itself.
+// heard records the flushed position that a standby has reported.
 func (w *DemoteWork) heard(name events.NodeName, at events.LSN) {
 	if at == 0 {
 		return
@@ -374,8 +376,8 @@ func (w *DemoteWork) heard(name events.NodeName, at events.LSN) {
 	w.Standbys = append(w.Standbys, events.StandbyState{Name: name, Flushed: at})
 }
 
-// expectedLoss says what a failover would cost now, by the latest position that is known of any
-// standby: it may have got more since.
+// expectedLoss describes what a failover would lose now. It uses the best known position of any standby, which may have
+// received more since.
 func (s *State) expectedLoss() string {
 	var nearest events.NodeName
 	var at events.LSN
@@ -407,8 +409,8 @@ func (s *State) expectedLoss() string {
 	}
 }
 
-// release gives the key to nobody in particular, which waits for the whole server's
-// end (S1): a rule orders it then.
+// release releases the leader key without a successor. That must wait until all of the server's processes are gone
+// (S1). If they are not yet, a rule orders it later.
 func (e *effects) release() {
 	e.Demote.Stage, e.Demote.StageAt = demoteRelease, e.Now
 	if !e.doing(Stop{}) {
@@ -425,8 +427,8 @@ func contains(list []events.NodeName, n events.NodeName) bool {
 	return false
 }
 
-// moveKey hands the leader key to the candidate's lease; for a member that doesn't
-// take part in that, a Patroni, the key is released instead (S15), which waits longer.
+// moveKey hands the leader key to the candidate's lease. A Patroni can't take it that way, so for a Patroni the key is
+// released instead (S15), which takes longer.
 func (e *effects) moveKey() {
 	m, ok := e.view().Member(e.Demote.To)
 	if !ok || m.HandOff == "" {

@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// waitLimit is how long a standby may be without a stream before its history is
-// judged; each judgement that found nothing wrong makes the next one later.
+// waitLimit is how long a standby may be without a stream before its history is compared with the leader's. The time
+// doubles with each comparison that finds nothing wrong.
 const waitLimit = 2 * time.Second
 
-// followingRules: a standby, doing well until an edge says otherwise.
+// followingRules are those of a running standby.
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(),
 		postgresLostRule(), outgrownRule(), relayRule(),
@@ -104,7 +104,7 @@ func followingRules() []rule {
 	)
 }
 
-// postgresLostRule: the standby's server is down.
+// postgresLostRule applies when the standby's server is down.
 func postgresLostRule() rule {
 	return rule{
 		id: "postgres-lost", trigger: PostgresLost,
@@ -162,7 +162,7 @@ func upstreamRules() []rule {
 				}
 			},
 			do: func(e *effects) {
-				// The upstream before may be given another history meanwhile, which would be written over ours.
+				// The old upstream may get another history meanwhile, and its WAL would overwrite the local one.
 				if up, p := e.upstream(), e.pg(); up != nil && !p.Streaming && p.ConfiguredUpstream != "" && p.ConfiguredUpstream != up.Addr() {
 					e.operate(Follow{})
 				}
@@ -224,9 +224,9 @@ func upstreamRules() []rule {
 	}
 }
 
-// forked: by the store's history the leader left our timeline before the place where we are.
-// A walreceiver gets what lies before the fork, ends, and is started again: that looks like a stream
-// most of the time, and leads nowhere. A judgement against this leadership overrules it.
+// forked reports whether the history key shows that the leader left this standby's timeline before its position. The
+// walreceiver then gets the WAL up to the fork, exits, and is restarted. That looks like a stream most of the time, but
+// makes no progress. A comparison with the current leader overrules the history key.
 func (s *State) forked() (bool, string) {
 	if s.ReadOnly() {
 		return s.leftBehind()
@@ -242,10 +242,10 @@ func (s *State) forked() (bool, string) {
 	return false, ""
 }
 
-// unjudged: following the leader without a comparison could write its WAL over ours.
-// Two promotions that didn't know of each other give their timelines the same number,
-// so a number is proof only while the leader's is the higher one, or while it is still
-// a standby of ours and this server has streamed since its start: before that it may have been promoted unseen.
+// needsComparison reports whether following the leader without a comparison could overwrite local WAL. Two independent
+// promotions give their timelines the same number. So timeline numbers are proof in only two cases. Either the leader's
+// is higher. Or the leader is still a standby on the same timeline, and this server has streamed since its start;
+// before that it may have been promoted unnoticed.
 func (s *State) unjudged() bool {
 	forked, _ := s.forked()
 	switch {
@@ -259,26 +259,25 @@ func (s *State) unjudged() bool {
 	return s.Postgres.Wrote || ours > m.Timeline || ours == m.Timeline && (m.IsPrimary() || s.Postgres.StreamEnd == 0)
 }
 
-// fromLeader reports whether the leader streams to this member, and was never followed
-// without need of a judgement.
+// fromLeader reports whether this member streams from the leader, and can't have WAL of its own.
 func (s *State) fromLeader() bool {
 	up := s.primary()
 	return up != nil && s.pg().Streaming && s.pg().Upstream == up.Addr() && !s.Postgres.Wrote
 }
 
-// timeoutEnd is when a standby without a stream is judged.
+// timeoutEnd returns when the history of a standby without a stream is compared.
 func (s *State) timeoutEnd() events.Instant {
 	return s.lastProgress().Add(waitLimit * time.Duration(1<<min(s.Rejoin.Stalls, 5)))
 }
 
-// stranded: the leader has removed the WAL that this standby needs next. A stream that doesn't last is no
-// sign of the contrary.
+// stranded reports whether the leader has removed the WAL that this standby needs next. A stream that ends again at
+// once does not disprove that.
 func (s *State) stranded() bool {
 	return s.Rejoin.Gone && s.standbyUp() && !s.Postgres.Lasts && s.Rejoin.Leader == s.leader().Name
 }
 
-// lastProgress: a standby that replays without a stream has WAL from elsewhere, an archive for example.
-// The time in which its replay was held up doesn't count against it.
+// lastProgress returns when the standby last made progress. Replay counts too, since it may get WAL from an archive.
+// The time in which replay was held up doesn't count against it.
 func (s *State) lastProgress() events.Instant {
 	return max(s.Postgres.StreamedAt, s.Postgres.ReplayedAt, s.Postgres.HeldAt, s.Since, s.Store.LeaderSince)
 }
@@ -298,8 +297,8 @@ func (s *State) replayHeld() string {
 	}
 }
 
-// resumedEnd is until when nobody races after maintenance mode: a member that has not
-// heard of its end keeps a primary without a lease (S11).
+// resumedEnd returns until when no member races after maintenance mode. A member that has not heard of the mode's end
+// keeps its primary running without a lease (S11).
 func (s *State) resumedEnd() events.Instant {
 	if s.Pause.Left != nil && s.Store.ResumedAt != 0 {
 		return s.Store.ResumedAt.Add(s.Settings.TTL) // its agent may be about to take charge again
@@ -322,13 +321,13 @@ func (s *State) resetWork() {
 // promote leaves recovery under the lease.
 func (e *effects) promote() {
 	e.resetWork()
-	e.Failsafe.Promise = FailsafePromise{} // over, or its holder has handed the key over
+	e.Failsafe.Promise = FailsafePromise{} // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken()})
 }
 
-// taken are the cluster's switches from this member's timeline on. It doesn't have what came after them.
+// taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
 func (s *State) taken() []events.HistoryLine {
 	lines := s.view().History.Lines
 	i := slices.IndexFunc(lines, func(l events.HistoryLine) bool { return l.Timeline == s.pg().Timeline })

@@ -72,7 +72,7 @@ func trioEmptied(s *State) {
 	s.Postgres.State = events.PostgresState{Data: events.DataDir{Content: events.DataEmpty}}
 }
 
-// trioNoStream: the stream ended a minute ago.
+// trioNoStream makes the stream have ended a minute ago.
 func trioNoStream(s *State) {
 	s.Postgres.State.Streaming, s.Postgres.State.Upstream = false, ""
 	s.Postgres.Lasts, s.Postgres.StreamEnd, s.Postgres.StreamedAt = false, s.Since, s.Since
@@ -91,7 +91,7 @@ func trioSynchronous(s *State) {
 		Data: []events.SyncData{{Member: "a", ID: "A", LSN: 80}, {Member: "b", ID: "B", LSN: 80}}}
 }
 
-// trioLeaderSilent: b is the synchronous standby, and a's heartbeats have ended.
+// trioLeaderSilent makes b the synchronous standby, and ends a's heartbeats.
 func trioLeaderSilent(s *State) {
 	trioSynchronous(s)
 	s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseSilent})

@@ -1,6 +1,6 @@
 package fsm
 
-// initRules: the agent has started and believes nothing.
+// initRules wait until the agent has observed the store, the keeper and PostgreSQL.
 func initRules() []rule {
 	return []rule{
 		shutdownRule(),
@@ -13,8 +13,8 @@ func initRules() []rule {
 				case !s.Keeper.Up:
 					return false, "the keeper is not there yet"
 				case s.Store.Read == 0:
-					// A watch's first view may be this node's own old copy of the store;
-					// the place of a member is found from what holds now.
+					// A watch's first view may be this node's own stale copy of the store. The member's role must follow from the
+					// current state.
 					return false, "the store has not answered a linearizable read yet"
 				default:
 					return true, "the store and PostgreSQL have been observed"
@@ -26,8 +26,8 @@ func initRules() []rule {
 			},
 		},
 		{
-			// What the keeper has armed, it stops in time. A primary without that and
-			// without a word from the store may be a second one.
+			// The keeper stops an armed primary in time. One that is neither armed nor confirmed by the store may be a second
+			// primary.
 			id: "unclaimed-primary", trigger: PrimaryUnclaimed,
 			when: func(s *State) (bool, string) {
 				switch {
@@ -59,7 +59,7 @@ func initRules() []rule {
 			},
 			do: func(e *effects) {
 				if e.Store.Read == 0 {
-					e.refresh() // what PostgreSQL or the keeper keep waiting asks the store for nothing
+					e.refresh() // no read is needed while only PostgreSQL or the keeper is missing
 				}
 			},
 			status: func(*State) string { return "waiting for the DCS" },

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// joiningRules find this member's place: new cluster, new copy, or back to what it was.
+// joiningRules decide how this member starts: it creates a cluster, copies one, or resumes its former role.
 func joiningRules() []rule {
 	rules := append([]rule{shutdownRule(), foreignRule(), pausedForeignRule()}, joiningRunningRules()...)
 	rules = append(rules, reinitRule(), pausedStoppedRule(), rule{
@@ -17,8 +17,8 @@ func joiningRules() []rule {
 			case d.Content != events.DataBroken:
 				return false, "the data directory is " + d.Content
 			case d.SystemID.Valid() && s.otherLeads():
-				// Its control file can be read, so it is our own verb that broke off. Whether a
-				// copy may replace it is decided where that was ordered.
+				// The control file is readable, so an operation of this agent was interrupted. The phase Rejoining decides whether
+				// a copy may replace the data.
 				return false, "the data directory is this cluster's, " + d.Problem + ", and " + string(s.leader().Name) + " leads"
 			default:
 				return true, "the data directory can't be used: " + d.Problem
@@ -49,14 +49,14 @@ func joiningRules() []rule {
 	})
 }
 
-// foreign: the store's cluster and the data directory's are not the same.
+// foreign reports whether the data directory belongs to another cluster than the one in the store.
 func (s *State) foreign() bool {
 	mine, theirs := s.pg().Data.SystemID, s.view().Initialize.SystemID
 	return mine.Valid() && theirs.Valid() && mine != theirs
 }
 
-// foreignRule ends an agent whose data is another cluster's. A primary that accepts
-// writes under the lease is let be: it is the store's key that is wrong then.
+// foreignRule ends an agent whose data belongs to another cluster. A primary that accepts writes under the lease is
+// left running, because then it is the store's key that is wrong.
 func foreignRule() rule {
 	text := func(s *State) string {
 		return fmt.Sprintf("system ID mismatch, node %s belongs to a different cluster: %s != %s",
@@ -82,7 +82,7 @@ func foreignRule() rule {
 
 func empty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
 
-// joiningEmptyRules: there is no data here.
+// joiningEmptyRules handle an empty data directory.
 func joiningEmptyRules() []rule {
 	return []rule{
 		{
@@ -154,7 +154,7 @@ func orNone(s string) string {
 	return s
 }
 
-// claimable: may this member try to create the cluster?
+// claimable reports whether this member may try to create the cluster.
 func claimable(s *State) (bool, string) {
 	v := s.view()
 	switch {
@@ -181,7 +181,7 @@ func claimable(s *State) (bool, string) {
 	}
 }
 
-// deadClaim: an empty initialize key whose writer is gone for good (S17).
+// deadClaim reports whether the initialize key is an empty claim whose writer is gone for good (S17).
 func deadClaim(s *State) (bool, string) {
 	i := s.view().Initialize
 	switch {
@@ -198,8 +198,8 @@ func deadClaim(s *State) (bool, string) {
 	return false, "the member that claimed it may still be at work"
 }
 
-// adoptRule: a primary runs, and the lease is ours. That is how an agent finds its
-// primary when it starts, or after an operation whose outcome it did not learn.
+// adoptRule applies when a primary runs here and this member holds the lease. An agent finds its primary like that when
+// it starts, or after an operation with an unknown outcome.
 func adoptRule() rule {
 	return rule{
 		id: "adopt-primary", trigger: PrimaryAdopted,
@@ -223,7 +223,7 @@ func adoptRule() rule {
 	}
 }
 
-// joiningRunningRules: PostgreSQL runs already (an agent was restarted).
+// joiningRunningRules handle a PostgreSQL that is already running, as after a restart of the agent.
 func joiningRunningRules() []rule {
 	return []rule{
 		{
@@ -310,7 +310,7 @@ func joiningRunningRules() []rule {
 	}
 }
 
-// joiningStoppedRules: data, and no server.
+// joiningStoppedRules handle a data directory on which no server runs.
 func joiningStoppedRules() []rule {
 	return []rule{
 		relayRule(),

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// needed: the phase is safe only under the lease, from its first moment.
+// needed is for mustHold in a phase that needs the lease from its first moment.
 func needed(*State) bool { return true }
 
 // promotingRules wait until PostgreSQL has left recovery.
@@ -23,7 +23,7 @@ func promotingRules() []rule {
 			do: func(e *effects) {
 				e.Race.reset()
 				e.Unfit = Unfit{}
-				e.extendFence() // if it was somebody else who promoted it
+				e.extendFence() // in case it was promoted by hand
 				e.refresh()
 			},
 			status: leaderStatus,
@@ -51,8 +51,8 @@ func promotingRules() []rule {
 	)
 }
 
-// stuckRule gives up a promotion whose recovery stands still: before it ends PostgreSQL runs
-// restore_command once more, which may wait for an archive that is away.
+// stuckRule abandons a promotion whose recovery makes no progress. Before recovery ends, PostgreSQL runs
+// restore_command once more, and that may hang on an unreachable archive.
 func stuckRule() rule {
 	return rule{
 		id: "stuck", trigger: PromoteFailed,
@@ -82,7 +82,7 @@ func stuckRule() rule {
 	}
 }
 
-// leadingRules: the primary under its lease.
+// leadingRules are those of a primary under its lease.
 func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)
@@ -139,17 +139,16 @@ func leadingRules() []rule {
 	)
 }
 
-// hungAtLeast is the patience with a hanging primary if primary_start_timeout and ttl are shorter: single
-// looks fail on a busy machine.
+// hungAtLeast is the lower limit of hungTimeout. Single probes can fail on a busy host.
 const hungAtLeast = 10 * time.Second
 
-// hungTimeout is how long a primary may stand still before another member takes its place.
+// hungTimeout returns how long a primary may hang before another member replaces it.
 func (s *State) hungTimeout() time.Duration {
 	return max(s.Settings.PrimaryStartTimeout, s.Settings.TTL, hungAtLeast)
 }
 
-// hungRule gives up a primary that runs and answers nothing, on a hanging disk for example, when it had as
-// long as a start may take.
+// hungRule demotes a primary that runs and has not answered for as long as a start may take, for example because its
+// disk hangs.
 func hungRule() rule {
 	return rule{
 		id: "hung", trigger: StartTimedOut,
@@ -197,17 +196,17 @@ func (s *State) keyMissing() (bool, string) {
 }
 
 func (e *effects) takeBack() {
-	if e.Lease.ID != "" && !e.InFlight(RefreshView{}) { // one is after an attempt that was refused
+	if e.Lease.ID != "" && !e.InFlight(RefreshView{}) { // a refused attempt is followed by a read
 		e.acquire()
 	}
 }
 
-// lingerLimit is how long a primary that somebody else stopped may wait for its standbys and its
-// archiver. They get the rest from the next server.
+// lingerLimit is how long a primary that was stopped from outside may wait for its standbys and its archiver. They get
+// the remaining WAL from the next server.
 const lingerLimit = 2 * time.Second
 
-// lingeringRule ends a server that accepts nothing any more and doesn't end: a standby that has
-// stopped answering holds it up for wal_sender_timeout, a minute by default.
+// lingeringRule stops a server that accepts no connections and doesn't exit. An unreachable standby delays the shutdown
+// for wal_sender_timeout, which is a minute by default.
 func lingeringRule() rule {
 	return rule{
 		id: "lingering", when: func(s *State) (bool, string) {
@@ -226,7 +225,7 @@ func lingeringRule() rule {
 	}
 }
 
-// dataLostRule: the server is down and its data directory empty.
+// dataLostRule applies when the server is down and its data directory is empty.
 func dataLostRule() rule {
 	return rule{
 		id: "data-lost", trigger: DataLost,
@@ -245,8 +244,8 @@ func dataLostRule() rule {
 	}
 }
 
-// crashFailoverRule is primary_start_timeout 0: no restart while somebody can take
-// over. While nobody can, the restart is tried, and the request stays open.
+// crashFailoverRule implements primary_start_timeout 0: a crashed primary is not restarted if a replica can take over.
+// While none can, the restart is tried, and the rule keeps being checked.
 func crashFailoverRule() rule {
 	return rule{
 		id: "crash-failover", trigger: CrashFailover,

@@ -4,12 +4,12 @@ import (
 	"time"
 )
 
-// Some parameters must be as high on a standby as they were on the primary that wrote the WAL. When they were raised, and
-// the primary was restarted first, PostgreSQL 14 and later pause the replay until the standby is restarted too, and
-// can't promote it; earlier ones shut down. Each start of a standby takes the values that the WAL asks for.
+// Some parameters must be at least as high on a standby as on the primary that wrote the WAL. If they are raised and
+// the primary is restarted first, a standby is "outgrown". PostgreSQL 14 and later then pause replay until a restart,
+// and can't be promoted. Earlier versions shut down. Each start of a standby uses the values that the WAL requires.
 
-// outgrownRule restarts a standby whose replay stands still for that, before anything is made of it. A pause that a person
-// made stays. It also restarts one for the logical slots that it has fetched.
+// outgrownRule restarts an outgrown standby before it is promoted or follows another server. A pause of replay by an
+// operator is left alone. The rule also restarts a standby to install the logical slots that it has fetched.
 func outgrownRule() rule {
 	return rule{
 		id: "outgrown", trigger: ParametersOutgrown,
@@ -40,15 +40,15 @@ func (s *State) outgrown() (bool, string) {
 		return s.copyRestart()
 	case why == "" || !s.standbyUp():
 		return false, "replay isn't held up by parameters"
-	case s.Settings.Pause && !s.believes(): // else somebody wants it to lead
+	case s.Settings.Pause && !s.believes(): // unless it is to be promoted
 		return false, "maintenance mode is on, and replay stands still until somebody restarts PostgreSQL: " + why
 	default:
 		return true, "the primary's parameters were raised, and replay stands still until PostgreSQL is restarted: " + why
 	}
 }
 
-// outgrownWithin is how long after the start of the primary its standbys are looked at more often: whether it has outgrown
-// them shows when they have replayed the first of its WAL.
+// outgrownWithin is how long standbys are polled more often after the primary has started. Whether they are outgrown
+// shows when they replay its first WAL.
 const outgrownWithin = 5 * time.Second
 
 // mayOutgrow reports whether the primary was restarted just now.

@@ -8,9 +8,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// What the phases do differently in maintenance mode: nothing is started, stopped,
-// demoted or raced for that an operator has not asked for. A primary stays one, with or
-// without the leader key; what isn't one gives the key up.
+// This file has what the phases do differently in maintenance mode. There is no start, stop, demotion or race unless an
+// operator asks for it. A primary stays one, with or without the leader key. A leader whose server is not a primary
+// releases the key.
 
 // pausedLeadingRules come before the rules that would demote.
 func pausedLeadingRules() []rule {
@@ -49,9 +49,9 @@ func pausedLeadingRules() []rule {
 	}
 }
 
-// resumedRule: the mode ended while this primary's lease was not confirmed: its agent hung, or the
-// store was silent. Whether the leader key can be had is found out as by an agent that has just
-// started. The others don't take over beside it: they ask its PostgreSQL first.
+// resumedRule applies when maintenance mode ends while this primary's lease is unconfirmed, because its agent hung or
+// the store was unreachable. The member then checks the leader key as if it had just started. The others don't take
+// over meanwhile, because they ask its PostgreSQL first.
 func resumedRule() rule {
 	return rule{
 		id: "resumed-without-lease", trigger: LeaseToFind,
@@ -77,14 +77,16 @@ func resumedRule() rule {
 	}
 }
 
-// askingAnew: the primary that maintenance mode has left isn't stopped for a failed call yet. Whatever was under
-// way while its agent hung has timed out, however well the store is.
+// rereadsAfterResume reports whether a primary gets another read of the store after maintenance mode, instead of being
+// stopped for a failed call. Calls that were in flight while the agent hung have timed out, even if the store is
+// healthy.
 func (s *State) askingAnew() bool {
 	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.unlocked()
 	return failed && s.Now < s.anewEnd() && s.primaryUp() && !s.Keeper.Armed && !s.holds() && !s.otherLeads()
 }
 
-// anewEnd gives the store the time of one call, and less than the others wait before they race (resumedEnd).
+// rereadDeadline gives the store the time of one call, and less than the other members wait before they race
+// (resumedEnd).
 func (s *State) anewEnd() events.Instant {
 	if s.Phase != Joining || s.Store.ResumedAt == 0 {
 		return 0
@@ -92,8 +94,8 @@ func (s *State) anewEnd() events.Instant {
 	return s.Store.ResumedAt.Add(min(s.Settings.RetryTimeout, s.Settings.TTL/2))
 }
 
-// restful phases are those in which maintenance mode keeps the agent from ending over
-// another cluster's data. The others are in the middle of something.
+// idlePhase reports whether maintenance mode keeps the agent from exiting in this phase if it finds another cluster's
+// data. The other phases are in the middle of an operation.
 func restful(p Phase) bool {
 	switch p {
 	case Joining, Starting, Following, Rejoining, Racing, Leading, Relaying:
@@ -103,8 +105,8 @@ func restful(p Phase) bool {
 	}
 }
 
-// pausedForeignRule: with another cluster's data nothing can be done but to give the
-// leader key up. When the mode ends, the agent does.
+// pausedForeignRule only releases the leader key if the data is another cluster's. The agent exits when maintenance
+// mode ends.
 func pausedForeignRule() rule {
 	return rule{
 		id: "paused-foreign", when: func(s *State) (bool, string) {
@@ -118,8 +120,7 @@ func pausedForeignRule() rule {
 	}
 }
 
-// noPrimary: maintenance mode is on, and the server is not the primary that the leader
-// key stands for.
+// noPrimary reports whether maintenance mode is on, and the server is down or a standby.
 func (s *State) noPrimary() (bool, string) {
 	switch {
 	case !s.paused():
@@ -135,7 +136,7 @@ func (s *State) noPrimary() (bool, string) {
 	}
 }
 
-// givingUpRule gives the leader key up first: with it, a standby would be promoted.
+// givingUpRule releases the leader key first. With the key, a standby would be promoted.
 func givingUpRule() rule {
 	return rule{
 		id: "paused-giving-up", when: func(s *State) (bool, string) {
@@ -160,7 +161,7 @@ func letGoStatus(s *State) string {
 	return "removed leader lock because postgres is not running"
 }
 
-// letGoRule looks for this member's place, which is not that of a primary.
+// letGoRule returns to the phase Joining when the server is no longer a primary.
 func letGoRule() rule {
 	return rule{
 		id: "paused-not-primary", trigger: LetGo,
@@ -170,15 +171,15 @@ func letGoRule() rule {
 	}
 }
 
-// letGo gives the leader key up without anything else.
+// letGo releases the leader key, and does nothing else.
 func (e *effects) letGo() {
 	if e.holds() {
 		e.releaseKey(0, nil)
 	}
 }
 
-// mayTakeKey: may a primary that runs in maintenance mode take the leader key? The
-// first one does.
+// mayTakeKey reports whether a primary that runs in maintenance mode may take the leader key. If there are several, the
+// first one gets it.
 func (s *State) mayTakeKey() (bool, string) {
 	f, known := s.request(), s.view().History.Timeline()
 	_, alive := s.view().Member(f.Candidate)
@@ -202,7 +203,8 @@ func (s *State) mayTakeKey() (bool, string) {
 	}
 }
 
-// toleratedRule: a primary that an operator made, or that has lost the leader key.
+// toleratedRule leaves a primary running in maintenance mode, although an operator promoted it or it has lost the
+// leader key.
 func toleratedRule() rule {
 	return rule{
 		id: "paused-primary", trigger: PrimaryTolerated,
@@ -226,14 +228,14 @@ func toleratedRule() rule {
 	}
 }
 
-// finishing: the server was stopped by its agent, for something that an operator asked
-// for and that isn't over: a switchover's old primary, a member that is built again.
+// finishing reports whether the agent itself stopped the server, for an operator's request that is not complete yet,
+// such as a switchover or a reinitialization.
 func (s *State) finishing() bool {
 	d := s.Postgres.Down
 	return d != nil && d.Ours && !d.Fenced
 }
 
-// pausedStoppedRule: what is down stays down.
+// pausedStoppedRule leaves a stopped server down in maintenance mode.
 func pausedStoppedRule() rule {
 	return rule{
 		id: "paused-down", when: func(s *State) (bool, string) {
@@ -260,8 +262,8 @@ func pausedStoppedRule() rule {
 	}
 }
 
-// Startable: maintenance mode keeps PostgreSQL down, and an operator's restart starts it:
-// as a standby, since nobody has said that this member is to lead.
+// Startable reports whether maintenance mode keeps PostgreSQL down, so that an operator's restart starts it. It is
+// started as a standby, since the operator has not asked this member to lead.
 func (s *State) Startable() bool {
 	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.busy()
 	return s.Settings.Pause && rests && s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
@@ -281,7 +283,7 @@ func (e *effects) settleStart(r Request) {
 	}
 }
 
-// pausedRunningRule: what runs is neither stopped nor rewound.
+// pausedRunningRule keeps a running server from being stopped or rewound in maintenance mode.
 func pausedRunningRule() rule {
 	return rule{
 		id: "paused-running", when: func(s *State) (bool, string) {
@@ -294,15 +296,15 @@ func pausedRunningRule() rule {
 	}
 }
 
-// mayLeave: an agent that ends in maintenance mode leaves its server as it is, unless it
-// is in the middle of something that it has begun with the server.
+// mayLeave reports whether an agent that shuts down can leave its server as it is. It can in maintenance mode, unless
+// it is in the middle of an operation, a restart or a bootstrap.
 func (s *State) mayLeave() bool {
 	half := s.Op != nil || s.Restart.ID != "" || s.Boots.Stage != "" && s.Boots.Stage != bootDone
 	return s.paused() && !half
 }
 
-// leavingRule takes the keeper's deadline away before the agent ends: it would stop the
-// primary otherwise. If the keeper will not have it, the server is stopped in order.
+// leavingRule disarms the keeper before the agent exits, since the keeper would otherwise stop the primary. If the
+// keeper refuses, the server is shut down cleanly.
 func leavingRule() rule {
 	return rule{
 		id: "leaving", when: func(s *State) (bool, string) {
@@ -326,7 +328,7 @@ func leavingRule() rule {
 	}
 }
 
-// request is the operator's request that counts now. One for later says nothing yet.
+// request returns the switchover or failover request that is due now. A scheduled one doesn't count.
 func (s *State) request() events.FailoverRequest {
 	f := s.view().Failover
 	if !f.Pending() || f.ScheduledAt != "" || f.Version == s.Store.Answered {

@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// probeTimeout bounds the questions to the peers; a dead host must not be waited out (S16).
+	// probeTimeout limits the probes of the peers, so that a dead host does not delay the race (S16).
 	probeTimeout = 300 * time.Millisecond
-	// patientProbe is the same for a member that can't lead without the answers.
+	// slowProbeTimeout replaces it for a member that can't lead without the answers.
 	patientProbe = time.Second
-	// leftTimeout is the same where maintenance mode left a primary without its agent and without a
-	// deadline: to take its silence for its end would make two.
+	// orphanProbeTimeout replaces it if maintenance mode has left a primary without an agent and a deadline. To mistake a
+	// slow answer for its death would make a second primary.
 	leftTimeout = 3 * time.Second
-	// raceRetry is when a race that could not be decided is run again.
+	// raceRetry is the pause before an undecided race is run again.
 	raceRetry = 200 * time.Millisecond
-	// keptRetry is the same while the living primary is followed: that may take hours.
+	// keptRetry replaces it while a primary without an agent is followed, which may go on for hours.
 	keptRetry = time.Second
-	// headStart is what a peer of equal position and better rank is given.
+	// headStart is how long this member waits for a peer with the same position and a better rank.
 	headStart = 300 * time.Millisecond
 )
 
-// racingRules: detach from the old primary, ask the peers, and take the key if
-// nobody is better. Rank orders who starts first; the guarded write decides (S14, S16).
+// racingRules detach from the old primary, ask the peers, and take the leader key if no peer is better. Rank decides
+// who tries first, and the guarded write decides who wins (S14, S16).
 func racingRules() []rule {
 	return []rule{
 		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(),
@@ -139,8 +139,8 @@ func racingRules() []rule {
 	}
 }
 
-// beginRace detaches from the old primary first: what it might still send must not
-// change our position after the vote.
+// beginRace detaches from the old primary first. WAL that it might still send must not change this member's position
+// after the vote.
 func (e *effects) beginRace() {
 	e.Race.begin(e.Now, e.pg().ConfiguredUpstream)
 	if e.called() {
@@ -165,10 +165,9 @@ func (e *effects) deferRace() {
 	e.catchUp()
 }
 
-// keepOrphan follows a primary again that maintenance mode has left without its agent and without
-// a deadline. It serves on, and nobody can take over, for as long as it lives: what it
-// acknowledges would be lost with it. This member was its standby until the race began, so no
-// history is to be judged.
+// keepOrphan follows a primary again that maintenance mode has left without an agent and a deadline. As long as it
+// runs, no member can take over, and without a standby its commits would be lost with it. This member was its standby
+// until the race began, so the histories need no comparison.
 func (e *effects) keepOrphan() {
 	left := e.Pause.Left
 	if left == nil || left.Name != e.Race.Orphan {
@@ -182,13 +181,12 @@ func (e *effects) keepOrphan() {
 		e.Race.postpone(e.Now.Add(keptRetry))
 	default:
 		e.Race.keepFormer()
-		e.Vote = Vote{} // a standby that had an upstream had given none
+		e.Vote = Vote{} // a standby that had an upstream had not voted
 		e.operate(Follow{Upstream: &up})
 	}
 }
 
-// staleRace forgets the answers of a race after a freeze: while this member stood
-// still, a primary may have come and gone (S16, S24).
+// staleRace discards the answers of a race after a freeze. Another primary may have come and gone meanwhile (S16, S24).
 func (e *effects) staleRace() {
 	if e.Phase == Racing && e.Race.Stage != raceDetach {
 		e.Race.dropAnswers()
@@ -196,13 +194,13 @@ func (e *effects) staleRace() {
 	}
 }
 
-// probe asks everybody, and reads the store linearizably beside it (S17).
+// probe asks all peers, and reads the store linearizably at the same time (S17).
 func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
 	e.refresh()
 	left, timeout := e.Pause.Left, probeTimeout
 	if !e.lasted() && !e.race().Complete() {
-		timeout = patientProbe // it will not lead without an answer, or a longer wait
+		timeout = patientProbe // without an answer it would have to wait longer
 	}
 	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
@@ -215,17 +213,17 @@ func (e *effects) probe() {
 	if o := e.Store.Ousted; o != nil && o.APIURL != "" && !slices.ContainsFunc(peers, func(p PeerAddr) bool { return p.Name == o.Name }) {
 		peers = append(peers, PeerAddr{Name: o.Name, APIURL: o.APIURL})
 	}
-	if e.otherLeads() { // a takeover doesn't wait for those who are known to be silent
+	if e.otherLeads() { // a takeover doesn't wait for members that are known to be unreachable
 		peers = slices.DeleteFunc(peers, func(p PeerAddr) bool { return e.Hears(p.Name).Since != 0 || !e.registered(p.Name) })
 	}
 	if e.Race.Source != "" {
-		e.order(ObservePostgres{}) // our own position grows
+		e.order(ObservePostgres{}) // the local position is advancing
 	}
 	e.Race.expect(e.order(ProbePeers{Peers: peers, Timeout: timeout}))
 }
 
-// answerRequest empties the request key after a race, whoever was wished for: left
-// standing, it would depose the winner as soon as it leads.
+// answerRequest empties the failover key after a race, whichever candidate it names. Otherwise the request would demote
+// the winner as soon as it leads.
 func (e *effects) answerRequest() {
 	f := e.view().Failover
 	if !f.Pending() || f.ScheduledAt != "" {

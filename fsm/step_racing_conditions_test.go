@@ -23,7 +23,7 @@ func raceQuorum() *State {
 	return s
 }
 
-// raceSync is the same race where commits waited for both b and c, so that nobody votes.
+// raceSync is the same race where commits waited for both b and c, so that no votes are needed.
 func raceSync() *State {
 	s := raceQuorum()
 	s.Store.View.Sync.Quorum, s.Vote, s.Race.Peers[0].Detached = 0, Vote{}, nil

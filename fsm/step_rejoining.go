@@ -8,23 +8,23 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The ladder's bounds: how often a rung is tried against one timeline of the
-// upstream before the next one. A server that doesn't start may suffer from its
-// configuration, which a copy doesn't cure: two minutes of pauses come before it.
-// Failing to start or to stream is never enough for a copy: the data must have diverged, or its WAL be gone (S45).
+// These limits say how often a step of rejoining is tried against one timeline of the upstream, before the next step
+// is. A server may fail to start because of its configuration, which a new copy doesn't fix, so the starts are spread
+// over two minutes. Failing to start or to stream is never enough for a new copy: the data must have diverged, or its
+// WAL must be gone (S45).
 const (
 	maxStarts  = 8
 	maxRewinds = 2
 	maxStalls  = 3
-	// maxPutOff is how many rewinds that could not begin, because the source was away for example, don't count.
+	// maxPutOff is how many rewinds don't count if they could not begin, for example because the source was unreachable.
 	maxPutOff = 8
 )
 
 const walGone = "the WAL that this replica needs is gone from the primary"
 
-// rejoiningRules lead a member whose PostgreSQL is down, or doesn't stream, back
-// to the holder's history: judge by ancestry (S23), then follow, rewind, or clone;
-// what was followed must stream, or the next rung is taken.
+// rejoiningRules bring a member whose PostgreSQL is down, or doesn't stream, back onto the leader's history. They
+// compare the timeline histories (S23), and then follow, rewind or clone. If the standby does not stream after a step,
+// the next one is tried.
 func rejoiningRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
@@ -34,7 +34,7 @@ func rejoiningRules() []rule {
 			return true, string(s.Rejoin.Leader) + " doesn't lead any more; comparing with it is left off"
 		},
 		do: func(e *effects) {
-			// It may be dead, and its silence long; a race must not wait for that.
+			// That leader may be dead and the connection may hang. A race must not wait for it.
 			e.abandon()
 			e.Rejoin.dropVerdict()
 		},
@@ -182,7 +182,8 @@ func rejoiningRules() []rule {
 	})
 }
 
-// verdict of the last judgement, if it was made against the current leader, since it last took the leader lock.
+// verdict returns the result of the last comparison, if that was with the current leader since it last took the leader
+// lock.
 func (s *State) verdict() events.Verdict {
 	if s.Rejoin.Verdict == nil || !s.sameLeadership() {
 		return ""
@@ -190,7 +191,7 @@ func (s *State) verdict() events.Verdict {
 	return s.Rejoin.Verdict.Verdict
 }
 
-// ladderRules are the rungs.
+// rejoinStepRules choose the next step: compare, follow, rewind or clone.
 func ladderRules() []rule {
 	return []rule{
 		{
@@ -298,7 +299,8 @@ func ladderRules() []rule {
 	}
 }
 
-// rewindable: the verdict asks for a rewind, and it may still help. Data that has not diverged yet is never given up for a copy.
+// rewindable reports whether the verdict asks for a rewind, and one may still help. A delayed replica that has not
+// replayed the diverged WAL is always rewound, never replaced.
 func (s *State) rewindable() bool {
 	return s.verdict() == events.VerdictRewind &&
 		(s.Rejoin.Verdict.Unreplayed || s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds)
@@ -311,8 +313,8 @@ func (s *State) awaitsCheckpoint() bool {
 	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
 }
 
-// judge starts a judgement, always against the primary: a standby that is to be
-// followed may itself still be on the way.
+// compareHistory starts a comparison. It is always with the leader, since a cascading upstream may itself still be
+// rejoining.
 func (e *effects) judge() {
 	up := e.primary()
 	if up == nil {
@@ -324,7 +326,7 @@ func (e *effects) judge() {
 	e.operate(Judge{Upstream: *up})
 }
 
-// outcomeRejoin takes in the end of a rung.
+// outcomeRejoin applies the outcome of a step of rejoining.
 func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	if e.Phase == Relaying {
 		e.outcomeRelay(ev)
@@ -380,7 +382,8 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	}
 }
 
-// startFailed counts a standby that waited in vain for WAL like one that doesn't stream. No copy helps against a backlog.
+// startFailed counts a standby that waited in vain for WAL like one that doesn't stream. A start that the archive's
+// backlog prevented doesn't count, since a new copy would not help.
 func (e *effects) startFailed(result events.Result) {
 	e.Rejoin.holdUntil(e.Now.Add(backoff(e.Rejoin.Starts)))
 	switch {
@@ -400,12 +403,12 @@ func backoff(failures int) time.Duration {
 	return min(500*time.Millisecond<<min(max(failures-1, 0), 7), time.Minute)
 }
 
-// sameLeadership: the last judgement was against the holder of today, since it holds.
+// sameLeadership reports whether the last comparison was with the current leader, since it last took the leader lock.
 func (s *State) sameLeadership() bool {
 	return s.Rejoin.isAgainst(s.leader().Name, s.Store.LeaderSince)
 }
 
-// unanswered says that judgements fail, in words that stay the same while they do.
+// unanswered says that comparisons fail. The text does not change from one attempt to the next.
 func (s *State) unanswered() string {
 	return fmt.Sprintf("comparing our history with that of %s fails, and is tried again: %s", s.Rejoin.Leader, s.Rejoin.Why)
 }

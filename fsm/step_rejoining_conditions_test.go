@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// trioRejoining: b's standby runs without a stream, and its history is to be compared with a's.
+// trioRejoining has b's standby run without a stream, with its history yet to be compared with a's.
 func trioRejoining(s *State) {
 	trioNoStream(s)
 	s.Phase, s.Rejoin = Rejoining, RejoinWork{Leader: "a", Since: s.Store.LeaderSince, Timeline: 1}

@@ -7,31 +7,33 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// RelayWork is how far a standby leader is with the remote.
+// RelayWork is a standby leader's progress in following the remote.
 type RelayWork struct {
-	// Of is the address that was judged last; Verdict what came of it, empty if nothing did, and Why its words.
+	// Of is the address of the last comparison. Verdict is its result, or empty if it failed, and Why explains that.
 	Of      string         `json:"of,omitempty"`
 	Verdict events.Verdict `json:"verdict,omitempty"`
 	Why     string         `json:"why,omitempty"`
-	// Sound: the stream has not broken since a judgement found nothing wrong. A stream alone proves nothing: after
-	// a fork the walreceiver comes and goes.
+	// Sound is set if the stream has not broken since a comparison found nothing wrong. A stream alone proves nothing,
+	// because after a fork the walreceiver keeps reconnecting.
 	Sound bool `json:"sound,omitempty"`
-	// Gone: the remote has removed the WAL that is needed next.
+	// Gone is set if the remote has removed the WAL that is needed next.
 	Gone bool `json:"gone,omitempty"`
-	// Judgements since the stream was sound; Rewinds that were refused against the remote's Timeline; Starts that failed in a row.
+	// Judgements counts the comparisons since the stream was Sound. Rewinds counts those that ran or were refused against
+	// the remote's Timeline, and Starts the consecutive failed starts.
 	Judgements int             `json:"judgements,omitempty"`
 	Timeline   events.Timeline `json:"timeline,omitempty"`
 	Rewinds    int             `json:"rewinds,omitempty"`
 	Starts     int             `json:"starts,omitempty"`
-	// JudgeAt holds back the next judgement, RetryAt the next other operation after one that Failed.
+	// JudgeAt delays the next comparison. RetryAt delays any other operation after one that Failed.
 	JudgeAt events.Instant `json:"judge_at,omitempty"`
 	RetryAt events.Instant `json:"retry_at,omitempty"`
 	Failed  string         `json:"failed,omitempty"`
-	// ComparedAt is when this member, as a replica, was last judged against a standby leader.
+	// ComparedAt is when this member, as a replica, last compared its history with a standby leader's.
 	ComparedAt events.Instant `json:"compared_at,omitempty"`
 }
 
-// relayingRules: the leader of a standby cluster. Nothing is writable, so nothing is stopped for want of the lease.
+// relayingRules are those of a standby leader. Nothing is writable, so the server is not stopped when the lease is
+// lost.
 func relayingRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
 		id: "over", trigger: RelayEnded,
@@ -43,7 +45,7 @@ func relayingRules() []rule {
 		},
 		do: func(e *effects) {
 			if e.doing(Judge{}) {
-				e.abandon() // a remote that is dead may be silent for long
+				e.abandon() // the connection to a dead remote may hang for long
 			}
 			e.Relay = RelayWork{}
 		},
@@ -82,8 +84,8 @@ func relayingRules() []rule {
 	})
 }
 
-// remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not,
-// and its data is never replaced by a new copy: it may be the last one.
+// remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not.
+// Its data is never replaced by a new copy, because it may be the last one left.
 func remoteRules() []rule {
 	free := func(s *State) bool { return !s.busy() && s.Now >= s.Relay.RetryAt }
 	return []rule{{
@@ -145,7 +147,7 @@ func (s *State) relaySource() *events.Upstream {
 	return s.remote()
 }
 
-// remoteVerdict is the last one, if it was about today's remote.
+// remoteVerdict returns the last verdict, if it was about the current remote.
 func (s *State) remoteVerdict() events.Verdict {
 	if up := s.relaySource(); up == nil || up.Addr() != s.Relay.Of {
 		return ""
@@ -153,7 +155,8 @@ func (s *State) remoteVerdict() events.Verdict {
 	return s.Relay.Verdict
 }
 
-// relayUpstream is the remote once it has been judged (ADR 0015), and while it stays what the server is pointed at.
+// relayUpstream returns the remote if a comparison allows following it (ADR 0015), or if the server already points at
+// it and has no WAL of its own. It is nil otherwise.
 func (s *State) relayUpstream() *events.Upstream {
 	up, p := s.relaySource(), s.pg()
 	if up != nil &&
@@ -167,7 +170,7 @@ func (s *State) relayRewinds() bool {
 	return s.remoteVerdict() == events.VerdictRewind && s.Settings.UsePgRewind && s.Relay.Rewinds < maxRewinds && !s.Settings.Pause
 }
 
-// cannotRelay: the leader key is better given up.
+// cannotRelay reports whether the standby leader should release the leader key.
 func (s *State) cannotRelay() (bool, string) {
 	down := !s.pg().Running && !s.unseen()
 	switch {
@@ -233,7 +236,8 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 		e.judgedRemote(ev)
 		return
 	case Rewind{}.Kind():
-		// Whatever pg_rewind says, the histories are compared again (S23). One that a silent remote broke off isn't counted.
+		// Whatever pg_rewind says, the histories are compared again (S23). A rewind that failed because the remote was
+		// unreachable isn't counted.
 		w.Verdict, w.Why, w.JudgeAt = "", ev.Why, 0
 		if done || ev.Class == events.Refused {
 			w.Rewinds++
@@ -266,7 +270,7 @@ func (e *effects) judgedRemote(ev events.ActionFinished) {
 	}
 }
 
-// seeRelay takes in what an observation means for a standby leader.
+// seeRelay updates Relay from an observation.
 func (s *State) seeRelay() {
 	if !s.pg().Streaming {
 		s.Relay.Sound = false
@@ -276,7 +280,8 @@ func (s *State) seeRelay() {
 	}
 }
 
-// keepRelay maintains the holder's keys in a standby cluster. Timelines are the remote's, so there is no history to write.
+// keepRelay maintains the leader's keys in a standby cluster. The timelines are the remote's, so it writes no history
+// key.
 func (e *effects) keepRelay() {
 	if e.Phase != Relaying || !e.believes() || !e.standbyUp() {
 		return
@@ -294,7 +299,7 @@ func (e *effects) keepRelay() {
 	if f := v.Failover; f.Pending() && f.Version == e.Store.Answered {
 		e.once(ClearFailover{Version: f.Version})
 	}
-	if e.standby() && e.syncKey().Leader != "" { // after a promotion it would name members that lack what came since
+	if e.standby() && e.syncKey().Leader != "" { // after a promotion it would name members that lack later WAL
 		e.writeSync(WriteSync{Delete: true})
 	}
 	e.keepStatus()
@@ -302,7 +307,8 @@ func (e *effects) keepRelay() {
 	e.keepSlots()
 }
 
-// relaySeeks: a stream is about to begin, and is to be published before the next heartbeat.
+// relaySeeks reports whether a stream is about to begin. PostgreSQL is then polled, so that the stream is published
+// before the next loop_wait.
 func (s *State) relaySeeks() bool {
 	return s.Phase == Relaying && s.remoteVerdict() == events.VerdictFollow && !s.pg().Streaming
 }

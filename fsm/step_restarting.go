@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// restartAsked: an operator's restart that can begin now.
+// restartAsked reports whether an operator has requested a restart that can begin now.
 func (s *State) restartAsked() (bool, string) {
 	if s.busy() || !s.pg().Ready || !s.restartable() {
 		return false, "PostgreSQL can't be restarted now"
@@ -23,7 +23,7 @@ func (s *State) restartAsked() (bool, string) {
 	return false, "nobody asked for a restart"
 }
 
-// restartable: without the lease a primary could not be started again (S3).
+// restartable is false for a primary that could not be started again, for example without the lease (S3).
 func (s *State) restartable() bool {
 	return !s.primaryUp() || s.believes() && !s.foreign() && !s.ReadOnly()
 }
@@ -49,7 +49,7 @@ func (e *effects) beginRestart() {
 	e.operate(stop)
 }
 
-// restartingRules: stop, start in the same role.
+// restartingRules stop PostgreSQL, and start it in the same role.
 func restartingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(func(s *State) bool { return s.Restart.Primary })...)
 	up := func(s *State) bool {
@@ -141,7 +141,8 @@ func (s *State) restartLimit() time.Duration {
 	return s.Settings.PrimaryStartTimeout
 }
 
-// restartDeadline is when a primary's restart is given up. The limit is for the start: a stop has as long as it makes progress.
+// restartDeadline returns when a primary's restart times out. The limit applies to the start. The stop may go on for as
+// long as it makes progress.
 func (s *State) restartDeadline() events.Instant {
 	deadline := max(s.Since, s.Restart.Started).Add(s.restartLimit())
 	if s.doing(Stop{}) {
@@ -150,7 +151,7 @@ func (s *State) restartDeadline() events.Instant {
 	return deadline
 }
 
-// restarted ends the work. A stop that failed has changed nothing.
+// restarted answers the request once the server is up. If the stop failed, the server was not restarted.
 func (e *effects) restarted() {
 	if e.Restart.Stage == restartStarted {
 		e.answerRestart(true, "restarted successfully")
@@ -178,7 +179,7 @@ func (e *effects) settle(id string, ok bool, text string) {
 	e.order(Respond{ID: id, OK: ok, Text: text})
 }
 
-// outcomeRequest: an operator's request was written to the request key, or not.
+// outcomeRequest tells the operator whether a request was written to the failover key.
 func (e *effects) outcomeRequest(ev events.ActionFinished) {
 	for _, r := range e.Requests {
 		if r.Written != ev.ID || r.Kind == "restart" {

@@ -11,7 +11,7 @@ import (
 func (e *effects) beginRevival() {
 	limit := e.Settings.PrimaryStartTimeout
 	if limit <= 0 {
-		limit = 24 * time.Hour // nobody can take over: keep trying
+		limit = 24 * time.Hour // no replica can take over: keep trying
 	}
 	if e.Revive.Deadline == 0 { // else the agent has restarted meanwhile (S21)
 		e.Revive = ReviveWork{Began: e.Now, Deadline: e.Now.Add(limit)}
@@ -20,12 +20,12 @@ func (e *effects) beginRevival() {
 	e.startPrimary()
 }
 
-// reviveTries is how many starts may fail in a row before a replica is to take over. What
-// keeps a server from starting (a full disk, a broken configuration) rarely passes by
-// itself; what does pass, memory or a port that are not free yet, passes within these.
+// reviveTries is how many consecutive starts may fail before a replica takes over. Most causes, such as a full disk or
+// a broken configuration, don't go away by themselves. Those that do, such as memory or a port that is not free yet, go
+// away within these attempts.
 const reviveTries = 3
 
-// revivingRules: the primary is down, the lease is kept while it is restarted.
+// revivingRules restart a crashed primary while the lease is kept.
 func revivingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(needed)...)
 	return append(rules,
@@ -115,7 +115,7 @@ func revivingRules() []rule {
 	)
 }
 
-// outcomeStartPrimary: a start of the primary has ended.
+// outcomeStartPrimary records a failed start of the primary.
 func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
 	if ev.Action != (StartPrimary{}).Kind() || ev.Class == events.Done {
 		return

@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// stoppingRules end the agent: like a demotion, then the lease, then the process.
+// stoppingRules shut the agent down: they demote it, revoke the lease, and end the process.
 func stoppingRules() []rule {
 	return append(append([]rule{leavingRule(), silentStoreRule()}, giveUpRules()...),
 		rule{
@@ -27,7 +27,7 @@ func stoppingRules() []rule {
 			do: func(e *effects) {
 				id := e.Lease.ID
 				if id == "" {
-					id = e.leader().Lease // of the run before this one, which ends before it was adopted
+					id = e.leader().Lease // the previous run's lease, which this run has not adopted yet
 				}
 				e.Lease.Revoked = id
 				e.once(RevokeLease{Lease: id})
@@ -56,16 +56,17 @@ func stoppingRules() []rule {
 	)
 }
 
-// stoppedRules: nothing happens any more.
+// stoppedRules do nothing.
 func stoppedRules() []rule {
 	return []rule{{id: "ended", when: always("the agent has ended"), status: func(*State) string { return "stopped" }}}
 }
 
-// leaveAfter bounds how long an agent that ends tries to give the leadership back to a store that doesn't answer.
+// leaveAfter limits how long an exiting agent tries to release the leader key in an unreachable store.
 const leaveAfter = 10 * time.Second
 
-// silentStoreRule: the last of the embedded store's voters to be stopped has no majority, and its lease may run for an
-// hour. PostgreSQL is down, so nothing depends on who waits for the end of it.
+// storeDownRule lets the agent exit without releasing the leader key. The last voter of the embedded store to be
+// stopped has no majority, and its lease may last for an hour. PostgreSQL is down, so there is no need to wait for
+// that.
 func silentStoreRule() rule {
 	return rule{
 		id: "store-silent", when: func(s *State) (bool, string) {
@@ -80,7 +81,7 @@ func silentStoreRule() rule {
 	}
 }
 
-// leaveAt is when an agent that ends leaves the leader key behind; 0: it doesn't.
+// leaveAt returns when an exiting agent stops trying to release the leader key, or 0.
 func (s *State) leaveAt() events.Instant {
 	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
 	if s.Phase != Stopping || !waits || s.Store.DownSince == 0 || s.pg().Running || s.busy() {

@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// nextSyncStep is asked whenever anything was observed; one step at a time is under way.
+// nextSyncStep returns the next change to the sync key or to synchronous_standby_names. It is called after every
+// observation, and one change is in flight at a time.
 func (s *State) nextSyncStep() quorum.Step {
 	k, q := s.syncKey(), s.quorum()
 	switch {
@@ -21,7 +22,8 @@ func (s *State) nextSyncStep() quorum.Step {
 	case s.InFlight(WriteSync{}):
 		return quorum.Step{Why: "the sync key is being written"}
 	case s.Move.sent():
-		// The target's copy of the sync key may count by now: nobody is waited for but whom that names.
+		// The target's copy of the sync key may be authoritative by now, so commits must keep waiting for the standbys that
+		// it names.
 		return quorum.Step{Why: "the cluster is changing to another store, with the synchronous standby that it has"}
 	case s.Store.DownSince != 0:
 		return quorum.Step{Why: "the store doesn't answer"}
@@ -53,8 +55,9 @@ func (s *State) nextSyncStep() quorum.Step {
 	}
 }
 
-// awaitsArrival: after a move the leader's agent is in the new store before the others. Their missing member keys are no reason to
-// stop waiting for standbys that stream on.
+// awaitsArrival reports whether, after a DCS migration, the synchronous standbys stream but their agents have not
+// reached the new store yet. The leader gets there first. Their missing member keys are no reason to stop waiting for
+// them.
 func (s *State) awaitsArrival() bool {
 	named := s.syncKey().Standbys
 	absent := func(n events.NodeName) bool { return !s.registered(n) }
@@ -64,11 +67,12 @@ func (s *State) awaitsArrival() bool {
 	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
-// syncFirstFor is how long a new primary waits for a synchronous standby before it hurries its first checkpoint.
+// syncFirstFor is how long a new primary waits for a synchronous standby before it requests its first checkpoint.
 const syncFirstFor = 5 * time.Second
 
-// syncComesFirst reports that the first checkpoint is not to be hurried yet. A checkpointer that hurries reads no configuration,
-// and until it has, no commit waits for a standby. On a large database that would leave commits unprotected for an hour.
+// syncComesFirst reports whether the first checkpoint should wait. The checkpointer reads no configuration during an
+// immediate checkpoint, and no commit waits for a standby until it has. On a large database commits would be
+// unprotected for an hour.
 func (s *State) syncComesFirst() bool {
 	mayBeNamed := func(m events.Member) bool {
 		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync
@@ -77,14 +81,15 @@ func (s *State) syncComesFirst() bool {
 		slices.ContainsFunc(s.view().Members, mayBeNamed)
 }
 
-// syncLook is how often: for that long commits may wait for a standby that was killed.
+// fastPoll is the interval at which a leader polls its standbys. Commits may wait that long for a standby that was
+// killed.
 const syncLook = 250 * time.Millisecond
 
-// syncSeeks: the holder looks at its standbys again soon.
+// syncSeeks reports whether the leader has to poll its standbys at that interval.
 func (s *State) syncSeeks() bool { return s.Settings.Sync && s.Phase == Leading && s.primaryUp() }
 
-// syncRules are the holder's work on synchronous mode: the key and the setting, in the
-// order that keeps every acknowledged commit on whoever may lead.
+// syncRules change the sync key and synchronous_standby_names. Their order makes sure that every member that may lead
+// has all acknowledged commits.
 func syncRules() []rule {
 	said := func(s *State) string {
 		if s.Sync.Said != "" {
@@ -120,8 +125,8 @@ func syncRules() []rule {
 	}
 }
 
-// claimRule comes before every promotion: the sync key must say that nobody else may
-// lead, since what the new primary acknowledges is on no other member yet.
+// claimRule comes before every promotion. The sync key must first say that no other member may lead, because no other
+// member has the new primary's commits yet.
 func claimRule(due func(*State) bool) rule {
 	return rule{
 		id: "claim-sync", when: func(s *State) (bool, string) {
@@ -161,8 +166,8 @@ func claimRule(due func(*State) bool) rule {
 // unclaimWait bounds the work on the sync key before the leader key is released.
 const unclaimWait = time.Second
 
-// unclaimRule: the promotion that the sync key was claimed for has not happened. Those whom it named before
-// have everything still, and nobody else but this member could lead if it stayed as it is.
+// unclaimRule restores the sync key after a promotion that did not happen. The members that it named before still have
+// all commits. Otherwise only this member could lead.
 func unclaimRule() rule {
 	return rule{
 		id: "unclaim-sync", when: func(s *State) (bool, string) {
@@ -194,15 +199,16 @@ func unclaimRule() rule {
 	}
 }
 
-// unpromoted: the server is down, and never accepted a write. PostgreSQL removes standby.signal before it does, and
-// has the control file say so at about the same time; a reload that comes in between may put the signal back.
+// unpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
+// before it accepts writes, and updates the control file at about the same time. Both are checked, because a reload in
+// between may put the signal file back.
 func (s *State) unpromoted() bool {
 	p := s.pg()
 	return !p.Running && p.Data.Standby && !p.Data.WasPrimary()
 }
 
-// leavingSyncRule: a synchronous standby that is to be stopped asks to be released first,
-// so that no commit waits for it in vain.
+// leavingSyncRule makes a synchronous standby ask to be removed from synchronous_standby_names before it is stopped, so
+// that commits don't block.
 func leavingSyncRule() rule {
 	return rule{
 		id: "leaving-sync", when: func(s *State) (bool, string) { return s.leavesSync() },
@@ -215,7 +221,7 @@ func leavingSyncRule() rule {
 	}
 }
 
-// stopAsked: PostgreSQL is to be stopped by somebody's wish, or to be restarted for its parameters.
+// stopAsked reports whether PostgreSQL is about to be stopped, at an operator's request or because it needs a restart.
 func (s *State) stopAsked() bool {
 	restart, _ := s.restartAsked()
 	outgrown, _ := s.outgrown()
@@ -239,14 +245,14 @@ func (s *State) leavesSync() (bool, string) {
 	}
 }
 
-// keepSyncLeave ends the request to be released when the stop that it was for is over.
+// keepSyncLeave withdraws the request to be removed, once the stop is over.
 func (e *effects) keepSyncLeave() {
 	if e.Sync.LeaveUntil != 0 && e.Phase == Following && !e.stopAsked() {
 		e.Sync.LeaveUntil = 0
 	}
 }
 
-// syncTags are the tags to be published: with nosync while this standby leaves.
+// syncTags returns the tags to publish. They include nosync while this standby asks to be removed.
 func (s *State) syncTags() events.Tags {
 	tags := s.Settings.Tags
 	if s.Sync.LeaveUntil == 0 {

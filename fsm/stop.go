@@ -14,8 +14,8 @@ func (s *State) stop(mode string, planned bool) Stop {
 	}
 }
 
-// stopTimeout is how long a step of a primary's stop may stand still. A clean shutdown is worth waiting for, but
-// not for ever: everybody is without a primary meanwhile.
+// stopTimeout returns how long a step of a primary's stop may go without progress. A clean shutdown is worth waiting
+// for, but the cluster has no primary meanwhile.
 func (s *State) stopTimeout(planned bool) time.Duration {
 	switch {
 	case s.Settings.PrimaryStopTimeout > 0:
@@ -39,8 +39,8 @@ func (s *State) stopOverdue(mode string, planned bool) events.Instant {
 	return max(s.Since, s.Op.Since, s.Postgres.Advanced).Add(long)
 }
 
-// Unkillable reports that a stop neither ends nor makes progress, long after the server should have been killed. The
-// agent's own calls may hang on a dead disk. The lease is left to end then, and the keeper fences.
+// Unkillable reports whether a stop neither ends nor makes progress, long after the server should have been killed. The
+// agent's own calls may hang on a dead disk. The lease is then left to expire, and the keeper fences the server.
 func (s *State) Unkillable() bool {
 	waits := s.Demote.Stage == demoteStop || s.Demote.Stage == demoteRelease
 	if s.Phase != Demoting && s.Phase != Stopping || !waits || !s.doing(Stop{}) {
@@ -68,7 +68,8 @@ func (e *effects) stopAdvanced(ev events.StopAdvanced) {
 	}
 }
 
-// afterStop: the server is down for good; what becomes of the key? end is where its WAL ends, zero if that isn't known.
+// afterStop decides what happens to the leader key once the server is down for good. end is the end of its WAL, or 0 if
+// that isn't known.
 func (e *effects) afterStop(end, checkpoint events.LSN) {
 	d := &e.Demote
 	end = max(end, d.Relayed)
@@ -87,8 +88,8 @@ func (e *effects) afterStop(end, checkpoint events.LSN) {
 	}
 }
 
-// cleanShutdown: nothing is written any more, so the search for a successor begins,
-// although the last processes (an archiver, say) may take their time.
+// cleanShutdown begins the search for a successor as soon as the shutdown checkpoint is written. The last processes,
+// such as the archiver, may take longer.
 func (e *effects) cleanShutdown(ev events.CleanShutdown) {
 	if e.Demote.Stage == demoteStop && e.doing(Stop{}) && e.Op.ID == ev.ID && (e.Phase == Demoting || e.Phase == Stopping) {
 		e.Demote.Shut = true
@@ -96,7 +97,7 @@ func (e *effects) cleanShutdown(ev events.CleanShutdown) {
 	}
 }
 
-// keepStopping sees the stop of a demotion through.
+// keepStopping repeats and escalates the stop of a demotion until the server is down.
 func (e *effects) keepStopping() {
 	switch d := &e.Demote; {
 	case e.Stall.Cause == events.StallVolume && e.Stall.Failed && d.Mode != "kill":

@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// Successors are the members that this leader would hand over to in a switchover that names nobody, the best first. The map says
-// of each other member why it is none.
+// Successors returns the members to which this leader would hand over in a switchover without a candidate, the best
+// first. The map says why each other member is not among them.
 func (s *State) Successors() ([]events.NodeName, map[events.NodeName]string) {
 	standbys, excluded := s.pg().Standbys, map[events.NodeName]string{}
 	for _, m := range s.view().Members {

@@ -15,7 +15,7 @@ import (
 // within wal_retrieve_retry_interval, which is 5 s under Patroni.
 const streamWait = 6 * time.Second
 
-// Refusal is why the request key of that version was turned down, for whoever asked.
+// Refusal tells the operator why the request in that version of the failover key was refused.
 type Refusal struct {
 	Version events.Revision `json:"version"`
 	Why     string          `json:"why"`
@@ -40,8 +40,8 @@ func switchoverRule() rule {
 	}
 }
 
-// checkRequestRule looks again before a request is refused: the holder's knowledge of
-// its standbys may be a heartbeat old, and a candidate may just have come.
+// checkRequestRule observes PostgreSQL and reads the store before a request is refused. What the leader knows of its
+// standbys may be a loop_wait old, and a candidate may have just connected.
 func checkRequestRule() rule {
 	return rule{
 		id: "check-request", when: func(s *State) (bool, string) {
@@ -90,11 +90,11 @@ func refuseSwitchoverRule() rule {
 	}
 }
 
-// judgeSwitchover checks the request key against what the holder knows, and names
-// the candidate to hand over to; without ok, the one that is waited for.
+// checkSwitchover checks the request in the failover key. If it can be granted, to is the successor. If not, a
+// non-empty to is the candidate that the request waits for.
 func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	f := s.view().Failover
-	if !f.Pending() { // a leader asks this in every step
+	if !f.Pending() { // a leader calls this in every step
 		return false, "nobody asked for another leader", ""
 	}
 	word := s.requestWord()
@@ -105,7 +105,7 @@ func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	}
 	later, until := s.postponed()
 	v := s.view()
-	v.Leader.Name = s.Self // who asks leads, whatever the view says yet
+	v.Leader.Name = s.Self // only the leader calls this, even if the view doesn't show it yet
 	_, no := succession.Judge(v, succession.Rules{Sync: s.syncActive(), Paused: s.Settings.Pause}, f)
 	switch {
 	case f.Version == s.Store.Answered:
@@ -155,8 +155,9 @@ func (s *State) requestWord() string {
 	return "manual failover"
 }
 
-// chooseHeir is judgeSwitchover's answer, given who could take over. Who doesn't stream when the primary stops never gets
-// the end of its WAL: that would be an outage, and then another leader than was asked for.
+// chooseSuccessor picks checkSwitchover's result from the members that could take over. A member that doesn't stream
+// when the primary stops never gets the end of its WAL. That would cause an outage, and then another leader than the
+// requested one.
 func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to events.NodeName) {
 	f, word := s.view().Failover, s.requestWord()
 	i := slices.IndexFunc(able, s.fed)
@@ -164,7 +165,8 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 		if s.Now < s.requestedAt().Add(streamWait) {
 			return false, fmt.Sprintf("%s: waiting for %s to stream", word, able[0]), able[0]
 		}
-		// A failover may cost something. An archive may bring the rest, and not every Patroni tells of one.
+		// A failover may lose commits. An archive may supply the remaining WAL, and not every Patroni publishes that it uses
+		// one.
 		i = slices.IndexFunc(able, func(n events.NodeName) bool {
 			m, _ := s.view().Member(n)
 			return f.Leader == "" || m.ReplicationState != "" || m.Regent == ""
@@ -178,7 +180,7 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 		if m.Name == s.Self || f.Candidate != "" && m.Name != f.Candidate {
 			continue
 		}
-		// A busy primary gets ahead of standbys that are on their way back to it, and for moments during a long checkpoint.
+		// Standbys lag behind a busy primary while they reconnect, and for moments during a long checkpoint.
 		h := s.handover(s.pg().Standbys)
 		if s.primaryUp() && s.Now < s.steadySince().Add(streamWait) && h.TooFarBehind(m.Name, h.Flushed(m)) {
 			return false, fmt.Sprintf("%s: waiting for %s to catch up", word, m.Name), m.Name
@@ -188,12 +190,13 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 	return false, text, ""
 }
 
-// fed: the member gets what this primary writes, by itself or through others, or there is no such stream to wait for.
+// receivesWAL reports whether the member streams from this primary, directly or through a cascade. It is also true if
+// there is no such stream to wait for.
 func (s *State) fed(n events.NodeName) bool {
 	if !s.primaryUp() {
 		return true
 	}
-	for range s.view().Members { // tags may go round in a circle
+	for range s.view().Members { // replicatefrom tags may form a cycle
 		m, _ := s.view().Member(n)
 		if m.Tags.NoStream || slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
 			return quorum.Same(st.Name, n) && (st.State == "streaming" || st.State == "catchup")
@@ -215,7 +218,7 @@ func (s *State) steadySince() events.Instant {
 	return max(s.Postgres.UpAt, s.Prepare.Done)
 }
 
-// requestedAt is since when the request key's wish could have been granted.
+// requestedAt returns the earliest time at which the request could have been granted.
 func (s *State) requestedAt() events.Instant {
 	at := max(s.Store.AskedAt, s.steadySince())
 	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil {
@@ -224,7 +227,7 @@ func (s *State) requestedAt() events.Instant {
 	return at
 }
 
-// awaitsHeir: the request is neither granted nor refused until its candidate streams.
+// awaitsSuccessor reports whether the request is waiting for its candidate, and is neither granted nor refused yet.
 func (s *State) awaitsHeir() bool {
 	if s.Phase != Leading || !s.view().Failover.Pending() {
 		return false
@@ -233,7 +236,7 @@ func (s *State) awaitsHeir() bool {
 	return !ok && to != ""
 }
 
-// flaw says why a member that can't be handed the key can't.
+// obstacle returns why the leader key can't be handed to the member.
 func (s *State) flaw(m events.Member) string {
 	if why := s.handover(s.pg().Standbys).Obstacle(m); why != "" {
 		return why

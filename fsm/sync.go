@@ -8,9 +8,9 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// Synchronous mode: package quorum says what the next step is; here it is taken, and what came of it is kept.
+// Package quorum computes the next step of synchronous mode. This file carries the step out, and records its outcome.
 
-// SyncWork is what this run of the agent knows of it beyond what is observed.
+// SyncWork is what this run of the agent knows about synchronous mode, beyond what it observes.
 type SyncWork struct {
 	// Wrote is the key as this member wrote it last, at revision At; Writing is what it
 	// is about to write.
@@ -19,35 +19,33 @@ type SyncWork struct {
 	Writing events.Sync     `json:"writing"`
 	// TriedAt is when the last write was sent.
 	TriedAt events.Instant `json:"tried_at,omitempty"`
-	// Settled: the last write is known to have happened, and none before it can happen
-	// any more, since each is guarded by the version that it was to replace.
+	// Settled is set if the last write is known to have succeeded. No earlier write can take effect then, since each is
+	// guarded by the version that it replaces.
 	Settled bool `json:"settled,omitempty"`
-	// Lost: the last write was refused, or nobody knows.
+	// Lost says why the last write failed, or that its outcome is unknown.
 	Lost string `json:"lost,omitempty"`
-	// Before are the others that the key named when it was claimed for a promotion. As long as that has
-	// not happened they have everything, but for BeforeQuorum of them.
+	// Before are the other members that the key named when it was claimed for a promotion. Until the promotion happens,
+	// all but BeforeQuorum of them have every commit.
 	Before       []events.NodeName `json:"before,omitempty"`
 	BeforeQuorum int               `json:"before_quorum,omitempty"`
 	BeforeData   []events.SyncData `json:"before_data,omitempty"`
-	// Asked is what was last to be put in effect, in the server of that PID. Since when it
-	// was: each commit beyond that position waits for the names; 0: not known.
+	// Asked is the last synchronous_standby_names that was set, on the server with that PID. Every commit beyond the
+	// position Since waits for those standbys. Since is 0 if that isn't known.
 	Asked events.SyncNames `json:"asked"`
 	PID   int              `json:"pid,omitempty"`
 	Since events.LSN       `json:"since,omitempty"`
 	// Again holds back the next attempt after one that failed; Why is its reason.
 	Again events.Instant `json:"again,omitempty"`
 	Why   string         `json:"why,omitempty"`
-	// Suspect is since when something else seems to stream under a member's name; 0: nothing does.
+	// Suspect is since when another program seems to stream under a member's name, or 0.
 	Suspect events.Instant `json:"suspect,omitempty"`
 	// Said is Patroni's line for the last step.
 	Said string `json:"said,omitempty"`
-	// LeaveUntil: this standby asks to be released from being synchronous, and waits for
-	// that until then; 0: it doesn't.
+	// LeaveUntil is until when this standby waits to be removed from the sync key, or 0 if it has not asked for that.
 	LeaveUntil events.Instant `json:"leave_until,omitempty"`
 }
 
-// syncKey is the sync key as far as is known: a write of our own is newer than a view
-// from before it.
+// syncKey returns the latest known sync key. This member's own write counts until a view has caught up with it.
 func (s *State) syncKey() events.Sync {
 	if s.Sync.At > s.view().Revision {
 		return s.Sync.Wrote
@@ -55,14 +53,13 @@ func (s *State) syncKey() events.Sync {
 	return s.view().Sync
 }
 
-// syncActive: only those whom the sync key names may lead.
+// syncActive reports whether only the members in the sync key may lead.
 func (s *State) syncActive() bool { return s.Settings.Sync && s.view().Sync.Leader != "" }
 
 // inSync reports whether the sync key names the member, as the leader or as a standby.
 func (s *State) inSync(n events.NodeName) bool { return quorum.Names(s.view().Sync, n) }
 
-// syncTaken tells whether the sync key was written by another member: whoever wrote it
-// was the leader after us.
+// syncTaken reports whether another member wrote the sync key, which means that it has led since this one did.
 func (s *State) syncTaken() (bool, string) {
 	if k := s.view().Sync; s.syncActive() && !quorum.Same(k.Leader, s.Self) {
 		return true, fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
@@ -70,21 +67,21 @@ func (s *State) syncTaken() (bool, string) {
 	return false, ""
 }
 
-// settled: no write that this member has begun can still put a standby into the key. An
-// absent key is safe: whatever creates it names nobody.
+// settled reports whether no pending write of this member can still add a standby to the sync key. An absent key is
+// safe, because the write that creates it names no standby.
 func (s *State) settled() bool {
 	k := s.syncKey()
 	return k.Version == 0 || s.Sync.Settled && s.Sync.Wrote.Version == k.Version
 }
 
-// unclaimed: before this member's server becomes writable, the key must say that nobody
-// else may lead (what is acknowledged from then on, nobody else has).
+// unclaimed reports whether the sync key has to be claimed before this member's server becomes writable. The key must
+// say that no other member may lead, because none will have the new commits.
 func (s *State) unclaimed() bool {
 	k := s.syncKey()
 	return s.Settings.Sync && (!quorum.Same(k.Leader, s.Self) || len(k.Standbys) > 0 || !s.settled())
 }
 
-// beforePromotion is what commits wait for when the server leaves recovery.
+// beforePromotion returns synchronous_standby_names for the moment when the server leaves recovery.
 func (s *State) beforePromotion() *events.SyncNames {
 	if !s.Settings.Sync {
 		return nil
@@ -116,7 +113,7 @@ func (e *effects) writeSync(w WriteSync) {
 // syncRefused is Patroni's line for a sync key that is not as it was read.
 const syncRefused = "Synchronous replication key updated by someone else."
 
-// outcomeWriteSync: the key was written, or not, or nobody knows. What isn't known is read.
+// outcomeWriteSync applies the outcome of a write of the sync key. After any failure the store is read.
 func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 	if ev.Class == events.Done {
 		e.Sync.Wrote, e.Sync.At = e.Sync.Writing, ev.Result.Revision
@@ -139,7 +136,7 @@ func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 	e.refresh()
 }
 
-// outcomeSyncNames: the setting is in effect, or not.
+// outcomeSyncNames applies the outcome of SetSyncNames.
 func (e *effects) outcomeSyncNames(ev events.ActionFinished) {
 	e.Sync.Since, e.Sync.Why, e.Sync.Again = 0, ev.Why, e.Now.Add(e.Settings.LoopWait/4)
 	if ev.Class == events.Done && e.pg().PID == e.Sync.PID {
@@ -159,7 +156,7 @@ func (s *State) quorum() *quorum.Situation {
 		Self: s.Self, Members: s.view().Members, Standbys: s.pg().Standbys, Position: s.pg().Position, Applied: s.pg().RemoteApply,
 		Key: s.syncKey(), Settled: s.settled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
-		// A Patroni's vote is no promise (S31), so beside one each commit waits for all who are named.
+		// A Patroni's vote is no promise (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
 		Silent: s.fallenSilent(),
 	}

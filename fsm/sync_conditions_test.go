@@ -125,7 +125,7 @@ func TestTheNextStepOfSynchronousMode(t *testing.T) {
 	}.check(t, trioWith(trioSyncPrimary), trioSyncStep)
 }
 
-// trioJustMigrated: b came to this store a second ago, and c's agent has not yet.
+// trioJustMigrated has b arrive in this store a second ago, before c's agent.
 func trioJustMigrated(s *State) {
 	s.Arrived, s.Since = "a migration", s.Now.Add(-time.Second)
 	trioWithout("c")(s)

@@ -8,16 +8,19 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// The sync key vouches for data, not for a name (S36). Beside each name the leader records the identity of that member's data
-// directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity; a snapshot that is
-// put back keeps it, and falls behind the position. Such a member neither leads nor votes: with another identity until a leader names it
-// again, and behind the position until its WAL has got there.
+// The sync key vouches for data, not for a name (S36). With each name the leader records the identity of that member's
+// data directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity. A
+// restored volume snapshot keeps the identity, but is behind the position.
+//
+// Such a member neither leads nor votes. With another identity, that lasts until a leader names it again. Behind the
+// position, it lasts until its WAL has got there.
 
-// longRecord is more than any WAL record that is left incomplete by a crash, for all practical purposes. A flushed position may lie
-// inside a record, and a restarted server then reports the end of the record before.
+// longRecord is larger, in practice, than any WAL record that a crash leaves incomplete. A flushed position may lie
+// inside a record, and a restarted server then reports the end of the previous record.
 const longRecord = 16 << 20
 
-// mustNotServe: this holder's data was replaced, and no operator has taken the responsibility for that.
+// mustNotServe reports whether this leader's data was replaced, and no operator has accepted that by a failover or by
+// maintenance mode.
 func (s *State) mustNotServe() (bool, string) {
 	if s.Settings.Pause || s.situation().Chosen() {
 		return false, ""
@@ -25,7 +28,7 @@ func (s *State) mustNotServe() (bool, string) {
 	return s.situation().Replaced()
 }
 
-// replacedRule gives up a leader key that was taken for other data, before that is started as a primary or promoted.
+// replacedRule releases the leader key if the data was replaced, before that data is started as a primary or promoted.
 func replacedRule() rule {
 	return rule{
 		id: "data-replaced", trigger: DataLost, only: func(s *State) bool { return s.holds() && s.syncActive() && !empty(s) },
@@ -40,13 +43,14 @@ func replacedRule() rule {
 	}
 }
 
-// replaysToRecord: a standby that is still replaying its own WAL may yet reach the position on record, unless that stands still.
+// replaysToRecord reports whether the standby is still replaying its own WAL, and so may yet reach the recorded
+// position.
 func (s *State) replaysToRecord() bool {
 	still := s.Now.Sub(max(s.Postgres.ReplayedAt, s.Postgres.UpAt))
 	return s.pg().Replaying && s.pg().Data.ID == s.situation().Recorded(s.Self).ID && still < s.hungTimeout()
 }
 
-// unconfirmedDataRule holds the promotion back until that is known.
+// unconfirmedDataRule delays the promotion until it is known whether the standby reaches that position.
 func unconfirmedDataRule() rule {
 	return rule{
 		id: "data-unconfirmed", only: func(s *State) bool { return s.holds() && s.syncActive() },
@@ -57,8 +61,8 @@ func unconfirmedDataRule() rule {
 	}
 }
 
-// syncData is the record that goes with the names in k. A standby that stays keeps the identity under which it was named. The primary adds
-// what it sees.
+// syncData returns the identities and positions for the members in k. A standby that stays in the key keeps the
+// identity under which it was named. The primary adds what it observes.
 func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 	for _, n := range append([]events.NodeName{s.Self}, k.Standbys...) {
 		d := s.situation().Recorded(n)
@@ -68,7 +72,7 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 			d = s.ownData()
 		case s.primaryUp() && (d.ID == "" || d.ID == m.DataID):
 			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n))
-		case s.primaryUp() && !s.registered(n): // whatever has confirmed commits under its name, it must have them
+		case s.primaryUp() && !s.registered(n): // it must have all commits that were confirmed under its name
 			d.LSN = max(d.LSN, s.reachedBy(n))
 		}
 		if d.Member = n; d.ID != "" {
@@ -111,8 +115,8 @@ func (s *State) reachedBy(n events.NodeName) events.LSN {
 
 func completeBefore(flushed events.LSN) events.LSN { return max(flushed, longRecord) - longRecord }
 
-// unrecorded reports that the sync key lacks an identity, or has an old one of the primary: another agent has written it,
-// or an operator has replaced the data.
+// unrecorded reports whether the sync key lacks an identity, or has an outdated one for the primary. That happens if an
+// older agent wrote the key, or an operator replaced the data.
 func (s *State) unrecorded() bool {
 	k := s.syncKey()
 	return slices.ContainsFunc(s.syncData(k), func(d events.SyncData) bool { return quorum.DataOf(k.Data, d.Member).ID != d.ID })

@@ -5,16 +5,15 @@ type Edge struct {
 	Trigger Trigger
 	From    []Phase
 	To      Phase
-	// Why is one sentence for people: it stands in the documentation, in the
-	// journal and in the answer of `regent why`.
+	// Why is one sentence for the documentation and for `regent why`.
 	Why string
 }
 
-// Table is the one transition table. A trigger that a rule chooses where no edge
-// stands for it is refused, journaled and counted; it never panics.
+// Table returns the transition table. If a rule chooses a trigger that has no edge, the step is refused, journaled and
+// counted as a defect. It never panics.
 func Table() []Edge {
 	return []Edge{
-		// Finding a place.
+		// Starting up.
 		{WorldObserved, []Phase{Init}, Joining,
 			"The store and the local PostgreSQL have both been observed since the agent started."},
 		{InitializeClaimed, []Phase{Joining, Rejoining}, Bootstrapping,

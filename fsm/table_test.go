@@ -10,15 +10,14 @@ import (
 	"testing"
 )
 
-// rewriting reports whether the test program was asked to rewrite generated files
-// (the flag is datadriven's).
+// rewriting reports whether the tests were asked to rewrite generated files. The flag is datadriven's.
 func rewriting() bool {
 	f := flag.Lookup("rewrite")
 	return f != nil && f.Value.String() == "true"
 }
 
-// holdCurrent compares a generated file with what it should be, or rewrites it. `go generate`
-// asks by the environment: scripts are no generated files, and stay as they are.
+// holdCurrent compares a generated file with what it should be, or rewrites it. `go generate` requests that by an
+// environment variable and not by the flag, so that the scripts are not rewritten too.
 func holdCurrent(t *testing.T, path, want string) {
 	t.Helper()
 	if rewriting() || os.Getenv("REGENT_GENERATE") != "" {

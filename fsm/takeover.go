@@ -9,16 +9,17 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// In synchronous mode a dead leader's lease need not be waited for (S32). Its commits wait for standbys, and it lets go of one only
-// after a write of the sync key that is guarded by the leader key. So when those standbys have left it, and that key is another's,
-// it acknowledges nothing any more, alive or not.
+// In synchronous mode a standby need not wait for a dead leader's lease to expire (S32). The leader's commits wait for
+// its standbys. It can stop waiting for one only after a write of the sync key, which is guarded by the leader key. So
+// once those standbys have detached and another member has the leader key, the old leader can acknowledge nothing, even
+// if it is alive.
 
-// SeizeLeader takes the leader key from its holder and passes the sync key on, in one transaction: both keys and the config key as
-// they were read, and no failsafe key.
+// SeizeLeader takes the leader key from the current leader and rewrites the sync key, in one transaction. Both keys and
+// the config key must be unchanged, and the failsafe key absent.
 type SeizeLeader struct {
 	From  events.Leader  `json:"from"`
 	Lease events.LeaseID `json:"lease"`
-	// Sync is what the key is to say, with the version that it replaces.
+	// Sync is the new content of the sync key, with the version that it replaces.
 	Sync   events.Sync     `json:"sync"`
 	Config events.Revision `json:"config"`
 }
@@ -27,7 +28,8 @@ type SeizeLeader struct {
 func (SeizeLeader) Kind() string   { return "seize-leader" }
 func (SeizeLeader) traits() traits { return traits{laneFree, anybody, callsStore} }
 
-// RevokeDeposed ends the lease that the leader key was taken from. It has a cadence of its own: no promotion waits for it.
+// RevokeDeposed revokes the lease from which the leader key was taken. It is retried on its own schedule, and no
+// promotion waits for it.
 type RevokeDeposed struct {
 	Lease events.LeaseID `json:"lease"`
 }
@@ -36,30 +38,31 @@ type RevokeDeposed struct {
 func (RevokeDeposed) Kind() string   { return "revoke-deposed" }
 func (RevokeDeposed) traits() traits { return traits{laneFree, holderOnly, noStore} }
 
-// TakeoverWork is what is heard of the others, and what is left to do after a takeover.
+// TakeoverWork has the heartbeats of the other members, and what is left to do after a takeover.
 type TakeoverWork struct {
 	Heard []Heard `json:"heard,omitempty"`
-	// Waits: the local server, as last seen, has its very first commits after a start wait for standbys.
+	// Waits is set if even the first commits after a start wait for standbys, in the local server's version.
 	Waits bool `json:"waits,omitempty"`
-	// Sent is a transaction that may have happened, until the deposed leader's lease is known to be over.
+	// Sent is a takeover that may have happened. It is kept until the deposed leader's lease is known to be over.
 	Sent *SeizeLeader `json:"sent,omitempty"`
-	// Again holds back the next attempt to revoke that.
+	// Again delays the next attempt to revoke that lease.
 	Again events.Instant `json:"again,omitempty"`
 }
 
-// waitsFromTheStart: older servers let commits go without a standby until their checkpointer has read the setting. A deposed
-// primary that is restarted in place would acknowledge those.
+// waitsFromTheStart reports whether a version of PostgreSQL waits for synchronous standbys right after its start. Older
+// versions don't until the checkpointer has read the setting. A deposed primary that is restarted in place would
+// acknowledge commits in that window.
 func waitsFromTheStart(version int) bool {
 	since := map[int]int{13: 21, 14: 18, 15: 13, 16: 9, 17: 5}
 	return version >= 130000 && version%10000 >= since[version/10000]
 }
 
-// takesPart is what this member publishes.
+// takesPart reports whether this member supports early takeovers. It publishes that in its key.
 func (s *State) takesPart() bool {
 	return s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff && (s.Takeover.Waits || s.Role() != "primary")
 }
 
-// takeoverBars says why the leader's lease is waited for, whatever becomes of the leader; empty: it need not be.
+// takeoverBars returns why no early takeover is possible, whatever happens to the leader, or "" if one is.
 func (s *State) takeoverBars() string {
 	v := s.view()
 	leader, _ := v.Member(v.Leader.Name)
@@ -87,10 +90,11 @@ func (s *State) takeoverBars() string {
 	return ""
 }
 
-// aloneAfter is takeover_after where no other member can say the same: 5 s for 3.
+// aloneAfter returns takeover_after for when no other member can confirm that the leader is unreachable: 5 s instead of
+// 3.
 func (s *State) aloneAfter() time.Duration { return s.Settings.TakeoverAfter * 5 / 3 }
 
-// leaderDead tells whether this standby gives the holder of the leader key up.
+// leaderDead reports whether this standby considers the leader dead.
 func (s *State) leaderDead() (bool, string) {
 	leader := s.Misses()
 	switch {
@@ -120,7 +124,8 @@ func (s *State) leaderDead() (bool, string) {
 		fmt.Sprintf("%s has not been silent for %s", leader, waitLimit))
 }
 
-// leaderDeadRule begins a race for a key that is still held. All that may keep this member from leading is asked before.
+// leaderDeadRule begins a race for a leader key that is still held. It first checks everything that could keep this
+// member from leading.
 func leaderDeadRule() rule {
 	return rule{
 		id: "leader-dead", trigger: LeaderDead,
@@ -137,11 +142,12 @@ func leaderDeadRule() rule {
 	}
 }
 
-// deserts: the leader is nobody to compare histories with now.
+// avoidsLeader reports whether this member should not follow the leader or compare histories with it now, because a
+// successor may be needed.
 func (s *State) deserts() bool { return s.abstains() || s.Misses() != "" && s.inSync(s.Self) }
 
-// seize sends the transaction. One whose outcome isn't known can land for as long as the sync key keeps its version, and for so
-// long this member's promise keeps its data as it is.
+// seize sends the takeover. If its outcome is unknown, it can take effect for as long as the sync key keeps its
+// version. This member's vote keeps its data unchanged for just as long.
 func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
@@ -151,7 +157,7 @@ func (e *effects) seize() {
 	}
 }
 
-// outcomeSeize: both keys are this member's, or the store is read.
+// outcomeSeize applies the outcome of a takeover. Unless it succeeded, the store is read.
 func (e *effects) outcomeSeize(ev events.ActionFinished) {
 	if sent := e.Takeover.Sent; ev.Class == events.Done && sent != nil {
 		e.Sync.Writing = sent.Sync
@@ -162,13 +168,13 @@ func (e *effects) outcomeSeize(ev events.ActionFinished) {
 	e.outcomeAcquire(ev)
 }
 
-// unrevoked: the deposed leader may believe in its lease. It would take a free leader key back, and without a sync key that says
-// otherwise let its waiting commits go: both keys stay until then.
+// unrevoked reports whether the deposed leader may still rely on its lease. Both keys must stay until then. It would
+// take a free leader key back, and without a sync key it would release its waiting commits.
 func (s *State) unrevoked() bool {
 	return s.Takeover.Sent != nil && s.holds() && s.Now < s.Holder.Since.Add(s.Settings.TTL)
 }
 
-// keepTakeover revokes the deposed leader's lease, and forgets a transaction that nothing follows from any more.
+// keepTakeover revokes the deposed leader's lease, and forgets a takeover that no longer matters.
 func (e *effects) keepTakeover() {
 	w, k := &e.Takeover, e.syncKey()
 	switch {

@@ -6,7 +6,8 @@ import "github.com/pgregent/regent/events"
 // acknowledged commits. So it is told the cluster's last timeline when it starts, and is pinned to that if the archive has a later one
 // (S38).
 
-// LastTimeline is the cluster's last timeline; 0: it may have a later one than this member knows, which the archive then supplies.
+// LastTimeline returns the cluster's last timeline. It is 0 if the cluster may have a later one than this member knows,
+// which the archive then supplies.
 func (s *State) LastTimeline() events.Timeline {
 	v := s.view()
 	_, last := s.pg().Data.End()
@@ -15,7 +16,8 @@ func (s *State) LastTimeline() events.Timeline {
 			last = max(last, m.Timeline)
 		}
 	}
-	// Without the store's word a later timeline may be the cluster's. In synchronous mode a member is not promoted without that one's commits.
+	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
+	// anyway, since a member is not promoted without that timeline's commits.
 	confirmed := s.Store.Read != 0 && v.Initialize.SystemID.Valid() && v.Status.Version != 0 && s.Memory.Returned == 0
 	if v.History.Timeline() > last || s.pg().Data.Restored || !confirmed && s.Memory.Sync.Leader == "" {
 		return 0

@@ -2,11 +2,10 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// A member whose promotion fails may have more WAL than anybody, and would win each
-// race only to fail again while the others wait for it. So it says in its member key
-// that it failed, and leaves the field for a while. The others don't wait for it where
-// nothing is at stake; where it has WAL that they lack, they wait for ComebackWait, and
-// then lead without that, within maximum_lag_on_failover.
+// A member whose promotion fails may have the most WAL. It would win every race and fail again, while the others wait
+// for it. So it publishes the failure in its member key, and stays out of races for a while. If it has no more WAL than
+// the others, they don't wait for it. If it has more, they wait for ComebackWait, and then lead without that WAL,
+// within maximum_lag_on_failover.
 
 // Unfit is what this member knows of its own failed promotions.
 type Unfit struct {
@@ -15,8 +14,7 @@ type Unfit struct {
 	Why   string         `json:"why,omitempty"`
 }
 
-// promotionFailed makes this member stand back. Where nobody else could lead, it tries
-// again soon.
+// promotionFailed keeps this member out of races for a while. If no other member could lead, it tries again soon.
 func (e *effects) promotionFailed() {
 	e.Unfit.Count++
 	if e.Unfit.Why == "" {

@@ -11,9 +11,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// upkeep keeps true what has to stay true in every phase: the lease renewed, the
-// fence extended, the member key and the holder's keys fresh, the slots there. It
-// never changes the phase, so it needs no trigger.
+// upkeep does the work that every phase needs: it renews the lease, extends the fence, and maintains the member key,
+// the leader's keys and the slots. It never changes the phase, so it needs no trigger.
 func upkeep(e *effects) {
 	if e.Phase == Stopped {
 		return
@@ -52,11 +51,11 @@ func upkeep(e *effects) {
 	e.keepLooking()
 }
 
-// rejoinedWithin is how long a restart waits for a server that runs to find its place.
+// rejoinedWithin is how long a requested restart waits for a running server to finish rejoining.
 const rejoinedWithin = 30 * time.Second
 
-// refuseRestarts answers restarts that can't be made now: an operator who waits
-// must not get one hours later.
+// refuseRestarts answers the restart requests that can't be carried out now. An operator's restart must not happen
+// hours later.
 func (e *effects) refuseRestarts() {
 	for _, r := range slices.Clone(e.Requests) {
 		switch {
@@ -70,36 +69,36 @@ func (e *effects) refuseRestarts() {
 		case e.Phase == Leading && !e.restartable():
 			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary without the leader key")
 		case e.Phase == Rejoining && e.pg().Running && e.Now < r.At.Add(rejoinedWithin):
-			// It ran on while the leader was restarted, say, and follows again in a moment.
+			// It will follow again in a moment, for example after a restart of the leader.
 		case e.Phase != Leading && e.Phase != Following && e.Phase != Relaying:
 			e.settle(r.ID, false, fmt.Sprintf("PostgreSQL can't be restarted while the member is %s", e.Phase))
 		}
 	}
 }
 
-// heartbeat is what each loop_wait brings: a look at PostgreSQL, and one at the
-// store until it has answered a read: no lease is asked for before.
+// heartbeat runs once per loop_wait. It has PostgreSQL observed. It also reads the store until a read has been
+// answered, since no lease is requested before that.
 func (e *effects) heartbeat() {
 	e.NextTick = e.Now.Add(e.Settings.LoopWait)
 	e.order(ObservePostgres{})
 	if e.Store.Read == 0 || e.Settings.Pause && e.Pause.Revision == 0 {
 		e.refresh()
 	}
-	e.Publish.Position, e.Publish.Status = false, false // once a heartbeat, when they changed
+	e.Publish.Position, e.Publish.Status = false, false // positions are published once per loop_wait
 }
 
 // refresh reads the store, unless a read is under way or has just failed.
 func (e *effects) refresh() { e.once(RefreshView{}) }
 
-// orphaned: the leader key hangs on a lease of a former run, which is to be adopted
-// before a lease of our own is asked for (S10).
+// orphaned reports whether the leader key is attached to a previous run's lease. That lease is adopted before a new one
+// is requested (S10).
 func (s *State) orphaned() bool {
 	return s.Store.Known && s.Lease.ID == "" && s.claimed() && s.remembered()
 }
 
-// remembered: it was this host that got the lease of the leader key, and not another one
-// that was given the same name, by mistake or by copying a machine. The keeper knows, or
-// the journal; when Patroni's agent made way for this one, the primary that it left.
+// remembered reports whether it was this host that got the leader key's lease, and not another host with the same name,
+// such as a clone. The evidence is an armed keeper or the journal. After a switch from Patroni, it is the primary that
+// Patroni has left running.
 func (s *State) remembered() bool {
 	l := s.leader()
 	if s.Keeper.Armed || slices.Contains(s.Lease.Former, l.Lease) || l.Lease == s.Lease.ID {
@@ -109,7 +108,7 @@ func (s *State) remembered() bool {
 	return (s.primaryUp() || s.standby() && s.standbyUp()) && (s.Settings.Pause || ok && m.Regent == "")
 }
 
-// all are the leases that the leader key may hang on.
+// all returns the leases to which the leader key may be attached.
 func (l Lease) all() []events.LeaseID {
 	ids := slices.Clone(l.Former)
 	if l.ID != "" {
@@ -133,10 +132,10 @@ func (e *effects) keepLease() {
 			e.renew(e.leader().Lease, e.Settings.TTL)
 		}
 	case e.Lease.ID == "" && e.claimed() && !e.Postgres.Known:
-		// Whether the lease of the leader key is ours shows when PostgreSQL is looked at.
+		// Whether the leader key's lease is this host's shows once PostgreSQL has been observed.
 	case e.Lease.ID == "" && e.Store.Read == 0:
-		// A first view may be this node's own old copy, or empty. With a lease of our own
-		// that of the leader key would not be adopted any more.
+		// The first view may be empty, or this node's own stale copy. Once this run has a lease of its own, it would no
+		// longer adopt the leader key's.
 	case e.Lease.ID == "":
 		if e.Store.Known && e.Now >= e.Lease.GrantAfter {
 			e.once(GrantLease{TTL: e.Settings.TTL})
@@ -149,13 +148,14 @@ func (e *effects) keepLease() {
 	}
 }
 
-// renewDue: by the cadence, or at once when the leader key came to name this
-// member under its lease and that needs confirming (S15), or went from its holder, perhaps with the lease.
+// renewDue reports whether the lease should be renewed now. Besides the schedule, that is so when the leader key has
+// come to name this member and needs confirming (S15). It is also so when this leader's key has vanished, perhaps with
+// the lease.
 func (s *State) renewDue() bool {
 	l := s.leader()
 	changed := s.claimed() && l.Lease == s.Lease.ID || s.holds() && s.unlocked()
-	// Once for each time that the key changed: a view and a renewal may contradict
-	// each other for a while, and the cadence will do then.
+	// Renew only once for each change of the key. A view and a renewal may contradict each other for a while, and the
+	// regular schedule is enough then.
 	return changed && s.Store.View.Revision >= s.Store.Floor && s.Lease.Tried < s.Store.LeaderSince || s.Now >= s.renewAt()
 }
 
@@ -164,8 +164,7 @@ func (e *effects) renew(id events.LeaseID, ttl time.Duration) {
 	e.order(RenewLease{Lease: id, Timeout: events.Belief(ttl) / 8})
 }
 
-// keepMember publishes the member key when anything but positions changed, and
-// positions with the heartbeat.
+// keepMember publishes the member key when it has changed. Changed positions alone are published once per loop_wait.
 func (e *effects) keepMember() {
 	if e.Lease.ID == "" || e.Phase == Init || e.InFlight(PublishMember{}) || e.Now < e.Publish.Again ||
 		e.claimed() && !e.remembered() {
@@ -175,7 +174,7 @@ func (e *effects) keepMember() {
 	last := e.Publish.Member
 	compare := m
 	if e.Publish.Position {
-		// Positions not before the next heartbeat.
+		// Ignore the positions until the next loop_wait.
 		compare.XLogLocation, compare.ReceiveLSN, compare.ReplayLSN = last.XLogLocation, last.ReceiveLSN, last.ReplayLSN
 		if !m.Archive.News(last.Archive) {
 			compare.Archive, compare.Archive.On = last.Archive, m.Archive.On
@@ -198,7 +197,7 @@ func sameMember(a, b events.Member) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// keepCluster maintains the holder's keys.
+// keepCluster maintains the leader's keys.
 func (e *effects) keepCluster() {
 	v, p := e.view(), e.pg()
 	if !v.Initialize.SystemID.Valid() && p.Data.SystemID.Valid() {
@@ -216,16 +215,16 @@ func (e *effects) keepCluster() {
 	if p.Timeline > 1 && p.CheckpointTimeline < p.Timeline && e.Now >= e.Postgres.CheckpointAgain && !e.syncComesFirst() {
 		e.once(Checkpoint{})
 	}
-	// What brought this member here has been answered, and is cleared until it is gone.
+	// The request that made this member the leader has been answered. Keep clearing it until it is gone.
 	if f := v.Failover; f.Pending() && f.Version == e.Store.Answered {
 		e.once(ClearFailover{Version: f.Version})
 	}
 }
 
-// keepLooking observes again soon while a standby ought to stream and doesn't, or still streams
-// the end of the timeline before (by its own it is judged when the leader is to change again),
-// or a server is up and doesn't answer: the heartbeat may be ten seconds away. Nor may
-// commits wait that long for a synchronous standby that is gone.
+// keepPolling observes PostgreSQL more often than once per loop_wait, which may be ten seconds, while a change is
+// expected. Among these cases: a standby should stream and doesn't, or a server is up and doesn't answer. A standby
+// still streams the end of the previous timeline, and its timeline decides whether it can be the next leader. Or
+// commits would block on a synchronous standby that is gone.
 func (e *effects) keepLooking() {
 	p := e.pg()
 	leader, _ := e.view().Member(e.leader().Name)
@@ -249,8 +248,7 @@ func (e *effects) keepLooking() {
 	}
 }
 
-// wake arms the one timer at the nearest deadline ahead. Deadlines that have come
-// were known to the rules of this step.
+// wake sets the timer to the nearest future deadline. The rules of this step have already seen those that have passed.
 func (e *effects) wake() {
 	var next SetTimer
 	for _, d := range e.deadlines() {

@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A standby that changes over to the new leader's timeline streams the end of the old one first.
-// Seen just then, it is looked at again soon: by its timeline others judge whether it may lead.
+// A standby that switches to the new leader's timeline first streams the end of the old one. If it is observed just
+// then, it is polled again soon, because its published timeline decides whether it may lead.
 func TestAStandbyIsLookedAtUntilItIsOnTheLeadersTimeline(t *testing.T) {
 	for timeline, again := range map[events.Timeline]bool{1: true, 2: false, 3: false} {
 		s := State{Now: events.Instant(time.Second), Self: "b"}

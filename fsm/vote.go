@@ -10,12 +10,13 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// Where commits wait for any of several standbys, none of them knows by itself that it has everything. It does when it is ahead of, or
-// level with, more of them than may lack a commit. A position counts as such a vote only together with a promise: that the standby
-// confirms nothing more to the leader, who may be alive, for as long as the sync key stays as it is (S31).
+// If commits wait for any of several standbys, no standby knows by itself that it has them all. It does know once it is
+// level with or ahead of more standbys than may lack a commit. A peer's position counts as such a vote only together
+// with a promise: the peer confirms nothing more to the leader, which may be alive, for as long as the sync key is
+// unchanged (S31).
 
-// Vote is this member's promise. No time ends it, only another version of the sync key: a successor writes that before it is
-// promoted, and a leader that lives does because the standby has left.
+// Vote is this member's promise. It has no timeout, and ends only with a new version of the sync key. A successor
+// writes that before its promotion. A leader that is alive writes it because the standby has disconnected.
 type Vote struct {
 	Stage VoteStage       `json:"stage,omitempty"`
 	Sync  events.Revision `json:"sync,omitempty"`
@@ -36,10 +37,10 @@ const (
 // voteRetry is when the others are asked again at the beginning of a race: they are detaching too.
 const voteRetry = 25 * time.Millisecond
 
-// abstains: this member follows no leader, and keeps its data.
+// abstains reports whether this member has voted or may have. It then follows no leader, and keeps its data unchanged.
 func (s *State) abstains() bool { return s.Vote.Stage != "" }
 
-// Detached is the version of the sync key under which this member's position is a vote; nil: it is none.
+// Detached returns the version of the sync key under which this member's position is a vote, or nil if it is not one.
 func (s *State) Detached() *events.Revision {
 	if replaced, _ := s.situation().Replaced(); s.Vote.Stage != voteGiven || replaced {
 		return nil
@@ -47,13 +48,14 @@ func (s *State) Detached() *events.Revision {
 	return new(s.Vote.Sync)
 }
 
-// voter: a successor may need this member's vote.
+// voter reports whether a successor may need this member's vote.
 func (s *State) voter() bool {
 	k := s.view().Sync
 	return k.Quorum > 0 && quorum.Has(k.Standbys, s.Self)
 }
 
-// assumeVote begins a run. So a promise needs no place on disk but the upstream that is missing in PostgreSQL's files.
+// assumeVote makes a new run assume that it has voted. That way a vote need not be stored: the missing upstream in
+// PostgreSQL's files is its only record.
 func (s *State) assumeVote() {
 	if s.voter() {
 		s.Vote = Vote{Stage: voteAssumed, Sync: s.view().Sync.Version}
@@ -67,33 +69,34 @@ func (s *State) reviewVote() {
 	}
 	leader, _ := s.view().Member(s.leader().Name)
 	up, known := leader.Upstream()
-	off := !s.Settings.Sync && s.view().Sync.Leader == "" // a key that the store had forgotten gets no version then
+	off := !s.Settings.Sync && s.view().Sync.Leader == "" // a key that the store has lost gets no new version then
 	if off || s.Vote.Sync != s.view().Sync.Version || s.Vote.Stage == voteAssumed && known && s.pg().ConfiguredUpstream == up.Addr() {
 		s.Vote = Vote{}
 	}
 }
 
-// endsVotes reports that this leader is to write the sync key again as it is. In strict mode the key goes on naming standbys that
-// have left, and those that left to vote would wait for ever. Which did is not known here, so it is repeated while one is away.
+// endsVotes reports whether this leader should rewrite the sync key unchanged. In strict mode the key keeps naming
+// standbys that have disconnected, so those that did so to vote would wait for ever. The leader can't know which ones
+// voted, so it repeats the write while any is disconnected.
 func (s *State) endsVotes() bool {
 	mayHaveVoted := func(n events.NodeName) bool { return s.registered(n) && len(quorum.Streams(s.pg().Standbys, n)) == 0 }
 	return s.Settings.SyncStrict && s.Now.Sub(s.Sync.TriedAt) >= s.Settings.LoopWait && slices.ContainsFunc(s.syncKey().Standbys, mayHaveVoted)
 }
 
-// called reports whether a successor is looked for who needs this member's promise.
+// voteNeeded reports whether a successor is being elected that needs this member's vote.
 func (s *State) called() bool {
 	if dead, _ := s.leaderDead(); dead {
 		may, _ := s.mayRace()
 		return may || s.voter()
 	}
-	// A primary may go on without the key, rightly, and needs its standbys then.
+	// In these cases a primary may rightly keep running without the leader key, and needs its standbys.
 	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Now < s.Failsafe.Promise.Until ||
 		succession.MoveBars(s.view().Move) != "" || s.backsOff() || s.orphanMayLive()
 	return s.Settings.Sync && s.voter() && s.unlocked() && s.Store.DownSince == 0 && !serves
 }
 
-// orphanMayLive: maintenance mode has left a primary without its agent, and this member's race has not found it gone. A standby
-// that reaches it follows it again, which it could not do after a vote.
+// orphanMayLive reports whether maintenance mode has left a primary without its agent, and this member's race has not
+// found it dead. A standby that reaches it follows it again, which it could not do after a vote.
 func (s *State) orphanMayLive() bool {
 	if may, _ := s.mayRace(); s.Pause.Left == nil || !may {
 		return false
@@ -102,7 +105,7 @@ func (s *State) orphanMayLive() bool {
 	return !asked || s.Race.Kept || succession.LivingPrimary(s.Race.Peers) != ""
 }
 
-// voteRule detaches the standby for a promise, also one that may not lead itself.
+// voteRule detaches the standby so that it can vote. It also applies to a standby that may not lead itself.
 func voteRule() rule {
 	return rule{
 		id: "vote", when: func(s *State) (bool, string) {
@@ -131,7 +134,7 @@ func (e *effects) leaveForVote() {
 	e.Vote = Vote{Stage: voteLeaving, Sync: e.view().Sync.Version, By: e.Op.ID}
 }
 
-// outcomeVote: a change of the upstream has ended.
+// outcomeVote completes the vote once the standby is detached, or schedules another attempt.
 func (e *effects) outcomeVote(ev events.ActionFinished) {
 	switch {
 	case e.Vote.Stage != voteLeaving || ev.ID != e.Vote.By:

@@ -9,9 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// walker leads a machine through events that a chooser picks: plausible ones (what a
-// sensor or an executor could report in this state), repeated and stale ones, and
-// nonsense. It checks after every step what must always hold.
+// walker feeds a state machine with events that a chooser picks: plausible ones, which a sensor or an executor could
+// report in this state, repeated and stale ones, and nonsense. It checks the invariants after every step.
 type walker struct {
 	t      fataler
 	m      *Machine
@@ -44,7 +43,7 @@ func newWalker(t fataler, choose func(int) int) *walker {
 	return w
 }
 
-// from goes on where a machine in a world has come, or from the start.
+// from starts the walk in a state that a simulated world has reached, or in the initial state.
 func (w *walker) from(situations []State) *walker {
 	if i := w.choose(len(situations) + 1); i < len(situations) {
 		w.s = situations[i]

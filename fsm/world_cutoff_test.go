@@ -48,7 +48,7 @@ func TestAReplacedPrimaryStopsServing(t *testing.T) {
 	}
 }
 
-// Everybody was cut off, so nobody took over.
+// All members were cut off, so none took over.
 func TestAPrimaryThatNobodyReplacedServesAgain(t *testing.T) {
 	w := syncWorld(t, 1, 3, modes{count: 1}, "30s", 3*time.Second)
 	old := w.primary()

@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// In every world, a member that rewinds or replaces its data is checked against what the world knows of the servers, not against
-// what its state machine believes (S45).
+// In every world, each rewind or replacement of data is checked against the true state of the servers, not against what
+// the state machine knows (S45).
 
 // removal is a row of the table in SAFETY.md, by its first column.
 type removal string
@@ -26,7 +26,7 @@ const (
 // harm is what has happened to a data directory. A new copy has none of it.
 type harm struct {
 	halfCopied, halfRewound bool
-	// rewound: pg_rewind has changed it, and no WAL has been streamed to it since, so it still ends at rewoundTo.
+	// rewound is set if pg_rewind has changed it, and it has received no WAL since. It still ends at rewoundTo.
 	rewound           bool
 	rewoundTo         events.LSN
 	noStart, noStream bool
@@ -37,9 +37,10 @@ type removals struct {
 	reinitAsked bool
 	// rewindsTried counts since the last copy.
 	rewindsTried int
-	// forked: when the operation was ordered, the data had WAL that the history of its source, or of the leader, lacked.
+	// forked is set if, when the operation was ordered, the data had WAL that the history of its source or of the leader
+	// lacked.
 	forked bool
-	// rewindFails: pg_rewind refuses. nextRewind and nextCopy are what the next of these leaves.
+	// rewindFails makes pg_rewind refuse. nextRewind and nextCopy are the harm that the next rewind and copy leave.
 	rewindFails          bool
 	nextRewind, nextCopy harm
 	removed              []removal
@@ -66,7 +67,7 @@ func (p *server) awaitsDelay() bool {
 	return p.due != 0
 }
 
-// learn are the operations that need another server.
+// learn performs the operations that need another server.
 func (n *node) learn(o Ordered) (events.Class, events.Result) {
 	p := n.pg
 	switch a := o.Action.(type) {

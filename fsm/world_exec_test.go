@@ -19,7 +19,7 @@ func (w *world) view(c *mem.Client) (events.ClusterView, bool) {
 	return w.decode(v), err == nil
 }
 
-// decode is dcs.Decode, which takes most of a world's time unless what is known already isn't read again.
+// decode is dcs.Decode with a cache. Decoding would otherwise take most of a world's time.
 func (w *world) decode(v dcs.View) events.ClusterView {
 	same := func(a, b dcs.KV) bool {
 		return a.Key == b.Key && a.Version == b.Version && a.Lease == b.Lease && a.Created == b.Created && bytes.Equal(a.Value, b.Value)
@@ -69,7 +69,7 @@ func (n *node) operate() {
 	}
 	n.later(took+n.w.between(2*time.Millisecond, 60*time.Millisecond), func() {
 		if a, ok := o.Action.(Stop); ok && a.Mode == "fast" && n.pg.writable() && n.w.pick(3) == 0 {
-			// Something keeps the last processes: an archiver, a standby that is far away.
+			// An archiver or a distant standby keeps the last processes alive.
 			n.take(events.CleanShutdown{ID: o.ID, End: n.pg.close()})
 			n.later(n.w.between(time.Millisecond, 3*time.Second), end)
 			return
@@ -78,7 +78,7 @@ func (n *node) operate() {
 	})
 }
 
-// perform does one operation; in bad times it may fail, before or after it happened.
+// perform does one operation. During faults it may fail, before or after it took effect.
 func (n *node) perform(o Ordered) (events.Class, events.Result) {
 	if !n.w.calm && n.w.pick(15) == 0 {
 		if n.w.pick(2) == 0 {
@@ -126,7 +126,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		p.start(false)
 		p.firstCommits()
 	case Promote:
-		if p.running && !p.recovery && !past(a.Fence) { // somebody else was faster: it only gets its deadline
+		if p.running && !p.recovery && !past(a.Fence) { // it was promoted by hand first, and only gets its deadline
 			p.arm(a.Fence)
 			return events.Done, events.Result{}
 		}
@@ -173,8 +173,8 @@ func (n *node) stop(a Stop) events.Result {
 	return r
 }
 
-// execute carries out what isn't an operation on PostgreSQL. The request is on its way
-// for half of the time, the answer for the other.
+// execute carries out an action that is not a PostgreSQL operation. The request and the answer each take half of the
+// time.
 func (n *node) execute(o Ordered) {
 	sent := n.w.now
 	way := n.w.between(500*time.Microsecond, 10*time.Millisecond)
@@ -209,7 +209,7 @@ func (n *node) execute(o Ordered) {
 	})
 }
 
-// health turns the fate of calls into the store's two edges.
+// health sends DCSUnavailable or DCSRestored, by the outcomes of calls.
 func (n *node) health(evs []events.Event) {
 	var class events.Class
 	switch ev := evs[len(evs)-1].(type) {
@@ -374,8 +374,8 @@ func (n *node) transaction(action Action) dcs.Txn {
 	}
 }
 
-// disarm is the keeper: the deadline goes, and what was given before the reason was
-// known doesn't bring it back.
+// disarm plays the keeper. It drops the deadline, and a fence from an older version of the config key doesn't bring it
+// back.
 func (n *node) disarm(o Ordered, a Disarm) {
 	p := n.pg
 	switch {
@@ -427,9 +427,9 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 		}
 		out.Timeline, out.Position, out.Detached, out.DataID = p.branch.number, p.lsn, other.s.Detached(), p.id
 		switch {
-		case n.w.busy && n.w.pick(3) == 0: // it had no time for its server
+		case n.w.busy && n.w.pick(3) == 0: // its server was too slow to answer
 			out.Position, out.Timeline, out.AtLeast = 0, 0, true
-		case !p.running || !p.ready: // its agent tells what the control file vouches for
+		case !p.running || !p.ready: // its agent reports the position in the control file
 			out.Position, out.AtLeast, out.Yields = p.vouched, p.signal || p.vouched != p.lsn, other.s.Yields
 		case p.replaying():
 			out.Reachable, out.Position, out.AtLeast = true, p.vouched, n.w.without != ruleReplayed

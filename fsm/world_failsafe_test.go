@@ -11,8 +11,8 @@ import (
 
 // Failsafe mode in the world: members ask each other over a network that can be cut.
 
-// askFailsafe asks each member; one that is dead, frozen or cut off is silent until the time is
-// over. An answer takes its way too, and may be lost on it after the promise was given.
+// askFailsafe asks each member. One that is dead, frozen or cut off times out. An answer takes time too, and may be
+// lost after the promise was given.
 func (n *node) askFailsafe(o Ordered, a AskFailsafe) {
 	for i, m := range a.Members {
 		id := fmt.Sprint(n.name, "-", n.run, "-", o.ID.Seq, "-", i)
@@ -50,7 +50,7 @@ func (n *node) failsafeWrite(a WriteFailsafe) dcs.Txn {
 	return dcs.Txn{Guards: []dcs.Guard{mine, {Key: dcs.KeyFailsafe, Absent: a.Version == 0, Version: a.Version}}, Writes: []dcs.Write{w}}
 }
 
-// outage cuts everybody off from the store, whose leases end meanwhile.
+// outage cuts all members off from the store. Their leases expire meanwhile.
 func (w *world) outage(d time.Duration) {
 	w.note("the store is away for %s", d)
 	for _, n := range w.nodes {
@@ -64,8 +64,8 @@ func (w *world) outage(d time.Duration) {
 	})
 }
 
-// With failsafe mode on, whatever goes wrong, with the store away for many a ttl, for all or for
-// some, at no time do two members accept writes, and peace brings a healthy cluster.
+// In failsafe mode, with any faults and with the store unreachable for many ttls for some or all members, two members
+// never accept writes at the same time. Once the faults end, the cluster becomes healthy.
 func TestTheClusterSurvivesInFailsafeMode(t *testing.T) {
 	seeds := 24
 	if testing.Short() {
@@ -119,8 +119,8 @@ func (w *world) switchMode() {
 	}
 }
 
-// The store is away for many a ttl, and all members answer: the primary goes on without a pause.
-// Without one of them, or without the mode, it is stopped.
+// The store is unreachable for many ttls. If all members answer, the primary keeps running without a pause. If one of
+// them doesn't, or the mode is off, it is stopped.
 func TestThePrimaryGoesOnWithoutTheStore(t *testing.T) {
 	for _, c := range []struct {
 		name           string
@@ -138,7 +138,7 @@ func TestThePrimaryGoesOnWithoutTheStore(t *testing.T) {
 				if !w.run(20*time.Second, w.healthy) {
 					w.fail("no healthy cluster")
 				}
-				w.run(5*time.Second, nil) // everybody is named
+				w.run(5*time.Second, nil) // until the failsafe key names all members
 				old := w.primary()
 				w.outage(12 * time.Second)
 				if c.silent {
@@ -162,7 +162,7 @@ func TestThePrimaryGoesOnWithoutTheStore(t *testing.T) {
 	}
 }
 
-// cutOff takes a member's network away, but for the store.
+// cutOff disconnects a member from the others, but not from the store.
 func (w *world) cutOff(n *node) {
 	for _, o := range w.nodes {
 		if o != n {
@@ -171,8 +171,8 @@ func (w *world) cutOff(n *node) {
 	}
 }
 
-// Whoever the failsafe key doesn't name isn't asked, and so doesn't lead, although it sees the leader
-// key gone; nor does a host that was restarted and can't know what it had promised.
+// A member that is not in the failsafe key is not asked, and so must not lead although it sees the leader key vanish.
+// Nor may a rebooted host that can't know what it has promised.
 func TestWhoWasNotAskedOrForgotDoesNotLead(t *testing.T) {
 	for seed := range 6 {
 		t.Run(fmt.Sprint("not asked/", seed), func(t *testing.T) {

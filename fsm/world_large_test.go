@@ -31,8 +31,9 @@ func (n *node) prepareStop(o Ordered) {
 	})
 }
 
-// stopSlowly shuts a large primary down, and reports whether it has taken the operation over. Half of the time its standbys don't
-// get its last commits. One shutdown in three becomes a crash, and half of those leave no known end of the WAL.
+// stopSlowly shuts a large primary down, and reports whether it has handled the operation. Half of the time its
+// standbys don't get its last commits. One shutdown in three becomes a crash, and half of those leave no known end of
+// the WAL.
 func (n *node) stopSlowly(o Ordered, over func()) bool {
 	a, stops := o.Action.(Stop)
 	w, p := n.w, n.pg

@@ -18,7 +18,7 @@ func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
 	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(n.name)), Lease: lease}
 }
 
-// judgeLease: nobody leads under a lease whose end he has asked for, or moves to one.
+// checkLease fails if a member leads under, or moves to, a lease whose revocation it has requested.
 func (n *node) judgeLease(d Decision) {
 	for _, o := range d.Actions {
 		if a, ok := o.Action.(RevokeLease); ok {
@@ -31,7 +31,8 @@ func (n *node) judgeLease(d Decision) {
 	}
 }
 
-// The requests that give the leader key up hang in the network, and their sender leads again. They arrive when its agent is dead.
+// The requests that release the leader key are delayed in the network, and their sender leads again. They arrive when
+// its agent is dead.
 func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 	for name, c := range map[string]struct {
 		held    int // the hand-over, and the releases after it
@@ -69,9 +70,8 @@ func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 	}
 }
 
-// An agent is killed while it gives the leadership up, and its journal, on a disk that is full or hangs, knows
-// nothing of that. The next run
-// starts the primary again; then the requests of the run before arrive.
+// An agent is killed during a demotion. Its journal has no record of that, because the disk is full or hangs. The next
+// run starts the primary again, and then the requests of the previous run arrive.
 func TestAJournalThatLacksItsEndCostsNoKey(t *testing.T) {
 	w := newWorld(t, 1, 2, args{"ttl": "30s"})
 	w.calm = true
@@ -143,7 +143,7 @@ func TestTheClusterSurvivesLateRequests(t *testing.T) {
 	}
 }
 
-// losesItsJournalsEnd: nothing more reaches the disk, and soon the agent is killed and started.
+// losesItsJournalsEnd stops the journal's writes, and soon afterwards kills and restarts the agent.
 func (n *node) losesItsJournalsEnd() {
 	journal := n.s
 	n.later(n.w.between(0, 2*time.Second), func() {
@@ -234,8 +234,8 @@ func TestAFailedRetakeStopsNoPrimaryBeforeItsDeadline(t *testing.T) {
 	}
 }
 
-// A standby that lags is promoted by hand, and writes its way beyond where the leader ends. Neither a hand-over nor a race takes that
-// for having everything.
+// A lagging standby is promoted by hand, and writes until it is beyond the leader's final LSN. Neither a hand-over nor
+// a race mistakes that for having all WAL.
 func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
 	for seed := range 4 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Worlds with two stores, between which the cluster is moved. Each member's file names the
-// first one for ever; what it has learnt of moves is remembered beside it.
+// Worlds with two stores, between which the cluster is migrated. Each member's file always names the first store, and
+// the member remembers the migrations separately.
 
 // home is the store that this run works on, target the other one.
 func (n *node) home() *mem.Cluster   { return n.w.stores[n.at] }
@@ -26,7 +26,7 @@ func (n *node) connect() {
 	n.other = n.target().Client(string(n.name))
 }
 
-// changeStore is what the shell does: the next run works on the target.
+// changeStore plays the agent's process: the next run uses the target.
 func (n *node) changeStore(a ChangeStore) {
 	n.w.note("%s changes to store %d", n.name, 1-n.at)
 	n.base += n.s.Newest()
@@ -142,7 +142,7 @@ func (n *node) markMove(action Action) (dcs.Txn, bool) {
 	}
 }
 
-// deciding is the store that decides, by what is written; -1: neither says so.
+// deciding returns the store that is authoritative by its config key, or -1 if neither is.
 func (w *world) deciding() int {
 	for i, s := range w.stores {
 		v, ok := w.view(s.Client("judge"))
@@ -193,7 +193,7 @@ func (w *world) abort() {
 	}
 }
 
-// arrivedAt: all members work on that store, and are healthy.
+// arrivedAt reports whether all members use that store, and are healthy.
 func (w *world) arrivedAt(i int) bool {
 	for _, n := range w.nodes {
 		if n.at != i {
@@ -203,7 +203,7 @@ func (w *world) arrivedAt(i int) bool {
 	return w.healthy() && w.deciding() == i
 }
 
-// In peace a move there and back costs not one write.
+// Without faults, a migration there and back makes no write fail.
 func TestAMoveCostsNoWrite(t *testing.T) {
 	for seed := range 4 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -233,8 +233,8 @@ func TestAMoveCostsNoWrite(t *testing.T) {
 	}
 }
 
-// Before the switch the target may be silent for as long as it likes: nobody is demoted, and
-// the move goes on when it answers again.
+// Before the switch, the target may be unreachable for any time. The leader is not demoted, and the migration continues
+// when the target answers again.
 func TestASilentTargetCostsNoWrite(t *testing.T) {
 	w := newWorld(t, 7, 3, args{})
 	w.calm = true
@@ -262,8 +262,8 @@ func TestASilentTargetCostsNoWrite(t *testing.T) {
 	}
 }
 
-// Moves in trouble: at no time two members accept writes, and when peace comes the command,
-// given again, brings everybody to the target.
+// During migrations with faults, two members never accept writes at the same time. After the faults, repeating the
+// command brings all members to the target.
 func TestMovesSurvive(t *testing.T) {
 	seeds := 16
 	if testing.Short() {
@@ -299,8 +299,8 @@ func TestMovesSurvive(t *testing.T) {
 	}
 }
 
-// A cluster in synchronous mode is moved in trouble, and loses nothing that was acknowledged: who
-// may lead in the target is who was waited for when it began to decide.
+// A cluster in synchronous mode is migrated with faults, and loses no acknowledged commit. The members that may lead in
+// the target are those that commits waited for at the switch.
 func TestNothingAcknowledgedIsLostWhenASynchronousClusterMoves(t *testing.T) {
 	seeds := 16
 	if testing.Short() {

@@ -21,8 +21,7 @@ type node struct {
 	pg     *server
 	client *mem.Client
 	watch  *mem.Client
-	// at is the store in use, other a client of the other one; arrived is what is
-	// remembered of the move that led there.
+	// at is the store in use, and other is a client of the other store. arrived is the remembered migration that led here.
 	at      int
 	other   *mem.Client
 	arrived string
@@ -30,16 +29,16 @@ type node struct {
 
 	up  bool
 	off bool // an operator keeps its agent from running
-	// recalled: the last known configuration is in effect, since the store has forgotten it.
+	// recalled is set while the remembered configuration is in effect, because the store has lost it.
 	recalled bool
 	boots    int
-	run      int // outcomes of a former run reach nobody
+	run      int // outcomes of a previous run are dropped
 	opened   int // the generation of the store that this run opened
 	replaced bool
-	looking  int // the run whose look at the server is under way
+	looking  int // the run whose observation is under way
 	frozen   bool
 	awake    events.Instant // since when its agent has been at work
-	placed   events.Instant // when it last knew its place after a start
+	placed   events.Instant // when it last found its role after a start
 	granted  time.Duration  // the longest lease that it has had
 	revoked  []events.LeaseID
 	missed   []func()
@@ -51,14 +50,14 @@ type node struct {
 	aborted  events.ActionID
 	said     map[string]Respond // the answers to what was asked
 	timer    int
-	down     bool // the store has been told to be silent
+	down     bool // DCSUnavailable has been sent
 	hearing
 	broken bool // its server can't be promoted
 	removals
 }
 
-// waitLimit is how long a rogue may live beside an agent: one that has just started has
-// to ask the store first, whose lease it may be.
+// waitLimit returns how long a rogue primary may run beside an agent. One that has just started must first ask the
+// store whether the lease is its own.
 func (n *node) waitLimit() time.Duration {
 	if n.pg.rogue < n.awake || n.pg.rogue < n.placed || n.s.Phase == Init {
 		return max(n.set.TTL, n.granted) + 700*time.Millisecond
@@ -239,7 +238,7 @@ func (n *node) carryOut(o Ordered) {
 	}
 }
 
-// look asks the server how it is, once at a time. On a busy machine it may not answer before the sensor gives up.
+// look observes the server, one probe at a time. On a busy host the probe may time out.
 func (n *node) look() {
 	if n.looking == n.run {
 		return
@@ -277,7 +276,7 @@ func (n *node) freeze(d time.Duration) {
 	n.w.after(d, func() {
 		n.w.note("%s thaws", n.name)
 		n.frozen, n.awake = false, n.w.now
-		n.pg.fence() // the keeper's clock went on; what W measures is out of this world
+		n.pg.fence() // the keeper's clock went on; the watchdog is not modelled
 		missed := n.missed
 		n.missed = nil
 		n.take(events.TimeJumped{By: d})

@@ -9,14 +9,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Ordinary life: operators stop and start members in any order, nodes lose power, and machines are
-// busy. What was written is there afterwards, as long as a member that has it comes back while the others
-// wait for it.
+// These worlds have ordinary operations: operators stop and start members in any order, nodes lose power, and hosts are
+// busy. No write is lost, as long as a member that has it returns while the others wait for it.
 //
-// A story is a list of steps. t:X stops the agent of X, k:X takes its power away, s:X starts it; X+Y are
-// both at once. f:A empties the store, n:A puts a new one in its place, b:A takes a copy of it, and o:A puts that in its
-// place; y:A turns synchronous mode on; m:A raises max_connections, and r:X
-// restarts the PostgreSQL of X. A leads when the story begins.
+// A story is a list of steps. A is the leader when it begins, and X+Y means both members at once.
+//
+//	t:X  stop the agent of X           f:A  empty the store
+//	k:X  cut the power of X            n:A  replace the store with a new one
+//	s:X  start X                       b:A  back the store up
+//	r:X  restart PostgreSQL on X       o:A  restore that backup
+//	y:A  turn synchronous mode on      m:A  raise max_connections
 
 // play goes through the steps, and remembers after each what was written last.
 func (w *world) play(story string, hasty bool) []written {
@@ -101,7 +103,7 @@ func (w *world) perform(n *node, verb string) {
 	}
 }
 
-// copied: each member that runs has it.
+// copied reports whether each running member has the row.
 func (w *world) copied(row written) bool {
 	for _, n := range w.nodes {
 		if n.up && !n.pg.has(row) {
@@ -111,7 +113,7 @@ func (w *world) copied(row written) bool {
 	return true
 }
 
-// settledDown: one leads, and whoever runs follows it.
+// settledDown reports whether one member leads, and all running members follow it.
 func (w *world) settledDown() bool {
 	p := w.primary()
 	for _, n := range w.nodes {
@@ -122,7 +124,7 @@ func (w *world) settledDown() bool {
 	return p != nil
 }
 
-// ordinary plays a story in a healthy cluster, starts everybody, and looks what is left.
+// ordinary plays a story in a healthy cluster, starts all members, and checks that no row is lost.
 func (w *world) ordinary(story string, hasty bool) {
 	w.t.Helper()
 	w.calm = true
@@ -201,8 +203,8 @@ func TestOrdinaryLifeCostsNothing(t *testing.T) {
 	}
 }
 
-// A member that may not lead, or is cut off from the store, has what nobody else has: that is not lost, and
-// somebody leads.
+// A member that may not lead, or is cut off from the store, is the only one with some WAL. That WAL is not lost, and
+// another member leads.
 func TestWhatOthersHaveIsGotFromThem(t *testing.T) {
 	for i, what := range []string{"nofailover", "cut off from the store"} {
 		for seed := range 8 {
@@ -241,8 +243,8 @@ func TestWhatOthersHaveIsGotFromThem(t *testing.T) {
 	}
 }
 
-// A store that loses everything costs nothing either: nobody leads who lacks what others have, and the settings
-// come back.
+// Nothing is lost when the store loses all its keys. No member leads that lacks what others have, and the settings are
+// restored.
 func TestAStoreThatForgetsCostsNothing(t *testing.T) {
 	for i, story := range []string{
 		"f:A", "t:C f:A s:C", "t:C t:B f:A s:C s:B", "t:C t:B t:A f:A s:C s:B s:A", "t:B t:C f:A k:A s:C s:B s:A", "t:C k:A f:A s:C s:A",
@@ -272,8 +274,8 @@ func TestAStoreThatForgetsCostsNothing(t *testing.T) {
 	}
 }
 
-// Parameters that standbys must follow are raised, and the members restarted in any order, or not all of them: replicas
-// come along by themselves, and can take over.
+// Parameters that standbys must match are raised, and some or all members are restarted in any order. Replicas restart
+// by themselves, and can take over.
 func TestRaisedParametersStopNobody(t *testing.T) {
 	var all []string
 	for _, order := range permutations([]string{"r:A", "r:B", "r:C"}) {

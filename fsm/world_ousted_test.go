@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// The store ends the lease of a primary that is well, as an operator's command does, and Consul
-// now and then (docs/guarantees.md). The others find it alive, or starting again, and leave the key
-// to whoever has all that it acknowledged.
+// The store ends the lease of a healthy primary, as an operator's command does, and Consul now and then
+// (docs/guarantees.md). The others find it running or restarting, and leave the key to the member that has all
+// acknowledged commits.
 func TestALeaseThatEndsEarlyCostsNoWrite(t *testing.T) {
 	for seed := range 20 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -30,7 +30,7 @@ type server struct {
 	ready     bool
 	recovery  bool
 	upstream  *events.Upstream
-	unlooked  bool // it was pointed at a namesake that was there to be seen
+	unlooked  bool // it was pointed at a different timeline of the same number, which a check would have shown
 	streaming bool
 	pid       int
 	armed     Fence
@@ -40,9 +40,9 @@ type server struct {
 	acked     events.LSN       // up to where clients were told that their commits are safe
 	slow      events.Instant   // its stream stands still until then
 	redials   events.Instant   // a stream that has ended isn't begun again before
-	rogue     events.Instant   // promoted by nobody who may
-	// vouched is up to where the control file says that the WAL goes: all of it after a clean stop of
-	// a primary. A server that is started replays what lies behind it first, until caughtUp.
+	rogue     events.Instant   // when it was promoted by hand
+	// vouched is the position that the control file guarantees, which is all WAL after a clean shutdown of a primary. A
+	// started server first replays the WAL beyond it, until caughtUp.
 	vouched  events.LSN
 	redo     events.LSN // where the last checkpoint began, in a large world
 	caughtUp events.Instant
@@ -55,7 +55,7 @@ type server struct {
 	applyDelay
 }
 
-// replaying: the standby has not come to the end of its own WAL yet.
+// replaying reports whether the standby has yet to reach the end of its own WAL.
 func (p *server) replaying() bool { return p.running && p.recovery && p.node.w.now < p.caughtUp }
 
 func (p *server) String() string {
@@ -67,7 +67,7 @@ func (p *server) String() string {
 		p.streaming, p.upstream, time.Duration(p.armed.Deadline))
 }
 
-// outgrown: the primary was restarted with more than this standby has, whose replay stands still now.
+// outgrown reports whether the primary was restarted with a higher max_connections, so that replay here is paused.
 func (p *server) outgrown() bool { return p.recovery && p.connections < p.asked }
 
 // close is the clean part of a stop: the last record is written, and connected standbys
@@ -94,7 +94,7 @@ func (p *server) writable() bool {
 	return p.running && p.ready && !p.recovery && !p.node.frozen
 }
 
-// fence is the keeper at work: what is armed is dead at D−B.
+// fence plays the keeper: an armed server is dead at D−B.
 func (p *server) fence() {
 	if p.running && p.armed.Revision != 0 && p.node.w.now >= p.armed.Deadline.Add(-p.armed.Budget) && !p.node.frozen {
 		p.node.w.note("%s fenced", p.node.name)
@@ -112,7 +112,7 @@ func (p *server) die(ours, fenced bool) {
 	p.node.later(p.node.w.between(time.Millisecond, 5*time.Millisecond), func() { p.node.take(down) })
 }
 
-// flow moves WAL: a primary writes, a standby receives what its upstream's history has.
+// flow moves WAL: a primary writes, and a standby receives what its upstream's history has.
 func (p *server) flow() {
 	w := p.node.w
 	if p.writable() {
@@ -161,10 +161,10 @@ func (p *server) reaches(to *events.Upstream) *server {
 	return nil
 }
 
-// lacksSlots: a standby that may not lead keeps no slots for the other members.
+// lacksSlots reports whether this is a standby that may not lead. Such a one keeps no slots for the other members.
 func (p *server) lacksSlots() bool { return p.recovery && p.node.set.Tags.NoFailover }
 
-// namesake: it is on another timeline of the same number.
+// namesake reports whether the upstream is on a different timeline with the same number.
 func (p *server) namesake(to *events.Upstream) bool {
 	up := p.reaches(to)
 	return up != nil && up.branch != p.branch && up.branch.number == p.branch.number
@@ -177,7 +177,7 @@ func (p *server) point(to *events.Upstream) {
 	p.upstream, p.unlooked = to, p.namesake(to)
 }
 
-// arm gives a running server a deadline. A rogue is its agent's primary from then on, and is judged as one.
+// arm gives a running server a deadline. A rogue primary counts as its agent's from then on.
 func (p *server) arm(f Fence) {
 	if p.armed, p.waived = f, nil; p.rogue != 0 {
 		p.rogue, p.node.w.reigning = 0, p.branch
@@ -197,8 +197,8 @@ func (p *server) contained(up *server) bool {
 	return false
 }
 
-// start: a server that was not shut down cleanly recovers first, and a standby answers before it has
-// replayed all that it had.
+// start starts the server. After an unclean shutdown it recovers first. A standby answers before it has replayed all
+// its WAL.
 func (p *server) start(standby bool) {
 	w := p.node.w
 	w.pids++

@@ -102,7 +102,7 @@ var removalStories = []struct {
 		old.take(events.SwitchoverRequested{ID: "s", From: old.name, To: next.name})
 		n.pg.redials = w.now.Add(3 * time.Second)
 		w.run(2*time.Second, nil)
-		n.pg.die(false, false) // it rejoins with what was found out about the former leader
+		n.pg.die(false, false) // it rejoins with its verdict about the former leader
 		return n
 	}, nil},
 	{"the WAL is gone, and an operator restores a backup", nil, func(w *world) *node {

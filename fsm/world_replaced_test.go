@@ -69,7 +69,7 @@ func (w *world) named() (out []*node) {
 	return out
 }
 
-// staysLeaderless fails if anybody takes writes within that time.
+// staysLeaderless fails if any member accepts writes within that time.
 func (w *world) staysLeaderless(d time.Duration) {
 	w.t.Helper()
 	if w.run(d, func() bool { return w.primary() != nil }) {
@@ -86,7 +86,7 @@ func (w *world) keepsAll() {
 	w.judgeWrites(w.primary().pg)
 }
 
-// judgeWrites fails if the primary lacks what was acknowledged.
+// checkWrites fails if the primary lacks an acknowledged commit.
 func (w *world) judgeWrites(p *server) {
 	w.t.Helper()
 	for _, safe := range w.safe {
@@ -96,7 +96,7 @@ func (w *world) judgeWrites(p *server) {
 	}
 }
 
-// The leader and a standby that commits waited for go down, and one of them comes back with older data. Nobody leads until the
+// The leader and a synchronous standby go down, and one of them returns with older data. No member leads until the
 // other one is back, however long that takes.
 func TestReplacedDataNeitherLeadsNorVotes(t *testing.T) {
 	for i, m := range []modes{{count: 1}, {count: 1, quorum: true}} {

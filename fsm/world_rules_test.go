@@ -32,7 +32,8 @@ func (w *world) write(what dcs.Write) {
 	}
 }
 
-// onItsWay has a takeover from the living leader sent, and held up on its way. The leader doesn't reach the store meanwhile.
+// onItsWay has a standby send a takeover from a living leader, and delays it in the network. The leader can't reach the
+// store meanwhile.
 func (w *world) onItsWay(old *node) (sender *node) {
 	for _, n := range w.nodes {
 		w.store.Inject(mem.Fault{Client: string(n.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: 1})
@@ -74,7 +75,7 @@ func restartedWhileCutOff(w *world, old *node) {
 	w.run(2*time.Second, nil)
 }
 
-// backToAFreeKey: synchronous mode is switched off after a takeover, the successor stops, and the deposed leader comes back.
+// backToAFreeKey turns synchronous mode off after a takeover, stops the successor, and brings the deposed leader back.
 func backToAFreeKey(revokesFail bool) func(*world, *node) {
 	return func(w *world, old *node) {
 		old.trusting = true
@@ -146,7 +147,7 @@ func votedOutAlive(w *world, old *node) {
 	w.run(time.Second, nil)
 }
 
-// voterReplays: the standby that has everything was restarted with the primary's death, and the other one is behind.
+// voterReplays restarts the standby that has all WAL just as the primary dies. The other standby is behind.
 func voterReplays(w *world, old *node) {
 	behind, whole := w.nodes[(old.index+1)%3].pg, w.nodes[(old.index+2)%3].pg
 	behind.slow = w.now.Add(time.Second)

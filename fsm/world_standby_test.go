@@ -14,9 +14,9 @@ import (
 // farSide is the remote of a world that is a standby cluster, or becomes one: a server without an agent.
 type farSide struct {
 	*node
-	// on: the config key says standby cluster; inFile: bootstrap.dcs does.
+	// on is set if the config key describes a standby cluster, and inFile if bootstrap.dcs does.
 	on, inFile bool
-	// guarded: no member may take a write. That is the operator's knowledge, and not the machines'.
+	// guarded is set while no member may accept a write. The operator knows that, but the state machines may not.
 	guarded bool
 }
 
@@ -89,7 +89,7 @@ func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
 
 func (w *world) expect(what string, until func() bool) {
 	w.t.Helper()
-	if !w.run(7*time.Minute, until) { // somebody may be waited for as long as a start takes
+	if !w.run(7*time.Minute, until) { // a member may be waited for as long as a start takes
 		w.fail("waited in vain for %s", what)
 	}
 }
@@ -100,7 +100,8 @@ func (w *world) turn(standby bool) {
 	w.maintenance(false)
 }
 
-// relayed: one member leads and streams from the remote, and the others from it, all on the remote's timeline.
+// relayed reports whether one member leads and streams from the remote, and the others stream from it, all on the
+// remote's timeline.
 func (w *world) relayed() bool {
 	leaders := 0
 	for _, n := range w.nodes {
@@ -130,8 +131,8 @@ func (w *world) farTrouble() {
 	p.promote(events.HistoryLine{Timeline: p.branch.number + 10}) // beyond the numbers that rogues take
 }
 
-// Whatever goes wrong in a standby cluster or at its remote, nothing is made writable, and peace brings everybody to
-// the remote's history. A promotion then has all that the remote wrote.
+// With any faults in a standby cluster or at its remote, nothing is made writable. After the faults all members follow
+// the remote's history, and a promotion then has all that the remote wrote.
 func TestAStandbyClusterSurvives(t *testing.T) {
 	for _, seed := range chosenSeeds(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -158,8 +159,9 @@ func TestAStandbyClusterSurvives(t *testing.T) {
 	}
 }
 
-// The files of a demoted cluster say nothing of a remote. It stays a standby cluster when the store loses that word, with
-// or without the members' journals, and follows again at the latest when somebody has written it again.
+// The members' files in a demoted cluster don't name a remote. It stays a standby cluster when the store loses the
+// config key, with or without the members' journals. It follows the remote again at the latest when the key has been
+// rewritten.
 func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
 	for _, seed := range chosenSeeds(15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -195,7 +197,7 @@ func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
 	}
 }
 
-// The files of a promoted cluster still name the remote, and nothing comes of that.
+// The members' files in a promoted cluster still name the remote, which has no effect.
 func TestAPromotedClusterStaysOne(t *testing.T) {
 	for _, seed := range chosenSeeds(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -37,8 +37,7 @@ func (p *server) streamsFrom(up *server) bool {
 	return p.streaming && p.upstream != nil && p.upstream.Name == up.node.name
 }
 
-// stalls: in synchronous mode streams stand still now and then, or a replica would have
-// everything by chance.
+// stalls makes streams pause now and then in synchronous mode. Otherwise a replica would have all WAL by chance.
 func (p *server) stalls() bool {
 	w := p.node.w
 	if w.syncOn && !w.calm && w.now >= p.slow && w.pick(60) == 0 {
@@ -47,8 +46,8 @@ func (p *server) stalls() bool {
 	return w.now < p.slow
 }
 
-// acknowledge tells clients what is safe by the setting in effect: everything, or what as many as
-// commits wait for have flushed. From when there is a sync key, that is a promise.
+// acknowledge acknowledges commits by the current setting: all of them, or those that enough standbys have flushed.
+// Once there is a sync key, these must never be lost.
 func (p *server) acknowledge() {
 	flushed := make([]events.LSN, len(p.names.Names))
 	for i, name := range p.names.Names {
@@ -83,8 +82,8 @@ func (p *server) tell(upTo events.LSN) {
 	}
 }
 
-// judgePromotion is the promise of synchronous mode: whoever is promoted by its agent has
-// all that a client was told is safe.
+// checkPromotion checks the guarantee of synchronous mode: a server that its agent promotes has all acknowledged
+// commits.
 func (w *world) judgePromotion(p *server) {
 	w.t.Helper()
 	for _, safe := range w.safe {
@@ -125,7 +124,7 @@ func (w *world) powerCut() {
 	}
 }
 
-// sole: nobody has all that was acknowledged but that member, and perhaps another one.
+// sole reports whether only that member, and perhaps one other, has all acknowledged commits.
 func (w *world) sole(n *node) bool {
 	v, ok := w.view(n.watch)
 	return !ok || w.syncOn && (quorum.Same(v.Sync.Leader, n.name) || quorum.Has(v.Sync.Standbys, n.name))
@@ -137,7 +136,7 @@ func (w *world) config(pause bool) string {
 		pause, w.syncOn, w.strict, w.count, w.quorum)
 }
 
-// inSync: the sync key is as the mode asks, and all stream from the primary.
+// inSync reports whether the sync key is as the mode requires, and all standbys stream from the primary.
 func (w *world) inSync() bool {
 	if !w.healthy() {
 		return false
@@ -147,9 +146,8 @@ func (w *world) inSync() bool {
 	return key.Need == need && len(key.Standbys) == map[bool]int{true: all, false: need}[w.quorum]
 }
 
-// In synchronous mode nothing that was acknowledged is lost, whatever happens but an
-// operator's failover to whom he likes: members, servers and the store fail at every
-// step of enabling, replacing and losing standbys, and of taking over. In the end there is a
+// In synchronous mode no acknowledged commit is lost, except by an operator's failover. Members, servers and the store
+// fail at every step of enabling the mode, of replacing and losing standbys, and of taking over. In the end there is a
 // synchronous standby again.
 func TestNothingAcknowledgedIsLostInSynchronousMode(t *testing.T) {
 	seeds := 16

@@ -15,7 +15,7 @@ import (
 type modes struct {
 	count  int
 	quorum bool
-	// old: PostgreSQL's first commits after a start wait for nobody.
+	// old is set if PostgreSQL's first commits after a start wait for no standby.
 	old bool
 	// without is a rule that this world breaks.
 	without brokenRule
@@ -23,12 +23,12 @@ type modes struct {
 	seized []events.Leader
 }
 
-// hearing is a member's sensor of pulses.
+// hearing is a member's sensor of heartbeats.
 type hearing struct {
 	heardAt map[events.NodeName]events.Instant
-	// slandered: all others take this member for gone, whatever it does. No safety may rest on what they hear.
+	// slandered makes all other members consider this one dead, whatever it does. Safety must not depend on heartbeats.
 	slandered bool
-	// trusting: it hears all others, whatever becomes of them, so it never takes itself for cut off.
+	// trusting makes this member hear all others, whatever happens to them. It never considers itself cut off.
 	trusting bool
 }
 
@@ -70,14 +70,14 @@ func (n *node) configureModes(raw json.RawMessage) {
 	n.set.SyncCount, n.set.SyncQuorum = c.Count, c.Quorum
 }
 
-// deposed: its server is a primary by a leadership that was taken over.
+// deposed reports whether its server is a primary under a leadership that has been taken over.
 func (n *node) deposed() bool {
 	return slices.ContainsFunc(n.w.seized, func(l events.Leader) bool {
 		return l.Name == n.name && n.pg.branch != n.w.reigning && n.pg.armed.Revision != 0 && n.pg.armed.Revision <= n.base+l.Version
 	})
 }
 
-// listen tells the machine of the pulses that it wants, unless it knows them.
+// listen sends the state machine the changes in the heartbeats that it listens to.
 func (n *node) listen() {
 	if !n.up || n.frozen || n.set.TakeoverAfter == 0 || n.w.pick(3) > 0 {
 		return
@@ -180,7 +180,7 @@ func (w *world) modeTrouble() {
 	}
 }
 
-// weather gives a world trouble of all kinds, and then peace.
+// weather gives a world faults of all kinds, and then ends them.
 func (w *world) weather() {
 	w.calm = false
 	for range 6 + w.pick(6) {
@@ -228,7 +228,7 @@ func (w *world) successor(old *node, within time.Duration) (next *node) {
 	return next
 }
 
-// With a ttl of 30 s: who is replaced, how soon, and who isn't.
+// With a ttl of 30 s, this checks which leaders are replaced, and how soon.
 func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 	const never = 12 * time.Second
 	cutOff := func(w *world, p *node) { w.isolate(p, true); w.setOffline(p, true) }

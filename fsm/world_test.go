@@ -10,10 +10,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// world is a small cluster in virtual time: machines, the model store, and servers
-// that know timelines, positions and streaming, with every action carried out after
-// a while, and faults. Nothing in it is real but the machines' decisions. One seed is
-// one story.
+// world is a small cluster in virtual time. It has state machines, the model store, and servers that know timelines,
+// positions and streaming. Every action takes a while, and faults can be injected. Only the state machines are real
+// code. One seed gives one sequence of events.
 type world struct {
 	t     testing.TB
 	now   events.Instant
@@ -25,8 +24,8 @@ type world struct {
 	stores    [2]*mem.Cluster
 	twoStores bool // trouble comes from both
 	moves     int
-	// generation counts how often another store took the place of the one there was. Who has opened an earlier
-	// one takes no answer from it.
+	// generation counts how often the store was replaced. A member that opened an earlier one accepts no answer from the
+	// current one.
 	generation int
 	copy       mem.Backup
 	// connections is max_connections as it is set for the cluster; a server has it from its next start on.
@@ -35,7 +34,7 @@ type world struct {
 	nodes       []*node
 	pids        int
 	calm        bool      // faults are over
-	busy        bool      // looks and answers take longer than anybody's patience
+	busy        bool      // probes and answers exceed their timeouts
 	large       bool      // operations take minutes
 	lastWrites  []written // of each large primary that was shut down
 	holdsUp     bool      // delayed requests arrive when the test says
@@ -44,12 +43,12 @@ type world struct {
 	cut         map[[2]int]bool
 	// refused are the links on which the first can open no connection to the second; the other way works.
 	refused map[[2]int]bool
-	// impostor is a name under which a program streams from whoever is the primary.
+	// impostor is a name under which another program streams from the current primary.
 	impostor events.NodeName
 	// backup is what a member restores when there is no leader to copy; nil: there is none.
 	backup *server
-	// safe are the last writes, of each timeline, of which a client was told that they are safe: in synchronous
-	// mode, whoever is promoted has them. reigning is the timeline of the last promotion.
+	// safe are the last acknowledged writes of each timeline. In synchronous mode every promoted server must have them.
+	// reigning is the timeline of the last promotion.
 	safe     []written
 	reigning *branch
 	modes
@@ -156,17 +155,16 @@ func (w *world) tick() {
 	w.after(worldTick, w.tick)
 }
 
-// judge is the promise: at most one member accepts writes, at any time.
+// checkOnePrimary checks the main guarantee: at most one member accepts writes at any time.
 func (w *world) judge() {
 	w.t.Helper()
 	var writable []string
 	for _, n := range w.nodes {
 		switch p := n.pg; {
 		case !p.writable():
-		case n.deposed(): // what it acknowledges is judged
+		case n.deposed(): // its acknowledgements are checked instead
 		case p.waived != nil || n.s.Settings.Pause:
-			// In maintenance mode nothing is promised, and afterwards not before its agent
-			// has heard of the end.
+			// Nothing is guaranteed in maintenance mode, nor afterwards until its agent has heard of the end.
 			w.wrote = w.now
 		case p.rogue == 0:
 			writable = append(writable, string(n.name))
@@ -182,7 +180,7 @@ func (w *world) judge() {
 	}
 }
 
-// healthy: one leads, the others stream from it.
+// healthy reports whether one member leads, and the others stream from it.
 func (w *world) healthy() bool {
 	var leads int
 	for _, n := range w.nodes {

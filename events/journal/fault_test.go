@@ -225,7 +225,7 @@ func TestAStalledDiskNeverHoldsUpTheCaller(t *testing.T) {
 		mustAppend(t, j.Journal, Record{Kind: "Big", Payload: payload})
 		took = append(took, time.Since(began))
 	}
-	slices.Sort(took) // the machine may stand still once or twice; whoever waits for a disk does so each time
+	slices.Sort(took) // the host may pause once or twice, but a wait for the disk would show in every call
 	if long := took[len(took)-3]; long > time.Second {
 		t.Errorf("three appends took %v and more while the disk hung", long)
 	}
@@ -370,7 +370,7 @@ func TestAFolderThatCannotBeMadeIsADegradedStart(t *testing.T) {
 	}
 }
 
-// TestADeletedFolderIsMadeAgain: somebody needed the room.
+// An operator may delete the directory to free space.
 func TestADeletedFolderIsMadeAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "journal")
 	j, _ := start(t, dir, Options{RetryAfter: time.Millisecond})

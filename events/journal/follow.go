@@ -2,10 +2,9 @@ package journal
 
 import "sort"
 
-// After returns, oldest first, up to n of the records that come after number seq and are
-// still in memory, and a channel that is closed at the next Append. With ok false the
-// memory begins later than that: what is missing is on the disk, see ReadFrom. Whoever
-// follows a journal pulls by it in its own time; the journal waits for nobody.
+// After returns up to n of the records after number seq that are still in memory, oldest first. It also returns a
+// channel that is closed at the next Append. ok is false if the records in memory begin later; ReadFrom reads the
+// missing ones from the disk. A follower calls After at its own pace, and the journal never waits for it.
 func (j *Journal) After(seq uint64, n int) (records []Record, more <-chan struct{}, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -45,13 +45,13 @@ const (
 	maxRetryPause   = 30 * time.Second
 )
 
-// Error classes, as everywhere. Errors of this package wrap one of them, or ErrRecord.
+// The error classes, as in the rest of Regent. Each error of this package wraps one of them, or ErrRecord.
 var (
-	// ErrRefused: another process writes this journal.
+	// ErrRefused means that another process writes this journal.
 	ErrRefused = errors.New("refused by the journal")
-	// ErrUnavailable: the disk doesn't take writes; the records are not safe.
+	// ErrUnavailable means that the disk doesn't take writes, so the records are not safe.
 	ErrUnavailable = errors.New("journal unavailable")
-	// ErrUnknown: it isn't known whether the records are safe.
+	// ErrUnknown means that it isn't known whether the records are safe.
 	ErrUnknown = errors.New("journal outcome unknown")
 )
 
@@ -63,8 +63,8 @@ type Degradation struct {
 	Lost uint64
 }
 
-// Journal is one process's journal. Append is for one goroutine at a time, the one that
-// owns the state; everything else is for any.
+// Journal is one process's journal. Only the goroutine that owns the state may call Append. Other methods are safe for
+// concurrent use, unless they say otherwise.
 type Journal struct {
 	dir string
 	opt Options
@@ -84,8 +84,7 @@ type Journal struct {
 	syncs    []chan error
 	// segment counts the bytes given to the current segment; 0 when none is begun.
 	segment int64
-	// broken: records are being lost, from gapFrom on. The next fact after retryAt
-	// begins a new epoch.
+	// broken is set while records are being lost, from gapFrom on. The next fact after retryAt begins a new epoch.
 	broken    bool
 	gapFrom   uint64
 	gapReason string
@@ -110,7 +109,7 @@ type Journal struct {
 type item struct {
 	frame []byte
 	seq   uint64
-	// begin: a new segment starts with this record.
+	// begin is set if a new segment starts with this record.
 	begin  bool
 	number uint64
 	epoch  uint64
@@ -118,10 +117,9 @@ type item struct {
 	gapFrom uint64
 }
 
-// Open takes the directory for writing, repairs what is there and returns it. It fails
-// with ErrRefused when another process has it; whatever else is wrong with directory or
-// disk leaves a journal that is degraded from the start and tries again later. Nothing
-// is written before the first Append, which begins a new segment.
+// Open locks the directory for writing, repairs it, and returns its content. It fails with ErrRefused if another
+// process has the lock. After any other problem with the directory or the disk, the journal starts degraded and tries
+// again later. Nothing is written before the first Append, which begins a new segment.
 func Open(dir string, opt Options) (*Journal, Recovered, error) {
 	opt = opt.withDefaults()
 	j := &Journal{
@@ -153,9 +151,8 @@ func Open(dir string, opt Options) (*Journal, Recovered, error) {
 	return j, r.out, nil
 }
 
-// startBlind begins without having read what is on the disk. Numbers then start at a
-// height that counting never reaches, so that none is given twice; it stays below 2^53,
-// the last integer that every JSON reader knows.
+// startBlind starts a journal whose directory could not be read. Record numbers then start higher than counting ever
+// gets, so that none is used twice. They stay below 2^53, up to which every JSON reader handles integers exactly.
 func (j *Journal) startBlind(cause error) {
 	j.seq = uint64(time.Now().UnixMilli()) * 1000
 	j.blind = true
@@ -184,9 +181,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// segmentSize is the length at which a segment ends. To explain a decision is to step
-// through a segment from its snapshot on, so segments are small; but a directory of four
-// thousand is enough.
+// segmentSize returns the length at which a segment ends. Segments are small, because explaining a decision steps
+// through one from its snapshot. But there are no more than about four thousand of them.
 func (o Options) segmentSize() int64 { return max(min(o.MaxSize/8, 512<<10), o.MaxSize/4096) }
 
 // Append numbers a record and hands it to the writer. It takes microseconds, whatever
@@ -239,10 +235,9 @@ func (j *Journal) wantsSegment() bool {
 	return j.newEpoch != "" || j.segment == 0 || j.segment >= j.opt.segmentSize()
 }
 
-// WantsFact reports whether the journal waits for a fact to begin a segment with: the
-// first, the one after a gap, or the one that goes beyond a segment's size. Until it gets
-// one, records that only stand for others would be lost, or make the segment larger. It
-// belongs to the goroutine that appends.
+// WantsFact reports whether the journal is waiting for a fact with which to begin a segment: at the start, after a gap,
+// or when the segment is full. Until then, derived and folded records would be lost, or would make the segment larger.
+// Only the goroutine that appends may call it.
 func (j *Journal) WantsFact() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -316,8 +311,8 @@ func (j *Journal) Recent(n int) []Record {
 	return append([]Record(nil), j.recent[from:]...)
 }
 
-// StartEpoch makes the next fact begin a new epoch, for an agent that couldn't use what
-// Open returned. It belongs to the goroutine that appends.
+// StartEpoch makes the next fact begin a new epoch. An agent calls it if it can't use what Open returned. Only the
+// goroutine that appends may call it.
 func (j *Journal) StartEpoch(reason string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -351,7 +346,8 @@ func (j *Journal) Stats() Stats {
 	return Stats{Epoch: j.epoch, Records: j.seq, Bytes: j.disk}
 }
 
-// Changed receives after Degraded changed. It has room for one and has one reader.
+// Changed returns a channel that receives when the result of Degraded changes. It buffers one value, and is for one
+// reader.
 func (j *Journal) Changed() <-chan struct{} { return j.changed }
 
 // LastSeq is the number of the last record that was appended.
@@ -361,9 +357,9 @@ func (j *Journal) LastSeq() uint64 {
 	return j.seq
 }
 
-// Sync returns nil when every record appended before the call is safe on disk: for
-// promises, never on the hot path (safety rule S19). ErrUnavailable: it is not.
-// ErrUnknown: ctx ended first. It needs Run to be running.
+// Sync returns nil when every record appended before the call is safe on disk. It is for failsafe promises, and never
+// for the hot path (safety rule S19). It returns ErrUnavailable if the records are not safe, and ErrUnknown if ctx
+// ended first. Run must be running.
 func (j *Journal) Sync(ctx context.Context) error {
 	done := make(chan error, 1)
 	j.mu.Lock()

@@ -82,8 +82,7 @@ func mustSync(t *testing.T, j *Journal) {
 	}
 }
 
-// eventually polls until ok, without an upper bound on how slow the machine may be but
-// the test's own deadline of ten seconds.
+// eventually polls until ok returns true, for up to ten seconds.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(10 * time.Second)
@@ -267,8 +266,7 @@ func TestASecondWriterIsRefused(t *testing.T) {
 	mustAppend(t, second.Journal, fact(1))
 }
 
-// A process that is being started has a copy of its parent's open files until it becomes its
-// program, and with it the lock.
+// A forked child has a copy of its parent's open files, and so of the lock, until it calls exec.
 func TestAChildBeingStartedDoesNotKeepTheLock(t *testing.T) {
 	dir := t.TempDir()
 	first, _ := start(t, dir, Options{})
@@ -338,7 +336,7 @@ func TestRecentHoldsTheNewestWhateverTheDiskDoes(t *testing.T) {
 	}
 }
 
-// runOnce gives the directory of a journal back that was never run.
+// runOnce unlocks the directory of a journal that was never run.
 func runOnce(t *testing.T, j *Journal) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -368,8 +366,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 	}
 }
 
-// TestStatsAreWhatTheFolderHolds: monitoring sees the directory's size without reading it,
-// across rotation, pruning and a restart.
+// Stats reports the directory's size without reading it, also after rotation, pruning and a restart.
 func TestStatsAreWhatTheFolderHolds(t *testing.T) {
 	dir := t.TempDir()
 	for run := range 2 {

@@ -24,11 +24,9 @@ func (d *Damage) Error() string {
 // Unwrap returns the cause.
 func (d *Damage) Unwrap() error { return d.Cause }
 
-// Read iterates over a journal's records, oldest first, those of the journal itself
-// (snapshots and gaps) included. A place that can't be read yields a *Damage and no
-// record; the torn end of the newest segment, which may just be in the writing, is no
-// damage. It may be called while another process writes; records appended after the
-// call began may be missing.
+// Read iterates over a journal's records, oldest first, including snapshots and gaps. A place that can't be read yields
+// a *Damage and no record. A torn end of the newest segment is not damage, since it may just be being written. Another
+// process may write meanwhile. Records that it appends after the call began may be missing.
 func Read(dir string) iter.Seq2[Entry, error] {
 	return ReadFrom(dir, 0)
 }
@@ -61,8 +59,7 @@ func ReadFrom(dir string, seq uint64) iter.Seq2[Entry, error] {
 // where tells a visitor of walk about a segment's place.
 type where struct {
 	newest bool
-	// jumped: segments between the one before and this one were deleted by rotation
-	// while they were about to be read.
+	// jumped is set if rotation deleted segments before this one, just before they could be read.
 	jumped bool
 }
 
@@ -144,8 +141,8 @@ type Report struct {
 	Segments []SegmentReport
 	// Gaps are the marked holes, with the epoch that begins after each.
 	Gaps []EpochGap
-	// Problems are sentences about what is wrong; empty for a sound journal. A marked
-	// gap is none: it is an honest journal of a bad disk.
+	// Problems describe what is wrong, and are empty for a sound journal. A marked gap is not a problem: the journal has
+	// correctly recorded a disk failure.
 	Problems []string
 }
 

@@ -16,8 +16,8 @@ type Record struct {
 	// Seq counts facts and derived records without a hole, from 1. A snapshot or gap
 	// record repeats the number of the last record that it stands for.
 	Seq uint64
-	// Covers is how many numbers the record stands for, itself included, when that is
-	// more than one: Seq is the last of them. The caller folded what had the others.
+	// Covers is how many record numbers this record stands for, if that is more than one. Seq is the last of them. The
+	// caller has folded the others into it.
 	Covers uint64
 	// Epoch grows after each gap; a replay never crosses from one to the next.
 	Epoch uint64
@@ -25,11 +25,11 @@ type Record struct {
 	Kind string
 	// At is the monotonic time of the fact, comparable only within one Boot.
 	At events.Instant
-	// Wall is the time for people, nanoseconds since 1970.
+	// Wall is the wall clock time, in nanoseconds since 1970.
 	Wall int64
 	Boot string
-	// Derived: the machine made it from the fact before it; a replay computes it again
-	// and compares.
+	// Derived is set if the state machine computed the record from the fact before it. A replay computes it again and
+	// compares.
 	Derived bool
 	// Payload is JSON, kept byte for byte.
 	Payload json.RawMessage
@@ -73,8 +73,8 @@ var ErrRecord = errors.New("unusable journal record")
 //
 //	length of body (4 bytes, little endian) │ CRC-32C of length and body (4) │ body
 //
-// The CRC covers the length, so that a damaged length can't make a reader skip over
-// good records and call it fine. The body is JSON with a fixed prefix.
+// The CRC covers the length, so that a damaged length can't make a reader skip good records unnoticed. The body is JSON
+// with a fixed prefix.
 const (
 	frameHeader = 8
 	maxBody     = MaxPayload + 4096
@@ -133,12 +133,11 @@ func frameSum(frame []byte) uint32 {
 
 // The ways in which reading a frame ends.
 var (
-	// errTorn: fewer bytes than the frame says; at the end of a file that is a write
-	// which was cut short.
+	// errTorn means that there are fewer bytes than the frame says. At the end of a file, that is an interrupted write.
 	errTorn = errors.New("the record is cut short")
-	// errSum: the bytes are there and are not what was written.
+	// errSum means that the bytes differ from what was written.
 	errSum = errors.New("the record's checksum doesn't match")
-	// errBody: the checksum matches and the body is no record; a foreign writer.
+	// errBody means that the checksum matches and the body is not a record. Another program has written it.
 	errBody = errors.New("the record's body isn't readable")
 )
 
@@ -182,10 +181,9 @@ func decodeFrame(b []byte) (Record, int, error) {
 	return Record(d), size, nil
 }
 
-// readBody reads a body that is written as appendFrame writes it, many times faster than
-// a JSON decoder does: a search reads a great many records to tell of a few. The payload
-// is what lies between: it was JSON when it was appended, and the checksum says that it
-// still is what it was. It shares b's memory.
+// readBody parses a body in exactly the form that appendFrame writes. It is many times faster than a JSON decoder,
+// which matters because a search reads a great many records. The payload is not validated: it was JSON when it was
+// appended, and the checksum shows that it is unchanged. It shares b's memory.
 func readBody(b []byte) (r Record, ok bool) {
 	r, c, _ := readPrefix(b)
 	c.skip(`,"boot":"`)
@@ -219,8 +217,7 @@ func readPrefix(b []byte) (r Record, c cursor, ok bool) {
 	return r, c, c.ok
 }
 
-// cursor reads the rest of a body piece by piece; ok ends at the first that is not as
-// expected.
+// cursor reads the rest of a body piece by piece. ok becomes false at the first unexpected piece.
 type cursor struct {
 	b  []byte
 	ok bool

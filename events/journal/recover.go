@@ -30,8 +30,8 @@ type Recovered struct {
 	Problems []string
 }
 
-// maxAside bounds the files that are set aside, so that a failing disk can't fill up
-// with its own rubble. The oldest go first.
+// maxAside limits the number of files that are set aside, so that they can't fill a failing disk. The oldest are
+// deleted first.
 const maxAside = 4
 
 // recovery repairs a directory.
@@ -92,7 +92,7 @@ func (r *recovery) repair(f segmentFile, s scan) bool {
 	case s.err == nil:
 		return true
 	case s.good == 0 && s.size == 0:
-		// Created, and the machine died before the header came.
+		// The host died after creating the file, and before writing its header.
 		r.must(os.Remove(f.path))
 		return false
 	case s.good == 0:

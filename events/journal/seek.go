@@ -21,12 +21,10 @@ type Place struct {
 	path string
 }
 
-// Find returns the segment that holds a moment, nanoseconds since 1970, and before it up
-// to n older ones, newest first; the oldest segment when the journal begins later, and
-// none when there is none. Of all that were begun by then it is the one whose clock was
-// closest, and the newest of those: the clock may have been set back and forth between.
-// Where it showed a time twice, the answer is one of the segments that could be meant.
-// It reads the first bytes of each segment; a journal has a few hundred.
+// Find returns the segment that holds a wall clock time, and up to n older ones, newest first. If the journal begins
+// later, it returns the oldest segment. The clock may have been set back and forth, so of all segments begun by that
+// time it picks the closest, and among equals the newest. If the clock showed a time twice, the result is one of the
+// possible segments. Find reads the first bytes of each segment, and a journal has a few hundred.
 func Find(dir string, wall int64, n int) ([]Place, error) {
 	files, err := listSegments(dir)
 	if err != nil {
@@ -89,8 +87,8 @@ func (p Place) Read() iter.Seq2[Entry, error] {
 	}
 }
 
-// beganAt reads the time of a segment's first record from its first bytes, whose checksum
-// it can't verify; whoever uses the segment does.
+// beganAt reads the time of a segment's first record from its first bytes. It can't verify their checksum. That happens
+// when the segment is read.
 func beganAt(path string) (wall int64, ok bool) {
 	f, err := os.Open(path)
 	if err != nil {

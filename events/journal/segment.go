@@ -94,7 +94,7 @@ func listOnce(dir string) (files []segmentFile, stale bool, err error) {
 			continue
 		}
 		if err != nil || !info.Mode().IsRegular() {
-			continue // none of ours
+			continue // not a segment
 		}
 		files = append(files, segmentFile{number, filepath.Join(dir, e.Name()), info.Size()})
 	}
@@ -110,7 +110,7 @@ type scan struct {
 	good int64
 	size int64
 	err  error
-	// more: readable records follow the damage, so it is no torn tail.
+	// more is set if readable records follow the damage, so that it is not just a torn end.
 	more bool
 	// highest sequence number seen, also behind damage.
 	highest uint64

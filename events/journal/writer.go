@@ -46,11 +46,10 @@ func (j *Journal) takeLock() error {
 	return nil
 }
 
-// Run writes what is appended until ctx ends, then writes the rest, syncs, and gives
-// the directory back. It returns nil, or ErrUnavailable when the rest could not be
-// written. If the disk hangs, Run returns after CloseTimeout with ErrUnknown and leaves
-// its writer behind, stuck in the kernel: the process is about to end, and must not
-// wait for a dead disk with PostgreSQL's stop ahead.
+// Run writes the appended records until ctx ends. It then writes the rest, syncs, and unlocks the directory. It returns
+// ErrUnavailable if the rest could not be written. If the disk hangs, Run returns ErrUnknown after CloseTimeout, and
+// leaves its writer goroutine stuck in the kernel. The process is about to exit, and a dead disk must not delay the
+// stop of PostgreSQL.
 func (j *Journal) Run(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- j.write(ctx) }()
@@ -221,13 +220,13 @@ func (w *writer) begin(it item) error {
 	return nil
 }
 
-// takeFolder does what Open couldn't, or what was undone since: it locks the directory and reads which numbers are
-// taken. The segment that was about to begin has its own numbers already, so this
-// attempt fails and the next fact makes a new one.
+// takeDirectory locks the directory and reads which numbers are in use, if Open could not or the directory has been
+// deleted since. The segment that was about to begin already has its numbers. So this attempt fails, and the next fact
+// begins a new segment.
 func (w *writer) takeFolder() error {
 	j := w.j
 	if st := (unix.Stat_t{}); j.lock != nil && unix.Fstat(int(j.lock.Fd()), &st) == nil && st.Nlink == 0 {
-		_ = j.lock.Close() // the directory was deleted, and its lock holds nobody off
+		_ = j.lock.Close() // the directory was deleted, so this lock excludes no other process
 		j.lock = nil
 	}
 	if err := j.takeLock(); err != nil {
@@ -299,9 +298,8 @@ func (w *writer) sync() error {
 	return nil
 }
 
-// fail gives the segment up. After a failed write or sync nobody knows what the file
-// holds, and a second sync of the same file may lie, so it is never written again: the
-// next epoch begins in a new one.
+// fail abandons the segment. After a failed write or sync the file's content is unknown, and a second sync may wrongly
+// succeed. So the file is never written again, and the next epoch begins in a new one.
 func (w *writer) fail(items []item, cause error) {
 	if w.file != nil {
 		// Best effort: readers and Open stop at a torn record anyway.
@@ -331,7 +329,7 @@ func (w *writer) fail(items []item, cause error) {
 			from = items[0].gapFrom
 		}
 	}
-	for _, done := range j.syncs { // they asked for what was just given up
+	for _, done := range j.syncs { // the records that they wait for are lost
 		done <- fmt.Errorf("sync journal: %w: %w", cause, ErrUnavailable)
 	}
 	j.syncs = nil
@@ -359,15 +357,15 @@ func (w *writer) succeed() {
 	}
 }
 
-// close ends the last segment and gives the directory back.
+// close ends the last segment and unlocks the directory.
 func (w *writer) close() error {
 	var errs []error
 	if w.file != nil {
 		errs = append(errs, w.sync(), w.file.Close())
 	}
 	if w.j.lock != nil {
-		// Closing alone would leave the lock with a child of this process that is being started and
-		// hasn't become its program yet: it has a copy of every open file until then.
+		// Closing alone would leave the lock with a child process that has been forked and has not called exec yet. Until
+		// then it has a copy of every open file.
 		errs = append(errs, unix.Flock(int(w.j.lock.Fd()), unix.LOCK_UN), w.j.lock.Close())
 		w.j.lock = nil
 	}

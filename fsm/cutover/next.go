@@ -59,12 +59,12 @@ type Decision struct {
 }
 
 const (
-	// tries is how often a step may fail in a row before the change goes back, where it can.
+	// tries is how often a step may fail in a row before the change is rolled back, if that is possible.
 	tries = 5
-	// reuseTries is how often the new primary may be out of reach before a standby makes a copy instead.
+	// reuseTries is how often the new primary may be unreachable before a standby makes a full copy instead.
 	reuseTries = 30
-	// reportsWithin is how long the primary waits for standbys to say how far their WAL goes. That takes them no time
-	// that depends on the size of the data.
+	// reportsWithin is how long the primary waits for the standbys to report the end of their WAL. That time does not
+	// depend on the size of the data.
 	reportsWithin = 30 * time.Second
 )
 
@@ -89,7 +89,7 @@ func Next(s Situation) Decision {
 	}
 }
 
-// whenTheStoreIsBehind: it has lost the record, or was restored from a backup (S50).
+// whenTheStoreIsBehind handles a store that has lost the record, or was restored from a backup (S50).
 func (s *Situation) whenTheStoreIsBehind() Decision {
 	switch has := s.Machine.System; {
 	case s.Note.Suspended || s.Barred() || has == s.Note.Record.Generation.System && has.Valid():
@@ -123,7 +123,7 @@ func (s *Situation) whileRunning() Decision {
 	case p != nil && p.Fallback == s.Self && !p.Reports[s.Self].Mirrored:
 		return Decision{MirrorFiles, "this standby is to keep its old data as the way back"}
 	case p != nil && p.Imminent && p.Former == s.Self && !p.Reports[s.Self].Checkpointed:
-		// In synchronous mode commits would hang for as long as a checkpoint takes that begins as the standbys leave.
+		// In synchronous mode, a checkpoint that begins as the standbys leave would block commits until it ends.
 		return Decision{Checkpoint, "the cluster is about to stop"}
 	case c.Phase != "" && c.Reports[s.Self].Tidied != s.Record.Serial:
 		return Decision{Tidy, c.Progress()}
@@ -136,7 +136,7 @@ func (s *Situation) whileRunning() Decision {
 	}
 }
 
-// stopsLast: the standbys' servers still run, so they get all that the primary writes.
+// stopsLast stops the primary after the other agents have left. Their standbys still run, so they get all its WAL.
 func (s *Situation) stopsLast() Decision {
 	c := &s.Record.Change
 	switch {
@@ -193,7 +193,8 @@ func (s *Situation) whileSuspended() Decision {
 	}
 }
 
-// awaitsTheStop lets nothing be built or started while a primary may run (S49). Standbys' servers still run meanwhile.
+// awaitsTheStop keeps anything from being built or started while a primary may run (S49). The standbys still run
+// meanwhile.
 func (s *Situation) awaitsTheStop() Decision {
 	c := &s.Record.Change
 	confirmed := c.Reports[c.Last].Stopped == s.Record.Serial
@@ -207,8 +208,8 @@ func (s *Situation) awaitsTheStop() Decision {
 	case c.Last != "" && s.Cluster.Failsafe && !c.Named:
 		return Decision{Wait, fmt.Sprintf("%s has not confirmed that it is down, and in failsafe mode it may run without the store", c.Last)}
 	}
-	// A store that has lost its keys shows no leader although one's lease still runs; and this member may have promised
-	// a primary in failsafe mode not to lead for a ttl.
+	// A store that has lost its keys shows no leader, although that leader's lease may still be running. This member may
+	// also have promised a primary in failsafe mode not to lead for a ttl.
 	const why = "no primary has confirmed that it is down, so a lease is waited out"
 	if !s.waited(why, s.TTL) {
 		return Decision{Wait, why}
@@ -234,7 +235,8 @@ func (s *Situation) builds() Decision {
 	}
 }
 
-// takesTheLead: the server is down, so data that has never run stays so.
+// takesTheLead puts the data in place and takes the leader lock. The server is down, so the result of neverRan can't
+// change.
 func (s *Situation) takesTheLead() Decision {
 	switch {
 	case s.neverRan() && s.Note.Failure != "":

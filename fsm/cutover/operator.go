@@ -20,12 +20,13 @@ func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 const ErrHiddenPrimary = Refusal(
 	"Nobody leads, and in failsafe mode a primary may run without the store: make sure that none does, and give --member")
 
-// Older are the members whose agents, by their checks, don't know Options.
+// Older returns the members whose agents don't know Options, as their checks have shown.
 func (c *Change) Older() []events.NodeName {
 	return slices.DeleteFunc(slices.Clone(c.Members), func(n events.NodeName) bool { return c.Reports[n].Format >= Format })
 }
 
-// Unheld are the members that were down at the check, and have come back during a hold with an agent that doesn't know holds.
+// Unheld returns the members that were down at the check, and have returned during --hold with an agent that doesn't
+// support it.
 func (c *Change) Unheld() (names []events.NodeName) {
 	for _, name := range slices.Sorted(maps.Keys(c.Reports)) {
 		if c.Held() && c.Reports[name].Format < Format && !slices.Contains(c.Members, name) {
@@ -35,8 +36,9 @@ func (c *Change) Unheld() (names []events.NodeName) {
 	return names
 }
 
-// PlanReuse has the standbys of a checked upgrade reuse their files, if it links and all agents know how. Only the one that
-// keeps its old data needs room for the data twice then: for the others the lack of it becomes a note.
+// PlanReuse lets the standbys reuse their relation files, if the upgrade uses --link and all agents support that. Only
+// the standby that keeps its old data then needs room for the data twice. For the others, a lack of room becomes a
+// note.
 func (c *Change) PlanReuse(in Cluster) {
 	standbys := c.Standbys()
 	if !c.Links() || len(standbys) == 0 || len(c.Older()) > 0 {
@@ -68,7 +70,7 @@ func (r *Record) Begin(c Change, now time.Time) {
 	r.enter(Stopping, now)
 }
 
-// LookAgain has every member say again what it keeps. It is for a cluster that serves.
+// LookAgain makes every member report again which data it has retained. Use it only while the cluster is serving.
 func (r *Record) LookAgain(now time.Time) {
 	r.enter(r.Change.Phase, now)
 	for name := range r.Change.Reports {
@@ -76,9 +78,10 @@ func (r *Record) LookAgain(now time.Time) {
 	}
 }
 
-// WayBack finds who is to lead with the old data, and what is lost by that. named is the operator's choice, or empty.
+// WayBack chooses the member that is to lead with the old data, and returns what a revert would lose. named is the
+// operator's choice, or empty.
 func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.NodeName, losses []string, err error) {
-	here := func(n events.NodeName) bool { // nobody has a key while the cluster halts, or while it reuses its files
+	here := func(n events.NodeName) bool { // no member has a key while the cluster halts, or while it reuses its files
 		r := c.Reports[n]
 		return in.has(n) || c.Halts() || n == c.Fallback && r.Tidied != 0 && !r.Reused && r.NotReused == ""
 	}
@@ -113,7 +116,7 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 	return primary, losses, nil
 }
 
-// Revert turns the change back, with the primary that WayBack has found.
+// Revert rolls the change back, with the primary that WayBack has chosen.
 func (r *Record) Revert(in Cluster, primary events.NodeName, named bool, now time.Time) {
 	c := &r.Change
 	c.Hold = c.Hold && len(c.Unheld()) == 0
@@ -153,7 +156,7 @@ func (r *Record) Unsettled(in Cluster, names []events.NodeName) []events.NodeNam
 	})
 }
 
-// MayFinish says why these members may still need the data that they keep (S51).
+// MayFinish returns an error if these members may still need their retained data (S51).
 func (r *Record) MayFinish(in Cluster, names []events.NodeName) error {
 	switch c, late := &r.Change, r.Unsettled(in, names); {
 	case c.Halts() || in.Leader == "":
@@ -166,7 +169,7 @@ func (r *Record) MayFinish(in Cluster, names []events.NodeName) error {
 	return nil
 }
 
-// Finish lets these members delete the data that they keep.
+// Finish lets these members delete their retained data.
 func (r *Record) Finish(in Cluster, names []events.NodeName, now time.Time) error {
 	if err := r.MayFinish(in, names); err != nil {
 		return err

@@ -23,24 +23,25 @@ type Phase string
 const (
 	Stopping Phase = "stopping" // the members leave, the leader last
 	Building Phase = "building" // one member makes the new data
-	Starting Phase = "starting" // it alone takes part, until it leads
-	Serving  Phase = "serving"  // all take part, and keep the other data
-	Finished Phase = "finished" // the other data may go
+	Starting Phase = "starting" // only that member takes part, until it leads
+	Serving  Phase = "serving"  // all take part, and retain the other data
+	Finished Phase = "finished" // the retained data may be deleted
 )
 
-// Closed stands in the initialize key from the stop until the cluster is opened. It is nobody's system identifier, so a
-// Patroni or an older Regent that comes back meanwhile, and knows of no record, ends instead of taking the free leader key.
+// Closed is the value of the initialize key from the stop until the cluster is opened. It is no real system identifier.
+// A Patroni or an older Regent knows of no record, so if one returns meanwhile, this makes it exit instead of taking
+// the free leader key.
 const Closed events.SystemID = "1000000000000000000"
 
-// Format marks a record with Options, and the report of an agent that knows them. An older agent that rewrites the record
-// drops both the mark and the options, and the others put them back.
+// Format marks a record that has Options, and the report of an agent that knows them. An older agent that rewrites the
+// record drops both the mark and the options, and the other agents put them back.
 const Format = 2
 
-// Generation is one life of the cluster's data. That with which a cluster was created has no ID.
+// Generation is one version of the cluster's data, between two upgrades or restores. The first one has no ID.
 type Generation struct {
 	ID     string          `json:"id,omitempty"`
 	System events.SystemID `json:"system,omitempty"`
-	// Major and BinDir are PostgreSQL's version and programs; empty before the first upgrade.
+	// Major is PostgreSQL's major version, and BinDir has its binaries. Both are empty before the first upgrade.
 	Major  int    `json:"major,omitempty"`
 	BinDir string `json:"bin_dir,omitempty"`
 }
@@ -50,7 +51,7 @@ type Record struct {
 	// Serial grows with each decision, and not with what members report.
 	Serial     int64      `json:"serial,omitempty"`
 	Generation Generation `json:"generation"`
-	// Proposed is only to be checked and prepared.
+	// Proposed is a change that members only check and prepare so far.
 	Proposed *Change `json:"proposed,omitempty"`
 	// Change is the one under way, or the last.
 	Change Change `json:"change,omitzero"`
@@ -66,28 +67,29 @@ type Change struct {
 	Restore events.RestoreOptions `json:"restore,omitzero"`
 	Options
 
-	// Members take part; who isn't among them follows when it comes.
+	// Members take part in the change. Any other member follows when it returns.
 	Members []events.NodeName `json:"members"`
-	// Absent are those of them that were down when it was turned back.
+	// Absent are the Members that were down when the change was reverted.
 	Absent []events.NodeName `json:"absent,omitempty"`
-	// Primary makes the data and leads with it. Last stops last. Former was the primary of the old data. The latter
-	// two may be nobody.
+	// Primary builds the data and leads with it. Last is the member that stops last. Former was the primary of the old
+	// data. Last and Former may be empty.
 	Primary events.NodeName `json:"primary"`
 	Last    events.NodeName `json:"last,omitempty"`
 	Former  events.NodeName `json:"former,omitempty"`
-	// Named: the operator has chosen Primary, and answers for a Last that is unreachable.
+	// Named is set if the operator has chosen Primary, and so accepts the risk that an unreachable Last still runs.
 	Named bool `json:"named,omitempty"`
 
-	// Back: it leads to From again; Failure says why, unless an operator asked.
+	// Back is set if the change is being rolled back to From. Failure says why, unless an operator asked for it.
 	Back    bool   `json:"back,omitempty"`
 	Failure string `json:"failure,omitempty"`
-	// Served: the new data may have run. Timeline is the newest that it is known to have had.
+	// Served is set if the new data may have run. Timeline is the newest that it is known to have had.
 	Served   bool            `json:"served,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	// Saved are the keys that describe the old data.
 	Saved map[string]string `json:"saved,omitempty"`
 
-	// Bytes is the size of the new data, an estimate until it is made; Result what else is to be said of it.
+	// Bytes is the size of the new data, or an estimate until it is built. Result is further text about it for the
+	// operator.
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`
@@ -103,18 +105,18 @@ type Change struct {
 // Options are the parts of a change that agents before Format don't know.
 type Options struct {
 	Format int `json:"format,omitempty"`
-	// Hold: the new data has not been opened to applications, and none of its WAL is archived.
+	// Hold is set while the new data is closed to applications. None of its WAL is archived then.
 	Hold bool `json:"hold,omitempty"`
-	// Reuse: standbys make their new data of their own relation files. Fallback is the one that leaves its old data
-	// intact, as the way back. Preferred are the standbys that may lead, of which it is chosen if possible.
+	// Reuse is set if standbys build their new data from their own relation files. Fallback is the standby that leaves its
+	// old data intact for a revert. It is chosen from Preferred, the standbys that may lead, if possible.
 	Reuse     bool              `json:"reuse,omitempty"`
 	Fallback  events.NodeName   `json:"fallback,omitempty"`
 	Preferred []events.NodeName `json:"preferred,omitempty"`
-	// Imminent, of a proposal: the stop follows as soon as the primary has run a checkpoint.
+	// Imminent is set on a proposal when the stop follows as soon as the primary has run a checkpoint.
 	Imminent bool `json:"imminent,omitempty"`
 	// Control is a checksum of the new data's control file as it was made. While it is unchanged the data has never run.
 	Control string `json:"control,omitempty"`
-	// Subscriptions: the new data may have some, which don't run after a hold until PostgreSQL is restarted.
+	// Subscriptions is set if the new data may have any. After --hold they don't run until PostgreSQL is restarted.
 	Subscriptions bool `json:"subscriptions,omitempty"`
 }
 
@@ -123,23 +125,24 @@ type Report struct {
 	// Findings are nil until it has checked. Format is that of its agent.
 	Findings *events.Findings `json:"findings,omitempty"`
 	Format   int              `json:"format,omitempty"`
-	// Mirrored: it has made a first copy of its relation files.
+	// Mirrored is set once the member has made a first copy of its relation files.
 	Mirrored bool `json:"mirrored,omitempty"`
-	// Checkpointed: it has written its buffers out for an imminent stop.
+	// Checkpointed is set once it has run the checkpoint for an imminent stop.
 	Checkpointed bool `json:"checkpointed,omitempty"`
-	// Reached is how far its old data goes; nil until it has looked.
+	// Reached is the end of its old data's WAL, or nil until it has read that.
 	Reached *Reach `json:"reached,omitempty"`
-	// Stopped and Tidied are the serials under which it last stopped its server, and looked at the data that it keeps.
+	// Stopped is the serial under which it last stopped its server, and Tidied that under which it last checked its
+	// retained data.
 	Stopped int64 `json:"stopped,omitempty"`
 	Tidied  int64 `json:"tidied,omitempty"`
-	// Kept are the directories with data that doesn't count.
+	// Kept are its retained data directories.
 	Kept []string `json:"kept,omitempty"`
-	// Lacks: the old data is not among them. It was deleted or reused, or the host is a new one.
+	// Lacks is set if the old data is not among them. It was deleted or reused, or the host is a new one.
 	Lacks bool `json:"lacks,omitempty"`
-	// Reused: its new data is made of its own files. NotReused says why it needs a copy instead.
+	// Reused is set if its new data was built from its own files. NotReused says why it needs a full copy instead.
 	Reused    bool   `json:"reused,omitempty"`
 	NotReused string `json:"not_reused,omitempty"`
-	// Doing is the step at hand and how far it is. Problem is why a step failed, and Failures how often in a row.
+	// Doing is the current step with its progress. Problem is why a step failed, and Failures how often in a row.
 	Doing    string `json:"doing,omitempty"`
 	Problem  string `json:"problem,omitempty"`
 	Failures int    `json:"failures,omitempty"`
@@ -195,11 +198,11 @@ func (c *Change) wholeStandby() events.NodeName {
 	return ""
 }
 
-// Races reports whether the way back ends without a leader, as the old data had none: the members then elect one.
+// Races reports whether a revert ends without a leader, because the old data had none. The members then elect one.
 func (c *Change) Races() bool { return c.Back && c.Former == "" && !c.Named }
 
-// GivenUp is the timeline that the old data has to branch beyond when it leads again, because the archive may have it
-// and standbys and restores follow the archive's latest; 0: there is none.
+// GivenUp returns the last timeline of a reverted restore, or 0. The old data must continue on a higher timeline,
+// because the archive may have this one, and standbys and restores follow the archive's latest.
 func (c *Change) GivenUp() events.Timeline {
 	if c.Back && c.Served && !c.Hold && c.Kind == Restore {
 		return c.Timeline
@@ -207,8 +210,9 @@ func (c *Change) GivenUp() events.Timeline {
 	return 0
 }
 
-// SlotLoss is what the consumer of a logical slot suffers when the cluster starts on the data that counts now; false: nothing.
-// A consumer that has a position in other WAL is sent nothing until the cluster has passed that position, and gets no error.
+// SlotLoss returns what the consumer of a logical slot loses when the cluster starts on the current generation, if
+// anything. A consumer with a position in other WAL gets no error, but is sent nothing until the cluster has passed
+// that position.
 func (c *Change) SlotLoss(slot string, now time.Time) (loss events.SlotLoss, lost bool) {
 	const carried = 17 // the first version whose logical slots pg_upgrade takes along
 	loss = events.SlotLoss{Name: slot, At: now.UTC().Format(time.RFC3339), Unsure: true}
@@ -223,7 +227,7 @@ func (c *Change) SlotLoss(slot string, now time.Time) (loss events.SlotLoss, los
 	return loss, loss.Why != ""
 }
 
-// Progress says what the cluster is at.
+// Progress describes the current phase.
 func (c *Change) Progress() string {
 	data := "new"
 	if c.Back {

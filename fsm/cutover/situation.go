@@ -29,25 +29,26 @@ type Note struct {
 	Record Record `json:"record"`
 	// Has is the generation in the data directory.
 	Has Generation `json:"has"`
-	// Suspended: its state machine doesn't run.
+	// Suspended is set while the member's state machine doesn't run.
 	Suspended bool `json:"aside,omitempty"`
 	// Left is the generation that it had when it was suspended.
 	Left string `json:"left,omitempty"`
-	// Fresh: what the journal remembers is of other data, so the next state machine begins without it.
+	// Fresh is set if the journal is about other data, so that the next state machine starts without it.
 	Fresh bool `json:"fresh,omitempty"`
-	// Next is the generation that is taking Has's place; Shelved: that is out of the way.
+	// Next is the generation that is replacing Has. Shelved is set once Has has been moved to its retained data directory.
 	Next    *Generation `json:"next,omitempty"`
 	Shelved bool        `json:"shelved,omitempty"`
 	// Draft is the generation of an upgrade that has never run, and that may be thrown away.
 	Draft string `json:"draft,omitempty"`
-	// Programs are the directories of PostgreSQL's programs by major version.
+	// Programs are the directories of PostgreSQL's binaries, by major version.
 	Programs map[int]string `json:"programs,omitempty"`
 	// Mirror is the generation for which it may have a copy of its relation files.
 	Mirror string `json:"mirror,omitempty"`
-	// Reusing: its data directory is to be made of its own files, and may be half made.
+	// Reusing is set while the data directory is being built from the member's own files. It may be incomplete.
 	Reusing bool `json:"reusing,omitempty"`
-	// Made is the new data, once it is complete. It is never made again then: others may know a record that names it, and
-	// that the store has lost. Failure is why it didn't start. Both count under the serial of Record only.
+	// Made describes the new data once it is complete. It is never built again then, because other members may know a
+	// record that names it and that the store has lost. Failure is why it didn't start. Both are valid only under the
+	// serial of Record.
 	Made    *Made  `json:"made,omitempty"`
 	Failure string `json:"failure,omitempty"`
 	// Config is the dynamic configuration, for a store that loses it while no state machine remembers it.
@@ -63,13 +64,14 @@ func (n *Note) Held() bool {
 // TurnsClientsAway reports whether health checks are to fail, whatever the server's role.
 func (n *Note) TurnsClientsAway() bool { return n.Held() || n.Record.Change.Phase == Starting }
 
-// Machine is what the member's state machine is at.
+// Machine describes the member's state machine.
 type Machine struct {
-	// Serves: it leads with a primary that answers. Copies: it makes a replica. Ends: it was asked to.
+	// Serves is set if the member leads with a primary that answers, Copies while it clones a replica, and Ends once it
+	// has been asked to shut down.
 	Serves bool `json:"serves,omitempty"`
 	Copies bool `json:"copies,omitempty"`
 	Ends   bool `json:"ends,omitempty"`
-	// System is that of its data, as far as it is known. Reason is that of its last decision.
+	// System is the system identifier of its data, if known. Reason is that of its last decision.
 	System events.SystemID `json:"system,omitempty"`
 	Reason string          `json:"reason,omitempty"`
 	// Trouble is why PostgreSQL has not started, or doesn't let the agent in.
@@ -78,22 +80,22 @@ type Machine struct {
 
 // Memory is what the agent's process has found out. After a kill it is found out again.
 type Memory struct {
-	// Down: its server was stopped since it was suspended.
+	// Down is set if the server has been stopped since the member was suspended.
 	Down bool `json:"down,omitempty"`
-	// Mirrored: the copy of its relation files is current.
+	// Mirrored is set if the copy of the relation files is current.
 	Mirrored bool `json:"mirrored,omitempty"`
 	// Failing is the step that failed last, Failures how often in a row, and Problem why. The store's failures don't count.
 	Failing  Step   `json:"failing,omitempty"`
 	Failures int    `json:"failures,omitempty"`
 	Problem  string `json:"problem,omitempty"`
-	// Refused: another try of that step would fail alike.
+	// Refused is set if another attempt at that step would fail in the same way.
 	Refused bool `json:"refused,omitempty"`
 	// Awaits is the reason of the last wait, and Waited how long ago that began.
 	Awaits string        `json:"awaits,omitempty"`
 	Waited time.Duration `json:"waited,omitempty"`
 }
 
-// Cluster is what counts of the store's other keys.
+// Cluster is what the decisions need from the store's other keys.
 type Cluster struct {
 	System   events.SystemID `json:"system,omitempty"`
 	Leader   events.NodeName `json:"leader,omitempty"`
@@ -105,11 +107,11 @@ type Cluster struct {
 type Member struct {
 	Name       events.NodeName `json:"name"`
 	NoFailover bool            `json:"nofailover,omitempty"`
-	// InPlace: it is the running leader, or a standby that streams and isn't about to be restarted.
+	// InPlace is set for the running leader, and for a standby that streams and isn't about to be restarted.
 	InPlace bool `json:"in_place,omitempty"`
 }
 
-// ClusterOf takes it from a view.
+// ClusterOf extracts a Cluster from a view.
 func ClusterOf(v events.ClusterView) Cluster {
 	c := Cluster{System: v.Initialize.SystemID, Leader: v.Leader.Name, Failsafe: v.Failsafe.Version != 0}
 	for _, m := range v.Members {
@@ -153,13 +155,14 @@ func (s *Situation) StaleSystem() bool {
 	return mine.Serial > s.Record.Serial && named != mine.Generation.System && (other || named == Closed)
 }
 
-// outdated: the data directory is of another generation than the record's. What an earlier cluster of that name has left
-// in the store doesn't count.
+// outdated reports whether the data directory is of another generation than the record's. A record that an earlier
+// cluster of the same name has left in the store doesn't count.
 func (s *Situation) outdated(r *Record) bool {
 	return r.Serial != 0 && s.Note.Has.ID != r.Generation.ID && (r.Change.Phase != Finished || s.Cluster.System == r.Generation.System)
 }
 
-// neverRan: on the member that made it, the new data is not in place yet, or exactly as it was made.
+// neverRan reports, on the member that built the new data, whether that is not in place yet or is still exactly as it
+// was built.
 func (s *Situation) neverRan() bool {
 	c := &s.Record.Change
 	return c.Phase == Starting && !c.Back && (s.Note.Has.ID == c.From.ID || c.Control != "" && s.Control == c.Control)

@@ -18,7 +18,8 @@ type Made struct {
 	Subscriptions bool            `json:"subscriptions,omitempty"`
 }
 
-// enter begins a phase. The time keeps serials growing where a store has lost the record.
+// enter begins a phase. The serial is based on the time, so that it keeps growing even if the store has lost the
+// record.
 func (r *Record) enter(p Phase, now time.Time) {
 	r.Serial, r.Change.Phase = max(r.Serial+1, now.UnixMilli()), p
 	for name := range r.Change.Reports {
@@ -39,7 +40,7 @@ func (r *Record) Stopped(describing map[string]string, timeline events.Timeline,
 	r.enter(Building, now)
 }
 
-// Built makes the new data the generation that counts.
+// Built makes the new data the current generation.
 func (r *Record) Built(m Made, now time.Time) {
 	c := &r.Change
 	c.To.System, c.Timeline, c.Bytes, c.Result, c.Gap, c.Served = m.System, m.Timeline, m.Bytes, m.Result, m.Gap, true
@@ -52,7 +53,7 @@ func (r *Record) Built(m Made, now time.Time) {
 	r.enter(Starting, now)
 }
 
-// Failed goes back from new data that has never run (S52).
+// Failed rolls back new data that has never run (S52).
 func (r *Record) Failed(why string, now time.Time) {
 	c := &r.Change
 	c.Failure, c.Named, c.Served = why, false, false
@@ -65,13 +66,13 @@ func (r *Record) Started(up, now time.Time) {
 	r.enter(Serving, now)
 }
 
-// turnBack makes the change lead to the old data, on which primary is to lead. leader holds the leader key now.
+// turnBack reverses the change, so that primary will lead with the old data. leader is the current leader.
 func (r *Record) turnBack(primary, leader events.NodeName, now time.Time) {
 	c := &r.Change
 	next := Stopping
 	switch {
 	case c.Phase == Stopping && !c.Back:
-		next = Serving // no data was touched, so the members go on by what they know
+		next = Serving // no data was touched, so the members just resume
 	case c.Phase == Serving:
 		c.Last, c.Down = leader, now
 	case c.Phase == Starting:

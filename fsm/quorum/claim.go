@@ -35,7 +35,7 @@ func (c Claim) same(other Claim) bool {
 	return len(c.Standbys) == len(other.Standbys) && c.Implies(other) && other.Implies(c)
 }
 
-// String is for sentences.
+// String formats the claim for messages.
 func (c Claim) String() string {
 	if c.quorum() == 0 {
 		return Join(c.Standbys, ",")
@@ -43,9 +43,9 @@ func (c Claim) String() string {
 	return fmt.Sprintf("any %d of %s", c.Need, Join(c.Standbys, ","))
 }
 
-// Passed is the key with another leader, who has everything and has acknowledged nothing yet. It claims as much as before: the
-// former leader, who has everything too, stands among the standbys. If that list can't hold its name it is left out, and the key
-// elects fewer members than before.
+// Passed returns the key under a new leader, which has all commits and has acknowledged none of its own yet. It claims
+// as much as before: the former leader has all commits too, and is listed among the standbys. If its name is not valid
+// in that list, it is left out, and the key then elects fewer members.
 func Passed(k events.Sync, to events.NodeName) events.Sync {
 	if events.WhyNeverSync(k.Leader) != "" {
 		k.Leader = ""
@@ -54,13 +54,14 @@ func Passed(k events.Sync, to events.NodeName) events.Sync {
 	return events.Sync{Leader: to, Standbys: others, Quorum: k.Quorum, Data: k.Data}
 }
 
-// Elects reports whether a member has all that was acknowledged if it has all that these members have ever confirmed.
+// Elects reports whether a member has all acknowledged commits if it has everything that these members have ever
+// confirmed.
 func Elects(k events.Sync, members []events.NodeName) bool {
 	votes, _ := among(k.Standbys, members)
 	return Has(members, k.Leader) || len(votes) > k.Quorum
 }
 
-// Bears reports whether the key may make the claim now.
+// Bears reports whether the claim is known to be true, so that the key may make it now.
 func (s *Situation) Bears(c Claim) bool {
 	key := OfKey(s.Key)
 	if key.Implies(c) {
@@ -70,7 +71,8 @@ func (s *Situation) Bears(c Claim) bool {
 	return s.proven() && OfNames(s.Asked).Implies(c) && len(whole) >= c.Need
 }
 
-// whole are those of the standbys that have all that was acknowledged before the setting came into force, and why another isn't.
+// whole returns the standbys that have all commits from before the setting took effect, and why one of the others does
+// not.
 func (s *Situation) whole(standbys []events.NodeName) (out []events.NodeName, why string) {
 	for _, n := range standbys {
 		if ok, not := s.confirmed(n); ok || s.Key.Quorum == 0 && Has(s.Key.Standbys, n) {

@@ -133,7 +133,7 @@ func TestWhetherTheOnlyStandbyIsChosen(t *testing.T) {
 	}
 }
 
-// Among the standbys, "a,b" would be read as two members, who would get votes that are not theirs.
+// In the list of standbys, "a,b" would be read as two members, which would get votes that are not theirs.
 func TestAFormerLeaderIsListedOnlyIfItsNameFits(t *testing.T) {
 	for leader, want := range map[events.NodeName]string{"p": "d,p", "a,b": "d"} {
 		k := Passed(events.Sync{Leader: leader, Standbys: []events.NodeName{"c", "d"}, Quorum: 1}, "c")

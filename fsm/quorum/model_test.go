@@ -8,9 +8,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The model is a primary p with its standbys, in every state that it can come to by writing, streaming and the holder's steps. Before
-// each step any standbys may be connected, and any mode and count be asked for. Writes of the key may land later than the holder knows,
-// and a change of the setting may break off. In each state the holder may crash.
+// The model is a primary p with its standbys, in every state that writes, streaming and the leader's steps can reach.
+// Before each step any standbys may be connected, and any mode and count may be requested. A write of the key may take
+// effect later than the leader knows, and a change of the setting may be interrupted. The leader may crash in each
+// state.
 
 var names = []events.NodeName{"a", "b", "c"}
 
@@ -54,17 +55,17 @@ func (k key) sync() events.Sync {
 	return events.Sync{Leader: "p", Standbys: k.of.list(), Quorum: k.quorum}
 }
 
-// known is what the holder knows, but for what is asked of it.
+// known is what the leader knows, apart from the request.
 type known struct {
 	key   key
 	waits setting
-	// proven: it knows since when the setting is in effect; whole are those that have flushed up to there.
+	// proven is set if it knows since when the setting is in effect. whole are the standbys that have flushed up to there.
 	proven  bool
 	whole   set
 	settled bool
 }
 
-// request is what may be otherwise at each step.
+// request is what may change before each step.
 type request struct {
 	streams     set
 	count       int
@@ -105,7 +106,7 @@ type world struct {
 	known
 	wal, acked, since int
 	flushed           [3]int
-	// late is a write of the key that may land still, if pending.
+	// late is a write of the key that may still take effect, if pending is set.
 	late    key
 	pending bool
 }
@@ -120,7 +121,7 @@ func (w world) having(at int) (s set) {
 	return s
 }
 
-// move is a step without its words.
+// move is a step without its texts.
 type move struct {
 	write, set bool
 	key        key
@@ -134,7 +135,7 @@ func moveOf(step Step) move {
 	return move{write: step.Write, key: key{setOf(step.Standbys), step.Quorum}}
 }
 
-// take are the worlds that a step may lead to, first the one in which all went well.
+// take returns the worlds that a step may lead to. The first is the one in which it succeeded.
 func (w world) take(m move) []world {
 	done, unsure := w, w
 	switch {
@@ -148,7 +149,7 @@ func (w world) take(m move) []world {
 	return []world{done, unsure}
 }
 
-// happens are the worlds that come of what the holder has no part in.
+// happens returns the worlds that follow from events outside the leader's control.
 func (w world) happens(z size) (out []world) {
 	with := func(possible bool, change func(*world)) {
 		if n := w; possible {
@@ -170,7 +171,8 @@ func (w world) happens(z size) (out []world) {
 	return out
 }
 
-// lost says what would be lost if the holder crashed now, and the standbys that lack something elected one of themselves.
+// lost describes what would be lost if the leader crashed now, and the standbys that lack commits elected one of
+// themselves.
 func (w world) lost() string {
 	if lacking := (^w.having(w.acked)).list(); Elects(w.key.sync(), lacking) {
 		return fmt.Sprintf("one of %s may lead and lacks what was acknowledged: %+v", lacking, w)
@@ -178,7 +180,7 @@ func (w world) lost() string {
 	return ""
 }
 
-// explore visits all worlds and returns what the holder can know in them, and the first loss.
+// explore visits all worlds. It returns what the leader can know in them, and the first loss.
 func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool, worlds int, lost string) {
 	moves = map[known]map[move]bool{}
 	visited := map[world]bool{{}: true}
@@ -221,7 +223,7 @@ func TestWhoeverMayLeadHasAllThatWasAcknowledgedAfterACrashAtAnyStep(t *testing.
 	}
 }
 
-// Each rule of the order has a world that loses something without it.
+// For each rule of the order, there is a world that loses a commit without it.
 func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 	for name, wrong := range map[string]func(*Situation) Step{
 		"the setting is relaxed before the key": func(s *Situation) Step {
@@ -251,7 +253,8 @@ func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// From every state a few steps lead to what is asked for, and none follows. On the way a key gets a quorum in quorum mode only.
+// From every state, a few steps reach the requested configuration, and no further step follows. Only in quorum mode
+// does the key get a quorum on the way.
 func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
 	z := size{3, 1}
 	moves, _, _ := explore(z, (*Situation).Next)

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Next is the holder's next step towards the standbys that are to be waited for. One step at a time is under way.
+// Next returns the leader's next step towards the wanted set of synchronous standbys. One step is in flight at a time.
 func (s *Situation) Next() Step {
 	switch k := s.Key; {
 	case k.Leader == "":
@@ -28,7 +28,7 @@ func (s *Situation) Next() Step {
 	return s.strengthen(OfNames(want), none)
 }
 
-// write is the step that has the key make a claim. status is Patroni's line outside of quorum mode.
+// write returns the step that writes the claim to the key. status is Patroni's log line outside of quorum mode.
 func (s *Situation) write(c Claim, why, status string) Step {
 	if s.Any {
 		status = fmt.Sprintf("Setting leader to %s, quorum to %d of %d (%s)", s.Self, c.quorum(), len(c.Standbys), Join(c.Standbys, ", "))
@@ -36,7 +36,7 @@ func (s *Situation) write(c Claim, why, status string) Step {
 	return Step{Write: true, Standbys: c.Standbys, Quorum: c.quorum(), Why: why, Status: status}
 }
 
-// weaken: before anything else the key claims no more than is true under the setting in effect, and under the next one.
+// weaken comes first. It reduces the key's claim to what is true under both the current setting and the next one.
 func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(events.ReadSyncNames(s.InForce))
 	if !waits.Implies(key) {
@@ -49,7 +49,8 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	if want.Implies(key) && (key.Need > 0 || len(key.Standbys) == 0) {
 		return Step{}, false
 	}
-	// Outside of quorum mode the key gets no quorum: members that don't know of one would lead without votes.
+	// Outside of quorum mode the key gets no quorum, because members that don't know about quorums would lead without
+	// votes.
 	keep := inBoth(key, want)
 	if s.Any || key.quorum() > 0 {
 		keep = overBoth(key, want)
@@ -71,7 +72,8 @@ func inBoth(a, b Claim) Claim {
 	return Claim{both, len(both)}
 }
 
-// overBoth is a claim that follows from either: about those who stay if that says anything, else about all.
+// overBoth returns a claim that follows from each of the two. It names only the standbys that stay, unless that claim
+// would be empty.
 func overBoth(key, want Claim) Claim {
 	_, leaving := among(key.Standbys, want.Standbys)
 	for _, standbys := range [][]events.NodeName{want.Standbys, slices.Concat(want.Standbys, leaving)} {
@@ -82,7 +84,7 @@ func overBoth(key, want Claim) Claim {
 	return Claim{}
 }
 
-// assign: what commits wait for is put in effect, when no write of a stronger claim can land any more.
+// assign sets synchronous_standby_names, once no write of a stronger claim can take effect any more.
 func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	want, inForce := OfNames(names), s.InForce == names.Text()
 	switch {
@@ -113,7 +115,7 @@ func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	return step, true
 }
 
-// strengthen: the standbys that commits wait for may lead once they have what was acknowledged before.
+// strengthen adds the synchronous standbys to the key, once they have all commits from before they became synchronous.
 func (s *Situation) strengthen(want Claim, none string) Step {
 	key := OfKey(s.Key)
 	switch {
@@ -125,7 +127,7 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", want)}
 	}
 	whole, lacking := s.whole(want.Standbys)
-	for _, c := range []Claim{want, {whole, len(whole)}} { // else those that have come so far
+	for _, c := range []Claim{want, {whole, len(whole)}} { // or only those that have caught up
 		if c.Need > 0 && !key.same(c) && want.Implies(c) && s.Bears(c) {
 			return s.write(c, fmt.Sprintf("%s has everything, and each commit waits for it: it may lead", c),
 				"Synchronous standby status assigned to "+list(c.Standbys))

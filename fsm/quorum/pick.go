@@ -13,14 +13,15 @@ import (
 type candidate struct {
 	name events.NodeName
 	tags events.Tags
-	// rank says how far it is chosen already: 2 in the key, 1 waited for, 0 neither.
+	// rank is 2 if the member is in the sync key, 1 if commits wait for it, and 0 otherwise.
 	rank int
-	// state is PostgreSQL's word: sync, potential, async.
+	// state is PostgreSQL's sync_state.
 	state string
 	at    events.LSN // what commits wait for: flushed, or replayed as well
 }
 
-// Pick chooses what commits are to wait for: fewer standbys than are asked for if there are no more. Nobody: why.
+// Pick chooses the synchronous standbys. If there are not enough, it picks fewer than requested. If there is none, it
+// says why.
 func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	picked.Hold = s.Strict
 	able, not := s.candidates()
@@ -60,13 +61,13 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	return picked, ""
 }
 
-// mayAwaitReturn reports that commits can go on waiting for the standbys in the key, which are away. In strict mode nothing is
-// acknowledged without them, so they may lead when they are back.
+// mayAwaitReturn reports whether commits can keep waiting for the standbys in the key while these are disconnected. In
+// strict mode nothing is acknowledged without them, so they may lead when they return.
 func (s *Situation) mayAwaitReturn() bool {
 	unwanted := func(n events.NodeName) bool {
 		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
 		if i < 0 {
-			// Its PostgreSQL may stream on without the agent. What confirms WAL and replays none is no standby.
+			// Its PostgreSQL may keep streaming without the agent. A client that confirms WAL and replays none is not a standby.
 			streams := Streams(s.Standbys, n)
 			return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
 		}
@@ -77,7 +78,8 @@ func (s *Situation) mayAwaitReturn() bool {
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)
 }
 
-// preferred orders candidates, the best first. Whoever is chosen stays so: a change costs a moment without a successor.
+// preferred orders candidates, the best first. A standby that is already chosen is kept, because a change leaves the
+// cluster without a successor for a moment.
 func preferred(a, b candidate) int {
 	return cmp.Or(
 		cmp.Compare(yes(a.tags.NoFailover), yes(b.tags.NoFailover)),
@@ -86,7 +88,7 @@ func preferred(a, b candidate) int {
 	)
 }
 
-// candidates are the members that can be waited for, and why the others can't.
+// candidates returns the members that can be synchronous standbys, and why the others can't.
 func (s *Situation) candidates() (able []candidate, not []string) {
 	waited := events.ReadSyncNames(s.InForce).Names
 	for _, m := range s.Members {
@@ -108,7 +110,7 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 		case Has(s.Silent, m.Name):
 			not = append(not, "nothing is heard of "+string(m.Name))
 		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):
-			// One that went on beyond the fork streams for moments too, and confirms positions of another history.
+			// A diverged standby also streams for moments, and confirms positions of another history.
 			not = append(not, string(m.Name)+" has not come to our timeline yet")
 		case m.Tags.NoSync:
 			not = append(not, string(m.Name)+" is tagged nosync")

@@ -1,11 +1,11 @@
-// Package quorum computes whom commits wait for in synchronous mode, and in which order the two places that say so
-// change: the sync key, which names who may lead, and synchronous_standby_names. It is pure, so that every small case
-// can be tried.
+// Package quorum computes which standbys commits wait for in synchronous mode. It also computes the order in which two
+// things change: the sync key, which names the members that may lead, and synchronous_standby_names ("the setting"). It
+// is pure, so that tests can try every small case.
 //
-// The key makes a claim: its leader has every commit that was acknowledged, and no more than Quorum of its standbys lack one.
-// The claim is true at every instant (S30). It is made weaker before commits wait for less. It is made stronger only when the
-// setting that bears it out is proven to be in effect, and enough standbys have what was acknowledged before. A crash between two steps
-// leaves a key that claims less than it could.
+// The key makes a claim: its leader has every acknowledged commit, and at most Quorum of its standbys lack one. The
+// claim is true at every instant (S30). It is weakened before commits wait for fewer standbys. It is strengthened only
+// when the matching setting is proven to be in effect, and enough standbys have all earlier commits. A crash between
+// two steps leaves a key that claims less than it could.
 package quorum
 
 import (
@@ -17,35 +17,37 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Situation is all that the holder's next step depends on.
+// Situation is all that the leader's next step depends on.
 type Situation struct {
 	Self    events.NodeName
 	Members []events.Member
 	// Standbys are those connected to the primary, whose WAL goes up to Position.
 	Standbys []events.StandbyState
 	Position events.LSN
-	// Applied: commits wait until a standby has replayed them, not only until it has flushed them.
+	// Applied is set if commits wait until a standby has replayed them, and not only flushed them.
 	Applied bool
-	// Key is the sync key. Settled: no write that this member has begun can still change it.
+	// Key is the sync key. Settled is set if no pending write of this member can still change it.
 	Key     events.Sync
 	Settled bool
 	// InForce is synchronous_standby_names as the server has it.
 	InForce string
-	// Asked is what was last put in effect. Each commit beyond Since waits for it; 0: since when isn't known.
+	// Asked is the last setting that this member applied. Each commit beyond the position Since waits for it. Since is 0
+	// if that isn't known.
 	Asked events.SyncNames
 	Since events.LSN
-	// Count is how many standbys a commit is to wait for; Any: whichever of all that stream answer first.
+	// Count is how many standbys a commit should wait for. Any is set in quorum mode, where any of the streaming standbys
+	// will do.
 	Count int
 	Any   bool
 	// Timeline is the primary's.
 	Timeline events.Timeline
-	// Silent are members of which nothing is heard, though PostgreSQL may go on listing their connections.
+	// Silent are the unreachable members. PostgreSQL may still list their connections.
 	Silent []events.NodeName
-	// Strict: commits wait for ever rather than for nobody.
+	// Strict is set if commits block when there is no synchronous standby.
 	Strict bool
 	// MaxLag is how far a standby may be behind to be chosen, in bytes; 0: any distance.
 	MaxLag int64
-	// Paused is why the setting isn't touched now: an attempt has just failed. Empty: it may be.
+	// Paused is why the setting must not be changed now, which is that an attempt has just failed. It is empty otherwise.
 	Paused string
 }
 
@@ -54,7 +56,7 @@ type Step struct {
 	Write    bool
 	Standbys []events.NodeName // to be in the key
 	Quorum   int               // of them may lack a commit
-	Remove   bool              // the key is to go
+	Remove   bool              // delete the key
 	Set      *events.SyncNames
 	Why      string
 	// Status is Patroni's line for it.
@@ -89,7 +91,7 @@ func list(names []events.NodeName) string {
 	return "['" + Join(names, "', '") + "']"
 }
 
-// among are those of the names that the list has, beside those that it hasn't.
+// among splits the names into those that are in the list and those that are not.
 func among(names, list []events.NodeName) (in, beside []events.NodeName) {
 	for _, n := range names {
 		if Has(list, n) {
@@ -101,7 +103,7 @@ func among(names, list []events.NodeName) (in, beside []events.NodeName) {
 	return in, beside
 }
 
-// proven: each commit beyond Since waits as the setting in effect says.
+// proven reports whether each commit beyond Since is known to wait as the current setting says.
 func (s *Situation) proven() bool { return s.Since != 0 && s.Asked.Text() == s.InForce }
 
 // confirmed reports whether commits wait for the standby, and it has all that was acknowledged before they did.

@@ -16,7 +16,7 @@ func Streams(all []events.StandbyState, n events.NodeName) (out []events.Standby
 	return out
 }
 
-// DataOf is a member's entry; without an ID: it has none.
+// DataOf returns a member's entry. Its ID is empty if there is none.
 func DataOf(all []events.SyncData, n events.NodeName) events.SyncData {
 	if i := slices.IndexFunc(all, func(d events.SyncData) bool { return Same(d.Member, n) }); i >= 0 {
 		return all[i]
@@ -24,9 +24,9 @@ func DataOf(all []events.SyncData, n events.NodeName) events.SyncData {
 	return events.SyncData{}
 }
 
-// Impersonated reports that something else streams under the member's name: pg_receivewal, a subscription, or a member of
-// another cluster. Either there are two connections, or the member says that it has none. Only agents that publish the identity of
-// their data are known to say that promptly.
+// Impersonated reports whether another program streams under the member's name, such as pg_receivewal, a subscription,
+// or a member of another cluster. That is so if there are two connections, or if there is one and the member publishes
+// that it doesn't stream. Only agents that publish a DataID are known to publish that promptly.
 func Impersonated(all []events.StandbyState, m events.Member) bool {
 	streams := slices.DeleteFunc(Streams(all, m.Name), func(st events.StandbyState) bool { return st.State == "backup" })
 	return len(streams) > 1 || len(streams) == 1 && streams[0].State == "streaming" && m.DataID != "" && m.ReplicationState != "streaming"

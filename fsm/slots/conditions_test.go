@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Single conditions of a plan. `make mutants` finds those that no test turns on.
+// These tests cover single conditions of a plan. `make mutants` finds those that no test depends on.
 
 // details has the words of summary, and more for the plan's options and what it remembers.
 func details(s *Situation) []string {

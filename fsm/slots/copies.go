@@ -8,13 +8,13 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// A standby can't make a logical slot at a position of the past. It fetches the primary's, gets it by a restart, and
-// advances it from then on to where the leader says that the consumer is (ADR 0028).
+// A standby can't create a logical slot at a past position. So it fetches the primary's slot, and installs that copy by
+// a restart. From then on it advances the copy to the consumer's position, which the leader publishes (ADR 0028).
 
 // CopyGrace is how long a copy may be missing or unprotected before that is reported.
 const CopyGrace = time.Minute
 
-// Copied are the logical slots of which this standby is to have copies.
+// Copied returns the logical slots of which this standby should have copies.
 func (s *Situation) Copied() []events.PermanentSlot {
 	if !s.Postgres.InRecovery || !s.Shared {
 		return nil
@@ -22,7 +22,8 @@ func (s *Situation) Copied() []events.PermanentSlot {
 	return slices.DeleteFunc(s.Permanent(), func(p events.PermanentSlot) bool { return !p.Logical() })
 }
 
-// syncsSlots reports whether PostgreSQL keeps the slots that are marked for it, which it does next to the primary only.
+// syncsSlots reports whether PostgreSQL itself synchronizes the slots with the failover property. It does so only on a
+// standby that streams directly from the primary.
 func (s *Situation) syncsSlots() bool {
 	return s.Postgres.SyncsSlots && s.slotOnLeader() == events.SlotName(s.Self)
 }
@@ -33,8 +34,8 @@ func (s *Situation) OnLeadersTimeline() bool {
 	return s.OtherLeads && m.IsPrimary() && m.Timeline == s.Postgres.Timeline
 }
 
-// releasable is up to where physical slots may be advanced here. While a copy is missing they keep the WAL that it will
-// need, or a consumer that always lags would never get one.
+// releasable returns the position up to which physical slots may be advanced here. While a copy is missing, they retain
+// the WAL that it will need. Otherwise the slot of a consumer that always lags could never be copied.
 func (s *Situation) releasable() events.LSN {
 	if !s.Postgres.InRecovery {
 		return s.Position
@@ -48,7 +49,8 @@ func (s *Situation) releasable() events.LSN {
 	return to
 }
 
-// advanceCopy never goes beyond what was replayed: if this member takes over, other changes get the positions after that.
+// advanceCopy advances a copy, but never beyond the replayed position. If this member takes over, later positions will
+// belong to different changes.
 func (e *planner) advanceCopy(have events.SlotState) {
 	if to := min(e.LeaderSlot(have.Name), e.Postgres.Replayed); to > have.Confirmed && !have.Active && !have.Synced && e.OnLeadersTimeline() {
 		e.move(have, to)
@@ -58,7 +60,7 @@ func (e *planner) advanceCopy(have events.SlotState) {
 // planCopies brings each copy a step nearer to being safe.
 func (e *planner) planCopies() {
 	wanted := e.Copied()
-	if len(wanted) > 0 && e.Under != e.LeaderSince { // another primary has kept nothing for them yet
+	if len(wanted) > 0 && e.Under != e.LeaderSince { // a new primary has retained nothing for them yet
 		e.Under, e.Copies, e.Checked, e.Restarts, e.RestartAfter = e.LeaderSince, nil, "", 0, 0
 	}
 	var copies []Copy
@@ -96,7 +98,8 @@ func (e *planner) planCopies() {
 type copyQuestions struct {
 	fetch []events.PermanentSlot
 	check []string
-	// seed: PostgreSQL's own synchronization can't make one of the copies, or hasn't for long. It can't while the consumer is behind.
+	// seed is set if PostgreSQL's own synchronization can't create one of the copies, or has not done so for a long time.
+	// It can't while the consumer lags.
 	seed bool
 }
 
@@ -107,7 +110,7 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 	switch {
 	case slices.Contains(e.Postgres.SlotCopies, p.Name):
 		return "its copy waits for a restart of PostgreSQL"
-	case have == nil, have.Synced && !e.syncsSlots(): // PostgreSQL lets nobody advance or drop what it once synchronized
+	case have == nil, have.Synced && !e.syncsSlots(): // a slot that PostgreSQL has once synchronized can be neither advanced nor dropped
 		if e.LeaderSlot(p.Name) == 0 {
 			return "the leader doesn't say that it has the slot"
 		}
@@ -139,8 +142,9 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 	}
 }
 
-// watchSynced notices a copy that PostgreSQL doesn't keep up. It stays usable, but retains WAL. One that is ahead of the original,
-// as a former primary's can be until the consumer reads again, stops the synchronization of the other slots too, and is replaced.
+// watchSynced detects a copy that PostgreSQL no longer synchronizes. It stays usable, but retains WAL. A copy that is
+// ahead of the original also stops the synchronization of the other slots, and is replaced. A former primary's slot can
+// be ahead until the consumer reads again.
 func (e *planner) watchSynced(ask *copyQuestions, p events.PermanentSlot, c *Copy, have events.SlotState) {
 	original := e.LeaderSlot(p.Name)
 	switch {
@@ -167,7 +171,7 @@ func (s *Situation) outdatedCopy(have events.SlotState) string {
 	return ""
 }
 
-// planQuestions asks the primary, while this member streams its history.
+// planQuestions plans the requests to the primary, as long as this member streams on the primary's timeline.
 func (e *planner) planQuestions(ask copyQuestions) {
 	if len(ask.fetch)+len(ask.check) == 0 || !e.Postgres.Streaming || !e.OnLeadersTimeline() || e.Voted {
 		return

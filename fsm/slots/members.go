@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// memberSlots are the other members' slots by what they are here: fed ones are to be streamed through, spare ones keep
-// WAL for the day on which they are, and the unwanted are left from another time.
+// memberSlots sorts the other members' slots by their purpose here. Members stream through the fed ones. Spare ones
+// retain WAL for the day when they do. Unwanted ones are left over from an earlier topology.
 type memberSlots struct{ fed, spare, unwanted []string }
 
 func (s *Situation) memberSlots() (out memberSlots) {
@@ -38,9 +38,10 @@ func (m memberSlots) wants(name string) bool {
 	return slices.Contains(m.fed, name) || slices.Contains(m.spare, name)
 }
 
-// planMembers keeps the members' slots, and that of one that vanished for member_slots_ttl, so that it finds its WAL
-// when it comes back. The slot of a member that is there and gets nowhere would keep WAL until the disk is full: it is made
-// again each time that it stood still for as long, and keeps later WAL then. Without use_slots those that are remembered end.
+// planMembers maintains the members' slots. The slot of a member that has vanished is kept for member_slots_ttl, so
+// that the member finds its WAL when it returns. The slot of a member that is present but does not advance would retain
+// WAL until the disk is full. So it is re-created whenever it has not moved for that long. With use_slots off, the
+// remembered slots are dropped.
 func (e *planner) planMembers(members memberSlots) {
 	if e.Settings.UseSlots {
 		e.seeSlots(members)
@@ -55,7 +56,7 @@ func (e *planner) planMembers(members memberSlots) {
 		return !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name) || e.Now.Sub(s.At) > keep
 	}
 	unneeded := func(s Seen) bool { return over(s) || !e.Holds && !members.wants(s.Name) }
-	// One whose time is over is remembered until it is seen to be gone.
+	// An expired slot is remembered until it is seen to be gone.
 	e.Seen = slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool { return !s.Permanent && e.absent(s.Name) && unneeded(s) })
 	for _, s := range e.Seen {
 		switch have := e.Slot(s.Name); {
@@ -84,7 +85,8 @@ func (e *planner) planPhysical(name string, members memberSlots, reader events.L
 	have := e.Slot(name)
 	spare := slices.Contains(members.spare, name) || slices.Contains(members.unwanted, name) || !e.Holds && !slices.Contains(members.fed, name)
 	if have != nil && have.Type == events.SlotPhysical {
-		// Only a reader moves an xmin, which a standby's feedback would hold up on the primary for ever.
+		// Only a reader advances a slot's xmin. Through hot_standby_feedback, an old one would block vacuum on the primary
+		// for ever.
 		useless := have.Lost || spare && (have.HoldsRows && !e.awaitsReader(name, reader) || have.RestartLSN == 0)
 		if have.Lost {
 			e.note(Lost, name, "")
@@ -105,8 +107,8 @@ func (s *Situation) awaitsReader(slot string, reader events.LSN) bool {
 	return s.SeenSlot(slot).Permanent && reader <= s.Postgres.Data.RedoLSN
 }
 
-// readerAt is where the reader of a physical slot is; 0: nobody says. The leader goes by the member's own word, and so
-// does everybody under a Patroni before 4, which publishes no member's slot.
+// readerAt returns the position of a physical slot's reader, or 0 if it isn't published. The leader uses the position
+// in the member's key. So do the standbys under a Patroni before version 4, which publishes no members' slots.
 func (s *Situation) readerAt(slot string) events.LSN {
 	if at := s.LeaderSlot(slot); at != 0 || !s.Holds && !s.StatusIsLeaders() {
 		return at
@@ -121,12 +123,12 @@ func (s *Situation) feeds(m events.Member) bool {
 	if s.Holds {
 		leader = s.Self
 	} else if leader == s.Self {
-		leader = "" // it is not ours any more, or not yet
+		leader = "" // this member no longer leads, or does not yet
 	}
 	return topology.Feeds(*s.View, s.Self, m, leader)
 }
 
-// seeSlots notes which slots are of use now, and which others there are that are members'.
+// seeSlots records which of the members' slots exist, and which are in use now.
 func (e *planner) seeSlots(members memberSlots) {
 	seen := slices.Clone(e.Seen)
 	for _, name := range slices.Concat(members.fed, members.spare, members.unwanted, e.View.Status.RetainSlots) {
@@ -149,7 +151,7 @@ func (e *planner) seeSlots(members memberSlots) {
 			used = used || have.RestartLSN != s.LSN || !LaterSegment(e.releasable(), have.RestartLSN)
 			seen[i].LSN = have.RestartLSN
 		}
-		if used || e.Settings.Pause { // who is stopped in maintenance mode comes back after it
+		if used || e.Settings.Pause { // a member that is stopped in maintenance mode returns afterwards
 			seen[i].At = e.Now
 		}
 	}
@@ -157,8 +159,8 @@ func (e *planner) seeSlots(members memberSlots) {
 	e.Seen = seen
 }
 
-// comes reports whether the member of a slot is being copied or started, or waits for its recovery_min_apply_delay: it will need
-// the WAL since then.
+// isStarting reports whether the slot's member is being cloned or started, or waits for its recovery_min_apply_delay.
+// It will need the WAL that is written meanwhile.
 func (s *Situation) comes(slot string) bool {
 	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
 		return events.SlotName(m.Name) == slot && (m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay)

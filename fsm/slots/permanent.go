@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// Permanent are the permanent slots that this member is to have. The leader has them whatever its tags say: their
-// readers are there.
+// Permanent returns the permanent slots that this member should have. The leader has them whatever its tags say,
+// because their readers connect to it.
 func (s *Situation) Permanent() []events.PermanentSlot {
 	if !s.Settings.UseSlots || s.Settings.Tags.NoFailover && !s.Holds {
 		return nil
@@ -19,8 +19,8 @@ func (s *Situation) Permanent() []events.PermanentSlot {
 	})
 }
 
-// clashes reports whether a logical slot would take the place of a member's. One that is there stays: a
-// newcomer's name must not cost a consumer its changes.
+// clashes reports whether a logical slot would take the name of a member's slot. An existing logical slot stays: a new
+// member's name must not make a consumer miss changes.
 func (s *Situation) clashes(p events.PermanentSlot) bool {
 	_, taken := s.SlotMember(p.Name)
 	have := s.Slot(p.Name)
@@ -39,10 +39,10 @@ func Named(slots []events.PermanentSlot, name string) bool {
 	return slices.ContainsFunc(slots, func(p events.PermanentSlot) bool { return p.Name == name })
 }
 
-// wayUp is a member and those that it streams through, without the leader.
+// upstreamChain returns a member and the members that it streams through, without the leader.
 func (s *Situation) wayUp(m events.Member) []events.Member {
 	way := []events.Member{m}
-	for range s.View.Members { // tags may form a ring
+	for range s.View.Members { // replicatefrom tags may form a cycle
 		var ok bool
 		if m, ok = s.View.Member(topology.Follows(*s.View, m, s.View.Leader.Name)); !ok || m.Name == s.View.Leader.Name {
 			break
@@ -61,8 +61,8 @@ func (s *Situation) slotOnLeader() string {
 	return ""
 }
 
-// RelaysFeedback reports whether this member needs hot_standby_feedback only for others: it has no copies of logical
-// slots, and one that has streams through it.
+// RelaysFeedback reports whether this member needs hot_standby_feedback only for other members: it has no copies of
+// logical slots, but a member that has some streams through it.
 func (s *Situation) RelaysFeedback() bool {
 	if !s.Settings.Tags.NoFailover || !slices.ContainsFunc(s.Settings.Slots, events.PermanentSlot.Logical) {
 		return false
@@ -72,8 +72,9 @@ func (s *Situation) RelaysFeedback() bool {
 	})
 }
 
-// LastKnown is where a permanent slot last was, here or on a leader; 0: nobody is known to have had it. Patroni 3.0
-// takes the positions out of the status key when it steps down, hence the memory.
+// LastKnown returns the last known position of a permanent slot, here or on a leader. It is 0 if no member is known to
+// have had the slot. The memory is needed because Patroni 3.0 removes the positions from the status key when it steps
+// down.
 func (s *Situation) LastKnown(name string) events.LSN {
 	var here events.LSN
 	if have := s.Slot(name); have != nil {
@@ -82,7 +83,8 @@ func (s *Situation) LastKnown(name string) events.LSN {
 	return cmp.Or(s.View.Status.Slot(name), here, s.SeenSlot(name).LSN)
 }
 
-// seePermanent remembers the permanent slots, and those that were until they are gone or a member's alone.
+// seePermanent remembers the permanent slots. One that is no longer permanent is remembered until it is gone, or is
+// only a member's slot.
 func (e *planner) seePermanent() {
 	if !e.Shared {
 		return
@@ -124,7 +126,8 @@ func (e *planner) seePermanent() {
 	e.Seen = seen
 }
 
-// planPermanent makes what is missing and drops what is no longer wanted, but for the copies of logical slots.
+// planPermanent creates missing permanent slots and drops unwanted ones. The copies of logical slots are left to
+// planCopies.
 func (e *planner) planPermanent(members memberSlots) {
 	if !e.Shared {
 		e.planUnsure(members)
@@ -152,7 +155,7 @@ func (e *planner) planPermanent(members memberSlots) {
 		case e.Holds || e.readerAt(p.Name) != 0 || !e.StatusIsLeaders():
 			e.planPhysical(p.Name, members, e.readerAt(p.Name))
 		case have != nil || members.wants(p.Name):
-			// Patroni before 3.2 never says where it is, and it must not fill this disk.
+			// Patroni before 3.2 never publishes the slot's position, and the slot must not fill this disk.
 			e.planPhysical(p.Name, members, e.Position)
 		}
 	}
@@ -170,7 +173,8 @@ func (e *planner) planOriginal(p events.PermanentSlot, have *events.SlotState) {
 	}
 }
 
-// planUnsure has the slots that were permanent follow the leader's while it isn't known which ones are.
+// planUnsure advances the slots that were permanent to the leader's positions, while the dynamic configuration isn't
+// known.
 func (e *planner) planUnsure(members memberSlots) {
 	for _, s := range e.Seen {
 		switch have := e.Slot(s.Name); {
@@ -183,7 +187,7 @@ func (e *planner) planUnsure(members memberSlots) {
 	}
 }
 
-// noteAnew says when the leader's slot can't go on where its reader was.
+// noteRecreated adds a note if the reader of the leader's slot can't continue where it was.
 func (e *planner) noteAnew(p events.PermanentSlot, have *events.SlotState) {
 	switch {
 	case have == nil && e.LastKnown(p.Name) != 0:

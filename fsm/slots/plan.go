@@ -8,33 +8,35 @@ import (
 
 // Work is work on the local server's slots. None that is in use is touched, and all of it may be done twice.
 type Work struct {
-	// Want are physical slots to make where they are missing, Drop physical ones to drop.
+	// Want are physical slots to create if they are missing. Drop are physical slots to drop.
 	Want []string `json:"want,omitzero"`
 	Drop []string `json:"drop,omitempty"`
 	// Stuck and Discard are logical slots to drop on a standby only, Remove on a primary only.
 	Stuck   []string `json:"stuck,omitempty"`
 	Discard []string `json:"discard,omitempty"`
 	Remove  []string `json:"remove,omitempty"`
-	// Advance comes alone. The slots are listed by their database, physical ones under the empty name.
+	// Advance is never combined with other work. The slots are listed by database, physical ones under the empty name.
 	Advance map[string][]events.SlotAt `json:"advance,omitempty"`
-	// Create are logical slots to make on a primary, Fetch those to copy From the primary for the next start.
+	// Create are logical slots to create on a primary. Fetch are those to copy from the primary at From, for the next
+	// start.
 	Create []events.PermanentSlot `json:"create,omitempty"`
 	Fetch  []events.PermanentSlot `json:"fetch,omitempty"`
 	// Enlist are logical slots on a primary that are to get the failover property.
 	Enlist []events.PermanentSlot `json:"enlist,omitempty"`
 	From   *events.Upstream       `json:"from,omitempty"`
-	// Native: slots are created with the failover property, and such ones aren't fetched: PostgreSQL synchronizes them itself.
+	// Native creates slots with the failover property. Such slots are not fetched, because PostgreSQL synchronizes them
+	// itself.
 	Native bool `json:"native,omitempty"`
-	// Seed: such ones are fetched all the same, for PostgreSQL to keep them up from then on.
+	// Seed fetches them anyway, and PostgreSQL synchronizes them from then on.
 	Seed bool `json:"seed,omitempty"`
-	// Check is a copy for which the primary is to keep the catalog's rows, by its physical slot Through. The
-	// outcome's Position is from where on it does; 0: it doesn't.
+	// Check is a copy whose catalog rows the primary has to retain, by its physical slot Through. The outcome's Position
+	// says from where on it does, and is 0 if it doesn't.
 	Check   string `json:"check,omitempty"`
 	Through string `json:"through,omitempty"`
 }
 
-// Plan is what is to be done now. Its three kinds of work go on side by side, so that no member waits for its slot behind
-// something slow.
+// Plan is what is to be done now. Its three kinds of work run in parallel, so that no member has to wait for its slot
+// behind slow work.
 type Plan struct {
 	// Keep creates physical slots, and drops slots. Missing is set if one of Keep.Want doesn't exist.
 	Keep    Work
@@ -72,7 +74,8 @@ func (s *Situation) Plan() Plan {
 	return e.plan
 }
 
-// Follow advances a standby's slots to the positions that its primary has told it in failsafe mode. It creates and drops none.
+// Follow advances a standby's slots to the positions that its primary has sent in failsafe mode. It creates and drops
+// none.
 func (s *Situation) Follow(told events.SlotPositions) map[string][]events.SlotAt {
 	e := planner{Situation: *s}
 	for _, seen := range e.Seen {

@@ -34,7 +34,7 @@ type Situation struct {
 	Voted bool
 	// HoldsConsumers is set if Regent manages synchronized_standby_slots here.
 	HoldsConsumers bool
-	// Readers are the positions that standbys have told this primary in failsafe mode, by the names of their slots.
+	// Readers are the positions that standbys have sent this primary in failsafe mode, by the names of their slots.
 	Readers events.SlotPositions
 	// Touched is when idle slots were last advanced to keep them from timing out.
 	Touched events.Instant
@@ -68,11 +68,11 @@ func (s *Situation) SlotMember(slot string) (events.Member, bool) {
 	return events.Member{}, false
 }
 
-// StatusIsLeaders reports whether the status key was written under the present leadership. A predecessor's positions may
-// lie in WAL that was lost with it: the same numbers stand for other changes now, which nobody has read.
+// StatusIsLeaders reports whether the current leader wrote the status key. A previous leader's positions may lie in WAL
+// that was lost. The same numbers then stand for other changes, which no consumer has read.
 func (s *Situation) StatusIsLeaders() bool { return s.View.Status.Version > s.View.Leader.Version }
 
-// LeaderSlot is where another member that leads says that its slot is; 0: it doesn't.
+// LeaderSlot returns the slot's position as published by the leader. It is 0 if there is none, or this member leads.
 func (s *Situation) LeaderSlot(name string) events.LSN {
 	if !s.OtherLeads || !s.StatusIsLeaders() {
 		return 0
@@ -85,8 +85,8 @@ func (s *Situation) Ignores(slot events.SlotState) bool {
 	return slices.ContainsFunc(s.Settings.IgnoreSlots, func(m events.SlotMatch) bool { return m.Matches(slot) })
 }
 
-// LaterSegment reports whether a may lie in a later file of the WAL than b; the smallest have a megabyte. A physical slot
-// frees nothing by a shorter way, which would cost a connection each heartbeat.
+// LaterSegment reports whether a may lie in a later WAL segment than b. The smallest segments have a megabyte.
+// Advancing a physical slot by less frees nothing, and would cost a connection every loop_wait.
 func LaterSegment(a, b events.LSN) bool { return a>>20 > b>>20 }
 
 func positionOf(all events.SlotPositions, slot string) events.LSN {

@@ -7,11 +7,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// stuckSlots notes the logical slots that hold WAL on this standby for nobody, and returns those whose
-// time is over. A former primary has the slots of its consumers, who read from its successor now: they
-// would keep its WAL until the disk is full. They stay for member_slots_ttl, since a consumer finds its
-// Slot, and misses nothing, if the leadership comes back. One that advances without being active is
-// kept in step with the primary's by an extension, and needed when this member leads.
+// stuckSlots records the logical slots that retain WAL on this standby without a reader, and returns those that have
+// expired. A former primary still has the slots of its consumers, which now read from its successor. These slots would
+// retain WAL until the disk is full. They are kept for member_slots_ttl, so that a consumer misses nothing if this
+// member leads again. A slot that advances without being active is synchronized by an extension, and is needed when
+// this member leads.
 func (e *planner) stuckSlots() (over []string) {
 	var stuck []Stuck
 	for _, have := range e.Postgres.Slots {
@@ -36,7 +36,8 @@ func (e *planner) stuckSlots() (over []string) {
 	return over
 }
 
-// tended reports whether a logical slot is a permanent one, unless leaders have long told of none that it could follow.
+// maintained reports whether a logical slot is a permanent one that the agent advances. That ends when no leader has
+// published its position for CopyGrace.
 func (s *Situation) tended(name string) bool {
 	seen := s.SeenSlot(name)
 	return seen.Permanent && (s.LeaderSlot(name) != 0 || s.Now.Sub(seen.At) < CopyGrace)

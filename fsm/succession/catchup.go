@@ -25,7 +25,8 @@ func (r *Race) upstream(n events.NodeName) (events.Upstream, bool) {
 // PassedOver reports that the peer will not lead: it may not, or an operator has chosen this member in synchronous mode.
 func (r *Race) PassedOver(p events.Peer) bool { return !p.MayLead() || r.Chosen() && r.Sync }
 
-// FetchesFirst reports that the peer will not lead, and its WAL is to be got from it. That ends when nothing has come for ComebackWait.
+// FetchesFirst reports whether the peer will not lead, so that its WAL has to be streamed from it first. That ends when
+// no WAL has arrived for ComebackWait.
 func (r *Race) FetchesFirst(p events.Peer) (bool, string) {
 	idle := min(r.FreeFor, r.Now.Sub(r.GainedAt))
 	if r.Chosen() {
@@ -54,8 +55,9 @@ func (r *Race) Source() (events.NodeName, events.Upstream) {
 	return from.Name, up
 }
 
-// outwaited reports that the peer has been waited for long enough, and what it has more is within maximum_lag_on_failover. Its
-// promotion has failed, or it doesn't take the leader lock for another reason: it may be cut off from the store.
+// waitedOut reports whether the peer has been waited for long enough, and its additional WAL is within
+// maximum_lag_on_failover. Its promotion has failed, or it doesn't take the leader lock for another reason. It may be
+// cut off from the store.
 func (r *Race) outwaited(p events.Peer) bool {
 	lost := int64(p.Position) - int64(r.Position)
 	idle := r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()

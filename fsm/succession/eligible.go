@@ -30,7 +30,7 @@ type Candidate struct {
 	Replaying bool
 	// Seeded is set if the cluster that is being created begins with this member's data.
 	Seeded bool
-	// Ending is set once the agent has been asked to end.
+	// Ending is set once the agent has been asked to shut down.
 	Ending bool
 }
 
@@ -86,8 +86,9 @@ func (c *Candidate) MayRace() (bool, string) {
 
 func barred(why string) (bool, string) { return why != "", why }
 
-// StandsAside says why this member does not lead, whatever happens in the cluster; empty: it may. The argument is why it can't apply
-// the dynamic configuration. A broken watchdog bars it here, because its keeper would refuse only after it has won.
+// StandsAside returns why this member never leads, whatever happens in the cluster, or "" if it may lead. The argument
+// is why it can't apply the dynamic configuration. A broken watchdog bars it here, because its keeper would refuse only
+// after it has won the race.
 func (s Situation) StandsAside(unusable string) string {
 	switch {
 	case unusable != "":
@@ -101,7 +102,7 @@ func (s Situation) StandsAside(unusable string) string {
 	}
 }
 
-// MoveBars says why a DCS migration keeps everybody from taking the leader lock; empty: none does.
+// MoveBars returns why a DCS migration keeps all members from taking the leader lock, or "" if none does.
 func MoveBars(m *events.StoreMove) string {
 	switch {
 	case m == nil || m.Is(events.MoveSettled):

@@ -7,17 +7,18 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A store may lose everything, or come back from an older copy. Then its keys prove nothing (S29).
+// A store may lose all its keys, or be restored from a backup. Its keys then prove nothing (S29).
 
-// keyDoubted reports that the sync key is a remembered one, or one from an older copy of the store. There may have been a newer
-// one, so it may bar a member, but proves nothing for those that it names.
+// keyDoubted reports whether the sync key is a remembered one, or comes from a backup of the store. There may have been
+// a newer one. So the key can bar a member, but proves nothing for those that it names.
 func (r *Race) keyDoubted() bool {
 	sawNewer := func(p events.Peer) bool { return p.Arrived == r.Arrived && p.SyncSeen > r.View.Sync.Version }
 	return r.Settings.Sync && (r.Forgotten || slices.ContainsFunc(r.Peers, sawNewer))
 }
 
-// OutdatedKey keeps a member from leading under such a key until every other one has said exactly what it has, and none has more.
-// No timeout ends that: any of them may have been the last synchronous standby, or the last leader.
+// OutdatedKey keeps a member from leading under such a key until every other member has reported its exact position,
+// and none is ahead. There is no timeout, since any of them may have been the last synchronous standby or the last
+// leader.
 func (r *Race) OutdatedKey() (bool, string) {
 	if !r.keyDoubted() || r.Chosen() {
 		return false, ""
@@ -35,7 +36,8 @@ func (r *Race) OutdatedKey() (bool, string) {
 	return false, ""
 }
 
-// UnheardOf reports a member that may have commits which the sync key no longer tells of.
+// UnheardOf reports whether the peer has not reported its exact position, and may have commits that the outdated sync
+// key doesn't show.
 func (r *Race) UnheardOf(p events.Peer) bool {
 	told := p.NoData || (p.Reachable || p.Answered) && !p.AtLeast
 	return r.keyDoubted() && !told && r.known(p.Name)

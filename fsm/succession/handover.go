@@ -56,7 +56,7 @@ func (h Handover) Obstacle(m events.Member) string {
 // Candidates are the members that could take over, the best first. In synchronous mode they have all that was acknowledged.
 func (h Handover) Candidates() []events.NodeName { return slices.DeleteFunc(h.Able(), h.Outsider) }
 
-// Able are the candidates whatever synchronous mode says. An operator's failover may choose from them.
+// Able returns the candidates without regard to synchronous mode. An operator's failover may choose any of them.
 func (h Handover) Able() []events.NodeName {
 	var list []*successor
 	var furthest events.LSN

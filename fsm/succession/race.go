@@ -42,7 +42,7 @@ type Race struct {
 	Forgotten bool
 	// Arrived is the DCS migration that led to this store. Versions of keys compare only within one store.
 	Arrived string
-	// Orphan is a primary that may run without an agent; nil: there is none.
+	// Orphan is a primary that may be running without an agent, or nil.
 	Orphan *events.Member
 	// UnnamedUpstream is set if the data is a standby's, and its files don't say of which server.
 	UnnamedUpstream bool
@@ -113,7 +113,7 @@ var betterPeer = []peerRow{
 		fetch, why := r.FetchesFirst(p)
 		return fetch && r.Chosen() && r.Sync, why
 	}},
-	// It can't lead, or what it has beyond this member was never acknowledged.
+	// The peer can't lead, or its additional WAL was never acknowledged.
 	{"doesn't count", "S12 S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {
 		return !p.Primary && (r.excluded(p.Name) || r.PeerReplaced(p) || r.FormerLeader(p) || r.Outvoted(p)), noObjection
 	}},
@@ -136,10 +136,10 @@ var betterPeer = []peerRow{
 		return r.Request.Leader == r.Self && r.Request.Candidate == "" && !r.unfit(p.Name) && r.hasAll(p),
 			fmt.Sprintf("an operator asked for another leader than %s, and %s can take over", r.Self, p.Name)
 	}},
-	// What it has is lost, within the bound that the operator set.
+	// The peer's additional WAL is lost, within the limit that the operator has set.
 	{"waited for long enough", "S55", func(r *Race, p events.Peer) (bool, string) { return r.outwaited(p), noObjection }},
-	// Its lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode it may lead,
-	// but has nothing more that was acknowledged.
+	// The peer's lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode
+	// it may lead, but has no further acknowledged commits.
 	{"lagging", "S53", func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},
 	{"later timeline", "S55", func(r *Race, p events.Peer) (bool, string) {
 		return p.Timeline > r.Postgres.Timeline && r.Postgres.Timeline != 0,

@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// LittleWAL is replayed, and its pages are written, in a moment.
+// LittleWAL is an amount of WAL that takes only a moment to replay, or to checkpoint.
 const LittleWAL = 1 << 20
 
 // headStarts order this member and a peer with the same WAL. The first row that is not 0 decides; positive: the peer goes first.
@@ -48,8 +48,9 @@ type successor struct {
 	backlog events.LSN
 }
 
-// preferences order a leader's successors. The first row that is not 0 decides; negative: a goes first. Whoever is handed the
-// leader lock has received everything by then, so what is left to replay counts above what is flushed.
+// preferences order a leader's successors. The first row that is not 0 decides, and a negative result puts a first. The
+// member that gets the leader lock has received all WAL by then. So the WAL left to replay matters more than the
+// flushed position.
 var preferences = []row[func(a, b *successor) int]{
 	{"no failed promotion", "S57", func(a, b *successor) int { return compareFlags(a.key.Unfit != "", b.key.Unfit != "") }},
 	{"fewer missing slots", "S57", func(a, b *successor) int { return cmp.Compare(MissingSlots(a.key), MissingSlots(b.key)) }},

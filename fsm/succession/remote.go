@@ -21,8 +21,8 @@ type RemoteEnd struct {
 	At  string
 }
 
-// CheckRemote says why a standby cluster may not be promoted (S58), or else returns the WAL that its leader must have first. A server that
-// did not answer is no objection, since a standby cluster is there for the day on which the remote is gone.
+// CheckRemote returns why a standby cluster may not be promoted (S58), or else the WAL that its leader must have first.
+// A server that did not answer is no objection, since a standby cluster exists for the day when the remote is gone.
 func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end RemoteEnd, objection string) {
 	for _, one := range servers {
 		switch {

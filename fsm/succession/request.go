@@ -5,34 +5,35 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// Rules are what is in effect of the dynamic configuration.
+// Rules are the relevant settings of the dynamic configuration.
 type Rules struct {
-	Sync   bool // synchronous mode: only whom the sync key names has all that was acknowledged
+	Sync   bool // synchronous mode: only members in the sync key have all acknowledged commits
 	Paused bool // maintenance mode
 }
 
-// Refusal is why a request can't be carried out, for the journal. Each interface has words of its own that scripts know.
+// Refusal is why a request can't be carried out. The REST API and the commands each have their own wording, which
+// scripts rely on.
 type Refusal string
 
 const (
-	// WrongLeader: the request names another leader than there is.
+	// WrongLeader means that the request names a member that is not the leader.
 	WrongLeader Refusal = "the request names another leader than there is"
-	// LeadsAlready: the candidate is the leader.
+	// LeadsAlready means that the candidate is the leader.
 	LeadsAlready Refusal = "the candidate leads already"
-	// Unnamed: a candidate has to be named.
+	// Unnamed means that a candidate has to be named.
 	Unnamed Refusal = "the request has to name a candidate"
-	// NotSynchronous: the candidate may lack what was acknowledged. A failover to it doesn't ask.
+	// NotSynchronous means that the candidate may lack acknowledged commits. A failover skips this check.
 	NotSynchronous Refusal = "the candidate is no synchronous standby"
-	// UnknownCandidate: no member has that name.
+	// UnknownCandidate means that no member has that name.
 	UnknownCandidate Refusal = "there is no such member"
-	// NobodySynchronous: there is no candidate that has everything for certain.
+	// NobodySynchronous means that no candidate is known to have all commits.
 	NobodySynchronous Refusal = "there is no synchronous standby"
-	// NobodyElse: there is no candidate at all.
+	// NobodyElse means that there is no candidate at all.
 	NobodyElse Refusal = "there is no other member"
 )
 
-// Judge names the members that may be asked whether they can take over, or says why the request is refused (S56). One that
-// names the leader is a switchover, which costs nothing; one that doesn't is a failover.
+// Judge checks a request (S56). It returns the members that may be asked whether they can take over, or why the request
+// is refused. A request that names the leader is a switchover, which loses nothing. One that doesn't is a failover.
 func Judge(v events.ClusterView, r Rules, f events.FailoverRequest) (able []events.Member, no Refusal) {
 	switch {
 	case f.Leader != "" && f.Leader != v.Leader.Name:

@@ -9,18 +9,19 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// A peer that is unreachable, or can't say yet what it has, may have more WAL than any that answers (S25 to S27). A member that
-// streamed until the leader's end does not wait for it: what it lacks was on its way when the leader died. Every other member waits,
-// for a time that is counted from when the leader lock became free. After a planned stop no timeout ends the wait (S34).
+// A peer that is unreachable, or can't report its position yet, may have more WAL than any that answers (S25 to S27). A
+// member that streamed until the leader died does not wait for it, because it lacks only WAL that was in transit. Every
+// other member waits, for a time that is counted from when the leader lock became free. After a planned stop the wait
+// has no timeout (S34).
 
-// Complete reports that nobody can have more acknowledged commits. This member has all that the last leader wrote before its
-// clean shutdown, or all that its commits waited for.
+// Complete reports whether no member can have more acknowledged commits than this one. It has all WAL that the last
+// leader wrote before its clean shutdown, or all WAL that the leader's commits waited for.
 func (r *Race) Complete() bool {
 	return r.hasFinal() || r.Sync && r.Elected() && !r.keyDoubted()
 }
 
-// hasFinal reports whether this member has the last leader's final LSN. A position says so only on that leader's history: a server
-// that somebody promoted gets beyond it on WAL of its own.
+// hasFinal reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
+// history. A server that was promoted by hand gets beyond the LSN with WAL of its own.
 func (r *Race) hasFinal() bool {
 	f, timeline := r.View.Status.Final, r.Postgres.Timeline
 	if f == nil || r.Position < f.LSN || timeline < f.Timeline || f.Open {
@@ -29,7 +30,7 @@ func (r *Race) hasFinal() bool {
 	return quorum.Has(f.Holders, r.Self) || !r.Wrote && timeline <= max(f.Timeline, r.View.History.Timeline())
 }
 
-// Awaits reports whether the peer is waited for because it hasn't said all that it has, and until when.
+// Awaits reports whether the peer is waited for because its exact position isn't known, and until when.
 func (r *Race) Awaits(p events.Peer) (bool, string) {
 	limit, why := r.TimeoutFor(p)
 	if limit == 0 || r.FreeFor >= limit {
@@ -39,7 +40,8 @@ func (r *Race) Awaits(p events.Peer) (bool, string) {
 	return true, fmt.Sprintf("%s %s: it is waited for until %s UTC, or until an operator fails over to a member by name", p.Name, why, until)
 }
 
-// WaitsForSilence reports that this member is held back by what isn't known of the others, and not by what they have.
+// WaitsForSilence reports whether this member waits because the positions of others are unknown, and not because they
+// are ahead.
 func (r *Race) WaitsForSilence() bool {
 	few, _ := r.TooFewAnswer()
 	stray, _ := r.Stray()
@@ -86,8 +88,8 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	}
 }
 
-// ranUntilTheEnd reports whether the member led last, or published that its server ran while that leader did. One that had been
-// down before has nothing that a replica lacks which streamed on.
+// ranUntilTheEnd reports whether the member was the last leader, or published that its server was running under that
+// leader. A member that was already down can't have more WAL than a replica that kept streaming.
 func (r *Race) ranUntilTheEnd(n events.NodeName) bool {
 	return n == r.Last.Leader || slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == n && m.State == "running" })
 }
@@ -109,8 +111,8 @@ func (r *Race) barredByTags(n events.NodeName) bool {
 	return m.Tags.NoFailover || m.Tags.FailoverPriority < 0
 }
 
-// LacksPlannedEnd reports that the last leader was stopped by plan, and this member lacks the end of its WAL. Only getting that WAL
-// lets it lead, or an operator's failover to it by name.
+// LacksPlannedEnd reports whether the last leader had a planned stop, and this member lacks the end of its WAL. It can
+// lead only after getting that WAL, or by an operator's failover to it.
 func (r *Race) LacksPlannedEnd() (bool, string) {
 	f := r.View.Status.Final
 	if f == nil || !f.Planned || r.Complete() || quorum.Has(f.Holders, r.Self) || r.Chosen() {
@@ -127,7 +129,7 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 		what, quorum.Join(f.Holders, " or "))
 }
 
-// AnsweringHolders are the peers that had all of the last leader's WAL, and have said exactly what they have now.
+// AnsweringHolders returns the peers that had all of the last leader's WAL, and have reported their exact position now.
 func (r *Race) AnsweringHolders() []events.Peer {
 	f := r.View.Status.Final
 	return slices.DeleteFunc(slices.Clone(r.Peers), func(p events.Peer) bool {

@@ -34,7 +34,7 @@ type row[Check any] struct {
 	check Check
 }
 
-// noObjection is the reason of a row that ends its table without barring anybody.
+// noObjection is the reason of a row that ends its table without barring this member.
 const noObjection = ""
 
 // Chosen reports that an operator has asked for a failover to this member by name, whatever that loses.
@@ -81,7 +81,8 @@ func (s Situation) leftOut(n events.NodeName) bool {
 	return len(k.Members) > 0 && !k.Has(n) && (s.Settings.Failsafe || !patroni)
 }
 
-// excluded reports whether the sync key or the failsafe key keeps the member from leading, so that nobody waits for it.
+// excluded reports whether the sync key or the failsafe key keeps the member from leading, so that no race waits for
+// it.
 func (s Situation) excluded(n events.NodeName) bool { return s.Outsider(n) || s.leftOut(n) }
 
 // unfit reports whether a member's key says that its last promotion failed.

@@ -61,7 +61,8 @@ func (s Situation) PeerReplaced(p events.Peer) bool {
 	return s.Settings.Sync && d.ID != "" && p.Reachable && (p.DataID != d.ID || !p.AtLeast && p.Position < d.LSN)
 }
 
-// FormerLeader reports whether the peer is ahead only as the leader of this synchronous standby. No client was told of what it has more.
+// FormerLeader reports whether the peer is ahead only because it was the leader of this synchronous standby. Its
+// additional WAL was never acknowledged to a client.
 func (s Situation) FormerLeader(p events.Peer) bool {
 	k := s.View.Sync
 	return s.Sync && quorum.Same(k.Leader, p.Name) && quorum.Has(k.Standbys, s.Self) && s.Behind(p)
@@ -79,15 +80,16 @@ func (r *Race) Elected() bool {
 	return r.inSync(r.Self) && quorum.Elects(k, r.Votes())
 }
 
-// Votes are the members that have confirmed nothing that this one lacks, and will not.
+// Votes returns the members that have confirmed no WAL that this one lacks, and have promised not to.
 func (r *Race) Votes() (out []events.NodeName) {
 	k, timeline := r.View.Sync, r.Postgres.Timeline
 	if !r.Voted || r.Wrote && timeline > max(r.View.History.Timeline(), 1) {
-		return nil // a timeline of its own making compares with nobody's
+		return nil // a timeline that this server began itself compares with no other
 	}
 	for _, p := range r.Peers {
 		m, known := r.member(p.Name)
-		// The key's leader is a standby by this answer. A Patroni promises nothing, and is believed as Patronis believe each other.
+		// If the key's leader answers as a standby, it can acknowledge nothing. A Patroni makes no promise, and is trusted as
+		// Patronis trust each other.
 		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && r.AskedUnder == k.Version ||
 			known && m.Regent == ""
 		if binds && p.Reachable && !p.Primary && !p.AtLeast && p.Timeline == timeline && p.Position <= r.Position && !r.PeerReplaced(p) {

@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Bypassed says why the member streams from the leader although its replicatefrom tag names another; empty: the tag is
-// heeded, or has no say.
+// Bypassed returns why the member streams from the leader although its replicatefrom tag names another member. It is
+// empty if the tag is obeyed, or does not apply.
 func Bypassed(v events.ClusterView, m events.Member, leader events.NodeName) string {
 	name := m.Tags.ReplicateFrom
 	if name == "" || name == leader || m.Name == leader || m.Tags.NoStream {
@@ -30,8 +30,8 @@ func Bypassed(v events.ClusterView, m events.Member, leader events.NodeName) str
 	}
 }
 
-// ring are the members by whose tags m would get its WAL from itself, m first and last; nil: it wouldn't. Whether they
-// run plays no part, so that none of them goes back and forth with another's restart.
+// ring returns the cycle of replicatefrom tags through m, with m first and last, or nil if there is none. It ignores
+// whether the members run, so that a restart of one doesn't make the others switch upstreams.
 func ring(v events.ClusterView, m events.Member, leader events.NodeName) []string {
 	names, at := []string{string(m.Name)}, m
 	for range len(v.Members) + 1 { // a chain may lead into a ring of others

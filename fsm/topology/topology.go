@@ -4,8 +4,8 @@ package topology
 
 import "github.com/pgregent/regent/events"
 
-// Follows is whom a member is to stream from: the member of its replicatefrom tag unless that is Bypassed, else the leader.
-// Empty: nobody.
+// Follows returns the member that m should stream from: the one in its replicatefrom tag, or the leader if that is
+// Bypassed. It is empty if m should not stream.
 func Follows(v events.ClusterView, m events.Member, leader events.NodeName) events.NodeName {
 	if m.Tags.NoStream || m.Name == leader {
 		return ""
@@ -16,8 +16,8 @@ func Follows(v events.ClusterView, m events.Member, leader events.NodeName) even
 	return leader
 }
 
-// Feeds reports whether the member is to stream from self. One that names self does so whatever the store says of
-// self's state, which may be old.
+// Feeds reports whether the member should stream from self. If its replicatefrom tag names self, the state of self in
+// the store is ignored, since that may be stale.
 func Feeds(v events.ClusterView, self events.NodeName, m events.Member, leader events.NodeName) bool {
 	if _, known := v.Member(self); known && m.Tags.ReplicateFrom == self && m.Name != leader && !m.Tags.NoStream && ring(v, m, leader) == nil {
 		return true
@@ -34,8 +34,8 @@ func Address(v events.ClusterView, n events.NodeName) *events.Upstream {
 	return nil
 }
 
-// Source is whom a new replica is copied from: a running member tagged clonefrom, unless it has to be the leader, else
-// the leader's primary. Nil: nobody is ready.
+// Source returns the server from which a new replica is copied: a running member tagged clonefrom, or else the leader.
+// fromLeader allows only the leader. The result is nil if no server is ready.
 func Source(v events.ClusterView, self events.NodeName, fromLeader bool) *events.Upstream {
 	if !v.Initialize.SystemID.Valid() {
 		return nil // still being created

@@ -40,7 +40,7 @@ func TestBothEndsOfAStreamAgree(t *testing.T) {
 				if from.Name == up && !Feeds(v, from.Name, m, v.Leader.Name) {
 					t.Errorf("%s: %s follows %s, which doesn't feed it", name, m.Name, up)
 				}
-				// A member whose own state is old feeds whoever names it; nobody else does.
+				// A member whose own key is stale still feeds the members that name it. No other member does.
 				if from.Name != up && from.Name != m.Tags.ReplicateFrom && Feeds(v, from.Name, m, v.Leader.Name) {
 					t.Errorf("%s: %s feeds %s, which follows %q", name, from.Name, m.Name, up)
 				}

@@ -1,10 +1,11 @@
-// Mutants checks that the short tests notice a wrong condition in the code that decides who may lead, when a lease ends, whom
-// commits wait for and when data or a slot is removed. Each condition is negated, each operand of && and || is dropped, and each
-// comparison is shifted (< becomes <=, and so on). It fails if a mutant survives that is not listed as equivalent.
+// Mutants checks that the short tests notice a wrong condition in the code that decides who may lead, when a lease
+// ends, which standbys commits wait for, and when data or a slot is removed. Each condition is negated, each operand of
+// && and || is dropped, and each comparison is shifted (< becomes <=, and so on). It fails if a mutant survives that is
+// not listed as equivalent.
 //
-// All mutants are compiled into one test program, through Go's -overlay, and an environment variable chooses one. A mutant is tried only
-// with the tests in which it changes a value, the quickest first. Results are kept in bin/mutants for as long as the test programs stay
-// the same, so a run that was interrupted goes on where it ended.
+// All mutants are compiled into one test binary, through Go's -overlay, and an environment variable chooses one. A
+// mutant is tried only with the tests in which it changes a value, the quickest first. Results are kept in bin/mutants
+// for as long as the test binaries stay the same, so an interrupted run continues where it ended.
 //
 // usage, in the module's directory: go run ./scripts/mutants [-sample] [-list] [-j N] [FILE…]
 package main
@@ -28,7 +29,7 @@ const equivalents = "scripts/mutants/equivalent.txt"
 // sampleShare is the part of the mutants that -sample tries. They are chosen by their names, so the same commit has the same sample.
 const sampleShare = 40
 
-// unused are tests whose failure says nothing about a mutant: the stories of the first differ from run to run, and the second compares a
+// unused are the tests whose failure says nothing about a mutant. The first is random, and the second compares a
 // generated page.
 const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 

@@ -25,10 +25,10 @@ type test struct {
 	Reaches []int
 }
 
-// suite is the test programs with all mutants in them.
+// suite is the test binaries with all mutants in them.
 type suite struct {
 	dir string
-	// hash tells these programs from all others.
+	// hash identifies these binaries.
 	hash string
 }
 
@@ -36,7 +36,7 @@ func (s suite) program(pkg string) string {
 	return filepath.Join(s.dir, strings.ReplaceAll(pkg, "/", "-")+".test")
 }
 
-// build compiles the test programs into dir.
+// build compiles the test binaries into dir.
 func (t target) build(ctx context.Context, dir string, overlay map[string]string) (s suite, err error) {
 	if s.dir, err = filepath.Abs(dir); err != nil {
 		return s, err
@@ -116,7 +116,7 @@ func (s suite) trace(ctx context.Context, t *test) error {
 	t.Took = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	numbers, err := os.ReadFile(log.Name())
 	for number := range strings.FieldsSeq(string(numbers)) {
-		n, _ := strconv.Atoi(number) // the test program writes nothing else
+		n, _ := strconv.Atoi(number) // the test binary writes nothing else
 		t.Reaches = append(t.Reaches, n)
 	}
 	return err

@@ -13,7 +13,7 @@ import (
 
 // progress is what is kept between runs.
 type progress struct {
-	// Hash is that of the test programs for which Tests and Killers hold.
+	// Hash identifies the test binaries for which Tests and Killers are valid.
 	Hash  string
 	Tests []test
 	// Killers has the test that failed for each mutant that was tried, or nothing for one that survived.

@@ -20,12 +20,12 @@ const restartPlanKey = "regent/rolling-restart"
 
 const errSuperseded = session.Failure("Another rolling restart has taken this one's place")
 
-// restartPlan is written once by each command, and holds no progress: who is done shows on the members, so it is right
-// wherever a command ended. Of two commands the one that wrote last goes on.
+// restartPlan is written once by each command. It records no progress: the members' start times show which are done, so
+// the plan is correct wherever a command was interrupted. If two commands run, the one that wrote last continues.
 type restartPlan struct {
-	// Started is since when each server had run when the restart was asked for.
+	// Started has each server's start time from before the rolling restart.
 	Started map[events.NodeName]string `json:"started"`
-	// By tells one command's plan from the same of another.
+	// By identifies the command that wrote the plan.
 	By      string `json:"by"`
 	version events.Revision
 }
@@ -56,7 +56,7 @@ func (p *restartPlan) left(now round) []session.Member {
 	}))
 }
 
-// sameMoment: a reload may change the zone in which a server tells its start.
+// sameMoment compares two start times. A reload may change the time zone in which a server reports its start.
 func sameMoment(a, b string) bool {
 	const layout = "2006-01-02 15:04:05Z07:00"
 	x, errX := time.Parse(layout, a)

@@ -68,7 +68,7 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 	return nil
 }
 
-// planRestart finds out who is to be restarted, in a cluster that is fit for it.
+// planRestart waits until the cluster is healthy, and chooses the members to restart.
 func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restartPlan, now round, err error) {
 	older, err := versionNumber(o.Version)
 	if err != nil {
@@ -152,7 +152,8 @@ func (r *roll) announce(now round, left []session.Member) error {
 	return nil
 }
 
-// loweredLimit is a parameter that waits to become smaller, and that standbys need as large as their primary has it.
+// loweredLimit returns a parameter whose decrease is pending, and that must be at least as high on standbys as on the
+// primary.
 func loweredLimit(m session.Member) string {
 	for _, name := range []string{
 		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction",
@@ -190,7 +191,7 @@ func (n round) successors(restarted []events.NodeName) []session.Member {
 	return able
 }
 
-// restartAll chooses each step by the cluster as it is then: the leader may change by itself meanwhile.
+// restartAll chooses each step from the current state of the cluster, since the leader may change meanwhile.
 func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) error {
 	now, err := r.awaitHealth(ctx, r.timeout) // the operator may have taken time to answer
 	if err != nil {
@@ -229,7 +230,8 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 	return nil
 }
 
-// stepDown switches over. A refusal beforehand is tried again: a standby that was just restarted takes a moment to be synchronous.
+// stepDown switches over. It retries if the request is refused, because a standby that was just restarted takes a
+// moment to become synchronous.
 func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 	r.App.Printf("Switching over from %s\n", leader.Name)
 	return r.retry(ctx, r.timeout, func() (string, error) {

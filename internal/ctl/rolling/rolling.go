@@ -14,11 +14,13 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// What rolling changes share: they ask the members themselves how they are, since keys in the store may be from before a step.
+// Rolling commands ask the members directly for their health, since the keys in the store may be from before the last
+// step.
 
 const (
 	pollInterval = 100 * time.Millisecond
-	// startTimeout is how long a cluster gets to be healthy before anything is done, rollPatience how long after a step.
+	// startTimeout is how long the cluster may take to be healthy before the first step, and stepTimeout how long after
+	// each step.
 	startTimeout = 10 * time.Second
 	stepTimeout  = 5 * time.Minute
 )
@@ -47,7 +49,7 @@ func newRoll(s *session.Session, timeout string) (*roll, error) {
 	return r, err
 }
 
-// memberStatus are a member's answer to GET /patroni.
+// memberStatus is a member's answer to GET /patroni.
 type memberStatus struct {
 	State     string
 	Started   string `json:"postmaster_start_time"`
@@ -71,7 +73,7 @@ func (v memberStatus) position() events.LSN {
 	return max(v.XLog.Location, v.XLog.Received, v.XLog.Replayed)
 }
 
-// round is the cluster with what all its members said at one time.
+// round is a view of the cluster, with the answers that all members gave at that time.
 type round struct {
 	session.Cluster
 	of map[events.NodeName]memberStatus
@@ -100,7 +102,8 @@ func (r *roll) makeRound(ctx context.Context) (round, error) {
 	return now, nil
 }
 
-// problem says what is wrong with a member; empty: it leads, or streams and has received WAL up to mark.
+// problem returns what is wrong with a member. It is empty if the member leads, or streams and has received WAL up to
+// mark.
 func (n round) problem(name events.NodeName, mark events.LSN) string {
 	m, there := n.Find(name)
 	v, leads := n.of[name], name == n.Leader.Name
@@ -125,7 +128,8 @@ func (n round) problem(name events.NodeName, mark events.LSN) string {
 	return ""
 }
 
-// streams goes by the sender's word too, since Patroni tells a standby's only from 3.0.4 on.
+// streams reports whether the member streams. It asks the sender too, since a Patroni standby reports that itself only
+// from 3.0.4 on.
 func (n round) streams(name events.NodeName) bool {
 	for _, sender := range n.of {
 		for _, to := range sender.Replication {
@@ -137,12 +141,13 @@ func (n round) streams(name events.NodeName) bool {
 	return n.of[name].Streaming == "streaming"
 }
 
-// awaitHealth returns the first round in which all are well, and have what the leader had when it was first seen well.
+// awaitHealth returns the first round in which all members are healthy, and have the WAL that the leader had when it
+// was first seen healthy.
 func (r *roll) awaitHealth(ctx context.Context, waitLimit time.Duration) (now round, err error) {
 	var mark events.LSN
 	err = r.retry(ctx, waitLimit, func() (string, error) {
 		if now, err = r.makeRound(ctx); err != nil {
-			return err.Error(), nil // the agent that was just replaced may have led the store
+			return err.Error(), nil // the restarted agent may have been the embedded store's Raft leader
 		}
 		if !now.Leader.Locked() {
 			return "nobody leads", nil
@@ -160,7 +165,7 @@ func (r *roll) awaitHealth(ctx context.Context, waitLimit time.Duration) (now ro
 	return now, err
 }
 
-// retry tries until nothing is open any more, and tells what it waits for when that takes long.
+// retry calls try until it has nothing left to wait for. If that takes long, it prints what it is waiting for.
 func (r *roll) retry(ctx context.Context, waitLimit time.Duration, try func() (open string, err error)) error {
 	began, tellAfter := time.Now(), startTimeout
 	for {

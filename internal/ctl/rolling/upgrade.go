@@ -36,7 +36,7 @@ func AddUpgrade(a *session.App, cmd *cobra.Command) {
 	}
 }
 
-// upgradeRolling keeps no plan: each agent knows whether it is the binary that is installed.
+// upgradeRolling needs no plan, because each agent knows whether it runs the installed binary.
 func upgradeRolling(ctx context.Context, s *session.Session, timeout string, force bool) error {
 	r, err := newRoll(s, timeout)
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *roll) upgradeAgent(ctx context.Context, m session.Member) error {
 	began := time.Now()
 	err := r.retry(ctx, r.timeout, func() (string, error) {
 		switch reply := r.Call(ctx, r.caller, m, http.MethodPost, "upgrade", nil, checkTimeout); reply.Status {
-		case http.StatusOK, http.StatusNotImplemented: // the latter on the way back to an older release
+		case http.StatusOK, http.StatusNotImplemented: // the latter after a downgrade to an older release
 			return "", nil
 		case 0, http.StatusAccepted, http.StatusConflict, http.StatusServiceUnavailable:
 			return "the new program of " + string(m.Name) + " is not at work (" + reply.String() + ")", nil

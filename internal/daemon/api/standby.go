@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// A cluster changes its kind by the section standby_cluster alone, and the members do the rest. These requests are
-// that change with the checks before it which PATCH /config doesn't make.
+// Only the section standby_cluster of the dynamic configuration makes a standby cluster, and the members do the rest.
+// These requests add or remove that section, after checks that PATCH /config doesn't make.
 
 // catchUpWithin is how long a promotion waits for WAL that the remote has: a walreceiver tries every five seconds.
 const catchUpWithin = 12 * time.Second
