@@ -150,7 +150,7 @@ func (g GivenUp) String() string {
 	if g.Folder != "" {
 		where = "a copy is in " + g.Folder
 	}
-	return fmt.Sprintf("%d bytes of WAL that nobody else has were given up, from %s to %s on timeline %d; %s", g.Bytes(), g.Fork, g.End,
+	return fmt.Sprintf("%d bytes of diverged WAL that no other member has were discarded, from %s to %s on timeline %d; %s", g.Bytes(), g.Fork, g.End,
 		g.Timeline, where)
 }
 

@@ -50,7 +50,7 @@ func absorb(e *effects) {
 	case events.PeerObserved:
 		absorbPeer(e, ev)
 	case events.PulseChanged:
-		e.absorbPulse(ev)
+		e.absorbHeartbeat(ev)
 	case events.FailsafeAsked:
 		e.absorbAsked(ev)
 		e.notePrimarySlots(ev)
@@ -85,7 +85,7 @@ func absorbJump(e *effects) {
 	e.order(RefreshView{})
 	e.NextTick = e.Now
 	e.staleRace()
-	e.stalePulses()
+	e.resetHeartbeats()
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
@@ -173,7 +173,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	if l := v.Leader; l.Name != old.Name || l.Version != old.Version || e.Store.LeaderSince == 0 {
 		e.Store.LeaderSince = e.Now
 	}
-	e.reconcileHolder()
+	e.reconcileLeadership()
 	e.noteGone()
 	e.noteDivergedWAL(v.Members)
 }
@@ -229,13 +229,13 @@ func (s *State) noteGone() {
 func absorbLease(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.LeaseAcquired:
-		if e.landed(ev.ID, AcquireLeader{}.Kind()) {
+		if e.completed(ev.ID, AcquireLeader{}.Kind()) {
 			e.acquired(ev.Revision)
 		}
 	case events.LeaseRenewed:
 		absorbRenewal(e, ev)
 	case events.RenewalFailed:
-		if e.landed(ev.ID, RenewLease{}.Kind()) {
+		if e.completed(ev.ID, RenewLease{}.Kind()) {
 			e.Lease.Failures++
 		}
 	case events.LeaseLost:
@@ -255,7 +255,7 @@ func absorbLease(e *effects) {
 // acquired records that a write of this member has attached the leader key to its lease.
 func (e *effects) acquired(rev events.Revision) {
 	e.gain(rev)
-	e.confirmed()
+	e.leaseConfirmed()
 	e.Lease.Leads = true
 	e.once(RefreshView{})
 }
@@ -264,7 +264,7 @@ func (e *effects) acquired(rev events.Revision) {
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
 	e.forgetRenewal()
 	if gone == e.Lease.ID {
-		if !e.vouched() {
+		if !e.onPromises() {
 			e.lose(events.LossRefused)
 		}
 		e.Lease = Lease{Void: gone}
@@ -280,7 +280,7 @@ func (e *effects) forgetRenewal() {
 }
 
 func absorbRenewal(e *effects, ev events.LeaseRenewed) {
-	if !e.landed(ev.ID, RenewLease{}.Kind()) {
+	if !e.completed(ev.ID, RenewLease{}.Kind()) {
 		return
 	}
 	e.Store.ReplacedAt = 0 // a replaced store would not know the lease
@@ -293,7 +293,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	}
 	leads := slices.Contains(ev.Keys, "leader")
 	misses := !leads && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
-	if misses && e.holds() && e.leader().Locked() && !e.outlived() {
+	if misses && e.holds() && e.leader().Locked() && !e.outlivedLease() {
 		// The next view will show whether the key was deleted or taken. Until then the lease deadline does not move.
 		e.Lease.Failures++
 		e.refresh()
@@ -304,15 +304,15 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	switch {
 	case leads:
 		e.Lease.Leads = true
-		e.confirmed()
+		e.leaseConfirmed()
 	case misses:
 		e.Lease.Leads = false
 	}
-	e.reconcileHolder()
+	e.reconcileLeadership()
 	if leads && !e.holds() {
 		e.once(RefreshView{})
 	}
-	if e.believes() && e.Keeper.Armed {
+	if e.mayActAsLeader() && e.Keeper.Armed {
 		e.extendFence()
 	}
 }
@@ -328,7 +328,7 @@ func absorbKeeper(e *effects) {
 		if ev.Armed {
 			// Only this member's agent arms the keeper, so it was this agent that made the server writable.
 			e.Postgres.Promoted = true
-		} else if ev.PID != 0 && e.believes() && e.Postgres.Promoted {
+		} else if ev.PID != 0 && e.mayActAsLeader() && e.Postgres.Promoted {
 			// The previous keeper died, and the new one has found the primary without a deadline (S4).
 			e.arm()
 		}
@@ -370,7 +370,7 @@ func absorbRequest(e *effects) {
 
 // completed removes an action from Flight, and reports whether it was there. A duplicate outcome, or the outcome of a
 // superseded action, is thus ignored.
-func (e *effects) landed(id events.ActionID, kind string) bool {
+func (e *effects) completed(id events.ActionID, kind string) bool {
 	i := slices.IndexFunc(e.Flight, func(f Flight) bool { return f.ID == id && f.Kind == kind })
 	if i < 0 {
 		return false

@@ -90,7 +90,7 @@ func (s *State) observe(p events.PostgresState) {
 	}
 	s.Memory.noteCached(p.Data)
 	s.noteReplay(was)
-	s.weighStream(was)
+	s.checkStream(was)
 	s.seeRelay()
 	if p.Running && p.Streaming {
 		if s.fromLeader() {
@@ -106,7 +106,7 @@ func (s *State) observe(p events.PostgresState) {
 }
 
 // checkStream finds out whether the stream is a real one, or only a walreceiver that connects and is refused.
-func (s *State) weighStream(was events.PostgresState) {
+func (s *State) checkStream(was events.PostgresState) {
 	p, pg := s.pg(), &s.Postgres
 	same := was.Running && was.PID == p.PID
 	if !p.Running || !p.Streaming {
@@ -174,7 +174,7 @@ func (s *State) disarmed() {
 
 // noteMadeWritable handles the end of a promotion, or of a start as a primary. After an unknown outcome the keeper
 // counts as armed, since it does no harm to send deadlines for a server that isn't there.
-func (s *State) commanded(class events.Class) {
+func (s *State) noteMadeWritable(class events.Class) {
 	switch {
 	case class == events.Done || class == events.Unknown:
 		s.Postgres.Promoted, s.Keeper.Armed = true, true
@@ -187,10 +187,10 @@ func (s *State) commanded(class events.Class) {
 
 // absorbOutcome applies the outcome of an action.
 func absorbOutcome(e *effects, ev events.ActionFinished) {
-	if !e.landed(ev.ID, ev.Action) {
+	if !e.completed(ev.ID, ev.Action) {
 		return
 	}
-	e.operated(ev)
+	e.operationEnded(ev)
 	done := ev.Class == events.Done
 	e.calledStore(ev)
 	switch ev.Action {
@@ -202,7 +202,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeDemotion(ev)
 	case ClaimInitialize{}.Kind(), Bootstrap{}.Kind(), PostBootstrap{}.Kind(), WriteInitialize{}.Kind(), StartPrimary{}.Kind():
 		if ev.Action == (StartPrimary{}).Kind() {
-			e.commanded(ev.Class)
+			e.noteMadeWritable(ev.Class)
 		}
 		e.outcomeStartPrimary(ev)
 		e.outcomeBootstrap(ev)
@@ -220,7 +220,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():
 		e.Unfit.Why = ev.Why
-		e.commanded(ev.Class)
+		e.noteMadeWritable(ev.Class)
 	case PublishMember{}.Kind(), WriteStatus{}.Kind():
 		if !done {
 			e.Publish = Published{Again: e.Now.Add(e.Settings.LoopWait)}
@@ -258,7 +258,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 
 // calledStore delays the next call to the store, if the outcome of this one requires that.
 func (e *effects) calledStore(ev events.ActionFinished) {
-	if kindTraits(ev.Action).store == tendsStore {
+	if kindTraits(ev.Action).store == maintainsKey {
 		e.Store.TendedAt, e.Store.Tended = e.Now, max(e.Store.Tended, ev.Result.Revision)
 	}
 	if kindTraits(ev.Action).store != noStore && (ev.Class == events.Unavailable || ev.Class == events.Unknown) {
@@ -267,7 +267,7 @@ func (e *effects) calledStore(ev events.ActionFinished) {
 }
 
 // operationEnded ends the current PostgreSQL operation if this is its outcome, and has the server observed.
-func (e *effects) operated(ev events.ActionFinished) {
+func (e *effects) operationEnded(ev events.ActionFinished) {
 	if e.Op == nil || e.Op.ID != ev.ID {
 		return
 	}

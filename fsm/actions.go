@@ -34,16 +34,16 @@ const (
 	// lanePostgres is for operations on the server or its data directory. They run one at a time.
 	lanePostgres
 	// laneNoOutcome is for actions that report no outcome.
-	laneSilent
+	laneNoOutcome
 )
 
 // leadership says whether an action needs the leader lock. One that does is abandoned at the local lease deadline.
 type leadership int
 
 const (
-	anybody leadership = iota
+	anyMember leadership = iota
 	// leaderOnly marks a write that only the leader may make.
-	holderOnly
+	leaderOnly
 	// makesWritable marks an action after which the server accepts writes.
 	makesWritable
 )
@@ -55,7 +55,7 @@ const (
 	noStore storeUse = iota
 	callsStore
 	// maintainsKey marks a write of a shared key that is repeated for as long as the view shows the key as outdated.
-	tendsStore
+	maintainsKey
 )
 
 // traits are all that the state machine knows about a kind of action. Their literals have no field names, so that the

@@ -37,7 +37,7 @@ type Call struct {
 
 // Kind implements Action.
 func (Call) Kind() string   { return "call" }
-func (Call) traits() traits { return traits{laneFree, anybody, noStore} }
+func (Call) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // CallWork is what the callbacks have been told.
 type CallWork struct {
@@ -61,7 +61,7 @@ func (e *effects) keepCalls() {
 	w.Restarts = w.Restarts || e.Phase == Restarting && e.Restart.Stage == restartStop
 	switch {
 	case !e.Postgres.Known || e.Phase == Init || e.Phase == Bootstrapping:
-	case w.PID != 0 && e.gone():
+	case w.PID != 0 && e.serverStopped():
 		e.callStopped()
 	case !p.Running || !p.Ready || e.Demote.Shut || e.Demote.CutOff || p.PID == w.PID && w.Role == e.toldRole():
 	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a leftover backend has answered
@@ -80,7 +80,7 @@ func servedRole(p events.PostgresState) string {
 
 // serverStopped reports whether the server that the callbacks know as running has stopped, and is not about to return
 // in the same role. A primary counts as stopped as soon as no client can write.
-func (s *State) gone() bool {
+func (s *State) serverStopped() bool {
 	switch s.Phase {
 	case Restarting, Reviving, Leading, Promoting:
 		return false
@@ -147,8 +147,8 @@ func (s *State) Calling() bool { return s.InFlight(Call{}) }
 func callingRule() rule {
 	return rule{
 		id: "calling", when: func(s *State) (bool, string) {
-			return told(s.Calling() && s.Now < s.callsEnd(), "PostgreSQL is down; a callback is still running",
-				"no callback runs that is worth waiting for")
+			return reasonFor(s.Calling() && s.Now < s.callsEnd(), "PostgreSQL is down; a callback is still running",
+				"no callback is running, or stop_wait is over")
 		},
 	}
 }

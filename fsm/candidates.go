@@ -50,11 +50,11 @@ func (s *State) race() *succession.Race {
 		Situation: s.situation(), Peers: s.Race.Peers, AskedUnder: s.Race.Sync, Awaited: s.Race.Awaited,
 		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
-		Lasted: s.lasted(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == voteGiven, Failures: s.Unfit.Count,
+		Lasted: s.streamedToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == voteGiven, Failures: s.Unfit.Count,
 		Last: succession.LastCluster{
 			Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed,
 		},
-		Forgotten: s.forgotten(), Arrived: s.Arrived, Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originStray,
+		Forgotten: s.forgotten(), Arrived: s.Arrived, Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
 	}
 }
 
@@ -66,7 +66,7 @@ func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 // othersCanLead reports whether another member could become the primary while there is none. Candidates are found by
 // their member keys and the sync key. Two more kinds of members count: the previous leader, which waits with its
 // PostgreSQL stopped, and those that the sync key named before it was claimed for this promotion.
-func (s *State) relieved() bool {
+func (s *State) othersCanLead() bool {
 	return len(s.handover(nil).Candidates()) > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		waits := m.State == "stopped" && !s.situation().Outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)
 		return waits && m.Name != s.Self && !m.Tags.NoFailover && m.Barred == ""

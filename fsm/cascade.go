@@ -70,5 +70,5 @@ func (s *State) bypassed() string {
 	if why == "" || !s.otherLeads() {
 		return ""
 	}
-	return "; replicatefrom is set aside: " + why
+	return "; ignoring replicatefrom: " + why
 }

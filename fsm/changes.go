@@ -16,10 +16,10 @@ import (
 // eachChange visits the leaves in which two values of one type differ, in the order of their declaration. It stops and
 // returns false when visit returns false. An idle member calls it many times a second, so names are looked up only
 // where something differs.
-func eachChange(before, after reflect.Value, way []turning, visit func(path []string, to reflect.Value) bool) bool {
+func eachChange(before, after reflect.Value, way []pathStep, visit func(path []string, to reflect.Value) bool) bool {
 	switch {
 	case before.Kind() == reflect.Struct:
-		way = append(way, turning{typ: before.Type()})
+		way = append(way, pathStep{typ: before.Type()})
 		for i := range before.NumField() {
 			way[len(way)-1].index = i
 			if !eachChange(before.Field(i), after.Field(i), way, visit) {
@@ -31,7 +31,7 @@ func eachChange(before, after reflect.Value, way []turning, visit func(path []st
 		if before.UnsafePointer() == after.UnsafePointer() {
 			return true // lists are replaced, never changed in place
 		}
-		way = append(way, turning{})
+		way = append(way, pathStep{})
 		for i := range before.Len() {
 			way[len(way)-1].index = i
 			if !eachChange(before.Index(i), after.Index(i), way, visit) {
@@ -47,13 +47,13 @@ func eachChange(before, after reflect.Value, way []turning, visit func(path []st
 }
 
 // pathStep is one element of a path: a field of the struct typ, or a list index if typ is nil.
-type turning struct {
+type pathStep struct {
 	typ   reflect.Type
 	index int
 }
 
 // pathOf returns the JSON names of the path's elements, or false if one of them is not in the JSON form.
-func pathOf(way []turning) ([]string, bool) {
+func pathOf(way []pathStep) ([]string, bool) {
 	path := make([]string, len(way))
 	for i, t := range way {
 		if t.typ == nil {

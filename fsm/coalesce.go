@@ -42,7 +42,7 @@ type Stretch struct {
 func Quiet(before, after State, ev events.Event, d Decision) bool {
 	return routineFact(ev) && !d.Fired() && !d.Refused && routineActions(d.Actions) &&
 		slices.Equal(unusual(before.Flight), unusual(after.Flight)) &&
-		eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]turning, 0, 16), func(path []string, _ reflect.Value) bool {
+		eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]pathStep, 0, 16), func(path []string, _ reflect.Value) bool {
 			return varies(path)
 		})
 }
@@ -133,7 +133,7 @@ func Fold(before, after State) (Stretch, error) {
 		Changes: map[string]json.RawMessage{},
 	}
 	var failed error
-	eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]turning, 0, 16), func(path []string, to reflect.Value) bool {
+	eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]pathStep, 0, 16), func(path []string, to reflect.Value) bool {
 		b, err := json.Marshal(to.Interface())
 		if err != nil {
 			failed = fmt.Errorf("fold a quiet stretch: encode %s: %w", strings.Join(path, "."), err)
@@ -171,7 +171,7 @@ func (f Stretch) Verify(after State) error {
 	case err != nil:
 		return err
 	case sum != f.Digest:
-		return fmt.Errorf("%w: it leads to another one than was journaled", ErrStretch)
+		return fmt.Errorf("%w: the resulting state differs from the journaled one", ErrStretch)
 	}
 	return nil
 }

@@ -36,10 +36,10 @@ func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 func TestWhoDoesNotRaceVotesWithoutAskingAnOrphan(t *testing.T) {
 	s := election()
 	s.Lease.ID, s.Pause.Left = "L", &events.Member{Name: "a"}
-	if s.called() {
+	if s.voteNeeded() {
 		t.Error("a candidate votes before it has asked the former primary")
 	}
-	if s.Settings.Tags.NoFailover = true; !s.called() {
+	if s.Settings.Tags.NoFailover = true; !s.voteNeeded() {
 		t.Error("a member that is tagged nofailover gives no vote")
 	}
 }
@@ -114,11 +114,11 @@ func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
 	s := election()
 	s.gain(12)
 	s.Store.View.Revision, s.Store.View.Leader = 11, events.Leader{Name: "a", Version: 2}
-	if s.reconcileHolder(); !s.holds() {
+	if s.reconcileLeadership(); !s.holds() {
 		t.Error("an older view has ended it")
 	}
 	s.Store.View.Revision = 13
-	if s.reconcileHolder(); s.holds() {
+	if s.reconcileLeadership(); s.holds() {
 		t.Error("a newer view has not")
 	}
 }

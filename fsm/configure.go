@@ -16,7 +16,7 @@ type Configure struct {
 
 // Kind implements Action.
 func (Configure) Kind() string   { return "configure" }
-func (Configure) traits() traits { return traits{laneFree, anybody, noStore} }
+func (Configure) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // ConfigureWork tracks which configuration PostgreSQL has. The agent numbers the configurations of each run.
 type ConfigureWork struct {
@@ -42,7 +42,7 @@ func (e *effects) configured(ev events.ConfigChanged) {
 		if !ev.Fallback {
 			set = e.Settings
 		}
-		set.Tags, set.ConfigVersion = aside(set.Tags), ev.Settings.ConfigVersion
+		set.Tags, set.ConfigVersion = ineligibleTags(set.Tags), ev.Settings.ConfigVersion
 		if !ev.Unread {
 			set.Pause = ev.Settings.Pause
 		}
@@ -60,7 +60,7 @@ func (e *effects) configured(ev events.ConfigChanged) {
 // ineligibleTags adds nofailover and nosync for a member that can't apply the dynamic configuration. It must not take
 // over. Commits must not wait for it either, since then no other member could take over. Both Regent and Patroni obey
 // the tags.
-func aside(tags events.Tags) events.Tags {
+func ineligibleTags(tags events.Tags) events.Tags {
 	all := map[string]json.RawMessage{}
 	_ = json.Unmarshal(tags.Raw, &all) // invalid only if there are no tags
 	all["nofailover"], all["nosync"] = json.RawMessage("true"), json.RawMessage("true")
@@ -73,7 +73,7 @@ func aside(tags events.Tags) events.Tags {
 }
 
 // roleChanged reports whether the server has changed its role, and still runs with the configuration for the old one.
-func (w *ConfigureWork) misfits(p events.PostgresState) bool {
+func (w *ConfigureWork) roleChanged(p events.PostgresState) bool {
 	if !p.Ready {
 		return false
 	}
@@ -87,7 +87,7 @@ func (w *ConfigureWork) misfits(p events.PostgresState) bool {
 // gets it too, because the change may be the fix. A server that is down gets it at its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
-	turned := w.misfits(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader() || w.Failed != ""
+	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader() || w.Failed != ""
 	if w.Ready == w.Done && !turned || !e.pg().Running || e.busy() || e.Now < w.Again || e.InFlight(Configure{}) || e.Phase == Stopping ||
 		e.keepsRecovery() {
 		return

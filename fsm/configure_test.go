@@ -16,7 +16,7 @@ func TestStandingAsideKeepsTheOtherTags(t *testing.T) {
 		``:                                      `{"nofailover":true,"nosync":true}`,
 		`{"clonefrom":true,"nofailover":false}`: `{"clonefrom":true,"nofailover":true,"nosync":true}`,
 	} {
-		got := aside(events.Tags{CloneFrom: true, FailoverPriority: 1, Raw: json.RawMessage(raw)})
+		got := ineligibleTags(events.Tags{CloneFrom: true, FailoverPriority: 1, Raw: json.RawMessage(raw)})
 		if string(got.Raw) != want || !got.NoFailover || !got.NoSync || !got.CloneFrom {
 			t.Errorf("%s became %+v (%s), want %s", raw, got, got.Raw, want)
 		}

@@ -48,7 +48,7 @@ func (s *State) replaceable(now events.Instant, d time.Duration) bool {
 // takeoverWait returns how long the standbys wait before they take over. They wait longer if only one of them can miss
 // the leader.
 func (s *State) takeoverWait(now events.Instant) time.Duration {
-	if len(s.unheard(now, 0)) < 2 {
+	if len(s.unreachableFor(now, 0)) < 2 {
 		return s.aloneAfter()
 	}
 	return s.Settings.TakeoverAfter
@@ -85,12 +85,12 @@ func cutOffRule() rule {
 			if next := s.heardSuccessor(); next != "" {
 				return true, "the heartbeats of " + string(next) + " say that it has taken over"
 			}
-			return told(s.CutOff(s.Now), fmt.Sprintf("neither the store nor %s has answered for %s, so another member may have taken over",
-				quorum.Join(s.unreached(s.Now, 0), " nor "), s.takeoverWait(s.Now)), "the store or the synchronous standbys answered a moment ago")
+			return reasonFor(s.CutOff(s.Now), fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
+				quorum.Join(s.unreached(s.Now, 0), " nor "), s.takeoverWait(s.Now)), "the DCS or the synchronous standbys answered a moment ago")
 		},
 		do: func(e *effects) {
 			e.lose(events.LossExpired)
-			e.beginDemotion(DemoteWork{Why: "it is cut off, and may have been replaced", Mode: "fast", Keep: true, CutOff: true})
+			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true, CutOff: true})
 		},
 		status: func(*State) string { return "demoted self because DCS is not accessible and I was a leader" },
 	}

@@ -25,7 +25,7 @@ func cutOffPrimary() *effects {
 }
 
 func cutOffHearsC(s *State) {
-	s.absorbPulse(events.PulseChanged{Member: "c", Pulse: events.PulseBeats})
+	s.absorbHeartbeat(events.PulseChanged{Member: "c", Pulse: events.PulseBeats})
 }
 
 // S37.
@@ -106,7 +106,9 @@ func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testi
 // The primary hears both standbys, and has led since revision 7.
 func TestAPrimaryStopsWhenItHearsOfASuccessor(t *testing.T) {
 	leads := func(rev events.Revision) func(*State) {
-		return func(s *State) { s.absorbPulse(events.PulseChanged{Member: "b", Pulse: events.PulseBeats, Leads: rev}) }
+		return func(s *State) {
+			s.absorbHeartbeat(events.PulseChanged{Member: "b", Pulse: events.PulseBeats, Leads: rev})
+		}
 	}
 	leasedCases[string]{
 		"b took the key later":                  {leads(12), "the heartbeats of b say that it has taken over"},

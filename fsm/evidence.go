@@ -20,7 +20,7 @@ func (s *State) needsClone() (bool, string) {
 	var text string
 	switch {
 	case r.Reinit:
-		return true, "an operator asked for a new copy"
+		return true, "an operator asked for a reinitialization"
 	case empty(s):
 		return true, "no data here"
 	case s.verdict() == events.VerdictClone:
@@ -28,20 +28,20 @@ func (s *State) needsClone() (bool, string) {
 	case s.verdict() == events.VerdictRewind && !s.rewindable():
 		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
 	case r.Copied:
-		return false, "a copy has been made already, and another would not help: " + orNone(r.Why)
+		return false, "this member has been reinitialized once, and doing it again would not help: " + orNone(r.Why)
 	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
-		return false, "other rungs are left"
+		return false, "other ways to rejoin have not been tried yet"
 	case s.cannotStream() && r.Gone:
 		text = walGone
 	case s.cannotStream():
-		text = fmt.Sprintf("followed %d times after pg_rewind, and it never streamed", r.Stalls)
+		text = fmt.Sprintf("the standby did not stream in %d attempts after pg_rewind", r.Stalls)
 	case r.Starts > maxStarts && r.Rewound:
-		text = fmt.Sprintf("started %d times after pg_rewind, and it never came up: %s", r.Starts, r.Why)
+		text = fmt.Sprintf("PostgreSQL did not come up in %d starts after pg_rewind: %s", r.Starts, r.Why)
 	default:
-		return false, "other rungs are left"
+		return false, "other ways to rejoin have not been tried yet"
 	}
 	if !s.Settings.RemoveDataDir {
-		return false, text + "; a full copy would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
+		return false, text + "; reinitializing would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
 	}
 	return true, text
 }

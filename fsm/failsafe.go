@@ -70,7 +70,7 @@ const leaderAlready = "Running as a leader"
 // ---- the leader ----
 
 // onPromises reports whether the leadership rests on promises, and these last beyond the stop budget.
-func (s *State) vouched() bool {
+func (s *State) onPromises() bool {
 	f := &s.Failsafe
 	return s.holds() && f.Since != 0 && s.Now < f.Until.Add(-events.StopBudget(s.Settings.TTL))
 }
@@ -106,11 +106,11 @@ func (s *State) askAt() events.Instant {
 
 // membersToAsk returns all members that may lead, as far as this one can know. If that can't be known, the text says
 // why.
-func (s *State) vouchers() (list []PeerAddr, text string) {
+func (s *State) membersToAsk() (list []PeerAddr, text string) {
 	k := s.view().Failsafe
 	switch {
 	case s.view().Revision < s.Failsafe.From:
-		return nil, "the failsafe key was not read since this member leads"
+		return nil, "the failsafe key has not been read since this member became the leader"
 	case s.Failsafe.Deleted && k.Version == s.Failsafe.At:
 		return nil, "the failsafe key is being deleted"
 	case len(k.Members) == 0:
@@ -134,13 +134,13 @@ func (e *effects) keepFailsafe() {
 		return
 	}
 	f := &e.Failsafe
-	list, why := e.vouchers()
+	list, why := e.membersToAsk()
 	f.Round = FailsafeRound{Sent: e.Now, TTL: e.Settings.TTL}
 	switch {
 	case why != "":
 		f.Why = why
 	case len(list) == 0:
-		e.vouch()
+		e.acceptPromises()
 	default:
 		for _, m := range list {
 			f.Round.Asked = append(f.Round.Asked, m.Name)
@@ -164,13 +164,13 @@ func (e *effects) absorbAnswer(ev events.FailsafeAnswered) {
 		return
 	}
 	r.Accepted = append(slices.Clone(r.Accepted), ev.Member)
-	if len(r.Accepted) == len(r.Asked) && e.mayAsk() && e.believes() {
-		e.vouch()
+	if len(r.Accepted) == len(r.Asked) && e.mayAsk() && e.mayActAsLeader() {
+		e.acceptPromises()
 	}
 }
 
 // acceptPromises extends the lease deadline after all members have promised.
-func (e *effects) vouch() {
+func (e *effects) acceptPromises() {
 	f := &e.Failsafe
 	f.Until, f.Why = max(f.Until, f.Round.Sent.Add(events.Belief(f.Round.TTL))), ""
 	if f.Since == 0 {
@@ -197,15 +197,15 @@ func (e *effects) outcomeAsk(ev events.ActionFinished) {
 
 // leaseConfirmed records that the store has confirmed the leadership, so no more promises are needed. Those already
 // given remain valid.
-func (s *State) confirmed() {
+func (s *State) leaseConfirmed() {
 	f := &s.Failsafe
 	f.Since, f.Round, f.Why = 0, FailsafeRound{}, ""
 }
 
 // resetPromises discards the promises that this member has received, when it loses or gains the leadership.
-func (s *State) unvouched(from events.Revision) {
+func (s *State) resetPromises(from events.Revision) {
 	f := &s.Failsafe
-	s.confirmed()
+	s.leaseConfirmed()
 	f.Until, f.From, f.GoneSince = 0, from, 0
 }
 
@@ -217,7 +217,7 @@ func (e *effects) keepFailsafeKey() {
 	if !e.InFlight(WriteFailsafe{}) && k.Version != f.At {
 		f.Doubt, f.Deleted, f.At = nil, false, 0 // the write has happened, or no longer can
 	}
-	want, gone := e.electorate()
+	want, gone := e.wantedFailsafeMembers()
 	switch {
 	case !gone || !e.Settings.Failsafe:
 		f.GoneSince = 0
@@ -241,7 +241,7 @@ func (e *effects) keepFailsafeKey() {
 }
 
 // wantedFailsafeMembers returns what the failsafe key should say, and whether it now names members that have left.
-func (s *State) electorate() (want []events.FailsafeMember, gone bool) {
+func (s *State) wantedFailsafeMembers() (want []events.FailsafeMember, gone bool) {
 	want = []events.FailsafeMember{{Name: s.Self, APIURL: s.Settings.APIURL}}
 	for _, m := range s.view().Members {
 		if m.Name != s.Self && m.APIURL != "" {
@@ -277,15 +277,15 @@ func failsafeRule() rule {
 		id: "failsafe", when: func(s *State) (bool, string) {
 			f := &s.Failsafe
 			if f.Since == 0 {
-				return false, "the store confirms the lease"
+				return false, "the DCS confirms the lease"
 			}
 			who := quorum.Join(f.Round.Asked, ", ") + " promised not to lead"
 			if len(f.Round.Asked) == 0 {
 				who = "no other member may lead"
 			} else if f.Why != "" {
-				who = "the last promises stand, but " + f.Why
+				who = "the last promises are still valid, but " + f.Why
 			}
-			return true, "the store doesn't confirm the lease, and failsafe mode is on: " + who
+			return true, "the DCS doesn't confirm the lease, and failsafe mode is on: " + who
 		},
 		status: func(*State) string {
 			return "continue to run as a leader because failsafe mode is enabled and all members are accessible"
@@ -297,7 +297,7 @@ func failsafeRule() rule {
 func (s *State) unconfirmed() string {
 	text := "no renewal was confirmed for " + s.Now.Sub(s.Lease.Sent).Round(time.Millisecond).String()
 	if s.Lease.ID == "" || s.promisedOnly() {
-		text = "the lease is gone, and what the members promised is ending"
+		text = "the lease has expired, and the members' promises not to lead are about to"
 	}
 	switch f := &s.Failsafe; {
 	case !s.Settings.Failsafe:
@@ -343,11 +343,11 @@ func (s *State) refusesPromise(from events.NodeName) string {
 	case s.holds() || s.primaryUp() || s.doing(Promote{}) || s.doing(StartPrimary{}):
 		return leaderAlready
 	case !s.Postgres.Known:
-		return "PostgreSQL has not been looked at yet"
+		return "PostgreSQL has not been observed yet"
 	case l.Name == s.Self && s.claimed():
-		return "the leader key names this member"
+		return "the leader lock names this member"
 	case s.InFlight(AcquireLeader{}) || s.Now < s.Failsafe.Landing:
-		return "this member is taking the leader key"
+		return "this member is taking the leader lock"
 	case s.otherLeads() && l.Name != from && s.Store.DownSince == 0:
 		return string(l.Name) + " leads"
 	case s.Journal != "":

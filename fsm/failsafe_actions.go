@@ -28,8 +28,8 @@ type WriteFailsafe struct {
 
 // Kind implements Action.
 func (AskFailsafe) Kind() string   { return "ask-failsafe" }
-func (AskFailsafe) traits() traits { return traits{laneFree, anybody, noStore} }
+func (AskFailsafe) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (WriteFailsafe) Kind() string   { return "write-failsafe" }
-func (WriteFailsafe) traits() traits { return traits{laneFree, holderOnly, tendsStore} }
+func (WriteFailsafe) traits() traits { return traits{laneFree, leaderOnly, maintainsKey} }

@@ -40,7 +40,7 @@ func failsafeCarried() *effects {
 	e := failsafePrimary()
 	e.Lease.Sent = leasedAt.Add(-leasedTTL / 2)
 	e.Failsafe.Round = FailsafeRound{Sent: leasedAt, TTL: leasedTTL}
-	e.vouch()
+	e.acceptPromises()
 	return e
 }
 
@@ -57,7 +57,7 @@ func TestWhenPromisesCarryTheLeadership(t *testing.T) {
 	leasedCases[bool]{
 		"more than the stop budget is left":   {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget - 1) }, true},
 		"only the stop budget is left":        {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget) }, false},
-		"the store has confirmed the lease":   {(*State).confirmed, false},
+		"the store has confirmed the lease":   {(*State).leaseConfirmed, false},
 		"the leader key has been handed over": {func(s *State) { s.Holder = Holder{} }, false},
 	}.check(t, failsafeCarried, (*effects).vouched)
 }
@@ -327,7 +327,7 @@ func TestWhichTimersFailsafeModeNeeds(t *testing.T) {
 func TestAMemberWhoseKeyHasJustGoneIsStillToBeAsked(t *testing.T) {
 	e := failsafePrimary()
 	e.Store.View.Members = e.Store.View.Members[:1]
-	if want, gone := e.electorate(); failsafeNames(want) != "a,b" || !gone {
+	if want, gone := e.wantedFailsafeMembers(); failsafeNames(want) != "a,b" || !gone {
 		t.Errorf("the failsafe key is to name %v; a member is gone: %v", want, gone)
 	}
 }

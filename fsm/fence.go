@@ -60,7 +60,7 @@ func (e *effects) extendFence() {
 func (e *effects) outcomeFence(ev events.ActionFinished) {
 	switch {
 	case ev.Class != events.Refused:
-	case e.countsOn(ev.Result.Keeper):
+	case e.rebaseKeeper(ev.Result.Keeper):
 		e.Keeper.Why, e.Keeper.Earlier, e.Keeper.Sent = "", e.Keeper.latest(), 0
 		e.extendFence()
 	default:
@@ -72,7 +72,7 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 // rebaseKeeper handles a refusal for an outdated revision, and reports whether that was the cause. A primary can
 // outlive its store without a migration: in maintenance mode the store can be re-created, or restored from a backup.
 // The new revisions are then below the keeper's, so they are offset by what the keeper has seen.
-func (e *effects) countsOn(m *events.KeeperMarks) bool {
+func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 	f := e.fence()
 	if m == nil || e.Store.Read == 0 || !e.holds() || f.Revision != e.Keeper.Revision || !m.Armed && e.unfenced() != "" {
 		return false

@@ -73,7 +73,7 @@ func TestWhichRefusalOfTheKeeperMeansThatTheStoreWasReplaced(t *testing.T) {
 		e := leasedPrimary()
 		e.Pause.Armable = 3
 		c.change(e.State)
-		if got := e.countsOn(&c.keeper); got != c.replaced || (e.Keeper.Base != 0) != c.replaced {
+		if got := e.rebaseKeeper(&c.keeper); got != c.replaced || (e.Keeper.Base != 0) != c.replaced {
 			t.Errorf("%s: replaced: %v; revisions count from %d", name, got, e.Keeper.Base)
 		}
 	}

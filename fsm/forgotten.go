@@ -72,7 +72,7 @@ func (s *State) replacedUntil() events.Instant { return s.Store.ReplacedAt.Add(s
 // because its lease came from the original store. In maintenance mode PostgreSQL is left as it is.
 func (e *effects) keepStore() {
 	writable := e.primaryUp() && !e.HeedsPause()
-	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.believes() || writable || e.busy() || e.Shutdown != "" {
+	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.mayActAsLeader() || writable || e.busy() || e.Shutdown != "" {
 		return
 	}
 	e.Store.ReplacedAt = 0

@@ -148,7 +148,7 @@ func TestAnUpstreamThatDoesNotAnswerMattersOnlyIfNoClusterIsKnown(t *testing.T) 
 func TestAStandbyOfAnUnnamedServerIsNotPromotedInAnEmptyStore(t *testing.T) {
 	base := func() *State {
 		s := raceAsync()
-		s.Store.View.Initialize, s.Pause.Origin = events.Initialize{}, originStray
+		s.Store.View.Initialize, s.Pause.Origin = events.Initialize{}, originUnnamed
 		return s
 	}
 	raceCases{

@@ -25,21 +25,21 @@ func Dot() string { return looplab.Visualize(newArbiter().m) }
 func about(p Phase) string {
 	switch p {
 	case Init:
-		return "The agent has started. It believes nothing until it has seen the store, its keeper and its PostgreSQL."
+		return "The agent has started. It decides nothing until it has observed the DCS, its keeper and PostgreSQL."
 	case Joining:
-		return "Everything has been seen; the member finds its place: a new cluster, a new copy, or back to what it was."
+		return "Everything has been observed. The member creates a cluster, copies one, or resumes its former role."
 	case Bootstrapping:
-		return "This member creates the cluster: initdb, leader key, start under the lease, roles, record in the store."
+		return "This member creates the cluster: initdb, leader lock, start under the lease, roles, record in the DCS."
 	case Cloning:
-		return "The data directory is being copied from the primary, or from a replica that offers itself for it."
+		return "The data directory is being copied from the primary, or from a replica that is tagged clonefrom."
 	case Starting:
 		return "PostgreSQL is starting in recovery, which is safe whoever leads."
 	case Following:
-		return "A standby of the holder, or of the member that replicatefrom names."
+		return "PostgreSQL is a standby of the leader, or of the member that replicatefrom names."
 	case Rejoining:
-		return "PostgreSQL is down or doesn't stream: the way back is judged by ancestry and climbed rung by rung (S23)."
+		return "PostgreSQL is down or doesn't stream. The member compares timeline histories, and then follows, rewinds or reinitializes (S23)."
 	case Racing:
-		return "The leader key is free: leave the old upstream, ask the peers, take the key if nobody is better placed."
+		return "The leader lock is free. The member detaches from its upstream, asks its peers, and takes the lock if none is a better candidate."
 	case Promoting:
 		return "The lease is held, the keeper is armed, and PostgreSQL is leaving recovery."
 	case Leading:
@@ -49,11 +49,11 @@ func about(p Phase) string {
 	case Reviving:
 		return "The lease is held, PostgreSQL crashed, and it is restarted in place within primary_start_timeout."
 	case Demoting:
-		return "Giving the leadership up: PostgreSQL first, then the key, by hand-over or release (S1, S15)."
+		return "The leader steps down. It stops PostgreSQL first, and then hands the leader lock over or releases it (S1, S15)."
 	case Restarting:
 		return "An operator's restart. A primary keeps its lease meanwhile."
 	case Stopping:
-		return "The agent is ending: the same as demoting, then the lease is revoked."
+		return "The agent is shutting down. It steps down as in demoting, and then revokes its lease."
 	case Stopped:
 		return "The agent has ended."
 	default:
@@ -69,7 +69,7 @@ func Markdown() string {
 
 <!-- Generated from fsm/table.go and the rules; run "make generate" after a change. -->
 
-A *trigger* labels an edge. Each phase has one list of rules, asked from the top: the first that applies
+A *trigger* labels an edge. Each phase has one list of rules, checked from the top: the first that applies
 decides. A rule without a trigger keeps the phase ("no action" is a decision too, and has its reason).
 How events of every kind are taken in each phase stands in [fsm-events.md](fsm-events.md); stories that
 show the rules at work are the scripts in ` + "`fsm/testdata/scripts`" + `.
@@ -105,7 +105,7 @@ func writeEdges(b *strings.Builder, p Phase) {
 
 // writeRules lists a phase's rules in the order in which they are asked.
 func writeRules(b *strings.Builder, p Phase) {
-	b.WriteString("\nAsked in this order: ")
+	b.WriteString("\nThe rules are checked in this order: ")
 	for i, r := range phaseRules(p) {
 		if i > 0 {
 			b.WriteString(" · ")

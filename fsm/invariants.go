@@ -20,8 +20,8 @@ func Violations(before, after State, d Decision) []string {
 		if Operation(o.Action) {
 			ops++
 		}
-		if o.Action.traits().lease == makesWritable && !after.believes() {
-			bad("%s is ordered without a belief in the lease", o.Action.Kind())
+		if o.Action.traits().lease == makesWritable && !after.mayActAsLeader() {
+			bad("%s is ordered without a valid lease", o.Action.Kind())
 		}
 		if why := after.readOnly(); why != "" && o.Action.traits().lease == makesWritable {
 			bad("%s is ordered although %s", o.Action.Kind(), why)
@@ -54,18 +54,18 @@ func Violations(before, after State, d Decision) []string {
 	}
 	sameLease := before.Lease.ID == after.Lease.ID && before.Lease.Trust == after.Lease.Trust &&
 		before.Move.Sent <= after.Move.Sent && before.Move.Lease == after.Move.Lease
-	if d.Trigger == BeliefEnding && before.holds() && !before.given() && sameLease && d.At.Before(before.fenceAt()) {
+	if d.Trigger == BeliefEnding && before.holds() && !before.lockAtRisk() && sameLease && d.At.Before(before.fenceAt()) {
 		bad("demoted %s before the stop budget begins", before.fenceAt().Sub(d.At))
 	}
-	if k := after.Keeper; after.Phase == Leading && after.believes() && after.primaryUp() && !after.unseen() &&
+	if k := after.Keeper; after.Phase == Leading && after.mayActAsLeader() && after.primaryUp() && !after.unseen() &&
 		k.Up && !k.Armed && after.unfenced() == "" && !after.InFlight(Disarm{}) && !d.Fired() {
-		bad("the primary under the lease has no fence deadline, and nothing excuses that")
+		bad("the leader's primary has no fence deadline, and neither maintenance mode nor a setting explains that")
 	}
-	if bare(&after) && !d.Fired() {
-		bad("in phase %s a primary runs without a belief in the lease, and is not being stopped", after.Phase)
+	if unprotectedPrimary(&after) && !d.Fired() {
+		bad("in phase %s a primary runs without a valid lease, and is not being stopped", after.Phase)
 	}
 	if after.Phase != Stopped && after.Settings.LoopWait > 0 && after.Timer.At <= after.Now {
-		bad("in phase %s no timer is armed: only luck would wake the machine", after.Phase)
+		bad("in phase %s no timer is set, so the state machine may never wake up", after.Phase)
 	}
 	if after.Op != nil && !after.inFlightID(*after.Op) {
 		bad("operation %s is noted, and not in flight", after.Op.Kind)
@@ -90,8 +90,8 @@ func acquiredUnderMove(s State, a AcquireLeader) []string {
 
 // unprotectedPrimary reports whether PostgreSQL accepts writes without a valid lease, and is not being stopped. A
 // primary that the agent finds at its start is exempt until everything has been observed.
-func bare(s *State) bool {
-	if !s.primaryUp() || s.believes() || s.unseen() || s.paused() {
+func unprotectedPrimary(s *State) bool {
+	if !s.primaryUp() || s.mayActAsLeader() || s.unseen() || s.paused() {
 		return false
 	}
 	switch s.Phase {
@@ -100,7 +100,7 @@ func bare(s *State) bool {
 	case Stopped:
 		return false
 	case Joining:
-		waits, _ := s.unsure()
+		waits, _ := s.lockUnconfirmed()
 		return !waits && !(s.unlocked() && s.Store.DownSince == 0) && s.pg().Data.SystemID == s.view().Initialize.SystemID
 	case Demoting, Stopping:
 		return s.Demote.Stage != demoteStop

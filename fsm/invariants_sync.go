@@ -30,7 +30,7 @@ func syncViolations(before, after *State, d Decision) (out []string) {
 			}
 		case SeizeLeader:
 			if why := after.takeoverBars(); why != "" || !after.race().Elected() {
-				bad("the leader key is to be taken before its lease ends, without the votes or although %s", why)
+				bad("the leader lock is to be taken before its lease ends, without the votes or although %s", why)
 			}
 		case Follow:
 			if l, _ := after.view().Member(after.leader().Name); after.abstains() && a.Upstream != nil && a.Upstream.Name == l.Name &&
@@ -46,7 +46,7 @@ func syncViolations(before, after *State, d Decision) (out []string) {
 			if after.syncActive() && !after.paused() &&
 				!(after.inSync(after.Self) && (after.race().Complete() || after.race().Elected())) &&
 				after.request().Candidate != after.Self && after.Phase != Bootstrapping {
-				bad("the leader key is to be taken, and by the sync key this member may lack what was acknowledged")
+				bad("the leader lock is to be taken, and by the sync key this member may lack what was acknowledged")
 			}
 		}
 	}

@@ -20,17 +20,19 @@ func (e *effects) changeTTL() {
 	}
 	calm := e.Phase == Following ||
 		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.trust() <= e.Settings.TTL && e.Keeper.latest() <= e.leaseDeadline()
-	if (calm || e.succeeds()) && e.outdated() && e.Now >= e.Lease.GrantAfter && e.leader().Name != "" {
+	if (calm || e.mayReplaceInherited()) && e.outdated() && e.Now >= e.Lease.GrantAfter && e.leader().Name != "" {
 		e.once(GrantLease{TTL: e.Settings.TTL})
 	}
 }
 
 // outdated reports whether the lease has to be replaced.
-func (s *State) outdated() bool { return s.Lease.Asked != s.Settings.TTL || s.inherits() }
+func (s *State) outdated() bool { return s.Lease.Asked != s.Settings.TTL || s.onInheritedLease() }
 
 // mayReplaceInherited reports whether an inherited lease can be replaced now. That is so as soon as it is known that no
 // primary runs under it, unless the leader key is about to be released.
-func (s *State) succeeds() bool { return s.inherits() && s.Phase != Init && !empty(s) }
+func (s *State) mayReplaceInherited() bool {
+	return s.onInheritedLease() && s.Phase != Init && !empty(s)
+}
 
 // moveLease puts the new lease in the place of the old one.
 func (e *effects) moveLease() {
@@ -53,9 +55,9 @@ func (e *effects) moveLease() {
 		}
 	case e.Lease.Moving && e.Lease.From != e.keyVersion():
 		e.dropNext() // the move was cancelled by rewriting the key
-	case e.believes() && (e.Phase == Leading || e.Phase == Relaying):
+	case e.mayActAsLeader() && (e.Phase == Leading || e.Phase == Relaying):
 		e.moveToNext(e.position())
-	case e.succeeds():
+	case e.mayReplaceInherited():
 		e.moveToNext(e.view().Status.Optime) // a stopped server reports no position
 	}
 }

@@ -151,9 +151,9 @@ func (e *effects) keepBoth(t *events.StoreMove) {
 	case !m.Reached || silent:
 		// While the old store is unreachable, the target may show that the migration has ended.
 		e.once(OpenTarget{Epoch: m.Epoch})
-	case (e.Phase == Leading && e.primaryUp() || e.Phase == Relaying && e.standbyUp()) && e.believes() && !e.busy() && !silent &&
+	case (e.Phase == Leading && e.primaryUp() || e.Phase == Relaying && e.standbyUp()) && e.mayActAsLeader() && !e.busy() && !silent &&
 		e.Shutdown == "":
-		e.bringOver(t)
+		e.advanceMigration(t)
 	}
 }
 
@@ -187,7 +187,7 @@ func (m *MoveWork) renewAt() events.Instant {
 }
 
 // advanceMigration orders the leader's next step.
-func (e *effects) bringOver(t *events.StoreMove) {
+func (e *effects) advanceMigration(t *events.StoreMove) {
 	m, v := &e.Move, e.view()
 	stale := m.Copied == 0 || m.Config != v.Config.Stored() || m.Sync != v.Sync.Version
 	switch {
@@ -234,13 +234,13 @@ func (s *State) moveWaits() string {
 	}
 	for _, n := range v.Move.Members {
 		if _, ok := v.Member(n); !ok {
-			return fmt.Sprintf("%s is silent", n)
+			return fmt.Sprintf("%s has no key in the DCS", n)
 		}
 	}
 	for _, m := range v.Members {
 		switch {
 		case m.Regent == "":
-			return fmt.Sprintf("%s is a Patroni, which can't be moved", m.Name)
+			return fmt.Sprintf("%s is a Patroni, which can't be migrated", m.Name)
 		case m.Move != v.Move.Epoch:
 			return fmt.Sprintf("%s has not reached the target yet", m.Name)
 		}

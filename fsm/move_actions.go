@@ -77,44 +77,44 @@ type BeginAnew struct{}
 
 // Kind implements Action.
 func (OpenTarget) Kind() string   { return "open-target" }
-func (OpenTarget) traits() traits { return traits{laneFree, anybody, noStore} }
+func (OpenTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (ClaimMove) Kind() string   { return "claim-move" }
-func (ClaimMove) traits() traits { return traits{laneFree, anybody, tendsStore} }
+func (ClaimMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
 // Kind implements Action.
 func (WithdrawMove) Kind() string   { return "withdraw-move" }
-func (WithdrawMove) traits() traits { return traits{laneFree, anybody, tendsStore} }
+func (WithdrawMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
 // Kind implements Action.
 func (GrantTarget) Kind() string   { return "grant-target" }
-func (GrantTarget) traits() traits { return traits{laneFree, anybody, noStore} }
+func (GrantTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (RenewTarget) Kind() string   { return "renew-target" }
-func (RenewTarget) traits() traits { return traits{laneFree, anybody, noStore} }
+func (RenewTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (CopyTarget) Kind() string   { return "copy-target" }
-func (CopyTarget) traits() traits { return traits{laneFree, anybody, noStore} }
+func (CopyTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (AcquireTarget) Kind() string   { return "acquire-target" }
-func (AcquireTarget) traits() traits { return traits{laneFree, anybody, noStore} }
+func (AcquireTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
 func (SwitchStore) Kind() string   { return "switch-store" }
-func (SwitchStore) traits() traits { return traits{laneFree, anybody, callsStore} }
+func (SwitchStore) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
 // Kind implements Action.
 func (SettleMove) Kind() string   { return "settle-move" }
-func (SettleMove) traits() traits { return traits{laneFree, anybody, tendsStore} }
+func (SettleMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
 // Kind implements Action.
 func (ChangeStore) Kind() string   { return "change-store" }
-func (ChangeStore) traits() traits { return traits{laneSilent, anybody, noStore} }
+func (ChangeStore) traits() traits { return traits{laneNoOutcome, anyMember, noStore} }
 
 // Kind implements Action.
 func (BeginAnew) Kind() string   { return "begin-anew" }
-func (BeginAnew) traits() traits { return traits{laneSilent, anybody, noStore} }
+func (BeginAnew) traits() traits { return traits{laneNoOutcome, anyMember, noStore} }

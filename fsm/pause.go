@@ -41,8 +41,8 @@ type Pause struct {
 
 // The values of Pause.Origin.
 const (
-	originOwn   = "own"
-	originStray = "stray" // a standby whose files don't name its upstream
+	originOwn     = "own"
+	originUnnamed = "stray" // a standby whose files don't name its upstream
 )
 
 // noteLeft detects that a member without a fence deadline has lost the leader key. Its agent may have died before
@@ -90,7 +90,7 @@ func (e *effects) suspectUpstream() {
 	if d := e.pg().Data; e.Pause.Origin == "" && d.Content != events.DataEmpty {
 		e.Pause.Origin = originOwn
 		if d.Standby && !d.Recovering && !d.WasPrimary() && !ok {
-			e.Pause.Origin = originStray
+			e.Pause.Origin = originUnnamed
 		}
 	}
 	if ok && !known && e.unlocked() && e.Pause.Left == nil && !e.stayedOff(e.view()) {
@@ -162,7 +162,7 @@ func (e *effects) adjust(set events.Settings) {
 
 // rearm gives the leader's primary its deadline back, also if this agent did not promote it (S3).
 func (e *effects) rearm() {
-	if e.Phase == Leading && e.believes() && e.primaryUp() {
+	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
 		e.Keeper.Sent = 0
 		e.arm()
 	}

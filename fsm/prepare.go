@@ -21,14 +21,14 @@ type PrepareStop struct {
 
 // Kind implements Action.
 func (PrepareStop) Kind() string   { return "prepare-stop" }
-func (PrepareStop) traits() traits { return traits{laneFree, anybody, noStore} }
+func (PrepareStop) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // UnblockReplay terminates the sessions on this standby that replay waits for.
 type UnblockReplay struct{}
 
 // Kind implements Action.
 func (UnblockReplay) Kind() string   { return "unblock-replay" }
-func (UnblockReplay) traits() traits { return traits{laneFree, anybody, noStore} }
+func (UnblockReplay) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // PrepareWork is how far the preparation of a planned stop is.
 type PrepareWork struct {
@@ -54,7 +54,7 @@ const (
 
 // plannedStop reports whether a stop of the working primary is due, and returns the successor if there is one.
 func (s *State) plannedStop() (due bool, successor events.NodeName) {
-	if s.Phase != Leading || !s.primaryUp() || !s.believes() {
+	if s.Phase != Leading || !s.primaryUp() || !s.mayActAsLeader() {
 		return false, ""
 	}
 	if s.Shutdown != "" {
@@ -64,7 +64,7 @@ func (s *State) plannedStop() (due bool, successor events.NodeName) {
 		return !s.mayLeave(), successor
 	}
 	if s.view().Failover.Pending() {
-		if ok, _, to := s.judgeSwitchover(); ok {
+		if ok, _, to := s.checkSwitchover(); ok {
 			return true, to
 		}
 	}
@@ -167,7 +167,7 @@ func (e *effects) keepPreparing() {
 	due, successor := e.plannedStop()
 	w := &e.Prepare
 	switch lag := e.replayLag(successor); {
-	case !due && e.awaitsHeir():
+	case !due && e.awaitsSuccessor():
 	case !due || e.pg().Data.RedoLSN == 0:
 		*w = PrepareWork{}
 	case w.Since == 0:

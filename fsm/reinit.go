@@ -62,11 +62,11 @@ func reinitRule() rule {
 		when: func(s *State) (bool, string) {
 			switch {
 			case !s.Rejoin.Reinit:
-				return false, "nobody asked for a new copy"
+				return false, "no reinitialization was requested"
 			case !s.otherLeads():
-				return false, "a new copy was asked for, and nobody leads to copy from"
+				return false, "a reinitialization was requested, but there is no leader to copy from"
 			default:
-				return true, "an operator asked for a new copy"
+				return true, "an operator asked for a reinitialization"
 			}
 		},
 		status: func(*State) string { return "reinitialize in progress" },
@@ -78,10 +78,10 @@ func reinitWaitingRule() rule {
 	return rule{
 		id: "reinitialize-waiting", when: func(s *State) (bool, string) {
 			if !s.Rejoin.Reinit {
-				return false, "nobody asked for a new copy"
+				return false, "no reinitialization was requested"
 			}
 			_, text := s.cloneable()
-			return true, "an operator asked for a new copy: " + text
+			return true, "an operator asked for a reinitialization: " + text
 		},
 		status: func(*State) string { return "reinitialize in progress" },
 	}

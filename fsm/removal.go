@@ -14,7 +14,7 @@ func (e *effects) absorbRemoval(ev events.RemovalRequested) {
 	refusal := ""
 	switch have := local.Slot(slot); {
 	case listed || slot == SlotName(e.Self) || slot == SlotName(e.leader().Name):
-		refusal = string(ev.Member) + " has a key in the store"
+		refusal = string(ev.Member) + " has a key in the DCS"
 	case !e.leader().Locked():
 		refusal = "the cluster has no leader"
 	case e.Settings.Pause:

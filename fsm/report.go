@@ -32,7 +32,7 @@ func Survey(states []State, samples func(*State) []events.Event) (cells []Handle
 		for _, k := range events.Kinds() {
 			c, ok := v.cells[[2]string{string(p), string(k)}]
 			if !ok {
-				v.faults[fmt.Sprintf("nobody tried %s in phase %s", k, p)] = true
+				v.faults[fmt.Sprintf("no sample covers %s in phase %s", k, p)] = true
 				continue
 			}
 			slices.Sort(c.Moves)
@@ -68,7 +68,7 @@ func (v *survey) try(s State, ev events.Event) {
 			v.faults[from+": "+bad] = true
 		}
 		if next.Defects > s.Defects && !d.Refused {
-			v.faults[from+": the machine doesn't know this kind of event"] = true
+			v.faults[from+": the state machine doesn't know this kind of event"] = true
 		}
 		for _, o := range d.Actions {
 			if kind := o.Action.Kind(); kind != (SetTimer{}).Kind() && !slices.Contains(c.Orders, kind) {
@@ -83,7 +83,7 @@ func (v *survey) try(s State, ev events.Event) {
 		}
 		s, ev = next, events.Reconsider{}
 	}
-	v.faults[from+": the machine does not come to rest"] = true
+	v.faults[from+": the state machine does not come to rest"] = true
 }
 
 // when returns the earliest time at which the event could arrive. The event of a deadline can't arrive before it.

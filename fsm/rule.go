@@ -33,7 +33,7 @@ type effects struct {
 func (e *effects) order(a Action) events.ActionID {
 	id := events.ActionID{Seq: e.entry.Seq, Index: len(e.out)}
 	o := Ordered{ID: id, Action: a}
-	if a.traits().lease != anybody {
+	if a.traits().lease != anyMember {
 		o.Needs, o.Until = e.Lease.ID, e.leaseDeadline()
 	}
 	e.out = append(e.out, o)
@@ -50,7 +50,7 @@ func (e *effects) once(a Action) {
 		return
 	}
 	old := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended
-	if a.traits().store == tendsStore && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
+	if a.traits().store == maintainsKey && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
 		return
 	}
 	e.order(a)
@@ -125,16 +125,16 @@ func shutdownRule() rule {
 		id: "shutdown-asked", trigger: ShutdownAsked,
 		when: func(s *State) (bool, string) {
 			if s.Shutdown == "" {
-				return false, "nobody asked the agent to end"
+				return false, "the agent was not asked to shut down"
 			}
-			return true, "the agent was asked to end by " + s.Shutdown
+			return true, "the agent was asked to shut down by " + s.Shutdown
 		},
 		do: func(e *effects) { e.beginStop(0, "") },
 	}
 }
 
 // reasonFor returns applies, with the reason why the rule applies or why it doesn't.
-func told(applies bool, why, whyNot string) (bool, string) {
+func reasonFor(applies bool, why, whyNot string) (bool, string) {
 	if applies {
 		return true, why
 	}
@@ -143,14 +143,14 @@ func told(applies bool, why, whyNot string) (bool, string) {
 
 // unresponsive reports whether the server runs and has not answered the monitoring query.
 func (s *State) unresponsive() (bool, string) {
-	return told(s.pg().Running && !s.pg().Ready, "PostgreSQL runs and does not answer: "+orNone(s.pg().Why), "PostgreSQL answers, or is down")
+	return reasonFor(s.pg().Running && !s.pg().Ready, "PostgreSQL is running but does not answer: "+orNone(s.pg().Why), "PostgreSQL answers, or is down")
 }
 
 // hanging is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a
 // server may be serving all other clients, and another member's server would refuse its agent too.
-func (s *State) unserving() (bool, string) {
+func (s *State) hanging() (bool, string) {
 	if s.refusing() {
-		return false, "PostgreSQL lives, and refuses the agent: " + s.pg().Why
+		return false, "PostgreSQL is running but refuses the agent: " + s.pg().Why
 	}
 	return s.unresponsive()
 }
@@ -159,7 +159,7 @@ func (s *State) refusing() bool { return s.pg().Running && s.pg().Refused }
 
 // unresponsiveStatus returns the log line for a server that runs and doesn't answer: the cause if it is known, and
 // otherwise Patroni's words.
-func silentStatus(words string) func(*State) string {
+func unresponsiveStatus(words string) func(*State) string {
 	return func(s *State) string {
 		if s.refusing() {
 			return "PostgreSQL refuses the agent: " + s.pg().Why

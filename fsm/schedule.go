@@ -70,7 +70,7 @@ func (s *State) scheduledRestart() (due, drop bool, text string) {
 	case s.Wall < r.Wall:
 		return false, false, "a restart is scheduled for " + r.At
 	case s.Wall-r.Wall > int64(s.late()):
-		return false, true, "nobody was there to restart PostgreSQL at " + r.At
+		return false, true, "the agent missed the restart that was scheduled for " + r.At
 	case r.Role != "" && r.Role != s.Role():
 		return false, true, "host role mismatch: " + s.Role() + ", not " + r.Role
 	case r.OlderThan != 0 && p.ServerVersion >= r.OlderThan:

@@ -25,7 +25,7 @@ func (s *State) slotSituation() *slots.Situation {
 			Seen: s.Slots, Stuck: s.Stuck, Copies: w.Copies, Under: w.Under, Checked: w.Checked, Restarts: w.Restarts, RestartAfter: w.RestartAfter,
 		},
 	}
-	if s.vouched() {
+	if s.onPromises() {
 		at.Readers = w.Failsafe.Readers
 	}
 	return at
@@ -37,7 +37,7 @@ func (e *effects) keepSlots() {
 	m := plan.Memory
 	e.Slots, e.Stuck, w.Notes = m.Seen, m.Stuck, plan.Notes
 	w.Copies, w.Under, w.Checked, w.Restarts, w.RestartAfter = m.Copies, m.Under, m.Checked, m.Restarts, m.RestartAfter
-	e.seeCalm()
+	e.noteCopyTurn()
 	e.noteAhead()
 	keep, logical := SyncSlots(plan.Keep), SyncSlots(plan.Logical)
 	if e.recordLosses() {

@@ -15,7 +15,7 @@ import (
 const (
 	// copyQuietTime is how long no other member must have been restarting before this one restarts. In that time the store
 	// shows a restart that has just begun.
-	copyCalm = time.Second
+	copyQuietTime = time.Second
 	// copyTimeout is how long a member that never finishes its start holds the others up.
 	copyTimeout = 5 * time.Minute
 )
@@ -48,13 +48,13 @@ func (s *State) inheritCopies() {
 	}
 	for _, c := range s.Permanent.Copies {
 		if !c.Safe && local.Slot(c.Name) != nil {
-			s.noteSlot(slots.Unsafe, c.Name, "it takes over before the copy was found safe: decoding what the consumer has already may fail")
+			s.noteSlot(slots.Unsafe, c.Name, "this member takes over before its copy was found safe: decoding changes that the consumer already has may fail")
 		}
 	}
 }
 
 // noteCopyTurn records the times by which standbys take turns to restart.
-func (s *State) seeCalm() {
+func (s *State) noteCopyTurn() {
 	w := &s.Permanent
 	if len(s.pg().SlotCopies) == 0 {
 		w.Fetched, w.Calm = 0, 0
@@ -63,7 +63,7 @@ func (s *State) seeCalm() {
 	if w.Fetched == 0 || s.Settings.Pause {
 		w.Fetched = s.Now
 	}
-	if s.unrest() != "" {
+	if s.copyRestartBlocked() != "" {
 		w.Calm = 0
 	} else if w.Calm == 0 {
 		w.Calm = s.Now
@@ -71,12 +71,12 @@ func (s *State) seeCalm() {
 }
 
 // copyRestartBlocked returns why a standby should not be restarted now, or "" if it may be.
-func (s *State) unrest() string {
+func (s *State) copyRestartBlocked() string {
 	switch f := s.view().Failover; {
 	case s.Settings.Pause:
 		return "maintenance mode is on"
 	case s.Phase != Following || !s.slotSituation().OnLeadersTimeline() || !s.pg().Streaming || s.Store.DownSince != 0:
-		return "this member isn't following a leader in peace"
+		return "this member is not streaming on the leader's timeline, or can't reach the DCS"
 	case f.Pending() && f.ScheduledAt == "":
 		return "the leader is about to change"
 	}
@@ -96,10 +96,10 @@ func (s *State) copyTurn() events.Instant {
 	if s.Permanent.Calm == 0 {
 		return 0
 	}
-	wait := copyCalm
+	wait := copyQuietTime
 	for _, m := range s.view().Members {
 		if m.PendingRestart && m.Name < s.Self && m.Name != s.leader().Name {
-			wait += 2 * (s.Settings.LoopWait + copyCalm)
+			wait += 2 * (s.Settings.LoopWait + copyQuietTime)
 		}
 	}
 	return max(s.Permanent.Calm, s.Permanent.RestartAfter).Add(wait)
@@ -110,18 +110,18 @@ func (s *State) copyRestart() (bool, string) {
 	names := slices.DeleteFunc(slices.Clone(s.pg().SlotCopies), func(name string) bool {
 		return !slots.Named(s.slotSituation().Copied(), name)
 	})
-	text := "PostgreSQL gets its copies of logical slots (" + strings.Join(names, ", ") + ") by a restart"
+	text := "PostgreSQL needs a restart to install its copies of logical slots (" + strings.Join(names, ", ") + ")"
 	switch turn := s.copyTurn(); {
 	case len(names) == 0 || s.Postgres.Promoted:
 		return false, "no copy of a logical slot waits for a restart"
 	case s.Now < s.Permanent.RestartAfter:
-		return false, text + ", and the last one for that was only a while ago"
-	case s.believes():
+		return false, text + ", but was restarted for that only recently"
+	case s.mayActAsLeader():
 		return true, text + ", without which their consumers would miss changes after the promotion"
-	case s.unrest() != "":
-		return false, text + ", but " + s.unrest()
+	case s.copyRestartBlocked() != "":
+		return false, text + ", but " + s.copyRestartBlocked()
 	case turn == 0 || s.Now < turn || s.InFlight(SyncSlots{}) && s.Permanent.Logical.Notable:
-		return false, text + ", when its turn has come"
+		return false, text + ", and is waiting for its turn"
 	default:
 		return true, text
 	}

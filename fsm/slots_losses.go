@@ -95,7 +95,7 @@ func (s *State) noteDivergedWAL(members []events.Member) {
 		for _, p := range s.slotSituation().Permanent() {
 			have := s.slotSituation().Slot(p.Name)
 			if held := have != nil && have.Failover && s.holdsConsumers() && s.Settings.Sync; s.holds() && !held {
-				why := fmt.Sprintf("it may have read the diverged WAL that %s gave up when it rejoined", m.Name)
+				why := fmt.Sprintf("it may have read the diverged WAL that %s discarded when it rejoined", m.Name)
 				s.addLoss(events.SlotLoss{Name: p.Name, Why: why, Unsure: true})
 			}
 		}

@@ -12,7 +12,7 @@ const (
 	demoteMove    DemoteStage = "move"    // the leader key is moved to its lease
 	demoteVerify  DemoteStage = "verify"  // the outcome is unknown: the store is read
 	demoteRelease DemoteStage = "release" // the leader key is deleted
-	demoteWord    DemoteStage = "word"    // the key was gone: the final LSN is published anyway
+	demotePublish DemoteStage = "word"    // the key was gone: the final LSN is published anyway
 	demoteDone    DemoteStage = "done"
 )
 
@@ -50,7 +50,7 @@ type RaceStage string
 
 const (
 	raceDetach  RaceStage = "detach"  // leave the old upstream, before the peers are asked
-	raceJudge   RaceStage = "judge"   // waiting for the answers
+	raceCompare RaceStage = "judge"   // waiting for the answers
 	raceWait    RaceStage = "wait"    // until the next round
 	raceAcquire RaceStage = "acquire" // the leader key
 )
@@ -59,12 +59,12 @@ const (
 type RejoinStage string
 
 const (
-	rejoinJudge  RejoinStage = "judge"  // the histories are compared
-	rejoinStop   RejoinStage = "stop"   // PostgreSQL is stopped first
-	rejoinRewind RejoinStage = "rewind" // pg_rewind
-	rejoinClone  RejoinStage = "clone"  // a new copy
-	rejoinCloned RejoinStage = "cloned" // it is there, and not started yet
-	rejoinStart  RejoinStage = "start"  // as a standby of the leader
+	rejoinCompare RejoinStage = "judge"  // the histories are compared
+	rejoinStop    RejoinStage = "stop"   // PostgreSQL is stopped first
+	rejoinRewind  RejoinStage = "rewind" // pg_rewind
+	rejoinClone   RejoinStage = "clone"  // a new copy
+	rejoinCloned  RejoinStage = "cloned" // it is there, and not started yet
+	rejoinStart   RejoinStage = "start"  // as a standby of the leader
 	// rejoinStartAlone starts a standby without an upstream, because there is no leader.
 	rejoinStartAlone RejoinStage = "start-alone"
 )

@@ -16,7 +16,7 @@ func stalledRule() rule {
 	return rule{
 		id: "stalled", trigger: PrimaryStalled,
 		only: func(s *State) bool {
-			return s.cannotWork() != "" && s.believes() && (s.Phase != Restarting || s.Restart.Primary)
+			return s.cannotWork() != "" && s.mayActAsLeader() && (s.Phase != Restarting || s.Restart.Primary)
 		},
 		when: func(s *State) (bool, string) {
 			switch why := s.Stall.Why; {
@@ -24,7 +24,7 @@ func stalledRule() rule {
 				return false, why + ", for less than regent.stall_timeout"
 			case s.Settings.Pause:
 				return false, why + ", but maintenance mode is on"
-			case len(s.handover(s.pg().Standbys).Candidates()) == 0 && (s.Phase != Promoting || !s.relieved()):
+			case len(s.handover(s.pg().Standbys).Candidates()) == 0 && (s.Phase != Promoting || !s.othersCanLead()):
 				return false, why + ", but no replica can take over"
 			default:
 				return true, why + ", for regent.stall_timeout, and a replica can take over"

@@ -62,11 +62,11 @@ func (s *State) readOnly() string {
 	case s.Memory.Kind == kindStandby:
 		return "this is a standby cluster as far as is known, and no usable dynamic configuration says what it follows"
 	case s.Settings.Standby != nil && s.Settings.ConfigVersion != 0:
-		return "the settings in effect are those of a standby cluster"
+		return "the current settings are those of a standby cluster"
 	case c.Broken != 0 && s.Memory.Kind == "" && s.Memory.Config == nil, s.Memory.Kind == "" && s.kindUnreadable(c):
 		return "the dynamic configuration can't be read, and may be that of a standby cluster"
 	case c.Version == 0 || c.Version == s.Memory.Older:
-		return s.hearsay()
+		return s.standbyByPeers()
 	default:
 		return ""
 	}
@@ -75,10 +75,10 @@ func (s *State) readOnly() string {
 // standbyByPeers is for a store that has lost the config key. It returns a reason if a peer knows this as a standby
 // cluster, since this member may have missed the demotion. A peer on an older timeline doesn't count: it has missed a
 // later promotion.
-func (s *State) hearsay() string {
+func (s *State) standbyByPeers() string {
 	for _, m := range s.view().Members {
 		if m.StandbyCluster && m.Name != s.Self && (m.Timeline == 0 || m.Timeline >= s.pg().Timeline) {
-			return "the store has lost the dynamic configuration, and " + string(m.Name) + " knows this as a standby cluster"
+			return "the DCS has lost the dynamic configuration, and " + string(m.Name) + " reports that this is a standby cluster"
 		}
 	}
 	return ""
@@ -155,13 +155,13 @@ func (s *State) leftBehind() (bool, string) {
 	if !s.otherLeads() || !s.serves(m) || !s.standbyUp() || s.Settings.Tags.NoStream || m.Timeline <= s.pg().Timeline || s.Now < due {
 		return false, ""
 	}
-	return true, fmt.Sprintf("%s is on timeline %d, and replay stands still on %d", m.Name, m.Timeline, s.pg().Timeline)
+	return true, fmt.Sprintf("%s is on timeline %d, and replay here makes no progress on timeline %d", m.Name, m.Timeline, s.pg().Timeline)
 }
 
 // adjustVerdict adjusts a replica's verdict if it was compared with a standby leader. A standby leader that doesn't
 // stream may itself be the one that has to be rewound. And if it has nothing new to send, that does not count against
 // the replica.
-func (e *effects) weighVerdict(d *events.Divergence) *events.Divergence {
+func (e *effects) adjustVerdict(d *events.Divergence) *events.Divergence {
 	if d == nil || !e.ReadOnly() {
 		return d
 	}
@@ -175,7 +175,7 @@ func (e *effects) weighVerdict(d *events.Divergence) *events.Divergence {
 	}
 	e.Rejoin.compareAfter(e.Now.Add(e.Settings.LoopWait))
 	return &events.Divergence{
-		Verdict: events.VerdictWait, Why: d.Why + "; nothing is given up while " + string(m.Name) + " doesn't stream from the remote",
+		Verdict: events.VerdictWait, Why: d.Why + "; no data is discarded while " + string(m.Name) + " doesn't stream from the remote",
 	}
 }
 
@@ -188,11 +188,11 @@ func standByRule(applies func(*State) bool) rule {
 			serves := s.Phase == Leading && s.pg().Running && !s.standbyUp()
 			switch {
 			case !applies(s):
-				return false, "nothing is to be writable here"
+				return false, "PostgreSQL is not a primary, and is not about to become one"
 			case serves && s.Settings.Pause:
 				return false, "maintenance mode is on"
 			case serves && !s.standby() && s.Memory.Kind != kindStandby:
-				return false, "a primary that runs isn't stopped on a doubt"
+				return false, "this may not be a standby cluster, so the running primary is not stopped"
 			default:
 				return true, s.readOnly()
 			}
@@ -209,7 +209,7 @@ func relayRule() rule {
 	return rule{
 		id: "relay", trigger: StandbyLeaderChosen, only: (*State).ReadOnly,
 		when: func(s *State) (bool, string) {
-			return told(s.holds(), "the leader key is ours, and "+s.readOnly(), "the leader key is not ours")
+			return reasonFor(s.holds(), "this member holds the leader lock, and "+s.readOnly(), "this member does not hold the leader lock")
 		},
 		do: func(e *effects) {
 			if e.view().Failover.Leader != e.Self || e.Race.Stage != "" {
@@ -232,8 +232,8 @@ func shareRule() rule {
 	return rule{
 		id: "share-standby", only: (*State).standby,
 		when: func(s *State) (bool, string) {
-			return told(s.mayCreate() && s.view().Config.Stored() == 0, "the store is told first that this is a standby cluster",
-				"there is no configuration to share")
+			return reasonFor(s.mayCreate() && s.view().Config.Stored() == 0, "first recording in the DCS that this is a standby cluster",
+				"there is no dynamic configuration to write")
 		},
 		do:     func(e *effects) { e.once(WriteConfig{JSON: e.Settings.BootstrapConfig}) },
 		status: seedStatus,
@@ -251,13 +251,13 @@ func seedRule() rule {
 		when: func(s *State) (bool, string) {
 			switch {
 			case s.mayCreate():
-				return true, "the right to create the cluster is ours, and it is to be a copy of the remote"
+				return true, "this member has won the right to create the cluster, and copies the remote"
 			case !empty(s) || !s.unlocked() || !s.view().Initialize.SystemID.Valid() || s.Settings.Pause || s.standsAside() != "":
 				return false, "there is data, a leader or no cluster, or this member may not lead"
 			case s.freeFor() < s.situation().ComebackWait():
-				return false, "somebody else may lead soon"
+				return false, "another member may lead soon"
 			default:
-				return true, "no data here, and nobody leads: the remote is copied"
+				return true, "there is no data here and no leader: copying the remote"
 			}
 		},
 		do: func(e *effects) {

@@ -47,7 +47,7 @@ func (r *RaceWork) begin(now events.Instant, upstream string) {
 
 // beginRound forgets the answers so far.
 func (r *RaceWork) beginRound(now events.Instant, sync events.Revision) {
-	r.Stage, r.Peers, r.Began, r.Sync = raceJudge, nil, now, sync
+	r.Stage, r.Peers, r.Began, r.Sync = raceCompare, nil, now, sync
 }
 
 // expect notes the probe whose answers count.

@@ -47,7 +47,7 @@ func (r *RejoinWork) succeeded() { *r = RejoinWork{Leader: r.Leader} }
 
 // askReinit notes an operator's request for a new copy.
 func (r *RejoinWork) askReinit(fromLeader bool) {
-	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Why: "an operator asked to start over"}
+	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Why: "an operator asked for a reinitialization"}
 }
 
 // agentRestarted keeps the counts of attempts (S21). It forgets the evidence, since the data may have been replaced
@@ -80,7 +80,7 @@ func (r *RejoinWork) beginComparison(leader events.NodeName, since events.Instan
 	if !r.isAgainst(leader, since) {
 		r.Unanswered, r.JudgeAfter = 0, 0
 	}
-	r.Stage, r.Leader, r.Since, r.Verdict = rejoinJudge, leader, since, nil
+	r.Stage, r.Leader, r.Since, r.Verdict = rejoinCompare, leader, since, nil
 }
 
 // isAgainst reports whether the last comparison was with that leader, since it last took the leader lock.

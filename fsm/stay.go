@@ -15,7 +15,7 @@ import (
 // stayRule comes before the rule that shuts a leader's agent down.
 func stayRule() rule {
 	return rule{
-		id: "staying", when: func(s *State) (bool, string) { return s.stays() },
+		id: "staying", when: func(s *State) (bool, string) { return s.delaysShutdown() },
 		do: func(e *effects) {
 			if missing, _ := e.keyMissing(); missing {
 				e.takeBack()
@@ -37,31 +37,31 @@ func addresses(members []events.Member) []PeerAddr {
 	return out
 }
 
-func (s *State) stays() (bool, string) {
+func (s *State) delaysShutdown() (bool, string) {
 	switch {
 	case s.Shutdown == "":
-		return false, "nobody asked the agent to end"
-	case s.Settings.Pause || !s.primaryUp() || !s.believes():
+		return false, "the agent was not asked to shut down"
+	case s.Settings.Pause || !s.primaryUp() || !s.mayActAsLeader():
 		return false, "there is no primary to hand over from"
 	case s.Shutdown == events.ByChangeover:
 		return false, "the others have left for an upgrade or restore"
 	case len(s.Peers()) == 0:
 		return false, "there is no other member"
 	case s.Now >= s.stayEnd():
-		return false, "nobody came back within stop_wait"
+		return false, "no replica came back within stop_wait"
 	case s.InFlight(ProbePeers{}) || s.Race.Probe.Zero():
-		if s.heirStreams() {
-			return false, "a replica streams, and can take over"
+		if s.successorStreams() {
+			return false, "a replica is streaming, and can take over"
 		}
-		return true, "asking who is on the way back before PostgreSQL is stopped"
-	case s.heirStreams():
-		return false, "a replica streams, and can take over"
+		return true, "checking whether a replica is starting, before PostgreSQL is stopped"
+	case s.successorStreams():
+		return false, "a replica is streaming, and can take over"
 	case s.returning():
-		return true, "a replica is on its way back; PostgreSQL is stopped when it streams, or after stop_wait"
+		return true, "a replica is starting; PostgreSQL is stopped once it streams, or after stop_wait"
 	case s.Memory.LeftAt != 0 && s.Now.Sub(s.Memory.LeftAt) < justLeft && s.Now < s.ShutdownAt.Add(justLeft):
 		return true, "a member has left a moment ago, and may be about to come back"
 	default:
-		return false, "nobody is on the way back"
+		return false, "no replica is starting"
 	}
 }
 
@@ -78,7 +78,7 @@ func (s *State) stayEnd() events.Instant { return s.ShutdownAt.Add(s.Settings.St
 
 // successorStreams reports whether a member that could take over is streaming, and so will get all WAL during the
 // shutdown.
-func (s *State) heirStreams() bool {
+func (s *State) successorStreams() bool {
 	able := s.handover(s.pg().Standbys).Able()
 	return slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
 		return st.State == "streaming" && quorum.Has(able, st.Name)

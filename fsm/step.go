@@ -42,7 +42,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	absorb(e)
 	e.reviewInherited()
 	e.reviewVote()
-	e.reviewPulses()
+	e.reviewHeartbeats()
 	e.noteKind()
 	e.endDetour()
 	d := m.decide(e)
@@ -92,7 +92,7 @@ func (m *Machine) fire(e *effects, d *Decision, r rule) {
 	if r.trigger != "" {
 		to, err := m.arbiter.fire(e.Phase, r.trigger)
 		if err == nil && e.Chain >= MaxChain {
-			err = fmt.Errorf("still restless after %d reconsiderations", MaxChain)
+			err = fmt.Errorf("still looping after %d reconsiderations", MaxChain)
 		}
 		if err != nil {
 			e.Defects++

@@ -28,7 +28,7 @@ func bootstrappingRules() []rule {
 				case s.Boots.Why == "":
 					return false, "no step has failed"
 				case s.unseen():
-					return false, "what the failed step has left is being looked at"
+					return false, "checking the state of PostgreSQL after the failed step"
 				}
 				return true, string(s.Boots.Stage) + " failed: " + s.Boots.Why
 			},
@@ -47,7 +47,7 @@ func bootstrappingRules() []rule {
 			when: func(s *State) (bool, string) {
 				mine := s.pg().Data.SystemID
 				recorded := s.Boots.Stage == bootRecord && mine.Valid() && s.view().Initialize.SystemID == mine
-				return told(s.Boots.Stage == bootDone || recorded, "step: "+string(s.Boots.Stage),
+				return reasonFor(s.Boots.Stage == bootDone || recorded, "step: "+string(s.Boots.Stage),
 					"the cluster is still being created, step: "+string(s.Boots.Stage))
 			},
 			do:     func(e *effects) { e.Boots = BootstrapWork{Stage: bootDone} },
@@ -73,13 +73,13 @@ func resumeRule() rule {
 			i := s.view().Initialize
 			switch {
 			case i.Version == 0 || i.SystemID != "" || i.By != s.Self || s.Boots.Stage == bootDone:
-				return false, "no bootstrap of ours was interrupted"
+				return false, "no bootstrap of this member was interrupted"
 			case s.pg().Data.Content != events.DataCluster || s.pg().Data.Standby || s.otherLeads() || s.ReadOnly():
-				return false, "there is nothing of it to go on with"
-			case s.pg().Running && !(s.primaryUp() && s.believes()):
-				return false, "PostgreSQL runs, and not as the primary that it should be"
+				return false, "the interrupted bootstrap can't be continued"
+			case s.pg().Running && !(s.primaryUp() && s.mayActAsLeader()):
+				return false, "PostgreSQL is running, but not as a primary under the leader lock"
 			default:
-				return true, "the claim to create the cluster is ours, and its data is here"
+				return true, "this member had claimed the right to create the cluster, and has its data: continuing the bootstrap"
 			}
 		},
 		do: func(e *effects) {
@@ -100,15 +100,15 @@ func (e *effects) advanceBootstrap() {
 		switch {
 		case e.ReadOnly():
 			e.Boots.Why = e.readOnly()
-		case e.believes() && e.unclaimed():
+		case e.mayActAsLeader() && e.unclaimed():
 			e.writeSync(WriteSync{})
-		case e.believes():
+		case e.mayActAsLeader():
 			e.Boots.Stage = bootStart
 			e.startPrimary()
 		case e.Store.Read < e.Boots.ReadFirst:
 			e.refresh()
 		case e.otherLeads():
-			e.Boots.Why = "the leader key was taken by " + string(e.leader().Name)
+			e.Boots.Why = "the leader lock was taken by " + string(e.leader().Name)
 		case !e.holds() && !e.claimed() && !e.shared():
 			// As with Patroni, the config key must exist before there is a leader.
 			e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
@@ -210,6 +210,6 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 		e.Boots.ReadFirst = e.Now
 	}
 	if e.Phase == Racing {
-		e.Race.wait("could not take the leader key: "+ev.Why, e.Now.Add(raceRetry))
+		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))
 	}
 }

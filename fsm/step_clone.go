@@ -20,13 +20,13 @@ func cloningRules() []rule {
 				case !s.doing(Clone{}):
 					return false, "no copy is under way"
 				case s.Rejoin.Source == "":
-					return false, "no member is copied from"
+					return false, "the copy's source is a backup"
 				case s.Rejoin.Source != s.Rejoin.Leader || there || !s.otherLeads() || s.leader().Name == s.Rejoin.Source:
 					return false, "the copy's source has not been replaced"
 				default:
 					// A connection to a dead host can hang for hours. Only a leader's missing key counts: that a replica's agent is
 					// gone says nothing about its PostgreSQL.
-					return true, fmt.Sprintf("%s, which was copied from, is gone, and %s leads", s.Rejoin.Source, s.leader().Name)
+					return true, fmt.Sprintf("the copy's source %s is gone, and %s leads", s.Rejoin.Source, s.leader().Name)
 				}
 			},
 			do: func(e *effects) {
@@ -99,23 +99,23 @@ func startingRules() []rule {
 			id: "leader-appeared", when: func(s *State) (bool, string) {
 				switch {
 				case s.Rejoin.Stage != rejoinStartAlone || !s.otherLeads():
-					return false, "PostgreSQL wasn't started alone, or nobody leads"
+					return false, "PostgreSQL was not started without an upstream, or there is no leader"
 				case !s.pg().Running || s.pg().Ready || s.phaseAge() < aloneGrace:
-					return false, "PostgreSQL, started with nobody to follow, may still come up"
+					return false, "PostgreSQL was started without an upstream, and may still come up"
 				default:
-					return true, "PostgreSQL, started with nobody to follow, doesn't answer, and " + string(s.leader().Name) + " leads"
+					return true, "PostgreSQL was started without an upstream and does not answer, and " + string(s.leader().Name) + " leads"
 				}
 			},
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinStop)
-				e.Rejoin.explain("it was started with nobody to follow")
+				e.Rejoin.explain("it was started without an upstream")
 				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
 			},
 			status: func(*State) string { return "starting as a secondary" },
 		},
 		{
 			id: "coming-up", when: func(s *State) (bool, string) {
-				return told(s.unseen() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
+				return reasonFor(s.unseen() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
 			},
 			status: func(*State) string { return "starting as a secondary" },
 		},
@@ -138,17 +138,17 @@ func rogueRule() rule {
 		when: func(s *State) (bool, string) {
 			switch {
 			case !s.primaryUp():
-				return false, "PostgreSQL is no primary"
-			case s.Postgres.Promoted && s.believes():
+				return false, "PostgreSQL is not a primary"
+			case s.Postgres.Promoted && s.mayActAsLeader():
 				return false, "this agent promoted it"
 			default:
-				return true, fmt.Sprintf("PostgreSQL left recovery on timeline %d behind the agent's back", s.pg().Timeline)
+				return true, fmt.Sprintf("PostgreSQL was promoted to timeline %d, but not by the agent", s.pg().Timeline)
 			}
 		},
 		do: func(e *effects) {
 			// A checkpoint puts the rogue timeline into the control file. Without that, pg_rewind before PostgreSQL 16 sees no
 			// divergence (S23). It must not delay the fence, so it is left to the fast shutdown.
-			e.beginDemotion(DemoteWork{Why: "promoted behind the agent's back", Mode: "fast"})
+			e.beginDemotion(DemoteWork{Why: "PostgreSQL was promoted, but not by the agent", Mode: "fast"})
 		},
 		status: func(*State) string {
 			return "demoting self because I do not have the lock and I was a leader"
@@ -159,10 +159,10 @@ func rogueRule() rule {
 // cloneable reports whether there is a member to copy from.
 func (s *State) cloneable() (bool, string) {
 	if !s.otherLeads() {
-		return false, "nobody leads"
+		return false, "there is no leader"
 	}
 	if s.abstains() {
-		return false, "the sync key has to change first: a successor may count on what is here"
+		return false, "this member has voted for a successor, and must keep its data until the sync key changes"
 	}
 	if s.cloneSource() == nil {
 		return false, "leader " + string(s.leader().Name) + " isn't ready to be copied from"
@@ -177,15 +177,15 @@ func (s *State) restorable() (bool, string) {
 	case !empty(s):
 		return false, "there is data"
 	case !s.Settings.Restores:
-		return false, "no way to a replica is configured that does without a leader"
+		return false, "no replica method is configured that works without a leader"
 	case !s.unlocked() || !s.view().Initialize.SystemID.Valid():
 		return false, "there is a leader, or no cluster"
 	case s.Settings.Pause:
 		return false, "maintenance mode is on"
 	case s.freeFor() < s.Settings.TTL:
-		return false, "somebody else may lead soon"
+		return false, "another member may lead soon"
 	default:
-		return true, "no data here, and nobody leads whom it could be copied from"
+		return true, "there is no data here, and no leader to copy from"
 	}
 }
 

@@ -52,7 +52,7 @@ func (e *effects) beginStop(code int, text string) {
 		return
 	}
 	w := DemoteWork{
-		Why: "the agent is ending", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code,
+		Why: "the agent is shutting down", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code,
 		ExitText: text,
 	}
 	w.Planned = w.HandOff && e.primaryUp() && e.Shutdown != "" && e.Shutdown != events.ByChangeover
@@ -101,11 +101,11 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 			e.outcomeMove(ev) // began before the demotion
 		}
 	case ReleaseLeader{}.Kind():
-		if done || ev.Class == events.Refused || e.Demote.Stage == demoteWord {
-			word := e.Demote.Stage != demoteWord && !done && e.final() != nil
+		if done || ev.Class == events.Refused || e.Demote.Stage == demotePublish {
+			word := e.Demote.Stage != demotePublish && !done && e.final() != nil
 			e.released(ev)
 			if word {
-				e.Demote.Stage = demoteWord
+				e.Demote.Stage = demotePublish
 			}
 		}
 	}
@@ -164,9 +164,9 @@ func demotingRules() []rule {
 		id: "demoted", trigger: Demoted,
 		when: func(s *State) (bool, string) {
 			if s.Demote.Keep && s.holds() {
-				return true, "PostgreSQL is down, and the leader key is kept"
+				return true, "PostgreSQL is down, and the leader lock is kept"
 			}
-			return true, "PostgreSQL is down, and the lease is given up"
+			return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 		},
 		do: func(e *effects) {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
@@ -197,9 +197,9 @@ func giveUpRules() []rule {
 				case !s.pg().Running || s.busy():
 					return false, "PostgreSQL is down"
 				case s.Demote.Stage == demoteDone && s.Phase != Stopping:
-					return false, "the lease is given up" // the phase Rejoining stops a rogue
+					return false, "the leader lock is no longer held" // the phase Rejoining stops a rogue
 				}
-				return true, "PostgreSQL was started by somebody else; it is stopped again before the key is given up"
+				return true, "PostgreSQL was started from outside; stopping it again before the leader lock is released"
 			},
 			do: func(e *effects) {
 				e.Demote.Stage, e.Demote.StageAt, e.Demote.Mode = demoteStop, e.Now, "fast"
@@ -211,7 +211,7 @@ func giveUpRules() []rule {
 			// The store may have lost its keys while this leader was stopping. Without its final LSN, the others would wait for
 			// this member no longer than for a dead one.
 			id: "leaving-word", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteWord, "the leader key was gone; leaving word of where the WAL ends", "no word is to be left")
+				return reasonFor(s.Demote.Stage == demotePublish, "the leader lock was already gone; publishing the final LSN", "there is no final LSN to publish")
 			},
 			do: func(e *effects) {
 				switch {
@@ -230,13 +230,13 @@ func giveUpRules() []rule {
 			id: "lease-over", when: func(s *State) (bool, string) {
 				switch {
 				case s.Demote.Stage == demoteDone:
-					return false, "the lease is given up"
+					return false, "the leader lock is no longer held"
 				case !s.holds():
-					return true, "the leader key is not ours any more"
+					return true, "this member no longer holds the leader lock"
 				case s.Now < s.leaseDeadline():
-					return false, "the lease is still ours to give"
+					return false, "the lease is still valid"
 				default:
-					return true, "the lease ended before it was given away"
+					return true, "the lease expired before the leader lock was handed over"
 				}
 			},
 			do: func(e *effects) {
@@ -259,7 +259,7 @@ func giveUpRules() []rule {
 				}
 			},
 			do: func(e *effects) {
-				if e.racesBlind() {
+				if e.patroniMayRace() {
 					e.Demote.Stage, e.Demote.Expire = demoteDone, true
 					return
 				}
@@ -271,19 +271,19 @@ func giveUpRules() []rule {
 				if s.Demote.Stage != demoteAsk {
 					return false, "no candidate is to be asked"
 				}
-				return true, fmt.Sprintf("asking candidates for everything up to %s", s.Demote.End)
+				return true, fmt.Sprintf("asking the candidates whether they have all WAL up to %s", s.Demote.End)
 			},
 			do: func(e *effects) { e.askCandidate() },
 		},
 		{
 			id: "moving-key", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteMove, "hand-over to "+orNone(string(s.Demote.To)), "no hand-over is under way")
+				return reasonFor(s.Demote.Stage == demoteMove, "hand-over to "+orNone(string(s.Demote.To)), "no hand-over is under way")
 			},
 			do: func(e *effects) { e.moveKey() },
 		},
 		{
 			id: "verifying", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteVerify, "finding out whether the key was moved", "there is no doubt where the key is")
+				return reasonFor(s.Demote.Stage == demoteVerify, "checking whether the leader lock was handed over", "no hand-over has an unknown outcome")
 			},
 			do: func(e *effects) {
 				switch {
@@ -300,13 +300,13 @@ func giveUpRules() []rule {
 		{
 			id: "last-processes", when: func(s *State) (bool, string) {
 				free := s.Demote.Killed && s.Demote.Stage == demoteRelease
-				return told(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
+				return reasonFor(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
 			},
 		},
 		unclaimRule(),
 		{
 			id: "releasing", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteRelease, "the key is to be released", "the key is not to be released now")
+				return reasonFor(s.Demote.Stage == demoteRelease, "releasing the leader lock", "the leader lock is not being released now")
 			},
 			do: func(e *effects) { e.releaseKey(e.Demote.End, e.final()) },
 		},
@@ -316,7 +316,7 @@ func giveUpRules() []rule {
 // handoverTargets returns the members to which the leader key can be handed, the best first. Each must have all WAL
 // anyway, so synchronous mode only affects the order. A member outside the sync key must be a Regent, unless this is a
 // failover: a Patroni races for the key, and synchronous mode would bar it.
-func (s *State) heirs() []events.NodeName {
+func (s *State) handoverTargets() []events.NodeName {
 	d := s.Demote
 	list := s.handover(d.Standbys).Candidates()
 	for _, n := range s.handover(d.Standbys).Able() {
@@ -331,7 +331,7 @@ func (s *State) heirs() []events.NodeName {
 // once stop_wait is over.
 func (s *State) candidateLeft() events.NodeName {
 	d := s.Demote
-	left := dropFailed(s.heirs(), d.Failed)
+	left := dropFailed(s.handoverTargets(), d.Failed)
 	switch {
 	case s.Now >= d.Until:
 		return ""
@@ -396,16 +396,16 @@ func (s *State) expectedLoss() string {
 	if s.Demote.Planned {
 		fate = "are on this member alone, and the others wait for it"
 	}
-	text := fmt.Sprintf("no candidate has taken everything up to %s", s.Demote.End)
+	text := fmt.Sprintf("no candidate has received all WAL up to %s", s.Demote.End)
 	switch {
-	case len(s.Demote.Failed) == 0 && len(s.heirs()) == 0 && at == 0:
-		return fmt.Sprintf("no member is there to take over; the WAL up to %s is on this one", s.Demote.End)
+	case len(s.Demote.Failed) == 0 && len(s.handoverTargets()) == 0 && at == 0:
+		return fmt.Sprintf("no member can take over; only this member has the WAL up to %s", s.Demote.End)
 	case at == 0:
 		return text + ", and no standby's position is known"
 	case at >= s.Demote.End:
 		return fmt.Sprintf("%s in time; %s has it by now", text, nearest)
 	default:
-		return fmt.Sprintf("%s; the nearest known is %s at %s: %d bytes of WAL %s", text, nearest, at, s.Demote.End-at, fate)
+		return fmt.Sprintf("%s; the closest known is %s at %s: %d bytes of WAL %s", text, nearest, at, s.Demote.End-at, fate)
 	}
 }
 
@@ -435,7 +435,7 @@ func (e *effects) moveKey() {
 		e.release()
 		return
 	}
-	e.sendAway(HandOver{
+	e.orderRelease(HandOver{
 		To: m.Name, ToLease: m.HandOff, Lease: e.Lease.ID, Version: e.keyVersion(), Optime: e.Demote.End, Config: e.view().Config.Stored(),
 	})
 }

@@ -19,10 +19,10 @@ func followingRules() []rule {
 		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {
-				if !s.believes() {
-					return false, "the leader key is not confirmed as ours"
+				if !s.mayActAsLeader() {
+					return false, "this member does not hold a confirmed leader lock"
 				}
-				return true, "the leader key hangs on our lease, confirmed by a renewal"
+				return true, "the leader lock is attached to this member's lease, as a renewal has confirmed"
 			},
 			do: func(e *effects) {
 				if e.view().Failover.Leader != e.Self {
@@ -36,10 +36,10 @@ func followingRules() []rule {
 				if s.leader().Name != s.Self {
 					return false, "leader is " + orNone(string(s.leader().Name))
 				}
-				_, text := s.unsure()
+				_, text := s.lockUnconfirmed()
 				return true, text
 			},
-			do:     func(e *effects) { e.lookAgain() },
+			do:     func(e *effects) { e.rereadLock() },
 			status: secondaryStatus,
 		}, reinitRule(), dropScheduleRule(), {
 			id: "restart", trigger: RestartAccepted,
@@ -58,21 +58,21 @@ func followingRules() []rule {
 				if ok, text := s.mayRace(); !ok {
 					return false, text
 				}
-				return true, "the leader key is free"
+				return true, "the leader lock is free"
 			},
 			do:     func(e *effects) { e.beginRace() },
-			status: func(*State) string { return "the leader key is free, comparing with the other members" },
+			status: func(*State) string { return "the leader lock is free, comparing with the other members" },
 		},
 		voteRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),
+			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
 		},
 		rule{
 			id: "following", when: func(s *State) (bool, string) {
 				if s.unlocked() {
 					if ok, text := s.mayRace(); !ok {
-						return true, "nobody leads, and this member may not: " + text
+						return true, "there is no leader, and this member may not lead: " + text
 					}
 				}
 				if s.stranded() {
@@ -139,8 +139,8 @@ func upstreamRules() []rule {
 			},
 			when: func(s *State) (bool, string) {
 				p := s.pg()
-				return told(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
-					"this server was a primary, and what its upstream may send would be written over that history", "no upstream is to be left")
+				return reasonFor(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
+					"this server was a primary: detaching it, because WAL from its upstream could overwrite its own", "there is no upstream to detach from")
 			},
 			do:     func(e *effects) { e.operate(Follow{Certain: true}) },
 			status: secondaryStatus,
@@ -151,14 +151,14 @@ func upstreamRules() []rule {
 				up := s.upstream()
 				forked, where := s.forked()
 				switch {
-				case forked && s.standbyUp() && !s.Settings.Pause && !s.deserts():
+				case forked && s.standbyUp() && !s.Settings.Pause && !s.avoidsLeader():
 					return true, where
-				case up == nil || s.deserts() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
-					return false, "no other upstream is to be followed"
-				case s.unjudged():
-					return true, "whether our history is a part of " + string(s.leader().Name) + "'s is to be found out before it is followed"
+				case up == nil || s.avoidsLeader() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
+					return false, "the upstream does not have to change"
+				case s.needsComparison():
+					return true, "the timeline history must be compared with that of " + string(s.leader().Name) + " before following it"
 				default:
-					return false, "our history is known to be a part of the new leader's"
+					return false, "the local history is known to be a part of the new leader's"
 				}
 			},
 			do: func(e *effects) {
@@ -174,7 +174,7 @@ func upstreamRules() []rule {
 			when: func(s *State) (bool, string) {
 				up, alone := s.upstream(), s.Settings.Tags.NoStream && s.otherLeads() && s.pg().ConfiguredUpstream != ""
 				switch {
-				case up == nil && !alone, s.deserts():
+				case up == nil && !alone, s.avoidsLeader():
 					return false, "there is no other upstream"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
@@ -200,21 +200,21 @@ func upstreamRules() []rule {
 				m, known := s.view().Member(s.leader().Name)
 				switch {
 				case !s.otherLeads():
-					return false, "nobody else leads"
+					return false, "no other member leads"
 				case s.Settings.Pause:
 					return false, "maintenance mode is on"
 				case s.pg().Streaming || s.Settings.Tags.NoStream:
-					return false, "it streams"
+					return false, "PostgreSQL is streaming"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
 				case !known || !s.serves(m):
 					return false, "the leader's PostgreSQL is not a primary yet"
-				case s.deserts():
-					return false, "a successor may be needed"
+				case s.avoidsLeader():
+					return false, "the leader may be dead, and a successor may be needed"
 				case s.replayHeld() != "":
 					return false, s.replayHeld()
 				case s.Now < s.timeoutEnd():
-					return false, "it has not been without a stream for long"
+					return false, "the stream has not been down for long"
 				default:
 					return true, fmt.Sprintf("no stream from %s for %s", s.leader().Name,
 						s.Now.Sub(s.lastProgress()).Round(time.Millisecond))
@@ -236,7 +236,7 @@ func (s *State) forked() (bool, string) {
 	}
 	for _, l := range s.view().History.Lines {
 		if l.Timeline == s.pg().Timeline && s.position() > l.LSN {
-			return true, fmt.Sprintf("%s's history left timeline %d at %s, and we are at %s", s.leader().Name, l.Timeline, l.LSN, s.position())
+			return true, fmt.Sprintf("%s's history left timeline %d at %s, and this member is at %s", s.leader().Name, l.Timeline, l.LSN, s.position())
 		}
 	}
 	return false, ""
@@ -246,7 +246,7 @@ func (s *State) forked() (bool, string) {
 // promotions give their timelines the same number. So timeline numbers are proof in only two cases. Either the leader's
 // is higher. Or the leader is still a standby on the same timeline, and this server has streamed since its start;
 // before that it may have been promoted unnoticed.
-func (s *State) unjudged() bool {
+func (s *State) needsComparison() bool {
 	forked, _ := s.forked()
 	switch {
 	case forked:

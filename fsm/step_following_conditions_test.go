@@ -94,7 +94,7 @@ func trioSynchronous(s *State) {
 // trioLeaderSilent makes b the synchronous standby, and ends a's heartbeats.
 func trioLeaderSilent(s *State) {
 	trioSynchronous(s)
-	s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseSilent})
+	s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseSilent})
 }
 
 func trioVoted(s *State) {

@@ -11,13 +11,13 @@ func initRules() []rule {
 				case !s.Postgres.Known:
 					return false, "PostgreSQL has not been observed yet"
 				case !s.Keeper.Up:
-					return false, "the keeper is not there yet"
+					return false, "the keeper is not connected yet"
 				case s.Store.Read == 0:
 					// A watch's first view may be this node's own stale copy of the store. The member's role must follow from the
 					// current state.
-					return false, "the store has not answered a linearizable read yet"
+					return false, "the DCS has not answered a linearizable read yet"
 				default:
-					return true, "the store and PostgreSQL have been observed"
+					return true, "the DCS and PostgreSQL have been observed"
 				}
 			},
 			do: func(e *effects) {
@@ -34,17 +34,17 @@ func initRules() []rule {
 				case !s.Postgres.Known || !s.Keeper.Up || !s.primaryUp():
 					return false, "no primary is known to run here"
 				case s.paused():
-					return false, "maintenance mode was on when the keeper's deadline was taken away"
+					return false, "the keeper was disarmed for maintenance mode"
 				case s.Keeper.Armed:
-					return false, "the keeper's deadline stands"
+					return false, "the keeper has a deadline"
 				case s.phaseAge() < s.Settings.TTL:
-					return false, "the store has not been asked for long"
+					return false, "the agent has waited for the DCS for less than a ttl"
 				default:
-					return true, "PostgreSQL accepts writes, and for a ttl the store has not said that it may"
+					return true, "PostgreSQL accepts writes, and for a whole ttl the DCS has not confirmed that this member leads"
 				}
 			},
 			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "a primary that nothing is known about", Mode: "fast"})
+				e.beginDemotion(DemoteWork{Why: "the DCS has not confirmed that this primary leads", Mode: "fast"})
 			},
 			status: func(*State) string {
 				return "demoted self because DCS is not accessible and I was a leader"
@@ -53,7 +53,7 @@ func initRules() []rule {
 		{
 			id: "waiting", when: func(s *State) (bool, string) {
 				if s.Store.Why != "" {
-					return true, "waiting for the store: " + s.Store.Why
+					return true, "waiting for the DCS: " + s.Store.Why
 				}
 				return true, "waiting for the first observations"
 			},

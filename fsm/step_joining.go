@@ -66,12 +66,12 @@ func foreignRule() rule {
 		id: "foreign-cluster", trigger: ForeignCluster,
 		when: func(s *State) (bool, string) {
 			switch {
-			case s.paused() && restful(s.Phase):
+			case s.paused() && idlePhase(s.Phase):
 				return false, "maintenance mode is on"
 			case !s.foreign():
-				return false, "the data directory's system identifier is not at odds with the store's"
-			case s.primaryUp() && s.believes() && s.Phase != Joining:
-				return false, "the initialize key is at odds with the primary under the lease"
+				return false, "the data directory's system identifier does not conflict with the one in the DCS"
+			case s.primaryUp() && s.mayActAsLeader() && s.Phase != Joining:
+				return false, "the initialize key has another system identifier, but the leader's primary is left running"
 			default:
 				return true, text(s)
 			}
@@ -88,9 +88,9 @@ func joiningEmptyRules() []rule {
 		{
 			id: "release-without-data", when: func(s *State) (bool, string) {
 				if !empty(s) || !s.holds() {
-					return false, "no lease is held without data"
+					return false, "the data directory is not empty, or this member does not hold the leader lock"
 				}
-				return true, "the leader key is ours, but the data directory is empty"
+				return true, "this member holds the leader lock, but its data directory is empty"
 			},
 			do: func(e *effects) { e.releaseKey(0, nil) },
 			status: func(*State) string {
@@ -140,7 +140,7 @@ func joiningEmptyRules() []rule {
 		},
 		{
 			id: "waiting-for-primary", when: func(s *State) (bool, string) {
-				return told(empty(s), "no data here, and no primary to copy from yet", "there is data here")
+				return reasonFor(empty(s), "no data here, and no primary to copy from yet", "there is data here")
 			},
 			status: func(*State) string { return "waiting for leader to bootstrap" },
 		},
@@ -165,7 +165,7 @@ func claimable(s *State) (bool, string) {
 	case v.Initialize.Version != 0:
 		return false, "the cluster exists, or is being created"
 	case len(s.Memory.Members) > 0 && s.freeFor() < s.situation().ComebackWait():
-		return false, "the store knows no cluster, and this member remembers one: who has its data may lead first"
+		return false, "the DCS has no cluster, but this member remembers one: a member with its data may lead first"
 	case !s.Settings.MayBootstrap:
 		return false, "the configuration has no bootstrap section"
 	case s.kindUnknown():
@@ -177,7 +177,7 @@ func claimable(s *State) (bool, string) {
 	case s.Settings.Pause:
 		return false, "maintenance mode is on"
 	default:
-		return true, "no cluster exists in the store, and there is no data here"
+		return true, "no cluster exists in the DCS, and there is no data here"
 	}
 }
 
@@ -186,16 +186,16 @@ func deadClaim(s *State) (bool, string) {
 	i := s.view().Initialize
 	switch {
 	case i.Version == 0 || i.SystemID != "":
-		return false, "no claim stands"
+		return false, "no member has claimed the right to create the cluster"
 	case i.By == s.Self && s.Boots.Stage == "" && empty(s):
-		return true, "the claim is our own, from an attempt that is over"
+		return true, "this member's own claim to create the cluster is left from an earlier attempt"
 	}
 	for _, g := range s.Gone {
 		if g.Name == i.By && s.Now >= g.At.Add(2*s.Settings.TTL) {
 			return true, string(i.By) + ", which claimed the right to create the cluster, has been gone for two ttl"
 		}
 	}
-	return false, "the member that claimed it may still be at work"
+	return false, "the member that is creating the cluster may still be running"
 }
 
 // adoptRule applies when a primary runs here and this member holds the lease. An agent finds its primary like that when
@@ -207,12 +207,12 @@ func adoptRule() rule {
 			switch {
 			case !s.primaryUp() || s.unseen():
 				return false, "no primary runs here"
-			case !s.believes():
-				return false, "the leader key is not confirmed as ours"
+			case !s.mayActAsLeader():
+				return false, "this member does not hold a confirmed leader lock"
 			case s.Phase != Joining && !s.Postgres.Promoted:
 				return false, "this agent did not promote it"
 			default:
-				return true, "the running primary and the confirmed leader key are ours"
+				return true, "a primary is running here, and this member holds the confirmed leader lock"
 			}
 		},
 		do: func(e *effects) {
@@ -227,8 +227,8 @@ func adoptRule() rule {
 func joiningRunningRules() []rule {
 	return []rule{
 		{
-			id: "confirm", when: func(s *State) (bool, string) { return s.unsure() },
-			do: func(e *effects) { e.lookAgain() },
+			id: "confirm", when: func(s *State) (bool, string) { return s.lockUnconfirmed() },
+			do: func(e *effects) { e.rereadLock() },
 		},
 		resumeRule(),
 		adoptRule(),
@@ -238,9 +238,9 @@ func joiningRunningRules() []rule {
 				case !s.primaryUp():
 					return false, "no primary runs here"
 				case !s.unlocked() || s.Store.DownSince != 0:
-					return false, "the leader key is taken, or the store doesn't answer"
+					return false, "the leader lock is taken, or the DCS doesn't answer"
 				case s.Lease.ID == "":
-					return true, "a primary runs here and the leader key is free; waiting for a lease"
+					return true, "a primary runs here and the leader lock is free; waiting for a lease"
 				}
 				if taken, text := s.syncTaken(); taken {
 					return false, text
@@ -251,7 +251,7 @@ func joiningRunningRules() []rule {
 				if known := s.view().History.Timeline(); s.pg().Timeline < known {
 					return false, fmt.Sprintf("its timeline %d is behind the cluster's, %d", s.pg().Timeline, known)
 				}
-				return true, "a primary runs here and the leader key is free"
+				return true, "a primary runs here and the leader lock is free"
 			},
 			do: func(e *effects) {
 				if e.Lease.ID != "" {
@@ -263,10 +263,10 @@ func joiningRunningRules() []rule {
 		{
 			id: "unclaimed-primary", trigger: PrimaryUnclaimed,
 			when: func(s *State) (bool, string) {
-				return told(s.primaryUp(), "PostgreSQL accepts writes, and the leader key is not ours", "PostgreSQL accepts no writes")
+				return reasonFor(s.primaryUp(), "PostgreSQL accepts writes, but this member does not hold the leader lock", "PostgreSQL accepts no writes")
 			},
 			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "a primary without the leader key", Mode: "fast"})
+				e.beginDemotion(DemoteWork{Why: "this primary does not hold the leader lock", Mode: "fast"})
 			},
 			status: func(*State) string {
 				return "demoting self because I do not have the lock and I was a leader"
@@ -275,17 +275,17 @@ func joiningRunningRules() []rule {
 		{
 			id: "adopt-replica", trigger: ReplicaFound,
 			when: func(s *State) (bool, string) {
-				return told(s.standbyUp(), "PostgreSQL runs in recovery", "PostgreSQL doesn't run in recovery")
+				return reasonFor(s.standbyUp(), "PostgreSQL runs in recovery", "PostgreSQL doesn't run in recovery")
 			},
 			status: secondaryStatus,
 		},
 		{
 			id: "holder-unresponsive", trigger: StartTimedOut,
 			when: func(s *State) (bool, string) {
-				silent, text := s.unserving()
+				silent, text := s.hanging()
 				switch {
-				case !s.believes() || !silent:
-					return false, "the leader key isn't ours, or " + text
+				case !s.mayActAsLeader() || !silent:
+					return false, "this member does not hold the leader lock, or " + text
 				case s.Settings.Pause:
 					return false, text + ", but maintenance mode is on"
 				case s.phaseAge() < s.Settings.PrimaryStartTimeout:
@@ -293,7 +293,7 @@ func joiningRunningRules() []rule {
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, text + ", but no replica can take over"
 				default:
-					return true, "the leader key is ours, PostgreSQL has not answered within primary_start_timeout, and a replica can take over"
+					return true, "this member holds the leader lock, PostgreSQL has not answered within primary_start_timeout, and a replica can take over"
 				}
 			},
 			do: func(e *effects) {
@@ -305,7 +305,7 @@ func joiningRunningRules() []rule {
 			id: "still-starting", when: func(s *State) (bool, string) {
 				return s.unresponsive()
 			},
-			status: silentStatus("PostgreSQL is still starting up"),
+			status: unresponsiveStatus("PostgreSQL is still starting up"),
 		},
 	}
 }
@@ -317,8 +317,8 @@ func joiningStoppedRules() []rule {
 		{
 			id: "revive", trigger: ReviveNeeded,
 			when: func(s *State) (bool, string) {
-				return told(s.believes() && !s.pg().Data.Standby, "the leader key is ours and the data is a primary's",
-					"the leader key is not ours, or the data is a standby's")
+				return reasonFor(s.mayActAsLeader() && !s.pg().Data.Standby, "this member holds the leader lock, and has a primary's data directory",
+					"this member does not hold the leader lock, or has a standby's data directory")
 			},
 			do: func(e *effects) { e.beginRevival() },
 		},
@@ -332,7 +332,7 @@ func joiningStoppedRules() []rule {
 		{
 			id: "start-standby", trigger: StandbyStartNeeded,
 			when: func(s *State) (bool, string) {
-				return told(s.Store.Known, "nobody else leads", "nothing is known of the store")
+				return reasonFor(s.Store.Known, "no other member leads", "the DCS has not been read yet")
 			},
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinStartAlone)

@@ -41,7 +41,7 @@ func promotingRules() []rule {
 		},
 		rule{
 			id: "failed", trigger: PromoteFailed,
-			when: always("the promotion ended, and PostgreSQL is no primary"),
+			when: always("the promotion ended, but PostgreSQL is not a primary"),
 			do: func(e *effects) {
 				e.promotionFailed()
 				e.beginDemotion(DemoteWork{Why: "the promotion failed", Mode: "fast"})
@@ -63,10 +63,10 @@ func stuckRule() rule {
 			case !s.busy():
 				return false, "the promotion has ended"
 			case still < s.hungTimeout():
-				return false, "recovery goes on"
+				return false, "recovery is making progress"
 			case s.Settings.Pause:
 				return false, text + ", but maintenance mode is on"
-			case !s.relieved():
+			case !s.othersCanLead():
 				return false, text + ", but no replica can take over"
 			default:
 				return true, text + ", and another replica can take over"
@@ -76,7 +76,7 @@ func stuckRule() rule {
 			e.Unfit.Why = "its recovery did not end; restore_command may hang"
 			e.promotionFailed()
 			e.Unfit.Until = e.Now.Add(2 * e.situation().ComebackWait()) // the other one may have to start its PostgreSQL
-			e.beginDemotion(DemoteWork{Why: "the promotion does not end", Mode: "kill"})
+			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
 		},
 		status: func(*State) string { return "not promoting because failed to promote" },
 	}
@@ -107,9 +107,9 @@ func leadingRules() []rule {
 			id: "not-primary", trigger: NotPrimary,
 			when: func(s *State) (bool, string) {
 				if !s.standbyUp() || s.busy() {
-					return false, "PostgreSQL is no standby"
+					return false, "PostgreSQL is not a standby"
 				}
-				return true, "PostgreSQL is in recovery, and the leader key is ours"
+				return true, "PostgreSQL is in recovery, and this member holds the leader lock"
 			},
 			do:     func(e *effects) { e.promote() },
 			status: func(*State) string { return "promoted self to leader because I had the session lock" },
@@ -127,11 +127,11 @@ func leadingRules() []rule {
 	return append(rules, lingeringRule(), hungRule(), preparingRule(), stallingRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),
+			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
 		},
 		rule{
 			id: "leading", when: func(s *State) (bool, string) {
-				return true, fmt.Sprintf("the leader key is ours, believed for %s more",
+				return true, fmt.Sprintf("this member holds the leader lock; the local lease deadline is in %s",
 					s.leaseDeadline().Sub(s.Now).Round(time.Millisecond))
 			},
 			status: leaderStatus,
@@ -153,7 +153,7 @@ func hungRule() rule {
 	return rule{
 		id: "hung", trigger: StartTimedOut,
 		when: func(s *State) (bool, string) {
-			silent, text := s.unserving()
+			silent, text := s.hanging()
 			if !silent || s.Postgres.Silent == 0 {
 				return false, text
 			}
@@ -170,7 +170,7 @@ func hungRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: "the primary answers nothing", Mode: "kill"})
+			e.beginDemotion(DemoteWork{Why: "the primary does not answer", Mode: "kill"})
 		},
 		status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
 	}
@@ -184,15 +184,15 @@ func keyMissingRule() rule {
 
 func (s *State) keyMissing() (bool, string) {
 	if !s.holds() || !s.unlocked() || s.Store.View.Revision < s.Store.Floor {
-		return false, "the leader key is there"
+		return false, "the leader lock exists"
 	}
 	if replaced, why := s.situation().Replaced(); replaced {
-		return false, "the leader key is not taken back: " + why
+		return false, "the leader lock is not taken back: " + why
 	}
 	if s.Lease.ID == "" {
-		return true, "the leader key has gone with its lease, and nobody else leads; waiting for another lease"
+		return true, "the leader lock has expired with its lease, and no other member leads; waiting for a new lease"
 	}
-	return true, "the leader key is gone, and nobody else leads; taking it back"
+	return true, "the leader lock is gone, and no other member leads; taking it back"
 }
 
 func (e *effects) takeBack() {
@@ -212,12 +212,11 @@ func lingeringRule() rule {
 		id: "lingering", when: func(s *State) (bool, string) {
 			switch {
 			case s.Postgres.Lingers == 0 || s.busy() || s.Settings.Pause:
-				return false, "no stopped server lingers"
+				return false, "PostgreSQL is not stuck in a shutdown"
 			case s.Now < s.Postgres.Lingers.Add(lingerLimit):
-				return false, "the stopped server may end by itself"
+				return false, "PostgreSQL is shutting down, and may finish by itself"
 			default:
-				return true, "somebody stopped PostgreSQL; its last checkpoint is written, and it still waits for a standby or " +
-					"the archiver: it is ended, to be started again"
+				return true, "PostgreSQL was stopped from outside and has written its shutdown checkpoint, but still waits for a standby or the archiver; stopping it immediately, to start it again"
 			}
 		},
 		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: 5 * time.Second}) },
@@ -233,7 +232,7 @@ func dataLostRule() rule {
 			if s.pg().Running || s.unseen() || !empty(s) {
 				return false, "there is a server, or data to start one from"
 			}
-			return true, "the leader key is ours, but the data directory is empty"
+			return true, "this member holds the leader lock, but its data directory is empty"
 		},
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: "the data directory is empty", Mode: "kill"})

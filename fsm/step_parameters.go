@@ -19,7 +19,7 @@ func outgrownRule() rule {
 			case !outgrown:
 				return false, text
 			case s.busy() || s.unseen():
-				return false, "an operation is under way, or what it left has not been seen"
+				return false, "an operation is under way, or its result has not been observed yet"
 			default:
 				return true, text
 			}
@@ -40,10 +40,10 @@ func (s *State) outgrown() (bool, string) {
 		return s.copyRestart()
 	case why == "" || !s.standbyUp():
 		return false, "replay isn't held up by parameters"
-	case s.Settings.Pause && !s.believes(): // unless it is to be promoted
-		return false, "maintenance mode is on, and replay stands still until somebody restarts PostgreSQL: " + why
+	case s.Settings.Pause && !s.mayActAsLeader(): // unless it is to be promoted
+		return false, "maintenance mode is on, and replay is paused until you restart PostgreSQL: " + why
 	default:
-		return true, "the primary's parameters were raised, and replay stands still until PostgreSQL is restarted: " + why
+		return true, "the primary's parameters were raised, and replay is paused until PostgreSQL is restarted: " + why
 	}
 }
 

@@ -21,13 +21,13 @@ func pausedLeadingRules() []rule {
 				switch {
 				case !s.paused():
 					return false, "maintenance mode is off"
-				case s.believes():
-					return false, "the leader key is ours"
+				case s.mayActAsLeader():
+					return false, "this member holds the leader lock"
 				case s.holds():
 					return true, "maintenance mode is on: PostgreSQL stays a primary, although the lease is not confirmed"
 				default:
 					_, text := s.mayTakeKey()
-					return true, "maintenance mode is on: PostgreSQL stays a primary without the leader key; " + text
+					return true, "maintenance mode is on: PostgreSQL stays a primary without the leader lock; " + text
 				}
 			},
 			do: func(e *effects) {
@@ -59,14 +59,14 @@ func resumedRule() rule {
 			switch {
 			case s.Settings.Pause || s.Store.ResumedAt != s.Now:
 				return false, "maintenance mode has not ended just now"
-			case s.believes():
-				return false, "the leader key is ours"
+			case s.mayActAsLeader():
+				return false, "this member holds the leader lock"
 			case s.Keeper.Armed || !s.primaryUp() || s.unseen():
 				return false, "the keeper has a deadline, or PostgreSQL is no primary"
 			case s.otherLeads():
-				return false, "somebody else leads"
+				return false, "another member leads"
 			default:
-				return true, "maintenance mode is over, and leaves a primary whose lease is not confirmed"
+				return true, "maintenance mode has ended, and this primary's lease is not confirmed"
 			}
 		},
 		do: func(e *effects) {
@@ -80,14 +80,14 @@ func resumedRule() rule {
 // rereadsAfterResume reports whether a primary gets another read of the store after maintenance mode, instead of being
 // stopped for a failed call. Calls that were in flight while the agent hung have timed out, even if the store is
 // healthy.
-func (s *State) askingAnew() bool {
+func (s *State) rereadsAfterResume() bool {
 	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.unlocked()
-	return failed && s.Now < s.anewEnd() && s.primaryUp() && !s.Keeper.Armed && !s.holds() && !s.otherLeads()
+	return failed && s.Now < s.rereadDeadline() && s.primaryUp() && !s.Keeper.Armed && !s.holds() && !s.otherLeads()
 }
 
 // rereadDeadline gives the store the time of one call, and less than the other members wait before they race
 // (resumedEnd).
-func (s *State) anewEnd() events.Instant {
+func (s *State) rereadDeadline() events.Instant {
 	if s.Phase != Joining || s.Store.ResumedAt == 0 {
 		return 0
 	}
@@ -96,7 +96,7 @@ func (s *State) anewEnd() events.Instant {
 
 // idlePhase reports whether maintenance mode keeps the agent from exiting in this phase if it finds another cluster's
 // data. The other phases are in the middle of an operation.
-func restful(p Phase) bool {
+func idlePhase(p Phase) bool {
 	switch p {
 	case Joining, Starting, Following, Rejoining, Racing, Leading, Relaying:
 		return true
@@ -113,7 +113,7 @@ func pausedForeignRule() rule {
 			if !s.paused() || !s.foreign() || s.busy() {
 				return false, "maintenance mode is off, or the data is the cluster's"
 			}
-			return true, "maintenance mode is on, and the data directory belongs to another cluster than the store's"
+			return true, "maintenance mode is on, and the data directory belongs to another cluster than the DCS's"
 		},
 		do:     func(e *effects) { e.letGo() },
 		status: func(*State) string { return "released leader lock because the system identifier has changed" },
@@ -126,13 +126,13 @@ func (s *State) noPrimary() (bool, string) {
 	case !s.paused():
 		return false, "maintenance mode is off"
 	case s.unseen() || !s.Postgres.Known:
-		return false, "an operation is under way, or what it left has not been seen"
+		return false, "an operation is under way, or its result has not been observed yet"
 	case !s.pg().Running:
 		return true, "maintenance mode is on, and PostgreSQL is down: it is not started"
 	case s.standbyUp():
 		return true, "maintenance mode is on, and PostgreSQL is in recovery"
 	default:
-		return false, "PostgreSQL is no standby, and not down"
+		return false, "PostgreSQL is neither a standby nor down"
 	}
 }
 
@@ -142,10 +142,10 @@ func givingUpRule() rule {
 		id: "paused-giving-up", when: func(s *State) (bool, string) {
 			ok, text := s.noPrimary()
 			if ok && !s.holds() {
-				return false, "the leader key isn't ours"
+				return false, "this member does not hold the leader lock"
 			}
 			if ok {
-				text += "; the leader key is given up"
+				text += "; releasing the leader lock"
 			}
 			return ok, text
 		},
@@ -185,21 +185,21 @@ func (s *State) mayTakeKey() (bool, string) {
 	_, alive := s.view().Member(f.Candidate)
 	switch {
 	case s.Store.DownSince != 0 || !s.Store.Known:
-		return false, "the store doesn't answer"
+		return false, "the DCS doesn't answer"
 	case s.Store.View.Revision < s.Store.Floor || s.leader().Name == s.Self:
-		return false, "what became of the leader key is being read"
+		return false, "the leader lock is being read again"
 	case !s.unlocked():
 		return false, "leader is " + orNone(string(s.leader().Name))
 	case s.Lease.ID == "":
-		return false, "there is no lease to take the leader key under yet"
+		return false, "there is no lease to take the leader lock under yet"
 	case !s.primaryUp() || s.foreign():
-		return false, "it does not answer, or is another cluster's"
+		return false, "PostgreSQL does not answer, or belongs to another cluster"
 	case s.pg().Timeline < known:
 		return false, fmt.Sprintf("its timeline %d is behind the cluster's, %d", s.pg().Timeline, known)
 	case f.Candidate != "" && f.Candidate != s.Self && alive:
 		return false, "an operator asked for " + string(f.Candidate)
 	default:
-		return true, "the leader key is free, and is taken"
+		return true, "the leader lock is free: taking it"
 	}
 }
 
@@ -213,14 +213,14 @@ func toleratedRule() rule {
 			case !s.paused():
 				return false, "maintenance mode is off"
 			case !s.primaryUp() || s.unseen():
-				return false, "PostgreSQL is no primary"
+				return false, "PostgreSQL is not a primary"
 			default:
 				return true, "maintenance mode is on, and PostgreSQL is a primary: it is left alone"
 			}
 		},
 		do: func(e *effects) { e.resetWork() },
 		status: func(s *State) string {
-			if s.believes() {
+			if s.mayActAsLeader() {
 				return leaderStatus(s)
 			}
 			return "continue to run as primary without lock"
@@ -245,7 +245,7 @@ func pausedStoppedRule() rule {
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
 			case s.finishing() || s.Rejoin.Reinit:
-				return false, "its agent stopped it, and has not finished"
+				return false, "the agent stopped PostgreSQL for an operation that is not finished"
 			case slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Kind == "start" }):
 				return false, "an operator asked for it to be started"
 			default:
@@ -312,16 +312,16 @@ func leavingRule() rule {
 			case !s.Demote.Leave:
 				return false, "PostgreSQL is not to be left running"
 			case !s.Keeper.Up || !s.Keeper.Armed || s.Keeper.Fencing || !s.pg().Running:
-				return false, "no deadline stands that could end PostgreSQL"
+				return false, "the keeper has no deadline that could stop PostgreSQL"
 			case s.Keeper.Refuses:
-				return true, "the keeper does not give up its deadline (" + s.Keeper.Why + "); PostgreSQL is stopped in order"
+				return true, "the keeper refuses to drop its deadline (" + s.Keeper.Why + "); shutting PostgreSQL down cleanly"
 			default:
-				return true, "taking the keeper's deadline away before the agent ends"
+				return true, "removing the keeper's deadline before the agent exits"
 			}
 		},
 		do: func(e *effects) {
 			if e.Keeper.Refuses {
-				e.beginDemotion(DemoteWork{Why: "the agent is ending", Mode: "fast", Exit: e.Demote.Exit, ExitText: e.Demote.ExitText})
+				e.beginDemotion(DemoteWork{Why: "the agent is shutting down", Mode: "fast", Exit: e.Demote.Exit, ExitText: e.Demote.ExitText})
 			}
 		},
 		status: func(*State) string { return "stopping" },

@@ -11,10 +11,10 @@ const (
 	// probeTimeout limits the probes of the peers, so that a dead host does not delay the race (S16).
 	probeTimeout = 300 * time.Millisecond
 	// slowProbeTimeout replaces it for a member that can't lead without the answers.
-	patientProbe = time.Second
+	slowProbeTimeout = time.Second
 	// orphanProbeTimeout replaces it if maintenance mode has left a primary without an agent and a deadline. To mistake a
 	// slow answer for its death would make a second primary.
-	leftTimeout = 3 * time.Second
+	orphanProbeTimeout = 3 * time.Second
 	// raceRetry is the pause before an undecided race is run again.
 	raceRetry = 200 * time.Millisecond
 	// keptRetry replaces it while a primary without an agent is followed, which may go on for hours.
@@ -32,10 +32,10 @@ func racingRules() []rule {
 		{
 			id: "won", trigger: RaceWon,
 			when: func(s *State) (bool, string) {
-				if !s.believes() {
-					return false, "the leader key is not confirmed as ours"
+				if !s.mayActAsLeader() {
+					return false, "this member does not hold a confirmed leader lock"
 				}
-				return true, "the leader key is ours"
+				return true, "this member holds the leader lock"
 			},
 			do: func(e *effects) {
 				e.answerRequest()
@@ -68,17 +68,17 @@ func racingRules() []rule {
 			id: "asking", when: func(s *State) (bool, string) {
 				switch {
 				case s.busy() && s.Race.Kept:
-					return true, "following the living primary again"
+					return true, "following the former primary again, which is still running"
 				case s.busy() && s.Race.Source != "":
-					return true, "getting from " + string(s.Race.Source) + " what this member lacks"
+					return true, "streaming from " + string(s.Race.Source) + " the WAL that this member lacks"
 				case s.busy():
-					return true, "leaving the old upstream before voting"
+					return true, "detaching from the old upstream before voting"
 				case s.InFlight(ProbePeers{}):
 					return true, "asking the peers for their positions"
 				case s.InFlight(AcquireLeader{}), s.InFlight(SeizeLeader{}):
-					return true, "taking the leader key"
-				case s.Store.Read < s.Race.Began && s.Race.Stage == raceJudge:
-					return true, "reading the store once more"
+					return true, "taking the leader lock"
+				case s.Store.Read < s.Race.Began && s.Race.Stage == raceCompare:
+					return true, "reading the DCS once more"
 				case s.Race.Stage == raceWait && s.Now < s.Race.RetryAt:
 					return true, s.Race.Verdict
 				default:
@@ -86,7 +86,7 @@ func racingRules() []rule {
 				}
 			},
 			do: func(e *effects) {
-				if e.Race.Stage == raceJudge && e.Store.Read < e.Race.Began {
+				if e.Race.Stage == raceCompare && e.Store.Read < e.Race.Began {
 					e.refresh()
 				}
 			},
@@ -94,15 +94,15 @@ func racingRules() []rule {
 		},
 		{
 			id: "ask", when: func(s *State) (bool, string) {
-				return told(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking everybody for positions of now", "everybody has been asked")
+				return reasonFor(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking all members for their current WAL positions", "all members have been asked")
 			},
 			do:     func(e *effects) { e.probe() },
 			status: raceStatus,
 		},
 		{
 			id: "leave-again", when: func(s *State) (bool, string) {
-				return told(s.Race.Kept && succession.LivingPrimary(s.Race.Peers) == "",
-					"the primary that was followed again is gone", "it isn't followed, or lives")
+				return reasonFor(s.Race.Kept && succession.LivingPrimary(s.Race.Peers) == "",
+					"the former primary that this member was following is gone", "no former primary is being followed, or it is still running")
 			},
 			do:     func(e *effects) { e.beginRace() },
 			status: raceStatus,
@@ -125,7 +125,7 @@ func racingRules() []rule {
 			status: raceStatus,
 		},
 		{
-			id: "take", when: always("nobody who answered is better placed"),
+			id: "take", when: always("no member that answered is a better candidate"),
 			do: func(e *effects) {
 				e.Race.acquire()
 				if e.otherLeads() {
@@ -143,7 +143,7 @@ func racingRules() []rule {
 // after the vote.
 func (e *effects) beginRace() {
 	e.Race.begin(e.Now, e.pg().ConfiguredUpstream)
-	if e.called() {
+	if e.voteNeeded() {
 		e.leaveForVote()
 	} else {
 		e.operate(Follow{})
@@ -190,7 +190,7 @@ func (e *effects) keepOrphan() {
 func (e *effects) staleRace() {
 	if e.Phase == Racing && e.Race.Stage != raceDetach {
 		e.Race.dropAnswers()
-		e.Race.wait("time has jumped, so what the peers said is old", e.Now)
+		e.Race.wait("the agent was frozen or the host suspended, so the peers' answers are stale", e.Now)
 	}
 }
 
@@ -199,14 +199,14 @@ func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
 	e.refresh()
 	left, timeout := e.Pause.Left, probeTimeout
-	if !e.lasted() && !e.race().Complete() {
-		timeout = patientProbe // without an answer it would have to wait longer
+	if !e.streamedToEnd() && !e.race().Complete() {
+		timeout = slowProbeTimeout // without an answer it would have to wait longer
 	}
 	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
 		addr := PeerAddr{Name: left.Name, APIURL: left.APIURL}
 		if up, ok := left.Upstream(); ok {
-			addr.Postgres, timeout = &up, leftTimeout
+			addr.Postgres, timeout = &up, orphanProbeTimeout
 		}
 		peers = append(peers, addr)
 	}

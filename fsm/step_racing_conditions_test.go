@@ -16,7 +16,7 @@ func raceQuorum() *State {
 	s := election()
 	s.Now = events.Instant(time.Hour)
 	s.Settings.TTL, s.Settings.LoopWait, s.Settings.MaximumLagOnFailover = 10*time.Second, 2*time.Second, 1000
-	s.Since, s.Memory.Free, s.Store.Read, s.Race.Began, s.Race.Stage = s.Now, s.Now, s.Now, s.Now, raceJudge
+	s.Since, s.Memory.Free, s.Store.Read, s.Race.Began, s.Race.Stage = s.Now, s.Now, s.Now, s.Now, raceCompare
 	s.Lease = Lease{ID: "L", TTL: s.Settings.TTL, Sent: s.Now}
 	s.Store.View.Members = []events.Member{raceMember("a"), raceMember("c")}
 	s.Store.View.Initialize, s.Postgres.State.Data.SystemID = events.Initialize{Version: 1, SystemID: testSystemID}, testSystemID
@@ -247,7 +247,7 @@ func TestASynchronousStandbyDoesNotWaitLongForAnswers(t *testing.T) {
 	if got := raceOrders[ProbePeers](raceSync(), (*effects).probe)[0].Timeout; got != probeTimeout {
 		t.Errorf("a synchronous standby waits %s", got)
 	}
-	if got := raceOrders[ProbePeers](raceAsync(), (*effects).probe)[0].Timeout; got != patientProbe {
+	if got := raceOrders[ProbePeers](raceAsync(), (*effects).probe)[0].Timeout; got != slowProbeTimeout {
 		t.Errorf("a standby that may lack commits waits %s", got)
 	}
 }

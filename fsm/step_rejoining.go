@@ -28,10 +28,10 @@ const walGone = "the WAL that this replica needs is gone from the primary"
 func rejoiningRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
-			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader && !(s.deserts() && s.standbyUp() && !s.Rejoin.Reinit) {
-				return false, "no judgement against a former leader is under way"
+			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader && !(s.avoidsLeader() && s.standbyUp() && !s.Rejoin.Reinit) {
+				return false, "no comparison with a former leader is under way"
 			}
-			return true, string(s.Rejoin.Leader) + " doesn't lead any more; comparing with it is left off"
+			return true, string(s.Rejoin.Leader) + " no longer leads; cancelling the comparison with its history"
 		},
 		do: func(e *effects) {
 			// That leader may be dead and the connection may hang. A race must not wait for it.
@@ -45,7 +45,7 @@ func rejoiningRules() []rule {
 			case s.Op != nil:
 				return true, s.Op.Kind + " is under way"
 			case s.unseen():
-				return true, "looking at what the last operation has left"
+				return true, "observing PostgreSQL after the last operation"
 			default:
 				return false, "no operation is under way"
 			}
@@ -55,15 +55,15 @@ func rejoiningRules() []rule {
 		id: "release-without-server", when: func(s *State) (bool, string) {
 			switch {
 			case !s.holds():
-				return false, "the leader key isn't ours"
+				return false, "this member does not hold the leader lock"
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
 			case s.pg().Data.Content != events.DataCluster:
-				return true, "the leader key is ours, and there is no data to start PostgreSQL from: another may lead"
+				return true, "this member holds the leader lock, but has no data to start PostgreSQL from: releasing the lock"
 			case s.Rejoin.Starts == 0:
 				return false, "PostgreSQL has not failed to start"
 			default:
-				return true, "the leader key is ours, and PostgreSQL does not start: another may lead"
+				return true, "this member holds the leader lock, but PostgreSQL does not start: releasing the lock"
 			}
 		},
 		do: func(e *effects) { e.releaseKey(0, nil) },
@@ -96,23 +96,23 @@ func rejoiningRules() []rule {
 			case !s.standbyUp():
 				return false, "PostgreSQL does not run as a standby"
 			case s.Rejoin.Reinit && s.otherLeads():
-				return false, "an operator asked for a new copy"
+				return false, "an operator asked for a reinitialization"
 			case s.Rejoin.Stage == rejoinStart:
 				return true, "PostgreSQL runs as a standby of " + string(s.Rejoin.Leader)
 			case s.holds():
-				return true, "the leader key is ours, and PostgreSQL runs as a standby"
-			case s.otherLeads() && s.deserts():
+				return true, "this member holds the leader lock, and PostgreSQL runs as a standby"
+			case s.otherLeads() && s.avoidsLeader():
 				return true, "a successor may be needed, and PostgreSQL runs as a standby"
 			case s.verdict() == events.VerdictRewind || s.verdict() == events.VerdictClone:
-				return false, "its history has forked off, so no stream lasts"
-			case s.pg().Streaming && !s.unjudged() && (s.Postgres.Lasts || !s.cannotStream()):
+				return false, "the local history has diverged, so the standby can't keep streaming"
+			case s.pg().Streaming && !s.needsComparison() && (s.Postgres.Lasts || !s.cannotStream()):
 				return true, "PostgreSQL runs as a standby, and streams"
 			case !s.otherLeads():
-				return true, "nobody leads, and PostgreSQL runs as a standby"
+				return true, "there is no leader, and PostgreSQL runs as a standby"
 			case s.verdict() == events.VerdictFollow && !s.cannotStream():
-				return true, "our history is a prefix of the upstream's: it can be followed"
+				return true, "the local history is a prefix of the upstream's, so it can be followed"
 			default:
-				return false, "its history is to be judged first"
+				return false, "the timeline histories must be compared first"
 			}
 		},
 		do: func(e *effects) {
@@ -124,8 +124,8 @@ func rejoiningRules() []rule {
 		},
 		status: secondaryStatus,
 	}, {
-		id: "confirm", when: func(s *State) (bool, string) { return s.unsure() },
-		do:     func(e *effects) { e.lookAgain() },
+		id: "confirm", when: func(s *State) (bool, string) { return s.lockUnconfirmed() },
+		do:     func(e *effects) { e.rereadLock() },
 		status: func(*State) string { return "starting as a secondary" },
 	}, resumeRule(), seedRule(), {
 		id: "start-alone", trigger: StandbyStartNeeded,
@@ -140,9 +140,9 @@ func rejoiningRules() []rule {
 			case s.pg().Data.Content == events.DataBroken:
 				return false, "the data directory can't be used: " + s.pg().Data.Problem
 			case s.Store.DownSince != 0:
-				return true, "the store does not answer, and a standby can at least be read from"
+				return true, "the DCS does not answer; starting as a standby, so that reads are possible"
 			default:
-				return true, "there is nobody to follow"
+				return true, "there is no leader to follow"
 			}
 		},
 		do: func(e *effects) {
@@ -154,11 +154,11 @@ func rejoiningRules() []rule {
 	}, {
 		id: "still-starting", when: func(s *State) (bool, string) {
 			if s.Rejoin.Reinit {
-				return false, "an operator asked for a new copy"
+				return false, "an operator asked for a reinitialization"
 			}
 			return s.unresponsive()
 		},
-		status: silentStatus("PostgreSQL is still starting up"),
+		status: unresponsiveStatus("PostgreSQL is still starting up"),
 	}, {
 		id: "wait-for-primary", when: func(s *State) (bool, string) {
 			m, ok := s.view().Member(s.leader().Name)
@@ -166,17 +166,17 @@ func rejoiningRules() []rule {
 				return false, string(m.Name) + " is a primary"
 			}
 			if s.leader().Name == "" {
-				return true, "waiting until somebody leads"
+				return true, "waiting for a leader"
 			}
 			return true, "waiting until " + string(s.leader().Name) + " is a primary"
 		},
 		status: func(*State) string { return "waiting for the leader to become a primary" },
 	}}
-	rules = append(append(rules, pausedRunningRule()), ladderRules()...)
+	rules = append(append(rules, pausedRunningRule()), rejoinStepRules()...)
 	return append(rules, rule{
 		id: "stuck", when: func(s *State) (bool, string) {
 			_, text := s.needsClone()
-			return true, "no way back is left without an operator: " + text
+			return true, "this member can't rejoin without an operator: " + text
 		},
 		status: func(*State) string { return "unable to rejoin without losing local data; reinitialize this member" },
 	})
@@ -192,16 +192,16 @@ func (s *State) verdict() events.Verdict {
 }
 
 // rejoinStepRules choose the next step: compare, follow, rewind or clone.
-func ladderRules() []rule {
+func rejoinStepRules() []rule {
 	return []rule{
 		{
 			id: "stop-to-clone", when: func(s *State) (bool, string) {
 				need, text := s.needsClone()
 				ok, _ := s.cloneable()
 				if !need || !ok || !s.pg().Running {
-					return false, "no copy is due beside a running PostgreSQL"
+					return false, "PostgreSQL does not have to be stopped for a reinitialization"
 				}
-				return true, "PostgreSQL runs, and a copy is to replace its data: " + text
+				return true, "stopping PostgreSQL to reinitialize it: " + text
 			},
 			do: func(e *effects) {
 				mode := "fast"
@@ -246,11 +246,11 @@ func ladderRules() []rule {
 		{
 			id: "judge", when: func(s *State) (bool, string) {
 				if v := s.verdict(); v == "" || v == events.VerdictWait && !s.awaitsCheckpoint() {
-					return true, "comparing our history with that of " + string(s.leader().Name)
+					return true, "comparing the timeline history with that of " + string(s.leader().Name)
 				}
-				return false, "judged: " + s.Rejoin.Verdict.Why
+				return false, "the comparison found: " + s.Rejoin.Verdict.Why
 			},
-			do:     func(e *effects) { e.judge() },
+			do:     func(e *effects) { e.compareHistory() },
 			status: rejoinStatus,
 		},
 		{
@@ -286,9 +286,9 @@ func ladderRules() []rule {
 		{
 			id: "rewind", when: func(s *State) (bool, string) {
 				if !s.rewindable() {
-					return false, "pg_rewind is not the way"
+					return false, "pg_rewind is not needed, or not possible"
 				}
-				return true, "our history forked off: " + s.Rejoin.Verdict.Why
+				return true, "the local history has diverged: " + s.Rejoin.Verdict.Why
 			},
 			do: func(e *effects) {
 				e.Rejoin.beginRewind()
@@ -315,7 +315,7 @@ func (s *State) awaitsCheckpoint() bool {
 
 // compareHistory starts a comparison. It is always with the leader, since a cascading upstream may itself still be
 // rejoining.
-func (e *effects) judge() {
+func (e *effects) compareHistory() {
 	up := e.primary()
 	if up == nil {
 		return
@@ -340,7 +340,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Judge{}.Kind():
 		if done {
 			e.Rejoin.comparisonAnswered()
-			e.Rejoin.setVerdict(e.weighVerdict(ev.Result.Divergence))
+			e.Rejoin.setVerdict(e.adjustVerdict(ev.Result.Divergence))
 			switch e.verdict() {
 			case events.VerdictWait:
 				if !e.awaitsCheckpoint() {
@@ -410,7 +410,7 @@ func (s *State) sameLeadership() bool {
 
 // unanswered says that comparisons fail. The text does not change from one attempt to the next.
 func (s *State) unanswered() string {
-	return fmt.Sprintf("comparing our history with that of %s fails, and is tried again: %s", s.Rejoin.Leader, s.Rejoin.Why)
+	return fmt.Sprintf("comparing the timeline history with that of %s failed, and is being retried: %s", s.Rejoin.Leader, s.Rejoin.Why)
 }
 
 func rejoinStatus(s *State) string {

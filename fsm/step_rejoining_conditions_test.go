@@ -23,7 +23,7 @@ func trioReinit(s *State) { s.Rejoin.Reinit = true }
 func TestAComparisonIsCancelledForAStandbyThatMayTakeOver(t *testing.T) {
 	trioCases[bool]{
 		"the leader is silent":       {trioAsIs, true},
-		"it is heard again":          {func(s *State) { s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseBeats}) }, false},
+		"it is heard again":          {func(s *State) { s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats}) }, false},
 		"PostgreSQL is down":         {trioStopped, false},
 		"the data is to be replaced": {trioReinit, false},
 	}.check(t, trioWith(trioRejoining, trioDoing(Judge{}), trioLeaderSilent), trioApplies("judge-void"))

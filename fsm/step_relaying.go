@@ -39,9 +39,9 @@ func relayingRules() []rule {
 		id: "over", trigger: RelayEnded,
 		when: func(s *State) (bool, string) {
 			if !s.holds() {
-				return true, "the leader key is not ours any more"
+				return true, "this member no longer holds the leader lock"
 			}
-			return told(!s.ReadOnly(), "this is no standby cluster any more", s.readOnly())
+			return reasonFor(!s.ReadOnly(), "this is no longer a standby cluster", s.readOnly())
 		},
 		do: func(e *effects) {
 			if e.doing(Judge{}) {
@@ -58,8 +58,8 @@ func relayingRules() []rule {
 		status: func(*State) string { return "removed leader lock because postgres is not running" },
 	}, keyMissingRule(), {
 		id: "busy", when: func(s *State) (bool, string) {
-			return told(s.unseen() && !s.doing(Judge{}), "an operation is under way, or what it left has not been seen",
-				"PostgreSQL is not being changed")
+			return reasonFor(s.unseen() && !s.doing(Judge{}), "an operation is under way, or its result has not been observed yet",
+				"no operation on PostgreSQL is under way")
 		},
 		status: relayStatus,
 	}, switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), {
@@ -90,7 +90,7 @@ func remoteRules() []rule {
 	free := func(s *State) bool { return !s.busy() && s.Now >= s.Relay.RetryAt }
 	return []rule{{
 		id: "rewind", when: func(s *State) (bool, string) {
-			return told(free(s) && s.relayRewinds(), "our history forked off the remote's: "+s.Relay.Why, "no rewind is due")
+			return reasonFor(free(s) && s.relayRewinds(), "the local history has diverged from the remote's: "+s.Relay.Why, "no rewind is due")
 		},
 		do: func(e *effects) {
 			if e.pg().Running {
@@ -107,7 +107,7 @@ func remoteRules() []rule {
 				want = up.Addr()
 			}
 			has := s.pg().ConfiguredUpstream
-			return told(free(s) && s.standby() && s.standbyUp() && has != want, "upstream should be "+orNone(want)+", is "+orNone(has),
+			return reasonFor(free(s) && s.standby() && s.standbyUp() && has != want, "upstream should be "+orNone(want)+", is "+orNone(has),
 				"no other upstream is due")
 		},
 		do:     func(e *effects) { e.operate(Follow{Upstream: e.relayUpstream()}) },
@@ -116,7 +116,7 @@ func remoteRules() []rule {
 		id: "judge", when: func(s *State) (bool, string) {
 			up, w := s.relaySource(), s.Relay
 			due := up != nil && !s.busy() && (w.Of != up.Addr() || !w.Sound && s.Now >= w.JudgeAt)
-			return told(due, "comparing our history with the remote's", "no comparison is due")
+			return reasonFor(due, "comparing the timeline history with the remote's", "no comparison is due")
 		},
 		do: func(e *effects) {
 			up := e.relaySource()
@@ -128,7 +128,7 @@ func remoteRules() []rule {
 		status: relayStatus,
 	}, {
 		id: "start", when: func(s *State) (bool, string) {
-			return told(free(s) && !s.pg().Running, "PostgreSQL is down", "no start is due")
+			return reasonFor(free(s) && !s.pg().Running, "PostgreSQL is down", "no start is due")
 		},
 		do: func(e *effects) {
 			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && e.remoteVerdict() != events.VerdictFollow
@@ -183,9 +183,9 @@ func (s *State) cannotRelay() (bool, string) {
 	case down && s.Relay.Starts >= reviveTries:
 		return true, fmt.Sprintf("PostgreSQL was started %d times and doesn't stay up, and a replica can take over", s.Relay.Starts)
 	case s.Postgres.Silent != 0 && s.pg().Running && s.Now.Sub(s.Postgres.Silent) >= s.hungTimeout():
-		return true, "PostgreSQL has answered nothing for longer than primary_start_timeout, and a replica can take over"
+		return true, "PostgreSQL has not answered for longer than primary_start_timeout, and a replica can take over"
 	default:
-		return false, "PostgreSQL runs, or may yet"
+		return false, "PostgreSQL is running, or may still start"
 	}
 }
 
@@ -201,7 +201,7 @@ func (s *State) relayTrouble() string {
 	case s.relaySource() == nil || s.relayRewinds():
 		return ""
 	case v == events.VerdictRewind || v == events.VerdictClone:
-		return "our history forked off the remote's, and can't be rewound now: " + w.Why
+		return "the local history has diverged from the remote's, and can't be rewound now: " + w.Why
 	case s.Postgres.Lasts:
 		return ""
 	case v == events.VerdictFollow && w.Gone && !s.Settings.Archive:
@@ -220,7 +220,7 @@ func relayStatus(s *State) string {
 	case trouble != "":
 		return trouble
 	case !s.pg().Ready:
-		return silentStatus("starting as a standby leader because i had the session lock")(s)
+		return unresponsiveStatus("starting as a standby leader because i had the session lock")(s)
 	case s.Store.DownSince != 0:
 		return "DCS is not accessible"
 	default:
@@ -233,7 +233,7 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 	w, done := &e.Relay, ev.Class == events.Done
 	switch ev.Action {
 	case Judge{}.Kind():
-		e.judgedRemote(ev)
+		e.comparedWithRemote(ev)
 		return
 	case Rewind{}.Kind():
 		// Whatever pg_rewind says, the histories are compared again (S23). A rewind that failed because the remote was
@@ -250,7 +250,7 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 	}
 }
 
-func (e *effects) judgedRemote(ev events.ActionFinished) {
+func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	w, d := &e.Relay, ev.Result.Divergence
 	w.Judgements++
 	w.JudgeAt = e.Now.Add(min(backoff(w.Judgements), max(e.Settings.LoopWait, waitLimit)))
@@ -283,7 +283,7 @@ func (s *State) seeRelay() {
 // keepRelay maintains the leader's keys in a standby cluster. The timelines are the remote's, so it writes no history
 // key.
 func (e *effects) keepRelay() {
-	if e.Phase != Relaying || !e.believes() || !e.standbyUp() {
+	if e.Phase != Relaying || !e.mayActAsLeader() || !e.standbyUp() {
 		return
 	}
 	v, config := e.view(), e.Recall(e.view())

@@ -20,12 +20,12 @@ func (s *State) restartAsked() (bool, string) {
 	if due, _, text := s.scheduledRestart(); due || s.Schedule != nil {
 		return due, text
 	}
-	return false, "nobody asked for a restart"
+	return false, "no restart was requested"
 }
 
 // restartable is false for a primary that could not be started again, for example without the lease (S3).
 func (s *State) restartable() bool {
-	return !s.primaryUp() || s.believes() && !s.foreign() && !s.ReadOnly()
+	return !s.primaryUp() || s.mayActAsLeader() && !s.foreign() && !s.ReadOnly()
 }
 
 // beginRestart stops PostgreSQL, checkpoint first.
@@ -59,7 +59,7 @@ func restartingRules() []rule {
 		rule{
 			id: "primary-up", trigger: Restarted,
 			when: func(s *State) (bool, string) {
-				return told(up(s) && s.primaryUp(), "the restarted primary is up", "no restarted primary is up")
+				return reasonFor(up(s) && s.primaryUp(), "the restarted primary is up", "no restarted primary is up")
 			},
 			do:     func(e *effects) { e.restarted() },
 			status: leaderStatus,
@@ -67,7 +67,7 @@ func restartingRules() []rule {
 		rule{
 			id: "standby-up", trigger: ReplicaFound,
 			when: func(s *State) (bool, string) {
-				return told(up(s) && s.standbyUp(), "the restarted standby is up", "no restarted standby is up")
+				return reasonFor(up(s) && s.standbyUp(), "the restarted standby is up", "no restarted standby is up")
 			},
 			do:     func(e *effects) { e.restarted() },
 			status: secondaryStatus,
@@ -75,7 +75,7 @@ func restartingRules() []rule {
 		rule{
 			id: "start", when: func(s *State) (bool, string) {
 				down := s.Restart.Stage == restartStopFailed && !s.unseen() && !s.pg().Running
-				return told(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again",
+				return reasonFor(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again",
 					"PostgreSQL is not to be started now")
 			},
 			do: func(e *effects) {
@@ -84,7 +84,7 @@ func restartingRules() []rule {
 					e.startPrimary()
 				} else if e.standbyLeader() {
 					e.operate(StartStandby{Upstream: e.relayUpstream()})
-				} else if up := e.upstream(); !e.unjudged() {
+				} else if up := e.upstream(); !e.needsComparison() {
 					e.operate(StartStandby{Upstream: up})
 				} else {
 					e.operate(StartStandby{})
@@ -99,7 +99,7 @@ func restartingRules() []rule {
 				case !s.Restart.Primary || s.restartLimit() <= 0 || s.Now < s.restartDeadline():
 					return false, "there is time left"
 				case s.refusing():
-					_, why := s.unserving()
+					_, why := s.hanging()
 					return false, why
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, "no replica can take over"
@@ -115,7 +115,7 @@ func restartingRules() []rule {
 		keyMissingRule(),
 		rule{
 			id: "working", when: func(s *State) (bool, string) {
-				return told(s.unseen() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
+				return reasonFor(s.unseen() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
 			},
 			status: func(s *State) string {
 				if s.Restart.Primary {

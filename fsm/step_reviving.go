@@ -33,7 +33,7 @@ func revivingRules() []rule {
 		rule{
 			id: "revived", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return told(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is no primary yet")
+				return reasonFor(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is not a primary yet")
 			},
 			do:     func(e *effects) { e.Revive = ReviveWork{} },
 			status: leaderStatus,
@@ -41,7 +41,7 @@ func revivingRules() []rule {
 		rule{
 			id: "standby-up", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return told(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
+				return reasonFor(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
 			},
 			do: func(e *effects) { e.Revive = ReviveWork{} },
 		},
@@ -51,13 +51,13 @@ func revivingRules() []rule {
 			when: func(s *State) (bool, string) {
 				switch {
 				case s.Revive.Tries < reviveTries || s.Revive.Why == "" || s.busy() || s.pg().Running:
-					return false, fmt.Sprintf("no %d starts have failed", reviveTries)
+					return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
 				case s.Settings.Pause:
 					return false, "PostgreSQL doesn't start, but the cluster is paused"
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, "PostgreSQL doesn't start, but no replica can take over"
 				default:
-					return true, fmt.Sprintf("start %d failed as those before, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
+					return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
 				}
 			},
 			do: func(e *effects) {
@@ -73,7 +73,7 @@ func revivingRules() []rule {
 					return false, fmt.Sprintf("PostgreSQL is still starting up, %d seconds until timeout",
 						int(s.Revive.Deadline.Sub(s.Now)/time.Second))
 				case s.refusing():
-					_, why := s.unserving()
+					_, why := s.hanging()
 					return false, why
 				case s.Settings.Pause:
 					return false, "primary start has timed out, but maintenance mode is on"

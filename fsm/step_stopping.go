@@ -8,18 +8,18 @@ import (
 
 // stoppingRules shut the agent down: they demote it, revoke the lease, and end the process.
 func stoppingRules() []rule {
-	return append(append([]rule{leavingRule(), silentStoreRule()}, giveUpRules()...),
+	return append(append([]rule{leavingRule(), storeDownRule()}, giveUpRules()...),
 		rule{
 			id: "revoking", when: func(s *State) (bool, string) {
 				switch {
 				case s.Demote.Leave:
 					return false, "the lease is left to expire"
 				case s.Demote.Expire:
-					return false, "the lease is left to expire: a Patroni would lead at once, and nobody has everything"
+					return false, "the lease is left to expire: a Patroni would lead at once, and no member has all WAL"
 				case s.Lease.ID == "" && !s.orphaned():
 					return false, "there is no lease to revoke"
 				case s.Store.DownSince != 0 || s.Now < s.Store.RetryAt:
-					return false, "the store does not answer; the lease will expire by itself"
+					return false, "the DCS does not answer; the lease will expire by itself"
 				default:
 					return true, "revoking the lease, and the member key with it"
 				}
@@ -38,12 +38,12 @@ func stoppingRules() []rule {
 			id: "ended", trigger: ShutDown,
 			when: func(s *State) (bool, string) {
 				if s.Demote.Leave {
-					return true, "maintenance mode is on: PostgreSQL and the leader key are left as they are"
+					return true, "maintenance mode is on: PostgreSQL and the leader lock are left as they are"
 				}
 				if s.Demote.Expire {
-					return true, "PostgreSQL is down, and the leader key is left to expire: a Patroni would take a free one without asking who has more"
+					return true, "PostgreSQL is down, and the leader lock is left to expire: a Patroni would take a free lock without waiting for the missing WAL"
 				}
-				return true, "PostgreSQL is down, and the lease is given up"
+				return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 			},
 			do: func(e *effects) { e.order(Exit{Code: e.Demote.Exit, Text: e.Demote.ExitText}) },
 			status: func(s *State) string {
@@ -67,12 +67,12 @@ const leaveAfter = 10 * time.Second
 // storeDownRule lets the agent exit without releasing the leader key. The last voter of the embedded store to be
 // stopped has no majority, and its lease may last for an hour. PostgreSQL is down, so there is no need to wait for
 // that.
-func silentStoreRule() rule {
+func storeDownRule() rule {
 	return rule{
 		id: "store-silent", when: func(s *State) (bool, string) {
 			at := s.leaveAt()
-			return told(at != 0 && s.Now >= at, "the store does not answer; the leader key is left to expire",
-				"the leader key can be given up, or may be yet")
+			return reasonFor(at != 0 && s.Now >= at, "the DCS does not answer; the leader lock is left to expire",
+				"the leader lock can be released, or the DCS may still answer")
 		},
 		do: func(e *effects) {
 			e.Demote.Stage = demoteDone

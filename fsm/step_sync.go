@@ -18,17 +18,17 @@ func (s *State) nextSyncStep() quorum.Step {
 	case !s.Settings.Sync && k.Leader == "" && !s.pg().SyncHeld:
 		return quorum.Step{Why: "synchronous mode is off"}
 	case !s.primaryUp() || s.unseen():
-		return quorum.Step{Why: "the primary has not been seen as it is now"}
+		return quorum.Step{Why: "the primary has not been observed since the last operation"}
 	case s.InFlight(WriteSync{}):
 		return quorum.Step{Why: "the sync key is being written"}
 	case s.Move.sent():
 		// The target's copy of the sync key may be authoritative by now, so commits must keep waiting for the standbys that
 		// it names.
-		return quorum.Step{Why: "the cluster is changing to another store, with the synchronous standby that it has"}
+		return quorum.Step{Why: "the synchronous standbys don't change while the cluster switches to another DCS"}
 	case s.Store.DownSince != 0:
-		return quorum.Step{Why: "the store doesn't answer"}
+		return quorum.Step{Why: "the DCS doesn't answer"}
 	case s.Settings.Sync && s.awaitsArrival():
-		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this store"}
+		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this DCS"}
 	case s.Settings.Sync:
 		step := q.Next()
 		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}
@@ -36,7 +36,7 @@ func (s *State) nextSyncStep() quorum.Step {
 		case step.Write || step.Set != nil:
 			return step
 		case s.unrecorded():
-			again.Why = "the sync key is to say which data its members have"
+			again.Why = "recording in the sync key which data directories its members have"
 		case s.endsVotes():
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
 		default:
@@ -46,12 +46,12 @@ func (s *State) nextSyncStep() quorum.Step {
 	case s.unrevoked():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
-		return quorum.Step{Write: true, Remove: true, Why: "synchronous mode was switched off: the sync key goes first, the setting after it",
+		return quorum.Step{Write: true, Remove: true, Why: "synchronous mode was turned off: deleting the sync key first, then resetting synchronous_standby_names",
 			Status: "Disabled synchronous replication"}
 	case q.Paused != "":
 		return quorum.Step{Why: q.Paused}
 	default:
-		return quorum.Step{Set: &events.SyncNames{Own: true}, Why: "synchronous mode is off: commits wait for whom the configuration says"}
+		return quorum.Step{Set: &events.SyncNames{Own: true}, Why: "synchronous mode is off: the configured synchronous_standby_names applies"}
 	}
 }
 
@@ -62,7 +62,7 @@ func (s *State) awaitsArrival() bool {
 	named := s.syncKey().Standbys
 	absent := func(n events.NodeName) bool { return !s.registered(n) }
 	gone := func(n events.NodeName) bool {
-		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.fallenSilent(), n)
+		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.lostStandbys(), n)
 	}
 	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
@@ -83,7 +83,7 @@ func (s *State) syncComesFirst() bool {
 
 // fastPoll is the interval at which a leader polls its standbys. Commits may wait that long for a standby that was
 // killed.
-const syncLook = 250 * time.Millisecond
+const fastPoll = 250 * time.Millisecond
 
 // syncSeeks reports whether the leader has to poll its standbys at that interval.
 func (s *State) syncSeeks() bool { return s.Settings.Sync && s.Phase == Leading && s.primaryUp() }
@@ -133,14 +133,14 @@ func claimRule(due func(*State) bool) rule {
 			switch {
 			case !s.Settings.Sync:
 				return false, "synchronous mode is off"
-			case !due(s) || !s.believes():
+			case !due(s) || !s.mayActAsLeader():
 				return false, "no promotion is due"
 			case !s.unclaimed():
-				return false, "the sync key says that nobody else may lead"
+				return false, "the sync key says that no other member may lead"
 			case s.Sync.Lost != "":
-				return true, "the leader key is ours, and the promotion waits for the sync key: " + s.Sync.Lost
+				return true, "this member holds the leader lock, and the promotion waits for the sync key: " + s.Sync.Lost
 			default:
-				return true, "the leader key is ours; before the promotion the sync key must say that nobody else may lead"
+				return true, "this member holds the leader lock; before the promotion, the sync key must say that no other member may lead"
 			}
 		},
 		do: func(e *effects) {
@@ -175,15 +175,15 @@ func unclaimRule() rule {
 			case d.Stage != demoteRelease || !s.Settings.Sync || len(s.Sync.Before) == 0:
 				return false, "the sync key was not claimed for a promotion that failed"
 			case d.Until != 0 && s.Now >= d.Until:
-				return false, "the sync key could not be given back in time"
+				return false, "the sync key could not be restored in time"
 			case s.Postgres.At <= d.StageAt:
 				return true, "finding out whether PostgreSQL has left recovery"
 			case !s.unpromoted():
-				return false, "PostgreSQL may have accepted writes, which nobody else has"
+				return false, "PostgreSQL may have accepted writes that no other member has"
 			case len(s.syncKey().Standbys) > 0:
-				return false, "the sync key names those who had everything before the promotion"
+				return false, "the sync key names the members that had all commits before the promotion"
 			default:
-				return true, "PostgreSQL has not left recovery, so whoever had everything before may lead: " + quorum.Join(s.Sync.Before, ", ")
+				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " + quorum.Join(s.Sync.Before, ", ")
 			}
 		},
 		do: func(e *effects) {
@@ -231,17 +231,17 @@ func (s *State) stopAsked() bool {
 func (s *State) leavesSync() (bool, string) {
 	switch k := s.view().Sync; {
 	case !s.stopAsked():
-		return false, "nobody asked for PostgreSQL to be stopped"
+		return false, "PostgreSQL is not about to be stopped"
 	case !s.Settings.Sync || !quorum.Has(k.Standbys, s.Self):
-		return false, "commits don't wait for us"
+		return false, "commits don't wait for this member"
 	case !s.otherLeads() || s.Store.DownSince != 0:
-		return false, "nobody could release us from being the synchronous standby"
+		return false, "no leader can remove this member from synchronous_standby_names"
 	case !s.standbyUp():
 		return false, "PostgreSQL is not up as a standby"
 	case s.Sync.LeaveUntil != 0 && s.Now >= s.Sync.LeaveUntil:
-		return false, fmt.Sprintf("%s did not release us from being the synchronous standby in time", s.leader().Name)
+		return false, fmt.Sprintf("%s did not remove this member from synchronous_standby_names in time", s.leader().Name)
 	default:
-		return true, fmt.Sprintf("commits wait for us; %s is asked to release us before PostgreSQL is stopped", s.leader().Name)
+		return true, fmt.Sprintf("commits wait for this member; asking %s to remove it from synchronous_standby_names before PostgreSQL is stopped", s.leader().Name)
 	}
 }
 

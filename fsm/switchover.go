@@ -26,11 +26,11 @@ func switchoverRule() rule {
 	return rule{
 		id: "switchover", trigger: SwitchoverAccepted,
 		when: func(s *State) (bool, string) {
-			ok, text, _ := s.judgeSwitchover()
+			ok, text, _ := s.checkSwitchover()
 			return ok, text
 		},
 		do: func(e *effects) {
-			_, text, to := e.judgeSwitchover()
+			_, text, to := e.checkSwitchover()
 			f := e.view().Failover
 			e.beginDemotion(DemoteWork{
 				Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == "", Planned: e.primaryUp(),
@@ -51,9 +51,9 @@ func checkRequestRule() rule {
 			}
 			if !f.Pending() || s.missed() != "" || f.Version == s.Store.Answered ||
 				(s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt) {
-				return false, "what is known is newer than the request"
+				return false, "the DCS and PostgreSQL have been read since the request"
 			}
-			return true, "an operator asked for another leader; looking again at who could take over"
+			return true, "an operator asked for another leader; checking which members can take over"
 		},
 		do: func(e *effects) {
 			if e.Store.Read <= e.Store.AskedAt {
@@ -72,7 +72,7 @@ func refuseSwitchoverRule() rule {
 	return rule{
 		id: "refuse-switchover", when: func(s *State) (bool, string) {
 			f := s.view().Failover
-			_, text, to := s.judgeSwitchover()
+			_, text, to := s.checkSwitchover()
 			if wait, text := s.postponed(); wait {
 				return false, text
 			}
@@ -82,7 +82,7 @@ func refuseSwitchoverRule() rule {
 			return true, text
 		},
 		do: func(e *effects) {
-			_, why, _ := e.judgeSwitchover()
+			_, why, _ := e.checkSwitchover()
 			e.Store.Refusal = Refusal{Version: e.view().Failover.Version, Why: why}
 			e.once(ClearFailover{Version: e.view().Failover.Version})
 		},
@@ -92,10 +92,10 @@ func refuseSwitchoverRule() rule {
 
 // checkSwitchover checks the request in the failover key. If it can be granted, to is the successor. If not, a
 // non-empty to is the candidate that the request waits for.
-func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
+func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	f := s.view().Failover
 	if !f.Pending() { // a leader calls this in every step
-		return false, "nobody asked for another leader", ""
+		return false, "no switchover or failover was requested", ""
 	}
 	word := s.requestWord()
 	kind := strings.TrimPrefix(word, "manual ")
@@ -128,7 +128,7 @@ func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	keeping := slices.DeleteFunc(slices.Clone(able), func(n events.NodeName) bool { return s.wouldLoseSlots(n) != "" })
 	switch {
 	case len(keeping) > 0 || len(able) == 0:
-		return s.chooseHeir(keeping)
+		return s.chooseSuccessor(keeping)
 	case s.Now < s.requestedAt().Add(streamWait):
 		return false, fmt.Sprintf("%s: waiting for %s to copy the logical slots", word, able[0]), able[0]
 	}
@@ -158,9 +158,9 @@ func (s *State) requestWord() string {
 // chooseSuccessor picks checkSwitchover's result from the members that could take over. A member that doesn't stream
 // when the primary stops never gets the end of its WAL. That would cause an outage, and then another leader than the
 // requested one.
-func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to events.NodeName) {
+func (s *State) chooseSuccessor(able []events.NodeName) (ok bool, text string, to events.NodeName) {
 	f, word := s.view().Failover, s.requestWord()
-	i := slices.IndexFunc(able, s.fed)
+	i := slices.IndexFunc(able, s.receivesWAL)
 	if i < 0 && len(able) > 0 {
 		if s.Now < s.requestedAt().Add(streamWait) {
 			return false, fmt.Sprintf("%s: waiting for %s to stream", word, able[0]), able[0]
@@ -185,14 +185,14 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 		if s.primaryUp() && s.Now < s.steadySince().Add(streamWait) && h.TooFarBehind(m.Name, h.Flushed(m)) {
 			return false, fmt.Sprintf("%s: waiting for %s to catch up", word, m.Name), m.Name
 		}
-		text += "; " + string(m.Name) + " " + s.flaw(m)
+		text += "; " + string(m.Name) + " " + s.obstacle(m)
 	}
 	return false, text, ""
 }
 
 // receivesWAL reports whether the member streams from this primary, directly or through a cascade. It is also true if
 // there is no such stream to wait for.
-func (s *State) fed(n events.NodeName) bool {
+func (s *State) receivesWAL(n events.NodeName) bool {
 	if !s.primaryUp() {
 		return true
 	}
@@ -228,21 +228,21 @@ func (s *State) requestedAt() events.Instant {
 }
 
 // awaitsSuccessor reports whether the request is waiting for its candidate, and is neither granted nor refused yet.
-func (s *State) awaitsHeir() bool {
+func (s *State) awaitsSuccessor() bool {
 	if s.Phase != Leading || !s.view().Failover.Pending() {
 		return false
 	}
-	ok, _, to := s.judgeSwitchover()
+	ok, _, to := s.checkSwitchover()
 	return !ok && to != ""
 }
 
 // obstacle returns why the leader key can't be handed to the member.
-func (s *State) flaw(m events.Member) string {
+func (s *State) obstacle(m events.Member) string {
 	if why := s.handover(s.pg().Standbys).Obstacle(m); why != "" {
 		return why
 	}
 	if s.situation().Outsider(m.Name) {
-		return "is no synchronous standby"
+		return "is not a synchronous standby"
 	}
 	return "does not stream from " + string(s.Self)
 }

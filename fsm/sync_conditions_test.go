@@ -145,8 +145,8 @@ func TestAfterAMigrationStreamingStandbysAreKeptForATTL(t *testing.T) {
 		"the ttl is over":          {func(s *State) { s.Now = s.Since.Add(s.Settings.TTL) }, false},
 		"a standby disconnected":   {func(s *State) { s.Postgres.State.Standbys = s.Postgres.State.Standbys[:1] }, false},
 		"a standby's heartbeats have ended": {func(s *State) {
-			s.absorbPulse(events.PulseChanged{Member: "d", Pulse: events.PulseBeats})
-			s.absorbPulse(events.PulseChanged{Member: "d", Pulse: events.PulseSilent})
+			s.absorbHeartbeat(events.PulseChanged{Member: "d", Pulse: events.PulseBeats})
+			s.absorbHeartbeat(events.PulseChanged{Member: "d", Pulse: events.PulseSilent})
 			s.Now = s.Now.Add(s.Settings.TakeoverAfter)
 		}, false},
 	}.check(t, trioWith(trioSyncPrimary, secondStandby, trioJustMigrated), (*State).awaitsArrival)

@@ -37,7 +37,7 @@ func replacedRule() rule {
 				return true, s.Revive.Why
 			}
 			replaced, why := s.mustNotServe()
-			return told(replaced && !s.unseen() && !s.replaysToRecord(), why, "the data directory is not known to be replaced")
+			return reasonFor(replaced && !s.unseen() && !s.replaysToRecord(), why, "the data directory is not known to be replaced")
 		},
 		do: func(e *effects) { e.beginDemotion(DemoteWork{Why: "the data directory was replaced", Mode: "kill"}) },
 	}
@@ -56,7 +56,7 @@ func unconfirmedDataRule() rule {
 		id: "data-unconfirmed", only: func(s *State) bool { return s.holds() && s.syncActive() },
 		when: func(s *State) (bool, string) {
 			replaced, why := s.mustNotServe()
-			return told(replaced, why+" so far", "the data is what the sync key names this member for")
+			return reasonFor(replaced, why+" so far", "the data directory is the one that the sync key records for this member")
 		},
 	}
 }

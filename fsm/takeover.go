@@ -26,7 +26,7 @@ type SeizeLeader struct {
 
 // Kind implements Action.
 func (SeizeLeader) Kind() string   { return "seize-leader" }
-func (SeizeLeader) traits() traits { return traits{laneFree, anybody, callsStore} }
+func (SeizeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
 // RevokeDeposed revokes the lease from which the leader key was taken. It is retried on its own schedule, and no
 // promotion waits for it.
@@ -36,7 +36,7 @@ type RevokeDeposed struct {
 
 // Kind implements Action.
 func (RevokeDeposed) Kind() string   { return "revoke-deposed" }
-func (RevokeDeposed) traits() traits { return traits{laneFree, holderOnly, noStore} }
+func (RevokeDeposed) traits() traits { return traits{laneFree, leaderOnly, noStore} }
 
 // TakeoverWork has the heartbeats of the other members, and what is left to do after a takeover.
 type TakeoverWork struct {
@@ -78,13 +78,13 @@ func (s *State) takeoverBars() string {
 	case succession.MoveBars(s.view().Move) != "":
 		return succession.MoveBars(s.view().Move)
 	case s.Memory.Returned != 0:
-		return "the store is an older copy"
+		return "the DCS was restored from a backup"
 	case !leader.IsPrimary() || !quorum.Same(v.Sync.Leader, leader.Name):
 		return "no primary has written the sync key"
 	}
 	for _, m := range v.Members {
 		if !m.Takeover {
-			return string(m.Name) + " takes no part in takeovers: its agent or its PostgreSQL is too old for them, or its fencing is off"
+			return string(m.Name) + " does not support early takeovers: its agent or its PostgreSQL is too old, or its fencing is off"
 		}
 	}
 	return ""
@@ -99,19 +99,19 @@ func (s *State) leaderDead() (bool, string) {
 	leader := s.Misses()
 	switch {
 	case leader == "":
-		return false, "no leader is missed"
+		return false, "the leader is not known to be unreachable"
 	case s.takeoverBars() != "":
-		return false, "its lease is waited for: " + s.takeoverBars()
+		return false, "waiting for the leader's lease to expire: " + s.takeoverBars()
 	case !quorum.Has(s.view().Sync.Standbys, s.Self):
 		return false, "commits don't wait for this member"
 	case s.Store.DownSince != 0:
-		return false, "the store does not answer"
+		return false, "the DCS does not answer"
 	}
 	waitLimit := s.aloneAfter()
 	for _, p := range s.Listens() {
 		switch h := s.Hears(p.Name).Last; {
 		case h.Pulse == "", h.Pulse == events.PulseBeats && h.Misses != leader:
-			return false, fmt.Sprintf("%s may still hear %s", p.Name, leader)
+			return false, fmt.Sprintf("%s may still reach %s", p.Name, leader)
 		case h.Pulse == events.PulseBeats:
 			waitLimit = s.Settings.TakeoverAfter
 		}
@@ -120,8 +120,8 @@ func (s *State) leaderDead() (bool, string) {
 	if h.Last.Pulse == events.PulseGone {
 		return true, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
 	}
-	return told(s.Now.Sub(h.Since) >= waitLimit, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit),
-		fmt.Sprintf("%s has not been silent for %s", leader, waitLimit))
+	return reasonFor(s.Now.Sub(h.Since) >= waitLimit, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit),
+		fmt.Sprintf("%s has been unreachable for less than %s", leader, waitLimit))
 }
 
 // leaderDeadRule begins a race for a leader key that is still held. It first checks everything that could keep this
@@ -135,7 +135,7 @@ func leaderDeadRule() rule {
 				return false, why
 			}
 			may, whyNot := s.mayRace()
-			return told(may, why+", and without its synchronous standbys it acknowledges nothing", whyNot)
+			return reasonFor(may, why+", and it can acknowledge no commit without its synchronous standbys", whyNot)
 		},
 		do:     func(e *effects) { e.beginRace() },
 		status: func(*State) string { return "the leader is dead, taking over before its lease ends" },
@@ -144,7 +144,7 @@ func leaderDeadRule() rule {
 
 // avoidsLeader reports whether this member should not follow the leader or compare histories with it now, because a
 // successor may be needed.
-func (s *State) deserts() bool { return s.abstains() || s.Misses() != "" && s.inSync(s.Self) }
+func (s *State) avoidsLeader() bool { return s.abstains() || s.Misses() != "" && s.inSync(s.Self) }
 
 // seize sends the takeover. If its outcome is unknown, it can take effect for as long as the sync key keeps its
 // version. This member's vote keeps its data unchanged for just as long.
@@ -180,7 +180,7 @@ func (e *effects) keepTakeover() {
 	switch {
 	case w.Sent == nil || e.Store.Read == 0:
 	case e.unrevoked():
-		if e.believes() && e.Now >= w.Again {
+		if e.mayActAsLeader() && e.Now >= w.Again {
 			e.once(RevokeDeposed{Lease: w.Sent.From.Lease})
 		}
 	case e.holds(), k.Version != w.Sent.Sync.Version && !quorum.Same(k.Leader, e.Self):

@@ -62,7 +62,7 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 		"after takeover_after": {raceUnchanged, true},
 		"just before":          {func(s *State, _ *events.Peer) { s.Now-- }, false},
 		"it is heard again": {func(s *State, _ *events.Peer) {
-			s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
+			s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
 		}, false},
 		"failsafe mode is on":    {func(s *State, _ *events.Peer) { s.Settings.Failsafe = true }, false},
 		"a failsafe key is left": {func(s *State, _ *events.Peer) { s.Store.View.Failsafe.Version = 4 }, false},
@@ -79,7 +79,7 @@ func TestWhoKeepsItsDataAsItIsForASuccessor(t *testing.T) {
 		"a synchronous standby that misses it":   {func(s *State, _ *events.Peer) { s.Vote = Vote{} }, true},
 		"a synchronous standby that hears it":    {func(s *State, _ *events.Peer) { s.Vote, s.Takeover.Heard = Vote{}, nil }, false},
 		"an asynchronous standby that misses it": {func(s *State, _ *events.Peer) { s.Vote, s.Store.View.Sync.Standbys[0] = Vote{}, "d" }, false},
-	}.check(t, takeoverDue, "b does not follow the leader", (*State).deserts)
+	}.check(t, takeoverDue, "b does not follow the leader", (*State).avoidsLeader)
 }
 
 func TestATakeoverIsRememberedOnlyIfItWasSent(t *testing.T) {

@@ -37,7 +37,7 @@ func upkeep(e *effects) {
 	}
 	e.keepMember()
 	e.keepConfigured()
-	if e.Phase == Leading && e.believes() && e.primaryUp() {
+	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
 		e.keepCluster()
 		e.keepFailsafeKey()
 		e.keepSlots()
@@ -48,7 +48,7 @@ func upkeep(e *effects) {
 	e.followFailsafeSlots()
 	e.keepRelay()
 	e.noteAbsence()
-	e.keepLooking()
+	e.keepPolling()
 }
 
 // rejoinedWithin is how long a requested restart waits for a running server to finish rejoining.
@@ -67,7 +67,7 @@ func (e *effects) refuseRestarts() {
 		case e.Phase == Leading && e.ReadOnly():
 			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary: "+e.readOnly())
 		case e.Phase == Leading && !e.restartable():
-			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary without the leader key")
+			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary without the leader lock")
 		case e.Phase == Rejoining && e.pg().Running && e.Now < r.At.Add(rejoinedWithin):
 			// It will follow again in a moment, for example after a restart of the leader.
 		case e.Phase != Leading && e.Phase != Following && e.Phase != Relaying:
@@ -225,14 +225,14 @@ func (e *effects) keepCluster() {
 // expected. Among these cases: a standby should stream and doesn't, or a server is up and doesn't answer. A standby
 // still streams the end of the previous timeline, and its timeline decides whether it can be the next leader. Or
 // commits would block on a synchronous standby that is gone.
-func (e *effects) keepLooking() {
+func (e *effects) keepPolling() {
 	p := e.pg()
 	leader, _ := e.view().Member(e.leader().Name)
 	handsOver := e.Prepare.Since != 0 || e.namedSuccessor()
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsHeir() || handsOver)
+			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsSuccessor() || handsOver)
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0
@@ -241,8 +241,8 @@ func (e *effects) keepLooking() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.syncSeeks() || e.backsOff() || e.awaitsHeir() || handsOver {
-			most = syncLook
+		if e.syncSeeks() || e.backsOff() || e.awaitsSuccessor() || handsOver {
+			most = fastPoll
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))
 	}
@@ -289,7 +289,7 @@ func (s *State) deadlines() []SetTimer {
 		{"hand_off", s.Demote.Until},
 		{"stop", s.Demote.RetryAt},
 		{"leave", s.leaveAt()},
-		{"resume", s.resumedEnd()}, {"anew", s.anewEnd()},
+		{"resume", s.resumedEnd()}, {"anew", s.rereadDeadline()},
 		{"disarm", s.Keeper.DisarmAfter},
 		{"unfit", s.Unfit.Until},
 		{"sync", s.Sync.Again},

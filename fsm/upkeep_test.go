@@ -18,7 +18,7 @@ func TestAStandbyIsLookedAtUntilItIsOnTheLeadersTimeline(t *testing.T) {
 		s.Postgres.Known = true
 		s.Postgres.State = events.PostgresState{Running: true, Ready: true, InRecovery: true, Streaming: true, Timeline: timeline}
 		e := &effects{State: &s, entry: events.Entry{Seq: 1}}
-		e.keepLooking()
+		e.keepPolling()
 		if got := s.Postgres.Look != 0; got != again {
 			t.Errorf("on timeline %d beside a leader on 2: looked at again soon: %v", timeline, got)
 		}

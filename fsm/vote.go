@@ -84,7 +84,7 @@ func (s *State) endsVotes() bool {
 }
 
 // voteNeeded reports whether a successor is being elected that needs this member's vote.
-func (s *State) called() bool {
+func (s *State) voteNeeded() bool {
 	if dead, _ := s.leaderDead(); dead {
 		may, _ := s.mayRace()
 		return may || s.voter()
@@ -111,13 +111,13 @@ func voteRule() rule {
 		id: "vote", when: func(s *State) (bool, string) {
 			switch v := s.Vote; {
 			case v.Stage == voteGiven:
-				return false, "the promise is given"
-			case v.Stage != voteLeaving && !s.called():
-				return false, "nobody needs a promise"
+				return false, "this member has already voted"
+			case v.Stage != voteLeaving && !s.voteNeeded():
+				return false, "no successor needs this member's vote"
 			case s.busy() || !s.standbyUp() || s.Now < v.Again:
 				return false, "PostgreSQL can't be detached now"
 			default:
-				return true, fmt.Sprintf("nothing more is confirmed to %s until the sync key changes, so that a successor can count on our position",
+				return true, fmt.Sprintf("detaching from %s until the sync key changes, so that a successor can rely on this member's WAL position",
 					s.view().Sync.Leader)
 			}
 		},

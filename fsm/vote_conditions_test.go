@@ -77,7 +77,7 @@ func TestNobodyVotesWhileAPrimaryMayServeWithoutTheLeaderKey(t *testing.T) {
 		}, false},
 		"a primary without an agent is gone": {leftGone, true},
 		"the same, but it is still followed": {func(s *State, p *events.Peer) { leftGone(s, p); s.Race.Kept = true }, false},
-	}.check(t, voteNotGiven, "b's vote is called for", (*State).called)
+	}.check(t, voteNotGiven, "b's vote is called for", (*State).voteNeeded)
 }
 
 func TestAStandbyThatMayNotLeadVotesInATakeoverOnlyForAQuorum(t *testing.T) {
@@ -85,7 +85,7 @@ func TestAStandbyThatMayNotLeadVotesInATakeoverOnlyForAQuorum(t *testing.T) {
 		"commits wait for any of b and c": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover = true }, true},
 		"they wait for both": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover, s.Store.View.Sync.Quorum = true, 0 },
 			false},
-	}.check(t, takeoverDue, "b's vote is called for", (*State).called)
+	}.check(t, takeoverDue, "b's vote is called for", (*State).voteNeeded)
 }
 
 func TestWhenAStandbyIsDetachedForAVote(t *testing.T) {

@@ -19,7 +19,7 @@ func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
 }
 
 // checkLease fails if a member leads under, or moves to, a lease whose revocation it has requested.
-func (n *node) judgeLease(d Decision) {
+func (n *node) checkLease(d Decision) {
 	for _, o := range d.Actions {
 		if a, ok := o.Action.(RevokeLease); ok {
 			n.revoked = append(n.revoked, a.Lease)

@@ -152,7 +152,7 @@ func (n *node) take(ev events.Event) {
 		for _, bad := range Violations(before, next, d) {
 			n.w.fail("%s: %s: %s", n.name, ev.Kind(), bad)
 		}
-		n.judgeLease(d)
+		n.checkLease(d)
 		if n.s.Defects > 0 {
 			n.w.fail("%s counted a defect: %+v", n.name, d)
 		}

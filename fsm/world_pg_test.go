@@ -181,7 +181,7 @@ func (p *server) point(to *events.Upstream) {
 func (p *server) arm(f Fence) {
 	if p.armed, p.waived = f, nil; p.rogue != 0 {
 		p.rogue, p.node.w.reigning = 0, p.branch
-		p.node.w.judgePromotion(p)
+		p.node.w.checkPromotion(p)
 	}
 }
 
@@ -223,7 +223,7 @@ func (p *server) start(standby bool) {
 
 // promote begins a timeline, behind those that are known to be taken.
 func (p *server) promote(taken ...events.HistoryLine) {
-	p.node.w.judgePromotion(p)
+	p.node.w.checkPromotion(p)
 	next := p.branch.number + 1
 	if n := len(taken); n > 0 {
 		next = taken[n-1].Timeline + 2

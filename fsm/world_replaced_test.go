@@ -83,11 +83,11 @@ func (w *world) keepsAll() {
 	if !w.heals() || !w.run(time.Minute, w.inSync) {
 		w.fail("no healthy cluster with synchronous standbys")
 	}
-	w.judgeWrites(w.primary().pg)
+	w.checkWrites(w.primary().pg)
 }
 
 // checkWrites fails if the primary lacks an acknowledged commit.
-func (w *world) judgeWrites(p *server) {
+func (w *world) checkWrites(p *server) {
 	w.t.Helper()
 	for _, safe := range w.safe {
 		if !p.has(safe) {

@@ -84,7 +84,7 @@ func (p *server) tell(upTo events.LSN) {
 
 // checkPromotion checks the guarantee of synchronous mode: a server that its agent promotes has all acknowledged
 // commits.
-func (w *world) judgePromotion(p *server) {
+func (w *world) checkPromotion(p *server) {
 	w.t.Helper()
 	for _, safe := range w.safe {
 		if p.armed.Revision != 0 && !p.has(safe) {

@@ -129,7 +129,7 @@ func (w *world) run(d time.Duration, until func() bool) bool {
 		w.items = slices.Delete(w.items, best, best+1)
 		w.now = x.at
 		x.do()
-		w.judge()
+		w.checkOnePrimary()
 		if until != nil && until() {
 			return true
 		}
@@ -156,7 +156,7 @@ func (w *world) tick() {
 }
 
 // checkOnePrimary checks the main guarantee: at most one member accepts writes at any time.
-func (w *world) judge() {
+func (w *world) checkOnePrimary() {
 	w.t.Helper()
 	var writable []string
 	for _, n := range w.nodes {

@@ -181,7 +181,7 @@ func (v *verifier) segment(f segmentFile, s scan, w where) error {
 	switch {
 	case s.err == nil:
 	case w.newest && !s.more && (s.good > 0 || s.size < headerSize):
-		r.Problem, r.Offset = "torn end, or being written", s.good
+		r.Problem, r.Offset = "the last record is incomplete, or is being written", s.good
 	default:
 		r.Problem, r.Offset = s.err.Error(), s.good
 		v.problem(r, "%v at byte %d", s.err, s.good)

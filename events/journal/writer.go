@@ -206,7 +206,7 @@ func (w *writer) begin(it item) error {
 		}
 		w.file = nil
 	}
-	if err := w.takeFolder(); err != nil {
+	if err := w.takeDirectory(); err != nil {
 		return err
 	}
 	w.prune()
@@ -223,7 +223,7 @@ func (w *writer) begin(it item) error {
 // takeDirectory locks the directory and reads which numbers are in use, if Open could not or the directory has been
 // deleted since. The segment that was about to begin already has its numbers. So this attempt fails, and the next fact
 // begins a new segment.
-func (w *writer) takeFolder() error {
+func (w *writer) takeDirectory() error {
 	j := w.j
 	if st := (unix.Stat_t{}); j.lock != nil && unix.Fstat(int(j.lock.Fd()), &st) == nil && st.Nlink == 0 {
 		_ = j.lock.Close() // the directory was deleted, so this lock excludes no other process
@@ -247,7 +247,7 @@ func (w *writer) takeFolder() error {
 	return errBack
 }
 
-var errBack = errors.New("the journal's directory is back")
+var errBack = errors.New("the journal's directory is available again")
 
 // maxSegments bounds the number of files, which restarts in a row would raise.
 const maxSegments = 8192
@@ -256,7 +256,7 @@ const maxSegments = 8192
 func (w *writer) prune() {
 	files, err := listSegments(w.j.dir)
 	if err != nil {
-		w.j.log.Warn("journal not pruned", "journal", w.j.dir, "err", err)
+		w.j.log.Warn("cannot delete old journal segments", "journal", w.j.dir, "err", err)
 		return
 	}
 	var total int64
@@ -266,7 +266,7 @@ func (w *writer) prune() {
 	limit := w.j.opt.MaxSize - w.j.opt.segmentSize()
 	for len(files) > 1 && (total > limit || len(files) >= maxSegments) {
 		if err := os.Remove(files[0].path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			w.j.log.Warn("journal not pruned", "journal", w.j.dir, "err", err)
+			w.j.log.Warn("cannot delete old journal segments", "journal", w.j.dir, "err", err)
 			return
 		}
 		total -= files[0].size
@@ -304,14 +304,14 @@ func (w *writer) fail(items []item, cause error) {
 	if w.file != nil {
 		// Best effort: readers and Open stop at a torn record anyway.
 		if err := w.file.Truncate(w.offset); err != nil {
-			w.j.log.Debug("journal segment not truncated", "journal", w.path, "err", err)
+			w.j.log.Debug("cannot truncate a journal segment", "journal", w.path, "err", err)
 		}
 		if err := w.file.Close(); err != nil {
-			w.j.log.Debug("journal segment not closed", "journal", w.path, "err", err)
+			w.j.log.Debug("cannot close a journal segment", "journal", w.path, "err", err)
 		}
 		if w.offset == 0 { // not even a header: leave no trace
 			if err := os.Remove(w.path); err != nil {
-				w.j.log.Debug("empty journal segment not removed", "journal", w.path, "err", err)
+				w.j.log.Debug("cannot remove an empty journal segment", "journal", w.path, "err", err)
 			}
 		}
 		w.file = nil

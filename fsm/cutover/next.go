@@ -79,7 +79,7 @@ func Next(s Situation) Decision {
 	case c.Format < n.Record.Change.Format:
 		return Decision{Remind, "an older agent has dropped the record's options"}
 	case n.Draft != "" && n.Draft != r.Generation.ID && (c.Phase != Building || c.To.ID != n.Draft):
-		return Decision{ScrapDraft, "it has never run, and isn't needed any more"}
+		return Decision{ScrapDraft, "the upgraded data has never run, and is no longer needed"}
 	case n.Reusing && n.Next == nil && (c.Back || c.To.ID != n.Has.ID):
 		return Decision{AbandonReuse, "the upgrade is over"}
 	case n.Suspended:
@@ -93,9 +93,9 @@ func Next(s Situation) Decision {
 func (s *Situation) whenTheStoreIsBehind() Decision {
 	switch has := s.Machine.System; {
 	case s.Note.Suspended || s.Barred() || has == s.Note.Record.Generation.System && has.Valid():
-		return Decision{Remind, "the store has an older record than this member, or none"}
+		return Decision{Remind, "the DCS has an older record of the upgrade or restore than this member, or none"}
 	case has.Valid():
-		return Decision{Forget, "another cluster was created here since"}
+		return Decision{Forget, "another cluster has been created here since"}
 	default:
 		return Decision{}
 	}
@@ -111,17 +111,17 @@ func (s *Situation) whileRunning() Decision {
 	case m.Ends:
 		return Decision{}
 	case s.Note.Fresh && (m.Serves || m.Copies || m.System.Valid()):
-		return Decision{Settle, "the state machine knows the data that is here now"}
+		return Decision{Settle, "the state machine now knows the current data"}
 	case c.Phase == Stopping:
 		return s.stopsLast()
 	case c.Phase == Starting:
 		return s.starts()
 	case s.Note.Mirror != "" && s.Note.Mirror != s.Record.Proposal():
-		return Decision{DropMirror, "it isn't needed any more"}
+		return Decision{DropMirror, "the copy is no longer needed"}
 	case p != nil && slices.Contains(p.Members, s.Self) && p.Reports[s.Self].Findings == nil:
 		return Decision{Check, "an operator has run regent " + string(p.Kind)}
 	case p != nil && p.Fallback == s.Self && !p.Reports[s.Self].Mirrored:
-		return Decision{MirrorFiles, "this standby is to keep its old data as the way back"}
+		return Decision{MirrorFiles, "this standby keeps its old data for --revert"}
 	case p != nil && p.Imminent && p.Former == s.Self && !p.Reports[s.Self].Checkpointed:
 		// In synchronous mode, a checkpoint that begins as the standbys leave would block commits until it ends.
 		return Decision{Checkpoint, "the cluster is about to stop"}
@@ -141,7 +141,7 @@ func (s *Situation) stopsLast() Decision {
 	c := &s.Record.Change
 	switch {
 	case slices.ContainsFunc(s.Cluster.Members, func(m Member) bool { return m.Name != s.Self }):
-		return Decision{Wait, "the other members leave first"}
+		return Decision{Wait, "waiting for the other members to leave first"}
 	case !s.Machine.Serves && !c.Back && c.Kind == Upgrade:
 		return Decision{Wait, "only a running primary can be upgraded"}
 	default:
@@ -165,11 +165,11 @@ func (s *Situation) whileSuspended() Decision {
 	holds := s.Cluster.Leader == s.Self
 	switch {
 	case n.Next != nil:
-		return Decision{Exchange, "an exchange was interrupted"}
+		return Decision{Exchange, "the exchange of the data directories was interrupted"}
 	case n.Reusing:
 		return s.reuses()
 	case !c.Halts() && !s.outdated(&s.Record):
-		return Decision{Resume, "this member's data directory is that of the cluster"}
+		return Decision{Resume, "this member has the cluster's current data"}
 	case holds && !s.Memory.Down:
 		return Decision{Stop, "a primary stops before its leader lock is released"}
 	case holds || s.Cluster.has(s.Self):
@@ -177,11 +177,11 @@ func (s *Situation) whileSuspended() Decision {
 	case c.Phase == Stopping:
 		return s.awaitsTheStop()
 	case c.Open() && !c.Back && n.Has.ID == c.From.ID && c.Reports[s.Self].Reached == nil:
-		return Decision{Measure, "the way back needs a member that has all of the old data"}
+		return Decision{Measure, "--revert needs a member that has all of the old data"}
 	case !s.Memory.Down:
 		return Decision{Stop, "the data directory is going to be replaced"}
 	case !c.Halts():
-		return Decision{Exchange, "the cluster runs on other data than this member has"}
+		return Decision{Exchange, "the cluster no longer runs on the data that this member has"}
 	case s.Self == c.Primary && c.Phase == Building:
 		return s.builds()
 	case s.Self == c.Primary:
@@ -200,21 +200,21 @@ func (s *Situation) awaitsTheStop() Decision {
 	confirmed := c.Reports[c.Last].Stopped == s.Record.Serial
 	switch {
 	case s.Self == c.Last && !confirmed:
-		return Decision{Stop, "the last primary confirms that it is down"}
+		return Decision{Stop, "the last primary has to confirm that it is down"}
 	case s.Self != c.Primary, s.Cluster.Leader != "", len(s.Cluster.Members) > 0:
 		return Decision{Wait, c.Progress()}
 	case confirmed, c.Last == "" && s.Cluster.System == Closed:
 		return Decision{Proceed, "all members have left, and no primary runs"}
 	case c.Last != "" && s.Cluster.Failsafe && !c.Named:
-		return Decision{Wait, fmt.Sprintf("%s has not confirmed that it is down, and in failsafe mode it may run without the store", c.Last)}
+		return Decision{Wait, fmt.Sprintf("%s has not confirmed that it is down, and in failsafe mode it may run without the DCS", c.Last)}
 	}
 	// A store that has lost its keys shows no leader, although that leader's lease may still be running. This member may
 	// also have promised a primary in failsafe mode not to lead for a ttl.
-	const why = "no primary has confirmed that it is down, so a lease is waited out"
+	const why = "no primary has confirmed that it is down, so this member waits one ttl for its lease to expire"
 	if !s.waited(why, s.TTL) {
 		return Decision{Wait, why}
 	}
-	return Decision{Proceed, "all members have left, and any lease has run out"}
+	return Decision{Proceed, "all members have left, and any lease has expired"}
 }
 
 func (s *Situation) builds() Decision {
@@ -256,9 +256,9 @@ func (s *Situation) reuses() Decision {
 	noWayBack := s.Self != c.Fallback && (c.Reports[c.Fallback].Tidied == 0 || c.Reports[c.Fallback].Lacks) // S51
 	switch {
 	case s.Self == c.Fallback && c.Reports[s.Self].Tidied != s.Record.Serial:
-		return Decision{Tidy, "this standby is the way back, also while it has no key"}
+		return Decision{Tidy, "this standby keeps the old data for --revert, and has to report that"}
 	case s.Cluster.Leader != "" && s.Cluster.Leader != c.Primary:
-		return Decision{AbandonReuse, fmt.Sprintf("%s has ceased to be the primary", c.Primary)}
+		return Decision{AbandonReuse, fmt.Sprintf("%s is no longer the primary", c.Primary)}
 	case s.failed(AbandonReuse, 1):
 		return Decision{AbandonReuse, "the files could not be reused"}
 	case s.failed(Reuse, 1) && s.Memory.Refused, s.failed(Reuse, reuseTries):

@@ -18,7 +18,7 @@ func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 
 // ErrHiddenPrimary is the refusal while a primary may run that the store doesn't show.
 const ErrHiddenPrimary = Refusal(
-	"Nobody leads, and in failsafe mode a primary may run without the store: make sure that none does, and give --member")
+	"There is no leader, and in failsafe mode a primary may run without the DCS: make sure that none does, and give --member")
 
 // Older returns the members whose agents don't know Options, as their checks have shown.
 func (c *Change) Older() []events.NodeName {
@@ -94,11 +94,11 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 	switch {
 	case primary == "":
 		return "", nil, refuse(
-			"No member is here that may lead and is known to have all of the old data: start one, name another by --member, or restore a backup")
+			"No running member may lead and is known to have all of the old data: start one, choose another with --member, or restore a backup")
 	case !slices.Contains(c.Members, primary) || !here(primary):
 		return "", nil, refuse("%s has not taken part, or its agent doesn't run", primary)
 	case c.Spent(primary):
-		return "", nil, refuse("--link has used up the old data of %s", primary)
+		return "", nil, refuse("The old data of %s is no longer usable, because the new version has run on its files (--link)", primary)
 	case c.Reports[primary].Lacks:
 		return "", nil, refuse("%s no longer has the old data", primary)
 	case !c.Halts() && in.Leader == "" && in.Failsafe && named == "":
@@ -111,7 +111,7 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 	}
 	touched := c.Back || c.Phase != Stopping
 	if named != "" && touched && (!c.Whole(named) || c.Back && c.Phase == Starting) {
-		losses = append(losses, "what "+string(named)+" may not have got from the last primary")
+		losses = append(losses, "what "+string(named)+" may not have received from the last primary")
 	}
 	return primary, losses, nil
 }
@@ -139,7 +139,7 @@ func (r *Record) Release(now time.Time) error {
 	c := &r.Change
 	switch {
 	case c.Back:
-		return refuse("The %s was taken back", c.Kind)
+		return refuse("The %s was reverted", c.Kind)
 	case c.Halts():
 		return refuse("The new data doesn't run yet: see `regent %s --resume`", c.Kind)
 	}
@@ -160,11 +160,11 @@ func (r *Record) Unsettled(in Cluster, names []events.NodeName) []events.NodeNam
 func (r *Record) MayFinish(in Cluster, names []events.NodeName) error {
 	switch c, late := &r.Change, r.Unsettled(in, names); {
 	case c.Halts() || in.Leader == "":
-		return refuse("The cluster doesn't serve, so the kept data may be needed: see `regent %s --resume`", c.Kind)
+		return refuse("The cluster is not serving, so the old data may still be needed: see `regent %s --resume`", c.Kind)
 	case c.Held():
 		return refuse("The new data is still closed to applications: run `regent %s --open` first, or --revert", c.Kind)
 	case len(late) > 0:
-		return refuse("The kept data may be needed as long as these members don't follow: %s", Names(late))
+		return refuse("The retained data may be needed until these members follow the leader: %s", Names(late))
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 func (s *Situation) Next() Step {
 	switch k := s.Key; {
 	case k.Leader == "":
-		return Step{Write: true, Why: "synchronous mode is on: from now on nobody else may lead until a standby is confirmed",
+		return Step{Write: true, Why: "synchronous mode is on: no other member may lead until it is confirmed as a synchronous standby",
 			Status: "Enabled synchronous replication"}
 	case !Same(k.Leader, s.Self):
 		return Step{Write: true, Why: fmt.Sprintf("the sync key says that %s leads", k.Leader),
@@ -41,7 +41,7 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(events.ReadSyncNames(s.InForce))
 	if !waits.Implies(key) {
 		return s.write(inBoth(key, waits),
-			fmt.Sprintf("commits don't wait for %s, as the sync key says (synchronous_standby_names is %q)", key, s.InForce),
+			fmt.Sprintf("the sync key says that commits wait for %s, but they don't (synchronous_standby_names is %q)", key, s.InForce),
 			fmt.Sprintf("Inconsistent state between synchronous_standby_names = %s and /sync = %s key detected, updating synchronous "+
 				"replication key...",
 				list(waits.Standbys), list(key.Standbys))), true
@@ -57,7 +57,7 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	}
 	why := fmt.Sprintf("%s takes the place of %s", want, key)
 	if none != "" {
-		why = "nobody can be the synchronous standby: " + none
+		why = "no member can be the synchronous standby: " + none
 	}
 	return s.write(keep, why,
 		fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(key.Standbys), list(keep.Standbys))), true
@@ -93,24 +93,24 @@ func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	case !inForce && s.InForce != "" && !s.Settled:
 		return Step{
 			Write: true, Standbys: s.Key.Standbys, Quorum: s.Key.Quorum,
-			Why: "an earlier write of the sync key may still be on its way; it is made void first",
+			Why: "an earlier write of the sync key may still arrive; rewriting the key first, so that it fails",
 		}, true
 	case s.Paused != "":
 		return Step{Why: s.Paused}, true
 	}
 	step := Step{
-		Set: &names, Why: fmt.Sprint("commits are to wait for ", want), Status: "Assigning synchronous standby status to " + list(want.Standbys),
+		Set: &names, Why: fmt.Sprint("making commits wait for ", want), Status: "Assigning synchronous standby status to " + list(want.Standbys),
 	}
 	if s.Any {
 		step.Status = fmt.Sprintf("Setting synchronous replication to %d of %d (%s)", want.Need, len(want.Standbys), Join(want.Standbys, ", "))
 	}
 	switch {
 	case inForce:
-		step.Why = fmt.Sprintf("since when commits wait for %s is to be found out", want)
+		step.Why = fmt.Sprintf("finding the WAL position from which commits wait for %s", want)
 	case want.Need == 0 && s.Strict:
 		step.Why, step.Status = "strict mode: commits wait until there is a standby: "+none, "No standbys available!"
 	case want.Need == 0:
-		step.Why = "commits wait for nobody: " + none
+		step.Why = "commits wait for no standby: " + none
 	}
 	return step, true
 }
@@ -120,7 +120,7 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 	key := OfKey(s.Key)
 	switch {
 	case want.Need == 0:
-		return Step{Why: "no standby is synchronous, and nobody else may lead: " + none}
+		return Step{Why: "no standby is synchronous, so no other member may lead: " + none}
 	case none != "":
 		return Step{Why: fmt.Sprintf("strict mode: commits wait until %s is back, or another standby streams: %s", want, none)}
 	case key.same(want):
@@ -129,7 +129,7 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 	whole, lacking := s.whole(want.Standbys)
 	for _, c := range []Claim{want, {whole, len(whole)}} { // or only those that have caught up
 		if c.Need > 0 && !key.same(c) && want.Implies(c) && s.Bears(c) {
-			return s.write(c, fmt.Sprintf("%s has everything, and each commit waits for it: it may lead", c),
+			return s.write(c, fmt.Sprintf("%s has all commits, and each new commit waits for it: it may lead", c),
 				"Synchronous standby status assigned to "+list(c.Standbys))
 		}
 	}

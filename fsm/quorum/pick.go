@@ -100,18 +100,18 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 		case events.WhyNeverSync(m.Name) != "":
 			not = append(not, fmt.Sprintf("the name %q %s", m.Name, events.WhyNeverSync(m.Name)))
 		case i < 0:
-			not = append(not, string(m.Name)+" does not stream from us")
+			not = append(not, string(m.Name)+" does not stream from this member")
 		case m.State != "running":
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
 		case Impersonated(s.Standbys, m):
-			not = append(not, "something else streams under the name "+string(m.Name))
+			not = append(not, "another program streams under the name "+string(m.Name))
 		case s.replaced(m):
 			not = append(not, fmt.Sprintf("the data of %s was replaced", m.Name))
 		case Has(s.Silent, m.Name):
-			not = append(not, "nothing is heard of "+string(m.Name))
+			not = append(not, "no heartbeat arrives from "+string(m.Name))
 		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):
 			// A diverged standby also streams for moments, and confirms positions of another history.
-			not = append(not, string(m.Name)+" has not come to our timeline yet")
+			not = append(not, string(m.Name)+" is not on the primary's timeline yet")
 		case m.Tags.NoSync:
 			not = append(not, string(m.Name)+" is tagged nosync")
 		default:

@@ -109,7 +109,7 @@ func (s *Situation) proven() bool { return s.Since != 0 && s.Asked.Text() == s.I
 // confirmed reports whether commits wait for the standby, and it has all that was acknowledged before they did.
 func (s *Situation) confirmed(n events.NodeName) (bool, string) {
 	if !s.proven() || !Has(s.Asked.Names, n) {
-		return false, fmt.Sprintf("since when commits wait for %s is not known", n)
+		return false, fmt.Sprintf("the WAL position from which commits wait for %s is not known", n)
 	}
 	for _, st := range s.Standbys {
 		if !Same(st.Name, n) {
@@ -118,7 +118,7 @@ func (s *Situation) confirmed(n events.NodeName) (bool, string) {
 		if (st.SyncState == "sync" || st.SyncState == "quorum") && st.Flushed >= s.Since {
 			return true, ""
 		}
-		return false, fmt.Sprintf("%s is %s and has flushed %s, of %s", n, cmp.Or(st.SyncState, "none"), st.Flushed, s.Since)
+		return false, fmt.Sprintf("%s is %s and has flushed %s, but needs %s", n, cmp.Or(st.SyncState, "none"), st.Flushed, s.Since)
 	}
 	return false, string(n) + " is not connected"
 }

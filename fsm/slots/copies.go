@@ -112,16 +112,16 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 		return "its copy waits for a restart of PostgreSQL"
 	case have == nil, have.Synced && !e.syncsSlots(): // a slot that PostgreSQL has once synchronized can be neither advanced nor dropped
 		if e.LeaderSlot(p.Name) == 0 {
-			return "the leader doesn't say that it has the slot"
+			return "the leader has not published that it has the slot"
 		}
 		ask.fetch, ask.seed = append(ask.fetch, p), ask.seed || !c.Safe && e.Now.Sub(c.Since) > CopyGrace
 		return "there is no copy here yet"
 	case !e.fits(p, *have):
-		return "another slot has its name here"
+		return "another slot with the same name exists here"
 	case have.Lost:
 		e.note(Lost, p.Name, "")
 		e.planDrop(*have)
-		return "PostgreSQL has given the copy up"
+		return "PostgreSQL has invalidated the copy"
 	case have.Synced:
 		e.watchSynced(ask, p, c, *have)
 		return e.report(p).Lacks
@@ -134,9 +134,9 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 	switch c.From = from; {
 	case from == 0:
 		ask.check = append(ask.check, p.Name)
-		return "the primary isn't known to keep the catalog's rows for it: hot_standby_feedback must be on here, and on each member in between"
+		return "the primary is not known to retain the catalog rows that the copy needs: hot_standby_feedback must be on here, and on each member in between"
 	case have.Confirmed < from:
-		return "the copy has not been advanced to where the primary keeps the catalog's rows for it"
+		return "the copy has not yet reached the position from which the primary retains its catalog rows"
 	default:
 		return ""
 	}
@@ -166,7 +166,7 @@ func (s *Situation) outdatedCopy(have events.SlotState) string {
 	case known && (original.TwoPhase != have.TwoPhase || original.Failover != have.Failover):
 		return "two_phase or failover was changed on the primary after the copy was made"
 	case have.Failover && s.syncsSlots():
-		return "the copy stands in the way of PostgreSQL's own synchronization"
+		return "the copy blocks PostgreSQL's own slot synchronization"
 	}
 	return ""
 }

@@ -146,7 +146,7 @@ func (e *planner) seeSlots(members memberSlots) {
 			seen[i].Removed = !back
 		}
 		have := e.Slot(s.Name)
-		used := have != nil && have.Active || members.wants(s.Name) && (have == nil || e.comes(s.Name))
+		used := have != nil && have.Active || members.wants(s.Name) && (have == nil || e.isStarting(s.Name))
 		if have != nil && slices.Contains(members.spare, s.Name) {
 			used = used || have.RestartLSN != s.LSN || !LaterSegment(e.releasable(), have.RestartLSN)
 			seen[i].LSN = have.RestartLSN
@@ -161,7 +161,7 @@ func (e *planner) seeSlots(members memberSlots) {
 
 // isStarting reports whether the slot's member is being cloned or started, or waits for its recovery_min_apply_delay.
 // It will need the WAL that is written meanwhile.
-func (s *Situation) comes(slot string) bool {
+func (s *Situation) isStarting(slot string) bool {
 	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
 		return events.SlotName(m.Name) == slot && (m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay)
 	})

@@ -40,7 +40,7 @@ func Named(slots []events.PermanentSlot, name string) bool {
 }
 
 // upstreamChain returns a member and the members that it streams through, without the leader.
-func (s *Situation) wayUp(m events.Member) []events.Member {
+func (s *Situation) upstreamChain(m events.Member) []events.Member {
 	way := []events.Member{m}
 	for range s.View.Members { // replicatefrom tags may form a cycle
 		var ok bool
@@ -54,7 +54,7 @@ func (s *Situation) wayUp(m events.Member) []events.Member {
 
 // slotOnLeader is the leader's slot that this standby's feedback arrives at; empty: a member on the way is tagged nostream.
 func (s *Situation) slotOnLeader() string {
-	way := s.wayUp(events.Member{Name: s.Self, Tags: s.Settings.Tags})
+	way := s.upstreamChain(events.Member{Name: s.Self, Tags: s.Settings.Tags})
 	if top := way[len(way)-1]; !top.Tags.NoStream {
 		return events.SlotName(top.Name)
 	}
@@ -68,7 +68,7 @@ func (s *Situation) RelaysFeedback() bool {
 		return false
 	}
 	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
-		return !m.Tags.NoFailover && slices.ContainsFunc(s.wayUp(m)[1:], func(up events.Member) bool { return up.Name == s.Self })
+		return !m.Tags.NoFailover && slices.ContainsFunc(s.upstreamChain(m)[1:], func(up events.Member) bool { return up.Name == s.Self })
 	})
 }
 
@@ -102,7 +102,7 @@ func (e *planner) seePermanent() {
 		_, member := e.SlotMember(p.Name)
 		switch wanted := Named(e.Permanent(), p.Name); {
 		case e.clashes(p):
-			e.note(Failed, p.Name, "the logical slot "+p.Name+" has the name of a member's slot: give it another")
+			e.note(Failed, p.Name, "the logical slot "+p.Name+" has the name of a member's slot: rename it")
 			fallthrough
 		case !wanted && member:
 			if i >= 0 {
@@ -145,7 +145,7 @@ func (e *planner) planPermanent(members memberSlots) {
 	for _, p := range wanted {
 		have := e.Slot(p.Name)
 		if e.Holds {
-			e.noteAnew(p, have)
+			e.noteRecreated(p, have)
 		}
 		switch {
 		case have != nil && (!e.fits(p, *have) || have.Lost && e.Holds):
@@ -188,7 +188,7 @@ func (e *planner) planUnsure(members memberSlots) {
 }
 
 // noteRecreated adds a note if the reader of the leader's slot can't continue where it was.
-func (e *planner) noteAnew(p events.PermanentSlot, have *events.SlotState) {
+func (e *planner) noteRecreated(p events.PermanentSlot, have *events.SlotState) {
 	switch {
 	case have == nil && e.LastKnown(p.Name) != 0:
 		e.note(Recreated, p.Name, "the cluster had it, and "+string(e.Self)+" doesn't")

@@ -33,7 +33,7 @@ func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 	case slices.Contains(s.Postgres.SlotCopies, p.Name): // it is restarted for the copy before a promotion
 		r.TwoPhase, r.Failover = original.TwoPhase, original.Failover
 	case have == nil && !Named(s.Permanent(), p.Name):
-		r.Lacks = "the tag nofailover or nostream rules a copy out"
+		r.Lacks = "a member tagged nofailover or nostream keeps no copy"
 	case have != nil && have.Lost:
 		r.Lacks = "PostgreSQL has invalidated it"
 	case have == nil || have.Position() == 0 || !s.fits(p, *have):

@@ -16,7 +16,7 @@ func (e *planner) stuckSlots() (over []string) {
 	var stuck []Stuck
 	for _, have := range e.Postgres.Slots {
 		holds := have.Type == events.SlotLogical && have.RestartLSN != 0 && !have.Active && !have.Synced
-		if !e.Postgres.InRecovery || !holds || e.Ignores(have) || e.tended(have.Name) {
+		if !e.Postgres.InRecovery || !holds || e.Ignores(have) || e.maintained(have.Name) {
 			continue
 		}
 		now := Stuck{Name: have.Name, LSN: have.RestartLSN, At: e.Now}
@@ -38,7 +38,7 @@ func (e *planner) stuckSlots() (over []string) {
 
 // maintained reports whether a logical slot is a permanent one that the agent advances. That ends when no leader has
 // published its position for CopyGrace.
-func (s *Situation) tended(name string) bool {
+func (s *Situation) maintained(name string) bool {
 	seen := s.SeenSlot(name)
 	return seen.Permanent && (s.LeaderSlot(name) != 0 || s.Now.Sub(seen.At) < CopyGrace)
 }

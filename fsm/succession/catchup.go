@@ -36,9 +36,9 @@ func (r *Race) FetchesFirst(p events.Peer) (bool, string) {
 		return false, ""
 	}
 	if p.MayLead() {
-		return true, fmt.Sprintf("%s has WAL up to %s, which is got from it first", p.Name, p.Position)
+		return true, fmt.Sprintf("%s has WAL up to %s, which this member fetches first", p.Name, p.Position)
 	}
-	return true, fmt.Sprintf("%s may not lead, and has WAL up to %s, which is got from it first", p.Name, p.Position)
+	return true, fmt.Sprintf("%s may not lead, but has WAL up to %s, which this member fetches first", p.Name, p.Position)
 }
 
 // Source is the member to stream from: the one that is furthest ahead and doesn't take the leader lock. One that may lead is first
@@ -58,7 +58,7 @@ func (r *Race) Source() (events.NodeName, events.Upstream) {
 // waitedOut reports whether the peer has been waited for long enough, and its additional WAL is within
 // maximum_lag_on_failover. Its promotion has failed, or it doesn't take the leader lock for another reason. It may be
 // cut off from the store.
-func (r *Race) outwaited(p events.Peer) bool {
+func (r *Race) waitedOut(p events.Peer) bool {
 	lost := int64(p.Position) - int64(r.Position)
 	idle := r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()
 	failed := r.unfit(p.Name) && r.Now.Sub(r.LeaderSince) >= r.ComebackWait()

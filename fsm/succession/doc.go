@@ -9,7 +9,7 @@
 //	rank.go      Among equals, who goes first?
 //	handover.go  To whom can a leader hand over?
 //
-// The longer conditions of the rows are in sync.go (the sync key and votes), silence.go (members that don't say what they have),
+// The longer conditions of the rows are in sync.go (the sync key and votes), unreachable.go (members whose position isn't known),
 // forgotten.go (a store that has lost its keys) and catchup.go (members that are ahead and don't lead). request.go checks a
 // switchover or failover request, and remote.go the promotion of a standby cluster.
 //

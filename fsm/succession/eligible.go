@@ -38,7 +38,7 @@ type Candidate struct {
 var bars = []row[func(*Candidate) (bool, string)]{
 	{"stands aside", "S53 S54", func(c *Candidate) (bool, string) { return barred(c.StandsAside(c.Unusable)) }},
 	{"negative priority", "S53", func(c *Candidate) (bool, string) {
-		return c.Settings.Tags.FailoverPriority < 0, "failover_priority forbids it"
+		return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
 	}},
 	{"maintenance mode", "S11 S56", func(c *Candidate) (bool, string) {
 		return c.Settings.Pause && c.Request.Candidate != c.Self, "maintenance mode is on"
@@ -53,7 +53,7 @@ var bars = []row[func(*Candidate) (bool, string)]{
 	{"failsafe mode", "S12", func(c *Candidate) (bool, string) { return barred(c.FailsafeBars(c.Promises)) }},
 	{"resumed without the leader's agent", "S11", func(c *Candidate) (bool, string) {
 		if c.Now < c.ResumedUntil && c.Orphan != nil {
-			return true, string(c.Orphan.Name) + " led last, and its agent may be about to take charge again"
+			return true, string(c.Orphan.Name) + " was the last leader, and its agent may be about to take the leader lock again"
 		}
 		return false, ""
 	}},
@@ -61,17 +61,17 @@ var bars = []row[func(*Candidate) (bool, string)]{
 		return c.Now < c.ResumedUntil, "maintenance mode has just ended, and not every member knows it yet"
 	}},
 	{"backoff", "S53", func(c *Candidate) (bool, string) {
-		return c.BacksOff, "the stream from the last leader goes on, and primary_race_backoff is not over"
+		return c.BacksOff, "the last leader is still streaming, and primary_race_backoff is not over"
 	}},
 	{"no lease", "S3", func(c *Candidate) (bool, string) { return !c.HasLease, "no lease yet" }},
-	{"store down", "S17", func(c *Candidate) (bool, string) { return c.StoreDown, "the store does not answer" }},
+	{"store down", "S17", func(c *Candidate) (bool, string) { return c.StoreDown, "the DCS does not answer" }},
 	{"no standby", "S54", func(c *Candidate) (bool, string) { return !c.StandbyUp, "PostgreSQL does not answer in recovery" }},
 	{"replaying", "S25", func(c *Candidate) (bool, string) { return c.Replaying, "PostgreSQL is replaying the WAL that it has" }},
 	{"bootstrap", "S54", func(c *Candidate) (bool, string) {
 		k := c.View.Initialize
 		return !k.SystemID.Valid() && k.Version != 0 && !c.Seeded, "the cluster is still being created"
 	}},
-	{"ending", "S54", func(c *Candidate) (bool, string) { return c.Ending, "the agent is ending" }},
+	{"ending", "S54", func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }},
 }
 
 // MayRace reports whether this member may try for the leader lock now, or why not.
@@ -92,7 +92,7 @@ func barred(why string) (bool, string) { return why != "", why }
 func (s Situation) StandsAside(unusable string) string {
 	switch {
 	case unusable != "":
-		return "it can't keep the cluster's configuration: " + unusable
+		return "it can't apply the dynamic configuration: " + unusable
 	case s.Settings.Tags.NoFailover:
 		return "tagged nofailover"
 	case s.Postgres.Watchdog != "":
@@ -108,13 +108,13 @@ func MoveBars(m *events.StoreMove) string {
 	case m == nil || m.Is(events.MoveSettled):
 		return ""
 	case m.Is(events.MoveBoth):
-		return "the cluster is being moved to another store"
+		return "the cluster is being migrated to another DCS"
 	case m.Is(events.MoveTarget):
-		return "the cluster has been moved to another store: " + m.To
+		return "the cluster has been migrated to another DCS: " + m.To
 	case m.Is(events.MoveIncoming):
-		return "this store is the target of a move that has not ended"
+		return "this DCS is the target of a migration that has not ended"
 	default:
-		return fmt.Sprintf("the config key speaks of a move in the phase %q, which this version doesn't know", m.Phase)
+		return fmt.Sprintf("the config key has a DCS migration in the phase %q, which this version doesn't know", m.Phase)
 	}
 }
 
@@ -138,11 +138,11 @@ func (s Situation) FailsafeBars(p Promises) string {
 	case s.Now < p.Until:
 		return fmt.Sprintf("it promised %s not to lead (failsafe mode)", p.To)
 	case p.Unproven && asked && !alone:
-		return "nothing proves that it didn't promise not to lead (failsafe mode) before it started"
+		return "it may have promised not to lead (failsafe mode) before the agent started"
 	case len(k.Members) == 0 || k.Has(s.Self) || s.Chosen():
 		return ""
 	case s.leftOut(s.Self):
-		return "the failsafe key doesn't name it, so a primary without the store would not ask it"
+		return "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
 	case s.Now < p.OffSince.Add(s.Settings.TTL):
 		return "failsafe mode has just ended, and a primary may still rely on it"
 	default:

@@ -78,7 +78,7 @@ func (r *Race) MustDefer() (bool, string) {
 	case r.Request.Candidate == r.Self:
 		return false, "an operator asked for this member"
 	default:
-		return false, "nobody who answered is ahead"
+		return false, "no member that answered is ahead"
 	}
 }
 
@@ -137,7 +137,7 @@ var betterPeer = []peerRow{
 			fmt.Sprintf("an operator asked for another leader than %s, and %s can take over", r.Self, p.Name)
 	}},
 	// The peer's additional WAL is lost, within the limit that the operator has set.
-	{"waited for long enough", "S55", func(r *Race, p events.Peer) (bool, string) { return r.outwaited(p), noObjection }},
+	{"waited for long enough", "S55", func(r *Race, p events.Peer) (bool, string) { return r.waitedOut(p), noObjection }},
 	// The peer's lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode
 	// it may lead, but has no further acknowledged commits.
 	{"lagging", "S53", func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},

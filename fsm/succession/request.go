@@ -17,13 +17,13 @@ type Refusal string
 
 const (
 	// WrongLeader means that the request names a member that is not the leader.
-	WrongLeader Refusal = "the request names another leader than there is"
+	WrongLeader Refusal = "the request names a member that is not the leader"
 	// LeadsAlready means that the candidate is the leader.
-	LeadsAlready Refusal = "the candidate leads already"
+	LeadsAlready Refusal = "the candidate is already the leader"
 	// Unnamed means that a candidate has to be named.
 	Unnamed Refusal = "the request has to name a candidate"
 	// NotSynchronous means that the candidate may lack acknowledged commits. A failover skips this check.
-	NotSynchronous Refusal = "the candidate is no synchronous standby"
+	NotSynchronous Refusal = "the candidate is not a synchronous standby"
 	// UnknownCandidate means that no member has that name.
 	UnknownCandidate Refusal = "there is no such member"
 	// NobodySynchronous means that no candidate is known to have all commits.

@@ -28,7 +28,7 @@ func (s Situation) SyncBars() (bool, string) {
 		return false, ""
 	}
 	k := s.View.Sync
-	return true, fmt.Sprintf("synchronous mode is on, and only %s may lead: it has all that was acknowledged",
+	return true, fmt.Sprintf("synchronous mode is on, and only %s may lead: other members may lack acknowledged commits",
 		quorum.Join(append([]events.NodeName{k.Leader}, k.Standbys...), " or "))
 }
 
@@ -106,8 +106,7 @@ func (r *Race) LacksVotes() (bool, string) {
 	if !r.Sync || k.Quorum == 0 || r.Elected() || r.Unlocked && (r.Complete() || r.Chosen()) {
 		return false, ""
 	}
-	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and have no more than this member; known of: %s. "+
-		"It waits for them or for %s; a failover to a member by name ends the wait, and may lose acknowledged commits",
+	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and not ahead of this member (so far: %s). Waiting for them or for %s; a failover to a named member ends the wait, and may lose acknowledged commits",
 		quorum.OfKey(k), k.Quorum+1, orNone(quorum.Join(r.Votes(), ",")), k.Leader)
 }
 

@@ -14,7 +14,7 @@ func Bypassed(v events.ClusterView, m events.Member, leader events.NodeName) str
 		return ""
 	}
 	if names := ring(v, m, leader); names != nil {
-		return "the tags form a ring (" + strings.Join(names, ", ") + ")"
+		return "the replicatefrom tags form a cycle (" + strings.Join(names, ", ") + ")"
 	}
 	switch from, ok := v.Member(name); {
 	case !ok:

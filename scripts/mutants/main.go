@@ -37,10 +37,10 @@ func project() target {
 	t := target{packages: []string{"fsm/quorum", "fsm/succession", "fsm/slots", "fsm"}, skip: unused}
 	for name := range strings.FieldsSeq(`
 		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
-		vote takeover cutoff step_racing step_following silence forgotten cache catchup candidates
+		vote takeover cutoff step_racing step_following waits forgotten cache catchup candidates
 		succession/situation succession/eligible succession/race succession/rank succession/handover succession/sync
-		succession/silence succession/forgotten succession/catchup succession/request succession/remote
-		belief fence lease_ttl given failsafe
+		succession/unreachable succession/forgotten succession/catchup succession/request succession/remote
+		lease_deadline fence lease_ttl late_release failsafe
 		state_race state_rejoin step_rejoining evidence step_clone reinit
 		slots/situation slots/plan slots/members slots/permanent slots/copies slots/stuck slots/report`) {
 		t.files = append(t.files, "fsm/"+name+".go")

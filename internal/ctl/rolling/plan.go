@@ -18,7 +18,7 @@ import (
 // restartPlanKey is in the store while a rolling restart is unfinished. No member reads it.
 const restartPlanKey = "regent/rolling-restart"
 
-const errSuperseded = session.Failure("Another rolling restart has taken this one's place")
+const errSuperseded = session.Failure("Another rolling restart has replaced this one")
 
 // restartPlan is written once by each command. It records no progress: the members' start times show which are done, so
 // the plan is correct wherever a command was interrupted. If two commands run, the one that wrote last continues.

@@ -62,7 +62,7 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 		return err
 	}
 	if err := r.restartAll(ctx, plan, o.Request); err != nil {
-		s.App.Printf("Stopped. To go on: %s restart %s --resume\n", s.App.Env.Program, s.Name)
+		s.App.Printf("Stopped. To continue: %s restart %s --resume\n", s.App.Env.Program, s.Name)
 		return err
 	}
 	return nil
@@ -97,7 +97,7 @@ func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restart
 		return nil, now, session.Fail("%v. Nothing was restarted", err)
 	}
 	if len(plan.Started) > 0 {
-		r.App.Println("An earlier rolling restart is unfinished. This one takes its place; --resume would go on with it.")
+		r.App.Println("An earlier rolling restart is unfinished. This one replaces it; --resume would continue it instead.")
 	}
 	plan.Started = map[events.NodeName]string{}
 	for _, name := range r.names {
@@ -137,12 +137,10 @@ func (r *roll) announce(now round, left []session.Member) error {
 		}
 		if len(now.successors(r.names)) == 0 {
 			return session.Fail(
-				"No member can take the leadership from %s. Nothing was restarted; without --rolling it is restarted in place", m.Name)
+				"No member can take over from the leader %s. Nothing was restarted; without --rolling the leader is restarted in place", m.Name)
 		}
 		if name := loweredLimit(m); name != "" {
-			return session.Fail("No standby can run with a lower %s than its primary, so a switchover doesn't bring it about. "+
-				"Nothing was restarted: "+
-				"restart %s without --rolling first, then the others", name, m.Name)
+			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
 		}
 		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it")
 	}
@@ -241,7 +239,7 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 		}
 		next := now.successors(r.names)
 		if len(next) == 0 || now.Synchronous() && !now.InSync(next[0].Name) {
-			return "no member can take the leadership", nil
+			return "no member can take over from the leader", nil
 		}
 		request := pyjson.Object()
 		request.Set("leader", pyjson.String(string(leader.Name)))

@@ -117,7 +117,7 @@ func (n round) problem(name events.NodeName, mark events.LSN) string {
 	case !slices.Contains([]string{"", "leading", "relaying", "following"}, v.Regent.Phase):
 		return "is " + v.Regent.Phase + " (" + v.Regent.Status + ")"
 	case leads && (v.Regent.Phase == "following" || v.XLog.Location == 0 && !n.StandbyCluster()):
-		return "has not taken the leadership yet"
+		return "has not taken over yet"
 	case leads || m.Tags.NoStream:
 		return ""
 	case !n.streams(name):
@@ -150,7 +150,7 @@ func (r *roll) awaitHealth(ctx context.Context, waitLimit time.Duration) (now ro
 			return err.Error(), nil // the restarted agent may have been the embedded store's Raft leader
 		}
 		if !now.Leader.Locked() {
-			return "nobody leads", nil
+			return "there is no leader", nil
 		}
 		for _, name := range append([]events.NodeName{now.Leader.Name}, r.names...) {
 			if what := now.problem(name, mark); what != "" {

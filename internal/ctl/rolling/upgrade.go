@@ -51,11 +51,11 @@ func upgradeRolling(ctx context.Context, s *session.Session, timeout string, for
 	}
 	for i, m := range left {
 		if err := r.upgradeAgent(ctx, m); err != nil {
-			s.App.Printf("Stopped, with %s left. The same command goes on\n", session.JoinNames(left[i:]))
+			s.App.Printf("Stopped, with %s left. Run the same command again to continue\n", session.JoinNames(left[i:]))
 			return err
 		}
 	}
-	s.App.Printf("Success: all agents of cluster %s run their installed programs\n", s.Name)
+	s.App.Printf("Success: all agents of cluster %s run their installed binaries\n", s.Name)
 	return nil
 }
 
@@ -78,11 +78,11 @@ func (r *roll) planUpgrade(ctx context.Context) (left []session.Member, err erro
 		}
 		switch reply := r.Call(ctx, r.caller, m, http.MethodPost, "upgrade", []byte(`{"check": true}`), checkTimeout); reply.Status {
 		case http.StatusOK:
-			r.App.Printf("%s runs its installed program already, version %s\n", m.Name, reply.Text)
+			r.App.Printf("%s already runs its installed binary, version %s\n", m.Name, reply.Text)
 		case http.StatusAccepted:
 			left, steps = append(left, m), append(steps, "upgrade "+string(m.Name)+" from "+session.Printable(m.Regent)+" to "+reply.Text)
 		case http.StatusNotImplemented:
-			return nil, session.Fail("The agent of %s is too old to be asked from here: run `regent upgrade CONFIG` on its host", m.Name)
+			return nil, session.Fail("The agent of %s is too old to be upgraded from here: run `regent upgrade CONFIG` on its host", m.Name)
 		default:
 			return nil, session.Fail("%s can't be upgraded (%s)", m.Name, reply)
 		}
@@ -105,7 +105,7 @@ func (r *roll) upgradeAgent(ctx context.Context, m session.Member) error {
 		case http.StatusOK, http.StatusNotImplemented: // the latter after a downgrade to an older release
 			return "", nil
 		case 0, http.StatusAccepted, http.StatusConflict, http.StatusServiceUnavailable:
-			return "the new program of " + string(m.Name) + " is not at work (" + reply.String() + ")", nil
+			return "the new binary of " + string(m.Name) + " is not running yet (" + reply.String() + ")", nil
 		default:
 			return "", session.Fail("%s can't be upgraded (%s)", m.Name, reply)
 		}

@@ -18,7 +18,7 @@ import (
 // probeWithin is how long a candidate may take to answer.
 const probeWithin = 2 * time.Second
 
-// noneGood says why none of the members could take over; empty: one could. All are asked at once.
+// noneGood asks all members in parallel. It returns why none of them can take over, or "" if one can.
 func (s *Server) noneGood(ctx context.Context, members []events.Member) string {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()

@@ -70,7 +70,7 @@ func (s *Server) promoteCluster(ctx context.Context, r *request) *reply {
 			return inText(http.StatusConflict, objection)
 		}
 		if silent != nil {
-			text += "; make sure that what didn't answer takes no writes: " + silent.Error()
+			text += "; make sure that the servers that did not answer accept no writes: " + silent.Error()
 		}
 	}
 	return s.turn(ctx, []byte(`{"standby_cluster":null}`), text)

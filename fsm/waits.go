@@ -12,7 +12,7 @@ import (
 
 // streamedToEnd reports whether this member's server is known to have streamed until its leader died. Any WAL that it
 // lacks was then in transit. A stream that broke earlier is recognized because the leader went on to publish positions.
-func (s *State) lasted() bool {
+func (s *State) streamedToEnd() bool {
 	m, end := s.Memory, s.Postgres.StreamEnd
 	// If this run has not seen the leader's position grow, the remembered position may be outdated.
 	if s.Store.HeardAt != 0 && s.pg().Received != 0 && m.Position <= s.position() {
@@ -86,7 +86,7 @@ func (s *State) timelineAt(at events.LSN) events.Timeline {
 
 // patroniMayRace reports whether this agent is shutting down, and a Patroni could lead. Patroni doesn't read the final
 // LSN. It can only be held back by letting the leader key expire, and this member may be back before that.
-func (s *State) racesBlind() bool {
+func (s *State) patroniMayRace() bool {
 	return s.Phase == Stopping && !s.syncActive() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		return m.Name != s.Self && m.Regent == "" && m.APIURL != "" && !m.Tags.NoFailover
 	})

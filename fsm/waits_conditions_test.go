@@ -43,7 +43,7 @@ func TestWhoHasStreamedUntilTheLeadersEnd(t *testing.T) {
 		"the standby was restarted since":              {trioRestarted, false},
 		"the stream ended when this leader began":      {func(s *State) { s.Store.HeardAt, s.Postgres.StreamEnd = 0, s.Memory.Since }, true},
 		"the stream was one from the leader before it": {func(s *State) { s.Store.HeardAt, s.Postgres.StreamEnd = 0, s.Memory.Since-1 }, false},
-	}.check(t, trioWith(trioRacing), (*State).lasted)
+	}.check(t, trioWith(trioRacing), (*State).streamedToEnd)
 }
 
 func TestAReplayThatStandsStillIsWaitedForATTL(t *testing.T) {
@@ -196,7 +196,7 @@ func TestTheLeaderLockIsLeftToExpireOnlyWhereAPatroniCouldLead(t *testing.T) {
 		"only b's own key is a Patroni's": {func(s *State) {
 			s.Store.View.Members[0].Regent, s.Store.View.Members[1].Regent = "", "test"
 		}, false},
-	}.check(t, trioWith(trioSyncPrimary, trioSyncOff, stopping), (*State).racesBlind)
+	}.check(t, trioWith(trioSyncPrimary, trioSyncOff, stopping), (*State).patroniMayRace)
 }
 
 func TestATimerIsSetForEachWaitAndNoOther(t *testing.T) {

@@ -53,7 +53,7 @@ func (s *State) Misses() events.NodeName {
 
 // absorbHeartbeat records a change of a member's heartbeats. The member counts as unreachable only for the time that
 // the sensor has confirmed, not since its last heartbeat, because this member itself may have been frozen.
-func (s *State) absorbPulse(ev events.PulseChanged) {
+func (s *State) absorbHeartbeat(ev events.PulseChanged) {
 	h := s.Hears(ev.Member)
 	h.Last = ev
 	switch {
@@ -70,7 +70,7 @@ func (s *State) absorbPulse(ev events.PulseChanged) {
 }
 
 // reviewHeartbeats forgets the members that this one no longer listens to.
-func (s *State) reviewPulses() {
+func (s *State) reviewHeartbeats() {
 	if len(s.Takeover.Heard) == 0 {
 		return
 	}
@@ -85,7 +85,7 @@ func (s *State) reviewPulses() {
 }
 
 // unreachableFor returns the members that have been unreachable for at least that long.
-func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeName) {
+func (s *State) unreachableFor(now events.Instant, d time.Duration) (out []events.NodeName) {
 	for _, h := range s.Takeover.Heard {
 		if h.Since != 0 && now.Sub(h.Since) >= d {
 			out = append(out, h.Last.Member)
@@ -96,12 +96,12 @@ func (s *State) unheard(now events.Instant, d time.Duration) (out []events.NodeN
 
 // lostStandbys returns the standbys that the leader removes from the sync key because they have become unreachable. It
 // does so before they may take over, so that a broken link causes no failover.
-func (s *State) fallenSilent() []events.NodeName {
-	return slices.DeleteFunc(s.unheard(s.Now, s.Settings.TakeoverAfter/2), func(n events.NodeName) bool { return !s.Hears(n).Once })
+func (s *State) lostStandbys() []events.NodeName {
+	return slices.DeleteFunc(s.unreachableFor(s.Now, s.Settings.TakeoverAfter/2), func(n events.NodeName) bool { return !s.Hears(n).Once })
 }
 
 // resetHeartbeats forgets after a freeze how long members have been unreachable.
-func (s *State) stalePulses() {
+func (s *State) resetHeartbeats() {
 	s.Takeover.Heard = slices.Clone(s.Takeover.Heard)
 	for i, h := range s.Takeover.Heard {
 		s.Takeover.Heard[i] = Heard{Last: events.PulseChanged{Member: h.Last.Member}, Once: h.Once}

@@ -57,7 +57,9 @@ func (s *State) fenceAt() events.Instant { return s.leaseDeadline().Add(-s.budge
 func (s *State) holds() bool { return s.Holder.Revision != 0 }
 
 // mayActAsLeader reports whether this member holds the leader key, and can rely on that now.
-func (s *State) believes() bool { return s.holds() && s.Now.Before(s.fenceAt()) && !s.given() }
+func (s *State) mayActAsLeader() bool {
+	return s.holds() && s.Now.Before(s.fenceAt()) && !s.lockAtRisk()
+}
 
 // Leads reports whether this member holds the leader key at that time, and its lease deadline has not passed.
 func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(s.leaseDeadline()) }
@@ -71,7 +73,7 @@ func (s *State) gain(rev events.Revision) {
 		return
 	}
 	if !s.holds() {
-		s.unvouched(rev)
+		s.resetPromises(rev)
 		s.inheritSlots()
 	}
 	s.Holder = Holder{Revision: rev, Since: s.Now}
@@ -90,13 +92,13 @@ func (s *State) lose(cause events.LossCause) {
 	s.Lease.Leads = false
 	if s.holds() {
 		s.Holder = Holder{Lost: cause}
-		s.unvouched(0)
+		s.resetPromises(0)
 	}
 }
 
 // reconcileLeadership updates Holder from the last view and the last renewal. A leader key that names this member makes
 // it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
-func (s *State) reconcileHolder() {
+func (s *State) reconcileLeadership() {
 	l := s.leader()
 	mine := l.Name == s.Self && l.Lease == s.Lease.ID && s.Lease.ID != ""
 	taken, _ := s.syncTaken()
@@ -110,16 +112,16 @@ func (s *State) reconcileHolder() {
 		s.lose(events.LossTaken)
 	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
 		s.lose(events.LossRefused)
-	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlived():
+	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlivedLease():
 		s.lose(events.LossRefused)
 	}
 }
 
 // outlivedLease reports whether the view shows the leader key on a lease that is known to be gone, while this member
 // still leads by the promises of failsafe mode. The key is then gone as well, and will be taken back (S12).
-func (s *State) outlived() bool {
+func (s *State) outlivedLease() bool {
 	l := s.leader()
-	return s.vouched() && l.Name == s.Self && l.Lease == s.Lease.Void
+	return s.onPromises() && l.Name == s.Self && l.Lease == s.Lease.Void
 }
 
 // claimed reports whether the leader key names this member under a lease that may
@@ -131,42 +133,41 @@ func (s *State) claimed() bool {
 
 // lockUnconfirmed reports whether the leader key names this member, and the agent is still finding out whether that
 // holds. Nothing is decided on such a view.
-func (s *State) unsure() (bool, string) {
+func (s *State) lockUnconfirmed() (bool, string) {
 	l := s.leader()
 	switch {
-	case s.given() && (s.Store.DownSince == 0 || s.adoptable()) && !s.InFlight(ReleaseLeader{}) && !empty(s):
-		return true, "the leader key is ours, but a request that gives it up may yet arrive; it is written again first"
-	case s.askingAnew():
-		return true, "maintenance mode has just ended, and a call to the store has failed; it is asked again who leads"
+	case s.lockAtRisk() && (s.Store.DownSince == 0 || s.adoptable()) && !s.InFlight(ReleaseLeader{}) && !empty(s):
+		return true, "this member holds the leader lock, but an earlier request to release it may still arrive; rewriting the lock first"
+	case s.rereadsAfterResume():
+		return true, "maintenance mode has just ended, and a call to the DCS has failed; reading the leader lock again"
 	case l.Name != s.Self || s.holds():
-		return false, "the leader key doesn't name us, or is ours"
+		return false, "the leader lock does not name this member, or is already confirmed"
 	case s.adoptable():
-		return true, "the leader key names us; its lease is being confirmed, and the keeper's deadline stands"
+		return true, "the leader lock names this member; confirming its lease while the keeper's deadline is still valid"
 	case s.Store.DownSince != 0:
-		return false, "the store doesn't answer, so the leader key can't be confirmed as ours"
+		return false, "the DCS does not answer, so the leader lock can't be confirmed"
 	case s.Store.View.Revision < s.Store.Floor:
-		return true, "the leader key was given up, and what became of it is being read"
+		return true, "the leader lock was released; reading who holds it now"
 	case s.claimed() && !s.remembered():
-		return true, "the leader key names this member under a lease that this agent never had: another host may have " +
-			"the same name; waiting for the end of that lease"
+		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; waiting for the end of that lease"
 	case s.claimed():
-		return true, "the leader key names us; its lease is being confirmed"
+		return true, "the leader lock names this member; confirming its lease"
 	case s.InFlight(RefreshView{}):
-		return true, "the lease of the leader key is gone, and the key with it; looking who leads now"
+		return true, "the leader lock has expired with its lease; reading who leads now"
 	default:
-		return false, "the leader key's lease is gone"
+		return false, "the lease of the leader lock has expired"
 	}
 }
 
 // adoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
 // deadline there is time to confirm the lease and rewrite the leader key, even if calls to the store fail (S10).
 func (s *State) adoptable() bool {
-	return s.Phase == Joining && (s.claimed() || s.given()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
+	return s.Phase == Joining && (s.claimed() || s.lockAtRisk()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
 }
 
 // rereadLock reads the store, if only a read can confirm the leader key.
-func (e *effects) lookAgain() {
-	if e.Store.View.Revision < e.Store.Floor || e.askingAnew() && e.Now >= e.Store.RetryAt {
+func (e *effects) rereadLock() {
+	if e.Store.View.Revision < e.Store.Floor || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
 		e.refresh()
 	}
 }
@@ -205,13 +206,13 @@ func mustHold(applies func(s *State) bool) []rule {
 				case !applies(s):
 					return false, "the lease isn't needed yet"
 				case s.holds():
-					return false, "the leader key is ours"
+					return false, "this member holds the leader lock"
 				case s.Holder.Lost == "":
-					return true, "the leader key is not ours"
+					return true, "this member does not hold the leader lock"
 				case s.Holder.Lost == events.LossTaken:
-					return true, "another member holds the leader key: " + string(s.leader().Name)
+					return true, "another member holds the leader lock: " + string(s.leader().Name)
 				default:
-					return true, "the store says that the lease is not ours (" + string(s.Holder.Lost) + ")"
+					return true, "the DCS says that this member has lost its lease (" + string(s.Holder.Lost) + ")"
 				}
 			},
 			do: func(e *effects) {
@@ -227,11 +228,11 @@ func mustHold(applies func(s *State) bool) []rule {
 		{
 			id: "belief-ending", trigger: BeliefEnding,
 			when: func(s *State) (bool, string) {
-				if !applies(s) || s.believes() {
-					return false, "the belief's end is far enough"
+				if !applies(s) || s.mayActAsLeader() {
+					return false, "the local lease deadline is not near"
 				}
 				if s.Now.Before(s.fenceAt()) {
-					return !s.paused(), "the leader key was being given up in maintenance mode, and may go at any time"
+					return !s.paused(), "the leader lock was being released in maintenance mode, and may be lost at any time"
 				}
 				return true, s.unconfirmed()
 			},
@@ -240,7 +241,7 @@ func mustHold(applies func(s *State) bool) []rule {
 				if e.Now >= e.leaseDeadline() {
 					mode = "immediate" // a freeze has used up the stop budget (S24)
 				}
-				e.beginDemotion(DemoteWork{Why: "the store did not confirm the lease in time", Mode: mode, Offer: true})
+				e.beginDemotion(DemoteWork{Why: "the DCS did not confirm the lease in time", Mode: mode, Offer: true})
 			},
 			status: func(*State) string {
 				return "demoted self because DCS is not accessible and I was a leader"

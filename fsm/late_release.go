@@ -23,7 +23,7 @@ type RetakeLeader struct {
 
 // Kind implements Action.
 func (RetakeLeader) Kind() string   { return "retake-leader" }
-func (RetakeLeader) traits() traits { return traits{laneFree, anybody, callsStore} }
+func (RetakeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
 // keyVersion returns the version of the leader key that this member holds.
 func (s *State) keyVersion() events.Revision {
@@ -35,18 +35,18 @@ func (s *State) keyVersion() events.Revision {
 
 // lockAtRisk reports whether an earlier request of this member may still remove the leader key. It is false while the
 // member is releasing the key anyway, since it makes nothing writable then.
-func (s *State) given() bool { return s.sentAway() || s.inherits() }
+func (s *State) lockAtRisk() bool { return s.releasePending() || s.onInheritedLease() }
 
-func (s *State) sentAway() bool {
-	return s.Store.Given != 0 && s.Store.Given == s.keyVersion() && s.keeps()
+func (s *State) releasePending() bool {
+	return s.Store.Given != 0 && s.Store.Given == s.keyVersion() && s.keepsLock()
 }
 
 // onInheritedLease reports whether the leader key must first move from a previous run's lease to a new one. It is false
 // while the keeper is armed: the server may be a primary that has not been observed yet, and its deadline has to be
 // extended.
-func (s *State) inherits() bool { return s.Lease.Inherited && s.keeps() && !s.Keeper.Armed }
+func (s *State) onInheritedLease() bool { return s.Lease.Inherited && s.keepsLock() && !s.Keeper.Armed }
 
-func (s *State) keeps() bool { return s.holds() && s.Phase != Demoting && s.Phase != Stopping }
+func (s *State) keepsLock() bool { return s.holds() && s.Phase != Demoting && s.Phase != Stopping }
 
 // reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
 // mode, which guarantees nothing, and on a standby leader, which takes no writes.
@@ -61,10 +61,10 @@ func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
 	if e.unrevoked() { // the deposed leader would take it back (S32)
 		return
 	}
-	e.sendAway(ReleaseLeader{Lease: e.Lease.ID, Version: e.keyVersion(), Optime: end, Final: final})
+	e.orderRelease(ReleaseLeader{Lease: e.Lease.ID, Version: e.keyVersion(), Optime: end, Final: final})
 }
 
-func (e *effects) sendAway(a Action) {
+func (e *effects) orderRelease(a Action) {
 	before := len(e.out)
 	if e.once(a); len(e.out) > before {
 		e.Store.Given = e.keyVersion()
@@ -73,12 +73,12 @@ func (e *effects) sendAway(a Action) {
 
 // keepKey rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
 func (e *effects) keepKey() {
-	if e.Store.Given != 0 && e.keeps() && e.keyVersion() > e.Store.Given {
-		if e.Store.Given = 0; e.believes() {
+	if e.Store.Given != 0 && e.keepsLock() && e.keyVersion() > e.Store.Given {
+		if e.Store.Given = 0; e.mayActAsLeader() {
 			e.extendFence() // the last renewal could not extend it
 		}
 	}
-	if e.sentAway() && !e.inherits() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
+	if e.releasePending() && !e.onInheritedLease() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
 		e.retake(e.Store.Given)
 	}
 }

@@ -37,7 +37,7 @@ func (r *Race) Awaits(p events.Peer) (bool, string) {
 		return false, ""
 	}
 	until := time.Unix(0, r.FreeWall).Add(limit).UTC().Format("15:04:05")
-	return true, fmt.Sprintf("%s %s: it is waited for until %s UTC, or until an operator fails over to a member by name", p.Name, why, until)
+	return true, fmt.Sprintf("%s %s: waiting for it until %s UTC, or until an operator fails over to a named member", p.Name, why, until)
 }
 
 // WaitsForSilence reports whether this member waits because the positions of others are unknown, and not because they
@@ -60,17 +60,17 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
 	case f != nil && quorum.Has(f.Holders, p.Name):
-		return r.RecoveryWait(), fmt.Sprintf("has all that the last leader wrote, up to %s, and this member doesn't", f.LSN)
+		return r.RecoveryWait(), fmt.Sprintf("has all WAL of the last leader, up to %s, and this member doesn't", f.LSN)
 	case known && r.Forgotten:
-		return r.RecoveryWait(), "doesn't say what it has, and the store has forgotten the cluster"
+		return r.RecoveryWait(), "has not reported its WAL position, and the DCS has lost the cluster's keys"
 	case !p.Reachable && !p.Answered && r.Lasted && r.registered(p.Name) && slices.Contains(r.Awaited, p.Name):
-		return r.ComebackWait(), "was on its way back a moment ago, and is alive by its key in the store"
+		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
 	case !p.Reachable && !p.Answered && (!known || r.Lasted):
 		return 0, ""
 	case !p.Reachable && !p.Answered && r.registered(p.Name):
-		return r.RecoveryWait(), "doesn't answer, though its agent is alive by its key in the store, and may have what this member lacks"
+		return r.RecoveryWait(), "doesn't answer but still has its key in the DCS, and may have WAL that this member lacks"
 	case !p.Reachable && !p.Answered:
-		return r.ComebackWait(), "doesn't answer, and may have what this member lacks"
+		return r.ComebackWait(), "doesn't answer, and may have WAL that this member lacks"
 	case !r.Behind(p) && (p.Yields != "" || r.Lasted && !p.AtLeast):
 		return 0, ""
 	case r.Behind(p) && (p.Yields != "" || r.Lasted):
@@ -80,9 +80,9 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	case r.Lasted:
 		return r.ComebackWait(), "is recovering, and can't say yet how far its WAL goes"
 	case r.Behind(p) || r.Last.Position > r.Position:
-		return r.RecoveryWait(), "is recovering, and may have what this member is known to lack"
+		return r.RecoveryWait(), "is recovering, and may have WAL that this member is known to lack"
 	case r.ranUntilTheEnd(p.Name): // also one that serves reads while it replays its own WAL
-		return r.RecoveryWait(), "ran until the last leader's end, and can't say yet how far its WAL goes"
+		return r.RecoveryWait(), "was running until the last leader stopped, and can't say yet how far its WAL goes"
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
@@ -125,7 +125,7 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 	if f.Open {
 		what = "could not tell where its WAL ends"
 	}
-	return true, fmt.Sprintf("the last leader was stopped by plan and %s; waiting for %s, or for an operator's failover to a member by name",
+	return true, fmt.Sprintf("the last leader had a planned shutdown and %s; waiting for %s, or for an operator's failover to a named member",
 		what, quorum.Join(f.Holders, " or "))
 }
 

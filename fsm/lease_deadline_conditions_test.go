@@ -130,7 +130,7 @@ func TestWhenAViewMakesAMemberTheHolder(t *testing.T) {
 		"no linearizable read has been answered": {func(s *State) { s.Store.Read = 0 }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.holds()
 	})
 }
@@ -142,8 +142,8 @@ func TestAKeyOnAnInheritedLeaseIsNotReliedOnAsItIs(t *testing.T) {
 		"a lease of the run before": {func(s *State) { s.Lease.Inherited = true }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
-		return e.believes()
+		e.reconcileLeadership()
+		return e.mayActAsLeader()
 	})
 }
 
@@ -155,7 +155,7 @@ func TestTheRevisionOfALeadershipAfterAView(t *testing.T) {
 		"the sync key still names the last leader": {leasedSyncKeyOfB, 7},
 		"the same, and the leader key is gone":     {func(s *State) { leasedSyncKeyOfB(s); s.Store.View.Leader = events.Leader{} }, 0},
 	}.check(t, leasedPrimary, func(e *effects) events.Revision {
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.Holder.Revision
 	})
 }
@@ -168,7 +168,7 @@ func TestAViewThatLagsDoesNotUndoARenewal(t *testing.T) {
 		"it shows the key on an old lease": {func(s *State) { s.Store.View.Leader.Lease = "old" }, true},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.Lease.Leads
 	})
 }
@@ -222,7 +222,7 @@ func TestWhenDecisionsWaitForTheLeaderKeyToBeConfirmed(t *testing.T) {
 		"a restart without the store, armed":       {func(s *State) { leasedRestart(s); s.Store.DownSince = s.Now }, true},
 		"a restart without the store or a server":  {func(s *State) { leasedRestart(s); s.serverGone(); s.Store.DownSince = s.Now }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
-		waits, _ := e.unsure()
+		waits, _ := e.lockUnconfirmed()
 		return waits
 	})
 }
@@ -235,7 +235,7 @@ func TestWhenAMemberThatIsUnsureReadsTheStore(t *testing.T) {
 			s.Keeper.Armed, s.Store.ResumedAt, s.Store.RetryAt = false, s.Now, s.Now
 		}, "refresh-view"},
 	}.check(t, leasedAfterRestart, func(e *effects) string {
-		e.lookAgain()
+		e.rereadLock()
 		return leasedOrders(e)
 	})
 }
