@@ -8,6 +8,7 @@
 //	race.go      The peers have answered. Must it leave the lock to another member, or wait?
 //	rank.go      Among equals, who goes first?
 //	handover.go  To whom can a leader hand over?
+//	rolling.go   To whom does a rolling restart switch over?
 //
 // The longer conditions of the rows are in sync.go (the sync key and votes), unreachable.go (members whose position isn't known),
 // forgotten.go (a store that has lost its keys) and catchup.go (members that are ahead and don't lead). request.go checks a

@@ -85,4 +85,6 @@ func TestEveryRowNamesASafetyRule(t *testing.T) {
 	checkRules(t, page, preferences)
 	checkRules(t, page, obstacles)
 	checkRules(t, page, flaws)
+	checkRules(t, page, rollingBars)
+	checkRules(t, page, rollingPreferences)
 }

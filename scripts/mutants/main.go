@@ -39,7 +39,7 @@ func project() target {
 		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
 		vote takeover cutoff step_racing step_following waits forgotten cache catchup candidates
 		succession/situation succession/eligible succession/race succession/rank succession/handover succession/sync
-		succession/unreachable succession/forgotten succession/catchup succession/request succession/remote
+		succession/unreachable succession/forgotten succession/catchup succession/request succession/remote succession/rolling
 		lease_deadline fence lease_ttl late_release failsafe
 		state_race state_rejoin step_rejoining evidence step_clone reinit
 		slots/situation slots/plan slots/members slots/permanent slots/copies slots/stuck slots/report`) {

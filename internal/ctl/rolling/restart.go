@@ -1,7 +1,6 @@
 package rolling
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -166,27 +165,17 @@ func loweredLimit(m session.Member) string {
 	return ""
 }
 
-// successors lists the members that could become the leader. Best is one with all logical slots, then a synchronous standby,
-// then one of those that are restarted, then the highest failover_priority.
-func (n round) successors(restarted []events.NodeName) []session.Member {
-	able := slices.DeleteFunc(slices.Clone(n.All), func(m session.Member) bool {
-		barred := m.Tags.NoFailover || m.Tags.NoStream || m.Barred != "" || n.Synchronous() && m.Tags.NoSync
-		return barred || m.Name == n.Leader.Name || n.problem(m.Name, 0) != ""
-	})
-	rank := func(m session.Member) (points int) {
-		if n.Synchronous() && n.InSync(m.Name) {
-			points += 2
+// successors returns the members that could become the leader, the best first.
+func (n round) successors(restarted []events.NodeName) []succession.RollingMember {
+	var others []succession.RollingMember
+	for _, m := range n.All {
+		if m.Name != n.Leader.Name {
+			others = append(others, succession.RollingMember{
+				Key: m.Member, Healthy: n.problem(m.Name, 0) == "", InSync: n.InSync(m.Name), Restarted: slices.Contains(restarted, m.Name),
+			})
 		}
-		if slices.Contains(restarted, m.Name) {
-			points++
-		}
-		return points
 	}
-	slices.SortStableFunc(able, func(a, b session.Member) int {
-		return cmp.Or(succession.MissingSlots(a.Member)-succession.MissingSlots(b.Member), rank(b)-rank(a),
-			cmp.Compare(b.Tags.FailoverPriority, a.Tags.FailoverPriority))
-	})
-	return able
+	return succession.RollingSuccessors(others, n.Synchronous())
 }
 
 // restartAll chooses each step from the current state of the cluster, since the leader may change meanwhile.
@@ -238,12 +227,12 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 			return "", err
 		}
 		next := now.successors(r.names)
-		if len(next) == 0 || now.Synchronous() && !now.InSync(next[0].Name) {
+		if len(next) == 0 || now.Synchronous() && !next[0].InSync {
 			return "no member can take over from the leader", nil
 		}
 		request := pyjson.Object()
 		request.Set("leader", pyjson.String(string(leader.Name)))
-		request.Set("candidate", pyjson.String(string(next[0].Name)))
+		request.Set("candidate", pyjson.String(string(next[0].Key.Name)))
 		reply := session.ReplyOf(r.PostAndWatch(ctx, r.caller, leader, "switchover", []byte(request.JSON()), session.AnswerTimeout(now.Cluster)))
 		switch reply.Status {
 		case http.StatusOK:
