@@ -46,7 +46,7 @@ func absorb(e *effects) {
 		absorbKeeper(e)
 	case events.PrimaryStartTimeout:
 		e.Timer = SetTimer{}
-		e.Revive.TimedOut = e.Phase == Reviving && e.Now >= e.Revive.Deadline
+		e.Revive.setTimedOut(e.Phase == Reviving && e.Now >= e.Revive.Deadline)
 	case events.PeerObserved:
 		absorbPeer(e, ev)
 	case events.PulseChanged:
@@ -116,23 +116,23 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.begunAfter(&old)
 	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
-		s.Vote = Vote{Stage: voteAssumed, Sync: old.Vote.Sync}
+		s.Vote.assume(old.Vote.Sync)
 	}
 	s.StandbyData = ev.Settings.StandbyData
-	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == ev.Boot, old.Vouches())
+	s.carryFailsafe(&old)
 	s.Store.ResumedAt = s.Now // maintenance mode may have ended just now (S11)
 	if ev.Settings.Pause {
 		s.Pause.Since = s.Now
 	}
 	if ev.Boot != old.Boot {
-		s.Unfit.Until = 0
+		s.Unfit.barUntil(0)
 	}
 	s.Slots = slices.Clone(old.Slots)
 	for i := range s.Slots {
 		s.Slots[i].At = s.Now // nothing was observed meanwhile, and instants of another boot are void (S9)
 	}
 	s.Rejoin.agentRestarted()
-	s.Revive.RetryAt = 0
+	s.Revive.agentRestarted()
 	s.Lease.Former = old.Lease.all()
 	if old.Move.Lease != "" {
 		s.Lease.Former = append(s.Lease.Former, old.Move.Lease)
@@ -141,7 +141,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Lease.Former = nil // a clone of this host would remember the same leases
 		// Instants of another boot mean nothing (S9).
 		s.Rejoin.holdUntil(0)
-		s.Revive = ReviveWork{}
+		s.Revive.reset()
 	}
 }
 
@@ -268,7 +268,7 @@ func absorbLeaseGone(e *effects, gone events.LeaseID) {
 			e.lose(events.LossRefused)
 		}
 		e.Lease = Lease{Void: gone}
-		e.Publish = Published{}
+		e.Publish.reset()
 	} else {
 		e.Lease.Void = gone
 	}

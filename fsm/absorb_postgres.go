@@ -64,7 +64,7 @@ func (s *State) observe(p events.PostgresState) {
 	}
 	if s.primaryUp() {
 		s.Postgres.Wrote, s.Postgres.Served, s.Postgres.Led = true, p.PID, p.Timeline
-		s.Sync.Before = nil
+		s.Sync.forgetBefore()
 	}
 	if p.Replayed != was.Replayed {
 		s.Postgres.ReplayedAt = s.Now
@@ -97,7 +97,7 @@ func (s *State) observe(p events.PostgresState) {
 			s.Postgres.Judged = s.Store.LeaderSince
 		}
 		if s.Phase == Following {
-			s.Unfit = Unfit{} // another member leads; the next promotion here may succeed
+			s.Unfit.reset() // another member leads; the next promotion here may succeed
 		}
 		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // a reinit may be waiting for sync release
 			s.Rejoin.succeeded()
@@ -219,11 +219,11 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case RevokeDeposed{}.Kind():
 		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():
-		e.Unfit.Why = ev.Why
+		e.Unfit.explain(ev.Why)
 		e.noteMadeWritable(ev.Class)
 	case PublishMember{}.Kind(), WriteStatus{}.Kind():
 		if !done {
-			e.Publish = Published{Again: e.Now.Add(e.Settings.LoopWait)}
+			e.Publish.failed(e.Now.Add(e.Settings.LoopWait))
 		}
 	case WriteConfig{}.Kind():
 		e.outcomeConfig(ev)
@@ -289,7 +289,8 @@ func (e *effects) outcomeRevoke(ev events.ActionFinished) {
 	case e.Lease.ID == "" && e.Phase == Stopping:
 		e.Lease.Void = e.leader().Lease // a previous run's lease is revoked only once
 	case ev.Result.Lease == e.Lease.ID:
-		e.Lease, e.Holder = Lease{}, Holder{}
+		e.Lease = Lease{}
+		e.Holder.reset()
 	}
 }
 
@@ -310,6 +311,6 @@ func (e *effects) outcomeGrant(ev events.ActionFinished) {
 			return
 		}
 		e.Lease = l
-		e.Publish = Published{}
+		e.Publish.reset()
 	}
 }

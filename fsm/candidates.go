@@ -39,7 +39,7 @@ func (s *State) standsAside() string { return s.situation().StandsAside(s.Config
 func (s *State) failsafeBars() string { return s.situation().FailsafeBars(s.promises()) }
 
 func (s *State) promises() succession.Promises {
-	f := &s.Failsafe
+	f := s.Failsafe
 	return succession.Promises{To: f.Promise.To, Until: f.Promise.Until, Unproven: f.Unproven && s.Now < s.unprovenEnd(), OffSince: f.OffSince}
 }
 

@@ -375,6 +375,19 @@ func (old FailsafeWork) begun(now events.Instant, proven, on bool) FailsafeWork 
 	return f
 }
 
+// carryFailsafe takes over the failsafe state of the previous run.
+func (s *State) carryFailsafe(old *State) {
+	s.Failsafe = old.Failsafe.begun(s.Now, old.Boot == s.Boot, old.Vouches())
+}
+
+// endPromise forgets this member's promise, when it becomes the leader.
+func (f *FailsafeWork) endPromise() { f.Promise = FailsafePromise{} }
+
+func (f *FailsafeWork) turnedOff(now events.Instant) { f.OffSince = now }
+
+// mayAcquireUntil records an AcquireLeader with an unknown outcome. This member promises nothing while that may take effect.
+func (f *FailsafeWork) mayAcquireUntil(at events.Instant) { f.Landing = at }
+
 // FailsafeActive reports whether failsafe mode keeps a primary running: this member's, or one that has its promise.
 func (s *State) FailsafeActive(now events.Instant) bool {
 	f := &s.Failsafe

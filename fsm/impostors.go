@@ -21,9 +21,9 @@ func (s *State) impersonated() (out []events.NodeName) {
 func (s *State) noteImpostors() {
 	switch {
 	case len(s.impersonated()) == 0:
-		s.Sync.Suspect = 0
+		s.Sync.suspectSince(0)
 	case s.Sync.Suspect == 0:
-		s.Sync.Suspect = s.Now
+		s.Sync.suspectSince(s.Now)
 	}
 }
 

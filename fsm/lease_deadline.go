@@ -96,6 +96,14 @@ func (s *State) lose(cause events.LossCause) {
 	}
 }
 
+// reset records that this member has released the leader key itself.
+func (h *Holder) reset() { *h = Holder{} }
+
+// notBefore makes the leadership begin no earlier than at that time.
+func (h *Holder) notBefore(since events.Instant) { h.Since = max(since, h.Since) }
+
+func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
+
 // reconcileLeadership updates Holder from the last view and the last renewal. A leader key that names this member makes
 // it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
 func (s *State) reconcileLeadership() {

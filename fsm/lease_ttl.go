@@ -80,10 +80,10 @@ func (e *effects) adoptNext(rev events.Revision) {
 	if rev != 0 {
 		since := e.Holder.Since
 		e.gain(rev)
-		e.Holder.Since = max(since, e.Holder.Since)
+		e.Holder.notBefore(since)
 		e.extendFence()
 	}
-	e.Publish = Published{}
+	e.Publish.reset()
 	e.order(RevokeLease{Lease: old})
 }
 

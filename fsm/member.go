@@ -20,7 +20,8 @@ func (s *State) Member() events.Member {
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
 		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(),
 		Tags:     s.routed(s.syncTags()),
-		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, ScheduledRestart: s.ScheduledRestart(),
+		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, Unfit: s.Unfit.published(),
+		ScheduledRestart: s.ScheduledRestart(),
 	}
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()
@@ -31,9 +32,6 @@ func (s *State) Member() events.Member {
 	m.RestartDue = s.RestartDue()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
-	}
-	if s.Unfit.Count > 0 {
-		m.Unfit = s.Unfit.Why
 	}
 	if p.Running && p.Ready {
 		m.XLogLocation, m.Timeline = s.position(), p.Timeline
@@ -108,7 +106,7 @@ func (s *State) Role() string {
 // absorbOutage keeps the length of the outage for the member key, so that all members report the same figure.
 func (s *State) absorbOutage(ev events.OutageMeasured) {
 	if s.holds() && ev.From != s.Self {
-		s.Holder.Outage = ev.Length()
+		s.Holder.noteOutage(ev.Length())
 	}
 }
 

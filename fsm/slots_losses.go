@@ -33,7 +33,7 @@ func (s *State) addLoss(loss events.SlotLoss) {
 	if logical && !covers(s.SlotLosses(), loss) {
 		loss.At = time.Unix(0, s.Wall).UTC().Format(time.RFC3339)
 		s.Permanent.Unrecorded = append(slices.Clone(s.Permanent.Unrecorded), loss)
-		s.Publish.Status = false // write it now, not after the next loop_wait
+		s.Publish.hurryStatus()
 	}
 }
 

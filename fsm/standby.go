@@ -219,8 +219,9 @@ func relayRule() rule {
 				e.abandon()
 			}
 			e.resetWork()
-			e.Relay, e.Unfit = RelayWork{}, Unfit{}
-			e.Failsafe.Promise, e.Postgres.Led = FailsafePromise{}, 0
+			e.Relay, e.Postgres.Led = RelayWork{}, 0
+			e.Unfit.reset()
+			e.Failsafe.endPromise()
 		},
 		status: func(*State) string { return "promoted self to a standby leader by acquiring session lock" },
 	}
@@ -261,7 +262,7 @@ func seedRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.Boots = BootstrapWork{} // after a failure the claim is cleared, and any member may try
+			e.Boots.reset() // after a failure the claim is cleared, and any member may try
 			e.Rejoin.beginClone("", events.RemoteName)
 			e.operate(Clone{From: e.Settings.Standby.Remote, Cluster: e.view().Initialize.SystemID})
 		},

@@ -325,18 +325,6 @@ type DemoteWork struct {
 	ExitText string         `json:"exit_text,omitempty"`
 }
 
-// ReviveWork is the restart of a crashed primary. Its deadline survives a restart of the agent (S21).
-type ReviveWork struct {
-	Began    events.Instant `json:"began,omitempty"`
-	Deadline events.Instant `json:"deadline,omitempty"`
-	TimedOut bool           `json:"timed_out,omitempty"`
-	Tries    int            `json:"tries,omitempty"`
-	RetryAt  events.Instant `json:"retry_at,omitempty"`
-	Why      string         `json:"why,omitempty"`
-	// Short is set if the start was refused because the WAL ends before the recorded position (S36).
-	Short bool `json:"short,omitempty"`
-}
-
 // RestartWork is an operator's restart.
 type RestartWork struct {
 	Stage   RestartStage `json:"stage,omitempty"`
@@ -346,17 +334,6 @@ type RestartWork struct {
 	Started events.Instant `json:"started,omitempty"`
 	// Timeout of the start; 0: primary_start_timeout.
 	Timeout time.Duration `json:"timeout,omitempty"`
-}
-
-// Published is what the store last got from this member.
-type Published struct {
-	Member events.Member  `json:"member"`
-	Lease  events.LeaseID `json:"lease,omitempty"`
-	// Position and Status are set if the member key and the status key have been written since the last Tick.
-	Position bool `json:"position,omitempty"`
-	Status   bool `json:"status,omitempty"`
-	// Again delays the next write after a failed one.
-	Again events.Instant `json:"again,omitempty"`
 }
 
 // MemberGone is when a member's key was first seen missing.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -11,7 +12,26 @@ import (
 )
 
 // writers name the one file that may write a part of State. Other files call its methods.
-var writers = map[string]string{"Race": "state_race.go", "Rejoin": "state_rejoin.go"}
+var writers = map[string]string{
+	"Race": "state_race.go", "Rejoin": "state_rejoin.go", "Revive": "state_revive.go", "Publish": "state_publish.go",
+	"Unfit": "unfit.go", "Holder": "lease_deadline.go", "Vote": "vote.go", "Failsafe": "failsafe.go", "Sync": "sync.go",
+	"Boots": "step_bootstrap.go",
+}
+
+// partOfType has the types of parts that are not called PART or PARTWork.
+var partOfType = map[string]string{"Published": "Publish", "BootstrapWork": "Boots"}
+
+// stateNames are the names under which the code has a State. Other structs have fields called Sync or Failsafe too.
+var stateNames = []string{"e", "s", "State", "old", "before", "after", "asked"}
+
+// onState reports whether the selector may be a field of a State. Race and Rejoin can be nothing else.
+func onState(x *ast.SelectorExpr) bool {
+	owner, _ := x.X.(*ast.Ident)
+	if outer, ok := x.X.(*ast.SelectorExpr); ok {
+		owner = outer.Sel
+	}
+	return x.Sel.Name == "Race" || x.Sel.Name == "Rejoin" || owner == nil || slices.Contains(stateNames, owner.Name)
+}
 
 // writtenParts are the parts of State that the node assigns to, takes the address of, or declares a method for.
 func writtenParts(n ast.Node) (parts []string) {
@@ -26,15 +46,18 @@ func writtenParts(n ast.Node) (parts []string) {
 			targets = append(targets, n.X)
 		}
 	case *ast.StarExpr:
-		if name, ok := n.X.(*ast.Ident); ok && strings.HasSuffix(name.Name, "Work") {
-			parts = append(parts, strings.TrimSuffix(name.Name, "Work"))
+		if name, ok := n.X.(*ast.Ident); ok {
+			parts = append(parts, cmp.Or(partOfType[name.Name], strings.TrimSuffix(name.Name, "Work")))
 		}
 	}
 	for _, e := range targets {
 		for e != nil {
 			switch x := e.(type) {
 			case *ast.SelectorExpr:
-				parts, e = append(parts, x.Sel.Name), x.X
+				if onState(x) {
+					parts = append(parts, x.Sel.Name)
+				}
+				e = x.X
 			case *ast.IndexExpr:
 				e = x.X
 			case *ast.StarExpr:
@@ -67,7 +90,7 @@ func strayWrites(t *testing.T, name string, source any) (found []string) {
 	return found
 }
 
-func TestRaceAndRejoinAreEachWrittenInOneFile(t *testing.T) {
+func TestPartsOfTheStateAreEachWrittenInOneFile(t *testing.T) {
 	names, err := filepath.Glob("*.go")
 	if err != nil || !slices.Contains(names, writers["Race"]) {
 		t.Fatal(names, err)
@@ -87,6 +110,9 @@ func TestAStrayWriteIsFound(t *testing.T) {
 		"e.Race.Peers[0].Position = 1": 1,
 		"r := &e.Rejoin":               1,
 		"var r *RaceWork":              1,
+		"s.Sync.Since = 0":             1,
+		"var p *Published":             1,
+		"s.Permanent.Failsafe = f":     0,
 		"x = e.Race.Stage":             0,
 		"e.Race.reset()":               0,
 	} {

@@ -28,7 +28,7 @@ func (e *effects) keepStatus() {
 	data := e.currentSyncData()
 	if moved || gone || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime ||
 		!slices.Equal(e.retained(), v.Status.RetainSlots) {
-		e.Publish.Status = true
+		e.Publish.wroteStatus()
 		write := WriteStatus{
 			Optime: at, Lease: e.Lease.ID, Slots: positions, RetainSlots: e.retained(), SyncData: data, SlotLosses: e.SlotLosses(),
 		}

@@ -7,6 +7,13 @@ import (
 // claimFailed is Patroni's line for a member that didn't get to create the cluster.
 const claimFailed = "failed to acquire initialize lock"
 
+func (b *BootstrapWork) reset() { *b = BootstrapWork{} }
+
+// beginClaim starts a new attempt to create the cluster.
+func (b *BootstrapWork) beginClaim() { *b = BootstrapWork{Stage: bootClaim} }
+
+func (b *BootstrapWork) beginInitdb() { b.Stage = bootInitdb }
+
 // bootstrappingRules create a cluster: run initdb, take the leader key, start the primary under the lease (S3), create
 // the roles, and record the system identifier. The lease comes before the first writable start, so that the server is
 // fenced even if the bootstrapping agent hangs.
@@ -203,7 +210,7 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 		e.refresh()
 	}
 	if ev.Class == events.Unknown {
-		e.Failsafe.Landing = e.Now.Add(e.Settings.TTL)
+		e.Failsafe.mayAcquireUntil(e.Now.Add(e.Settings.TTL))
 	}
 	if e.Phase == Bootstrapping && ev.Class != events.Done {
 		// The cause of a refusal may be an earlier attempt with an unknown outcome.

@@ -31,7 +31,7 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	}
 	e.Race.reset()
 	e.Rejoin.endStage()
-	e.Revive = ReviveWork{}
+	e.Revive.reset()
 	if !e.pg().Running && !e.busy() && e.Postgres.Known {
 		e.afterStop(0, 0)
 		return
@@ -149,7 +149,7 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 // released records that the leader key is no longer this member's, and that older views are stale.
 func (e *effects) released(ev events.ActionFinished) {
 	e.Lease.Leads = false
-	e.Holder = Holder{}
+	e.Holder.reset()
 	if ev.Class == events.Done {
 		e.Store.Given = 0
 	}
@@ -170,7 +170,7 @@ func demotingRules() []rule {
 		},
 		do: func(e *effects) {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
-			e.Sync.Before = nil
+			e.Sync.forgetBefore()
 		},
 		status: func(*State) string { return "demoted self" },
 	})

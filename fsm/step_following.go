@@ -315,13 +315,13 @@ func (s *State) resumedEnd() events.Instant {
 func (s *State) resetWork() {
 	s.Race.reset()
 	s.Rejoin.reset()
-	s.Revive = ReviveWork{}
+	s.Revive.reset()
 }
 
 // promote leaves recovery under the lease.
 func (e *effects) promote() {
 	e.resetWork()
-	e.Failsafe.Promise = FailsafePromise{} // it has expired, or the leader that got it has handed over
+	e.Failsafe.endPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken()})

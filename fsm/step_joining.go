@@ -121,7 +121,7 @@ func joiningEmptyRules() []rule {
 				return s.Boots.Stage == bootClaim && s.Boots.Claim != 0, "the right to create the cluster: " + orNone(string(s.Boots.Stage))
 			},
 			do: func(e *effects) {
-				e.Boots.Stage = bootInitdb
+				e.Boots.beginInitdb()
 				e.operate(Bootstrap{})
 			},
 			status: func(*State) string { return "trying to bootstrap a new cluster" },
@@ -129,7 +129,7 @@ func joiningEmptyRules() []rule {
 		{
 			id: "claim", when: claimable,
 			do: func(e *effects) {
-				e.Boots = BootstrapWork{Stage: bootClaim}
+				e.Boots.beginClaim()
 				e.once(ClaimInitialize{})
 			},
 			status: func(*State) string { return "trying to bootstrap a new cluster" },

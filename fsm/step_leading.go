@@ -22,7 +22,7 @@ func promotingRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Race.reset()
-				e.Unfit = Unfit{}
+				e.Unfit.reset()
 				e.extendFence() // in case it was promoted by hand
 				e.refresh()
 			},
@@ -73,9 +73,9 @@ func stuckRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.Unfit.Why = "its recovery did not end; restore_command may hang"
+			e.Unfit.explain("its recovery did not end; restore_command may hang")
 			e.promotionFailed()
-			e.Unfit.Until = e.Now.Add(2 * e.situation().ComebackWait()) // the other one may have to start its PostgreSQL
+			e.Unfit.barUntil(e.Now.Add(2 * e.situation().ComebackWait())) // the other one may have to start its PostgreSQL
 			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
 		},
 		status: func(*State) string { return "not promoting because failed to promote" },

@@ -166,7 +166,7 @@ func letGoRule() rule {
 	return rule{
 		id: "paused-not-primary", trigger: LetGo,
 		when:   func(s *State) (bool, string) { return s.noPrimary() },
-		do:     func(e *effects) { e.Revive = ReviveWork{} },
+		do:     func(e *effects) { e.Revive.reset() },
 		status: letGoStatus,
 	}
 }

@@ -181,7 +181,7 @@ func (e *effects) keepOrphan() {
 		e.Race.postpone(e.Now.Add(keptRetry))
 	default:
 		e.Race.keepFormer()
-		e.Vote = Vote{} // a standby that had an upstream had not voted
+		e.Vote.reset() // a standby that had an upstream had not voted
 		e.operate(Follow{Upstream: &up})
 	}
 }

@@ -13,10 +13,7 @@ func (e *effects) beginRevival() {
 	if limit <= 0 {
 		limit = 24 * time.Hour // no replica can take over: keep trying
 	}
-	if e.Revive.Deadline == 0 { // else the agent has restarted meanwhile (S21)
-		e.Revive = ReviveWork{Began: e.Now, Deadline: e.Now.Add(limit)}
-	}
-	e.Revive.Tries++
+	e.Revive.begin(e.Now, e.Now.Add(limit))
 	e.startPrimary()
 }
 
@@ -35,7 +32,7 @@ func revivingRules() []rule {
 			when: func(s *State) (bool, string) {
 				return reasonFor(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is not a primary yet")
 			},
-			do:     func(e *effects) { e.Revive = ReviveWork{} },
+			do:     func(e *effects) { e.Revive.reset() },
 			status: leaderStatus,
 		},
 		rule{
@@ -43,7 +40,7 @@ func revivingRules() []rule {
 			when: func(s *State) (bool, string) {
 				return reasonFor(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
 			},
-			do: func(e *effects) { e.Revive = ReviveWork{} },
+			do: func(e *effects) { e.Revive.reset() },
 		},
 		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(),
 		rule{
@@ -96,8 +93,7 @@ func revivingRules() []rule {
 				return true, fmt.Sprintf("start %d failed: %s", s.Revive.Tries, s.Revive.Why)
 			},
 			do: func(e *effects) {
-				e.Revive.Tries++
-				e.Revive.Why = ""
+				e.Revive.retry()
 				e.startPrimary()
 			},
 			status: func(*State) string { return "starting primary after failure" },
@@ -121,7 +117,6 @@ func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
 		return
 	}
 	if e.Phase == Reviving {
-		e.Revive.Why, e.Revive.Short = ev.Why, ev.Class == events.Refused && ev.Result.Position != 0
-		e.Revive.RetryAt = e.Now.Add(backoff(e.Revive.Tries))
+		e.Revive.startFailed(e.Now, ev)
 	}
 }

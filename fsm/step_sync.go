@@ -105,7 +105,7 @@ func syncRules() []rule {
 			},
 			do: func(e *effects) {
 				step := e.nextSyncStep()
-				e.Sync.Said = step.Status
+				e.Sync.say(step.Status)
 				e.writeSync(WriteSync{Standbys: step.Standbys, Quorum: step.Quorum, Delete: step.Remove})
 			},
 			status: said,
@@ -117,7 +117,7 @@ func syncRules() []rule {
 			},
 			do: func(e *effects) {
 				step := e.nextSyncStep()
-				e.Sync.Said = step.Status
+				e.Sync.say(step.Status)
 				e.setSyncNames(*step.Set)
 			},
 			status: said,
@@ -146,7 +146,7 @@ func claimRule(due func(*State) bool) rule {
 		do: func(e *effects) {
 			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
 				before := quorum.Passed(k, e.Self)
-				e.Sync.Before, e.Sync.BeforeQuorum, e.Sync.BeforeData = before.Standbys, k.Quorum, e.syncData(before)
+				e.Sync.keepBefore(before.Standbys, k.Quorum, e.syncData(before))
 			}
 			e.writeSync(WriteSync{})
 		},
@@ -214,7 +214,7 @@ func leavingSyncRule() rule {
 		id: "leaving-sync", when: func(s *State) (bool, string) { return s.leavesSync() },
 		do: func(e *effects) {
 			if e.Sync.LeaveUntil == 0 {
-				e.Sync.LeaveUntil = e.Now.Add(2 * e.Settings.LoopWait)
+				e.Sync.leaveBy(e.Now.Add(2 * e.Settings.LoopWait))
 			}
 		},
 		status: func(*State) string { return "Waiting for primary to release us from synchronous standby" },
@@ -248,7 +248,7 @@ func (s *State) leavesSync() (bool, string) {
 // keepSyncLeave withdraws the request to be removed, once the stop is over.
 func (e *effects) keepSyncLeave() {
 	if e.Sync.LeaveUntil != 0 && e.Phase == Following && !e.stopAsked() {
-		e.Sync.LeaveUntil = 0
+		e.Sync.leaveBy(0)
 	}
 }
 

@@ -45,6 +45,24 @@ type SyncWork struct {
 	LeaveUntil events.Instant `json:"leave_until,omitempty"`
 }
 
+// expect records what a write of the sync key that was not sent by writeSync contains.
+func (w *SyncWork) expect(k events.Sync) { w.Writing = k }
+
+// keepBefore remembers what the key said before it is claimed for a promotion.
+func (w *SyncWork) keepBefore(standbys []events.NodeName, quorum int, data []events.SyncData) {
+	w.Before, w.BeforeQuorum, w.BeforeData = standbys, quorum, data
+}
+
+// forgetBefore is called once the key can no longer be restored.
+func (w *SyncWork) forgetBefore() { w.Before = nil }
+
+func (w *SyncWork) say(status string) { w.Said = status }
+
+func (w *SyncWork) suspectSince(at events.Instant) { w.Suspect = at }
+
+// leaveBy asks the leader to remove this standby from the key before that time. 0 withdraws the request.
+func (w *SyncWork) leaveBy(at events.Instant) { w.LeaveUntil = at }
+
 // syncKey returns the latest known sync key. This member's own write counts until a view has caught up with it.
 func (s *State) syncKey() events.Sync {
 	if s.Sync.At > s.view().Revision {

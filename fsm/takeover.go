@@ -160,7 +160,7 @@ func (e *effects) seize() {
 // outcomeSeize applies the outcome of a takeover. Unless it succeeded, the store is read.
 func (e *effects) outcomeSeize(ev events.ActionFinished) {
 	if sent := e.Takeover.Sent; ev.Class == events.Done && sent != nil {
-		e.Sync.Writing = sent.Sync
+		e.Sync.expect(sent.Sync)
 		e.outcomeWriteSync(ev)
 		e.acquired(ev.Result.Revision)
 		return

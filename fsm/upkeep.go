@@ -84,7 +84,7 @@ func (e *effects) heartbeat() {
 	if e.Store.Read == 0 || e.Settings.Pause && e.Pause.Revision == 0 {
 		e.refresh()
 	}
-	e.Publish.Position, e.Publish.Status = false, false // positions are published once per loop_wait
+	e.Publish.tick()
 }
 
 // refresh reads the store, unless a read is under way or has just failed.
@@ -183,7 +183,7 @@ func (e *effects) keepMember() {
 	if e.Publish.Lease == e.Lease.ID && sameMember(compare, last) {
 		return
 	}
-	e.Publish.Member, e.Publish.Lease, e.Publish.Position = m, e.Lease.ID, true
+	e.Publish.wroteMember(m, e.Lease.ID)
 	e.order(PublishMember{Member: m})
 }
 

@@ -25,6 +25,11 @@ type Vote struct {
 	Again events.Instant  `json:"again,omitempty"`
 }
 
+func (v *Vote) reset() { *v = Vote{} }
+
+// assume records that a previous run may have voted under that version of the sync key.
+func (v *Vote) assume(sync events.Revision) { *v = Vote{Stage: voteAssumed, Sync: sync} }
+
 // VoteStage is how far a promise is; empty: there is none.
 type VoteStage string
 
@@ -58,7 +63,7 @@ func (s *State) voter() bool {
 // PostgreSQL's files is its only record.
 func (s *State) assumeVote() {
 	if s.voter() {
-		s.Vote = Vote{Stage: voteAssumed, Sync: s.view().Sync.Version}
+		s.Vote.assume(s.view().Sync.Version)
 	}
 }
 
@@ -71,7 +76,7 @@ func (s *State) reviewVote() {
 	up, known := leader.Upstream()
 	off := !s.Settings.Sync && s.view().Sync.Leader == "" // a key that the store has lost gets no new version then
 	if off || s.Vote.Sync != s.view().Sync.Version || s.Vote.Stage == voteAssumed && known && s.pg().ConfiguredUpstream == up.Addr() {
-		s.Vote = Vote{}
+		s.Vote.reset()
 	}
 }
 
