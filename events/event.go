@@ -337,11 +337,20 @@ type FailoverRequested struct {
 	By string `json:"by,omitempty"`
 }
 
-// LeaderRequestRefused: an operator asked this member for another leader, in a way or at a time that can't be granted.
+// LeaderRequestRefused says that the REST API has refused a switchover, a failover, or the promotion or demotion of the cluster.
+// With Overridden it says that an operator has overridden such a refusal. It is only for the journal.
+//
+// An override has no kind of its own, because an older agent can't continue a journal that has an unknown kind.
 type LeaderRequestRefused struct {
 	From NodeName `json:"from,omitempty"`
 	To   NodeName `json:"to,omitempty"`
 	Why  string   `json:"why"`
+	// Command is promote-cluster or demote-cluster, or empty for a switchover or failover. Why begins with it, for older readers.
+	Command string `json:"command,omitempty"`
+	// Overridden is set if the request was carried out although a check was skipped or had no answer. Why says which.
+	Overridden bool `json:"overridden,omitempty"`
+	// By identifies the client, for display.
+	By string `json:"by,omitempty"`
 }
 
 // RestartRequested says that an operator wants PostgreSQL restarted in its current role.

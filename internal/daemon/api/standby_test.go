@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -14,6 +16,14 @@ func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
 		post := func(path, body string, code int, text string) {
 			w.t.Helper()
 			wantReply(w.t, w.do(w.t.Context(), "POST", path, body), code, text)
+		}
+		var journaled []string
+		w.server.opt.Tell = func(ev events.Event) {
+			r := ev.(events.LeaderRequestRefused)
+			if !strings.HasPrefix(r.Why, r.Command+" was ") || r.Overridden != strings.Contains(r.Why, "accepted") {
+				w.t.Errorf("journaled %+v", r)
+			}
+			journaled = append(journaled, r.Why)
 		}
 		w.put("leader " + string(w.opt.Name))
 		post("/promote-cluster", "{}", 412, "Cluster is already in the required state")
@@ -35,5 +45,21 @@ func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
 		far.Position = 8
 		post("/promote-cluster", "{}", 202, "promotion started")
 		wantReply(w.t, w.do(w.t.Context(), "GET", "/config", ""), 200, `{"ttl": 30}`)
+		if len(journaled) != 3 || journaled[1] != "promote-cluster was refused: far:5432 is still a primary: demote its cluster first" {
+			w.t.Errorf("the three refusals are journaled as %q", journaled)
+		}
+
+		journaled = nil
+		w.agent.change(func(s *fsm.State) {
+			s.Store.View.Members = []events.Member{{Name: w.opt.Name, Slots: []events.SlotReport{{Name: "cdc", Logical: true}}}}
+		})
+		post("/demote-cluster?drop_slots=true", `{"host":"far"}`, 202, "demotion started")
+		post("/promote-cluster", `{"ignore_remote":true}`, 202, "promotion started")
+		if want := []string{
+			"demote-cluster was accepted, although the consumers of these logical slots will miss changes (--drop-slots): cdc",
+			"promote-cluster was accepted, although the remote was not checked (--ignore-remote)",
+		}; !slices.Equal(journaled, want) {
+			w.t.Errorf("the overrides are journaled as %q", journaled)
+		}
 	})
 }

@@ -252,6 +252,9 @@ func requestSentence(e events.Event) string {
 		}
 		return "restart requested"
 	case events.LeaderRequestRefused:
+		if e.Command != "" {
+			return e.Why + askedBy(e.By)
+		}
 		return "turned down a request for another leader: " + e.Why
 	case events.RemovalRequested:
 		return "removal of member " + string(e.Member) + " requested"
