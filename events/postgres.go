@@ -144,13 +144,14 @@ type GivenUp struct {
 // Bytes is how much WAL it is.
 func (g GivenUp) Bytes() int64 { return int64(g.End - g.Fork) }
 
-// String says it in a sentence.
+// String describes it in a sentence. Keep the wording: a leader takes a changed text in a member key for a new loss of WAL.
 func (g GivenUp) String() string {
 	where := "it could not be kept"
 	if g.Folder != "" {
 		where = "a copy is in " + g.Folder
 	}
-	return fmt.Sprintf("%d bytes of diverged WAL that no other member has were discarded, from %s to %s on timeline %d; %s", g.Bytes(), g.Fork, g.End,
+	return fmt.Sprintf("%d bytes of WAL that nobody else has were given up, from %s to %s on timeline %d; %s", g.Bytes(),
+		g.Fork, g.End,
 		g.Timeline, where)
 }
 

@@ -39,7 +39,7 @@ func TestSystemIDsAreDigits(t *testing.T) {
 
 // For any ttl, the local deadline comes before the lease can end, and leaves the leader time to stop its server. The
 // limits of the stop budget are those of S2.
-func TestBeliefEndsBeforeTheLease(t *testing.T) {
+func TestTheLocalDeadlineEndsBeforeTheLease(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ttl := time.Duration(rapid.Int64Range(int64(time.Second), int64(time.Hour)).Draw(t, "ttl"))
 		belief, budget := Belief(ttl), StopBudget(ttl)

@@ -25,7 +25,8 @@ func (e *effects) endRace() {
 func caughtUpRule() rule {
 	return rule{
 		id: "caught-up", when: func(s *State) (bool, string) {
-			return reasonFor(s.Race.Source != "", "the WAL that "+string(s.Race.Source)+" had has been received; detaching from it before the vote", "this member is not catching up from a peer")
+			return reasonFor(s.Race.Source != "", "the WAL that "+string(s.Race.Source)+" had has been received; detaching from it before the vote",
+				"this member is not catching up from a peer")
 		},
 		do:     func(e *effects) { e.beginRace() },
 		status: raceStatus,

@@ -97,7 +97,7 @@ func TestCatchingUpInterruptsNoOperation(t *testing.T) {
 	}
 }
 
-func TestAJudgementHoldsForOneLeadership(t *testing.T) {
+func TestAComparisonHoldsForOneLeadership(t *testing.T) {
 	s := election()
 	s.Store.View.Leader, s.Store.View.History.Lines = events.Leader{Name: "a", Version: 2}, []events.HistoryLine{{Timeline: 1, LSN: 90}}
 	s.Postgres.Compared, s.Store.LeaderSince = 5, 5
@@ -164,7 +164,7 @@ func TestADelayedReplicaIsNotReplacedForUnreplayedWAL(t *testing.T) {
 	}
 }
 
-func TestAHolderWithReplacedDataDoesNotTakeTheLeaderKeyBack(t *testing.T) {
+func TestALeaderWithReplacedDataDoesNotTakeTheLeaderKeyBack(t *testing.T) {
 	for id, takes := range map[events.DataID]bool{"A": true, "restored": false} {
 		s := &State{Self: "a", Settings: events.Settings{Sync: true}, Holder: Holder{Revision: 5}}
 		s.Store.Known, s.Postgres.State.Data.ID = true, id
@@ -230,7 +230,7 @@ func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 }
 
 // The leader is a standby that has not reached the recorded position. It is never promoted in that state.
-func TestAHolderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
+func TestALeaderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*State)
 		givesUp bool

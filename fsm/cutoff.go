@@ -90,7 +90,8 @@ func cutOffRule() rule {
 		},
 		do: func(e *effects) {
 			e.lose(events.LossExpired)
-			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true, CutOff: true})
+			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true,
+				CutOff: true})
 		},
 		status: func(*State) string { return "demoted self because DCS is not accessible and I was a leader" },
 	}

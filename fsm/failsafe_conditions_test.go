@@ -59,7 +59,7 @@ func TestWhenPromisesCarryTheLeadership(t *testing.T) {
 		"only the stop budget is left":        {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget) }, false},
 		"the store has confirmed the lease":   {(*State).leaseConfirmed, false},
 		"the leader key has been handed over": {func(s *State) { s.Holder = Holder{} }, false},
-	}.check(t, failsafeCarried, (*effects).vouched)
+	}.check(t, failsafeCarried, (*effects).onPromises)
 }
 
 // Half of the lease has passed without a renewal.
@@ -195,7 +195,7 @@ func TestWhyAPrimaryInFailsafeModeIsDemoted(t *testing.T) {
 		"it is asking": {func(s *State) { s.Failsafe.Round.ID.Seq = 5 },
 			unrenewed + "; failsafe mode is on, but not all members have answered"},
 		"its lease is gone": {func(s *State) { s.Lease = Lease{Void: "L"} },
-			"the lease is gone, and what the members promised is ending" + unasked},
+			"the lease has expired, and the members' promises not to lead are about to" + unasked},
 	}.check(t, failsafePrimary, func(e *effects) string {
 		e.Now = leasedAt.Add(27 * time.Second)
 		return e.unconfirmed()
@@ -212,9 +212,9 @@ func TestWhoPromisesNotToLead(t *testing.T) {
 		"not a primary":                       {func(s *State) { s.Postgres.State.InRecovery = false }, leaderAlready},
 		"not during a promotion":              {func(s *State) { s.Op = &Flight{Kind: Promote{}.Kind()} }, leaderAlready},
 		"not during a start as a primary":     {func(s *State) { s.serverGone(); s.Op = &Flight{Kind: StartPrimary{}.Kind()} }, leaderAlready},
-		"not one that the leader key names":   {named, "the leader key names this member"},
+		"not one that the leader key names":   {named, "the leader lock names this member"},
 		"unless that key's lease is gone":     {func(s *State) { named(s); s.Lease.Void = "old" }, accepted},
-		"not while it may yet get the key":    {func(s *State) { s.Failsafe.Landing = s.Now + 1 }, "this member is taking the leader key"},
+		"not while it may yet get the key":    {func(s *State) { s.Failsafe.Landing = s.Now + 1 }, "this member is taking the leader lock"},
 		"as soon as that time is over":        {func(s *State) { s.Failsafe.Landing = s.Now }, accepted},
 		"one that remembers the mode as on":   {func(s *State) { unread(s); s.Failsafe.WasOn = true }, accepted},
 		"not one that never knew of the mode": {unread, "failsafe mode is off"},
@@ -240,8 +240,8 @@ func TestThePromiseOnRecordIsTheLongestAndThenTheLatest(t *testing.T) {
 func TestWhenFailsafeModeKeepsAMemberFromLeading(t *testing.T) {
 	const (
 		free     = ""
-		unproven = "nothing proves that it didn't promise not to lead (failsafe mode) before it started"
-		unnamed  = "the failsafe key doesn't name it, so a primary without the store would not ask it"
+		unproven = "it may have promised not to lead (failsafe mode) before the agent started"
+		unnamed  = "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
 	)
 	start := func() *effects {
 		e := failsafeReplica()

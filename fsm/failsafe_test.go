@@ -9,7 +9,7 @@ import (
 
 // The lease deadline is the later end of the lease and the promises. But during a DCS migration, the lease in the
 // target limits it whatever the members have promised (ADR 0024, M2).
-func TestTheBeliefEndsWithTheLaterOfLeaseAndPromises(t *testing.T) {
+func TestTheLeaseDeadlineEndsWithTheLaterOfLeaseAndPromises(t *testing.T) {
 	const ttl = 10 * time.Second
 	at := func(d time.Duration) events.Instant { return events.Instant(100 * time.Second).Add(d) }
 	for name, tc := range map[string]struct {

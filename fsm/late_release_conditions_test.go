@@ -35,8 +35,8 @@ func TestWhoMustProtectTheLeaderKeyFromALateRequest(t *testing.T) {
 		"not one whose agent ends":    {func(s *State) { s.Phase = Stopping }, false},
 		"not one that has lost it":    {func(s *State) { s.lose(events.LossRefused) }, false},
 	}
-	t.Run("sent by this run", func(t *testing.T) { cases.check(t, sentAway, (*effects).given) })
-	t.Run("sent by the run before", func(t *testing.T) { cases.check(t, leasedByTheRunBefore, (*effects).given) })
+	t.Run("sent by this run", func(t *testing.T) { cases.check(t, sentAway, (*effects).lockAtRisk) })
+	t.Run("sent by the run before", func(t *testing.T) { cases.check(t, leasedByTheRunBefore, (*effects).lockAtRisk) })
 }
 
 func TestWhenTheLeaseOfTheRunBeforeIsTrusted(t *testing.T) {
@@ -64,7 +64,7 @@ func TestOnlyAReleaseThatWasSentCountsAsSent(t *testing.T) {
 }
 
 // A release of version 7 of the leader key was sent, so the keeper was not told of the last renewal.
-func TestAKeyThatWasSentAwayIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
+func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 	type result struct {
 		orders string
 		given  events.Revision

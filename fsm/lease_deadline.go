@@ -157,7 +157,8 @@ func (s *State) lockUnconfirmed() (bool, string) {
 	case s.Store.View.Revision < s.Store.Floor:
 		return true, "the leader lock was released; reading who holds it now"
 	case s.claimed() && !s.remembered():
-		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; waiting for the end of that lease"
+		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; " +
+			"waiting for the end of that lease"
 	case s.claimed():
 		return true, "the leader lock names this member; confirming its lease"
 	case s.InFlight(RefreshView{}):

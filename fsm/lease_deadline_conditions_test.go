@@ -120,7 +120,7 @@ func TestOnlyANewerWriteOfTheLeaderKeyMakesViewsStale(t *testing.T) {
 }
 
 // A renewal has just shown a leader key on this member's lease (S8).
-func TestWhenAViewMakesAMemberTheHolder(t *testing.T) {
+func TestWhenAViewMakesAMemberTheLeader(t *testing.T) {
 	leasedCases[bool]{
 		"the key names it, under its lease":      {func(*State) {}, true},
 		"the view is as old as its last write":   {func(s *State) { s.Store.View.Revision = s.Store.Floor }, true},
@@ -184,7 +184,7 @@ func TestWhenPromisesHaveOutlivedTheLeaseOfTheLeaderKey(t *testing.T) {
 		"nobody has promised":                         {func(s *State) { s.Failsafe = FailsafeWork{} }, false},
 		"the key is on an unknown lease":              {func(s *State) { s.Store.View.Leader.Lease = "other" }, false},
 		"the key was deleted, and the lease lives":    {func(s *State) { s.Store.View.Leader, s.Lease = events.Leader{}, Lease{ID: "L"} }, false},
-	}.check(t, start, (*effects).outlived)
+	}.check(t, start, (*effects).outlivedLease)
 }
 
 func leasedAfterRestart() *effects {

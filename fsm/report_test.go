@@ -184,7 +184,7 @@ func TestTheReportFindsWhatIsUnhandled(t *testing.T) {
 	if len(cells) != 0 || len(faults) == 0 {
 		t.Fatalf("a survey of nothing reports %d cells and %d faults", len(cells), len(faults))
 	}
-	want := fmt.Sprintf("nobody tried %s in phase %s", events.KindTick, Leading)
+	want := fmt.Sprintf("no sample covers %s in phase %s", events.KindTick, Leading)
 	if !slices.Contains(faults, want) {
 		t.Errorf("missing: %s", want)
 	}

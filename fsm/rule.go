@@ -143,7 +143,8 @@ func reasonFor(applies bool, why, whyNot string) (bool, string) {
 
 // unresponsive reports whether the server runs and has not answered the monitoring query.
 func (s *State) unresponsive() (bool, string) {
-	return reasonFor(s.pg().Running && !s.pg().Ready, "PostgreSQL is running but does not answer: "+orNone(s.pg().Why), "PostgreSQL answers, or is down")
+	return reasonFor(s.pg().Running && !s.pg().Ready, "PostgreSQL is running but does not answer: "+orNone(s.pg().Why),
+		"PostgreSQL answers, or is down")
 }
 
 // hanging is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a

@@ -48,7 +48,8 @@ func (s *State) inheritCopies() {
 	}
 	for _, c := range s.Permanent.Copies {
 		if !c.Safe && local.Slot(c.Name) != nil {
-			s.noteSlot(slots.Unsafe, c.Name, "this member takes over before its copy was found safe: decoding changes that the consumer already has may fail")
+			s.noteSlot(slots.Unsafe, c.Name,
+				"this member takes over before its copy was found safe: decoding changes that the consumer already has may fail")
 		}
 	}
 }

@@ -211,7 +211,8 @@ func giveUpRules() []rule {
 			// The store may have lost its keys while this leader was stopping. Without its final LSN, the others would wait for
 			// this member no longer than for a dead one.
 			id: "leaving-word", when: func(s *State) (bool, string) {
-				return reasonFor(s.Demote.Stage == demotePublish, "the leader lock was already gone; publishing the final LSN", "there is no final LSN to publish")
+				return reasonFor(s.Demote.Stage == demotePublish, "the leader lock was already gone; publishing the final LSN",
+					"there is no final LSN to publish")
 			},
 			do: func(e *effects) {
 				switch {
@@ -283,7 +284,8 @@ func giveUpRules() []rule {
 		},
 		{
 			id: "verifying", when: func(s *State) (bool, string) {
-				return reasonFor(s.Demote.Stage == demoteVerify, "checking whether the leader lock was handed over", "no hand-over has an unknown outcome")
+				return reasonFor(s.Demote.Stage == demoteVerify, "checking whether the leader lock was handed over",
+					"no hand-over has an unknown outcome")
 			},
 			do: func(e *effects) {
 				switch {

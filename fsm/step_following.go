@@ -140,7 +140,8 @@ func upstreamRules() []rule {
 			when: func(s *State) (bool, string) {
 				p := s.pg()
 				return reasonFor(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
-					"this server was a primary: detaching it, because WAL from its upstream could overwrite its own", "there is no upstream to detach from")
+					"this server was a primary: detaching it, because WAL from its upstream could overwrite its own",
+					"there is no upstream to detach from")
 			},
 			do:     func(e *effects) { e.operate(Follow{Certain: true}) },
 			status: secondaryStatus,
@@ -236,7 +237,8 @@ func (s *State) forked() (bool, string) {
 	}
 	for _, l := range s.view().History.Lines {
 		if l.Timeline == s.pg().Timeline && s.position() > l.LSN {
-			return true, fmt.Sprintf("%s's history left timeline %d at %s, and this member is at %s", s.leader().Name, l.Timeline, l.LSN, s.position())
+			return true, fmt.Sprintf("%s's history left timeline %d at %s, and this member is at %s", s.leader().Name, l.Timeline, l.LSN,
+				s.position())
 		}
 	}
 	return false, ""

@@ -263,7 +263,8 @@ func joiningRunningRules() []rule {
 		{
 			id: "unclaimed-primary", trigger: PrimaryUnclaimed,
 			when: func(s *State) (bool, string) {
-				return reasonFor(s.primaryUp(), "PostgreSQL accepts writes, but this member does not hold the leader lock", "PostgreSQL accepts no writes")
+				return reasonFor(s.primaryUp(), "PostgreSQL accepts writes, but this member does not hold the leader lock",
+					"PostgreSQL accepts no writes")
 			},
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "this primary does not hold the leader lock", Mode: "fast"})

@@ -216,7 +216,8 @@ func lingeringRule() rule {
 			case s.Now < s.Postgres.Lingers.Add(lingerLimit):
 				return false, "PostgreSQL is shutting down, and may finish by itself"
 			default:
-				return true, "PostgreSQL was stopped from outside and has written its shutdown checkpoint, but still waits for a standby or the archiver; stopping it immediately, to start it again"
+				return true, "PostgreSQL was stopped from outside and has written its shutdown checkpoint, but still waits for a standby or the " +
+					"archiver; stopping it immediately, to start it again"
 			}
 		},
 		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: 5 * time.Second}) },

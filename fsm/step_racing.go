@@ -94,7 +94,8 @@ func racingRules() []rule {
 		},
 		{
 			id: "ask", when: func(s *State) (bool, string) {
-				return reasonFor(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking all members for their current WAL positions", "all members have been asked")
+				return reasonFor(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking all members for their current WAL positions",
+					"all members have been asked")
 			},
 			do:     func(e *effects) { e.probe() },
 			status: raceStatus,

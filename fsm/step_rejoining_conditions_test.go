@@ -62,7 +62,7 @@ func TestWhenAStreamEndsTheRejoining(t *testing.T) {
 func TestWhyAStandbyThatHasVotedStopsRejoining(t *testing.T) {
 	trioCases[string]{
 		"the leader has its lock": {trioAsIs, "a successor may be needed, and PostgreSQL runs as a standby"},
-		"the lock is free":        {trioNoLeader, "nobody leads, and PostgreSQL runs as a standby"},
+		"the lock is free":        {trioNoLeader, "there is no leader, and PostgreSQL runs as a standby"},
 	}.check(t, trioWith(trioRejoining, trioVoted), trioReason("up"))
 }
 
@@ -215,7 +215,7 @@ func TestWhichFailedRewindsCount(t *testing.T) {
 }
 
 func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T) {
-	const failing = "comparing our history with that of a fails, and is tried again: a timeout"
+	const failing = "comparing the timeline history with that of a failed, and is being retried: a timeout"
 	trioCases[string]{
 		"between two tries":   {trioAsIs, failing},
 		"during the next":     {trioDoing(Judge{}), failing},
@@ -226,7 +226,7 @@ func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T
 func TestWhatIsSaidOfAStandbyThatCannotStream(t *testing.T) {
 	trioCases[string]{
 		"its WAL is gone": {func(s *State) { s.Rejoin.Gone = true }, walGone},
-		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "followed 4 times after pg_rewind, and it never streamed"},
+		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "the standby did not stream in 4 attempts after pg_rewind"},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Settings.RemoveDataDir = maxStalls+1, true }),
 		func(s *State) string {
 			_, why := s.needsClone()

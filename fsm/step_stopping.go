@@ -41,7 +41,8 @@ func stoppingRules() []rule {
 					return true, "maintenance mode is on: PostgreSQL and the leader lock are left as they are"
 				}
 				if s.Demote.Expire {
-					return true, "PostgreSQL is down, and the leader lock is left to expire: a Patroni would take a free lock without waiting for the missing WAL"
+					return true, "PostgreSQL is down, and the leader lock is left to expire: a Patroni would take a free lock without waiting for " +
+						"the missing WAL"
 				}
 				return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 			},

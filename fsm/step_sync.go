@@ -46,7 +46,8 @@ func (s *State) nextSyncStep() quorum.Step {
 	case s.unrevoked():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
-		return quorum.Step{Write: true, Remove: true, Why: "synchronous mode was turned off: deleting the sync key first, then resetting synchronous_standby_names",
+		return quorum.Step{Write: true, Remove: true,
+			Why:    "synchronous mode was turned off: deleting the sync key first, then resetting synchronous_standby_names",
 			Status: "Disabled synchronous replication"}
 	case q.Paused != "":
 		return quorum.Step{Why: q.Paused}
@@ -183,7 +184,8 @@ func unclaimRule() rule {
 			case len(s.syncKey().Standbys) > 0:
 				return false, "the sync key names the members that had all commits before the promotion"
 			default:
-				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " + quorum.Join(s.Sync.Before, ", ")
+				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " +
+					quorum.Join(s.Sync.Before, ", ")
 			}
 		},
 		do: func(e *effects) {
@@ -241,7 +243,8 @@ func (s *State) leavesSync() (bool, string) {
 	case s.Sync.LeaveUntil != 0 && s.Now >= s.Sync.LeaveUntil:
 		return false, fmt.Sprintf("%s did not remove this member from synchronous_standby_names in time", s.leader().Name)
 	default:
-		return true, fmt.Sprintf("commits wait for this member; asking %s to remove it from synchronous_standby_names before PostgreSQL is stopped", s.leader().Name)
+		return true, fmt.Sprintf(
+			"commits wait for this member; asking %s to remove it from synchronous_standby_names before PostgreSQL is stopped", s.leader().Name)
 	}
 }
 

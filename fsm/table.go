@@ -101,7 +101,8 @@ func Table() []Edge {
 		{LetGo, []Phase{Leading, Reviving}, Joining,
 			"Maintenance mode is on, and PostgreSQL is not running as a primary. The leader lock is released, and nothing is started."},
 		{LeaseToFind, []Phase{Leading}, Joining,
-			"Maintenance mode has ended, and this primary's lease is not confirmed. It keeps running if it gets the leader lock, and is stopped otherwise."},
+			"Maintenance mode has ended, and this primary's lease is not confirmed. It keeps running if it gets the leader lock, " +
+				"and is stopped otherwise."},
 		{Revived, []Phase{Reviving}, Leading,
 			"The primary is up again, on the same timeline, under the same lease."},
 		{NotPrimary, []Phase{Leading}, Promoting,

@@ -9,7 +9,7 @@ import (
 
 // A standby that switches to the new leader's timeline first streams the end of the old one. If it is observed just
 // then, it is polled again soon, because its published timeline decides whether it may lead.
-func TestAStandbyIsLookedAtUntilItIsOnTheLeadersTimeline(t *testing.T) {
+func TestAStandbyIsPolledUntilItIsOnTheLeadersTimeline(t *testing.T) {
 	for timeline, again := range map[events.Timeline]bool{1: true, 2: false, 3: false} {
 		s := State{Now: events.Instant(time.Second), Self: "b"}
 		s.Store.Known = true

@@ -81,7 +81,7 @@ func TestReplacedDataGivesNoVote(t *testing.T) {
 	}
 }
 
-func TestOnlyAConfirmedTakeoverMakesAHolder(t *testing.T) {
+func TestOnlyAConfirmedTakeoverMakesALeader(t *testing.T) {
 	for _, class := range []events.Class{events.Done, events.Refused, events.Unavailable, events.Unknown} {
 		e := &effects{State: election()}
 		e.Takeover.Sent = &SeizeLeader{Sync: events.Sync{Leader: "b"}}

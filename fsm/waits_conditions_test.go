@@ -168,7 +168,7 @@ func TestAnEarlierAnswerCountsOnlyUntilThePeerAnswersAgain(t *testing.T) {
 	}.check(t, trioWith(trioRacing, func(s *State) { s.Race.Awaited = []events.NodeName{"c"} }), trioTimeout)
 }
 
-func TestAStreamUnderTheLeadersOwnNameIsNoSecondHolderOfItsWAL(t *testing.T) {
+func TestAStreamUnderTheLeadersOwnNameIsNoSecondLeaderOfItsWAL(t *testing.T) {
 	s := trioWith(trioSyncPrimary)()
 	s.Postgres.Led, s.Demote = 1, DemoteWork{End: 100, Standbys: []events.StandbyState{{Name: "b", Flushed: 100}, {Name: "c", Flushed: 100}}}
 	if got := s.final().Holders; !slices.Equal(got, []events.NodeName{"b", "c"}) {

@@ -236,7 +236,7 @@ func TestAFailedRetakeStopsNoPrimaryBeforeItsDeadline(t *testing.T) {
 
 // A lagging standby is promoted by hand, and writes until it is beyond the leader's final LSN. Neither a hand-over nor
 // a race mistakes that for having all WAL.
-func TestWALOfItsOwnMakesNoHeir(t *testing.T) {
+func TestWALOfItsOwnMakesNoSuccessor(t *testing.T) {
 	for seed := range 4 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, seed, 3, modes{count: 1, quorum: true}, "30s", 0)

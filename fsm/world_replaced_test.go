@@ -132,7 +132,7 @@ func TestReplacedDataNeitherLeadsNorVotes(t *testing.T) {
 }
 
 // The leader's data is replaced so quickly that the leader key is still its own.
-func TestAHolderDoesNotStartReplacedData(t *testing.T) {
+func TestALeaderDoesNotStartReplacedData(t *testing.T) {
 	for i, way := range waysToReplace {
 		for _, agent := range []string{"runs on", "is restarted"} {
 			t.Run(way+"/the agent "+agent, func(t *testing.T) {

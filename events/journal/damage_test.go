@@ -155,7 +155,7 @@ func TestVerifyNamesTheDamageBeforeItIsRepaired(t *testing.T) {
 	}
 }
 
-func TestEveryFolderIsALegalStart(t *testing.T) {
+func TestEveryDirectoryIsALegalStart(t *testing.T) {
 	whole := sample(t)
 	for name, files := range map[string]map[string][]byte{
 		"nothing":                {},

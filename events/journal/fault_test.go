@@ -328,7 +328,7 @@ func TestSyncTellsWhenItDoesNotKnow(t *testing.T) {
 	}
 }
 
-func TestAFolderThatCannotBeMadeIsADegradedStart(t *testing.T) {
+func TestADirectoryThatCannotBeMadeIsADegradedStart(t *testing.T) {
 	base := t.TempDir()
 	obstacle := filepath.Join(base, "run")
 	dir := filepath.Join(obstacle, "journal")
@@ -371,7 +371,7 @@ func TestAFolderThatCannotBeMadeIsADegradedStart(t *testing.T) {
 }
 
 // An operator may delete the directory to free space.
-func TestADeletedFolderIsMadeAgain(t *testing.T) {
+func TestADeletedDirectoryIsMadeAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "journal")
 	j, _ := start(t, dir, Options{RetryAfter: time.Millisecond})
 	mustAppend(t, j.Journal, fact(1))

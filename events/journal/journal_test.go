@@ -367,7 +367,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 }
 
 // Stats reports the directory's size without reading it, also after rotation, pruning and a restart.
-func TestStatsAreWhatTheFolderHolds(t *testing.T) {
+func TestStatsAreWhatTheDirectoryHolds(t *testing.T) {
 	dir := t.TempDir()
 	for run := range 2 {
 		j, _ := start(t, dir, Options{MaxSize: 64 << 10})

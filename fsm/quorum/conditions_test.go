@@ -118,10 +118,10 @@ func TestWhetherTheOnlyStandbyIsChosen(t *testing.T) {
 		"it has everything":                       {func(*Situation) {}, ""},
 		"it lags by just maximum_lag_on_syncnode": {func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 90 }, ""},
 		"it lags by a byte more":                  {func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 89 }, "a is 11 bytes behind"},
-		"it has reported no flush position":       {func(s *Situation) { s.Standbys[0].Flushed = 0 }, "a does not stream from us"},
+		"it has reported no flush position":       {func(s *Situation) { s.Standbys[0].Flushed = 0 }, "a does not stream from this member"},
 		"its name has a comma": {func(s *Situation) { s.Members[0].Name, s.Standbys[0].Name = "a,b", "a,b" },
 			`the name "a,b" contains a comma, which separates the names in the sync key`},
-		"it is on the former timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "a has not come to our timeline yet"},
+		"it is on the former timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "a is not on the primary's timeline yet"},
 		"the same, but the sync key names it": {func(s *Situation) { s.Members[0].Timeline, s.Key.Standbys = 1, names[:1] }, ""},
 	} {
 		s := waitingFor("")

@@ -390,7 +390,7 @@ func TestWhatAMemberReportsOfItsSlots(t *testing.T) {
 		"a fetched copy":               {[]change{wantsCDC, fetched("cdc"), version(150018)}, usable},
 		"the same from 16 on":          {[]change{wantsCDC, fetched("cdc"), version(160000)}, "waits for a restart"},
 		"no copy":                      {[]change{wantsCDC}, "no copy yet"},
-		"tagged nofailover":            {[]change{wantsCDC, noFailover}, "rules a copy out"},
+		"tagged nofailover":            {[]change{wantsCDC, noFailover}, "keeps no copy"},
 		"the same with a copy":         {[]change{wantsCDC, noFailover, idle("cdc")}, usable},
 		"a lost copy":                  {[]change{wantsCDC, lost("cdc")}, "invalidated"},
 		"a slot without WAL":           {[]change{wantsBackup, noWAL("backup")}, "no copy yet"},

@@ -134,7 +134,8 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 	switch c.From = from; {
 	case from == 0:
 		ask.check = append(ask.check, p.Name)
-		return "the primary is not known to retain the catalog rows that the copy needs: hot_standby_feedback must be on here, and on each member in between"
+		return "the primary is not known to retain the catalog rows that the copy needs: hot_standby_feedback must be on here, " +
+			"and on each member in between"
 	case have.Confirmed < from:
 		return "the copy has not yet reached the position from which the primary retains its catalog rows"
 	default:

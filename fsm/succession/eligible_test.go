@@ -19,17 +19,17 @@ func barCases() []rowCase[func(*Candidate)] {
 		{"failed promotion", func(c *Candidate) { c.FailedUntil, c.FailedWhy = now+1, "disk full" }, "promotion failed (disk full)"},
 		{"sync key", func(c *Candidate) { c.synchronous("c") }, "only a or c may lead"},
 		{"may be a standby cluster", func(c *Candidate) { c.KindUnknown = "unreadable" }, "unreadable"},
-		{"DCS migration", func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, "is being moved"},
+		{"DCS migration", func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, "is being migrated"},
 		{"failsafe mode", func(c *Candidate) { c.Promises = Promises{To: "a", Until: now + 1} }, "it promised a"},
-		{"resumed without the leader's agent", func(c *Candidate) { c.ResumedUntil, c.Orphan = now+1, new(key("a")) }, "a led last"},
+		{"resumed without the leader's agent", func(c *Candidate) { c.ResumedUntil, c.Orphan = now+1, new(key("a")) }, "a was the last leader"},
 		{"resumed", func(c *Candidate) { c.ResumedUntil = now + 1 }, "has just ended"},
 		{"backoff", func(c *Candidate) { c.BacksOff = true }, "primary_race_backoff"},
 		{"no lease", func(c *Candidate) { c.HasLease = false }, "no lease"},
-		{"store down", func(c *Candidate) { c.StoreDown = true }, "the store does not answer"},
+		{"store down", func(c *Candidate) { c.StoreDown = true }, "the DCS does not answer"},
 		{"no standby", func(c *Candidate) { c.StandbyUp = false }, "does not answer in recovery"},
 		{"replaying", func(c *Candidate) { c.Replaying = true }, "is replaying"},
 		{"bootstrap", func(c *Candidate) { c.View.Initialize.SystemID = "" }, "still being created"},
-		{"ending", func(c *Candidate) { c.Ending = true }, "is ending"},
+		{"ending", func(c *Candidate) { c.Ending = true }, "is shutting down"},
 	}
 }
 
@@ -79,7 +79,7 @@ func TestTheEdgesOfTheBars(t *testing.T) {
 			func(c *Candidate) { c.synchronous("b"); c.SyncData = []events.SyncData{{Member: "b", ID: "B"}} }, "replaced",
 		},
 		"a migration that has ended": {move(events.MoveSettled), ""},
-		"the store that was left":    {move(events.MoveTarget), "has been moved"},
+		"the store that was left":    {move(events.MoveTarget), "has been migrated"},
 		"the target of a migration":  {move(events.MoveIncoming), "is the target"},
 		"a phase of a later version": {move("later"), "doesn't know"},
 	} {

@@ -30,7 +30,8 @@ func (r *Race) OutdatedKey() (bool, string) {
 		case r.Behind(p) || p.Timeline > r.Postgres.Timeline:
 			return true, fmt.Sprintf(lost+"%s is ahead, at %s on timeline %d", p.Name, p.Position, p.Timeline)
 		case r.UnheardOf(p):
-			return true, fmt.Sprintf(lost+"%s has not reported its WAL position; waiting for it, or for an operator's failover to a named member", p.Name)
+			return true, fmt.Sprintf(lost+
+				"%s has not reported its WAL position; waiting for it, or for an operator's failover to a named member", p.Name)
 		}
 	}
 	return false, ""
@@ -60,7 +61,8 @@ func (r *Race) TooFewAnswer() (bool, string) {
 	if 2*there >= all {
 		return false, "enough members answer"
 	}
-	return true, fmt.Sprintf("the DCS has lost the cluster's keys, and only %d of its %d members answer; if the others are gone for good, fail over to a named member", there, all)
+	return true, fmt.Sprintf("the DCS has lost the cluster's keys, and only %d of its %d members answer; if the others are gone for good, "+
+		"fail over to a named member", there, all)
 }
 
 // Unproven reports that neither the store nor this member knows a cluster, and the data here follows the peer, which can't be
@@ -69,7 +71,8 @@ func (r *Race) Unproven(p events.Peer) (bool, string) {
 	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.View.Initialize.Version != 0 || r.Last.Known {
 		return false, ""
 	}
-	return true, fmt.Sprintf("the DCS has no cluster, and the data here is a standby of %s, which may be a primary (its answer: %s); if that is gone for good, fail over to this member by name", p.Name, orNone(p.Why))
+	return true, fmt.Sprintf("the DCS has no cluster, and the data here is a standby of %s, which may be a primary (its answer: %s); "+
+		"if that is gone for good, fail over to this member by name", p.Name, orNone(p.Why))
 }
 
 // Stray is the same where not even the upstream's name is known: the standby lives on an archive, or the agent's directory was
@@ -78,5 +81,6 @@ func (r *Race) Stray() (bool, string) {
 	if !r.UnnamedUpstream || r.StandbyCluster || r.View.Initialize.Version != 0 || r.Last.Known {
 		return false, ""
 	}
-	return true, "the DCS has no cluster, and the data here is a standby of an unknown server; if that is gone for good, fail over to this member by name"
+	return true, "the DCS has no cluster, and the data here is a standby of an unknown server; if that is gone for good, fail over to this " +
+		"member by name"
 }

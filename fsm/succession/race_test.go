@@ -65,11 +65,11 @@ func checkVerdict(t *testing.T, name string, r *Race, want string) {
 func TestEachRowAboutTheMemberItself(t *testing.T) {
 	cases := []rowCase[[]raceChange]{
 		{"votes", []raceChange{needsVotes}, "must be detached"},
-		{"planned stop", []raceChange{plannedStop}, "stopped by plan"},
+		{"planned stop", []raceChange{plannedStop}, "had a planned shutdown"},
 		{"outdated sync key", []raceChange{outdated}, "lost the newest sync key"},
 		{"requested", []raceChange{switchedToB, minority, unnamed, bLags, oldTimeline}, ""},
 		{"too few answer", []raceChange{minority}, "only 1 of its 3 members"},
-		{"unnamed upstream", []raceChange{unnamed}, "its files don't name"},
+		{"unnamed upstream", []raceChange{unnamed}, "of an unknown server"},
 		{"maximum_lag_on_failover", []raceChange{bLags}, "1001 bytes behind"},
 		{"check_timeline", []raceChange{oldTimeline}, "My timeline 1 is behind last known cluster timeline 2"},
 	}
@@ -99,12 +99,12 @@ func TestEachRowAboutAPeer(t *testing.T) {
 	}}, {betterPeer, []rowCase[[]raceChange]{
 		{"fetch before a synchronous failover", []raceChange{onlyCInSync, chosen, ahead}, "c has WAL up to"},
 		{"doesn't count", []raceChange{onlyBInSync, ahead}, ""},
-		{"awaited", []raceChange{silent}, "it is waited for until"},
+		{"awaited", []raceChange{silent}, "waiting for it until"},
 		{"upstream may be a primary", []raceChange{silent, noCluster, upstream}, "a standby of c"},
 		{"unreachable", []raceChange{silent, ahead, laterTimeline, func(r *Race, _ *events.Peer) { r.FreeFor = ttl }}, ""},
 		{"living primary", []raceChange{primary}, "Primary (c) is still alive"},
 		{"failover to this member", []raceChange{chosen, ahead}, ""},
-		{"fetch", []raceChange{noFailover, ahead}, "c may not lead, and has WAL"},
+		{"fetch", []raceChange{noFailover, ahead}, "c may not lead, but has WAL"},
 		{"may not lead", []raceChange{noFailover, laterTimeline}, ""},
 		{"switchover from this member", []raceChange{func(r *Race, _ *events.Peer) { r.switchover("b", "") }}, "c can take over"},
 		{"waited for long enough", []raceChange{ahead, waited}, ""},
@@ -133,16 +133,16 @@ func TestTheOrderOfARacesRows(t *testing.T) {
 	}{
 		"nothing is in the way":                        {nil, ""},
 		"a switchover does not override votes":         {[]raceChange{needsVotes, switchedToB}, "must be detached"},
-		"nor the end of a planned stop":                {[]raceChange{plannedStop, switchedToB}, "stopped by plan"},
+		"nor the end of a planned stop":                {[]raceChange{plannedStop, switchedToB}, "had a planned shutdown"},
 		"nor a peer that is ahead":                     {[]raceChange{ahead, switchedToB}, "is ahead"},
-		"nor a silent one":                             {[]raceChange{silent, switchedToB}, "is waited for"},
+		"nor a silent one":                             {[]raceChange{silent, switchedToB}, "waiting for it until"},
 		"a failover overrides all of them":             {[]raceChange{needsVotes, plannedStop, silent, chosen}, ""},
 		"but never a living primary":                   {[]raceChange{primary, chosen}, "still alive"},
 		"not in synchronous mode either":               {[]raceChange{primary, chosen, onlyBInSync}, "still alive"},
 		"which counts outside the sync key":            {[]raceChange{primary, onlyBInSync}, "still alive"},
 		"and if it is tagged nofailover":               {[]raceChange{primary, noFailover}, "still alive"},
 		"votes come before a planned stop":             {[]raceChange{needsVotes, plannedStop}, "must be detached"},
-		"a planned stop comes before a requested peer": {[]raceChange{plannedStop, switchedToC}, "stopped by plan"},
+		"a planned stop comes before a requested peer": {[]raceChange{plannedStop, switchedToC}, "had a planned shutdown"},
 		"a requested peer comes before all others":     {[]raceChange{switchedToC, dAhead}, "asked for c"},
 		"a timeline comes before a position":           {[]raceChange{ahead, laterTimeline}, "on timeline 2"},
 		"a peer comes before this member's lag":        {[]raceChange{ahead, bLags}, "is ahead"},
@@ -152,7 +152,7 @@ func TestTheOrderOfARacesRows(t *testing.T) {
 }
 
 func TestTheWinnerSaysWhetherItWasAskedFor(t *testing.T) {
-	for want, r := range map[string]*Race{"nobody who answered is ahead": race(), "an operator asked for this member": changed(chosen)} {
+	for want, r := range map[string]*Race{"no member that answered is ahead": race(), "an operator asked for this member": changed(chosen)} {
 		if _, why := r.MustDefer(); why != want {
 			t.Errorf("%q, want %q", why, want)
 		}

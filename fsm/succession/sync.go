@@ -106,7 +106,8 @@ func (r *Race) LacksVotes() (bool, string) {
 	if !r.Sync || k.Quorum == 0 || r.Elected() || r.Unlocked && (r.Complete() || r.Chosen()) {
 		return false, ""
 	}
-	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and not ahead of this member (so far: %s). Waiting for them or for %s; a failover to a named member ends the wait, and may lose acknowledged commits",
+	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and not ahead of this member (so far: %s). "+
+		"Waiting for them or for %s; a failover to a named member ends the wait, and may lose acknowledged commits",
 		quorum.OfKey(k), k.Quorum+1, orNone(quorum.Join(r.Votes(), ",")), k.Leader)
 }
 

@@ -139,7 +139,8 @@ func (r *roll) announce(now round, left []session.Member) error {
 				"No member can take over from the leader %s. Nothing was restarted; without --rolling the leader is restarted in place", m.Name)
 		}
 		if name := loweredLimit(m); name != "" {
-			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
+			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. "+
+				"Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
 		}
 		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it")
 	}

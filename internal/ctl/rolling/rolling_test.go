@@ -168,7 +168,7 @@ func TestARollingChangeThatCannotWorkChangesNothing(t *testing.T) {
 		c.stalled = "c"
 		c.does(ctx, "restart demo --rolling --force", 1, "c does not stream. Nothing was restarted")
 		c.tag("b", `"nofailover":true`)
-		c.does(ctx, "restart demo a b --rolling --force", 1, "No member can take the leadership from a")
+		c.does(ctx, "restart demo a b --rolling --force", 1, "No member can take over from the leader a")
 		c.does(ctx, "restart demo b --rolling --force --pg-version 15.5", 0, "a leads", "restart b")
 	})
 }
