@@ -119,7 +119,7 @@ func trioDoing(a Action) func(*State) {
 	return func(s *State) { (&effects{State: s}).operate(a) }
 }
 
-// trioForkAt: a was promoted to timeline 2 at that position.
+// trioForkAt has a promoted to timeline 2 at that position.
 func trioForkAt(at events.LSN) func(*State) {
 	return func(s *State) {
 		s.Store.View.History = events.History{Version: 5, Lines: []events.HistoryLine{{Timeline: 1, LSN: at}}}

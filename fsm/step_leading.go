@@ -176,7 +176,7 @@ func hungRule() rule {
 	}
 }
 
-// keyMissingRule takes the leader key back when it has gone and nobody else leads: it was deleted,
+// keyMissingRule takes the leader key back when it has gone and no other member leads: it was deleted,
 // or promises carried the leadership beyond the end of its lease (S12).
 func keyMissingRule() rule {
 	return rule{id: "key-missing", when: func(s *State) (bool, string) { return s.keyMissing() }, do: func(e *effects) { e.takeBack() }}
