@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Single conditions that no script or world turns on. `make mutants` finds them.
+// These tests cover single conditions that no script or simulation depends on. `make mutants` finds them.
 
 func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -32,14 +32,14 @@ func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 	}
 }
 
-// A member that may not lead asks nobody, so it would never find the primary gone.
+// A member that may not lead sends no probes, so it would never find the primary dead.
 func TestWhoDoesNotRaceVotesWithoutAskingAnOrphan(t *testing.T) {
 	s := election()
 	s.Lease.ID, s.Pause.Left = "L", &events.Member{Name: "a"}
-	if s.called() {
+	if s.voteNeeded() {
 		t.Error("a candidate votes before it has asked the former primary")
 	}
-	if s.Settings.Tags.NoFailover = true; !s.called() {
+	if s.Settings.Tags.NoFailover = true; !s.voteNeeded() {
 		t.Error("a member that is tagged nofailover gives no vote")
 	}
 }
@@ -97,7 +97,7 @@ func TestCatchingUpInterruptsNoOperation(t *testing.T) {
 	}
 }
 
-func TestAJudgementHoldsForOneLeadership(t *testing.T) {
+func TestAComparisonHoldsForOneLeadership(t *testing.T) {
 	s := election()
 	s.Store.View.Leader, s.Store.View.History.Lines = events.Leader{Name: "a", Version: 2}, []events.HistoryLine{{Timeline: 1, LSN: 90}}
 	s.Postgres.Compared, s.Store.LeaderSince = 5, 5
@@ -114,11 +114,11 @@ func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
 	s := election()
 	s.gain(12)
 	s.Store.View.Revision, s.Store.View.Leader = 11, events.Leader{Name: "a", Version: 2}
-	if s.reconcileHolder(); !s.holds() {
+	if s.reconcileLeadership(); !s.holds() {
 		t.Error("an older view has ended it")
 	}
 	s.Store.View.Revision = 13
-	if s.reconcileHolder(); s.holds() {
+	if s.reconcileLeadership(); s.holds() {
 		t.Error("a newer view has not")
 	}
 }
@@ -164,7 +164,7 @@ func TestADelayedReplicaIsNotReplacedForUnreplayedWAL(t *testing.T) {
 	}
 }
 
-func TestAHolderWithReplacedDataDoesNotTakeTheLeaderKeyBack(t *testing.T) {
+func TestALeaderWithReplacedDataDoesNotTakeTheLeaderKeyBack(t *testing.T) {
 	for id, takes := range map[events.DataID]bool{"A": true, "restored": false} {
 		s := &State{Self: "a", Settings: events.Settings{Sync: true}, Holder: Holder{Revision: 5}}
 		s.Store.Known, s.Postgres.State.Data.ID = true, id
@@ -218,7 +218,7 @@ func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
 	}
 }
 
-// A leader key that names this member may hang on its old lease, also before a renewal has confirmed that.
+// A leader key that names this member may be attached to its old lease, even before a renewal has confirmed that.
 func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 	for leader, want := range map[events.NodeName]events.LeaseID{"a": "new", "b": "old"} {
 		e := &effects{State: election()}
@@ -229,8 +229,8 @@ func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 	}
 }
 
-// The holder is a standby, short of the position on record. It is never promoted like that.
-func TestAHolderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
+// The leader is a standby that has not reached the recorded position. It is never promoted in that state.
+func TestALeaderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*State)
 		givesUp bool

@@ -9,14 +9,14 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A member that stands aside keeps its own tags, and says to both programs' members that it
-// neither takes over nor is to be waited for.
+// A member that can't apply the configuration keeps its own tags, and adds nofailover and nosync for both Regent and
+// Patroni.
 func TestStandingAsideKeepsTheOtherTags(t *testing.T) {
 	for raw, want := range map[string]string{
 		``:                                      `{"nofailover":true,"nosync":true}`,
 		`{"clonefrom":true,"nofailover":false}`: `{"clonefrom":true,"nofailover":true,"nosync":true}`,
 	} {
-		got := aside(events.Tags{CloneFrom: true, FailoverPriority: 1, Raw: json.RawMessage(raw)})
+		got := ineligibleTags(events.Tags{CloneFrom: true, FailoverPriority: 1, Raw: json.RawMessage(raw)})
 		if string(got.Raw) != want || !got.NoFailover || !got.NoSync || !got.CloneFrom {
 			t.Errorf("%s became %+v (%s), want %s", raw, got, got.Raw, want)
 		}

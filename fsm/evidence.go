@@ -14,13 +14,13 @@ func (s *State) cannotStream() bool {
 	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewound)
 }
 
-// needsClone: is only a full copy left, and is it allowed?
+// needsClone reports whether a reinitialization is the only way left to rejoin, and is allowed.
 func (s *State) needsClone() (bool, string) {
 	r := s.Rejoin
 	var text string
 	switch {
 	case r.Reinit:
-		return true, "an operator asked for a new copy"
+		return true, "an operator asked for a reinitialization"
 	case empty(s):
 		return true, "no data here"
 	case s.verdict() == events.VerdictClone:
@@ -28,26 +28,27 @@ func (s *State) needsClone() (bool, string) {
 	case s.verdict() == events.VerdictRewind && !s.rewindable():
 		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
 	case r.Copied:
-		return false, "a copy has been made already, and another would not help: " + orNone(r.Why)
+		return false, "this member has been reinitialized once, and doing it again would not help: " + orNone(r.Why)
 	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
-		return false, "other rungs are left"
+		return false, "other ways to rejoin have not been tried yet"
 	case s.cannotStream() && r.Gone:
 		text = walGone
 	case s.cannotStream():
-		text = fmt.Sprintf("followed %d times after pg_rewind, and it never streamed", r.Stalls)
+		text = fmt.Sprintf("the standby did not stream in %d attempts after pg_rewind", r.Stalls)
 	case r.Starts > maxStarts && r.Rewound:
-		text = fmt.Sprintf("started %d times after pg_rewind, and it never came up: %s", r.Starts, r.Why)
+		text = fmt.Sprintf("PostgreSQL did not come up in %d starts after pg_rewind: %s", r.Starts, r.Why)
 	default:
-		return false, "other rungs are left"
+		return false, "other ways to rejoin have not been tried yet"
 	}
 	if !s.Settings.RemoveDataDir {
-		return false, text + "; a full copy would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
+		return false, text + "; reinitializing would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
 	}
 	return true, text
 }
 
-// noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own settings.
-// It has the WAL that it needs next, from an archive or in pg_wal, whatever the leader has removed.
+// noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own
+// settings. Such a standby has the WAL that it needs next, from an archive or in pg_wal, whatever the leader has
+// removed.
 func (s *State) noteReplay(was events.PostgresState) {
 	p := s.pg()
 	advanced := was.Ready && was.PID == p.PID && p.Replayed > was.Replayed
@@ -59,7 +60,7 @@ func (s *State) noteReplay(was events.PostgresState) {
 	}
 }
 
-// cascadedFrom is the member that this one streams from in place of the leader; empty: there is none.
+// cascadedFrom returns the member that this one streams from instead of the leader, or "".
 func (s *State) cascadedFrom() events.NodeName {
 	if up := s.upstream(); up != nil && up.Name != s.leader().Name {
 		return up.Name

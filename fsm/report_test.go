@@ -21,8 +21,8 @@ func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 	holdCurrent(t, "../docs/dev/fsm-events.md", ReportMarkdown(cells))
 }
 
-// representatives keeps one or two states for each situation: the same rule in
-// force, the same actions under way.
+// representatives keeps one or two states for each situation, which is a current rule together with the actions in
+// flight.
 func representatives(visited []State) []State {
 	var kept stateSample
 	for i := range visited {
@@ -184,7 +184,7 @@ func TestTheReportFindsWhatIsUnhandled(t *testing.T) {
 	if len(cells) != 0 || len(faults) == 0 {
 		t.Fatalf("a survey of nothing reports %d cells and %d faults", len(cells), len(faults))
 	}
-	want := fmt.Sprintf("nobody tried %s in phase %s", events.KindTick, Leading)
+	want := fmt.Sprintf("no sample covers %s in phase %s", events.KindTick, Leading)
 	if !slices.Contains(faults, want) {
 		t.Errorf("missing: %s", want)
 	}

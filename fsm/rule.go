@@ -6,20 +6,19 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// rule is one line of a phase's decision list. The list is asked from the top;
-// the first rule that applies decides, and those before it become the decision's
-// rejected alternatives. The last rule of each list always applies.
+// rule is one line of a phase's decision list. The rules are checked from the top. The first that applies decides, and
+// those before it become the decision's rejected alternatives. The last rule of each list always applies.
 type rule struct {
 	id string
 	// trigger that the rule chooses; empty: the phase is kept.
 	trigger Trigger
-	// only, if set, says whether the rule is asked at all; one that isn't is no rejected alternative either.
+	// only, if set, says whether the rule is checked at all. A rule that isn't is not listed as rejected either.
 	only func(s *State) bool
 	// when says whether the rule applies, and why (or why not) in a few words.
 	when func(s *State) (bool, string)
 	// do emits the actions and changes the work in progress, after the edge was fired.
 	do func(e *effects)
-	// status is the Patroni-compatible line; nil: the reason's own words.
+	// status returns the Patroni-compatible log line. If it is nil, the reason is used.
 	status func(s *State) string
 }
 
@@ -34,7 +33,7 @@ type effects struct {
 func (e *effects) order(a Action) events.ActionID {
 	id := events.ActionID{Seq: e.entry.Seq, Index: len(e.out)}
 	o := Ordered{ID: id, Action: a}
-	if a.traits().lease != anybody {
+	if a.traits().lease != anyMember {
 		o.Needs, o.Until = e.Lease.ID, e.leaseDeadline()
 	}
 	e.out = append(e.out, o)
@@ -44,14 +43,14 @@ func (e *effects) order(a Action) events.ActionID {
 	return id
 }
 
-// once emits the action unless one of its kind is in flight already, or a call to
-// the store has just failed without an answer.
+// once emits the action, unless one of its kind is in flight or a call to the store has just failed without an answer.
+// The write of a shared key also waits, for up to a loop_wait, for a view that shows the previous write.
 func (e *effects) once(a Action) {
 	if e.InFlight(a) || (Stored(a) && e.Now < e.Store.RetryAt) {
 		return
 	}
 	old := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended
-	if a.traits().store == tendsStore && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
+	if a.traits().store == maintainsKey && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
 		return
 	}
 	e.order(a)
@@ -69,7 +68,7 @@ func (e *effects) operate(a Action) {
 	e.Op = &Flight{ID: id, Kind: a.Kind(), Since: e.Now}
 }
 
-// abandon cancels the operation under way and looks at what it leaves.
+// abandon cancels the current operation, and has PostgreSQL observed.
 func (e *effects) abandon() {
 	e.drop(e.Op.ID)
 	e.order(Cancel{ID: e.Op.ID})
@@ -120,46 +119,48 @@ func phaseRules(p Phase) []rule {
 	}
 }
 
-// shutdownRule stands at the top of every phase that an asked-for end interrupts.
+// shutdownRule is at the top of every phase that a shutdown of the agent interrupts.
 func shutdownRule() rule {
 	return rule{
 		id: "shutdown-asked", trigger: ShutdownAsked,
 		when: func(s *State) (bool, string) {
 			if s.Shutdown == "" {
-				return false, "nobody asked the agent to end"
+				return false, "the agent was not asked to shut down"
 			}
-			return true, "the agent was asked to end by " + s.Shutdown
+			return true, "the agent was asked to shut down by " + s.Shutdown
 		},
 		do: func(e *effects) { e.beginStop(0, "") },
 	}
 }
 
-// told chooses a rule's words: why it applies, or why it doesn't.
-func told(applies bool, why, whyNot string) (bool, string) {
+// reasonFor returns applies, with the reason why the rule applies or why it doesn't.
+func reasonFor(applies bool, why, whyNot string) (bool, string) {
 	if applies {
 		return true, why
 	}
 	return false, whyNot
 }
 
-// unresponsive: the server runs, and its monitoring query was not answered.
+// unresponsive reports whether the server runs and has not answered the monitoring query.
 func (s *State) unresponsive() (bool, string) {
-	return told(s.pg().Running && !s.pg().Ready, "PostgreSQL runs and does not answer: "+orNone(s.pg().Why), "PostgreSQL answers, or is down")
+	return reasonFor(s.pg().Running && !s.pg().Ready, "PostgreSQL is running but does not answer: "+orNone(s.pg().Why),
+		"PostgreSQL answers, or is down")
 }
 
-// unserving: the same, unless it refuses the agent, for a wrong password for example. Such a server may
-// serve everybody else, and another member would refuse its agent too.
-func (s *State) unserving() (bool, string) {
+// hanging is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a
+// server may be serving all other clients, and another member's server would refuse its agent too.
+func (s *State) hanging() (bool, string) {
 	if s.refusing() {
-		return false, "PostgreSQL lives, and refuses the agent: " + s.pg().Why
+		return false, "PostgreSQL is running but refuses the agent: " + s.pg().Why
 	}
 	return s.unresponsive()
 }
 
 func (s *State) refusing() bool { return s.pg().Running && s.pg().Refused }
 
-// silentStatus is the line for a server that runs and doesn't answer: the cause, where it is known, else Patroni's words.
-func silentStatus(words string) func(*State) string {
+// unresponsiveStatus returns the log line for a server that runs and doesn't answer: the cause if it is known, and
+// otherwise Patroni's words.
+func unresponsiveStatus(words string) func(*State) string {
 	return func(s *State) string {
 		if s.refusing() {
 			return "PostgreSQL refuses the agent: " + s.pg().Why

@@ -9,17 +9,18 @@ import (
 	"github.com/pgregent/regent/fsm/slots"
 )
 
-// A standby gets the copies of logical slots that it has fetched by a restart (ADR 0028). This file decides when.
+// A standby needs a restart to install the copies of logical slots that it has fetched (ADR 0028). This file decides
+// when.
 
 const (
-	// copyCalm is how long no other member must have been in a restart before this one begins its own: time for
-	// the store to tell of one that has just begun.
-	copyCalm = time.Second
+	// copyQuietTime is how long no other member must have been restarting before this one restarts. In that time the store
+	// shows a restart that has just begun.
+	copyQuietTime = time.Second
 	// copyTimeout is how long a member that never finishes its start holds the others up.
 	copyTimeout = 5 * time.Minute
 )
 
-// copyChecked takes in from where on the primary protects the copy that it was asked about.
+// copyChecked records the position from which on the primary protects the copy that it was asked about.
 func (s *State) copyChecked(from events.LSN) {
 	w := &s.Permanent
 	if i := slices.IndexFunc(w.Copies, func(c slots.Copy) bool { return c.Name == w.Checked }); i >= 0 {
@@ -28,7 +29,7 @@ func (s *State) copyChecked(from events.LSN) {
 	}
 }
 
-// inheritCopies says what consumers have to expect of a standby that takes over.
+// inheritCopies records, when a standby takes over, what that means for the consumers of its slots.
 func (s *State) inheritCopies() {
 	s.Permanent.Inherited = nil
 	if !s.standbyUp() {
@@ -47,13 +48,14 @@ func (s *State) inheritCopies() {
 	}
 	for _, c := range s.Permanent.Copies {
 		if !c.Safe && local.Slot(c.Name) != nil {
-			s.noteSlot(slots.Unsafe, c.Name, "it takes over before the copy was found safe: decoding what the consumer has already may fail")
+			s.noteSlot(slots.Unsafe, c.Name,
+				"this member takes over before its copy was found safe: decoding changes that the consumer already has may fail")
 		}
 	}
 }
 
-// seeCalm keeps the times that standbys take their turns by.
-func (s *State) seeCalm() {
+// noteCopyTurn records the times by which standbys take turns to restart.
+func (s *State) noteCopyTurn() {
 	w := &s.Permanent
 	if len(s.pg().SlotCopies) == 0 {
 		w.Fetched, w.Calm = 0, 0
@@ -62,20 +64,20 @@ func (s *State) seeCalm() {
 	if w.Fetched == 0 || s.Settings.Pause {
 		w.Fetched = s.Now
 	}
-	if s.unrest() != "" {
+	if s.copyRestartBlocked() != "" {
 		w.Calm = 0
 	} else if w.Calm == 0 {
 		w.Calm = s.Now
 	}
 }
 
-// unrest says why this is no time to take a standby away; empty: it is.
-func (s *State) unrest() string {
+// copyRestartBlocked returns why a standby should not be restarted now, or "" if it may be.
+func (s *State) copyRestartBlocked() string {
 	switch f := s.view().Failover; {
 	case s.Settings.Pause:
 		return "maintenance mode is on"
 	case s.Phase != Following || !s.slotSituation().OnLeadersTimeline() || !s.pg().Streaming || s.Store.DownSince != 0:
-		return "this member isn't following a leader in peace"
+		return "this member is not streaming on the leader's timeline, or can't reach the DCS"
 	case f.Pending() && f.ScheduledAt == "":
 		return "the leader is about to change"
 	}
@@ -88,17 +90,17 @@ func (s *State) unrest() string {
 	return ""
 }
 
-// copyTurn is when this standby may restart; 0: not as things are. Fetched copies show as a pending restart, and the names
-// give the order. Each one before it has time to be released from synchronous duty and to begin, and no more: its restart
-// may be one that waits for an operator.
+// copyTurn returns when this standby may restart, or 0 if it may not for now. Standbys with fetched copies publish a
+// pending restart, and go in the order of their names. Each earlier one gets just enough time to leave the sync key and
+// begin. It gets no more, because its pending restart may be one that waits for an operator.
 func (s *State) copyTurn() events.Instant {
 	if s.Permanent.Calm == 0 {
 		return 0
 	}
-	wait := copyCalm
+	wait := copyQuietTime
 	for _, m := range s.view().Members {
 		if m.PendingRestart && m.Name < s.Self && m.Name != s.leader().Name {
-			wait += 2 * (s.Settings.LoopWait + copyCalm)
+			wait += 2 * (s.Settings.LoopWait + copyQuietTime)
 		}
 	}
 	return max(s.Permanent.Calm, s.Permanent.RestartAfter).Add(wait)
@@ -109,24 +111,24 @@ func (s *State) copyRestart() (bool, string) {
 	names := slices.DeleteFunc(slices.Clone(s.pg().SlotCopies), func(name string) bool {
 		return !slots.Named(s.slotSituation().Copied(), name)
 	})
-	text := "PostgreSQL gets its copies of logical slots (" + strings.Join(names, ", ") + ") by a restart"
+	text := "PostgreSQL needs a restart to install its copies of logical slots (" + strings.Join(names, ", ") + ")"
 	switch turn := s.copyTurn(); {
 	case len(names) == 0 || s.Postgres.Promoted:
 		return false, "no copy of a logical slot waits for a restart"
 	case s.Now < s.Permanent.RestartAfter:
-		return false, text + ", and the last one for that was only a while ago"
-	case s.believes():
+		return false, text + ", but was restarted for that only recently"
+	case s.mayActAsLeader():
 		return true, text + ", without which their consumers would miss changes after the promotion"
-	case s.unrest() != "":
-		return false, text + ", but " + s.unrest()
+	case s.copyRestartBlocked() != "":
+		return false, text + ", but " + s.copyRestartBlocked()
 	case turn == 0 || s.Now < turn || s.InFlight(SyncSlots{}) && s.Permanent.Logical.Notable:
-		return false, text + ", when its turn has come"
+		return false, text + ", and is waiting for its turn"
 	default:
 		return true, text
 	}
 }
 
-// countCopyRestart: restarts that lead to no safe copy become rarer, from one a minute to one in about an hour.
+// countCopyRestart backs off restarts that lead to no safe copy, from one a minute to about one an hour.
 func (s *State) countCopyRestart() {
 	if w := &s.Permanent; len(s.pg().SlotCopies) > 0 {
 		w.RestartAfter = s.Now.Add(time.Minute << min(w.Restarts, 6))
@@ -158,7 +160,7 @@ func (s *State) RestartDue() bool {
 		case have != nil && !have.Lost:
 			return false
 		case w.Logical.Failed != "" && local.LeaderSlot(p.Name) < s.pg().Data.RedoLSN:
-			return missingFor <= min(2*s.Settings.LoopWait, slots.CopyGrace) // time for the leader to say that the consumer has read on
+			return missingFor <= min(2*s.Settings.LoopWait, slots.CopyGrace) // time for the leader to publish that the consumer has advanced
 		default:
 			return missingFor <= slots.CopyGrace
 		}

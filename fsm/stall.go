@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// cannotWork is why this member's server can't work although it runs; empty: it can, as far as is known.
+// cannotWork returns why this member's server can't work although it runs, or "" if no such cause is known.
 func (s *State) cannotWork() string {
 	if s.Stall.Cause == events.StallFull {
 		return ""
@@ -10,13 +10,13 @@ func (s *State) cannotWork() string {
 	return s.Stall.Why
 }
 
-// stalledRule replaces a primary that runs and can't work. One that takes no new session can still be shut down
-// cleanly, so nothing is lost. One whose volume hangs can't.
+// stalledRule replaces a primary that runs and can't work. One that accepts no new session can still be shut down
+// cleanly, so nothing is lost. One whose volume hangs has to be killed.
 func stalledRule() rule {
 	return rule{
 		id: "stalled", trigger: PrimaryStalled,
 		only: func(s *State) bool {
-			return s.cannotWork() != "" && s.believes() && (s.Phase != Restarting || s.Restart.Primary)
+			return s.cannotWork() != "" && s.mayActAsLeader() && (s.Phase != Restarting || s.Restart.Primary)
 		},
 		when: func(s *State) (bool, string) {
 			switch why := s.Stall.Why; {
@@ -24,7 +24,7 @@ func stalledRule() rule {
 				return false, why + ", for less than regent.stall_timeout"
 			case s.Settings.Pause:
 				return false, why + ", but maintenance mode is on"
-			case len(s.handover(s.pg().Standbys).Candidates()) == 0 && (s.Phase != Promoting || !s.relieved()):
+			case len(s.handover(s.pg().Standbys).Candidates()) == 0 && (s.Phase != Promoting || !s.othersCanLead()):
 				return false, why + ", but no replica can take over"
 			default:
 				return true, why + ", for regent.stall_timeout, and a replica can take over"

@@ -8,14 +8,14 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// A leader that is asked to end while nobody streams from it, but a member is on its way back, goes on serving until
-// that one streams: a server that is down streams nothing, so whatever is missing then is waited for without a
-// primary. A rolling restart in a hurry is such a case.
+// A leader may be asked to shut down while no member streams from it, but one is starting. It then keeps serving until
+// that member streams. Otherwise the standby would miss WAL, and the cluster would have to wait for it without a
+// primary. A hurried rolling restart is such a case.
 
-// stayRule stands above the rule that ends a leading agent.
+// stayRule comes before the rule that shuts a leader's agent down.
 func stayRule() rule {
 	return rule{
-		id: "staying", when: func(s *State) (bool, string) { return s.stays() },
+		id: "staying", when: func(s *State) (bool, string) { return s.delaysShutdown() },
 		do: func(e *effects) {
 			if missing, _ := e.keyMissing(); missing {
 				e.takeBack()
@@ -37,47 +37,48 @@ func addresses(members []events.Member) []PeerAddr {
 	return out
 }
 
-func (s *State) stays() (bool, string) {
+func (s *State) delaysShutdown() (bool, string) {
 	switch {
 	case s.Shutdown == "":
-		return false, "nobody asked the agent to end"
-	case s.Settings.Pause || !s.primaryUp() || !s.believes():
+		return false, "the agent was not asked to shut down"
+	case s.Settings.Pause || !s.primaryUp() || !s.mayActAsLeader():
 		return false, "there is no primary to hand over from"
 	case s.Shutdown == events.ByChangeover:
 		return false, "the others have left for an upgrade or restore"
 	case len(s.Peers()) == 0:
 		return false, "there is no other member"
 	case s.Now >= s.stayEnd():
-		return false, "nobody came back within stop_wait"
+		return false, "no replica came back within stop_wait"
 	case s.InFlight(ProbePeers{}) || s.Race.Probe.Zero():
-		if s.heirStreams() {
-			return false, "a replica streams, and can take over"
+		if s.successorStreams() {
+			return false, "a replica is streaming, and can take over"
 		}
-		return true, "asking who is on the way back before PostgreSQL is stopped"
-	case s.heirStreams():
-		return false, "a replica streams, and can take over"
+		return true, "checking whether a replica is starting, before PostgreSQL is stopped"
+	case s.successorStreams():
+		return false, "a replica is streaming, and can take over"
 	case s.returning():
-		return true, "a replica is on its way back; PostgreSQL is stopped when it streams, or after stop_wait"
+		return true, "a replica is starting; PostgreSQL is stopped once it streams, or after stop_wait"
 	case s.Memory.LeftAt != 0 && s.Now.Sub(s.Memory.LeftAt) < justLeft && s.Now < s.ShutdownAt.Add(justLeft):
 		return true, "a member has left a moment ago, and may be about to come back"
 	default:
-		return false, "nobody is on the way back"
+		return false, "no replica is starting"
 	}
 }
 
-// justLeft is how long a member whose agent has ended may take until that answers again, in a restart.
+// justLeft is how long a restarted agent may take until it answers again.
 const justLeft = 2 * time.Second
 
-// returning: a member that could take over answers, and doesn't stream yet.
+// returning reports whether a member that could take over answers, although it doesn't stream yet.
 func (s *State) returning() bool {
 	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Answered && p.MayLead() && p.Yields == "" })
 }
 
-// stayEnd is until when a leader that was asked to end waits for a replica.
+// stayEnd returns until when a leader that is shutting down waits for a replica.
 func (s *State) stayEnd() events.Instant { return s.ShutdownAt.Add(s.Settings.StopWait) }
 
-// heirStreams: a member that could take over gets everything while PostgreSQL is being stopped.
-func (s *State) heirStreams() bool {
+// successorStreams reports whether a member that could take over is streaming, and so will get all WAL during the
+// shutdown.
+func (s *State) successorStreams() bool {
 	able := s.handover(s.pg().Standbys).Able()
 	return slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
 		return st.State == "streaming" && quorum.Has(able, st.Name)

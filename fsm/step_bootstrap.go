@@ -7,16 +7,23 @@ import (
 // claimFailed is Patroni's line for a member that didn't get to create the cluster.
 const claimFailed = "failed to acquire initialize lock"
 
-// bootstrappingRules create a cluster: initdb, leader key, start writable under
-// the lease (S3), roles, record. The lease comes before the first writable start,
-// so that even a bootstrapper that hangs is fenced.
+func (b *BootstrapWork) reset() { *b = BootstrapWork{} }
+
+// beginClaim starts a new attempt to create the cluster.
+func (b *BootstrapWork) beginClaim() { *b = BootstrapWork{Stage: bootClaim} }
+
+func (b *BootstrapWork) beginInitdb() { b.Stage = bootInitdb }
+
+// bootstrappingRules create a cluster: run initdb, take the leader key, start the primary under the lease (S3), create
+// the roles, and record the system identifier. The lease comes before the first writable start, so that the server is
+// fenced even if the bootstrapping agent hangs.
 func bootstrappingRules() []rule {
 	writable := func(s *State) bool {
 		switch s.Boots.Stage {
 		case bootStart, bootRoles, bootRecord:
 			return true
 		default:
-			return s.primaryUp() // who started it?
+			return s.primaryUp() // this agent did not start it
 		}
 	}
 	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(writable)...)
@@ -28,7 +35,7 @@ func bootstrappingRules() []rule {
 				case s.Boots.Why == "":
 					return false, "no step has failed"
 				case s.unseen():
-					return false, "what the failed step has left is being looked at"
+					return false, "checking the state of PostgreSQL after the failed step"
 				}
 				return true, string(s.Boots.Stage) + " failed: " + s.Boots.Why
 			},
@@ -47,7 +54,7 @@ func bootstrappingRules() []rule {
 			when: func(s *State) (bool, string) {
 				mine := s.pg().Data.SystemID
 				recorded := s.Boots.Stage == bootRecord && mine.Valid() && s.view().Initialize.SystemID == mine
-				return told(s.Boots.Stage == bootDone || recorded, "step: "+string(s.Boots.Stage),
+				return reasonFor(s.Boots.Stage == bootDone || recorded, "step: "+string(s.Boots.Stage),
 					"the cluster is still being created, step: "+string(s.Boots.Stage))
 			},
 			do:     func(e *effects) { e.Boots = BootstrapWork{Stage: bootDone} },
@@ -63,10 +70,9 @@ func bootstrappingRules() []rule {
 	)
 }
 
-// resumeRule goes on with a bootstrap that was interrupted: by the loss of the
-// lease, or by the agent's end. The claim is still this member's, and nobody else
-// may create the cluster. Without this, members would wait for a bootstrapper that
-// does something else, or a cluster without its roles would be recorded.
+// resumeRule continues a bootstrap that was interrupted by the loss of the lease or by the agent's exit. The claim is
+// still this member's, so no other member may create the cluster. Without this rule the others would wait for ever, or
+// a cluster without its roles would be recorded.
 func resumeRule() rule {
 	return rule{
 		id: "resume-bootstrap", trigger: InitializeClaimed,
@@ -74,13 +80,13 @@ func resumeRule() rule {
 			i := s.view().Initialize
 			switch {
 			case i.Version == 0 || i.SystemID != "" || i.By != s.Self || s.Boots.Stage == bootDone:
-				return false, "no bootstrap of ours was interrupted"
+				return false, "no bootstrap of this member was interrupted"
 			case s.pg().Data.Content != events.DataCluster || s.pg().Data.Standby || s.otherLeads() || s.ReadOnly():
-				return false, "there is nothing of it to go on with"
-			case s.pg().Running && !(s.primaryUp() && s.believes()):
-				return false, "PostgreSQL runs, and not as the primary that it should be"
+				return false, "the interrupted bootstrap can't be continued"
+			case s.pg().Running && !(s.primaryUp() && s.mayActAsLeader()):
+				return false, "PostgreSQL is running, but not as a primary under the leader lock"
 			default:
-				return true, "the claim to create the cluster is ours, and its data is here"
+				return true, "this member had claimed the right to create the cluster, and has its data: continuing the bootstrap"
 			}
 		},
 		do: func(e *effects) {
@@ -101,17 +107,17 @@ func (e *effects) advanceBootstrap() {
 		switch {
 		case e.ReadOnly():
 			e.Boots.Why = e.readOnly()
-		case e.believes() && e.unclaimed():
+		case e.mayActAsLeader() && e.unclaimed():
 			e.writeSync(WriteSync{})
-		case e.believes():
+		case e.mayActAsLeader():
 			e.Boots.Stage = bootStart
 			e.startPrimary()
 		case e.Store.Read < e.Boots.ReadFirst:
 			e.refresh()
 		case e.otherLeads():
-			e.Boots.Why = "the leader key was taken by " + string(e.leader().Name)
+			e.Boots.Why = "the leader lock was taken by " + string(e.leader().Name)
 		case !e.holds() && !e.claimed() && !e.shared():
-			// Whoever sees a leader may rely on the configuration being there, as with Patroni.
+			// As with Patroni, the config key must exist before there is a leader.
 			e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
 		case e.Lease.ID != "" && !e.holds() && !e.claimed():
 			e.acquire()
@@ -136,16 +142,16 @@ func (e *effects) advanceBootstrap() {
 	}
 }
 
-// shared: there is nothing left to write of the dynamic configuration.
+// shared reports whether the dynamic configuration no longer has to be written.
 func (s *State) shared() bool {
 	return s.Boots.Shared || s.view().Config.Version != 0 || s.Settings.BootstrapConfig == ""
 }
 
-// configTries is how often the dynamic configuration is written before the leader key is taken without it: a
-// store may answer and yet not take it, because it is too long for example.
+// configTries is how often the write of the dynamic configuration is tried before the leader key is taken without it. A
+// reachable store may still reject it, for example because it is too long.
 const configTries = 3
 
-// outcomeConfig: the dynamic configuration was written, or not. Refused means that it is there.
+// outcomeConfig applies the outcome of WriteConfig during a bootstrap. A refusal means that the key exists.
 func (e *effects) outcomeConfig(ev events.ActionFinished) {
 	if e.Phase != Bootstrapping {
 		return
@@ -189,7 +195,7 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 	case ev.Class == events.Refused && theirs.Valid() && theirs != e.pg().Data.SystemID:
 		e.Boots.Why = "another member has created the cluster meanwhile"
 	case ev.Class == events.Refused:
-		// The one before it, whose outcome nobody knew, may have been carried out.
+		// An earlier attempt with an unknown outcome may have succeeded.
 		e.Boots.ReadFirst = e.Now
 	}
 	if done {
@@ -197,20 +203,20 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 	}
 }
 
-// outcomeAcquire: the leader key was not taken, or nobody knows.
+// outcomeAcquire handles an attempt to take the leader key that failed, or whose outcome is unknown.
 func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	if ev.Class != events.Done {
 		e.Store.RetryAt = 0
 		e.refresh()
 	}
 	if ev.Class == events.Unknown {
-		e.Failsafe.Landing = e.Now.Add(e.Settings.TTL)
+		e.Failsafe.mayAcquireUntil(e.Now.Add(e.Settings.TTL))
 	}
 	if e.Phase == Bootstrapping && ev.Class != events.Done {
-		// Refused may mean: by our own try, whose outcome nobody knew.
+		// The cause of a refusal may be an earlier attempt with an unknown outcome.
 		e.Boots.ReadFirst = e.Now
 	}
 	if e.Phase == Racing {
-		e.Race.wait("could not take the leader key: "+ev.Why, e.Now.Add(raceRetry))
+		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))
 	}
 }

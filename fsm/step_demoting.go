@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// offerWait bounds the search for a member that has everything, after a stop that
-// nobody asked for: the server is down, so nobody can still receive anything.
+// offerWait limits the search for a member with all WAL after an unplanned stop. The server is down, so no standby can
+// receive any more.
 const offerWait = 300 * time.Millisecond
 
-// beginDemotion starts giving up the leadership: PostgreSQL first (S1), the key after.
+// beginDemotion starts a demotion. PostgreSQL is stopped first (S1), and the leader key is released afterwards.
 func (e *effects) beginDemotion(w DemoteWork) {
 	w.Standbys = e.pg().Standbys
 	if w.HandOff && e.standbyLeader() {
@@ -31,7 +31,7 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	}
 	e.Race.reset()
 	e.Rejoin.endStage()
-	e.Revive = ReviveWork{}
+	e.Revive.reset()
 	if !e.pg().Running && !e.busy() && e.Postgres.Known {
 		e.afterStop(0, 0)
 		return
@@ -39,11 +39,11 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	e.operate(e.stop(w.Mode, w.HandOff))
 }
 
-// beginStop is the same for an agent that ends.
+// beginStop is beginDemotion for an agent that is shutting down.
 func (e *effects) beginStop(code int, text string) {
 	claim := e.Boots.Claim
 	if e.Demote.Stage != "" && e.Demote.Stage != demoteDone {
-		// The lease is being given up already; go on with that.
+		// A demotion is already under way. Continue with that.
 		e.Demote.Exit, e.Demote.ExitText = code, text
 		return
 	}
@@ -52,7 +52,7 @@ func (e *effects) beginStop(code int, text string) {
 		return
 	}
 	w := DemoteWork{
-		Why: "the agent is ending", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code,
+		Why: "the agent is shutting down", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code,
 		ExitText: text,
 	}
 	w.Planned = w.HandOff && e.primaryUp() && e.Shutdown != "" && e.Shutdown != events.ByChangeover
@@ -72,9 +72,9 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 	switch ev.Action {
 	case Stop{}.Kind():
 		switch {
-		case e.Demote.Stage != demoteStop: // the key is on its way already
+		case e.Demote.Stage != demoteStop: // the key is already being handed over or released
 		case done:
-			// One that was stopped right after its promotion may never have been seen as the primary that it was.
+			// A server that was stopped right after its promotion may never have been observed as a primary.
 			if _, tl := e.pg().Data.End(); ev.Result.EndLSN != 0 {
 				e.Postgres.Led = max(e.Postgres.Led, tl)
 			}
@@ -101,24 +101,24 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 			e.outcomeMove(ev) // began before the demotion
 		}
 	case ReleaseLeader{}.Kind():
-		if done || ev.Class == events.Refused || e.Demote.Stage == demoteWord {
-			word := e.Demote.Stage != demoteWord && !done && e.final() != nil
+		if done || ev.Class == events.Refused || e.Demote.Stage == demotePublish {
+			word := e.Demote.Stage != demotePublish && !done && e.final() != nil
 			e.released(ev)
 			if word {
-				e.Demote.Stage = demoteWord
+				e.Demote.Stage = demotePublish
 			}
 		}
 	}
 }
 
-// outcomeElsewhere: a key was released, or a server stopped, outside of a demotion.
+// outcomeElsewhere handles the release of the key, or a stop of the server, outside of a demotion.
 func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 	done := ev.Class == events.Done
 	switch ev.Action {
 	case HandOver{}.Kind():
 		e.outcomeMove(ev)
 	case ReleaseLeader{}.Kind():
-		if done || ev.Class == events.Refused { // by an attempt whose answer was lost, perhaps
+		if done || ev.Class == events.Refused { // an attempt whose answer was lost may have released it
 			e.released(ev)
 		}
 	case Stop{}.Kind():
@@ -137,7 +137,7 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	case events.Done:
 		e.released(ev)
 	case events.Refused:
-		// The candidate's lease is gone, or the key is no longer ours: the next read tells.
+		// The candidate's lease is gone, or the key is no longer this member's. The next read shows which.
 		e.Demote.Failed = append(append([]events.NodeName(nil), e.Demote.Failed...), e.Demote.To)
 		e.Demote.Stage, e.Demote.StageAt = demoteVerify, e.Now
 	default:
@@ -146,10 +146,10 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	}
 }
 
-// released: the key is not ours any more, and older views don't count.
+// released records that the leader key is no longer this member's, and that older views are stale.
 func (e *effects) released(ev events.ActionFinished) {
 	e.Lease.Leads = false
-	e.Holder = Holder{}
+	e.Holder.reset()
 	if ev.Class == events.Done {
 		e.Store.Given = 0
 	}
@@ -158,25 +158,25 @@ func (e *effects) released(ev events.ActionFinished) {
 	e.refresh()
 }
 
-// demotingRules give the leadership up; what happens next is found out by rejoining.
+// demotingRules carry a demotion out. The phase Rejoining decides what comes next.
 func demotingRules() []rule {
 	return append(append([]rule{shutdownRule()}, giveUpRules()...), rule{
 		id: "demoted", trigger: Demoted,
 		when: func(s *State) (bool, string) {
 			if s.Demote.Keep && s.holds() {
-				return true, "PostgreSQL is down, and the leader key is kept"
+				return true, "PostgreSQL is down, and the leader lock is kept"
 			}
-			return true, "PostgreSQL is down, and the lease is given up"
+			return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 		},
 		do: func(e *effects) {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
-			e.Sync.Before = nil
+			e.Sync.forgetBefore()
 		},
 		status: func(*State) string { return "demoted self" },
 	})
 }
 
-// giveUpRules are the stages of giving up, in order.
+// giveUpRules are the stages of a demotion, in order.
 func giveUpRules() []rule {
 	return []rule{
 		{
@@ -197,9 +197,9 @@ func giveUpRules() []rule {
 				case !s.pg().Running || s.busy():
 					return false, "PostgreSQL is down"
 				case s.Demote.Stage == demoteDone && s.Phase != Stopping:
-					return false, "the lease is given up" // rejoining fences a rogue
+					return false, "the leader lock is no longer held" // the phase Rejoining stops a rogue
 				}
-				return true, "PostgreSQL was started by somebody else; it is stopped again before the key is given up"
+				return true, "PostgreSQL was started from outside; stopping it again before the leader lock is released"
 			},
 			do: func(e *effects) {
 				e.Demote.Stage, e.Demote.StageAt, e.Demote.Mode = demoteStop, e.Now, "fast"
@@ -208,10 +208,11 @@ func giveUpRules() []rule {
 			status: func(s *State) string { return "Demoting self (" + s.Demote.Mode + ")" },
 		},
 		{
-			// The store may have lost its keys while this leader was ending. Without a word from it the others wait
-			// for a member that is on its way back no longer than for a dead one.
+			// The store may have lost its keys while this leader was stopping. Without its final LSN, the others would wait for
+			// this member no longer than for a dead one.
 			id: "leaving-word", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteWord, "the leader key was gone; leaving word of where the WAL ends", "no word is to be left")
+				return reasonFor(s.Demote.Stage == demotePublish, "the leader lock was already gone; publishing the final LSN",
+					"there is no final LSN to publish")
 			},
 			do: func(e *effects) {
 				switch {
@@ -222,7 +223,7 @@ func giveUpRules() []rule {
 				case e.unlocked() && e.view().Status.Version == 0:
 					e.once(ReleaseLeader{Optime: e.Demote.End, Final: e.final(), Forgotten: true})
 				default:
-					e.Demote.Stage = demoteDone // somebody has led since
+					e.Demote.Stage = demoteDone // another member has led since
 				}
 			},
 		},
@@ -230,13 +231,13 @@ func giveUpRules() []rule {
 			id: "lease-over", when: func(s *State) (bool, string) {
 				switch {
 				case s.Demote.Stage == demoteDone:
-					return false, "the lease is given up"
+					return false, "the leader lock is no longer held"
 				case !s.holds():
-					return true, "the leader key is not ours any more"
+					return true, "this member no longer holds the leader lock"
 				case s.Now < s.leaseDeadline():
-					return false, "the lease is still ours to give"
+					return false, "the lease is still valid"
 				default:
-					return true, "the lease ended before it was given away"
+					return true, "the lease expired before the leader lock was handed over"
 				}
 			},
 			do: func(e *effects) {
@@ -259,7 +260,7 @@ func giveUpRules() []rule {
 				}
 			},
 			do: func(e *effects) {
-				if e.racesBlind() {
+				if e.patroniMayRace() {
 					e.Demote.Stage, e.Demote.Expire = demoteDone, true
 					return
 				}
@@ -271,19 +272,20 @@ func giveUpRules() []rule {
 				if s.Demote.Stage != demoteAsk {
 					return false, "no candidate is to be asked"
 				}
-				return true, fmt.Sprintf("asking candidates for everything up to %s", s.Demote.End)
+				return true, fmt.Sprintf("asking the candidates whether they have all WAL up to %s", s.Demote.End)
 			},
 			do: func(e *effects) { e.askCandidate() },
 		},
 		{
 			id: "moving-key", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteMove, "hand-over to "+orNone(string(s.Demote.To)), "no hand-over is under way")
+				return reasonFor(s.Demote.Stage == demoteMove, "hand-over to "+orNone(string(s.Demote.To)), "no hand-over is under way")
 			},
 			do: func(e *effects) { e.moveKey() },
 		},
 		{
 			id: "verifying", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteVerify, "finding out whether the key was moved", "there is no doubt where the key is")
+				return reasonFor(s.Demote.Stage == demoteVerify, "checking whether the leader lock was handed over",
+					"no hand-over has an unknown outcome")
 			},
 			do: func(e *effects) {
 				switch {
@@ -300,22 +302,23 @@ func giveUpRules() []rule {
 		{
 			id: "last-processes", when: func(s *State) (bool, string) {
 				free := s.Demote.Killed && s.Demote.Stage == demoteRelease
-				return told(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
+				return reasonFor(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
 			},
 		},
 		unclaimRule(),
 		{
 			id: "releasing", when: func(s *State) (bool, string) {
-				return told(s.Demote.Stage == demoteRelease, "the key is to be released", "the key is not to be released now")
+				return reasonFor(s.Demote.Stage == demoteRelease, "releasing the leader lock", "the leader lock is not being released now")
 			},
 			do: func(e *effects) { e.releaseKey(e.Demote.End, e.final()) },
 		},
 	}
 }
 
-// heirs are whom the key can be given to, best first. Each is asked for everything, so synchronous mode only
-// says who comes first. Others have to be Regents: it would keep a Patroni, which races for the key, from taking it.
-func (s *State) heirs() []events.NodeName {
+// handoverTargets returns the members to which the leader key can be handed, the best first. Each must have all WAL
+// anyway, so synchronous mode only affects the order. A member outside the sync key must be a Regent, unless this is a
+// failover: a Patroni races for the key, and synchronous mode would bar it.
+func (s *State) handoverTargets() []events.NodeName {
 	d := s.Demote
 	list := s.handover(d.Standbys).Candidates()
 	for _, n := range s.handover(d.Standbys).Able() {
@@ -326,11 +329,11 @@ func (s *State) heirs() []events.NodeName {
 	return list
 }
 
-// candidateLeft is who is to be asked next whether he has everything: the best one that hasn't
-// failed at it, nobody once stop_wait is over.
+// candidateLeft returns the next candidate to ask for its position: the best one that has not failed yet. It is empty
+// once stop_wait is over.
 func (s *State) candidateLeft() events.NodeName {
 	d := s.Demote
-	left := dropFailed(s.heirs(), d.Failed)
+	left := dropFailed(s.handoverTargets(), d.Failed)
 	switch {
 	case s.Now >= d.Until:
 		return ""
@@ -353,13 +356,14 @@ func (e *effects) askCandidate() {
 		Name: d.To, APIURL: m.APIURL, At: d.End, Timeline: e.Postgres.Led, Timeout: min(d.Until.Sub(e.Now), e.Settings.StopWait/2),
 	}
 	if m.HandOff == "" {
-		// A Patroni tells its timeline as of its last loop. It isn't given the key, but races for it.
+		// A Patroni reports the timeline of its last loop, which may be stale. It is not handed the key anyway, but races for
+		// it.
 		ask.Timeline = 0
 	}
 	e.order(ask)
 }
 
-// heard notes what a standby has flushed, as it says itself.
+// heard records the flushed position that a standby has reported.
 func (w *DemoteWork) heard(name events.NodeName, at events.LSN) {
 	if at == 0 {
 		return
@@ -374,8 +378,8 @@ func (w *DemoteWork) heard(name events.NodeName, at events.LSN) {
 	w.Standbys = append(w.Standbys, events.StandbyState{Name: name, Flushed: at})
 }
 
-// expectedLoss says what a failover would cost now, by the latest position that is known of any
-// standby: it may have got more since.
+// expectedLoss describes what a failover would lose now. It uses the best known position of any standby, which may have
+// received more since.
 func (s *State) expectedLoss() string {
 	var nearest events.NodeName
 	var at events.LSN
@@ -394,21 +398,21 @@ func (s *State) expectedLoss() string {
 	if s.Demote.Planned {
 		fate = "are on this member alone, and the others wait for it"
 	}
-	text := fmt.Sprintf("no candidate has taken everything up to %s", s.Demote.End)
+	text := fmt.Sprintf("no candidate has received all WAL up to %s", s.Demote.End)
 	switch {
-	case len(s.Demote.Failed) == 0 && len(s.heirs()) == 0 && at == 0:
-		return fmt.Sprintf("no member is there to take over; the WAL up to %s is on this one", s.Demote.End)
+	case len(s.Demote.Failed) == 0 && len(s.handoverTargets()) == 0 && at == 0:
+		return fmt.Sprintf("no member can take over; only this member has the WAL up to %s", s.Demote.End)
 	case at == 0:
 		return text + ", and no standby's position is known"
 	case at >= s.Demote.End:
 		return fmt.Sprintf("%s in time; %s has it by now", text, nearest)
 	default:
-		return fmt.Sprintf("%s; the nearest known is %s at %s: %d bytes of WAL %s", text, nearest, at, s.Demote.End-at, fate)
+		return fmt.Sprintf("%s; the closest known is %s at %s: %d bytes of WAL %s", text, nearest, at, s.Demote.End-at, fate)
 	}
 }
 
-// release gives the key to nobody in particular, which waits for the whole server's
-// end (S1): a rule orders it then.
+// release releases the leader key without a successor. That must wait until all of the server's processes are gone
+// (S1). If they are not yet, a rule orders it later.
 func (e *effects) release() {
 	e.Demote.Stage, e.Demote.StageAt = demoteRelease, e.Now
 	if !e.doing(Stop{}) {
@@ -425,15 +429,15 @@ func contains(list []events.NodeName, n events.NodeName) bool {
 	return false
 }
 
-// moveKey hands the leader key to the candidate's lease; for a member that doesn't
-// take part in that, a Patroni, the key is released instead (S15), which waits longer.
+// moveKey hands the leader key to the candidate's lease. A Patroni can't take it that way, so for a Patroni the key is
+// released instead (S15), which takes longer.
 func (e *effects) moveKey() {
 	m, ok := e.view().Member(e.Demote.To)
 	if !ok || m.HandOff == "" {
 		e.release()
 		return
 	}
-	e.sendAway(HandOver{
+	e.orderRelease(HandOver{
 		To: m.Name, ToLease: m.HandOff, Lease: e.Lease.ID, Version: e.keyVersion(), Optime: e.Demote.End, Config: e.view().Config.Stored(),
 	})
 }

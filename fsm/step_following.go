@@ -8,21 +8,21 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// waitLimit is how long a standby may be without a stream before its history is
-// judged; each judgement that found nothing wrong makes the next one later.
+// waitLimit is how long a standby may be without a stream before its history is compared with the leader's. The time
+// doubles with each comparison that finds nothing wrong.
 const waitLimit = 2 * time.Second
 
-// followingRules: a standby, doing well until an edge says otherwise.
+// followingRules are those of a running standby.
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(),
 		postgresLostRule(), outgrownRule(), relayRule(),
 		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {
-				if !s.believes() {
-					return false, "the leader key is not confirmed as ours"
+				if !s.mayActAsLeader() {
+					return false, "this member does not hold a confirmed leader lock"
 				}
-				return true, "the leader key hangs on our lease, confirmed by a renewal"
+				return true, "the leader lock is attached to this member's lease, as a renewal has confirmed"
 			},
 			do: func(e *effects) {
 				if e.view().Failover.Leader != e.Self {
@@ -36,10 +36,10 @@ func followingRules() []rule {
 				if s.leader().Name != s.Self {
 					return false, "leader is " + orNone(string(s.leader().Name))
 				}
-				_, text := s.unsure()
+				_, text := s.lockUnconfirmed()
 				return true, text
 			},
-			do:     func(e *effects) { e.lookAgain() },
+			do:     func(e *effects) { e.rereadLock() },
 			status: secondaryStatus,
 		}, reinitRule(), dropScheduleRule(), {
 			id: "restart", trigger: RestartAccepted,
@@ -58,21 +58,21 @@ func followingRules() []rule {
 				if ok, text := s.mayRace(); !ok {
 					return false, text
 				}
-				return true, "the leader key is free"
+				return true, "the leader lock is free"
 			},
 			do:     func(e *effects) { e.beginRace() },
-			status: func(*State) string { return "the leader key is free, comparing with the other members" },
+			status: func(*State) string { return "the leader lock is free, comparing with the other members" },
 		},
 		voteRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),
+			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
 		},
 		rule{
 			id: "following", when: func(s *State) (bool, string) {
 				if s.unlocked() {
 					if ok, text := s.mayRace(); !ok {
-						return true, "nobody leads, and this member may not: " + text
+						return true, "there is no leader, and this member may not lead: " + text
 					}
 				}
 				if s.stranded() {
@@ -104,7 +104,7 @@ func followingRules() []rule {
 	)
 }
 
-// postgresLostRule: the standby's server is down.
+// postgresLostRule applies when the standby's server is down.
 func postgresLostRule() rule {
 	return rule{
 		id: "postgres-lost", trigger: PostgresLost,
@@ -139,8 +139,9 @@ func upstreamRules() []rule {
 			},
 			when: func(s *State) (bool, string) {
 				p := s.pg()
-				return told(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
-					"this server was a primary, and what its upstream may send would be written over that history", "no upstream is to be left")
+				return reasonFor(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
+					"this server was a primary: detaching it, because WAL from its upstream could overwrite its own",
+					"there is no upstream to detach from")
 			},
 			do:     func(e *effects) { e.operate(Follow{Certain: true}) },
 			status: secondaryStatus,
@@ -151,18 +152,18 @@ func upstreamRules() []rule {
 				up := s.upstream()
 				forked, where := s.forked()
 				switch {
-				case forked && s.standbyUp() && !s.Settings.Pause && !s.deserts():
+				case forked && s.standbyUp() && !s.Settings.Pause && !s.avoidsLeader():
 					return true, where
-				case up == nil || s.deserts() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
-					return false, "no other upstream is to be followed"
-				case s.unjudged():
-					return true, "whether our history is a part of " + string(s.leader().Name) + "'s is to be found out before it is followed"
+				case up == nil || s.avoidsLeader() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
+					return false, "the upstream does not have to change"
+				case s.needsComparison():
+					return true, "the timeline history must be compared with that of " + string(s.leader().Name) + " before following it"
 				default:
-					return false, "our history is known to be a part of the new leader's"
+					return false, "the local history is known to be a part of the new leader's"
 				}
 			},
 			do: func(e *effects) {
-				// The upstream before may be given another history meanwhile, which would be written over ours.
+				// The old upstream may get another history meanwhile, and its WAL would overwrite the local one.
 				if up, p := e.upstream(), e.pg(); up != nil && !p.Streaming && p.ConfiguredUpstream != "" && p.ConfiguredUpstream != up.Addr() {
 					e.operate(Follow{})
 				}
@@ -174,7 +175,7 @@ func upstreamRules() []rule {
 			when: func(s *State) (bool, string) {
 				up, alone := s.upstream(), s.Settings.Tags.NoStream && s.otherLeads() && s.pg().ConfiguredUpstream != ""
 				switch {
-				case up == nil && !alone, s.deserts():
+				case up == nil && !alone, s.avoidsLeader():
 					return false, "there is no other upstream"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
@@ -200,21 +201,21 @@ func upstreamRules() []rule {
 				m, known := s.view().Member(s.leader().Name)
 				switch {
 				case !s.otherLeads():
-					return false, "nobody else leads"
+					return false, "no other member leads"
 				case s.Settings.Pause:
 					return false, "maintenance mode is on"
 				case s.pg().Streaming || s.Settings.Tags.NoStream:
-					return false, "it streams"
+					return false, "PostgreSQL is streaming"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
 				case !known || !s.serves(m):
 					return false, "the leader's PostgreSQL is not a primary yet"
-				case s.deserts():
-					return false, "a successor may be needed"
+				case s.avoidsLeader():
+					return false, "the leader may be dead, and a successor may be needed"
 				case s.replayHeld() != "":
 					return false, s.replayHeld()
 				case s.Now < s.timeoutEnd():
-					return false, "it has not been without a stream for long"
+					return false, "the stream has not been down for long"
 				default:
 					return true, fmt.Sprintf("no stream from %s for %s", s.leader().Name,
 						s.Now.Sub(s.lastProgress()).Round(time.Millisecond))
@@ -224,9 +225,9 @@ func upstreamRules() []rule {
 	}
 }
 
-// forked: by the store's history the leader left our timeline before the place where we are.
-// A walreceiver gets what lies before the fork, ends, and is started again: that looks like a stream
-// most of the time, and leads nowhere. A judgement against this leadership overrules it.
+// forked reports whether the history key shows that the leader left this standby's timeline before its position. The
+// walreceiver then gets the WAL up to the fork, exits, and is restarted. That looks like a stream most of the time, but
+// makes no progress. A comparison with the current leader overrules the history key.
 func (s *State) forked() (bool, string) {
 	if s.ReadOnly() {
 		return s.leftBehind()
@@ -236,17 +237,18 @@ func (s *State) forked() (bool, string) {
 	}
 	for _, l := range s.view().History.Lines {
 		if l.Timeline == s.pg().Timeline && s.position() > l.LSN {
-			return true, fmt.Sprintf("%s's history left timeline %d at %s, and we are at %s", s.leader().Name, l.Timeline, l.LSN, s.position())
+			return true, fmt.Sprintf("%s's history left timeline %d at %s, and this member is at %s", s.leader().Name, l.Timeline, l.LSN,
+				s.position())
 		}
 	}
 	return false, ""
 }
 
-// unjudged: following the leader without a comparison could write its WAL over ours.
-// Two promotions that didn't know of each other give their timelines the same number,
-// so a number is proof only while the leader's is the higher one, or while it is still
-// a standby of ours and this server has streamed since its start: before that it may have been promoted unseen.
-func (s *State) unjudged() bool {
+// needsComparison reports whether following the leader without a comparison could overwrite local WAL. Two independent
+// promotions give their timelines the same number. So timeline numbers are proof in only two cases. Either the leader's
+// is higher. Or the leader is still a standby on the same timeline, and this server has streamed since its start;
+// before that it may have been promoted unnoticed.
+func (s *State) needsComparison() bool {
 	forked, _ := s.forked()
 	switch {
 	case forked:
@@ -259,26 +261,25 @@ func (s *State) unjudged() bool {
 	return s.Postgres.Wrote || ours > m.Timeline || ours == m.Timeline && (m.IsPrimary() || s.Postgres.StreamEnd == 0)
 }
 
-// fromLeader reports whether the leader streams to this member, and was never followed
-// without need of a judgement.
+// fromLeader reports whether this member streams from the leader, and can't have WAL of its own.
 func (s *State) fromLeader() bool {
 	up := s.primary()
 	return up != nil && s.pg().Streaming && s.pg().Upstream == up.Addr() && !s.Postgres.Wrote
 }
 
-// timeoutEnd is when a standby without a stream is judged.
+// timeoutEnd returns when the history of a standby without a stream is compared.
 func (s *State) timeoutEnd() events.Instant {
 	return s.lastProgress().Add(waitLimit * time.Duration(1<<min(s.Rejoin.Stalls, 5)))
 }
 
-// stranded: the leader has removed the WAL that this standby needs next. A stream that doesn't last is no
-// sign of the contrary.
+// stranded reports whether the leader has removed the WAL that this standby needs next. A stream that ends again at
+// once does not disprove that.
 func (s *State) stranded() bool {
 	return s.Rejoin.Gone && s.standbyUp() && !s.Postgres.Lasts && s.Rejoin.Leader == s.leader().Name
 }
 
-// lastProgress: a standby that replays without a stream has WAL from elsewhere, an archive for example.
-// The time in which its replay was held up doesn't count against it.
+// lastProgress returns when the standby last made progress. Replay counts too, since it may get WAL from an archive.
+// The time in which replay was held up doesn't count against it.
 func (s *State) lastProgress() events.Instant {
 	return max(s.Postgres.StreamedAt, s.Postgres.ReplayedAt, s.Postgres.HeldAt, s.Since, s.Store.LeaderSince)
 }
@@ -298,8 +299,8 @@ func (s *State) replayHeld() string {
 	}
 }
 
-// resumedEnd is until when nobody races after maintenance mode: a member that has not
-// heard of its end keeps a primary without a lease (S11).
+// resumedEnd returns until when no member races after maintenance mode. A member that has not heard of the mode's end
+// keeps its primary running without a lease (S11).
 func (s *State) resumedEnd() events.Instant {
 	if s.Pause.Left != nil && s.Store.ResumedAt != 0 {
 		return s.Store.ResumedAt.Add(s.Settings.TTL) // its agent may be about to take charge again
@@ -316,19 +317,19 @@ func (s *State) resumedEnd() events.Instant {
 func (s *State) resetWork() {
 	s.Race.reset()
 	s.Rejoin.reset()
-	s.Revive = ReviveWork{}
+	s.Revive.reset()
 }
 
 // promote leaves recovery under the lease.
 func (e *effects) promote() {
 	e.resetWork()
-	e.Failsafe.Promise = FailsafePromise{} // over, or its holder has handed the key over
+	e.Failsafe.endPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken()})
 }
 
-// taken are the cluster's switches from this member's timeline on. It doesn't have what came after them.
+// taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
 func (s *State) taken() []events.HistoryLine {
 	lines := s.view().History.Lines
 	i := slices.IndexFunc(lines, func(l events.HistoryLine) bool { return l.Timeline == s.pg().Timeline })

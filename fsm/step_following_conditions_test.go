@@ -72,7 +72,7 @@ func trioEmptied(s *State) {
 	s.Postgres.State = events.PostgresState{Data: events.DataDir{Content: events.DataEmpty}}
 }
 
-// trioNoStream: the stream ended a minute ago.
+// trioNoStream makes the stream have ended a minute ago.
 func trioNoStream(s *State) {
 	s.Postgres.State.Streaming, s.Postgres.State.Upstream = false, ""
 	s.Postgres.Lasts, s.Postgres.StreamEnd, s.Postgres.StreamedAt = false, s.Since, s.Since
@@ -91,10 +91,10 @@ func trioSynchronous(s *State) {
 		Data: []events.SyncData{{Member: "a", ID: "A", LSN: 80}, {Member: "b", ID: "B", LSN: 80}}}
 }
 
-// trioLeaderSilent: b is the synchronous standby, and a's heartbeats have ended.
+// trioLeaderSilent makes b the synchronous standby, and ends a's heartbeats.
 func trioLeaderSilent(s *State) {
 	trioSynchronous(s)
-	s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseSilent})
+	s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseSilent})
 }
 
 func trioVoted(s *State) {
@@ -119,7 +119,7 @@ func trioDoing(a Action) func(*State) {
 	return func(s *State) { (&effects{State: s}).operate(a) }
 }
 
-// trioForkAt: a was promoted to timeline 2 at that position.
+// trioForkAt has a promoted to timeline 2 at that position.
 func trioForkAt(at events.LSN) func(*State) {
 	return func(s *State) {
 		s.Store.View.History = events.History{Version: 5, Lines: []events.HistoryLine{{Timeline: 1, LSN: at}}}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// needed: the phase is safe only under the lease, from its first moment.
+// needed is for mustHold in a phase that needs the lease from its first moment.
 func needed(*State) bool { return true }
 
 // promotingRules wait until PostgreSQL has left recovery.
@@ -22,8 +22,8 @@ func promotingRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Race.reset()
-				e.Unfit = Unfit{}
-				e.extendFence() // if it was somebody else who promoted it
+				e.Unfit.reset()
+				e.extendFence() // in case it was promoted by hand
 				e.refresh()
 			},
 			status: leaderStatus,
@@ -41,7 +41,7 @@ func promotingRules() []rule {
 		},
 		rule{
 			id: "failed", trigger: PromoteFailed,
-			when: always("the promotion ended, and PostgreSQL is no primary"),
+			when: always("the promotion ended, but PostgreSQL is not a primary"),
 			do: func(e *effects) {
 				e.promotionFailed()
 				e.beginDemotion(DemoteWork{Why: "the promotion failed", Mode: "fast"})
@@ -51,8 +51,8 @@ func promotingRules() []rule {
 	)
 }
 
-// stuckRule gives up a promotion whose recovery stands still: before it ends PostgreSQL runs
-// restore_command once more, which may wait for an archive that is away.
+// stuckRule abandons a promotion whose recovery makes no progress. Before recovery ends, PostgreSQL runs
+// restore_command once more, and that may hang on an unreachable archive.
 func stuckRule() rule {
 	return rule{
 		id: "stuck", trigger: PromoteFailed,
@@ -63,26 +63,26 @@ func stuckRule() rule {
 			case !s.busy():
 				return false, "the promotion has ended"
 			case still < s.hungTimeout():
-				return false, "recovery goes on"
+				return false, "recovery is making progress"
 			case s.Settings.Pause:
 				return false, text + ", but maintenance mode is on"
-			case !s.relieved():
+			case !s.othersCanLead():
 				return false, text + ", but no replica can take over"
 			default:
 				return true, text + ", and another replica can take over"
 			}
 		},
 		do: func(e *effects) {
-			e.Unfit.Why = "its recovery did not end; restore_command may hang"
+			e.Unfit.explain("its recovery did not end; restore_command may hang")
 			e.promotionFailed()
-			e.Unfit.Until = e.Now.Add(2 * e.situation().ComebackWait()) // the other one may have to start its PostgreSQL
-			e.beginDemotion(DemoteWork{Why: "the promotion does not end", Mode: "kill"})
+			e.Unfit.barUntil(e.Now.Add(2 * e.situation().ComebackWait())) // the other one may have to start its PostgreSQL
+			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
 		},
 		status: func(*State) string { return "not promoting because failed to promote" },
 	}
 }
 
-// leadingRules: the primary under its lease.
+// leadingRules are those of a primary under its lease.
 func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)
@@ -107,9 +107,9 @@ func leadingRules() []rule {
 			id: "not-primary", trigger: NotPrimary,
 			when: func(s *State) (bool, string) {
 				if !s.standbyUp() || s.busy() {
-					return false, "PostgreSQL is no standby"
+					return false, "PostgreSQL is not a standby"
 				}
-				return true, "PostgreSQL is in recovery, and the leader key is ours"
+				return true, "PostgreSQL is in recovery, and this member holds the leader lock"
 			},
 			do:     func(e *effects) { e.promote() },
 			status: func(*State) string { return "promoted self to leader because I had the session lock" },
@@ -127,11 +127,11 @@ func leadingRules() []rule {
 	return append(rules, lingeringRule(), hungRule(), preparingRule(), stallingRule(),
 		rule{
 			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: silentStatus("Error communicating with PostgreSQL. Will try again later"),
+			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
 		},
 		rule{
 			id: "leading", when: func(s *State) (bool, string) {
-				return true, fmt.Sprintf("the leader key is ours, believed for %s more",
+				return true, fmt.Sprintf("this member holds the leader lock; the local lease deadline is in %s",
 					s.leaseDeadline().Sub(s.Now).Round(time.Millisecond))
 			},
 			status: leaderStatus,
@@ -139,22 +139,21 @@ func leadingRules() []rule {
 	)
 }
 
-// hungAtLeast is the patience with a hanging primary if primary_start_timeout and ttl are shorter: single
-// looks fail on a busy machine.
+// hungAtLeast is the lower limit of hungTimeout. Single probes can fail on a busy host.
 const hungAtLeast = 10 * time.Second
 
-// hungTimeout is how long a primary may stand still before another member takes its place.
+// hungTimeout returns how long a primary may hang before another member replaces it.
 func (s *State) hungTimeout() time.Duration {
 	return max(s.Settings.PrimaryStartTimeout, s.Settings.TTL, hungAtLeast)
 }
 
-// hungRule gives up a primary that runs and answers nothing, on a hanging disk for example, when it had as
-// long as a start may take.
+// hungRule demotes a primary that runs and has not answered for as long as a start may take, for example because its
+// disk hangs.
 func hungRule() rule {
 	return rule{
 		id: "hung", trigger: StartTimedOut,
 		when: func(s *State) (bool, string) {
-			silent, text := s.unserving()
+			silent, text := s.hanging()
 			if !silent || s.Postgres.Silent == 0 {
 				return false, text
 			}
@@ -171,13 +170,13 @@ func hungRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: "the primary answers nothing", Mode: "kill"})
+			e.beginDemotion(DemoteWork{Why: "the primary does not answer", Mode: "kill"})
 		},
 		status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
 	}
 }
 
-// keyMissingRule takes the leader key back when it has gone and nobody else leads: it was deleted,
+// keyMissingRule takes the leader key back when it has gone and no other member leads: it was deleted,
 // or promises carried the leadership beyond the end of its lease (S12).
 func keyMissingRule() rule {
 	return rule{id: "key-missing", when: func(s *State) (bool, string) { return s.keyMissing() }, do: func(e *effects) { e.takeBack() }}
@@ -185,40 +184,40 @@ func keyMissingRule() rule {
 
 func (s *State) keyMissing() (bool, string) {
 	if !s.holds() || !s.unlocked() || s.Store.View.Revision < s.Store.Floor {
-		return false, "the leader key is there"
+		return false, "the leader lock exists"
 	}
 	if replaced, why := s.situation().Replaced(); replaced {
-		return false, "the leader key is not taken back: " + why
+		return false, "the leader lock is not taken back: " + why
 	}
 	if s.Lease.ID == "" {
-		return true, "the leader key has gone with its lease, and nobody else leads; waiting for another lease"
+		return true, "the leader lock has expired with its lease, and no other member leads; waiting for a new lease"
 	}
-	return true, "the leader key is gone, and nobody else leads; taking it back"
+	return true, "the leader lock is gone, and no other member leads; taking it back"
 }
 
 func (e *effects) takeBack() {
-	if e.Lease.ID != "" && !e.InFlight(RefreshView{}) { // one is after an attempt that was refused
+	if e.Lease.ID != "" && !e.InFlight(RefreshView{}) { // a refused attempt is followed by a read
 		e.acquire()
 	}
 }
 
-// lingerLimit is how long a primary that somebody else stopped may wait for its standbys and its
-// archiver. They get the rest from the next server.
+// lingerLimit is how long a primary that was stopped from outside may wait for its standbys and its archiver. They get
+// the remaining WAL from the next server.
 const lingerLimit = 2 * time.Second
 
-// lingeringRule ends a server that accepts nothing any more and doesn't end: a standby that has
-// stopped answering holds it up for wal_sender_timeout, a minute by default.
+// lingeringRule stops a server that accepts no connections and doesn't exit. An unreachable standby delays the shutdown
+// for wal_sender_timeout, which is a minute by default.
 func lingeringRule() rule {
 	return rule{
 		id: "lingering", when: func(s *State) (bool, string) {
 			switch {
 			case s.Postgres.Lingers == 0 || s.busy() || s.Settings.Pause:
-				return false, "no stopped server lingers"
+				return false, "PostgreSQL is not stuck in a shutdown"
 			case s.Now < s.Postgres.Lingers.Add(lingerLimit):
-				return false, "the stopped server may end by itself"
+				return false, "PostgreSQL is shutting down, and may finish by itself"
 			default:
-				return true, "somebody stopped PostgreSQL; its last checkpoint is written, and it still waits for a standby or " +
-					"the archiver: it is ended, to be started again"
+				return true, "PostgreSQL was stopped from outside and has written its shutdown checkpoint, but still waits for a standby or the " +
+					"archiver; stopping it immediately, to start it again"
 			}
 		},
 		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: 5 * time.Second}) },
@@ -226,7 +225,7 @@ func lingeringRule() rule {
 	}
 }
 
-// dataLostRule: the server is down and its data directory empty.
+// dataLostRule applies when the server is down and its data directory is empty.
 func dataLostRule() rule {
 	return rule{
 		id: "data-lost", trigger: DataLost,
@@ -234,7 +233,7 @@ func dataLostRule() rule {
 			if s.pg().Running || s.unseen() || !empty(s) {
 				return false, "there is a server, or data to start one from"
 			}
-			return true, "the leader key is ours, but the data directory is empty"
+			return true, "this member holds the leader lock, but its data directory is empty"
 		},
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: "the data directory is empty", Mode: "kill"})
@@ -245,8 +244,8 @@ func dataLostRule() rule {
 	}
 }
 
-// crashFailoverRule is primary_start_timeout 0: no restart while somebody can take
-// over. While nobody can, the restart is tried, and the request stays open.
+// crashFailoverRule implements primary_start_timeout 0: a crashed primary is not restarted if a replica can take over.
+// While none can, the restart is tried, and the rule keeps being checked.
 func crashFailoverRule() rule {
 	return rule{
 		id: "crash-failover", trigger: CrashFailover,

@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// probeTimeout bounds the questions to the peers; a dead host must not be waited out (S16).
+	// probeTimeout limits the probes of the peers, so that a dead host does not delay the race (S16).
 	probeTimeout = 300 * time.Millisecond
-	// patientProbe is the same for a member that can't lead without the answers.
-	patientProbe = time.Second
-	// leftTimeout is the same where maintenance mode left a primary without its agent and without a
-	// deadline: to take its silence for its end would make two.
-	leftTimeout = 3 * time.Second
-	// raceRetry is when a race that could not be decided is run again.
+	// slowProbeTimeout replaces it for a member that can't lead without the answers.
+	slowProbeTimeout = time.Second
+	// orphanProbeTimeout replaces it if maintenance mode has left a primary without an agent and a deadline. To mistake a
+	// slow answer for its death would make a second primary.
+	orphanProbeTimeout = 3 * time.Second
+	// raceRetry is the pause before an undecided race is run again.
 	raceRetry = 200 * time.Millisecond
-	// keptRetry is the same while the living primary is followed: that may take hours.
+	// keptRetry replaces it while a primary without an agent is followed, which may go on for hours.
 	keptRetry = time.Second
-	// headStart is what a peer of equal position and better rank is given.
+	// headStart is how long this member waits for a peer with the same position and a better rank.
 	headStart = 300 * time.Millisecond
 )
 
-// racingRules: detach from the old primary, ask the peers, and take the key if
-// nobody is better. Rank orders who starts first; the guarded write decides (S14, S16).
+// racingRules detach from the old primary, ask the peers, and take the leader key if no peer is better. Rank decides
+// who tries first, and the guarded write decides who wins (S14, S16).
 func racingRules() []rule {
 	return []rule{
 		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(),
@@ -32,10 +32,10 @@ func racingRules() []rule {
 		{
 			id: "won", trigger: RaceWon,
 			when: func(s *State) (bool, string) {
-				if !s.believes() {
-					return false, "the leader key is not confirmed as ours"
+				if !s.mayActAsLeader() {
+					return false, "this member does not hold a confirmed leader lock"
 				}
-				return true, "the leader key is ours"
+				return true, "this member holds the leader lock"
 			},
 			do: func(e *effects) {
 				e.answerRequest()
@@ -68,17 +68,17 @@ func racingRules() []rule {
 			id: "asking", when: func(s *State) (bool, string) {
 				switch {
 				case s.busy() && s.Race.Kept:
-					return true, "following the living primary again"
+					return true, "following the former primary again, which is still running"
 				case s.busy() && s.Race.Source != "":
-					return true, "getting from " + string(s.Race.Source) + " what this member lacks"
+					return true, "streaming from " + string(s.Race.Source) + " the WAL that this member lacks"
 				case s.busy():
-					return true, "leaving the old upstream before voting"
+					return true, "detaching from the old upstream before voting"
 				case s.InFlight(ProbePeers{}):
 					return true, "asking the peers for their positions"
 				case s.InFlight(AcquireLeader{}), s.InFlight(SeizeLeader{}):
-					return true, "taking the leader key"
-				case s.Store.Read < s.Race.Began && s.Race.Stage == raceJudge:
-					return true, "reading the store once more"
+					return true, "taking the leader lock"
+				case s.Store.Read < s.Race.Began && s.Race.Stage == raceCompare:
+					return true, "reading the DCS once more"
 				case s.Race.Stage == raceWait && s.Now < s.Race.RetryAt:
 					return true, s.Race.Verdict
 				default:
@@ -86,7 +86,7 @@ func racingRules() []rule {
 				}
 			},
 			do: func(e *effects) {
-				if e.Race.Stage == raceJudge && e.Store.Read < e.Race.Began {
+				if e.Race.Stage == raceCompare && e.Store.Read < e.Race.Began {
 					e.refresh()
 				}
 			},
@@ -94,15 +94,16 @@ func racingRules() []rule {
 		},
 		{
 			id: "ask", when: func(s *State) (bool, string) {
-				return told(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking everybody for positions of now", "everybody has been asked")
+				return reasonFor(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking all members for their current WAL positions",
+					"all members have been asked")
 			},
 			do:     func(e *effects) { e.probe() },
 			status: raceStatus,
 		},
 		{
 			id: "leave-again", when: func(s *State) (bool, string) {
-				return told(s.Race.Kept && succession.LivingPrimary(s.Race.Peers) == "",
-					"the primary that was followed again is gone", "it isn't followed, or lives")
+				return reasonFor(s.Race.Kept && succession.LivingPrimary(s.Race.Peers) == "",
+					"the former primary that this member was following is gone", "no former primary is being followed, or it is still running")
 			},
 			do:     func(e *effects) { e.beginRace() },
 			status: raceStatus,
@@ -125,7 +126,7 @@ func racingRules() []rule {
 			status: raceStatus,
 		},
 		{
-			id: "take", when: always("nobody who answered is better placed"),
+			id: "take", when: always("no member that answered is a better candidate"),
 			do: func(e *effects) {
 				e.Race.acquire()
 				if e.otherLeads() {
@@ -139,11 +140,11 @@ func racingRules() []rule {
 	}
 }
 
-// beginRace detaches from the old primary first: what it might still send must not
-// change our position after the vote.
+// beginRace detaches from the old primary first. WAL that it might still send must not change this member's position
+// after the vote.
 func (e *effects) beginRace() {
 	e.Race.begin(e.Now, e.pg().ConfiguredUpstream)
-	if e.called() {
+	if e.voteNeeded() {
 		e.leaveForVote()
 	} else {
 		e.operate(Follow{})
@@ -165,10 +166,9 @@ func (e *effects) deferRace() {
 	e.catchUp()
 }
 
-// keepOrphan follows a primary again that maintenance mode has left without its agent and without
-// a deadline. It serves on, and nobody can take over, for as long as it lives: what it
-// acknowledges would be lost with it. This member was its standby until the race began, so no
-// history is to be judged.
+// keepOrphan follows a primary again that maintenance mode has left without an agent and a deadline. As long as it
+// runs, no member can take over, and without a standby its commits would be lost with it. This member was its standby
+// until the race began, so the histories need no comparison.
 func (e *effects) keepOrphan() {
 	left := e.Pause.Left
 	if left == nil || left.Name != e.Race.Orphan {
@@ -182,50 +182,49 @@ func (e *effects) keepOrphan() {
 		e.Race.postpone(e.Now.Add(keptRetry))
 	default:
 		e.Race.keepFormer()
-		e.Vote = Vote{} // a standby that had an upstream had given none
+		e.Vote.reset() // a standby that had an upstream had not voted
 		e.operate(Follow{Upstream: &up})
 	}
 }
 
-// staleRace forgets the answers of a race after a freeze: while this member stood
-// still, a primary may have come and gone (S16, S24).
+// staleRace discards the answers of a race after a freeze. Another primary may have come and gone meanwhile (S16, S24).
 func (e *effects) staleRace() {
 	if e.Phase == Racing && e.Race.Stage != raceDetach {
 		e.Race.dropAnswers()
-		e.Race.wait("time has jumped, so what the peers said is old", e.Now)
+		e.Race.wait("the agent was frozen or the host suspended, so the peers' answers are stale", e.Now)
 	}
 }
 
-// probe asks everybody, and reads the store linearizably beside it (S17).
+// probe asks all peers, and reads the store linearizably at the same time (S17).
 func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
 	e.refresh()
 	left, timeout := e.Pause.Left, probeTimeout
-	if !e.lasted() && !e.race().Complete() {
-		timeout = patientProbe // it will not lead without an answer, or a longer wait
+	if !e.streamedToEnd() && !e.race().Complete() {
+		timeout = slowProbeTimeout // without an answer it would have to wait longer
 	}
 	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
 		addr := PeerAddr{Name: left.Name, APIURL: left.APIURL}
 		if up, ok := left.Upstream(); ok {
-			addr.Postgres, timeout = &up, leftTimeout
+			addr.Postgres, timeout = &up, orphanProbeTimeout
 		}
 		peers = append(peers, addr)
 	}
 	if o := e.Store.Ousted; o != nil && o.APIURL != "" && !slices.ContainsFunc(peers, func(p PeerAddr) bool { return p.Name == o.Name }) {
 		peers = append(peers, PeerAddr{Name: o.Name, APIURL: o.APIURL})
 	}
-	if e.otherLeads() { // a takeover doesn't wait for those who are known to be silent
+	if e.otherLeads() { // a takeover doesn't wait for members that are known to be unreachable
 		peers = slices.DeleteFunc(peers, func(p PeerAddr) bool { return e.Hears(p.Name).Since != 0 || !e.registered(p.Name) })
 	}
 	if e.Race.Source != "" {
-		e.order(ObservePostgres{}) // our own position grows
+		e.order(ObservePostgres{}) // the local position is advancing
 	}
 	e.Race.expect(e.order(ProbePeers{Peers: peers, Timeout: timeout}))
 }
 
-// answerRequest empties the request key after a race, whoever was wished for: left
-// standing, it would depose the winner as soon as it leads.
+// answerRequest empties the failover key after a race, whichever candidate it names. Otherwise the request would demote
+// the winner as soon as it leads.
 func (e *effects) answerRequest() {
 	f := e.view().Failover
 	if !f.Pending() || f.ScheduledAt != "" {

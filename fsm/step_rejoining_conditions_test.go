@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// trioRejoining: b's standby runs without a stream, and its history is to be compared with a's.
+// trioRejoining has b's standby run without a stream, with its history yet to be compared with a's.
 func trioRejoining(s *State) {
 	trioNoStream(s)
 	s.Phase, s.Rejoin = Rejoining, RejoinWork{Leader: "a", Since: s.Store.LeaderSince, Timeline: 1}
@@ -23,7 +23,7 @@ func trioReinit(s *State) { s.Rejoin.Reinit = true }
 func TestAComparisonIsCancelledForAStandbyThatMayTakeOver(t *testing.T) {
 	trioCases[bool]{
 		"the leader is silent":       {trioAsIs, true},
-		"it is heard again":          {func(s *State) { s.absorbPulse(events.PulseChanged{Member: "a", Pulse: events.PulseBeats}) }, false},
+		"it is heard again":          {func(s *State) { s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats}) }, false},
 		"PostgreSQL is down":         {trioStopped, false},
 		"the data is to be replaced": {trioReinit, false},
 	}.check(t, trioWith(trioRejoining, trioDoing(Judge{}), trioLeaderSilent), trioApplies("judge-void"))
@@ -62,7 +62,7 @@ func TestWhenAStreamEndsTheRejoining(t *testing.T) {
 func TestWhyAStandbyThatHasVotedStopsRejoining(t *testing.T) {
 	trioCases[string]{
 		"the leader has its lock": {trioAsIs, "a successor may be needed, and PostgreSQL runs as a standby"},
-		"the lock is free":        {trioNoLeader, "nobody leads, and PostgreSQL runs as a standby"},
+		"the lock is free":        {trioNoLeader, "there is no leader, and PostgreSQL runs as a standby"},
 	}.check(t, trioWith(trioRejoining, trioVoted), trioReason("up"))
 }
 
@@ -215,7 +215,7 @@ func TestWhichFailedRewindsCount(t *testing.T) {
 }
 
 func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T) {
-	const failing = "comparing our history with that of a fails, and is tried again: a timeout"
+	const failing = "comparing the timeline history with that of a failed, and is being retried: a timeout"
 	trioCases[string]{
 		"between two tries":   {trioAsIs, failing},
 		"during the next":     {trioDoing(Judge{}), failing},
@@ -226,7 +226,7 @@ func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T
 func TestWhatIsSaidOfAStandbyThatCannotStream(t *testing.T) {
 	trioCases[string]{
 		"its WAL is gone": {func(s *State) { s.Rejoin.Gone = true }, walGone},
-		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "followed 4 times after pg_rewind, and it never streamed"},
+		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "the standby did not stream in 4 attempts after pg_rewind"},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Settings.RemoveDataDir = maxStalls+1, true }),
 		func(s *State) string {
 			_, why := s.needsClone()

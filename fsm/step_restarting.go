@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// restartAsked: an operator's restart that can begin now.
+// restartAsked reports whether an operator has requested a restart that can begin now.
 func (s *State) restartAsked() (bool, string) {
 	if s.busy() || !s.pg().Ready || !s.restartable() {
 		return false, "PostgreSQL can't be restarted now"
@@ -20,12 +20,12 @@ func (s *State) restartAsked() (bool, string) {
 	if due, _, text := s.scheduledRestart(); due || s.Schedule != nil {
 		return due, text
 	}
-	return false, "nobody asked for a restart"
+	return false, "no restart was requested"
 }
 
-// restartable: without the lease a primary could not be started again (S3).
+// restartable is false for a primary that could not be started again, for example without the lease (S3).
 func (s *State) restartable() bool {
-	return !s.primaryUp() || s.believes() && !s.foreign() && !s.ReadOnly()
+	return !s.primaryUp() || s.mayActAsLeader() && !s.foreign() && !s.ReadOnly()
 }
 
 // beginRestart stops PostgreSQL, checkpoint first.
@@ -49,7 +49,7 @@ func (e *effects) beginRestart() {
 	e.operate(stop)
 }
 
-// restartingRules: stop, start in the same role.
+// restartingRules stop PostgreSQL, and start it in the same role.
 func restartingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(func(s *State) bool { return s.Restart.Primary })...)
 	up := func(s *State) bool {
@@ -59,7 +59,7 @@ func restartingRules() []rule {
 		rule{
 			id: "primary-up", trigger: Restarted,
 			when: func(s *State) (bool, string) {
-				return told(up(s) && s.primaryUp(), "the restarted primary is up", "no restarted primary is up")
+				return reasonFor(up(s) && s.primaryUp(), "the restarted primary is up", "no restarted primary is up")
 			},
 			do:     func(e *effects) { e.restarted() },
 			status: leaderStatus,
@@ -67,7 +67,7 @@ func restartingRules() []rule {
 		rule{
 			id: "standby-up", trigger: ReplicaFound,
 			when: func(s *State) (bool, string) {
-				return told(up(s) && s.standbyUp(), "the restarted standby is up", "no restarted standby is up")
+				return reasonFor(up(s) && s.standbyUp(), "the restarted standby is up", "no restarted standby is up")
 			},
 			do:     func(e *effects) { e.restarted() },
 			status: secondaryStatus,
@@ -75,7 +75,7 @@ func restartingRules() []rule {
 		rule{
 			id: "start", when: func(s *State) (bool, string) {
 				down := s.Restart.Stage == restartStopFailed && !s.unseen() && !s.pg().Running
-				return told(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again",
+				return reasonFor(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again",
 					"PostgreSQL is not to be started now")
 			},
 			do: func(e *effects) {
@@ -84,7 +84,7 @@ func restartingRules() []rule {
 					e.startPrimary()
 				} else if e.standbyLeader() {
 					e.operate(StartStandby{Upstream: e.relayUpstream()})
-				} else if up := e.upstream(); !e.unjudged() {
+				} else if up := e.upstream(); !e.needsComparison() {
 					e.operate(StartStandby{Upstream: up})
 				} else {
 					e.operate(StartStandby{})
@@ -99,7 +99,7 @@ func restartingRules() []rule {
 				case !s.Restart.Primary || s.restartLimit() <= 0 || s.Now < s.restartDeadline():
 					return false, "there is time left"
 				case s.refusing():
-					_, why := s.unserving()
+					_, why := s.hanging()
 					return false, why
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, "no replica can take over"
@@ -115,7 +115,7 @@ func restartingRules() []rule {
 		keyMissingRule(),
 		rule{
 			id: "working", when: func(s *State) (bool, string) {
-				return told(s.unseen() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
+				return reasonFor(s.unseen() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
 			},
 			status: func(s *State) string {
 				if s.Restart.Primary {
@@ -141,7 +141,8 @@ func (s *State) restartLimit() time.Duration {
 	return s.Settings.PrimaryStartTimeout
 }
 
-// restartDeadline is when a primary's restart is given up. The limit is for the start: a stop has as long as it makes progress.
+// restartDeadline returns when a primary's restart times out. The limit applies to the start. The stop may go on for as
+// long as it makes progress.
 func (s *State) restartDeadline() events.Instant {
 	deadline := max(s.Since, s.Restart.Started).Add(s.restartLimit())
 	if s.doing(Stop{}) {
@@ -150,7 +151,7 @@ func (s *State) restartDeadline() events.Instant {
 	return deadline
 }
 
-// restarted ends the work. A stop that failed has changed nothing.
+// restarted answers the request once the server is up. If the stop failed, the server was not restarted.
 func (e *effects) restarted() {
 	if e.Restart.Stage == restartStarted {
 		e.answerRestart(true, "restarted successfully")
@@ -178,7 +179,7 @@ func (e *effects) settle(id string, ok bool, text string) {
 	e.order(Respond{ID: id, OK: ok, Text: text})
 }
 
-// outcomeRequest: an operator's request was written to the request key, or not.
+// outcomeRequest tells the operator whether a request was written to the failover key.
 func (e *effects) outcomeRequest(ev events.ActionFinished) {
 	for _, r := range e.Requests {
 		if r.Written != ev.ID || r.Kind == "restart" {

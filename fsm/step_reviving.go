@@ -11,21 +11,18 @@ import (
 func (e *effects) beginRevival() {
 	limit := e.Settings.PrimaryStartTimeout
 	if limit <= 0 {
-		limit = 24 * time.Hour // nobody can take over: keep trying
+		limit = 24 * time.Hour // no replica can take over: keep trying
 	}
-	if e.Revive.Deadline == 0 { // else the agent has restarted meanwhile (S21)
-		e.Revive = ReviveWork{Began: e.Now, Deadline: e.Now.Add(limit)}
-	}
-	e.Revive.Tries++
+	e.Revive.begin(e.Now, e.Now.Add(limit))
 	e.startPrimary()
 }
 
-// reviveTries is how many starts may fail in a row before a replica is to take over. What
-// keeps a server from starting (a full disk, a broken configuration) rarely passes by
-// itself; what does pass, memory or a port that are not free yet, passes within these.
+// reviveTries is how many consecutive starts may fail before a replica takes over. Most causes, such as a full disk or
+// a broken configuration, don't go away by themselves. Those that do, such as memory or a port that is not free yet, go
+// away within these attempts.
 const reviveTries = 3
 
-// revivingRules: the primary is down, the lease is kept while it is restarted.
+// revivingRules restart a crashed primary while the lease is kept.
 func revivingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(needed)...)
 	return append(rules,
@@ -33,17 +30,17 @@ func revivingRules() []rule {
 		rule{
 			id: "revived", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return told(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is no primary yet")
+				return reasonFor(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is not a primary yet")
 			},
-			do:     func(e *effects) { e.Revive = ReviveWork{} },
+			do:     func(e *effects) { e.Revive.reset() },
 			status: leaderStatus,
 		},
 		rule{
 			id: "standby-up", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return told(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
+				return reasonFor(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
 			},
-			do: func(e *effects) { e.Revive = ReviveWork{} },
+			do: func(e *effects) { e.Revive.reset() },
 		},
 		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(),
 		rule{
@@ -51,13 +48,13 @@ func revivingRules() []rule {
 			when: func(s *State) (bool, string) {
 				switch {
 				case s.Revive.Tries < reviveTries || s.Revive.Why == "" || s.busy() || s.pg().Running:
-					return false, fmt.Sprintf("no %d starts have failed", reviveTries)
+					return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
 				case s.Settings.Pause:
 					return false, "PostgreSQL doesn't start, but the cluster is paused"
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, "PostgreSQL doesn't start, but no replica can take over"
 				default:
-					return true, fmt.Sprintf("start %d failed as those before, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
+					return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
 				}
 			},
 			do: func(e *effects) {
@@ -73,7 +70,7 @@ func revivingRules() []rule {
 					return false, fmt.Sprintf("PostgreSQL is still starting up, %d seconds until timeout",
 						int(s.Revive.Deadline.Sub(s.Now)/time.Second))
 				case s.refusing():
-					_, why := s.unserving()
+					_, why := s.hanging()
 					return false, why
 				case s.Settings.Pause:
 					return false, "primary start has timed out, but maintenance mode is on"
@@ -96,8 +93,7 @@ func revivingRules() []rule {
 				return true, fmt.Sprintf("start %d failed: %s", s.Revive.Tries, s.Revive.Why)
 			},
 			do: func(e *effects) {
-				e.Revive.Tries++
-				e.Revive.Why = ""
+				e.Revive.retry()
 				e.startPrimary()
 			},
 			status: func(*State) string { return "starting primary after failure" },
@@ -115,13 +111,12 @@ func revivingRules() []rule {
 	)
 }
 
-// outcomeStartPrimary: a start of the primary has ended.
+// outcomeStartPrimary records a failed start of the primary.
 func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
 	if ev.Action != (StartPrimary{}).Kind() || ev.Class == events.Done {
 		return
 	}
 	if e.Phase == Reviving {
-		e.Revive.Why, e.Revive.Short = ev.Why, ev.Class == events.Refused && ev.Result.Position != 0
-		e.Revive.RetryAt = e.Now.Add(backoff(e.Revive.Tries))
+		e.Revive.startFailed(e.Now, ev)
 	}
 }

@@ -6,20 +6,20 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// stoppingRules end the agent: like a demotion, then the lease, then the process.
+// stoppingRules shut the agent down: they demote it, revoke the lease, and end the process.
 func stoppingRules() []rule {
-	return append(append([]rule{leavingRule(), silentStoreRule()}, giveUpRules()...),
+	return append(append([]rule{leavingRule(), storeDownRule()}, giveUpRules()...),
 		rule{
 			id: "revoking", when: func(s *State) (bool, string) {
 				switch {
 				case s.Demote.Leave:
 					return false, "the lease is left to expire"
 				case s.Demote.Expire:
-					return false, "the lease is left to expire: a Patroni would lead at once, and nobody has everything"
+					return false, "the lease is left to expire: a Patroni would lead at once, and no member has all WAL"
 				case s.Lease.ID == "" && !s.orphaned():
 					return false, "there is no lease to revoke"
 				case s.Store.DownSince != 0 || s.Now < s.Store.RetryAt:
-					return false, "the store does not answer; the lease will expire by itself"
+					return false, "the DCS does not answer; the lease will expire by itself"
 				default:
 					return true, "revoking the lease, and the member key with it"
 				}
@@ -27,7 +27,7 @@ func stoppingRules() []rule {
 			do: func(e *effects) {
 				id := e.Lease.ID
 				if id == "" {
-					id = e.leader().Lease // of the run before this one, which ends before it was adopted
+					id = e.leader().Lease // the previous run's lease, which this run has not adopted yet
 				}
 				e.Lease.Revoked = id
 				e.once(RevokeLease{Lease: id})
@@ -38,12 +38,13 @@ func stoppingRules() []rule {
 			id: "ended", trigger: ShutDown,
 			when: func(s *State) (bool, string) {
 				if s.Demote.Leave {
-					return true, "maintenance mode is on: PostgreSQL and the leader key are left as they are"
+					return true, "maintenance mode is on: PostgreSQL and the leader lock are left as they are"
 				}
 				if s.Demote.Expire {
-					return true, "PostgreSQL is down, and the leader key is left to expire: a Patroni would take a free one without asking who has more"
+					return true, "PostgreSQL is down, and the leader lock is left to expire: a Patroni would take a free lock without waiting for " +
+						"the missing WAL"
 				}
-				return true, "PostgreSQL is down, and the lease is given up"
+				return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 			},
 			do: func(e *effects) { e.order(Exit{Code: e.Demote.Exit, Text: e.Demote.ExitText}) },
 			status: func(s *State) string {
@@ -56,22 +57,23 @@ func stoppingRules() []rule {
 	)
 }
 
-// stoppedRules: nothing happens any more.
+// stoppedRules do nothing.
 func stoppedRules() []rule {
 	return []rule{{id: "ended", when: always("the agent has ended"), status: func(*State) string { return "stopped" }}}
 }
 
-// leaveAfter bounds how long an agent that ends tries to give the leadership back to a store that doesn't answer.
+// leaveAfter limits how long an exiting agent tries to release the leader key in an unreachable store.
 const leaveAfter = 10 * time.Second
 
-// silentStoreRule: the last of the embedded store's voters to be stopped has no majority, and its lease may run for an
-// hour. PostgreSQL is down, so nothing depends on who waits for the end of it.
-func silentStoreRule() rule {
+// storeDownRule lets the agent exit without releasing the leader key. The last voter of the embedded store to be
+// stopped has no majority, and its lease may last for an hour. PostgreSQL is down, so there is no need to wait for
+// that.
+func storeDownRule() rule {
 	return rule{
 		id: "store-silent", when: func(s *State) (bool, string) {
 			at := s.leaveAt()
-			return told(at != 0 && s.Now >= at, "the store does not answer; the leader key is left to expire",
-				"the leader key can be given up, or may be yet")
+			return reasonFor(at != 0 && s.Now >= at, "the DCS does not answer; the leader lock is left to expire",
+				"the leader lock can be released, or the DCS may still answer")
 		},
 		do: func(e *effects) {
 			e.Demote.Stage = demoteDone
@@ -80,7 +82,7 @@ func silentStoreRule() rule {
 	}
 }
 
-// leaveAt is when an agent that ends leaves the leader key behind; 0: it doesn't.
+// leaveAt returns when an exiting agent stops trying to release the leader key, or 0.
 func (s *State) leaveAt() events.Instant {
 	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
 	if s.Phase != Stopping || !waits || s.Store.DownSince == 0 || s.pg().Running || s.busy() {

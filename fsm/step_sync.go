@@ -10,23 +10,25 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// nextSyncStep is asked whenever anything was observed; one step at a time is under way.
+// nextSyncStep returns the next change to the sync key or to synchronous_standby_names. It is called after every
+// observation, and one change is in flight at a time.
 func (s *State) nextSyncStep() quorum.Step {
 	k, q := s.syncKey(), s.quorum()
 	switch {
 	case !s.Settings.Sync && k.Leader == "" && !s.pg().SyncHeld:
 		return quorum.Step{Why: "synchronous mode is off"}
 	case !s.primaryUp() || s.unseen():
-		return quorum.Step{Why: "the primary has not been seen as it is now"}
+		return quorum.Step{Why: "the primary has not been observed since the last operation"}
 	case s.InFlight(WriteSync{}):
 		return quorum.Step{Why: "the sync key is being written"}
 	case s.Move.sent():
-		// The target's copy of the sync key may count by now: nobody is waited for but whom that names.
-		return quorum.Step{Why: "the cluster is changing to another store, with the synchronous standby that it has"}
+		// The target's copy of the sync key may be authoritative by now, so commits must keep waiting for the standbys that
+		// it names.
+		return quorum.Step{Why: "the synchronous standbys don't change while the cluster switches to another DCS"}
 	case s.Store.DownSince != 0:
-		return quorum.Step{Why: "the store doesn't answer"}
+		return quorum.Step{Why: "the DCS doesn't answer"}
 	case s.Settings.Sync && s.awaitsArrival():
-		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this store"}
+		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this DCS"}
 	case s.Settings.Sync:
 		step := q.Next()
 		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}
@@ -34,7 +36,7 @@ func (s *State) nextSyncStep() quorum.Step {
 		case step.Write || step.Set != nil:
 			return step
 		case s.unrecorded():
-			again.Why = "the sync key is to say which data its members have"
+			again.Why = "recording in the sync key which data directories its members have"
 		case s.endsVotes():
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
 		default:
@@ -44,31 +46,34 @@ func (s *State) nextSyncStep() quorum.Step {
 	case s.unrevoked():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
-		return quorum.Step{Write: true, Remove: true, Why: "synchronous mode was switched off: the sync key goes first, the setting after it",
+		return quorum.Step{Write: true, Remove: true,
+			Why:    "synchronous mode was turned off: deleting the sync key first, then resetting synchronous_standby_names",
 			Status: "Disabled synchronous replication"}
 	case q.Paused != "":
 		return quorum.Step{Why: q.Paused}
 	default:
-		return quorum.Step{Set: &events.SyncNames{Own: true}, Why: "synchronous mode is off: commits wait for whom the configuration says"}
+		return quorum.Step{Set: &events.SyncNames{Own: true}, Why: "synchronous mode is off: the configured synchronous_standby_names applies"}
 	}
 }
 
-// awaitsArrival: after a move the leader's agent is in the new store before the others. Their missing member keys are no reason to
-// stop waiting for standbys that stream on.
+// awaitsArrival reports whether, after a DCS migration, the synchronous standbys stream but their agents have not
+// reached the new store yet. The leader gets there first. Their missing member keys are no reason to stop waiting for
+// them.
 func (s *State) awaitsArrival() bool {
 	named := s.syncKey().Standbys
 	absent := func(n events.NodeName) bool { return !s.registered(n) }
 	gone := func(n events.NodeName) bool {
-		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.fallenSilent(), n)
+		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.lostStandbys(), n)
 	}
 	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
-// syncFirstFor is how long a new primary waits for a synchronous standby before it hurries its first checkpoint.
+// syncFirstFor is how long a new primary waits for a synchronous standby before it requests its first checkpoint.
 const syncFirstFor = 5 * time.Second
 
-// syncComesFirst reports that the first checkpoint is not to be hurried yet. A checkpointer that hurries reads no configuration,
-// and until it has, no commit waits for a standby. On a large database that would leave commits unprotected for an hour.
+// syncComesFirst reports whether the first checkpoint should wait. The checkpointer reads no configuration during an
+// immediate checkpoint, and no commit waits for a standby until it has. On a large database commits would be
+// unprotected for an hour.
 func (s *State) syncComesFirst() bool {
 	mayBeNamed := func(m events.Member) bool {
 		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync
@@ -77,14 +82,15 @@ func (s *State) syncComesFirst() bool {
 		slices.ContainsFunc(s.view().Members, mayBeNamed)
 }
 
-// syncLook is how often: for that long commits may wait for a standby that was killed.
-const syncLook = 250 * time.Millisecond
+// fastPoll is the interval at which a leader polls its standbys. Commits may wait that long for a standby that was
+// killed.
+const fastPoll = 250 * time.Millisecond
 
-// syncSeeks: the holder looks at its standbys again soon.
+// syncSeeks reports whether the leader has to poll its standbys at that interval.
 func (s *State) syncSeeks() bool { return s.Settings.Sync && s.Phase == Leading && s.primaryUp() }
 
-// syncRules are the holder's work on synchronous mode: the key and the setting, in the
-// order that keeps every acknowledged commit on whoever may lead.
+// syncRules change the sync key and synchronous_standby_names. Their order makes sure that every member that may lead
+// has all acknowledged commits.
 func syncRules() []rule {
 	said := func(s *State) string {
 		if s.Sync.Said != "" {
@@ -100,7 +106,7 @@ func syncRules() []rule {
 			},
 			do: func(e *effects) {
 				step := e.nextSyncStep()
-				e.Sync.Said = step.Status
+				e.Sync.say(step.Status)
 				e.writeSync(WriteSync{Standbys: step.Standbys, Quorum: step.Quorum, Delete: step.Remove})
 			},
 			status: said,
@@ -112,7 +118,7 @@ func syncRules() []rule {
 			},
 			do: func(e *effects) {
 				step := e.nextSyncStep()
-				e.Sync.Said = step.Status
+				e.Sync.say(step.Status)
 				e.setSyncNames(*step.Set)
 			},
 			status: said,
@@ -120,28 +126,28 @@ func syncRules() []rule {
 	}
 }
 
-// claimRule comes before every promotion: the sync key must say that nobody else may
-// lead, since what the new primary acknowledges is on no other member yet.
+// claimRule comes before every promotion. The sync key must first say that no other member may lead, because no other
+// member has the new primary's commits yet.
 func claimRule(due func(*State) bool) rule {
 	return rule{
 		id: "claim-sync", when: func(s *State) (bool, string) {
 			switch {
 			case !s.Settings.Sync:
 				return false, "synchronous mode is off"
-			case !due(s) || !s.believes():
+			case !due(s) || !s.mayActAsLeader():
 				return false, "no promotion is due"
 			case !s.unclaimed():
-				return false, "the sync key says that nobody else may lead"
+				return false, "the sync key says that no other member may lead"
 			case s.Sync.Lost != "":
-				return true, "the leader key is ours, and the promotion waits for the sync key: " + s.Sync.Lost
+				return true, "this member holds the leader lock, and the promotion waits for the sync key: " + s.Sync.Lost
 			default:
-				return true, "the leader key is ours; before the promotion the sync key must say that nobody else may lead"
+				return true, "this member holds the leader lock; before the promotion, the sync key must say that no other member may lead"
 			}
 		},
 		do: func(e *effects) {
 			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
 				before := quorum.Passed(k, e.Self)
-				e.Sync.Before, e.Sync.BeforeQuorum, e.Sync.BeforeData = before.Standbys, k.Quorum, e.syncData(before)
+				e.Sync.keepBefore(before.Standbys, k.Quorum, e.syncData(before))
 			}
 			e.writeSync(WriteSync{})
 		},
@@ -161,8 +167,8 @@ func claimRule(due func(*State) bool) rule {
 // unclaimWait bounds the work on the sync key before the leader key is released.
 const unclaimWait = time.Second
 
-// unclaimRule: the promotion that the sync key was claimed for has not happened. Those whom it named before
-// have everything still, and nobody else but this member could lead if it stayed as it is.
+// unclaimRule restores the sync key after a promotion that did not happen. The members that it named before still have
+// all commits. Otherwise only this member could lead.
 func unclaimRule() rule {
 	return rule{
 		id: "unclaim-sync", when: func(s *State) (bool, string) {
@@ -170,15 +176,16 @@ func unclaimRule() rule {
 			case d.Stage != demoteRelease || !s.Settings.Sync || len(s.Sync.Before) == 0:
 				return false, "the sync key was not claimed for a promotion that failed"
 			case d.Until != 0 && s.Now >= d.Until:
-				return false, "the sync key could not be given back in time"
+				return false, "the sync key could not be restored in time"
 			case s.Postgres.At <= d.StageAt:
 				return true, "finding out whether PostgreSQL has left recovery"
 			case !s.unpromoted():
-				return false, "PostgreSQL may have accepted writes, which nobody else has"
+				return false, "PostgreSQL may have accepted writes that no other member has"
 			case len(s.syncKey().Standbys) > 0:
-				return false, "the sync key names those who had everything before the promotion"
+				return false, "the sync key names the members that had all commits before the promotion"
 			default:
-				return true, "PostgreSQL has not left recovery, so whoever had everything before may lead: " + quorum.Join(s.Sync.Before, ", ")
+				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " +
+					quorum.Join(s.Sync.Before, ", ")
 			}
 		},
 		do: func(e *effects) {
@@ -194,28 +201,29 @@ func unclaimRule() rule {
 	}
 }
 
-// unpromoted: the server is down, and never accepted a write. PostgreSQL removes standby.signal before it does, and
-// has the control file say so at about the same time; a reload that comes in between may put the signal back.
+// unpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
+// before it accepts writes, and updates the control file at about the same time. Both are checked, because a reload in
+// between may put the signal file back.
 func (s *State) unpromoted() bool {
 	p := s.pg()
 	return !p.Running && p.Data.Standby && !p.Data.WasPrimary()
 }
 
-// leavingSyncRule: a synchronous standby that is to be stopped asks to be released first,
-// so that no commit waits for it in vain.
+// leavingSyncRule makes a synchronous standby ask to be removed from synchronous_standby_names before it is stopped, so
+// that commits don't block.
 func leavingSyncRule() rule {
 	return rule{
 		id: "leaving-sync", when: func(s *State) (bool, string) { return s.leavesSync() },
 		do: func(e *effects) {
 			if e.Sync.LeaveUntil == 0 {
-				e.Sync.LeaveUntil = e.Now.Add(2 * e.Settings.LoopWait)
+				e.Sync.leaveBy(e.Now.Add(2 * e.Settings.LoopWait))
 			}
 		},
 		status: func(*State) string { return "Waiting for primary to release us from synchronous standby" },
 	}
 }
 
-// stopAsked: PostgreSQL is to be stopped by somebody's wish, or to be restarted for its parameters.
+// stopAsked reports whether PostgreSQL is about to be stopped, at an operator's request or because it needs a restart.
 func (s *State) stopAsked() bool {
 	restart, _ := s.restartAsked()
 	outgrown, _ := s.outgrown()
@@ -225,28 +233,29 @@ func (s *State) stopAsked() bool {
 func (s *State) leavesSync() (bool, string) {
 	switch k := s.view().Sync; {
 	case !s.stopAsked():
-		return false, "nobody asked for PostgreSQL to be stopped"
+		return false, "PostgreSQL is not about to be stopped"
 	case !s.Settings.Sync || !quorum.Has(k.Standbys, s.Self):
-		return false, "commits don't wait for us"
+		return false, "commits don't wait for this member"
 	case !s.otherLeads() || s.Store.DownSince != 0:
-		return false, "nobody could release us from being the synchronous standby"
+		return false, "no leader can remove this member from synchronous_standby_names"
 	case !s.standbyUp():
 		return false, "PostgreSQL is not up as a standby"
 	case s.Sync.LeaveUntil != 0 && s.Now >= s.Sync.LeaveUntil:
-		return false, fmt.Sprintf("%s did not release us from being the synchronous standby in time", s.leader().Name)
+		return false, fmt.Sprintf("%s did not remove this member from synchronous_standby_names in time", s.leader().Name)
 	default:
-		return true, fmt.Sprintf("commits wait for us; %s is asked to release us before PostgreSQL is stopped", s.leader().Name)
+		return true, fmt.Sprintf(
+			"commits wait for this member; asking %s to remove it from synchronous_standby_names before PostgreSQL is stopped", s.leader().Name)
 	}
 }
 
-// keepSyncLeave ends the request to be released when the stop that it was for is over.
+// keepSyncLeave withdraws the request to be removed, once the stop is over.
 func (e *effects) keepSyncLeave() {
 	if e.Sync.LeaveUntil != 0 && e.Phase == Following && !e.stopAsked() {
-		e.Sync.LeaveUntil = 0
+		e.Sync.leaveBy(0)
 	}
 }
 
-// syncTags are the tags to be published: with nosync while this standby leaves.
+// syncTags returns the tags to publish. They include nosync while this standby asks to be removed.
 func (s *State) syncTags() events.Tags {
 	tags := s.Settings.Tags
 	if s.Sync.LeaveUntil == 0 {

@@ -15,7 +15,7 @@ import (
 // within wal_retrieve_retry_interval, which is 5 s under Patroni.
 const streamWait = 6 * time.Second
 
-// Refusal is why the request key of that version was turned down, for whoever asked.
+// Refusal tells the operator why the request in that version of the failover key was refused.
 type Refusal struct {
 	Version events.Revision `json:"version"`
 	Why     string          `json:"why"`
@@ -26,11 +26,11 @@ func switchoverRule() rule {
 	return rule{
 		id: "switchover", trigger: SwitchoverAccepted,
 		when: func(s *State) (bool, string) {
-			ok, text, _ := s.judgeSwitchover()
+			ok, text, _ := s.checkSwitchover()
 			return ok, text
 		},
 		do: func(e *effects) {
-			_, text, to := e.judgeSwitchover()
+			_, text, to := e.checkSwitchover()
 			f := e.view().Failover
 			e.beginDemotion(DemoteWork{
 				Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == "", Planned: e.primaryUp(),
@@ -40,8 +40,8 @@ func switchoverRule() rule {
 	}
 }
 
-// checkRequestRule looks again before a request is refused: the holder's knowledge of
-// its standbys may be a heartbeat old, and a candidate may just have come.
+// checkRequestRule observes PostgreSQL and reads the store before a request is refused. What the leader knows of its
+// standbys may be a loop_wait old, and a candidate may have just connected.
 func checkRequestRule() rule {
 	return rule{
 		id: "check-request", when: func(s *State) (bool, string) {
@@ -51,9 +51,9 @@ func checkRequestRule() rule {
 			}
 			if !f.Pending() || s.missed() != "" || f.Version == s.Store.Answered ||
 				(s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt) {
-				return false, "what is known is newer than the request"
+				return false, "the DCS and PostgreSQL have been read since the request"
 			}
-			return true, "an operator asked for another leader; looking again at who could take over"
+			return true, "an operator asked for another leader; checking which members can take over"
 		},
 		do: func(e *effects) {
 			if e.Store.Read <= e.Store.AskedAt {
@@ -72,7 +72,7 @@ func refuseSwitchoverRule() rule {
 	return rule{
 		id: "refuse-switchover", when: func(s *State) (bool, string) {
 			f := s.view().Failover
-			_, text, to := s.judgeSwitchover()
+			_, text, to := s.checkSwitchover()
 			if wait, text := s.postponed(); wait {
 				return false, text
 			}
@@ -82,7 +82,7 @@ func refuseSwitchoverRule() rule {
 			return true, text
 		},
 		do: func(e *effects) {
-			_, why, _ := e.judgeSwitchover()
+			_, why, _ := e.checkSwitchover()
 			e.Store.Refusal = Refusal{Version: e.view().Failover.Version, Why: why}
 			e.once(ClearFailover{Version: e.view().Failover.Version})
 		},
@@ -90,12 +90,12 @@ func refuseSwitchoverRule() rule {
 	}
 }
 
-// judgeSwitchover checks the request key against what the holder knows, and names
-// the candidate to hand over to; without ok, the one that is waited for.
-func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
+// checkSwitchover checks the request in the failover key. If it can be granted, to is the successor. If not, a
+// non-empty to is the candidate that the request waits for.
+func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	f := s.view().Failover
-	if !f.Pending() { // a leader asks this in every step
-		return false, "nobody asked for another leader", ""
+	if !f.Pending() { // a leader calls this in every step
+		return false, "no switchover or failover was requested", ""
 	}
 	word := s.requestWord()
 	kind := strings.TrimPrefix(word, "manual ")
@@ -105,7 +105,7 @@ func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	}
 	later, until := s.postponed()
 	v := s.view()
-	v.Leader.Name = s.Self // who asks leads, whatever the view says yet
+	v.Leader.Name = s.Self // only the leader calls this, even if the view doesn't show it yet
 	_, no := succession.Judge(v, succession.Rules{Sync: s.syncActive(), Paused: s.Settings.Pause}, f)
 	switch {
 	case f.Version == s.Store.Answered:
@@ -128,7 +128,7 @@ func (s *State) judgeSwitchover() (ok bool, text string, to events.NodeName) {
 	keeping := slices.DeleteFunc(slices.Clone(able), func(n events.NodeName) bool { return s.wouldLoseSlots(n) != "" })
 	switch {
 	case len(keeping) > 0 || len(able) == 0:
-		return s.chooseHeir(keeping)
+		return s.chooseSuccessor(keeping)
 	case s.Now < s.requestedAt().Add(streamWait):
 		return false, fmt.Sprintf("%s: waiting for %s to copy the logical slots", word, able[0]), able[0]
 	}
@@ -155,16 +155,18 @@ func (s *State) requestWord() string {
 	return "manual failover"
 }
 
-// chooseHeir is judgeSwitchover's answer, given who could take over. Who doesn't stream when the primary stops never gets
-// the end of its WAL: that would be an outage, and then another leader than was asked for.
-func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to events.NodeName) {
+// chooseSuccessor picks checkSwitchover's result from the members that could take over. A member that doesn't stream
+// when the primary stops never gets the end of its WAL. That would cause an outage, and then another leader than the
+// requested one.
+func (s *State) chooseSuccessor(able []events.NodeName) (ok bool, text string, to events.NodeName) {
 	f, word := s.view().Failover, s.requestWord()
-	i := slices.IndexFunc(able, s.fed)
+	i := slices.IndexFunc(able, s.receivesWAL)
 	if i < 0 && len(able) > 0 {
 		if s.Now < s.requestedAt().Add(streamWait) {
 			return false, fmt.Sprintf("%s: waiting for %s to stream", word, able[0]), able[0]
 		}
-		// A failover may cost something. An archive may bring the rest, and not every Patroni tells of one.
+		// A failover may lose commits. An archive may supply the remaining WAL, and not every Patroni publishes that it uses
+		// one.
 		i = slices.IndexFunc(able, func(n events.NodeName) bool {
 			m, _ := s.view().Member(n)
 			return f.Leader == "" || m.ReplicationState != "" || m.Regent == ""
@@ -178,22 +180,23 @@ func (s *State) chooseHeir(able []events.NodeName) (ok bool, text string, to eve
 		if m.Name == s.Self || f.Candidate != "" && m.Name != f.Candidate {
 			continue
 		}
-		// A busy primary gets ahead of standbys that are on their way back to it, and for moments during a long checkpoint.
+		// Standbys lag behind a busy primary while they reconnect, and for moments during a long checkpoint.
 		h := s.handover(s.pg().Standbys)
 		if s.primaryUp() && s.Now < s.steadySince().Add(streamWait) && h.TooFarBehind(m.Name, h.Flushed(m)) {
 			return false, fmt.Sprintf("%s: waiting for %s to catch up", word, m.Name), m.Name
 		}
-		text += "; " + string(m.Name) + " " + s.flaw(m)
+		text += "; " + string(m.Name) + " " + s.obstacle(m)
 	}
 	return false, text, ""
 }
 
-// fed: the member gets what this primary writes, by itself or through others, or there is no such stream to wait for.
-func (s *State) fed(n events.NodeName) bool {
+// receivesWAL reports whether the member streams from this primary, directly or through a cascade. It is also true if
+// there is no such stream to wait for.
+func (s *State) receivesWAL(n events.NodeName) bool {
 	if !s.primaryUp() {
 		return true
 	}
-	for range s.view().Members { // tags may go round in a circle
+	for range s.view().Members { // replicatefrom tags may form a cycle
 		m, _ := s.view().Member(n)
 		if m.Tags.NoStream || slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
 			return quorum.Same(st.Name, n) && (st.State == "streaming" || st.State == "catchup")
@@ -215,7 +218,7 @@ func (s *State) steadySince() events.Instant {
 	return max(s.Postgres.UpAt, s.Prepare.Done)
 }
 
-// requestedAt is since when the request key's wish could have been granted.
+// requestedAt returns the earliest time at which the request could have been granted.
 func (s *State) requestedAt() events.Instant {
 	at := max(s.Store.AskedAt, s.steadySince())
 	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil {
@@ -224,22 +227,22 @@ func (s *State) requestedAt() events.Instant {
 	return at
 }
 
-// awaitsHeir: the request is neither granted nor refused until its candidate streams.
-func (s *State) awaitsHeir() bool {
+// awaitsSuccessor reports whether the request is waiting for its candidate, and is neither granted nor refused yet.
+func (s *State) awaitsSuccessor() bool {
 	if s.Phase != Leading || !s.view().Failover.Pending() {
 		return false
 	}
-	ok, _, to := s.judgeSwitchover()
+	ok, _, to := s.checkSwitchover()
 	return !ok && to != ""
 }
 
-// flaw says why a member that can't be handed the key can't.
-func (s *State) flaw(m events.Member) string {
+// obstacle returns why the leader key can't be handed to the member.
+func (s *State) obstacle(m events.Member) string {
 	if why := s.handover(s.pg().Standbys).Obstacle(m); why != "" {
 		return why
 	}
 	if s.situation().Outsider(m.Name) {
-		return "is no synchronous standby"
+		return "is not a synchronous standby"
 	}
 	return "does not stream from " + string(s.Self)
 }

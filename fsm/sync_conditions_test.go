@@ -125,7 +125,7 @@ func TestTheNextStepOfSynchronousMode(t *testing.T) {
 	}.check(t, trioWith(trioSyncPrimary), trioSyncStep)
 }
 
-// trioJustMigrated: b came to this store a second ago, and c's agent has not yet.
+// trioJustMigrated has b arrive in this store a second ago, before c's agent.
 func trioJustMigrated(s *State) {
 	s.Arrived, s.Since = "a migration", s.Now.Add(-time.Second)
 	trioWithout("c")(s)
@@ -145,8 +145,8 @@ func TestAfterAMigrationStreamingStandbysAreKeptForATTL(t *testing.T) {
 		"the ttl is over":          {func(s *State) { s.Now = s.Since.Add(s.Settings.TTL) }, false},
 		"a standby disconnected":   {func(s *State) { s.Postgres.State.Standbys = s.Postgres.State.Standbys[:1] }, false},
 		"a standby's heartbeats have ended": {func(s *State) {
-			s.absorbPulse(events.PulseChanged{Member: "d", Pulse: events.PulseBeats})
-			s.absorbPulse(events.PulseChanged{Member: "d", Pulse: events.PulseSilent})
+			s.absorbHeartbeat(events.PulseChanged{Member: "d", Pulse: events.PulseBeats})
+			s.absorbHeartbeat(events.PulseChanged{Member: "d", Pulse: events.PulseSilent})
 			s.Now = s.Now.Add(s.Settings.TakeoverAfter)
 		}, false},
 	}.check(t, trioWith(trioSyncPrimary, secondStandby, trioJustMigrated), (*State).awaitsArrival)

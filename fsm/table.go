@@ -5,18 +5,17 @@ type Edge struct {
 	Trigger Trigger
 	From    []Phase
 	To      Phase
-	// Why is one sentence for people: it stands in the documentation, in the
-	// journal and in the answer of `regent why`.
+	// Why is one sentence for the documentation and for `regent why`.
 	Why string
 }
 
-// Table is the one transition table. A trigger that a rule chooses where no edge
-// stands for it is refused, journaled and counted; it never panics.
+// Table returns the transition table. If a rule chooses a trigger that has no edge, the step is refused, journaled and
+// counted as a defect. It never panics.
 func Table() []Edge {
 	return []Edge{
-		// Finding a place.
+		// Starting up.
 		{WorldObserved, []Phase{Init}, Joining,
-			"The store and the local PostgreSQL have both been observed since the agent started."},
+			"The DCS and the local PostgreSQL have both been observed since the agent started."},
 		{InitializeClaimed, []Phase{Joining, Rejoining}, Bootstrapping,
 			"No cluster exists yet, and this member won the right to create it."},
 		{CloneNeeded, []Phase{Joining, Rejoining}, Cloning,
@@ -24,37 +23,37 @@ func Table() []Edge {
 		{ReplicaFound, []Phase{Joining}, Following,
 			"PostgreSQL already runs as a standby; it is adopted without a restart."},
 		{PrimaryAdopted, []Phase{Joining, Starting, Following, Rejoining, Relaying}, Leading,
-			"PostgreSQL already runs as the primary and the leader key, confirmed by a renewal, is this member's."},
+			"PostgreSQL already runs as the primary, and a renewal has confirmed that this member holds the leader lock."},
 		{PrimaryUnclaimed, []Phase{Init, Joining}, Demoting,
-			"PostgreSQL runs as a primary, but the leader key is not known to be this member's: it must not stay writable."},
+			"PostgreSQL runs as a primary, but the leader lock is not known to be this member's: it must not stay writable."},
 		{PrimaryTolerated, []Phase{Joining, Starting, Following, Rejoining, Racing, Relaying}, Leading,
-			"Maintenance mode is on, and PostgreSQL is a primary: it stays one, with or without the leader key."},
+			"Maintenance mode is on, and PostgreSQL is a primary: it stays one, with or without the leader lock."},
 		{RejoinNeeded, []Phase{Joining}, Rejoining,
-			"Another member leads; the local history is judged against it before PostgreSQL starts."},
+			"Another member leads. The timeline histories are compared before PostgreSQL starts."},
 		{ReviveNeeded, []Phase{Joining}, Reviving,
-			"The leader key is still this member's, and its PostgreSQL, a primary, is down."},
+			"The leader lock is still this member's, and its PostgreSQL, a primary, is down."},
 		{StandbyStartNeeded, []Phase{Joining, Rejoining}, Starting,
-			"Nobody else leads: PostgreSQL is started as a standby, which is always safe, before any race."},
+			"No other member leads. Before any race PostgreSQL is started as a standby, which is always safe."},
 
 		// A new cluster, a new copy.
 		{Bootstrapped, []Phase{Bootstrapping}, Leading,
-			"The new cluster is initialised, writable under the lease, and recorded in the store."},
+			"The new cluster is initialised, writable under the lease, and recorded in the DCS."},
 		{BootstrapFailed, []Phase{Bootstrapping}, Stopping,
 			"Creating the cluster failed; the claim is withdrawn and the agent ends with the reason."},
 		{Cloned, []Phase{Cloning}, Starting,
 			"The copy is complete."},
 		{CloneFailed, []Phase{Cloning}, Joining,
-			"The copy failed; the situation is looked at again, after a pause."},
+			"The copy failed. The member decides again after a pause."},
 
 		// Being a replica.
 		{ReplicaStarted, []Phase{Starting, Rejoining}, Following,
 			"PostgreSQL accepts connections as a standby."},
 		{StartFailed, []Phase{Starting, Restarting}, Rejoining,
-			"PostgreSQL did not come up; the way back to the primary's history is looked for."},
+			"PostgreSQL did not come up. The member tries to rejoin the primary's timeline history."},
 		{LeaderChanged, []Phase{Following}, Following,
 			"Another member leads, or the upstream differs: the standby is re-pointed by a reload."},
 		{HistoryUnsure, []Phase{Following}, Rejoining,
-			"Another member leads, and only a comparison tells whether our history is a part of its own."},
+			"Another member leads, and only a comparison can show whether the local history is a part of that member's."},
 		{NotStreaming, []Phase{Following}, Rejoining,
 			"The standby has not been streaming for too long; its history may have diverged."},
 		{PostgresLost, []Phase{Following, Racing}, Rejoining,
@@ -64,17 +63,17 @@ func Table() []Edge {
 
 		// Taking over.
 		{LeaderGone, []Phase{Following}, Racing,
-			"The leader key is free, and this member may lead."},
+			"The leader lock is free, and this member may lead."},
 		{LeaderDead, []Phase{Following}, Racing,
-			"Nobody hears the leader, and its commits wait for this member: its lease need not be waited for."},
+			"No member can reach the leader, and its commits wait for this member. There is no need to wait for its lease."},
 		{RaceLost, []Phase{Racing}, Following,
-			"Another member took the leader key, or its holder is alive after all."},
+			"Another member took the leader lock, or the leader is alive after all."},
 		{RaceAbandoned, []Phase{Racing}, Following,
-			"This member may not lead now (store unreachable, paused, or no longer eligible)."},
+			"This member may not lead now (DCS unreachable, paused, or no longer eligible)."},
 		{RaceWon, []Phase{Racing}, Promoting,
-			"The leader key is this member's, taken in one transaction guarded by what eligibility was judged on."},
+			"This member took the leader lock, in one transaction that is guarded by the keys that made it eligible."},
 		{HandedOver, []Phase{Following}, Promoting,
-			"The leader key was moved to this member's lease by the former holder, or is still its own."},
+			"The former leader handed the leader lock to this member, or this member still holds it."},
 		{Promoted, []Phase{Promoting}, Leading,
 			"PostgreSQL has left recovery."},
 		{PromoteFailed, []Phase{Promoting}, Demoting,
@@ -82,28 +81,28 @@ func Table() []Edge {
 
 		// Leading, and what can go wrong.
 		{LeadershipLost, []Phase{Bootstrapping, Promoting, Leading, Reviving, Restarting}, Demoting,
-			"The store refused the lease, or another holder was read: stop at once."},
+			"The DCS refused the lease, or another member holds the leader lock. PostgreSQL is stopped at once."},
 		{BeliefEnding, []Phase{Bootstrapping, Promoting, Leading, Reviving, Restarting}, Demoting,
-			"No renewal was confirmed until the stop budget before the belief's end; commits must end before it does."},
+			"No renewal was confirmed in time. PostgreSQL is stopped, so that nothing commits after the local lease deadline."},
 		{PostgresCrashed, []Phase{Leading}, Reviving,
 			"The primary's PostgreSQL is down; it is restarted in place while the lease is kept."},
 		{CrashFailover, []Phase{Leading, Reviving}, Demoting,
 			"primary_start_timeout is 0 and a replica can take over: fail over instead of restarting."},
 		{StartTimedOut, []Phase{Joining, Leading, Reviving, Restarting}, Demoting,
-			"The primary did not come up, or answered nothing, for primary_start_timeout, and a replica can take over."},
+			"The primary did not come up, or did not answer, within primary_start_timeout, and a replica can take over."},
 		{PrimaryStalled, []Phase{Promoting, Leading, Reviving, Restarting}, Demoting,
 			"A volume of the primary hangs, or it takes no new session, for regent.stall_timeout, and a replica can take over."},
 		{StartFailed, []Phase{Reviving}, Demoting,
-			"The primary has ended by itself at each start (a full disk, say), which trying doesn't fix, and a replica can take over."},
+			"The primary has exited at each start (for example on a full disk), and a replica can take over."},
 		{PrimaryCutOff, []Phase{Leading}, Demoting,
-			"The primary has reached neither the store nor its synchronous standbys for as long as they wait before they take over."},
+			"The primary has reached neither the DCS nor its synchronous standbys for as long as they wait before they take over."},
 		{DataLost, []Phase{Following, Leading, Reviving}, Demoting,
-			"The leader's data directory is empty, or no longer the one that the sync key names it for: another must lead."},
+			"The leader's data directory is empty, or is not the one that the sync key records. Another member must lead."},
 		{LetGo, []Phase{Leading, Reviving}, Joining,
-			"Maintenance mode is on, and PostgreSQL is not running as a primary: the leader key is given up, and nothing is started."},
+			"Maintenance mode is on, and PostgreSQL is not running as a primary. The leader lock is released, and nothing is started."},
 		{LeaseToFind, []Phase{Leading}, Joining,
-			"Maintenance mode ended over a primary whose lease is not confirmed: it keeps the leader key if that can be had, " +
-				"and is stopped if not."},
+			"Maintenance mode has ended, and this primary's lease is not confirmed. It keeps running if it gets the leader lock, " +
+				"and is stopped otherwise."},
 		{Revived, []Phase{Reviving}, Leading,
 			"The primary is up again, on the same timeline, under the same lease."},
 		{NotPrimary, []Phase{Leading}, Promoting,
@@ -117,7 +116,7 @@ func Table() []Edge {
 		{Restarted, []Phase{Restarting}, Leading,
 			"The restarted primary is up, under the lease it never gave up."},
 		{ReinitAccepted, []Phase{Joining, Starting, Following}, Rejoining,
-			"An operator wants this replica built again: PostgreSQL is stopped, and a copy takes its data's place."},
+			"An operator asked for a reinitialization. PostgreSQL is stopped, and a new copy replaces its data."},
 		{ReplicaFound, []Phase{Restarting}, Following,
 			"The restarted standby is up."},
 		{Demoted, []Phase{Demoting}, Rejoining,
@@ -125,11 +124,11 @@ func Table() []Edge {
 
 		// A standby cluster.
 		{ClusterDemoted, []Phase{Bootstrapping, Promoting, Leading, Reviving, Restarting}, Demoting,
-			"The cluster is to follow a primary elsewhere: PostgreSQL is stopped cleanly, and the leader key is kept."},
+			"The cluster is to follow a primary elsewhere: PostgreSQL is stopped cleanly, and the leader lock is kept."},
 		{StandbyLeaderChosen, []Phase{Joining, Following, Rejoining, Racing}, Relaying,
-			"The leader key of a standby cluster is this member's: it follows the remote, and nothing is promoted."},
+			"The leader lock of a standby cluster is this member's: it follows the remote, and nothing is promoted."},
 		{RelayEnded, []Phase{Relaying}, Rejoining,
-			"The leader key is lost, or the cluster was promoted; PostgreSQL runs on while this member finds its place."},
+			"The leader lock is lost, or the cluster was promoted. PostgreSQL keeps running while this member finds its new role."},
 		{RelayFailed, []Phase{Relaying}, Demoting,
 			"The standby leader's PostgreSQL doesn't run, and isn't about to: another member may lead."},
 
@@ -137,12 +136,12 @@ func Table() []Edge {
 		{ForeignCluster, []Phase{
 			Joining, Bootstrapping, Starting, Following, Rejoining, Racing, Leading, Reviving, Restarting, Relaying,
 		}, Stopping,
-			"The data directory belongs to another cluster than the store's."},
+			"The data directory belongs to another cluster than the DCS's."},
 		{ShutdownAsked, []Phase{
 			Init, Joining, Bootstrapping, Cloning, Starting, Following, Rejoining, Racing,
 			Promoting, Leading, Reviving, Demoting, Restarting, Relaying,
-		}, Stopping, "The agent was asked to end; it stops its PostgreSQL and hands the lease over first."},
+		}, Stopping, "The agent was asked to shut down. It first stops PostgreSQL and hands the leader lock over."},
 		{ShutDown, []Phase{Stopping}, Stopped,
-			"PostgreSQL is down, and nothing in the store names this member as holder any more."},
+			"PostgreSQL is down, and the DCS no longer names this member as the leader."},
 	}
 }

@@ -46,7 +46,7 @@ func (w *world) leftBehind(n *node) *node {
 
 // delayed makes a standby a delayed replica.
 func (w *world) delayed(n *node, delay time.Duration) *node {
-	n.set.Tags = aside(events.Tags{})
+	n.set.Tags = ineligibleTags(events.Tags{})
 	n.take(events.ConfigChanged{Settings: n.set})
 	n.pg.delay, n.pg.applied = delay, n.pg.lsn
 	w.run(time.Second, nil)
@@ -102,7 +102,7 @@ var removalStories = []struct {
 		old.take(events.SwitchoverRequested{ID: "s", From: old.name, To: next.name})
 		n.pg.redials = w.now.Add(3 * time.Second)
 		w.run(2*time.Second, nil)
-		n.pg.die(false, false) // it rejoins with what was found out about the former leader
+		n.pg.die(false, false) // it rejoins with its verdict about the former leader
 		return n
 	}, nil},
 	{"the WAL is gone, and an operator restores a backup", nil, func(w *world) *node {

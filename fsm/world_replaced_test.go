@@ -69,7 +69,7 @@ func (w *world) named() (out []*node) {
 	return out
 }
 
-// staysLeaderless fails if anybody takes writes within that time.
+// staysLeaderless fails if any member accepts writes within that time.
 func (w *world) staysLeaderless(d time.Duration) {
 	w.t.Helper()
 	if w.run(d, func() bool { return w.primary() != nil }) {
@@ -83,11 +83,11 @@ func (w *world) keepsAll() {
 	if !w.heals() || !w.run(time.Minute, w.inSync) {
 		w.fail("no healthy cluster with synchronous standbys")
 	}
-	w.judgeWrites(w.primary().pg)
+	w.checkWrites(w.primary().pg)
 }
 
-// judgeWrites fails if the primary lacks what was acknowledged.
-func (w *world) judgeWrites(p *server) {
+// checkWrites fails if the primary lacks an acknowledged commit.
+func (w *world) checkWrites(p *server) {
 	w.t.Helper()
 	for _, safe := range w.safe {
 		if !p.has(safe) {
@@ -96,7 +96,7 @@ func (w *world) judgeWrites(p *server) {
 	}
 }
 
-// The leader and a standby that commits waited for go down, and one of them comes back with older data. Nobody leads until the
+// The leader and a synchronous standby go down, and one of them returns with older data. No member leads until the
 // other one is back, however long that takes.
 func TestReplacedDataNeitherLeadsNorVotes(t *testing.T) {
 	for i, m := range []modes{{count: 1}, {count: 1, quorum: true}} {
@@ -132,7 +132,7 @@ func TestReplacedDataNeitherLeadsNorVotes(t *testing.T) {
 }
 
 // The leader's data is replaced so quickly that the leader key is still its own.
-func TestAHolderDoesNotStartReplacedData(t *testing.T) {
+func TestALeaderDoesNotStartReplacedData(t *testing.T) {
 	for i, way := range waysToReplace {
 		for _, agent := range []string{"runs on", "is restarted"} {
 			t.Run(way+"/the agent "+agent, func(t *testing.T) {

@@ -46,11 +46,10 @@ func (j *Journal) takeLock() error {
 	return nil
 }
 
-// Run writes what is appended until ctx ends, then writes the rest, syncs, and gives
-// the directory back. It returns nil, or ErrUnavailable when the rest could not be
-// written. If the disk hangs, Run returns after CloseTimeout with ErrUnknown and leaves
-// its writer behind, stuck in the kernel: the process is about to end, and must not
-// wait for a dead disk with PostgreSQL's stop ahead.
+// Run writes the appended records until ctx ends. It then writes the rest, syncs, and unlocks the directory. It returns
+// ErrUnavailable if the rest could not be written. If the disk hangs, Run returns ErrUnknown after CloseTimeout, and
+// leaves its writer goroutine stuck in the kernel. The process is about to exit, and a dead disk must not delay the
+// stop of PostgreSQL.
 func (j *Journal) Run(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- j.write(ctx) }()
@@ -207,7 +206,7 @@ func (w *writer) begin(it item) error {
 		}
 		w.file = nil
 	}
-	if err := w.takeFolder(); err != nil {
+	if err := w.takeDirectory(); err != nil {
 		return err
 	}
 	w.prune()
@@ -221,13 +220,13 @@ func (w *writer) begin(it item) error {
 	return nil
 }
 
-// takeFolder does what Open couldn't, or what was undone since: it locks the directory and reads which numbers are
-// taken. The segment that was about to begin has its own numbers already, so this
-// attempt fails and the next fact makes a new one.
-func (w *writer) takeFolder() error {
+// takeDirectory locks the directory and reads which numbers are in use, if Open could not or the directory has been
+// deleted since. The segment that was about to begin already has its numbers. So this attempt fails, and the next fact
+// begins a new segment.
+func (w *writer) takeDirectory() error {
 	j := w.j
 	if st := (unix.Stat_t{}); j.lock != nil && unix.Fstat(int(j.lock.Fd()), &st) == nil && st.Nlink == 0 {
-		_ = j.lock.Close() // the directory was deleted, and its lock holds nobody off
+		_ = j.lock.Close() // the directory was deleted, so this lock excludes no other process
 		j.lock = nil
 	}
 	if err := j.takeLock(); err != nil {
@@ -248,7 +247,7 @@ func (w *writer) takeFolder() error {
 	return errBack
 }
 
-var errBack = errors.New("the journal's directory is back")
+var errBack = errors.New("the journal's directory is available again")
 
 // maxSegments bounds the number of files, which restarts in a row would raise.
 const maxSegments = 8192
@@ -257,7 +256,7 @@ const maxSegments = 8192
 func (w *writer) prune() {
 	files, err := listSegments(w.j.dir)
 	if err != nil {
-		w.j.log.Warn("journal not pruned", "journal", w.j.dir, "err", err)
+		w.j.log.Warn("cannot delete old journal segments", "journal", w.j.dir, "err", err)
 		return
 	}
 	var total int64
@@ -267,7 +266,7 @@ func (w *writer) prune() {
 	limit := w.j.opt.MaxSize - w.j.opt.segmentSize()
 	for len(files) > 1 && (total > limit || len(files) >= maxSegments) {
 		if err := os.Remove(files[0].path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			w.j.log.Warn("journal not pruned", "journal", w.j.dir, "err", err)
+			w.j.log.Warn("cannot delete old journal segments", "journal", w.j.dir, "err", err)
 			return
 		}
 		total -= files[0].size
@@ -299,21 +298,20 @@ func (w *writer) sync() error {
 	return nil
 }
 
-// fail gives the segment up. After a failed write or sync nobody knows what the file
-// holds, and a second sync of the same file may lie, so it is never written again: the
-// next epoch begins in a new one.
+// fail abandons the segment. After a failed write or sync the file's content is unknown, and a second sync may wrongly
+// succeed. So the file is never written again, and the next epoch begins in a new one.
 func (w *writer) fail(items []item, cause error) {
 	if w.file != nil {
 		// Best effort: readers and Open stop at a torn record anyway.
 		if err := w.file.Truncate(w.offset); err != nil {
-			w.j.log.Debug("journal segment not truncated", "journal", w.path, "err", err)
+			w.j.log.Debug("cannot truncate a journal segment", "journal", w.path, "err", err)
 		}
 		if err := w.file.Close(); err != nil {
-			w.j.log.Debug("journal segment not closed", "journal", w.path, "err", err)
+			w.j.log.Debug("cannot close a journal segment", "journal", w.path, "err", err)
 		}
 		if w.offset == 0 { // not even a header: leave no trace
 			if err := os.Remove(w.path); err != nil {
-				w.j.log.Debug("empty journal segment not removed", "journal", w.path, "err", err)
+				w.j.log.Debug("cannot remove an empty journal segment", "journal", w.path, "err", err)
 			}
 		}
 		w.file = nil
@@ -331,7 +329,7 @@ func (w *writer) fail(items []item, cause error) {
 			from = items[0].gapFrom
 		}
 	}
-	for _, done := range j.syncs { // they asked for what was just given up
+	for _, done := range j.syncs { // the records that they wait for are lost
 		done <- fmt.Errorf("sync journal: %w: %w", cause, ErrUnavailable)
 	}
 	j.syncs = nil
@@ -359,15 +357,15 @@ func (w *writer) succeed() {
 	}
 }
 
-// close ends the last segment and gives the directory back.
+// close ends the last segment and unlocks the directory.
 func (w *writer) close() error {
 	var errs []error
 	if w.file != nil {
 		errs = append(errs, w.sync(), w.file.Close())
 	}
 	if w.j.lock != nil {
-		// Closing alone would leave the lock with a child of this process that is being started and
-		// hasn't become its program yet: it has a copy of every open file until then.
+		// Closing alone would leave the lock with a child process that has been forked and has not called exec yet. Until
+		// then it has a copy of every open file.
 		errs = append(errs, unix.Flock(int(w.j.lock.Fd()), unix.LOCK_UN), w.j.lock.Close())
 		w.j.lock = nil
 	}

@@ -118,10 +118,10 @@ func TestWhetherTheOnlyStandbyIsChosen(t *testing.T) {
 		"it has everything":                       {func(*Situation) {}, ""},
 		"it lags by just maximum_lag_on_syncnode": {func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 90 }, ""},
 		"it lags by a byte more":                  {func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 89 }, "a is 11 bytes behind"},
-		"it has reported no flush position":       {func(s *Situation) { s.Standbys[0].Flushed = 0 }, "a does not stream from us"},
+		"it has reported no flush position":       {func(s *Situation) { s.Standbys[0].Flushed = 0 }, "a does not stream from this member"},
 		"its name has a comma": {func(s *Situation) { s.Members[0].Name, s.Standbys[0].Name = "a,b", "a,b" },
 			`the name "a,b" contains a comma, which separates the names in the sync key`},
-		"it is on the former timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "a has not come to our timeline yet"},
+		"it is on the former timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "a is not on the primary's timeline yet"},
 		"the same, but the sync key names it": {func(s *Situation) { s.Members[0].Timeline, s.Key.Standbys = 1, names[:1] }, ""},
 	} {
 		s := waitingFor("")
@@ -133,7 +133,7 @@ func TestWhetherTheOnlyStandbyIsChosen(t *testing.T) {
 	}
 }
 
-// Among the standbys, "a,b" would be read as two members, who would get votes that are not theirs.
+// In the list of standbys, "a,b" would be read as two members, which would get votes that are not theirs.
 func TestAFormerLeaderIsListedOnlyIfItsNameFits(t *testing.T) {
 	for leader, want := range map[events.NodeName]string{"p": "d,p", "a,b": "d"} {
 		k := Passed(events.Sync{Leader: leader, Standbys: []events.NodeName{"c", "d"}, Quorum: 1}, "c")

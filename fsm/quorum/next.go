@@ -7,11 +7,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Next is the holder's next step towards the standbys that are to be waited for. One step at a time is under way.
+// Next returns the leader's next step towards the wanted set of synchronous standbys. One step is in flight at a time.
 func (s *Situation) Next() Step {
 	switch k := s.Key; {
 	case k.Leader == "":
-		return Step{Write: true, Why: "synchronous mode is on: from now on nobody else may lead until a standby is confirmed",
+		return Step{Write: true, Why: "synchronous mode is on: no other member may lead until it is confirmed as a synchronous standby",
 			Status: "Enabled synchronous replication"}
 	case !Same(k.Leader, s.Self):
 		return Step{Write: true, Why: fmt.Sprintf("the sync key says that %s leads", k.Leader),
@@ -28,7 +28,7 @@ func (s *Situation) Next() Step {
 	return s.strengthen(OfNames(want), none)
 }
 
-// write is the step that has the key make a claim. status is Patroni's line outside of quorum mode.
+// write returns the step that writes the claim to the key. status is Patroni's log line outside of quorum mode.
 func (s *Situation) write(c Claim, why, status string) Step {
 	if s.Any {
 		status = fmt.Sprintf("Setting leader to %s, quorum to %d of %d (%s)", s.Self, c.quorum(), len(c.Standbys), Join(c.Standbys, ", "))
@@ -36,12 +36,12 @@ func (s *Situation) write(c Claim, why, status string) Step {
 	return Step{Write: true, Standbys: c.Standbys, Quorum: c.quorum(), Why: why, Status: status}
 }
 
-// weaken: before anything else the key claims no more than is true under the setting in effect, and under the next one.
+// weaken comes first. It reduces the key's claim to what is true under both the current setting and the next one.
 func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(events.ReadSyncNames(s.InForce))
 	if !waits.Implies(key) {
 		return s.write(inBoth(key, waits),
-			fmt.Sprintf("commits don't wait for %s, as the sync key says (synchronous_standby_names is %q)", key, s.InForce),
+			fmt.Sprintf("the sync key says that commits wait for %s, but they don't (synchronous_standby_names is %q)", key, s.InForce),
 			fmt.Sprintf("Inconsistent state between synchronous_standby_names = %s and /sync = %s key detected, updating synchronous "+
 				"replication key...",
 				list(waits.Standbys), list(key.Standbys))), true
@@ -49,14 +49,15 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	if want.Implies(key) && (key.Need > 0 || len(key.Standbys) == 0) {
 		return Step{}, false
 	}
-	// Outside of quorum mode the key gets no quorum: members that don't know of one would lead without votes.
+	// Outside of quorum mode the key gets no quorum, because members that don't know about quorums would lead without
+	// votes.
 	keep := inBoth(key, want)
 	if s.Any || key.quorum() > 0 {
 		keep = overBoth(key, want)
 	}
 	why := fmt.Sprintf("%s takes the place of %s", want, key)
 	if none != "" {
-		why = "nobody can be the synchronous standby: " + none
+		why = "no member can be the synchronous standby: " + none
 	}
 	return s.write(keep, why,
 		fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(key.Standbys), list(keep.Standbys))), true
@@ -71,7 +72,8 @@ func inBoth(a, b Claim) Claim {
 	return Claim{both, len(both)}
 }
 
-// overBoth is a claim that follows from either: about those who stay if that says anything, else about all.
+// overBoth returns a claim that follows from each of the two. It names only the standbys that stay, unless that claim
+// would be empty.
 func overBoth(key, want Claim) Claim {
 	_, leaving := among(key.Standbys, want.Standbys)
 	for _, standbys := range [][]events.NodeName{want.Standbys, slices.Concat(want.Standbys, leaving)} {
@@ -82,7 +84,7 @@ func overBoth(key, want Claim) Claim {
 	return Claim{}
 }
 
-// assign: what commits wait for is put in effect, when no write of a stronger claim can land any more.
+// assign sets synchronous_standby_names, once no write of a stronger claim can take effect any more.
 func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	want, inForce := OfNames(names), s.InForce == names.Text()
 	switch {
@@ -91,43 +93,43 @@ func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	case !inForce && s.InForce != "" && !s.Settled:
 		return Step{
 			Write: true, Standbys: s.Key.Standbys, Quorum: s.Key.Quorum,
-			Why: "an earlier write of the sync key may still be on its way; it is made void first",
+			Why: "an earlier write of the sync key may still arrive; rewriting the key first, so that it fails",
 		}, true
 	case s.Paused != "":
 		return Step{Why: s.Paused}, true
 	}
 	step := Step{
-		Set: &names, Why: fmt.Sprint("commits are to wait for ", want), Status: "Assigning synchronous standby status to " + list(want.Standbys),
+		Set: &names, Why: fmt.Sprint("making commits wait for ", want), Status: "Assigning synchronous standby status to " + list(want.Standbys),
 	}
 	if s.Any {
 		step.Status = fmt.Sprintf("Setting synchronous replication to %d of %d (%s)", want.Need, len(want.Standbys), Join(want.Standbys, ", "))
 	}
 	switch {
 	case inForce:
-		step.Why = fmt.Sprintf("since when commits wait for %s is to be found out", want)
+		step.Why = fmt.Sprintf("finding the WAL position from which commits wait for %s", want)
 	case want.Need == 0 && s.Strict:
 		step.Why, step.Status = "strict mode: commits wait until there is a standby: "+none, "No standbys available!"
 	case want.Need == 0:
-		step.Why = "commits wait for nobody: " + none
+		step.Why = "commits wait for no standby: " + none
 	}
 	return step, true
 }
 
-// strengthen: the standbys that commits wait for may lead once they have what was acknowledged before.
+// strengthen adds the synchronous standbys to the key, once they have all commits from before they became synchronous.
 func (s *Situation) strengthen(want Claim, none string) Step {
 	key := OfKey(s.Key)
 	switch {
 	case want.Need == 0:
-		return Step{Why: "no standby is synchronous, and nobody else may lead: " + none}
+		return Step{Why: "no standby is synchronous, so no other member may lead: " + none}
 	case none != "":
 		return Step{Why: fmt.Sprintf("strict mode: commits wait until %s is back, or another standby streams: %s", want, none)}
 	case key.same(want):
 		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", want)}
 	}
 	whole, lacking := s.whole(want.Standbys)
-	for _, c := range []Claim{want, {whole, len(whole)}} { // else those that have come so far
+	for _, c := range []Claim{want, {whole, len(whole)}} { // or only those that have caught up
 		if c.Need > 0 && !key.same(c) && want.Implies(c) && s.Bears(c) {
-			return s.write(c, fmt.Sprintf("%s has everything, and each commit waits for it: it may lead", c),
+			return s.write(c, fmt.Sprintf("%s has all commits, and each new commit waits for it: it may lead", c),
 				"Synchronous standby status assigned to "+list(c.Standbys))
 		}
 	}

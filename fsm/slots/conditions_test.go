@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Single conditions of a plan. `make mutants` finds those that no test turns on.
+// These tests cover single conditions of a plan. `make mutants` finds those that no test depends on.
 
 // details has the words of summary, and more for the plan's options and what it remembers.
 func details(s *Situation) []string {
@@ -390,7 +390,7 @@ func TestWhatAMemberReportsOfItsSlots(t *testing.T) {
 		"a fetched copy":               {[]change{wantsCDC, fetched("cdc"), version(150018)}, usable},
 		"the same from 16 on":          {[]change{wantsCDC, fetched("cdc"), version(160000)}, "waits for a restart"},
 		"no copy":                      {[]change{wantsCDC}, "no copy yet"},
-		"tagged nofailover":            {[]change{wantsCDC, noFailover}, "rules a copy out"},
+		"tagged nofailover":            {[]change{wantsCDC, noFailover}, "keeps no copy"},
 		"the same with a copy":         {[]change{wantsCDC, noFailover, idle("cdc")}, usable},
 		"a lost copy":                  {[]change{wantsCDC, lost("cdc")}, "invalidated"},
 		"a slot without WAL":           {[]change{wantsBackup, noWAL("backup")}, "no copy yet"},

@@ -1,7 +1,6 @@
 package rolling
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -62,13 +61,13 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 		return err
 	}
 	if err := r.restartAll(ctx, plan, o.Request); err != nil {
-		s.App.Printf("Stopped. To go on: %s restart %s --resume\n", s.App.Env.Program, s.Name)
+		s.App.Printf("Stopped. To continue: %s restart %s --resume\n", s.App.Env.Program, s.Name)
 		return err
 	}
 	return nil
 }
 
-// planRestart finds out who is to be restarted, in a cluster that is fit for it.
+// planRestart waits until the cluster is healthy, and chooses the members to restart.
 func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restartPlan, now round, err error) {
 	older, err := versionNumber(o.Version)
 	if err != nil {
@@ -97,7 +96,7 @@ func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restart
 		return nil, now, session.Fail("%v. Nothing was restarted", err)
 	}
 	if len(plan.Started) > 0 {
-		r.App.Println("An earlier rolling restart is unfinished. This one takes its place; --resume would go on with it.")
+		r.App.Println("An earlier rolling restart is unfinished. This one replaces it; --resume would continue it instead.")
 	}
 	plan.Started = map[events.NodeName]string{}
 	for _, name := range r.names {
@@ -137,12 +136,11 @@ func (r *roll) announce(now round, left []session.Member) error {
 		}
 		if len(now.successors(r.names)) == 0 {
 			return session.Fail(
-				"No member can take the leadership from %s. Nothing was restarted; without --rolling it is restarted in place", m.Name)
+				"No member can take over from the leader %s. Nothing was restarted; without --rolling the leader is restarted in place", m.Name)
 		}
 		if name := loweredLimit(m); name != "" {
-			return session.Fail("No standby can run with a lower %s than its primary, so a switchover doesn't bring it about. "+
-				"Nothing was restarted: "+
-				"restart %s without --rolling first, then the others", name, m.Name)
+			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. "+
+				"Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
 		}
 		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it")
 	}
@@ -152,7 +150,8 @@ func (r *roll) announce(now round, left []session.Member) error {
 	return nil
 }
 
-// loweredLimit is a parameter that waits to become smaller, and that standbys need as large as their primary has it.
+// loweredLimit returns a parameter whose decrease is pending, and that must be at least as high on standbys as on the
+// primary.
 func loweredLimit(m session.Member) string {
 	for _, name := range []string{
 		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction",
@@ -167,30 +166,20 @@ func loweredLimit(m session.Member) string {
 	return ""
 }
 
-// successors lists the members that could become the leader. Best is one with all logical slots, then a synchronous standby,
-// then one of those that are restarted, then the highest failover_priority.
-func (n round) successors(restarted []events.NodeName) []session.Member {
-	able := slices.DeleteFunc(slices.Clone(n.All), func(m session.Member) bool {
-		barred := m.Tags.NoFailover || m.Tags.NoStream || m.Barred != "" || n.Synchronous() && m.Tags.NoSync
-		return barred || m.Name == n.Leader.Name || n.problem(m.Name, 0) != ""
-	})
-	rank := func(m session.Member) (points int) {
-		if n.Synchronous() && n.InSync(m.Name) {
-			points += 2
+// successors returns the members that could become the leader, the best first.
+func (n round) successors(restarted []events.NodeName) []succession.RollingMember {
+	var others []succession.RollingMember
+	for _, m := range n.All {
+		if m.Name != n.Leader.Name {
+			others = append(others, succession.RollingMember{
+				Key: m.Member, Healthy: n.problem(m.Name, 0) == "", InSync: n.InSync(m.Name), Restarted: slices.Contains(restarted, m.Name),
+			})
 		}
-		if slices.Contains(restarted, m.Name) {
-			points++
-		}
-		return points
 	}
-	slices.SortStableFunc(able, func(a, b session.Member) int {
-		return cmp.Or(succession.MissingSlots(a.Member)-succession.MissingSlots(b.Member), rank(b)-rank(a),
-			cmp.Compare(b.Tags.FailoverPriority, a.Tags.FailoverPriority))
-	})
-	return able
+	return succession.RollingSuccessors(others, n.Synchronous())
 }
 
-// restartAll chooses each step by the cluster as it is then: the leader may change by itself meanwhile.
+// restartAll chooses each step from the current state of the cluster, since the leader may change meanwhile.
 func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) error {
 	now, err := r.awaitHealth(ctx, r.timeout) // the operator may have taken time to answer
 	if err != nil {
@@ -229,7 +218,8 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 	return nil
 }
 
-// stepDown switches over. A refusal beforehand is tried again: a standby that was just restarted takes a moment to be synchronous.
+// stepDown switches over. It retries if the request is refused, because a standby that was just restarted takes a
+// moment to become synchronous.
 func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 	r.App.Printf("Switching over from %s\n", leader.Name)
 	return r.retry(ctx, r.timeout, func() (string, error) {
@@ -238,12 +228,12 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 			return "", err
 		}
 		next := now.successors(r.names)
-		if len(next) == 0 || now.Synchronous() && !now.InSync(next[0].Name) {
-			return "no member can take the leadership", nil
+		if len(next) == 0 || now.Synchronous() && !next[0].InSync {
+			return "no member can take over from the leader", nil
 		}
 		request := pyjson.Object()
 		request.Set("leader", pyjson.String(string(leader.Name)))
-		request.Set("candidate", pyjson.String(string(next[0].Name)))
+		request.Set("candidate", pyjson.String(string(next[0].Key.Name)))
 		reply := session.ReplyOf(r.PostAndWatch(ctx, r.caller, leader, "switchover", []byte(request.JSON()), session.AnswerTimeout(now.Cluster)))
 		switch reply.Status {
 		case http.StatusOK:

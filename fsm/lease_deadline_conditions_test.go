@@ -120,7 +120,7 @@ func TestOnlyANewerWriteOfTheLeaderKeyMakesViewsStale(t *testing.T) {
 }
 
 // A renewal has just shown a leader key on this member's lease (S8).
-func TestWhenAViewMakesAMemberTheHolder(t *testing.T) {
+func TestWhenAViewMakesAMemberTheLeader(t *testing.T) {
 	leasedCases[bool]{
 		"the key names it, under its lease":      {func(*State) {}, true},
 		"the view is as old as its last write":   {func(s *State) { s.Store.View.Revision = s.Store.Floor }, true},
@@ -130,20 +130,20 @@ func TestWhenAViewMakesAMemberTheHolder(t *testing.T) {
 		"no linearizable read has been answered": {func(s *State) { s.Store.Read = 0 }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.holds()
 	})
 }
 
-// The run before may have sent a request that gives up this version of the key (S33).
+// The previous run may have sent a request that releases this version of the key (S33).
 func TestAKeyOnAnInheritedLeaseIsNotReliedOnAsItIs(t *testing.T) {
 	leasedCases[bool]{
 		"a lease of this run":       {func(*State) {}, true},
 		"a lease of the run before": {func(s *State) { s.Lease.Inherited = true }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
-		return e.believes()
+		e.reconcileLeadership()
+		return e.mayActAsLeader()
 	})
 }
 
@@ -155,7 +155,7 @@ func TestTheRevisionOfALeadershipAfterAView(t *testing.T) {
 		"the sync key still names the last leader": {leasedSyncKeyOfB, 7},
 		"the same, and the leader key is gone":     {func(s *State) { leasedSyncKeyOfB(s); s.Store.View.Leader = events.Leader{} }, 0},
 	}.check(t, leasedPrimary, func(e *effects) events.Revision {
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.Holder.Revision
 	})
 }
@@ -168,7 +168,7 @@ func TestAViewThatLagsDoesNotUndoARenewal(t *testing.T) {
 		"it shows the key on an old lease": {func(s *State) { s.Store.View.Leader.Lease = "old" }, true},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
-		e.reconcileHolder()
+		e.reconcileLeadership()
 		return e.Lease.Leads
 	})
 }
@@ -184,7 +184,7 @@ func TestWhenPromisesHaveOutlivedTheLeaseOfTheLeaderKey(t *testing.T) {
 		"nobody has promised":                         {func(s *State) { s.Failsafe = FailsafeWork{} }, false},
 		"the key is on an unknown lease":              {func(s *State) { s.Store.View.Leader.Lease = "other" }, false},
 		"the key was deleted, and the lease lives":    {func(s *State) { s.Store.View.Leader, s.Lease = events.Leader{}, Lease{ID: "L"} }, false},
-	}.check(t, start, (*effects).outlived)
+	}.check(t, start, (*effects).outlivedLease)
 }
 
 func leasedAfterRestart() *effects {
@@ -222,7 +222,7 @@ func TestWhenDecisionsWaitForTheLeaderKeyToBeConfirmed(t *testing.T) {
 		"a restart without the store, armed":       {func(s *State) { leasedRestart(s); s.Store.DownSince = s.Now }, true},
 		"a restart without the store or a server":  {func(s *State) { leasedRestart(s); s.serverGone(); s.Store.DownSince = s.Now }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
-		waits, _ := e.unsure()
+		waits, _ := e.lockUnconfirmed()
 		return waits
 	})
 }
@@ -235,7 +235,7 @@ func TestWhenAMemberThatIsUnsureReadsTheStore(t *testing.T) {
 			s.Keeper.Armed, s.Store.ResumedAt, s.Store.RetryAt = false, s.Now, s.Now
 		}, "refresh-view"},
 	}.check(t, leasedAfterRestart, func(e *effects) string {
-		e.lookAgain()
+		e.rereadLock()
 		return leasedOrders(e)
 	})
 }

@@ -22,7 +22,7 @@ func TestWhichVersionOfTheLeaderKeyGuardsARequest(t *testing.T) {
 	}.check(t, leasedPrimary, (*effects).keyVersion)
 }
 
-// S33. A member that is giving up the key anyway has nothing to protect.
+// S33. A member that is releasing the key anyway has nothing to protect.
 func TestWhoMustProtectTheLeaderKeyFromALateRequest(t *testing.T) {
 	sentAway := func() *effects {
 		e := leasedPrimary()
@@ -35,8 +35,8 @@ func TestWhoMustProtectTheLeaderKeyFromALateRequest(t *testing.T) {
 		"not one whose agent ends":    {func(s *State) { s.Phase = Stopping }, false},
 		"not one that has lost it":    {func(s *State) { s.lose(events.LossRefused) }, false},
 	}
-	t.Run("sent by this run", func(t *testing.T) { cases.check(t, sentAway, (*effects).given) })
-	t.Run("sent by the run before", func(t *testing.T) { cases.check(t, leasedByTheRunBefore, (*effects).given) })
+	t.Run("sent by this run", func(t *testing.T) { cases.check(t, sentAway, (*effects).lockAtRisk) })
+	t.Run("sent by the run before", func(t *testing.T) { cases.check(t, leasedByTheRunBefore, (*effects).lockAtRisk) })
 }
 
 func TestWhenTheLeaseOfTheRunBeforeIsTrusted(t *testing.T) {
@@ -63,8 +63,8 @@ func TestOnlyAReleaseThatWasSentCountsAsSent(t *testing.T) {
 	})
 }
 
-// Version 7 of the leader key was sent away, so the keeper was not told of the last renewal.
-func TestAKeyThatWasSentAwayIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
+// A release of version 7 of the leader key was sent, so the keeper was not told of the last renewal.
+func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 	type result struct {
 		orders string
 		given  events.Revision

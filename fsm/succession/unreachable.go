@@ -9,18 +9,19 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// A peer that is unreachable, or can't say yet what it has, may have more WAL than any that answers (S25 to S27). A member that
-// streamed until the leader's end does not wait for it: what it lacks was on its way when the leader died. Every other member waits,
-// for a time that is counted from when the leader lock became free. After a planned stop no timeout ends the wait (S34).
+// A peer that is unreachable, or can't report its position yet, may have more WAL than any that answers (S25 to S27). A
+// member that streamed until the leader died does not wait for it, because it lacks only WAL that was in transit. Every
+// other member waits, for a time that is counted from when the leader lock became free. After a planned stop the wait
+// has no timeout (S34).
 
-// Complete reports that nobody can have more acknowledged commits. This member has all that the last leader wrote before its
-// clean shutdown, or all that its commits waited for.
+// Complete reports whether no member can have more acknowledged commits than this one. It has all WAL that the last
+// leader wrote before its clean shutdown, or all WAL that the leader's commits waited for.
 func (r *Race) Complete() bool {
 	return r.hasFinal() || r.Sync && r.Elected() && !r.keyDoubted()
 }
 
-// hasFinal reports whether this member has the last leader's final LSN. A position says so only on that leader's history: a server
-// that somebody promoted gets beyond it on WAL of its own.
+// hasFinal reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
+// history. A server that was promoted by hand gets beyond the LSN with WAL of its own.
 func (r *Race) hasFinal() bool {
 	f, timeline := r.View.Status.Final, r.Postgres.Timeline
 	if f == nil || r.Position < f.LSN || timeline < f.Timeline || f.Open {
@@ -29,17 +30,18 @@ func (r *Race) hasFinal() bool {
 	return quorum.Has(f.Holders, r.Self) || !r.Wrote && timeline <= max(f.Timeline, r.View.History.Timeline())
 }
 
-// Awaits reports whether the peer is waited for because it hasn't said all that it has, and until when.
+// Awaits reports whether the peer is waited for because its exact position isn't known, and until when.
 func (r *Race) Awaits(p events.Peer) (bool, string) {
 	limit, why := r.TimeoutFor(p)
 	if limit == 0 || r.FreeFor >= limit {
 		return false, ""
 	}
 	until := time.Unix(0, r.FreeWall).Add(limit).UTC().Format("15:04:05")
-	return true, fmt.Sprintf("%s %s: it is waited for until %s UTC, or until an operator fails over to a member by name", p.Name, why, until)
+	return true, fmt.Sprintf("%s %s: waiting for it until %s UTC, or until an operator fails over to a named member", p.Name, why, until)
 }
 
-// WaitsForSilence reports that this member is held back by what isn't known of the others, and not by what they have.
+// WaitsForSilence reports whether this member waits because the positions of others are unknown, and not because they
+// are ahead.
 func (r *Race) WaitsForSilence() bool {
 	few, _ := r.TooFewAnswer()
 	stray, _ := r.Stray()
@@ -58,17 +60,17 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
 	case f != nil && quorum.Has(f.Holders, p.Name):
-		return r.RecoveryWait(), fmt.Sprintf("has all that the last leader wrote, up to %s, and this member doesn't", f.LSN)
+		return r.RecoveryWait(), fmt.Sprintf("has all WAL of the last leader, up to %s, and this member doesn't", f.LSN)
 	case known && r.Forgotten:
-		return r.RecoveryWait(), "doesn't say what it has, and the store has forgotten the cluster"
+		return r.RecoveryWait(), "has not reported its WAL position, and the DCS has lost the cluster's keys"
 	case !p.Reachable && !p.Answered && r.Lasted && r.registered(p.Name) && slices.Contains(r.Awaited, p.Name):
-		return r.ComebackWait(), "was on its way back a moment ago, and is alive by its key in the store"
+		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
 	case !p.Reachable && !p.Answered && (!known || r.Lasted):
 		return 0, ""
 	case !p.Reachable && !p.Answered && r.registered(p.Name):
-		return r.RecoveryWait(), "doesn't answer, though its agent is alive by its key in the store, and may have what this member lacks"
+		return r.RecoveryWait(), "doesn't answer but still has its key in the DCS, and may have WAL that this member lacks"
 	case !p.Reachable && !p.Answered:
-		return r.ComebackWait(), "doesn't answer, and may have what this member lacks"
+		return r.ComebackWait(), "doesn't answer, and may have WAL that this member lacks"
 	case !r.Behind(p) && (p.Yields != "" || r.Lasted && !p.AtLeast):
 		return 0, ""
 	case r.Behind(p) && (p.Yields != "" || r.Lasted):
@@ -78,16 +80,16 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	case r.Lasted:
 		return r.ComebackWait(), "is recovering, and can't say yet how far its WAL goes"
 	case r.Behind(p) || r.Last.Position > r.Position:
-		return r.RecoveryWait(), "is recovering, and may have what this member is known to lack"
+		return r.RecoveryWait(), "is recovering, and may have WAL that this member is known to lack"
 	case r.ranUntilTheEnd(p.Name): // also one that serves reads while it replays its own WAL
-		return r.RecoveryWait(), "ran until the last leader's end, and can't say yet how far its WAL goes"
+		return r.RecoveryWait(), "was running until the last leader stopped, and can't say yet how far its WAL goes"
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
 }
 
-// ranUntilTheEnd reports whether the member led last, or published that its server ran while that leader did. One that had been
-// down before has nothing that a replica lacks which streamed on.
+// ranUntilTheEnd reports whether the member was the last leader, or published that its server was running under that
+// leader. A member that was already down can't have more WAL than a replica that kept streaming.
 func (r *Race) ranUntilTheEnd(n events.NodeName) bool {
 	return n == r.Last.Leader || slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == n && m.State == "running" })
 }
@@ -109,8 +111,8 @@ func (r *Race) barredByTags(n events.NodeName) bool {
 	return m.Tags.NoFailover || m.Tags.FailoverPriority < 0
 }
 
-// LacksPlannedEnd reports that the last leader was stopped by plan, and this member lacks the end of its WAL. Only getting that WAL
-// lets it lead, or an operator's failover to it by name.
+// LacksPlannedEnd reports whether the last leader had a planned stop, and this member lacks the end of its WAL. It can
+// lead only after getting that WAL, or by an operator's failover to it.
 func (r *Race) LacksPlannedEnd() (bool, string) {
 	f := r.View.Status.Final
 	if f == nil || !f.Planned || r.Complete() || quorum.Has(f.Holders, r.Self) || r.Chosen() {
@@ -123,11 +125,11 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 	if f.Open {
 		what = "could not tell where its WAL ends"
 	}
-	return true, fmt.Sprintf("the last leader was stopped by plan and %s; waiting for %s, or for an operator's failover to a member by name",
+	return true, fmt.Sprintf("the last leader had a planned shutdown and %s; waiting for %s, or for an operator's failover to a named member",
 		what, quorum.Join(f.Holders, " or "))
 }
 
-// AnsweringHolders are the peers that had all of the last leader's WAL, and have said exactly what they have now.
+// AnsweringHolders returns the peers that had all of the last leader's WAL, and have reported their exact position now.
 func (r *Race) AnsweringHolders() []events.Peer {
 	f := r.View.Status.Final
 	return slices.DeleteFunc(slices.Clone(r.Peers), func(p events.Peer) bool {

@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// trioRacing: a has died, and its keys expired a second ago. b streamed until then, and has what a last published.
+// trioRacing is a race after a has died, whose keys expired a second ago. b streamed until then, and has what a last
+// published.
 func trioRacing(s *State) {
 	s.Memory = Memory{
 		Members: []events.Member{trioMember("a", "primary"), trioMember("c", "replica")}, System: s.pg().Data.SystemID, Newest: 9,
@@ -22,7 +23,7 @@ func trioRacing(s *State) {
 	trioWithout("a")(s)
 }
 
-// trioRestarted: b's server was started after the leader's end, and has not streamed since.
+// trioRestarted changes that so that b's server was started after the leader died, and has not streamed since.
 func trioRestarted(s *State) { s.Postgres.State.Received, s.Postgres.StreamEnd = 0, 0 }
 
 // trioAnswer is a peer's answer in the race.
@@ -42,7 +43,7 @@ func TestWhoHasStreamedUntilTheLeadersEnd(t *testing.T) {
 		"the standby was restarted since":              {trioRestarted, false},
 		"the stream ended when this leader began":      {func(s *State) { s.Store.HeardAt, s.Postgres.StreamEnd = 0, s.Memory.Since }, true},
 		"the stream was one from the leader before it": {func(s *State) { s.Store.HeardAt, s.Postgres.StreamEnd = 0, s.Memory.Since-1 }, false},
-	}.check(t, trioWith(trioRacing), (*State).lasted)
+	}.check(t, trioWith(trioRacing), (*State).streamedToEnd)
 }
 
 func TestAReplayThatStandsStillIsWaitedForATTL(t *testing.T) {
@@ -167,7 +168,7 @@ func TestAnEarlierAnswerCountsOnlyUntilThePeerAnswersAgain(t *testing.T) {
 	}.check(t, trioWith(trioRacing, func(s *State) { s.Race.Awaited = []events.NodeName{"c"} }), trioTimeout)
 }
 
-func TestAStreamUnderTheLeadersOwnNameIsNoSecondHolderOfItsWAL(t *testing.T) {
+func TestAStreamUnderTheLeadersOwnNameIsNoSecondLeaderOfItsWAL(t *testing.T) {
 	s := trioWith(trioSyncPrimary)()
 	s.Postgres.Led, s.Demote = 1, DemoteWork{End: 100, Standbys: []events.StandbyState{{Name: "b", Flushed: 100}, {Name: "c", Flushed: 100}}}
 	if got := s.final().Holders; !slices.Equal(got, []events.NodeName{"b", "c"}) {
@@ -195,7 +196,7 @@ func TestTheLeaderLockIsLeftToExpireOnlyWhereAPatroniCouldLead(t *testing.T) {
 		"only b's own key is a Patroni's": {func(s *State) {
 			s.Store.View.Members[0].Regent, s.Store.View.Members[1].Regent = "", "test"
 		}, false},
-	}.check(t, trioWith(trioSyncPrimary, trioSyncOff, stopping), (*State).racesBlind)
+	}.check(t, trioWith(trioSyncPrimary, trioSyncOff, stopping), (*State).patroniMayRace)
 }
 
 func TestATimerIsSetForEachWaitAndNoOther(t *testing.T) {

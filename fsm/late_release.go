@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A release or a hand-over whose answer was lost may reach the store at any later time. It would take the leader key
+// from a primary whose keeper does not know. So both are guarded by the key's version, and a member never leads under a
+// version that it has tried to release (S33).
+//
+// A new run can't know for certain what the previous run has sent. A leader releases key and lease only after its
+// server has stopped. So a stopped server is made writable only after the key has moved to a lease of the new run.
+// Under a running server the previous run may have been moving the key to a lease with another ttl. So the version that
+// a new run finds always counts as released.
+
+// RetakeLeader rewrites the leader key unchanged, which gives it a new version.
+type RetakeLeader struct {
+	Lease   events.LeaseID  `json:"lease"`
+	Version events.Revision `json:"version"`
+}
+
+// Kind implements Action.
+func (RetakeLeader) Kind() string   { return "retake-leader" }
+func (RetakeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
+
+// keyVersion returns the version of the leader key that this member holds.
+func (s *State) keyVersion() events.Revision {
+	if s.Store.View.Revision < s.Store.Floor {
+		return s.Holder.Revision
+	}
+	return cmp.Or(s.Store.View.Leader.Version, s.Holder.Revision)
+}
+
+// lockAtRisk reports whether an earlier request of this member may still remove the leader key. It is false while the
+// member is releasing the key anyway, since it makes nothing writable then.
+func (s *State) lockAtRisk() bool { return s.releasePending() || s.onInheritedLease() }
+
+func (s *State) releasePending() bool {
+	return s.Store.Given != 0 && s.Store.Given == s.keyVersion() && s.keepsLock()
+}
+
+// onInheritedLease reports whether the leader key must first move from a previous run's lease to a new one. It is false
+// while the keeper is armed: the server may be a primary that has not been observed yet, and its deadline has to be
+// extended.
+func (s *State) onInheritedLease() bool { return s.Lease.Inherited && s.keepsLock() && !s.Keeper.Armed }
+
+func (s *State) keepsLock() bool { return s.holds() && s.Phase != Demoting && s.Phase != Stopping }
+
+// reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
+// mode, which guarantees nothing, and on a standby leader, which takes no writes.
+func (s *State) reviewInherited() {
+	if s.holds() && (s.primaryUp() || s.paused() || s.standby()) {
+		s.Lease.Inherited = false
+	}
+}
+
+// releaseKey releases the leader key. end and final say where the WAL ends, if that is known.
+func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
+	if e.unrevoked() { // the deposed leader would take it back (S32)
+		return
+	}
+	e.orderRelease(ReleaseLeader{Lease: e.Lease.ID, Version: e.keyVersion(), Optime: end, Final: final})
+}
+
+func (e *effects) orderRelease(a Action) {
+	before := len(e.out)
+	if e.once(a); len(e.out) > before {
+		e.Store.Given = e.keyVersion()
+	}
+}
+
+// keepKey rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
+func (e *effects) keepKey() {
+	if e.Store.Given != 0 && e.keepsLock() && e.keyVersion() > e.Store.Given {
+		if e.Store.Given = 0; e.mayActAsLeader() {
+			e.extendFence() // the last renewal could not extend it
+		}
+	}
+	if e.releasePending() && !e.onInheritedLease() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
+		e.retake(e.Store.Given)
+	}
+}
+
+// retake rewrites the leader key. Its outcome prompts a read, which shows the result.
+func (e *effects) retake(version events.Revision) {
+	if !e.InFlight(RefreshView{}) {
+		e.once(RetakeLeader{Lease: e.Lease.ID, Version: version})
+	}
+}
