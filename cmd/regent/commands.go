@@ -114,7 +114,7 @@ func upgradeCommand(app *session.App) *cobra.Command {
 			"again. After that, or after Ctrl-C, run it again to continue. Restart witnesses by hand.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return daemon.RequestUpgrade(cmd.Context(), named(cmd, args), cmd.OutOrStdout())
+			return daemon.RequestUpgrade(cmd.Context(), configPath(cmd, args), cmd.OutOrStdout())
 		},
 	}
 	rolling.AddUpgrade(app, cmd)
@@ -123,9 +123,9 @@ func upgradeCommand(app *session.App) *cobra.Command {
 
 const fileFlag = "config-file"
 
-// named is the file that a command was given: as its argument, or by -c behind the
-// command or before it, where the binary itself has that option.
-func named(cmd *cobra.Command, args []string) string {
+// configPath returns the configuration file that a command was given. That is its argument, or else the option -c,
+// after or before the command's name.
+func configPath(cmd *cobra.Command, args []string) string {
 	if len(args) == 1 {
 		return args[0]
 	}

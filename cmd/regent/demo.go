@@ -33,7 +33,7 @@ func demoCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			self, err := os.Executable()
 			if err != nil {
-				return fmt.Errorf("find the running program: %w", err)
+				return fmt.Errorf("find the running binary: %w", err)
 			}
 			store := sandbox.StoreKind(dcs)
 			var also []string

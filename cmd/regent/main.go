@@ -1,4 +1,4 @@
-// Command regent is the agent, and the operator's tool beside it.
+// Command regent is both the agent and the operator's command-line tool.
 package main
 
 import (
@@ -20,7 +20,7 @@ var version = buildinfo.Version(linkedVersion)
 
 func main() {
 	name, args := filepath.Base(os.Args[0]), os.Args[1:]
-	if waits(name, args) {
+	if isDaemon(name, args) {
 		if os.Getpid() == 1 {
 			os.Exit(daemon.AsProcessOne(os.Stdout))
 		}
@@ -29,8 +29,8 @@ func main() {
 	os.Exit(run(context.Background(), environment(), name, args))
 }
 
-// run carries out one call. Under the name patroni the binary is the agent, under
-// patronictl the operator's tool with patronictl's name in its texts.
+// run carries out one invocation. If the binary is called patroni, it runs the agent. If it is called patronictl, it is
+// the command-line tool, and uses that name in its output.
 func run(ctx context.Context, env session.Env, name string, args []string) int {
 	switch name {
 	case "patroni":
@@ -44,7 +44,7 @@ func run(ctx context.Context, env session.Env, name string, args []string) int {
 	return ctl.Execute(ctx, app, root, args)
 }
 
-// waits reports whether the call starts an agent or a witness: a long-lived process that is idle nearly always.
-func waits(name string, args []string) bool {
+// isDaemon reports whether the invocation starts an agent or a witness, which are long-lived and nearly always idle.
+func isDaemon(name string, args []string) bool {
 	return name == "patroni" || name != "patronictl" && len(args) > 0 && slices.Contains([]string{"agent", "witness"}, args[0])
 }

@@ -110,7 +110,7 @@ func TestWhatWaits(t *testing.T) {
 		"regent list": false, "regent": false, "patronictl agent": false,
 	} {
 		words := strings.Fields(call)
-		if got := waits(words[0], words[1:]); got != want {
+		if got := isDaemon(words[0], words[1:]); got != want {
 			t.Errorf("%s: %v", call, got)
 		}
 	}

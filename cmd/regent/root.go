@@ -13,8 +13,8 @@ import (
 //go:generate go run . docs config -o ../../docs/reference/configuration.md
 //go:generate go run . docs fsm -o ../../docs/dev/fsm.md
 
-// commands lists what regent can do beside the operator's commands of package ctl.
-// name is the name by which the binary was called: as patroni, --version prints Patroni's version.
+// commands returns the commands that regent has in addition to those of package ctl. name is the name by which the
+// binary was called. Under the name patroni, --version prints Patroni's version.
 func commands(app *session.App, name string) []*cobra.Command {
 	return []*cobra.Command{agentCommand(app, name), witnessCommand(), pgbouncerCommand(), upgradeCommand(app), demoCommand()}
 }

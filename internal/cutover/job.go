@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
-// job is one try of a step.
+// job is one attempt at a step.
 type job struct {
 	*Member
 	cutover.Decision
@@ -20,7 +20,7 @@ type job struct {
 	pg        Server
 }
 
-// untilOvertaken takes the step, and breaks it off when something else is decided.
+// untilOvertaken runs the step, and cancels it if the record shows a newer decision.
 func (j *job) untilOvertaken(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -36,7 +36,7 @@ func (j *job) untilOvertaken(ctx context.Context) error {
 			v, was := *j.seen.Load(), j.situation.Record
 			r, err := Read(v)
 			proposalCounts := j.forProposal() || j.Step == cutover.WatchCopy || j.Step == cutover.Analyze
-			// A store that has gone back to an older record has decided nothing: hours of work are not given up for that.
+			// An older record, from a restored store, is not a new decision. It must not cancel hours of work.
 			if err == nil && (r.Serial > was.Serial || v.Revision > j.view.Revision && proposalCounts && r.Proposal() != was.Proposal()) {
 				cancel(ErrOvertaken)
 			}
@@ -49,7 +49,7 @@ func (j *job) untilOvertaken(ctx context.Context) error {
 	return err
 }
 
-// forProposal: the step serves the proposal, not the change under way.
+// forProposal reports whether the step belongs to the proposed change, and not to the running one.
 func (j *job) forProposal() bool {
 	return j.Step == cutover.Check || j.Step == cutover.Checkpoint || j.Step == cutover.MirrorFiles && !j.situation.Note.Suspended
 }
@@ -81,7 +81,7 @@ func (j *job) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// storeError is a failure that says nothing about this member or its data.
+// storeError is a failure of the store, which says nothing about this member or its data.
 type storeError struct{ error }
 
 func (e storeError) Unwrap() error { return e.error }
@@ -93,7 +93,7 @@ func ofStore(err error) error {
 	return storeError{err}
 }
 
-// commit edits the record, unless it is no longer the one that the step was decided on.
+// commit edits the record. It fails if the record has changed since the step was decided.
 func (j *job) commit(ctx context.Context, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
 	return ofStore(Update(ctx, j.Store, j.situation.Record.Serial, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
 		if r.Change.Format < j.change.Format {
@@ -110,10 +110,11 @@ func (j *job) update(ctx context.Context, edit func(*cutover.Record)) error {
 	})
 }
 
-var errLeader = errors.New("somebody holds the leader key")
+var errLeader = errors.New("a member holds the leader key")
 
-// unled is an update that holds only while nobody leads. It has room for two writes.
-func (j *job) unled(ctx context.Context, edit func(*cutover.Record) []dcs.Write) error {
+// updateWithoutLeader edits the record on condition that no member holds the leader key. edit may return up to two more
+// writes.
+func (j *job) updateWithoutLeader(ctx context.Context, edit func(*cutover.Record) []dcs.Write) error {
 	return j.commit(ctx, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
 		if dcs.Decode(v).Leader.Locked() {
 			return errLeader
@@ -123,7 +124,7 @@ func (j *job) unled(ctx context.Context, edit func(*cutover.Record) []dcs.Write)
 	})
 }
 
-// report edits what this member says: of the proposal if it works for one.
+// report edits this member's report. If the step belongs to the proposed change, it edits the report there.
 func (j *job) report(ctx context.Context, edit func(*cutover.Report)) error {
 	return j.update(ctx, func(r *cutover.Record) {
 		c := &r.Change
@@ -157,7 +158,8 @@ func (j *job) remember(context.Context) error {
 	return err
 }
 
-// remind gives the store the record that it has lost, or the options that an older agent has dropped (S50).
+// remind writes the record back to a store that has lost it. It also restores options that an older agent has dropped
+// (S50).
 func (j *job) remind(ctx context.Context) error {
 	note := j.Note()
 	mine := note.Record
@@ -170,7 +172,7 @@ func (j *job) remind(ctx context.Context) error {
 		switch {
 		case mine.Change.Phase == cutover.Building:
 			t.Writes = append(t.Writes, initialize(cutover.Closed))
-		case mine.Change.Phase == cutover.Starting && j.situation.Cluster.System == cutover.Closed: // taking the leader lock ends that
+		case mine.Change.Phase == cutover.Starting && j.situation.Cluster.System == cutover.Closed: // the member that takes the leader lock reopens it
 		case j.situation.StaleSystem():
 			t.Writes = append(t.Writes, initialize(mine.Generation.System))
 		}
@@ -182,7 +184,7 @@ func (j *job) remind(ctx context.Context) error {
 }
 
 func (j *job) forget(context.Context) error {
-	defer j.agent.Reload() // the record may have been that of a hold
+	defer j.agent.Reload() // the record may have kept applications out (--hold)
 	return j.keep(func(n *cutover.Note) { n.Record, n.Has = cutover.Record{}, cutover.Generation{} })
 }
 

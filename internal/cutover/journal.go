@@ -13,22 +13,23 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// Journal hears of each step before it is taken, and of its end. One that can't write stops nothing (S19).
+// Journal records each step before it is taken, and its outcome. A failure to write stops nothing (S19).
 type Journal interface {
 	Decided(cutover.Situation, cutover.Decision)
 	Ended(cutover.Step, error)
-	// Close frees what it holds until the next step.
+	// Close releases the journal's resources. The next step reopens it.
 	Close()
 }
 
 const (
 	journalSize = 16 << 20
-	// repeatEvery is how often a step is journaled that fails again and again in the same way.
+	// repeatEvery is how often a step is journaled if it keeps failing in the same way.
 	repeatEvery = time.Minute
 	syncWithin  = 2 * time.Second
 )
 
-// DiskJournal is the Journal in an agent's journal directory. It is opened by the first step, so most clusters have none.
+// DiskJournal is the Journal inside an agent's journal directory. The first step creates it, so most clusters have
+// none.
 type DiskJournal struct {
 	Dir string
 	// Program is the hash of the running binary.
@@ -66,7 +67,7 @@ func (j *DiskJournal) Ended(step cutover.Step, err error) {
 	j.failure = o.Error
 }
 
-// withoutBulk leaves out what no decision reads, and what may hold secrets.
+// withoutBulk removes the fields that no decision reads and that may hold secrets.
 func withoutBulk(s cutover.Situation) cutover.Situation {
 	s.Note.Config = ""
 	changes := []*cutover.Change{&s.Record.Change, &s.Note.Record.Change}

@@ -9,15 +9,15 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 )
 
-// describing are the keys that are true of one generation only.
-func describing() []string {
+// generationKeys returns the keys whose content is valid for only one generation of the data.
+func generationKeys() []string {
 	return []string{dcs.KeyHistory, dcs.KeyStatus, dcs.KeyOptime, dcs.KeySync, dcs.KeyFailsafe, dcs.KeyFailover}
 }
 
-// openingKeys are the describing keys as the cluster starts with them.
+// openingKeys returns the writes that set the generationKeys for the cluster's start.
 func openingKeys(c *cutover.Change, slots []events.PermanentSlot) []dcs.Write {
 	var writes []dcs.Write
-	for _, key := range describing() {
+	for _, key := range generationKeys() {
 		old, was := c.Saved[key]
 		w := dcs.Write{Key: key, Delete: true}
 		switch {
@@ -28,7 +28,7 @@ func openingKeys(c *cutover.Change, slots []events.PermanentSlot) []dcs.Write {
 		case !was:
 		case c.Races(), c.Back && key == dcs.KeyHistory:
 			w = dcs.Put(key, []byte(old))
-		case key == dcs.KeySync: // nobody else has what is acknowledged next (S30)
+		case key == dcs.KeySync: // no standby will have the next acknowledged commits (S30)
 			w = dcs.Put(key, dcs.EncodeSync(c.Primary, 0, nil))
 		}
 		writes = append(writes, w)
@@ -36,7 +36,8 @@ func openingKeys(c *cutover.Change, slots []events.PermanentSlot) []dcs.Write {
 	return writes
 }
 
-// openingStatus keeps the alarms of logical slots, and adds those that the change causes; nil: there is nothing to say.
+// openingStatus returns the status key for the cluster's start, or nil if none is needed. It keeps the recorded losses
+// of logical slots, and adds those that the change causes.
 func openingStatus(c *cutover.Change, old []byte, slots []events.PermanentSlot) []byte {
 	was := dcs.Decode(dcs.View{KVs: []dcs.KV{{Key: dcs.KeyStatus, Value: old}}}).Status
 	next := dcs.StatusData{SlotLosses: was.SlotLosses}
@@ -48,11 +49,11 @@ func openingStatus(c *cutover.Change, old []byte, slots []events.PermanentSlot) 
 	}
 	if c.Back && len(old) > 0 {
 		if next.Optime = was.Optime; c.Races() {
-			next.Final = was.Final // else the key must not say where the WAL ended (S27)
+			next.Final = was.Final // without a leader race, the key must not have a final LSN (S27)
 		}
 		return dcs.EncodeStatus(old, next)
 	}
-	if c.Reuse && !c.Back { // standbys need the WAL from the start on, before they have a key
+	if c.Reuse && !c.Back { // the standbys need all WAL since the start, even before they have a member key
 		for _, name := range c.Members {
 			next.RetainSlots = append(next.RetainSlots, events.SlotName(name))
 		}

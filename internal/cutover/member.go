@@ -20,38 +20,39 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Options are what a member's part in a change is made of.
+// Options are a Member's dependencies.
 type Options struct {
 	Name    events.NodeName
 	Store   dcs.Store
 	Host    Host
 	Journal Journal
 	Log     *slog.Logger
-	// Secrets are hidden in what steps report to the store and the journal.
+	// Secrets removes secrets from what the steps write to the store and the journal.
 	Secrets *scrub.Scrubber
 }
 
 // Agent is the running state machine.
 type Agent interface {
 	Machine() cutover.Machine
-	// Reload has the settings read again.
+	// Reload makes the agent reread its settings.
 	Reload()
-	// Withdraw ends it at once and leaves PostgreSQL alone; Resign has it shut PostgreSQL down cleanly, and end.
+	// Withdraw ends the state machine at once, and leaves PostgreSQL running. Resign makes it shut PostgreSQL down
+	// cleanly, and then end.
 	Withdraw()
 	Resign() error
 }
 
-// Member takes one member's steps: Beside its state machine, then perhaps while that is Suspended.
+// Member carries out one member's steps. Use Beside while the state machine runs, and Suspended while it doesn't.
 type Member struct {
 	Options
 	note   atomic.Pointer[cutover.Note]
 	seen   atomic.Pointer[dcs.View] // nil while the cluster has never had a record
 	seenAt atomic.Int64
 	news   chan struct{}
-	// progress is that of the step at hand; nil: it has no figures.
+	// progress is the current step's progress, or nil if the step doesn't measure any.
 	progress atomic.Pointer[pgmgr.Progress]
 
-	// What follows belongs to the step at hand.
+	// Only the goroutine that takes the steps uses the following fields.
 	agent     Agent // nil while suspended
 	memory    cutover.Memory
 	waitBegan time.Time
@@ -59,13 +60,13 @@ type Member struct {
 	ended     *Return
 }
 
-// Return says how the next state machine begins.
+// Return tells the next run of the state machine how to begin.
 type Return struct {
-	// Lease has the leader key, and is to be adopted; empty: there is none.
+	// Lease holds the leader key, and must be adopted. It is empty if there is none.
 	Lease events.LeaseID
 }
 
-// again is when a step that failed is tried next, and how often the state machine is looked at.
+// again is the pause before a failed step is retried, and between two polls of the state machine.
 const again = time.Second
 
 // New reads the member's note.
@@ -79,7 +80,7 @@ func New(o Options) (*Member, error) {
 	return m, nil
 }
 
-// Note is the one on the disk.
+// Note returns the note as it is on disk.
 func (m *Member) Note() cutover.Note { return *m.note.Load() }
 
 func (m *Member) keep(edit func(*cutover.Note)) error {
@@ -97,8 +98,8 @@ func (m *Member) keep(edit func(*cutover.Note)) error {
 	return nil
 }
 
-// Passes hears of each view, and reports whether the state machine may see it. In the place of a record that can't be read
-// the noted one counts.
+// Passes receives each view, and reports whether the state machine may see it. If the view's record is unreadable, the
+// record in the note is used.
 func (m *Member) Passes(v dcs.View) bool {
 	n := m.Note()
 	if _, there := v.Get(Key); !there && n.Record.Serial == 0 && n.Draft+n.Mirror == "" && !n.Fresh && m.seen.Load() == nil {
@@ -109,7 +110,7 @@ func (m *Member) Passes(v dcs.View) bool {
 	case m.news <- struct{}{}:
 	default:
 	}
-	r, _ := Read(v) // the steps report that
+	r, _ := Read(v) // the steps report this error
 	s := cutover.Situation{Self: m.Name, Record: r, Cluster: cutover.ClusterOf(dcs.Decode(v)), Note: n}
 	return !s.Barred()
 }
@@ -119,17 +120,19 @@ func (m *Member) see(v dcs.View) {
 	m.seen.Store(&v)
 }
 
-// Beside works until ctx ends, or the state machine is made to.
+// Beside takes steps while the state machine runs. It returns when ctx ends, or when a step has ended the state
+// machine.
 func (m *Member) Beside(ctx context.Context, a Agent) {
 	m.agent = a
 	select {
 	case <-m.news:
-		_ = m.work(ctx) // the state machine finds out as well
+		_ = m.work(ctx) // the state machine sees the same error
 	case <-ctx.Done():
 	}
 }
 
-// Suspended works while no state machine runs, and returns when one may. It fails when ctx ends, and with dcs.ErrReplaced.
+// Suspended takes steps while no state machine runs, and returns when one may start. It fails if ctx ends, or with
+// dcs.ErrReplaced.
 func (m *Member) Suspended(ctx context.Context) (Return, error) {
 	m.agent, m.ended = nil, nil
 	if !m.Note().Suspended {
@@ -159,7 +162,7 @@ func (m *Member) Suspended(ctx context.Context) (Return, error) {
 	})
 }
 
-// work takes step after step. Any view may show that there is one; which, a linearizable one decides.
+// work takes one step after another. Any view can wake it, but each step is decided on a linearizable one.
 func (m *Member) work(ctx context.Context) error {
 	defer m.Journal.Close()
 	told := ""
@@ -184,7 +187,7 @@ func (m *Member) work(ctx context.Context) error {
 	return nil
 }
 
-// awaitNextTry pauses, unless the failure has led to a step that gives up.
+// awaitNextTry pauses before a retry. It doesn't pause if the next step is to give up.
 func (m *Member) awaitNextTry(ctx context.Context) {
 	if v := m.seen.Load(); v != nil && m.memory.Failures > 0 && m.memory.Failing == m.decided.Step {
 		if s, err := m.situation(*v); err == nil && m.decided.Step != cutover.AbandonReuse {
@@ -196,7 +199,8 @@ func (m *Member) awaitNextTry(ctx context.Context) {
 	routines.Pause(ctx, again)
 }
 
-// idle returns when there seems to be something else to do; while suspended, also when the store is to be asked again.
+// idle waits until the decision seems to have changed. While suspended, it also returns when it is time to reread the
+// store.
 func (m *Member) idle(ctx context.Context) {
 	for {
 		select {
@@ -211,7 +215,7 @@ func (m *Member) idle(ctx context.Context) {
 	}
 }
 
-// config is the dynamic configuration: the store's, else the noted one.
+// config returns the dynamic configuration from the store, or else from the note.
 func (m *Member) config(v dcs.View) []byte {
 	kv, _ := v.Get(dcs.KeyConfig)
 	return []byte(cmp.Or(string(kv.Value), m.Note().Config))
@@ -273,7 +277,7 @@ func (m *Member) next(ctx context.Context) error {
 	return err
 }
 
-// noteOutcome counts a step's failures, and tells the others of them.
+// noteOutcome counts a step's failures, and reports them in the record.
 func (j *job) noteOutcome(ctx context.Context, err error) {
 	mem := &j.memory
 	var ofStore storeError
@@ -281,13 +285,13 @@ func (j *job) noteOutcome(ctx context.Context, err error) {
 	case errors.Is(err, ErrOvertaken), errors.As(err, &ofStore):
 	case err == nil && mem.Failing == j.Step:
 		mem.Failing, mem.Failures, mem.Problem, mem.Refused = "", 0, "", false
-		_ = j.report(ctx, func(*cutover.Report) {}) // else the next phase clears it
+		_ = j.report(ctx, func(*cutover.Report) {}) // if this fails, the next phase clears the report
 	case err != nil:
 		if mem.Failing != j.Step {
 			mem.Failing, mem.Failures = j.Step, 0
 		}
 		mem.Failures, mem.Problem, mem.Refused = mem.Failures+1, err.Error(), errors.Is(err, pgmgr.ErrRefused)
-		// the log has it too
+		// If this fails, the error is still in the log.
 		_ = j.report(ctx, func(r *cutover.Report) { r.Problem, r.Failures = fmt.Sprintf("%s: %v", j.Step, err), mem.Failures })
 	}
 }

@@ -26,7 +26,7 @@ func (p Postgres) ReadNote() (cutover.Note, error) {
 		err = json.Unmarshal(b, &n)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return cutover.Note{}, fmt.Errorf("read %s, which tells of the last upgrade or restore: %w", path, err)
+		return cutover.Note{}, fmt.Errorf("read %s, which records the last upgrade or restore: %w", path, err)
 	}
 	return n, nil
 }
@@ -40,8 +40,8 @@ func (p Postgres) WriteNote(n cutover.Note) error {
 	return atomicfile.Write(filepath.Join(p.RunDir, noteName), b, 0o600)
 }
 
-// binDir is the directory of the programs that fit the data: the configured one wherever that does. Of file only BinDir,
-// BinName and DataDir count.
+// binDir returns the directory of the PostgreSQL binaries that match the data's version. It prefers the configured one.
+// It reads only BinDir, BinName and DataDir of file.
 func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 	major := file.DataMajor()
 	if major == 0 {
@@ -57,7 +57,8 @@ func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 	return dir
 }
 
-// WithPrograms is a member's configuration with the programs that fit its data. With an error it is c.
+// WithPrograms returns a member's configuration with the PostgreSQL binaries that match its data. On an error it
+// returns c.
 func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error) {
 	p := c.Postgres
 	if p.DataDir == "" {
@@ -70,8 +71,8 @@ func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error)
 	return c, err
 }
 
-// Adjust keeps a member away from backups and archived WAL of the old data until the change is finished, and keeps
-// applications out while it is held.
+// Adjust changes PostgreSQL's configuration during a change. Until the change is finished, the member must not use
+// backups or archived WAL of the old data. During a --hold, applications are kept out.
 func Adjust(n cutover.Note, cfg *pgmgr.Config) {
 	c := n.Record.Change
 	if cfg.Held = n.Held(); c.Back || !c.Open() || n.Has.ID != c.To.ID {

@@ -22,10 +22,10 @@ type Postgres struct {
 	Log       *slog.Logger
 }
 
-// Keeper is the server's parent.
+// Keeper is the connection to the keeper, which is the postmaster's parent.
 type Keeper interface {
 	pgmgr.Postmaster
-	// Attach connects to it, and puts it in charge of a server that runs.
+	// Attach connects to the keeper, and makes it adopt a running server.
 	Attach(ctx context.Context) error
 }
 
@@ -61,7 +61,7 @@ type server struct {
 	host Postgres
 	note cutover.Note
 	cfg  pgmgr.Config
-	// configured is the file's bin_dir, which cfg has only if it fits the data.
+	// configured is the file's bin_dir. cfg has the same only if it matches the data's version.
 	configured string
 }
 
@@ -79,7 +79,7 @@ func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has
 	}
 	dir, _ := s.Shelf(has)
 	if _, err := os.Lstat(dir); err == nil {
-		found.Refuse("today's data is to be kept in %s, which is there already: move it elsewhere", dir)
+		found.Refuse("the current data would be kept in %s, which already exists: move it elsewhere", dir)
 	}
 	if p.Hold {
 		s.CheckHold(&found)
@@ -87,7 +87,7 @@ func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has
 	return found
 }
 
-// checkpointTimeout is how long the checkpointer may stand still. A restore has to work with a primary that hangs.
+// checkpointTimeout is how long the checkpointer may make no progress. A restore must also work if the primary hangs.
 const checkpointTimeout = 30 * time.Second
 
 func (s *server) Checkpoint(ctx context.Context) error {
@@ -99,7 +99,7 @@ func (s *server) Stop(ctx context.Context, ledLast bool) error {
 		return err
 	}
 	if s.cfg.Held {
-		return nil // nothing of it belongs in the archive
+		return nil // WAL written during a hold must not be archived
 	}
 	if err := s.FinishArchiving(ctx, ledLast); err != nil {
 		s.host.Log.Error("WAL on this member is not archived, so a restore can't reach it", "err", err)
@@ -124,7 +124,7 @@ func (s *server) Upgrade(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge)
 	}
 	if err := s.WriteSeed(ctx, c.To.ID, g); err != nil {
 		s.host.Log.Warn("the standbys can't reuse their files, and are reinitialized", "err", err)
-		result.Control = "" // nor can the links be undone
+		result.Control = "" // the links can't be undone either
 	}
 	return result, ctx.Err()
 }

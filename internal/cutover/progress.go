@@ -14,16 +14,16 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Standing is what a member tells of itself while it is suspended.
+// Standing is a member's status while it is suspended.
 type Standing struct {
-	// What is a sentence, Why the step at hand, and Do what the operator should do.
+	// What is a sentence about the situation, Why describes the current step, and Do says what the operator should do.
 	What, Why, Do string
-	// View is the last that it has Seen; nil: none yet.
+	// View is the last view of the store, or nil. Seen is when it was received.
 	View *events.ClusterView
 	Seen events.Instant
 }
 
-// Standing may be asked from any goroutine.
+// Standing returns the member's status. It may be called from any goroutine.
 func (m *Member) Standing() (s Standing) {
 	r := m.Note().Record
 	if v := m.seen.Load(); v != nil {
@@ -34,7 +34,7 @@ func (m *Member) Standing() (s Standing) {
 	}
 	c := &r.Change
 	s.What, s.Why = fmt.Sprintf("%s is suspended for regent %s.", m.Name, c.Kind), c.Progress()
-	s.Do = fmt.Sprintf("Wait: it goes on by itself. `regent %s --resume` watches it, and `--revert` goes back.", c.Kind)
+	s.Do = fmt.Sprintf("Wait: it continues by itself. `regent %s --resume` shows its progress, and `--revert` undoes it.", c.Kind)
 	who := m.Name
 	if c.Halts() {
 		s.What = fmt.Sprintf("The cluster is stopped for regent %s.", c.Kind)
@@ -50,17 +50,19 @@ func (m *Member) Standing() (s Standing) {
 		s.Why += "; " + more
 	}
 	if report.Stuck() {
-		s.Do = fmt.Sprintf("This step keeps failing on %s: fix the cause there, and the agent goes on. "+
+		s.Do = fmt.Sprintf("This step keeps failing on %s: fix the cause there, and the agent continues. "+
 			"If that can't be done, see `regent %s --revert`.", who, c.Kind)
 	}
 	return s
 }
 
-// Progress is how far the step at hand is; nil: it has no figures. It may be asked from any goroutine.
+// Progress returns the current step's progress, or nil if the step doesn't measure any. It may be called from any
+// goroutine.
 func (m *Member) Progress() *pgmgr.Progress { return m.progress.Load() }
 
-// telling reports how far work is while it runs. A look at many files takes its time, so looks get a tenth of it at most.
-func (j *job) telling(ctx context.Context, look func() pgmgr.Headway, work func() error) error {
+// withProgress runs work, and reports its progress meanwhile. Measuring many files is slow, so it spends at most a
+// tenth of the time on that.
+func (j *job) withProgress(ctx context.Context, look func() pgmgr.Headway, work func() error) error {
 	defer j.progress.Store(nil)
 	var teller sync.WaitGroup
 	defer teller.Wait()
@@ -84,7 +86,8 @@ func (j *job) telling(ctx context.Context, look func() pgmgr.Headway, work func(
 	return work()
 }
 
-// pace knows the last look, and the last before the step at hand had done anything: from that its rate follows.
+// pace computes a step's rate. It keeps the last measurement, and the time of the last one before the step had done
+// anything.
 type pace struct {
 	last      pgmgr.Headway
 	at, began time.Time

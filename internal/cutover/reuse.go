@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// The steps by which a standby makes its new data of its own relation files, after an upgrade with links.
+// These steps let a standby build its new data from its own relation files, after an upgrade with --link.
 
 func (j *job) mirror(ctx context.Context) error {
 	generation := j.change.To.ID
@@ -20,7 +20,7 @@ func (j *job) mirror(ctx context.Context) error {
 		return err
 	}
 	var g pgmgr.Gauge
-	if err := j.telling(ctx, g.Look, func() error { return j.pg.MirrorRelations(ctx, generation, &g) }); err != nil {
+	if err := j.withProgress(ctx, g.Look, func() error { return j.pg.MirrorRelations(ctx, generation, &g) }); err != nil {
 		return err
 	}
 	j.memory.Mirrored = !j.forProposal()
@@ -44,15 +44,15 @@ func (j *job) reuse(ctx context.Context) error {
 	}
 	var err error
 	if o.KeepOld {
-		err = j.keep(func(n *cutover.Note) { n.Mirror = o.To }) // it makes one if there is none
+		err = j.keep(func(n *cutover.Note) { n.Mirror = o.To }) // ReuseFiles creates a mirror if there is none
 	} else {
-		err = j.report(ctx, func(r *cutover.Report) { r.Lacks = true }) // first, so that nobody goes back to this member (S51)
+		err = j.report(ctx, func(r *cutover.Report) { r.Lacks = true }) // first, so that no revert picks this member (S51)
 	}
 	if err != nil {
 		return err
 	}
 	var g pgmgr.Gauge
-	if err := j.telling(ctx, g.Look, func() error { return j.pg.ReuseFiles(ctx, o, &g) }); err != nil {
+	if err := j.withProgress(ctx, g.Look, func() error { return j.pg.ReuseFiles(ctx, o, &g) }); err != nil {
 		return err
 	}
 	if err := j.report(ctx, func(r *cutover.Report) { r.Reused = true }); err != nil {

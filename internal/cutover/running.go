@@ -13,8 +13,8 @@ import (
 
 // The steps that a member takes while its state machine runs.
 
-// glance is how often a step looks at the state machine that it waits for.
-const glance = 20 * time.Millisecond
+// pollEvery is how often a step polls the state machine that it waits for.
+const pollEvery = 20 * time.Millisecond
 
 func (j *job) check(ctx context.Context) error {
 	p := j.situation.Record.Proposed
@@ -35,7 +35,7 @@ func (j *job) check(ctx context.Context) error {
 	return j.report(ctx, func(r *cutover.Report) { r.Findings = &found })
 }
 
-// checkpoint only shortens the outage, so its failure keeps nothing from going on.
+// checkpoint only shortens the outage, so its failure is ignored.
 func (j *job) checkpoint(ctx context.Context) error {
 	if err := j.pg.Checkpoint(ctx); err != nil {
 		j.Log.Warn("no checkpoint before the stop", "err", err)
@@ -49,7 +49,8 @@ func (j *job) suspend(context.Context) error {
 	return nil
 }
 
-// resign writes out what it can while clients are still served, so that the outage is counted from the stop.
+// resign makes the leader shut down. It first runs a checkpoint while clients are still served, so that the outage
+// begins only with the stop.
 func (j *job) resign(ctx context.Context) error {
 	if j.situation.Machine.Serves {
 		if err := j.pg.Checkpoint(ctx); err != nil {
@@ -67,17 +68,18 @@ func (j *job) resign(ctx context.Context) error {
 
 func (j *job) await(ctx context.Context, until func(cutover.Machine) bool) error {
 	for ctx.Err() == nil && !until(j.agent.Machine()) {
-		routines.Pause(ctx, glance)
+		routines.Pause(ctx, pollEvery)
 	}
 	return context.Cause(ctx)
 }
 
 func (j *job) settle(context.Context) error { return j.keep(func(n *cutover.Note) { n.Fresh = false }) }
 
-// awaitStart takes as long as the start does, and fails with it. It gives way when the record has to be written back.
+// awaitStart waits for PostgreSQL's start, and fails if that fails. It returns early if the record must be written back
+// to the store.
 func (j *job) awaitStart(ctx context.Context) error {
 	began, trouble := time.Now(), ""
-	err := j.telling(ctx, func() pgmgr.Headway {
+	err := j.withProgress(ctx, func() pgmgr.Headway {
 		if time.Since(began) < 2*again || j.situation.Memory.Failing == j.Step {
 			return pgmgr.Headway{}
 		}
@@ -96,7 +98,8 @@ func (j *job) awaitStart(ctx context.Context) error {
 	return err
 }
 
-// storeHasMoved: the last view has another record than the step was decided on, or bars this member.
+// storeHasMoved reports whether the latest view has a different record than the step was decided on, or bars this
+// member.
 func (j *job) storeHasMoved() bool {
 	v := *j.seen.Load()
 	if v.Revision == j.view.Revision {
@@ -120,14 +123,15 @@ func (j *job) announce(ctx context.Context) error {
 	return j.update(ctx, func(r *cutover.Record) { r.Started(up, time.Now()) })
 }
 
-// tidy tells what is kept here, and removes it if the operator has finished the change knowing of this member (S51).
+// tidy reports the retained data directories. It deletes them if the operator has finished the change, and this member
+// took part in it (S51).
 func (j *job) tidy(ctx context.Context) error {
 	if j.change.Phase == cutover.Finished && slices.Contains(j.change.Members, j.Name) {
 		if err := errors.Join(j.pg.ClearShelves(), j.pg.DropSeed()); err != nil {
 			return err
 		}
 	}
-	if j.agent != nil && !j.situation.Note.Held() { // so that a command that opens the cluster returns when clients can connect
+	if j.agent != nil && !j.situation.Note.Held() { // so that --open returns only when clients can connect
 		if err := j.await(ctx, func(m cutover.Machine) bool { return !m.Serves || !j.pg.HoldsClients() || j.storeHasMoved() }); err != nil {
 			return err
 		}
@@ -144,7 +148,7 @@ func (j *job) tidy(ctx context.Context) error {
 
 func (j *job) analyze(ctx context.Context) error {
 	var g pgmgr.Gauge
-	if err := j.telling(ctx, g.Look, func() error { return j.pg.Analyze(ctx, &g) }); err != nil {
+	if err := j.withProgress(ctx, g.Look, func() error { return j.pg.Analyze(ctx, &g) }); err != nil {
 		return err
 	}
 	return j.update(ctx, func(r *cutover.Record) {
@@ -154,7 +158,7 @@ func (j *job) analyze(ctx context.Context) error {
 }
 
 func (j *job) watchCopy(ctx context.Context) error {
-	err := j.telling(ctx, func() pgmgr.Headway {
+	err := j.withProgress(ctx, func() pgmgr.Headway {
 		return pgmgr.Headway{Step: "copying", Bytes: j.pg.DataBytes(), Of: j.change.Bytes}
 	}, func() error {
 		return j.await(ctx, func(m cutover.Machine) bool { return !m.Copies || j.storeHasMoved() })

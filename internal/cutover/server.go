@@ -10,36 +10,37 @@ import (
 
 // Host is a member's disk and PostgreSQL.
 type Host interface {
-	// ReadNote is zero without one. WriteNote replaces it durably, in one step.
+	// ReadNote returns the zero Note if there is none. WriteNote replaces the note durably and atomically.
 	ReadNote() (cutover.Note, error)
 	WriteNote(cutover.Note) error
-	// Control is a checksum of the data directory's control file; empty: it can't be read.
+	// Control returns a checksum of the data directory's control file, or "" if that is unreadable.
 	Control() string
-	// Settings are the member's under a dynamic configuration.
+	// Settings returns the member's settings under a dynamic configuration.
 	Settings(config []byte) (events.Settings, error)
-	// Server is the one for the data that is there now.
+	// Server returns the Server for the current data directory.
 	Server(ctx context.Context, config []byte, n cutover.Note) (Server, error)
 }
 
-// Server is what the steps do to PostgreSQL and its files. Any call may be cut short, and is completed by the same call.
+// Server is what the steps do to PostgreSQL and its files. Any call may be interrupted. Repeating the call completes
+// it.
 type Server interface {
 	Check(ctx context.Context, p *cutover.Change, primary bool, has string) events.Findings
 	Checkpoint(ctx context.Context) error
-	// CatchUp returns when a standby has replayed the WAL that it has, or gets no further.
+	// CatchUp returns when a standby has replayed all its WAL, or makes no more progress.
 	CatchUp(ctx context.Context)
-	// Stop also archives what is left, which includes a primary's own WAL if it led last.
+	// Stop also archives the remaining WAL. That includes a primary's own WAL if it was the last leader.
 	Stop(ctx context.Context, ledLast bool) error
 	Reach(ctx context.Context) cutover.Reach
 
-	// Upgrade leaves the new data on its shelf. Restore makes it in the data directory.
+	// Upgrade builds the new data in a retained directory (see Shelf). Restore builds it in the data directory.
 	Upgrade(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge) (cutover.Made, error)
 	Restore(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge) (cutover.Made, error)
 	ScrapUpgrade(ctx context.Context, generation string) error
 	UndoLinks(ctx context.Context, from, to string) (bool, error)
 
-	// Programs are the directories of the programs for the data that is here, and for a generation, by major version.
+	// Programs returns the directories of the binaries for the current data and for a generation, by major version.
 	Programs(ctx context.Context, g cutover.Generation) (map[int]string, error)
-	// Stamp is the generation that the data directory says it is of.
+	// Stamp returns the generation that is recorded in the data directory.
 	Stamp() string
 	Shelve(ctx context.Context, generation string) error
 	Unshelve(generation string) error

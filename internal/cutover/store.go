@@ -15,16 +15,16 @@ import (
 // Key holds the record. Patroni ignores it.
 const Key = "regent/changeover"
 
-// callWithin bounds a read of the store, or a write with the reads that it takes.
+// callWithin is the timeout for a read of the store, or for a write including its reads.
 const callWithin = 10 * time.Second
 
-// ErrOvertaken: somebody has decided something else since the record was read.
+// ErrOvertaken means that the record has a newer decision than the one that was read.
 var ErrOvertaken = errors.New("the cluster has gone on meanwhile")
 
 // validID matches what may become part of a directory's name.
 var validID = regexp.MustCompile(`^[0-9a-z-]*$`)
 
-// Read finds the record in a view; without one it is zero.
+// Read returns the record in a view, or the zero Record if there is none.
 func Read(v dcs.View) (cutover.Record, error) {
 	var r cutover.Record
 	kv, ok := v.Get(Key)
@@ -39,13 +39,13 @@ func Read(v dcs.View) (cutover.Record, error) {
 		ids += r.Proposed.To.ID
 	}
 	if !validID.MatchString(ids) {
-		return cutover.Record{}, fmt.Errorf("read the key %s: it names a generation that can't be one", Key)
+		return cutover.Record{}, fmt.Errorf("read the key %s: it has an invalid generation id", Key)
 	}
 	return r, nil
 }
 
-// Update edits the record as it is now, unless its serial is another: ErrOvertaken. edit may be called several times, and may
-// add to the transaction. Other errors are edit's or the store's.
+// Update edits the current record. It returns ErrOvertaken if the record's serial differs from the given one. edit may
+// be called several times, and may add to the transaction. Other errors come from edit or the store.
 func Update(ctx context.Context, s dcs.Store, serial int64, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callWithin)
 	defer cancel()
@@ -78,8 +78,9 @@ func Update(ctx context.Context, s dcs.Store, serial int64, edit func(*cutover.R
 	}
 }
 
-// Bar makes a transaction hold only under the leader of the view, and void every try for the leader key that was
-// judged before it: those are guarded by the config key's version.
+// Bar makes a transaction conditional on the view's leader key. The transaction also changes the config key's version.
+// That defeats every attempt to take the leader key that was decided earlier, because those are guarded by that
+// version.
 func Bar(v dcs.View, t *dcs.Txn) {
 	t.Guards = append(t.Guards, asRead(v, dcs.KeyLeader), asRead(v, dcs.KeyConfig))
 	if kv, ok := v.Get(dcs.KeyConfig); ok {
@@ -87,7 +88,7 @@ func Bar(v dcs.View, t *dcs.Txn) {
 	}
 }
 
-// respaced is the same JSON in other bytes, without which Consul keeps a key's version.
+// respaced returns the same JSON with different bytes. Consul keeps a key's version if its bytes don't change.
 func respaced(value []byte) []byte {
 	if n := len(value); n > 0 && value[n-1] == ' ' {
 		return value[:n-1]

@@ -53,7 +53,8 @@ func initialize(id events.SystemID) dcs.Write {
 	return dcs.Write{Key: dcs.KeyInitialize, Value: dcs.EncodeInitialize(id), Delete: !id.Valid()}
 }
 
-// proceed ends the phase in which the members leave. Last was not barred in it, and may be trying for the leader key.
+// proceed ends the phase in which the members leave. The last leader was not barred in that phase, and may be trying to
+// take the leader key.
 func (j *job) proceed(ctx context.Context) error {
 	return j.commit(ctx, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
 		view := dcs.Decode(v)
@@ -63,7 +64,7 @@ func (j *job) proceed(ctx context.Context) error {
 		Bar(v, t)
 		t.Writes = append(t.Writes, initialize(cutover.Closed))
 		saved := map[string]string{}
-		for _, key := range describing() {
+		for _, key := range generationKeys() {
 			if kv, ok := v.Get(key); ok {
 				saved[key] = string(kv.Value)
 			}
@@ -79,13 +80,13 @@ func (j *job) build(ctx context.Context) error {
 		if err := j.keep(func(n *cutover.Note) { n.Draft = c.To.ID }); err != nil {
 			return err
 		}
-	} else if work = Server.Restore; j.Note().Has.ID != c.To.ID { // methods are configured to fill the data directory itself
+	} else if work = Server.Restore; j.Note().Has.ID != c.To.ID { // restore methods are configured to write to the data directory itself
 		if err := j.exchangeFor(ctx, c.To); err != nil {
 			return err
 		}
 	}
 	var g pgmgr.Gauge
-	return j.telling(ctx, g.Look, func() error {
+	return j.withProgress(ctx, g.Look, func() error {
 		made, err := work(j.pg, ctx, c, &g)
 		if err != nil {
 			return err
@@ -95,14 +96,14 @@ func (j *job) build(ctx context.Context) error {
 }
 
 func (j *job) adopt(ctx context.Context) error {
-	return j.unled(ctx, func(r *cutover.Record) []dcs.Write {
+	return j.updateWithoutLeader(ctx, func(r *cutover.Record) []dcs.Write {
 		r.Built(*j.situation.Note.Made, time.Now())
 		return nil
 	})
 }
 
 func (j *job) goBack(ctx context.Context) error {
-	j.Log.Error("the new data could not be made or started; the cluster goes back to the old", "err", j.Why)
+	j.Log.Error("the new data could not be built or started; the cluster goes back to the old data", "err", j.Why)
 	return j.update(ctx, func(r *cutover.Record) { r.Failed(j.Why, time.Now()) })
 }
 
@@ -114,20 +115,21 @@ func (j *job) exchange(ctx context.Context) error {
 		if undone, err := j.pg.UndoLinks(ctx, j.change.From.ID, j.change.To.ID); err != nil {
 			return err
 		} else if !undone {
-			return errors.New("the new data has been started by hand, which has used up the old: give --revert --member with a standby")
+			return errors.New("the new data has been started by hand, so the old data is unusable: run --revert with --member and a standby")
 		}
 	}
 	return j.exchangeFor(ctx, j.situation.Record.Generation)
 }
 
-// exchangeFor shelves the data, and takes the generation from its shelf. Without one the directory is left empty.
+// exchangeFor moves the current data to a retained directory, and moves generation g into its place. If g is not
+// retained here, the data directory is left empty.
 func (j *job) exchangeFor(ctx context.Context, g cutover.Generation) error {
 	if j.Note().Next == nil {
 		programs, err := j.pg.Programs(ctx, g)
 		if err != nil {
 			return err
 		}
-		there := g.ID != "" && j.pg.Stamp() == g.ID // the member has lost its note, or was copied by hand
+		there := g.ID != "" && j.pg.Stamp() == g.ID // the member has lost its note, or the data was copied by hand
 		err = j.keep(func(n *cutover.Note) {
 			n.Next, n.Shelved, n.Draft, n.Reusing = &g, there, "", !there && j.situation.MayReuse()
 			maps.Copy(n.Programs, programs)
@@ -150,8 +152,9 @@ func (j *job) exchangeFor(ctx context.Context, g cutover.Generation) error {
 	return j.keep(func(n *cutover.Note) { n.Has, n.Next, n.Shelved = g, nil, false })
 }
 
-// lead makes the store describe the data that counts, and hands the leader key to this member's next state machine. So a
-// primary's data is started as that, and never meets the other generation's archive in a recovery.
+// lead updates the store to describe the active generation, and takes the leader key for this member's next run of the
+// state machine. A primary's data is therefore started as a primary, and never reads the other generation's archive in
+// a recovery.
 func (j *job) lead(ctx context.Context) error {
 	c, system := j.change, j.situation.Record.Generation.System
 	if !c.Races() {
@@ -164,12 +167,12 @@ func (j *job) lead(ctx context.Context) error {
 		return err
 	}
 	for writes := range slices.Chunk(openingKeys(c, set.Slots), dcs.MaxTxnKeys-1) {
-		if err := j.unled(ctx, func(*cutover.Record) []dcs.Write { return writes }); err != nil {
+		if err := j.updateWithoutLeader(ctx, func(*cutover.Record) []dcs.Write { return writes }); err != nil {
 			return err
 		}
 	}
 	if c.Races() {
-		return j.unled(ctx, func(r *cutover.Record) []dcs.Write {
+		return j.updateWithoutLeader(ctx, func(r *cutover.Record) []dcs.Write {
 			r.Started(time.Time{}, time.Now())
 			return []dcs.Write{initialize(system)}
 		})
@@ -182,7 +185,7 @@ func (j *job) lead(ctx context.Context) error {
 	if err != nil {
 		return ofStore(err)
 	}
-	err = j.unled(ctx, func(*cutover.Record) []dcs.Write {
+	err = j.updateWithoutLeader(ctx, func(*cutover.Record) []dcs.Write {
 		return []dcs.Write{initialize(system), {Key: dcs.KeyLeader, Value: []byte(j.Name), Lease: lease.ID}}
 	})
 	if err == nil {

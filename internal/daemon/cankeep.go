@@ -11,23 +11,24 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// canKeep refuses a new member that doesn't fit into the cluster. Nothing in the dynamic configuration keeps a member out that was
-// here before: the embedded store needs its agents, also to have that repaired. The agent tells what is wrong, and stands aside.
-func (d *daemon) canKeep(v events.ClusterView) error {
+// checkMayJoin refuses a new member that doesn't fit into the cluster. The dynamic configuration never keeps an
+// existing member out: the embedded store needs its agents, also to repair that configuration. Such an agent logs the
+// problem and keeps running.
+func (d *daemon) checkMayJoin(v events.ClusterView) error {
 	if err := d.nameFits(v); err != nil || !d.newcomer.Load() {
 		return err
 	}
 	return config.KeptByAll(v.Config.Raw, v.Members, d.local.Name)
 }
 
-// nameFits refuses a new member with a name or password that would arrive somewhere as another one. A member that was here
-// before is only told: it may have got along with that for years.
+// nameFits refuses a new member whose name or password would be altered or confused somewhere. For an existing member
+// it only logs an error, because that member may have worked like this for years.
 func (d *daemon) nameFits(v events.ClusterView) error {
 	own, _ := v.Member(d.local.Name)
 	former := d.hasData() || own.State == "running"
-	err := d.tellsApart(v)
+	err := d.checkNameIsDistinct(v)
 	if err == nil {
-		// The slot is evidence only if no other member has it.
+		// A retained slot shows that this member existed before, but only if no other member has the same slot name.
 		err = config.RefuseUnfit(d.local, v.Initialize.Version != 0)
 		former = former || err != nil && slices.Contains(v.Status.RetainSlots, fsm.SlotName(d.local.Name))
 	}
@@ -39,7 +40,8 @@ func (d *daemon) nameFits(v events.ClusterView) error {
 	return err
 }
 
-// newVoterFits refuses a new member of the embedded store before that is opened: its raft directory would keep the name for good.
+// newVoterFits checks a new member of the embedded store before the store is opened, because the raft directory would
+// keep a bad name permanently.
 func (d *daemon) newVoterFits() error {
 	if found, _ := os.ReadDir(d.local.Raft.DataDir); d.local.Store != "raft" || len(found) > 0 || d.hasData() {
 		return nil
@@ -47,9 +49,10 @@ func (d *daemon) newVoterFits() error {
 	return config.RefuseUnfit(d.local, true)
 }
 
-// tellsApart: only one of two members can stream through a slot, and names that differ in case or
-// punctuation alone give one. synchronous_standby_names ignores case.
-func (d *daemon) tellsApart(v events.ClusterView) error {
+// checkNameIsDistinct fails if PostgreSQL would confuse this member's name with another's. Names that differ only in
+// case or punctuation get the same slot, and only one member can stream through a slot. synchronous_standby_names
+// ignores case.
+func (d *daemon) checkNameIsDistinct(v events.ClusterView) error {
 	name, slot := d.local.Name, fsm.SlotName(d.local.Name)
 	for _, m := range v.Members {
 		switch {
@@ -65,22 +68,22 @@ func (d *daemon) tellsApart(v events.ClusterView) error {
 	return nil
 }
 
-// copyFits looks again before a new member's first copy: one that started at the same time wasn't
-// there yet when it did.
+// copyFits repeats the check before a new member's first copy. A member that started at the same time was not yet
+// visible at the first check.
 func (d *daemon) copyFits(v events.ClusterView) error {
 	if !d.newcomer.Swap(false) {
 		return nil
 	}
-	return d.tellsApart(v)
+	return d.checkNameIsDistinct(v)
 }
 
-// usesSlots: a slot for each member is the default.
+// usesSlots reports whether each member gets a slot, which is the default.
 func usesSlots(v events.ClusterView) bool {
 	shared, _ := config.ParseDynamic(v.Config.Raw)
 	return shared.UseSlots
 }
 
-// hasData: there is a data directory with something in it.
+// hasData reports whether the data directory exists and is not empty.
 func (d *daemon) hasData() bool {
 	found, err := os.ReadDir(d.local.Postgres.DataDir)
 	return err == nil && len(found) > 0

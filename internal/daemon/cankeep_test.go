@@ -35,12 +35,12 @@ func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 		if shared != "" {
 			v.Config = events.DynamicConfig{Version: 3, Raw: json.RawMessage(shared)}
 		}
-		err := d.canKeep(v)
+		err := d.checkMayJoin(v)
 		if refused == "" && err != nil || refused != "" && (err == nil || !strings.Contains(err.Error(), refused)) {
 			t.Errorf("%s: %v", shared, err)
 		}
 		v.Members = append(v.Members, events.Member{Name: local.Name, State: "running"})
-		if err := d.canKeep(v); err != nil {
+		if err := d.checkMayJoin(v); err != nil {
 			t.Errorf("%s keeps out a member that was here before: %v", shared, err)
 		}
 	}
@@ -78,7 +78,7 @@ func TestNamesThatPostgresCantTellApart(t *testing.T) {
 		d, _, log := running(t)
 		d.local.Name, d.local.Postgres.DataDir = c.name, filepath.Join(t.TempDir(), "data")
 		log.Reset()
-		err := d.canKeep(c.v)
+		err := d.checkMayJoin(c.v)
 		if c.want == "" && (err != nil || log.Len() > 0) || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("a new %s: %v %s", c.name, err, log)
 		}
@@ -88,7 +88,7 @@ func TestNamesThatPostgresCantTellApart(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(d.local.Postgres.DataDir, "base"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		err = d.canKeep(c.v)
+		err = d.checkMayJoin(c.v)
 		if err = errors.Join(err, d.copyFits(others("PG01"))); err != nil ||
 			strings.Contains(log.String(), c.want) == (c.want == "") && c.want != "" {
 			t.Errorf("a former %s: %v %s", c.name, err, log)
@@ -117,7 +117,7 @@ func TestAnUnfitNameStaysWhileItsSlotIsKept(t *testing.T) {
 	d, _, log := running(t)
 	d.local.Name, d.local.Postgres.DataDir = "n2,dc1", filepath.Join(t.TempDir(), "data")
 	v := events.ClusterView{Status: events.Status{RetainSlots: []string{events.SlotName(d.local.Name)}}}
-	if err := d.canKeep(v); err != nil || !strings.Contains(log.String(), "contains a comma") {
+	if err := d.checkMayJoin(v); err != nil || !strings.Contains(log.String(), "contains a comma") {
 		t.Errorf("%v: %s", err, log)
 	}
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// CheckStart says whether an agent would start. A port that this member's own agent or
-// PostgreSQL uses is no obstacle: the one would let go of it, the other be taken in charge.
+// CheckStart reports whether an agent would start. A port in use by this member's own agent or PostgreSQL is not an
+// error: the agent would release its port, and PostgreSQL would be adopted.
 func CheckStart(ctx context.Context, path string) error {
 	d, err := prepare(path, handover{}, nil)
 	if err != nil {
 		return err
 	}
-	defer d.logs.Close() // which writes the warnings out
-	// An agent asks its new binary before an upgrade. A login that fails is no reason to keep the old one.
+	defer d.logs.Close() // flushes the warnings
+	// An agent runs this check on its new binary before an upgrade. A failing login is no reason to keep the old binary.
 	o, forUpgrade := d.hostOptions(), false
 	if holder, err := agent.FindHolder(ctx, d.local.Postgres.DataDir); err == nil {
 		o.IgnorePorts, forUpgrade = true, holder.PID == os.Getppid()
-		_ = holder.Close() // it was only to be found
+		_ = holder.Close() // only its pid was needed
 	}
 	runs := d.serverRuns(ctx)
 	o.IgnorePorts = o.IgnorePorts || runs
@@ -43,7 +43,7 @@ func CheckStart(ctx context.Context, path string) error {
 	return d.checkServer(ctx)
 }
 
-// checkServer says whether the agent could work with the PostgreSQL that runs.
+// checkServer reports whether the agent could manage the running PostgreSQL.
 func (d *daemon) checkServer(ctx context.Context) error {
 	set, pg, _, err := agent.Translate(d.local, nil, false)
 	if err != nil {
@@ -62,18 +62,18 @@ func (d *daemon) checkServer(ctx context.Context) error {
 	return errors.Join(wrong...)
 }
 
-// checkHost refuses to start where PostgreSQL could not be started, before anything is
-// touched. Beside a PostgreSQL that runs there is nothing to refuse: it needs its agent.
+// checkHost refuses to start, before anything is changed, if PostgreSQL could not be started on this host. If
+// PostgreSQL is already running it only logs the problem, because a running server needs its agent.
 func (d *daemon) checkHost(ctx context.Context) error {
 	runs := d.serverRuns(ctx)
 	o := d.hostOptions()
-	o.IgnorePorts = runs || d.cutoverDone != nil || d.migration != nil // whose store is open, and has its port
+	o.IgnorePorts = runs || d.cutoverDone != nil || d.migration != nil // the previous run's store is still open, and uses its port
 	problems := config.CheckHost(d.local, o)
 	if err := config.Errors(problems); err != nil {
 		if !runs {
 			return err
 		}
-		d.log.Error("PostgreSQL runs and could not be started again as it is configured: fix this before it has to be", "err", err)
+		d.log.Error("PostgreSQL is running, but could not be restarted with this configuration: fix that before its next restart", "err", err)
 	}
 	d.warn(problems)
 	return nil
@@ -100,8 +100,8 @@ func (d *daemon) keeperGuards(ctx context.Context) bool {
 	return err == nil && st.Alive
 }
 
-// advised adds what an operator can do to the errors of a start that come from the system.
-func advised(err error, denied string) error {
+// withAdvice adds advice for the operator to DNS and permission errors. denied is the advice for a permission error.
+func withAdvice(err error, denied string) error {
 	var dns *net.DNSError
 	switch {
 	case err == nil:
@@ -114,8 +114,8 @@ func advised(err error, denied string) error {
 	return err
 }
 
-// ownRunDir refuses a run directory whose keeper guards other data: the agent could
-// never start PostgreSQL from there. A keeper that does not answer is the agent's business.
+// ownRunDir refuses a run directory whose keeper manages another data directory, because the agent could never start
+// PostgreSQL through it. A keeper that doesn't answer is dealt with later, by the agent.
 func ownRunDir(ctx context.Context, runDir, dataDir string) error {
 	look, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()

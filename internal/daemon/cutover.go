@@ -25,10 +25,11 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// A major upgrade or a restore as the process sees it. The agent's run ends, the member takes its steps alone, and the
-// process re-creates everything around the data that counts then. The store stays open all along: it may be a voter.
+// This file is the process's side of a major upgrade or a restore. The agent's run ends, and the member carries out the
+// steps without it. Then the process reassembles the agent for the new data. The store stays open throughout, because
+// it may be a voter.
 
-// errSuspended is the cause with which the loop is ended for that.
+// errSuspended is the cause with which the agent's loop is ended for an upgrade or restore.
 var errSuspended = errors.New("the cluster's data is being replaced")
 
 // cutoverReturn is what the run before a major upgrade or a restore hands to the run after it.
@@ -37,7 +38,8 @@ type cutoverReturn struct {
 	store dcs.Store
 }
 
-// activeConfig is the file with the DCS that the cluster uses now, and the PostgreSQL binaries of the data's version.
+// activeConfig returns the file's configuration, with the DCS that the cluster uses now and the PostgreSQL binaries for
+// the data's version.
 func (d *daemon) activeConfig(file *config.Config) (*config.Config, error) {
 	c, err := d.moved.InForce(file)
 	if err != nil {
@@ -46,7 +48,7 @@ func (d *daemon) activeConfig(file *config.Config) (*config.Config, error) {
 	return cutover.WithPrograms(context.Background(), c)
 }
 
-// serve runs the agent, and the steps for which it has to end.
+// serve runs the agent, and the steps of an upgrade or restore that need the agent suspended.
 func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	host := cutover.Postgres{
 		RunDir: d.local.Regent.RunDir, DataDir: d.local.Postgres.DataDir, Keeper: d.keeper, Log: d.log,
@@ -67,7 +69,7 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 		return result{err: err}
 	}
 	if dir := d.local.Postgres.BinDir; dir != d.file.Postgres.BinDir {
-		d.log.Warn("postgresql.bin_dir names another version than the data's; the directory that pg-upgrade left is used: write it into the file",
+		d.log.Warn("postgresql.bin_dir doesn't match the data's version; using the directory from pg-upgrade: put that one into the file",
 			"bin_dir", dir)
 	}
 	if d.cutover.Note().Fresh {
@@ -80,7 +82,7 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	if d.cutover.Note().Suspended {
 		over, cancel := context.WithCancel(ctx)
 		cancel()
-		if err := d.journal.Run(over); err != nil { // which closes it
+		if err := d.journal.Run(over); err != nil { // Run closes the journal when its context has ended
 			d.log.Warn("the journal could not be closed", "err", err)
 		}
 		return d.runSuspended(ctx, signals)
@@ -93,13 +95,13 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	return d.runSuspended(ctx, signals)
 }
 
-// runSuspended does the steps until the next run may begin, or the agent is asked to end.
+// runSuspended carries out the steps until the next run may begin, or the agent is asked to shut down.
 func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) result {
 	if d.asked == nil {
 		working, stop := context.WithCancel(ctx)
 		var attending sync.WaitGroup
 		attending.Go(func() {
-			d.attend(working, signals)
+			d.handleSignalsWhileSuspended(working, signals)
 			stop()
 		})
 		attending.Go(func() { d.serveSuspendedAPI(working) })
@@ -109,7 +111,7 @@ func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) res
 		switch {
 		case err == nil:
 			next := &cutoverReturn{Return: back, store: d.store}
-			d.store = nil // it lives on
+			d.store = nil // the next run owns it
 			return result{ending: dataReplaced, next: handover{cutoverDone: next}}
 		case errors.Is(err, dcs.ErrReplaced):
 			return result{ending: storeReplaced, err: fmt.Errorf("%w: %w", agent.ErrReplaced, err)}
@@ -123,9 +125,10 @@ func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) res
 	return result{err: d.pg.Stop(ctx, pgmgr.StopOptions{})}
 }
 
-// attend stands in for the loop towards the service manager and signals, until one of them asks for the end.
-func (d *daemon) attend(ctx context.Context, signals <-chan os.Signal) {
-	notifier, _ := systemd.New(d.environ) // run tells what is wrong with it
+// handleSignalsWhileSuspended sends keepalives to the service manager and handles signals, until one asks for a
+// shutdown.
+func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan os.Signal) {
+	notifier, _ := systemd.New(d.environ) // run logs this error
 	for {
 		_ = notifier.Send("READY=1", "WATCHDOG=1", "STATUS="+errSuspended.Error())
 		select {
@@ -161,7 +164,8 @@ func (d *daemon) serveSuspendedAPI(ctx context.Context) {
 	}
 }
 
-// suspendedAgent is the agent as the REST API sees it meanwhile: alive, without a lease and without a server for clients.
+// suspendedAgent is what the REST API sees while the agent is suspended: alive, with no lease and no server for
+// clients.
 type suspendedAgent struct{ d *daemon }
 
 // Snapshot implements api.Agent.
@@ -170,14 +174,14 @@ func (s suspendedAgent) Snapshot() *fsm.State {
 	st := &fsm.State{Self: d.local.Name, Scope: d.local.Scope, Phase: events.PhaseAside, Settings: d.resume.Settings, Now: mono.Now()}
 	st.NextTick, st.Memory.Members = st.Now.Add(time.Minute), d.resume.Peers()
 	st.Last.Status, st.Last.Reason.Text = now.What, now.Why
-	st.Keeper.Up = true // each step that needs it starts it
+	st.Keeper.Up = true // each step that needs the keeper starts it
 	if now.View != nil {
 		st.Store.Known, st.Store.View, st.Store.At = true, *now.View, now.Seen
 	}
 	return st
 }
 
-// Changed implements api.Agent. Nobody who would wait for it is let in.
+// Changed implements api.Agent. Requests that would wait for it are refused earlier.
 func (suspendedAgent) Changed() <-chan struct{} { return nil }
 
 // Observe implements api.Agent.
@@ -185,7 +189,7 @@ func (suspendedAgent) Observe(context.Context) (events.PostgresState, error) {
 	return events.PostgresState{}, errSuspended
 }
 
-// runningAgent is the agent as its member's steps see it.
+// runningAgent adapts the agent to cutover.Agent.
 type runningAgent struct {
 	*agent.Agent
 	stop context.CancelCauseFunc
@@ -208,7 +212,7 @@ func (r runningAgent) Machine() decide.Machine {
 	return m
 }
 
-// closedToClients tells the REST API why an upgrade or restore keeps clients away; false: none does.
+// closedToClients tells the REST API whether, and why, an upgrade or restore keeps clients away.
 func (d *daemon) closedToClients() (story.Brief, bool) {
 	if n := d.cutover.Note(); !n.Suspended && !n.TurnsClientsAway() {
 		return story.Brief{}, false

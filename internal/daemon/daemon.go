@@ -33,31 +33,31 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// daemon is the agent's process: what it is made of, in the order in which it is
-// made; close undoes it in reverse.
+// daemon holds the parts of the agent's process, in the order in which they are created. close releases them in reverse
+// order.
 type daemon struct {
 	handover // from the run before this one
 
 	path    string
 	version string // of this binary
 	environ []string
-	binary  string // where it was started from, and upgrades come from
+	binary  string // the path it was started from, where upgrades are looked for
 	log     *slog.Logger
 	logs    *logging.Log // behind log
-	// upgrade holds a request that has not been looked at yet.
+	// upgrade holds a pending upgrade request.
 	upgrade   chan struct{}
-	waiting   []net.Conn // who asked for the upgrade that ends the loop
-	asked     os.Signal  // by which the agent was asked to end; run's until that returns
+	waiting   []net.Conn // the processes that requested the upgrade that ends the loop
+	asked     os.Signal  // the signal that asked for a shutdown; owned by run until that returns
 	keeperBin string
 
 	reloading sync.Mutex // held through a reload: signals and the REST API ask for one
 
 	mu     sync.Mutex     // guards local, file and warned
-	local  *config.Config // replaced by a reload, which alone may read it unguarded then
-	file   *config.Config // as it is written; local has the store that decides in its place
+	local  *config.Config // replaced by a reload; only the reload may read it without mu
+	file   *config.Config // the file as written; local differs by naming the active store
 	warned map[string]bool
 
-	moved     stores.Moved // what is remembered of the last move between stores
+	moved     stores.Moved // the record of the last DCS migration
 	targeting sync.Mutex   // guards target
 	target    targetStore
 
@@ -77,11 +77,11 @@ type daemon struct {
 	ready   *readiness.Checker
 	servers *readiness.StoreChecker
 
-	newcomer atomic.Bool // this member was not one before it started
+	newcomer atomic.Bool // this member did not exist before this start
 }
 
-// prepare reads what the agent is to be; nothing has been touched when it fails. Without logs it
-// tells stderr alone.
+// prepare reads the configuration and finds the binaries. Nothing has been changed if it fails. If logs is nil, it logs
+// to stderr only.
 func prepare(path string, from handover, logs *logging.Log) (*daemon, error) {
 	d := &daemon{path: path, environ: os.Environ(), logs: logs, warned: map[string]bool{}, upgrade: make(chan struct{}, 1), handover: from}
 	if err := d.configure(); err != nil {
@@ -114,7 +114,7 @@ func (d *daemon) configure() error {
 	if d.migration != nil {
 		d.moved = d.migration.moved
 	} else if d.moved, err = stores.ReadMoved(local.Regent.RunDir); err != nil {
-		// Where there is no way to the directory, that is what has to be said.
+		// If the directory is inaccessible, that is the more useful error.
 		return errors.Join(makeRunDir(local.Regent.RunDir), err)
 	}
 	if d.local, err = d.activeConfig(local); err != nil {
@@ -148,7 +148,7 @@ func makeRunDir(dir string) error {
 	return nil
 }
 
-// assemble makes everything that can be made without waiting.
+// assemble creates all parts that can be created without waiting.
 func (d *daemon) assemble(ctx context.Context) error {
 	c := d.local
 	if err := makeRunDir(c.Regent.RunDir); err != nil {
@@ -157,7 +157,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 	d.peers = newPeers(c.Ctl, d.log)
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {
-		return advised(err, "name a data directory (postgresql.data_dir) that the agent's user may reach, or open the way to it")
+		return withAdvice(err, "name a data directory (postgresql.data_dir) that the agent's user may reach, or fix the permissions of its parent directories")
 	}
 	if err := ownRunDir(ctx, c.Regent.RunDir, c.Postgres.DataDir); err != nil {
 		return err
@@ -180,7 +180,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 	if d.pg, err = pgmgr.New(pgc, d.keeper, d.log); err != nil {
 		return err
 	}
-	// Before the first look at the server: a process that has a dead postmaster's pid must not pass for it.
+	// Do this before the first probe, so that a process that reuses a dead postmaster's pid is not mistaken for it.
 	if err := d.pg.ClearStaleLocks(ctx); err != nil {
 		d.log.Warn("a stale lock file may keep PostgreSQL from starting", "err", err)
 	}
@@ -202,7 +202,7 @@ func (d *daemon) openJournal() error {
 	}
 	d.journal = j
 	if d.resume, err = replay.Resume(found); err != nil {
-		d.log.Warn("the journal of the former runs stays readable; a new epoch begins", "err", err)
+		d.log.Warn("cannot resume from the journal; it stays readable, and a new epoch begins", "err", err)
 		j.StartEpoch(err.Error())
 	}
 	return nil
@@ -225,7 +225,7 @@ func (d *daemon) openStore(ctx context.Context) error {
 	return nil
 }
 
-// settings is what the agent asks for whenever the dynamic configuration changed.
+// settings is called by the agent whenever the dynamic configuration has changed.
 func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
 	d.mu.Lock()
 	local := d.local
@@ -244,8 +244,7 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	return set, pgc, err
 }
 
-// warn logs each finding about the dynamic configuration once in the agent's life:
-// settings are translated again whenever the view of the cluster changes.
+// warn logs each configuration problem only once, because the settings are translated repeatedly.
 func (d *daemon) warn(problems []config.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -257,23 +256,23 @@ func (d *daemon) warn(problems []config.Problem) {
 	}
 }
 
-// credentials are those that the other members' REST APIs want.
+// credentials returns the credentials for the other members' REST APIs.
 func (d *daemon) credentials() (username, password string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.local.Ctl.Auth.Username, d.local.Ctl.Auth.Password.Reveal()
 }
 
-// run runs the parts until the agent ends, in the order of ARCHITECTURE's table.
+// run runs the parts until the agent ends, in the order of the table in docs/dev/ARCHITECTURE.md.
 func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agent, error) {
 	notifier, err := systemd.New(d.environ)
 	if err != nil {
-		d.log.Warn("the service manager isn't told how the agent is doing", "err", err)
+		d.log.Warn("cannot send the agent's status to the service manager", "err", err)
 	}
 	service := systemd.NewService(notifier, d.log)
 	meter, book := metrics.New(d.version, d.journal), chronicle.Open(d.journal.Dir())
 	twin := &twinCheck{
-		name: d.local.Name, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client, upgrade: d.upgrade, fits: d.canKeep, log: d.log,
+		name: d.local.Name, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client, upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
 	}
 	d.hub = pooler.NewHub(d.log)
 	a := agent.New(agent.Options{
@@ -329,7 +328,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	return a, a.Run(loopCtx)
 }
 
-// listeners hear of each step of the loop.
+// listeners are notified of each step of the loop.
 type listeners struct {
 	meter   *metrics.Meter
 	book    *chronicle.Book
@@ -340,12 +339,12 @@ type listeners struct {
 func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 	l.meter.Stepped(s, took)
 	l.book.Stepped(s)
-	if s.Shutdown != events.ByChangeover { // else the service goes on
+	if s.Shutdown != events.ByChangeover { // for an upgrade or restore, the service keeps running
 		l.service.Stepped(s)
 	}
 }
 
-// listen makes the REST API.
+// listen creates the REST API server.
 func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Book) (*api.Server, error) {
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat,
@@ -370,8 +369,8 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 	})
 }
 
-// close frees what assemble made. The keeper ends if its PostgreSQL is down, unless it is
-// kept for another binary.
+// close releases what assemble created. It ends the keeper if PostgreSQL is down, unless keep is set for the next run
+// or binary.
 func (d *daemon) close(keep bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

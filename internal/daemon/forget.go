@@ -11,21 +11,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startTakes is how long after its start a witness does nothing any more that it doesn't go on doing.
-const startTakes = 10 * time.Second
+// startupDuration is how long after its start a witness has reached its steady state.
+const startupDuration = 10 * time.Second
 
-// forgetStart gives back the memory that only the start needed. Most of that is the binary itself:
-// the initialisation of its packages touches nearly all of it, and a witness goes on with a part. A
-// page that is needed again comes from the kernel's cache.
-func forgetStart(log *slog.Logger) {
+// releaseStartupMemory returns the memory that only the start needed. Most of it is pages of the binary: package
+// initialization touches nearly all of them, and a witness uses only a few afterwards. A page that is needed again
+// comes from the kernel's page cache.
+func releaseStartupMemory(log *slog.Logger) {
 	debug.FreeOSMemory()
-	if err := forgetBinary(); err != nil {
-		log.Debug("the program's pages stay in memory", "err", err)
+	if err := releaseBinaryPages(); err != nil {
+		log.Debug("the binary's pages stay in memory", "err", err)
 	}
 }
 
-// forgetBinary unmaps the pages of the running binary that can't have been written to.
-func forgetBinary() error {
+// releaseBinaryPages drops the read-only pages of the running binary from the process's memory.
+func releaseBinaryPages() error {
 	self, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return err

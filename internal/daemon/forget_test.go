@@ -26,7 +26,7 @@ func TestThePagesOfTheStartAreGivenBack(t *testing.T) {
 		return sum
 	}
 	before := ofFiles()
-	if err := forgetBinary(); err != nil {
+	if err := releaseBinaryPages(); err != nil {
 		t.Fatal(err)
 	}
 	if after := ofFiles(); after > before*3/4 {

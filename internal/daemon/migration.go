@@ -15,26 +15,27 @@ import (
 	"github.com/pgregent/regent/internal/daemon/api"
 )
 
-// A move to another store (ADR 0024) as the process sees it. The agent's run ends with
-// agent.ErrMoved; the process re-creates everything around the store that the cluster was
-// moved to, which is open already, and keeps the one that was left until nobody needs it.
+// This file is the process's side of a DCS migration (ADR 0024). The agent's run ends with agent.ErrMoved. The process
+// then reassembles the agent on the target store, which is already open. It keeps the old store open until no member
+// needs it.
 
 // targetStore is the store of regent.dcs_target, open or not.
 type targetStore struct {
 	store dcs.Store
-	as    *config.Config // as which it was opened
+	as    *config.Config // the configuration that it was opened with
 }
 
-// migration is what a run hands to the one after a move.
+// migration is what a run hands to the next one after a DCS migration.
 type migration struct {
 	target targetStore
 	moved  stores.Moved
-	left   dcs.Store      // the store before
+	left   dcs.Store      // the old store
 	lease  events.LeaseID // this member's lease in it
 	others []events.NodeName
 }
 
-// openTarget opens the target once. to is the move's own word for it; empty: unknown yet.
+// openTarget opens the target store, or returns the one that is open. to is the migration's description of the target,
+// or "" if that is not known yet.
 func (d *daemon) openTarget(to string) (dcs.Store, error) {
 	d.targeting.Lock()
 	defer d.targeting.Unlock()
@@ -46,7 +47,7 @@ func (d *daemon) openTarget(to string) (dcs.Store, error) {
 	case !ok:
 		return nil, fmt.Errorf("open the target: %w: the file of %s has no regent.dcs_target; add it, and reload", dcs.ErrBroken, file.Name)
 	case to != "" && stores.Describe(c) != to:
-		return nil, fmt.Errorf("open the target: %w: the move leads to %q, and regent.dcs_target of %s is %q", dcs.ErrBroken,
+		return nil, fmt.Errorf("open the target: %w: the migration's target is %q, and regent.dcs_target of %s is %q", dcs.ErrBroken,
 			to, file.Name, stores.Describe(c))
 	case d.target.store != nil && stores.Same(d.target.as, c):
 		return d.target.store, nil
@@ -66,8 +67,8 @@ func (d *daemon) openTarget(to string) (dcs.Store, error) {
 	return store, nil
 }
 
-// describeTarget answers an operator who prepares a move: what this member's file says,
-// and whether it reaches the target.
+// describeTarget answers an operator who prepares a migration. It reports what this member's file says, and whether the
+// target is reachable.
 func (d *daemon) describeTarget(ctx context.Context, key string) api.TargetReport {
 	d.mu.Lock()
 	file, local := d.file, d.local
@@ -95,7 +96,7 @@ func (d *daemon) migrate(s *fsm.State) (*migration, error) {
 	if t := s.Store.View.Move; t != nil {
 		to = t.To
 	}
-	// One that comes late has not opened it yet.
+	// A member that learns of the migration late has not opened the target yet.
 	if _, err := d.openTarget(to); err != nil {
 		return nil, fmt.Errorf("%w: the cluster has been moved to another store (docs/stores.md): %w", agent.ErrExit, err)
 	}
@@ -110,21 +111,21 @@ func (d *daemon) migrate(s *fsm.State) (*migration, error) {
 		m.others = append(m.others, other.Name)
 	}
 	if err := m.moved.Write(d.local.Regent.RunDir); err != nil {
-		d.log.Warn("after a restart the agent will look for the cluster in the store that was left, and be led on from there", "err", err)
+		d.log.Warn("after a restart the agent will first connect to the old store, and be redirected from there", "err", err)
 	}
 	d.log.Warn("the cluster has been moved to another store; change this member's file now", "from", m.moved.From, "to", m.moved.To)
-	d.store, d.target = nil, targetStore{} // they live on
+	d.store, d.target = nil, targetStore{} // the next run owns them
 	return m, nil
 }
 
-// The timeouts for a store that was left.
+// These are the timeouts for leaving the old store.
 const (
 	leaveRetry  = 200 * time.Millisecond
 	leaveWithin = 10 * time.Minute
 )
 
-// leave gives up what this member holds in the store that was left, last, and closes it. The
-// embedded one is kept for those who have not come along yet: they read there where to go.
+// leave revokes this member's lease in the old store, and closes that store. It first waits for all other members to
+// arrive in the new one: they learn where to go from the old store, and an embedded one needs this member's vote.
 func (m *migration) leave(ctx context.Context, d *daemon, a *agent.Agent) {
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
@@ -136,7 +137,7 @@ func (m *migration) leave(ctx context.Context, d *daemon, a *agent.Agent) {
 			_, here := s.Store.View.Member(n)
 			return !here
 		})
-	}) // or nobody waits any longer
+	}) // or leaveWithin has passed
 	for m.lease != "" && ctx.Err() == nil {
 		call, done := context.WithTimeout(ctx, 2*time.Second)
 		err := m.left.Revoke(call, m.lease)
@@ -150,7 +151,7 @@ func (m *migration) leave(ctx context.Context, d *daemon, a *agent.Agent) {
 		}
 	}
 	if err := m.left.Close(); err != nil {
-		d.log.Warn("the store that was left could not be closed", "err", err)
+		d.log.Warn("the old store could not be closed", "err", err)
 	}
-	d.log.Info("the store that was left is not used any more")
+	d.log.Info("the old store is not used any more")
 }

@@ -10,28 +10,28 @@ import (
 	"github.com/pgregent/regent/internal/config/restclient"
 )
 
-// peers asks the other members' REST APIs.
+// peers is the HTTP client for the other members' REST APIs.
 type peers struct {
 	*http.Client
-	shown atomic.Pointer[tls.Certificate] // to members that ask for one
+	clientCert atomic.Pointer[tls.Certificate] // the client certificate
 }
 
-// newPeers goes on without a certificate that can't be read: a server that runs needs its agent.
+// newPeers continues without a client certificate if that can't be read, because a running server needs its agent.
 func newPeers(c config.Ctl, log *slog.Logger) *peers {
 	own, err := restclient.Certificate(c)
 	if err != nil {
-		log.Error("this member shows the others no certificate until a reload finds a good one", "err", err)
+		log.Error("cannot load the client certificate; requests to other members go without one until it is fixed and reloaded", "err", err)
 		own = &tls.Certificate{}
 	}
 	p := &peers{}
-	p.shown.Store(own)
+	p.clientCert.Store(own)
 	p.Client = &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, // a refused connection tells at once that a member is gone
-		// Members' certificates are not verified between agents, as in Patroni: what
-		// is asked is public, and what decides is the store.
+		DisableKeepAlives: true, // a refused connection then shows at once that a member is down
+		// As in Patroni, agents don't verify each other's certificates. The information they request is public, and the store
+		// has the final say.
 		TLSClientConfig: &tls.Config{
 			InsecureSkipVerify:   true, //nolint:gosec // see above
-			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return p.shown.Load(), nil },
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return p.clientCert.Load(), nil },
 		},
 	}}
 	return p

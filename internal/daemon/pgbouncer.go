@@ -24,7 +24,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/pooler"
 )
 
-// poolerFile is a file that need not say anything about PostgreSQL or the store.
+// poolerFile is the sidecar's configuration. It needs no settings for PostgreSQL or the store.
 type poolerFile struct {
 	*config.Config
 	client   *http.Client
@@ -55,9 +55,9 @@ func loadPooler(path string) (f poolerFile, err error) {
 
 func (f poolerFile) describe() string {
 	p := f.Regent.PgBouncer
-	lines := append(slices.Clone(f.warnings), fmt.Sprintf("Cluster %s is asked at %s.", f.Scope, strings.Join(p.Members, ", ")))
+	lines := append(slices.Clone(f.warnings), fmt.Sprintf("Cluster %s is reached at %s.", f.Scope, strings.Join(p.Members, ", ")))
 	for _, at := range p.Admin {
-		lines = append(lines, fmt.Sprintf("PgBouncer is told at %s, as %s.", at, p.Username))
+		lines = append(lines, fmt.Sprintf("PgBouncer's admin console is at %s, user %s.", at, p.Username))
 	}
 	for _, d := range p.Databases {
 		lines = append(lines, fmt.Sprintf("%s gets a line for %s.", p.File, strings.TrimSpace(d.Name+" "+d.Options)))
@@ -80,7 +80,7 @@ func CheckPooler(path string, out io.Writer) error {
 // sidecar starts it, and talks to it through in and out.
 func GuardPooler(ctx context.Context, in io.Reader, out io.Writer) error {
 	oneProcessor()
-	signal.Ignore(syscall.SIGHUP) // it is meant for the process that has a file to reload
+	signal.Ignore(syscall.SIGHUP) // SIGHUP is meant for the sidecar, which reloads its file
 	asked, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	return pooler.Guard(ctx, in, out, asked.Done())
@@ -110,7 +110,7 @@ func RunPooler(ctx context.Context, path, version string) error {
 		for _, line := range f.warnings {
 			logs.Warn(line)
 		}
-		logs.Info("looking after PgBouncer", "cluster", f.Scope, "version", version)
+		logs.Info("managing PgBouncer", "cluster", f.Scope, "version", version)
 		pools.begin(poolerOptions(f.Config, f.client, logs.Logger))
 	}
 	for take(f); ; {
@@ -134,13 +134,14 @@ func poolerOptions(c *config.Config, client *http.Client, log *slog.Logger) pool
 		o.Members = []string{strings.TrimSuffix(c.REST.URL(), "/patroni")}
 	}
 	o.Guard = func() *exec.Cmd {
-		// The binary that runs, not whatever is at its path by now.
+		// Use the running binary, not whatever is at its path now.
 		return &exec.Cmd{Path: "/proc/self/exe", Args: []string{"regent", "pgbouncer", "--guard"}}
 	}
 	return o
 }
 
-// startSidecars looks after the PgBouncer that the agent's file names, if any. What it returns is for the end of the loop.
+// startSidecars starts the sidecars for the PgBouncer in the agent's file, if there is one. Call the result when the
+// loop has ended.
 func (d *daemon) startSidecars(a *agent.Agent) (end func()) {
 	d.pools.begin(poolerOptions(d.local, d.peers.Client, d.log))
 	return func() {
@@ -148,12 +149,13 @@ func (d *daemon) startSidecars(a *agent.Agent) (end func()) {
 		if a.Snapshot().Phase == fsm.Stopped {
 			d.pools.end(pooler.SeeThrough)
 		} else {
-			d.pools.end(0) // a lease may wait for the next run
+			d.pools.end(0) // don't delay the next run, which may have a lease to renew
 		}
 	}
 }
 
-// reloadPools leaves sidecars alone whose settings are the same: for a moment new ones would not be asked to pause.
+// reloadPools restarts the sidecars only if their settings have changed. New sidecars would miss a request to pause for
+// a moment.
 func (d *daemon) reloadPools(before, now *config.Config) {
 	if slices.ContainsFunc(config.Diff(before, now), func(c config.Change) bool {
 		return strings.HasPrefix(c.Path, "regent.pgbouncer") || strings.HasPrefix(c.Path, "ctl") || strings.HasPrefix(c.Path, "restapi")
@@ -171,7 +173,7 @@ type sidecars struct {
 	running sync.WaitGroup
 }
 
-// begin replaces those that run.
+// begin replaces the running sidecars.
 func (s *sidecars) begin(o pooler.Options) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,7 +187,7 @@ func (s *sidecars) begin(o pooler.Options) {
 	s.running.Go(func() { pooler.Run(ctx, o, finish) })
 }
 
-// end gives them so long to resume what they have paused.
+// end stops the sidecars. They get the timeout to resume the pools that they have paused.
 func (s *sidecars) end(timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,18 +11,20 @@ import (
 	"github.com/pgregent/regent/internal/base/child"
 )
 
-// AsProcessOne runs the binary again as a child, and stays above it as the init of a container. Every orphan becomes a child
-// of process 1: the keeper, and what scripts and archive commands leave running. They must be reaped, and a process that
-// reaps all its children would take the exit statuses of its own tools too. So this one does nothing else. It passes
-// signals on, and returns the child's exit code. An upgrade replaces the child's binary and leaves this process alone.
+// AsProcessOne acts as the init process of a container. It runs the binary again as a child, forwards signals to it,
+// and returns its exit code. An upgrade replaces the child's binary and doesn't affect this process.
+//
+// Every orphan becomes a child of process 1, and must be reaped. That includes the keeper, and whatever scripts and
+// archive commands leave running. The agent can't reap them itself, because it would also consume the exit statuses of
+// the tools that it runs.
 func AsProcessOne(stdout io.Writer) int {
 	self, err := os.Executable()
 	if err != nil {
-		_, _ = fmt.Fprintln(os.Stderr, "Error: find the running program:", err)
+		_, _ = fmt.Fprintln(os.Stderr, "Error: find the running binary:", err)
 		return 1
 	}
 	cmd := &exec.Cmd{Path: self, Args: os.Args, Stdin: os.Stdin, Stdout: stdout, Stderr: os.Stderr}
-	// The child sends the service manager's keepalives in this one's place.
+	// The child sends the keepalives to the service manager instead of this process.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(kv string) bool { return kv == "WATCHDOG_PID=1" })
 	code, err := child.Run(cmd, "the agent", syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGUSR1, syscall.SIGUSR2)
 	if err != nil {

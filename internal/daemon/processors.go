@@ -5,12 +5,11 @@ import (
 	"runtime"
 )
 
-// oneProcessor lets the process's goroutines run one at a time, unless GOMAXPROCS says
-// otherwise. An agent waits nearly always, and is woken dozens of times a second for
-// some microseconds; with more processors each of these times wakes idle threads as well,
-// which look for work and find none: a fifth of what an idle agent uses on two cores. Who
-// blocks in a call of the system (a disk that stands still, say) keeps the others waiting
-// for 10 ms at most, then the runtime gives its place away.
+// oneProcessor sets GOMAXPROCS to 1, unless the environment sets it. An agent is nearly always waiting, and wakes
+// dozens of times a second for a few microseconds. With more processors, each wake-up also wakes idle threads that find
+// no work. On two cores that is a fifth of an idle agent's CPU time. A goroutine that blocks in a system call (on a
+// hanging disk, for example) delays the others by at most 10 ms, because the runtime then hands the processor to
+// another thread.
 func oneProcessor() {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(1)

@@ -21,7 +21,7 @@ func openRaft(ctx context.Context, c *config.Config, log *slog.Logger) (*embedde
 			"or change raft.self_addr and raft.bind_addr: %w", c.Raft.BindAddr, err)
 	}
 	if err != nil {
-		return nil, advised(fmt.Errorf("open the embedded store: %w", err), "give raft.data_dir to the agent's user, or name another directory")
+		return nil, withAdvice(fmt.Errorf("open the embedded store: %w", err), "give raft.data_dir to the agent's user, or name another directory")
 	}
 	return store, nil
 }
@@ -36,5 +36,5 @@ func openStore(ctx context.Context, c *config.Config, log *slog.Logger) (dcs.Sto
 		return store, nil
 	}
 	store, err := stores.Open(ctx, c, log)
-	return store, advised(err, "let the agent's user read the files that the section "+c.Store+" names")
+	return store, withAdvice(err, "let the agent's user read the files that the section "+c.Store+" names")
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/api"
 )
 
-// reload reads the file again; one that can't be used leaves the current settings, and the log and
-// the error say why.
+// reload rereads the file. If the file is unusable, the current settings stay, and the log and the error say why.
 func (d *daemon) reload(a *agent.Agent) error {
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
@@ -55,10 +54,10 @@ func (d *daemon) learnSecrets(local *config.Config) {
 	d.logs.Secrets().StudyEnvironment(d.environ)
 }
 
-// reconnect gives the store, the REST API and what asks the others their new settings, or leaves
-// all as they are: this member must not tell the others of an address where it doesn't answer.
+// reconnect applies new settings to the store, the REST API and the client for other members. It changes all of them or
+// none, because this member must not publish an address where it doesn't answer.
 func (d *daemon) reconnect(next *config.Config) error {
-	shown, err := restclient.Certificate(next.Ctl)
+	clientCert, err := restclient.Certificate(next.Ctl)
 	if err != nil {
 		return err
 	}
@@ -68,11 +67,11 @@ func (d *daemon) reconnect(next *config.Config) error {
 	if err := d.server.Reload(api.SettingsOf(next.REST)); err != nil {
 		return errors.Join(err, stores.Reload(d.store, d.local))
 	}
-	d.peers.shown.Store(shown)
+	d.peers.clientCert.Store(clientCert)
 	return nil
 }
 
-// logChanges names the settings that a reload found changed, by what comes of them.
+// logChanges logs the changed settings, grouped by when they take effect.
 func (d *daemon) logChanges(changes []config.Change) {
 	var now, later, never []string
 	for _, c := range changes {
@@ -96,13 +95,13 @@ func (d *daemon) logChanges(changes []config.Change) {
 		d.log.Warn("changed settings wait for a restart of the agent", "settings", strings.Join(later, ", "))
 	}
 	if len(never) > 0 {
-		d.log.Warn("changed settings count only when a cluster is created; what its members share is changed with "+
+		d.log.Warn("changed settings only apply when a cluster is created; change the dynamic configuration with "+
 			"`regent edit-config`", "settings", strings.Join(never, ", "))
 	}
 }
 
-// sameMember refuses a file that describes another member: what an agent is, and where
-// it works, stays as long as it runs.
+// sameMember refuses a file that changes the member's identity, directories or store. These are fixed while the agent
+// runs.
 func sameMember(now, next *config.Config) error {
 	var changed []string
 	for _, c := range []struct {

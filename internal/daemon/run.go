@@ -69,12 +69,12 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 			return errors.Join(r.err, d.close(false))
 		case migrated:
 			if err := d.close(true); err != nil {
-				d.log.Warn("not everything was closed before the agent goes on in the other store", "err", err)
+				d.log.Warn("not everything was closed before the agent switches to the new store", "err", err)
 			}
 			d.requeueShutdown(signals)
 		case storeReplaced, dataReplaced:
 			if r.ending == storeReplaced {
-				d.log.Error("the agent starts over, with what it remembers", "err", r.err)
+				d.log.Error("the agent starts over from its journal", "err", r.err)
 			}
 			if err := d.close(r.ending == storeReplaced); err != nil {
 				d.log.Warn("not everything was closed before the agent starts over", "err", err)

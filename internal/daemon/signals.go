@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
 
-// handleSignals turns signals into requests, the one that has asked to end already first.
+// handleSignals turns signals into requests. asked is a shutdown signal that arrived earlier, if any, and is handled
+// first.
 func (d *daemon) handleSignals(ctx context.Context, a *agent.Agent, asked os.Signal, signals <-chan os.Signal, stopAPI func()) {
 	learning, cancel := context.WithTimeout(ctx, twinWait)
 	defer cancel()
@@ -25,7 +26,7 @@ func (d *daemon) handleSignals(ctx context.Context, a *agent.Agent, asked os.Sig
 		}
 		switch asked {
 		case syscall.SIGHUP:
-			_ = d.reload(a) // the log tells
+			_ = d.reload(a) // reload logs its error
 			asked = nil
 		case syscall.SIGUSR2:
 			queueUpgrade(d.upgrade)
@@ -34,31 +35,33 @@ func (d *daemon) handleSignals(ctx context.Context, a *agent.Agent, asked os.Sig
 	}
 }
 
-// end asks the agent to end. PostgreSQL ends with it, unless maintenance mode is on, so an agent that has
-// only begun learns of that first, as far as the store answers. The REST API ends at once, so that load balancers look
-// elsewhere, except on a primary: that serves its clients for as long as its stop is being prepared.
+// end asks the agent to shut down. PostgreSQL stops too, unless maintenance mode is on. An agent that has only just
+// started therefore waits, up to a timeout, until it has read that mode from the store.
+//
+// The REST API closes at once, so that load balancers send clients elsewhere. On a primary it stays open while the stop
+// is being prepared, because the primary still serves clients.
 func (d *daemon) end(ctx, learning context.Context, a *agent.Agent, sig os.Signal, stopAPI func()) {
 	d.asked = sig
 	defer stopAPI()
 	if a.Snapshot().Phase != fsm.Leading {
 		stopAPI()
 	}
-	_ = a.Wait(learning, func(s *fsm.State) bool { return s.Phase != fsm.Init }) // or its time is over
+	_ = a.Wait(learning, func(s *fsm.State) bool { return s.Phase != fsm.Init }) // or the timeout has passed
 	if err := a.Submit(events.ShutdownRequested{By: sig.String()}); err != nil {
-		d.log.Error("the signal could not be obeyed", "err", err)
+		d.log.Error("the signal could not be handled", "err", err)
 		return
 	}
 	_ = a.Wait(ctx, func(s *fsm.State) bool { return s.Phase != fsm.Leading }) // or the run is over
 }
 
-// requeueShutdown hands a request to end to the next run, and reports whether there is one. It came when the
-// agent's loop had ended, and another binary would not hear of it.
+// requeueShutdown passes a pending shutdown request on to the next run, and reports whether there is one. Such a
+// request arrived after the agent's loop had ended, and a new binary would never see it.
 func (d *daemon) requeueShutdown(signals chan os.Signal) bool {
 	for asked := d.asked; ; {
 		if asked != nil {
 			select {
 			case signals <- asked:
-			default: // full of others like it
+			default: // the channel is full of other signals
 			}
 			return true
 		}

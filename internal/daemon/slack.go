@@ -9,18 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slack is how late the kernel may wake a thread of an agent that sleeps for a time. Go's runtime has
-// a thread that watches the others: from the moment when the process is woken until it sleeps again
-// this one sleeps for 20 µs at a time, to the kernel's default precision of 50 µs. With a precision of
-// 1 ms it mostly sleeps once instead, which is a tenth of what an idle agent uses. Nothing that an
-// agent waits for is exact to a millisecond; the fence's timer is the keeper's, and a timerfd, which
-// has no slack (prctl(2), PR_SET_TIMERSLACK; timerfd_create(2)).
+// slack is the agent's timer slack: how late the kernel may wake a sleeping thread. While the process is awake, Go's
+// monitor thread sleeps for 20 µs at a time, with the kernel's default slack of 50 µs. With 1 ms it mostly sleeps only
+// once, which saves a tenth of an idle agent's CPU time.
+//
+// Nothing in the agent needs millisecond precision. The fencing timer is a timerfd in the keeper, and has no slack. See
+// PR_SET_TIMERSLACK in prctl(2), and timerfd_create(2).
 const slack = time.Millisecond
 
-// LazyTimers gives the process that precision. Threads have that of their maker, and the one that
-// matters is older than main, so the binary is executed again, as the same process. Where that
-// can't be, all stays as it is. The keeper inherits the precision, and gives PostgreSQL back the
-// default.
+// LazyTimers sets the process's timer slack. A thread inherits the slack of its creator, and the monitor thread starts
+// before main, so the process re-executes its binary. If that fails, the agent runs with the default. The keeper
+// inherits the slack, and restores the default for PostgreSQL.
 func LazyTimers() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -30,7 +29,7 @@ func LazyTimers() {
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0); err != nil {
 		return
 	}
-	// Set and not in effect (a real-time process has none): executing again would go on for ever.
+	// If the setting has no effect, as in a real-time process, re-executing would loop forever.
 	if now, err := timerSlack(); err != nil || now < slack {
 		return
 	}
@@ -39,7 +38,7 @@ func LazyTimers() {
 	}
 }
 
-// timerSlack is the calling thread's.
+// timerSlack returns the calling thread's timer slack.
 func timerSlack() (time.Duration, error) {
 	ns, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	return time.Duration(ns), err

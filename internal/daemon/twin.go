@@ -14,31 +14,31 @@ import (
 	"github.com/pgregent/regent/internal/base/logging"
 )
 
-// twinCheck refuses to start beside a living agent of the same name. Two of a name
-// would each take the other's lease for its own former one, and lead with it (S10).
+// twinCheck refuses to start if another agent with the same name is running. Each of the two would mistake the other's
+// lease for its own earlier one, and lead with it (S10).
 type twinCheck struct {
 	name  events.NodeName
 	mine  string // where this agent's REST API is reached
 	store dcs.Store
 	peers *http.Client
 	log   *slog.Logger
-	// fits validates the first view besides.
+	// fits makes further checks on the first view.
 	fits func(events.ClusterView) error
-	// upgrade takes a request that comes too early.
+	// upgrade receives an upgrade request that arrives during the check.
 	upgrade chan<- struct{}
-	done    bool // early has seen what holds now; written before late is called
+	done    bool // early has checked a current view; written before late is called
 }
 
 // The timeouts for the check.
 const (
-	twinWait  = 3 * time.Second // for a store that answers
+	twinWait  = 3 * time.Second // for the store to answer
 	twinRetry = 50 * time.Millisecond
 	twinProbe = time.Second
 )
 
-// early checks before this agent's own REST API is there, so that any answer at the
-// address in the member key is another's. A store that doesn't answer in time must not
-// keep the API down; late does the rest then. asked is a signal that asked the agent to end.
+// early runs the check before this agent's REST API listens, so any answer at the address in the member key comes from
+// another agent. If the store doesn't answer in time, early gives up, so that the API can start, and late runs the
+// check instead. asked is a shutdown signal that arrived meanwhile.
 func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked os.Signal, err error) {
 	ctx, cancel := context.WithTimeout(ctx, twinWait)
 	defer cancel()
@@ -58,13 +58,13 @@ func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked 
 			}
 			cancel()
 			<-found
-			t.done = false // what it saw may have been cut short
+			t.done = false // the check may have been interrupted
 			return sig, nil
 		}
 	}
 }
 
-// look reads the store as soon as it answers, and checks.
+// readAndCheck reads the store as soon as it answers, and runs the check.
 func (t *twinCheck) look(ctx context.Context) error {
 	for {
 		v, err := t.store.View(ctx, dcs.Linearizable)
@@ -82,8 +82,8 @@ func (t *twinCheck) look(ctx context.Context) error {
 	}
 }
 
-// late checks the first view that the state machine would act on. This agent's own API
-// answers by then, so a twin that claims the same address can't be told from it.
+// late checks the first view that the state machine would act on. This agent's own API is listening by then, so a
+// duplicate that publishes the same address can't be detected.
 func (t *twinCheck) late(ctx context.Context, v events.ClusterView) error {
 	if t.done {
 		return nil
@@ -101,8 +101,8 @@ func (t *twinCheck) check(ctx context.Context, v events.ClusterView) error {
 	return t.fits(v)
 }
 
-// probe asks at the address in the member key. Nobody there: that was this agent's
-// own former run.
+// probe sends a request to the address in the member key. If nothing answers, the key is from this agent's own earlier
+// run.
 func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	m, ok := v.Member(t.name)
 	if !ok || m.APIURL == "" {
@@ -112,13 +112,13 @@ func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.APIURL, nil)
 	if err != nil {
-		return nil // no address at all
+		return nil // not a valid address
 	}
 	resp, err := t.peers.Do(req)
 	if err != nil {
 		return nil
 	}
-	_ = resp.Body.Close() // that there is an answer is all
+	_ = resp.Body.Close() // any answer is enough
 	found := fmt.Sprintf("Can't start; there is already a node named '%s' running", t.name)
 	t.log.Log(ctx, logging.LevelCritical, found) // in Patroni's words
 	return fmt.Errorf("start the agent: %s (it answers at %s): give this member another name, or stop the other agent", found, m.APIURL)

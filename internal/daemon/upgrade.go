@@ -19,17 +19,17 @@ import (
 	"github.com/pgregent/regent/internal/daemon/api"
 )
 
-// An upgrade replaces the agent's binary in place: same pid, PostgreSQL and keeper
-// untouched, the lease adopted by the new binary (S10, "Identities"). Nothing is handed
-// over but the files and the keeper's socket; the keeper's deadline stands meanwhile, so
-// a new binary that never gets there costs the primary, and never makes a second one.
+// An upgrade replaces the agent's binary in place. The pid stays the same, PostgreSQL and the keeper keep running, and
+// the new binary adopts the lease (S10, "Identities"). Only the files and the keeper's socket are handed over. The
+// keeper's deadline applies throughout. If the new binary never starts working, the primary is fenced, so there are
+// never two.
 //
-//	SIGUSR2 ─▶ check: does the new program run, and take this file? ─no─▶ log, tell, go on
+//	SIGUSR2 ─▶ check: does the new binary run, and accept this file? ─no─▶ log, report, continue
 //	             │ yes
 //	             ▼
-//	           end the loop as a crash would, close journal, store, sockets
+//	           end the loop as a crash would; close journal, store, sockets
 //	             ▼
-//	           execve(2) ─fails─▶ start again as we are
+//	           execve(2) ─fails─▶ start the old binary's agent again
 
 // errUpgrade is the cause with which the loop is ended for the new binary.
 var errUpgrade = errors.New("upgrade")
@@ -37,12 +37,12 @@ var errUpgrade = errors.New("upgrade")
 // The timeouts for an upgrade.
 const (
 	checkWithin  = 20 * time.Second // for the new binary to say that it would start
-	takenWithin  = 45 * time.Second // for the agent to obey, the check included
-	servedWithin = 30 * time.Second // for the new binary to be at work
+	takenWithin  = 45 * time.Second // for the agent to act on the request, including the check
+	servedWithin = 30 * time.Second // for the new binary to start serving
 )
 
-// binaryPath is the path at which the agent was started, and at which the new one will be
-// looked for. Symbolic links stay: changing one is a way to install.
+// binaryPath returns the path that the agent was started from, where an upgrade looks for the new binary. It doesn't
+// resolve symbolic links, because changing a link is one way to install.
 func binaryPath() (string, error) {
 	name := os.Args[0]
 	if !strings.ContainsRune(name, filepath.Separator) {
@@ -51,13 +51,13 @@ func binaryPath() (string, error) {
 			found, err = os.Executable()
 		}
 		if err != nil {
-			return "", fmt.Errorf("find the running program: %w", err)
+			return "", fmt.Errorf("find the running binary: %w", err)
 		}
 		name = found
 	}
 	abs, err := filepath.Abs(name)
 	if err != nil {
-		return "", fmt.Errorf("find the running program: %w", err)
+		return "", fmt.Errorf("find the running binary: %w", err)
 	}
 	return abs, nil
 }
@@ -68,7 +68,7 @@ func checkBinary(ctx context.Context, path, file string) (version string, err er
 	ctx, cancel := context.WithTimeout(ctx, checkWithin)
 	defer cancel()
 	say := func(args ...string) (string, error) {
-		// Under the name regent: the binary is another thing when it is called patroni.
+		// Run it as "regent", because the binary behaves differently when it is called "patroni".
 		cmd := exec.CommandContext(ctx, path)
 		cmd.Args = append([]string{"regent"}, args...)
 		cmd.WaitDelay = time.Second
@@ -108,8 +108,8 @@ func checkBinary(ctx context.Context, path, file string) (version string, err er
 	return version, nil
 }
 
-// upgradable says why this is not the moment, empty if it is.
-func upgradable(s *fsm.State) string {
+// upgradeBlocker says why the agent can't be upgraded now, or returns "" if it can.
+func upgradeBlocker(s *fsm.State) string {
 	steady := []fsm.Phase{fsm.Init, fsm.Joining, fsm.Following, fsm.Leading, fsm.Rejoining, fsm.Reviving, fsm.Relaying}
 	switch {
 	case s.Shutdown != "":
@@ -124,7 +124,7 @@ func upgradable(s *fsm.State) string {
 	return ""
 }
 
-// queueUpgrade leaves a request, unless one is waiting already.
+// queueUpgrade queues a request, unless one is already waiting.
 func queueUpgrade(upgrade chan<- struct{}) {
 	select {
 	case upgrade <- struct{}{}:
@@ -132,8 +132,8 @@ func queueUpgrade(upgrade chan<- struct{}) {
 	}
 }
 
-// upgrades carries out the requests for one. It ends the agent's loop, by stop, when the
-// new binary has passed its check.
+// upgrades handles upgrade requests. When the new binary has passed its check, it ends the agent's loop by calling
+// stop.
 func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.CancelCauseFunc) {
 	for {
 		select {
@@ -144,7 +144,7 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 		waiting := d.lock.Waiting()
 		next, err := checkBinary(ctx, d.binary, d.path)
 		if err == nil {
-			if why := upgradable(a.Snapshot()); why != "" {
+			if why := upgradeBlocker(a.Snapshot()); why != "" {
 				err = fmt.Errorf("not now: %s: try again", why)
 			}
 		}
@@ -155,16 +155,16 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 			return
 		}
 		if ctx.Err() == nil {
-			d.log.Error("the agent is not upgraded and goes on as it is", "err", err)
+			d.log.Error("the agent is not upgraded and keeps running the old binary", "err", err)
 			agent.Tell(waiting, err.Error())
 		}
 	}
 }
 
-// upgradeAsked is what the REST API calls.
+// upgradeAsked returns the REST API's upgrade function.
 func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.Installed, error) {
 	return func(ctx context.Context, check bool) (api.Installed, error) {
-		// A binary that runs can't be written to, so another one is another file.
+		// A running binary can't be written to, so a different binary is always a different file.
 		running, errRunning := os.Stat("/proc/self/exe")
 		installed, errInstalled := os.Stat(d.binary)
 		if errRunning == nil && errInstalled == nil && os.SameFile(running, installed) {
@@ -174,7 +174,7 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		if err != nil || check {
 			return api.Installed{Version: next}, err
 		}
-		if why := upgradable(a.Snapshot()); why != "" {
+		if why := upgradeBlocker(a.Snapshot()); why != "" {
 			return api.Installed{}, fmt.Errorf("%w: %s", api.ErrNotNow, why)
 		}
 		queueUpgrade(d.upgrade)
@@ -182,13 +182,13 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 	}
 }
 
-// reexec closes the run and executes the new binary; those who wait see that by the end of their connections. It
-// returns only if that fails, or if the agent was asked to end meanwhile.
+// reexec closes the run and executes the new binary. Waiting processes notice that when their connections close. It
+// returns only if the execution fails, or if the agent was asked to shut down meanwhile.
 func (d *daemon) reexec(signals chan os.Signal) {
 	if err := d.close(true); err != nil {
 		d.log.Warn("not everything was closed before the upgrade", "err", err)
 	}
-	signal.Stop(signals) // this binary will read no more
+	signal.Stop(signals) // this binary reads no more signals
 	if d.requeueShutdown(signals) {
 		agent.Tell(d.waiting, "it was asked to end")
 		return

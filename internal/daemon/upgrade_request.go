@@ -36,24 +36,23 @@ func RequestUpgrade(ctx context.Context, path string, out io.Writer) error {
 	case err != nil:
 		return fmt.Errorf("upgrade: the agent (pid %d) doesn't answer: look at its log: %w", holder.PID, err)
 	case refusal != "":
-		return fmt.Errorf("upgrade: the agent (pid %d) goes on as it is: %s", holder.PID, refusal)
+		return fmt.Errorf("upgrade: the agent (pid %d) keeps running the old binary: %s", holder.PID, refusal)
 	}
 	if err := awaitService(ctx, holder.PID, c.REST.ConnectAddress.String()); err != nil {
 		return err
 	}
-	// The binary that the kernel runs, not whatever is at the path by now.
+	// Ask the binary that is running, not whatever is at the path now.
 	running := exec.CommandContext(ctx, fmt.Sprintf("/proc/%d/exe", holder.PID))
 	running.Args = []string{"regent", "version"}
 	said, err := running.Output()
 	if err != nil {
-		return fmt.Errorf("upgrade: ask the agent's program (pid %d) for its version: %w", holder.PID, err)
+		return fmt.Errorf("upgrade: ask the agent's binary (pid %d) for its version: %w", holder.PID, err)
 	}
 	_, err = fmt.Fprintf(out, "The agent (pid %d) is now %s.\n", holder.PID, bytes.TrimSpace(said))
 	return err
 }
 
-// awaitService returns when the process listens for REST requests, the last thing that an
-// agent does before its work begins.
+// awaitService returns when the process listens for REST requests. That is the last step of an agent's start.
 func awaitService(ctx context.Context, pid int, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, servedWithin)
 	defer cancel()
@@ -63,14 +62,14 @@ func awaitService(ctx context.Context, pid int, address string) error {
 			return conn.Close()
 		}
 		if gone := syscall.Kill(pid, 0); errors.Is(gone, syscall.ESRCH) {
-			return errors.New("upgrade: the new program has ended: look at its log, and start the agent before its lease ends")
+			return errors.New("upgrade: the new binary has exited: look at its log, and start the agent before its lease ends")
 		}
 		retry := time.NewTimer(20 * time.Millisecond)
 		select {
 		case <-retry.C:
 		case <-ctx.Done():
 			retry.Stop()
-			return fmt.Errorf("upgrade: the new program (pid %d) has not begun to work: look at its log: %w", pid, err)
+			return fmt.Errorf("upgrade: the new binary (pid %d) has not started serving: look at its log: %w", pid, err)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/config/stores"
 )
 
-// clusterExists asks the store that the file names.
+// clusterExists reports whether the cluster exists in the store that the file names.
 func clusterExists(ctx context.Context, local *config.Config) (bool, error) {
 	at, err := stores.AddressOf(local, local.Scope)
 	if err != nil {
@@ -34,7 +34,7 @@ func validate(local *config.Config, exists func(context.Context, *config.Config)
 	if err != nil {
 		if _, missing := os.Stat(filepath.Join(local.Postgres.DataDir, "PG_VERSION")); missing != nil {
 			return local, problems, errors.Join(refused,
-				fmt.Errorf("this counts for a new cluster only, and whether this one exists isn't known: %w", err))
+				fmt.Errorf("this only matters for a new cluster, but it is unknown whether this cluster exists: %w", err))
 		}
 		there = true
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// watchdogOf is the file's section in the keeper's terms.
+// watchdogOf converts the file's watchdog section to the keeper's settings.
 func watchdogOf(w config.Watchdog, ttl time.Duration) keeper.Watchdog {
 	if w.Mode == "off" {
 		return keeper.Watchdog{}

@@ -26,14 +26,14 @@ func RunWitness(ctx context.Context, path, version string) error {
 	return runWitness(ctx, path, version, os.Environ(), os.Geteuid(), signals)
 }
 
-// runWitness votes until a signal ends it. It touches nothing but its raft directory.
+// runWitness runs the voter until a signal ends it. It writes only to its raft directory.
 func runWitness(ctx context.Context, path, version string, environ []string, uid int, signals <-chan os.Signal) error {
 	c, err := loadWitness(path, environ)
 	if err != nil {
 		return err
 	}
 	if uid == 0 {
-		return errors.New("the witness must not run as root, because its port should give nobody more than a vote: run it as a " +
+		return errors.New("the witness must not run as root, because it listens on the network and needs no privileges: run it as a " +
 			"user of its own that may write raft.data_dir, for example: su postgres -c 'regent witness " + path + "'")
 	}
 	logs := logging.Open(os.Stderr, c.Log)
@@ -52,13 +52,13 @@ func runWitness(ctx context.Context, path, version string, environ []string, uid
 func serveWitness(
 	ctx context.Context, store *embedded.Store, c *config.Config, path string, environ []string, log *logging.Log, signals <-chan os.Signal,
 ) {
-	started := time.After(startTakes)
+	started := time.After(startupDuration)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-started:
-			forgetStart(log.Logger)
+			releaseStartupMemory(log.Logger)
 			continue
 		case sig := <-signals:
 			if sig != syscall.SIGHUP {
@@ -82,7 +82,7 @@ func serveWitness(
 	}
 }
 
-// loadWitness reads a file that need not say anything about PostgreSQL.
+// loadWitness reads the witness's configuration, which needs no settings for PostgreSQL.
 func loadWitness(path string, environ []string) (*config.Config, error) {
 	c, err := config.Load(path, environ)
 	if err != nil {

@@ -21,7 +21,7 @@ func goesOn(r Report) string {
 	if r.Partial {
 		return "Look at its log."
 	}
-	return fmt.Sprintf("Wait: it goes on by itself. `regent why --member %s` shows its progress.", r.Member)
+	return fmt.Sprintf("Wait: it continues by itself. `regent why --member %s` shows its progress.", r.Member)
 }
 
 // checkMember adds what checkWrites and checkStore have not said of a member.

@@ -123,7 +123,7 @@ func (w *trial) endSession(client *api.Client, primary *sandbox.Node) {
 	if _, err := client.Session().Destroy(old, nil); err != nil {
 		w.Fatal(err)
 	}
-	w.until("somebody holds the leader key again", func() bool {
+	w.until("a member holds the leader key again", func() bool {
 		now := w.key(client, "leader").Session
 		return now != "" && now != old
 	})

@@ -182,7 +182,7 @@ func TestWhyExplainsNowAndThen(t *testing.T) {
 	writeJournal(t, dir)
 	for at, want := range map[string][]string{
 		"": {
-			"As of 2026-11-22 21:58:02.000 pg01 is stop", "\nlost     7032 bytes of WAL that nobody else has were given up", "the way there:",
+			"As of 2026-11-22 21:58:02.000 pg01 is stop", "\nlost     7032 bytes of WAL that nobody else has were given up", "what led to it:",
 			"init -> joining",
 		},
 		"2026-11-22 21:30":     {"At 2026-11-22 21:30:00.000 pg01 was joining, since 2026-11-22 21:08:03.000.", "#", "heartbeat", "rejected:"},

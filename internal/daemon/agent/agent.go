@@ -20,69 +20,70 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Options are what an agent is made of. All fields but Hold, Meter, Beat, Passes, Admit, AdmitCopy and Target are needed.
+// Options are the agent's dependencies. All fields are required except Hold, Meter, Beat, Passes, Admit, AdmitCopy and
+// Target.
 type Options struct {
 	Name    events.NodeName
 	Scope   string
 	Version string
-	// Compat says whose words scripts are told; see config.Spell.
+	// Compat selects the role names that scripts receive; see config.Spell.
 	Compat string
-	// Settings turns the dynamic configuration, a JSON mapping or nil when there is
-	// none, into the machine's settings and PostgreSQL's configuration.
+	// Settings turns the dynamic configuration into the state machine's settings and PostgreSQL's configuration. dynamic
+	// is a JSON mapping, or nil if there is none.
 	Settings func(dynamic []byte, patroniPresent bool) (events.Settings, pgmgr.Config, error)
 	Store    dcs.Store
 	Postgres *pgmgr.Manager
 	Keeper   *Keeper
-	// Journal is open, and is run by whoever opened it. Its snapshots come from the
-	// agent: see SnapshotSource.
+	// Journal is already open, and the caller runs it. It gets its snapshots from the agent; see SnapshotSource.
 	Journal *journal.Journal
 	// DataDir is watched for the end of recovery.
 	DataDir string
 	Peers   *http.Client
-	// Credentials are what members ask of whoever wants more than to look; nil or empty: nothing.
+	// Credentials returns what other members' REST APIs require for requests that change something. It is nil, or returns
+	// empty strings, if they require nothing.
 	Credentials func() (username, password string)
-	// Resume is the state that the journal remembers; the zero State without one.
+	// Resume is the state recovered from the journal, or the zero State if there is no journal.
 	Resume fsm.State
 	// Snapshots is where the journal's snapshot callback finds the state.
 	Snapshots *SnapshotSource
 	Log       *slog.Logger
-	// Secrets are hidden in the messages of facts; nil: only those that the words before them announce.
+	// Secrets removes secrets from the messages in events. If it is nil, only secrets that follow a keyword are removed.
 	Secrets *scrub.Scrubber
-	// Wall is the clock for people; nil: the machine's. Nothing is decided by it but when
-	// what an operator scheduled is due.
+	// Wall is the wall clock; nil means the host's. The only decision that depends on it is when an operator's scheduled
+	// request is due.
 	Wall func() time.Time
-	// Hold has poolers pause their clients, and returns at the latest when its context ends; nil: there are none.
+	// Hold makes the poolers pause their clients. It returns at the latest when its context ends. It is nil if there are
+	// no poolers.
 	Hold func(context.Context)
-	// Meter hears of each step; nil is deaf.
+	// Meter is notified of each step. It may be nil.
 	Meter Meter
-	// Beat is called by the loop every BeatEvery as a sign of its life, unless that is zero.
+	// Beat is a keepalive. The loop calls it every BeatEvery, unless that is zero.
 	Beat      func()
 	BeatEvery time.Duration
-	// Passes hears of each view, and keeps from the machine those on which this member must not act; whoever says so ends
-	// the run. Nil passes all.
+	// Passes sees each view of the DCS, and returns false if this member must not act on it. Such a view doesn't reach the
+	// state machine, and the caller must end the run. If Passes is nil, all views pass.
 	Passes func(dcs.View) bool
-	// Admit judges the first linearizable view before the machine gets it; an error
-	// ends the agent. Nil admits everything.
+	// Admit checks the first linearizable view before the state machine gets it. An error ends the agent. Admit may be
+	// nil.
 	Admit func(context.Context, events.ClusterView) error
-	// AdmitCopy judges the view in effect before a copy is made of another member; an error
-	// ends the agent. Nil admits every copy.
+	// AdmitCopy checks the current view before another member is cloned. An error ends the agent. AdmitCopy may be nil.
 	AdmitCopy func(events.ClusterView) error
-	// Target opens the store that a move leads to, by its description, once; nil: there is
-	// none. Arrived is the epoch of the move that led to Store; empty: none that is known.
+	// Target opens the target store of a DCS migration, once, given its description. It is nil if there is no target.
+	// Arrived is the epoch of the migration that led to Store, or empty if none is known.
 	Target  func(to string) (dcs.Store, error)
 	Arrived string
-	// KeeperBase is added to the store's revisions before the keeper gets them: what the
-	// stores that were left had reached.
+	// KeeperBase is added to the store's revisions before the keeper gets them. It is the revision that the earlier stores
+	// had reached.
 	KeeperBase events.Revision
 }
 
-// Meter hears of each step: the state that it led to, and how long after the fact's
-// arrival. It is called by the loop, so it must return at once.
+// Meter is notified of each step, with the resulting state and the time since the event arrived. The loop calls it, so
+// it must return at once.
 type Meter interface {
 	Stepped(s *fsm.State, took time.Duration)
 }
 
-// Agent runs one member. New, then Run, once.
+// Agent runs one member. Call New, then Run once.
 type Agent struct {
 	opt     Options
 	log     *slog.Logger
@@ -92,7 +93,7 @@ type Agent struct {
 	journal recorder
 	observe *observer
 	health  *storeHealth
-	work    sync.WaitGroup // executors under way
+	work    sync.WaitGroup // running executors
 
 	// state is owned by the loop in Run; published is its latest copy for readers.
 	state     fsm.State
@@ -107,27 +108,26 @@ type Agent struct {
 	answers   answers
 	callbacks callbacks
 	exit      *fsm.Exit
-	ledLast   bool   // this member led when the agent was told to end
+	ledLast   bool   // this member was the leader when the agent was told to shut down
 	said      string // last status logged
-	signs     lifeSigns
+	primaries primaryTracker
 	config    configWatch
 	reload    atomic.Bool // the local configuration changed
-	// due is when what the loop is at had arrived; owned by the loop.
+	// due is when the event that the loop is handling arrived. The loop owns it.
 	due       events.Instant
-	fatal     chan error    // the first panic of a part, or a refused admission
-	admission sync.Once     // of the first view that is acted on
+	fatal     chan error    // the first panic of a goroutine, or the error from Admit
+	admission sync.Once     // runs Options.Admit on the first linearizable view
 	ended     chan struct{} // closed when the loop has ended
 }
 
-// SnapshotSource gives the journal the state before the fact being appended. The
-// journal is opened before the agent exists, hence the indirection; it belongs to
-// the agent's loop.
+// SnapshotSource gives the journal the state before the event that is being appended. It is a separate type because the
+// journal is opened before the agent exists. Only the agent's loop may use it.
 type SnapshotSource struct {
-	Binary string // hash of this program
+	Binary string // hash of this binary
 	state  *fsm.State
 }
 
-// Snapshot encodes the state; null before the agent runs.
+// Snapshot encodes the state. It returns nil before the agent runs.
 func (s *SnapshotSource) Snapshot() json.RawMessage {
 	if s.state == nil {
 		return nil
@@ -135,13 +135,12 @@ func (s *SnapshotSource) Snapshot() json.RawMessage {
 	return snapshotOf(*s.state, s.Binary)
 }
 
-// ErrExit is wrapped by Run's error when the machine decided to end the agent with
-// a failure; its text is for the operator.
+// ErrExit is wrapped by Run's error when the state machine decides to end the agent with a failure. The error's text is
+// meant for the operator.
 var ErrExit = errors.New("the agent ended")
 
-// ErrPanic is wrapped by Run's error when a part of the agent panicked. PostgreSQL is
-// left as it is: the keeper's deadline stands, so a primary that no agent takes over
-// in time is fenced.
+// ErrPanic is wrapped by Run's error when a goroutine of the agent panicked. PostgreSQL keeps running and the keeper's
+// deadline still applies, so a primary is fenced unless a new agent takes over in time.
 var ErrPanic = errors.New("the agent panicked")
 
 // New returns an agent that has not started yet.
@@ -164,7 +163,7 @@ func New(o Options) *Agent {
 	o.Snapshots.state = &a.state
 	ch := make(chan struct{})
 	a.changed.Store(&ch)
-	// Nobody shall read what the former run believed: its leases are void (S10).
+	// Don't publish the previous run's state: its leases are no longer valid (S10).
 	a.published.Store(&fsm.State{
 		Schema: fsm.StateSchema, Self: o.Name, Scope: o.Scope, Version: o.Version, Settings: o.Resume.Settings, Phase: fsm.Init,
 	})
@@ -193,10 +192,10 @@ func (a *Agent) Wait(ctx context.Context, until func(*fsm.State) bool) error {
 	}
 }
 
-// Submit hands an operator's request or a signal to the machine.
+// Submit passes an operator's request or a signal to the state machine.
 func (a *Agent) Submit(ev events.Event) error { return a.mail.request(ev) }
 
-// Observe looks at PostgreSQL now, for the REST API.
+// Observe probes PostgreSQL now. The REST API uses it.
 func (a *Agent) Observe(ctx context.Context) (events.PostgresState, error) {
 	return a.opt.Postgres.Observe(ctx)
 }
@@ -204,7 +203,7 @@ func (a *Agent) Observe(ctx context.Context) (events.PostgresState, error) {
 // AcknowledgeLostWAL ends the report of the WAL that this member lost when it rejoined, from the next observation on.
 func (a *Agent) AcknowledgeLostWAL() error { return a.opt.Postgres.AcknowledgeGivenUp() }
 
-// promotes reports whether it is this agent that makes the server a primary.
+// promotes reports whether this agent has promoted the server, or is promoting it.
 func (a *Agent) promotes() bool {
 	s := a.Snapshot()
 	return s.Postgres.Promoted || s.Op != nil && s.Op.Kind == (fsm.Promote{}).Kind()
@@ -218,19 +217,19 @@ func (a *Agent) publish() {
 	close(*a.changed.Swap(&next))
 }
 
-// Answer is the end of an operator's request.
+// Answer is the result of an operator's request.
 type Answer struct {
 	OK   bool
 	Text string
 }
 
-// answers matches requests with the machine's responses.
+// answers matches requests with the state machine's responses.
 type answers struct {
 	mu      sync.Mutex
 	waiting map[string]chan Answer
 }
 
-// Ask submits a request and waits for the machine's response to its id.
+// Ask submits a request and waits for the state machine's response with the same id.
 func (a *Agent) Ask(ctx context.Context, id string, ev events.Event) (Answer, error) {
 	ch := make(chan Answer, 1)
 	a.answers.mu.Lock()

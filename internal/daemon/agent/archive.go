@@ -14,14 +14,15 @@ import (
 
 const (
 	surveyEvery = time.Second
-	// longestRetry bounds the pause after the archive has refused a file.
+	// longestRetry is the longest pause after archiving a file has failed.
 	longestRetry = 10 * time.Second
-	// peerTimeout is how long a new primary leaves the WAL before its timeline to a member that gets no further with it.
+	// peerTimeout is how long a new primary waits for another member that makes no progress in archiving the WAL of
+	// earlier timelines.
 	peerTimeout = 30 * time.Second
 )
 
-// watchArchive keeps track of the WAL archive, and archives what PostgreSQL doesn't. Nothing that the state machine
-// decides depends on it, so a hanging archive holds up no change of the primary.
+// watchArchive keeps track of the WAL archive, and archives what PostgreSQL doesn't. No decision of the state machine
+// depends on it, so a hanging archive cannot delay a failover or switchover.
 func (a *Agent) watchArchive(ctx context.Context) {
 	due := make(chan struct{}, 1)
 	var pushing sync.WaitGroup
@@ -65,12 +66,12 @@ func (a *Agent) archiveQueued(ctx context.Context, due <-chan struct{}) {
 			wait = 0
 			continue
 		}
-		a.log.Warn("cannot archive WAL of an earlier primary; it is kept, and tried again", "err", err)
+		a.log.Warn("cannot archive WAL of an earlier primary; the WAL is kept, and archiving is retried", "err", err)
 	}
 }
 
-// configured reports whether the dynamic configuration has been read. Until then bootstrap.dcs stands in for it, whose
-// archive_command may lead to an archive that was given up long ago.
+// configured reports whether the dynamic configuration has been read. Until then bootstrap.dcs is used, and its
+// archive_command may point to an archive that is long out of use.
 func configured(s *fsm.State) bool { return s.Phase != fsm.Init && s.Settings.ConfigVersion != 0 }
 
 func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
@@ -84,14 +85,14 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 		case leads && m.IsPrimary() && m.State == "running" && !m.Archive.On:
 			peers.Untracked = true
 		case leads || m.Archive.Known.Timeline < p.Timeline || m.ReplicationState == "streaming":
-			// Anybody else's timeline of this number may be a different one.
+			// For any other member, the same timeline number may stand for a different history.
 			peers.Known = append(peers.Known, m.Archive.Known)
 		}
 	}
 	return peers
 }
 
-// archiveTurn keeps a new primary from archiving the same files as the former one, while that one is at it.
+// archiveTurn keeps a new primary from archiving the files that the former primary is still archiving.
 type archiveTurn struct {
 	timeline events.Timeline
 	waiting  int
@@ -109,7 +110,7 @@ func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
 			waiting += m.Archive.Waiting
 		}
 	}
-	heartbeat := now.Add(s.Settings.LoopWait + 2*surveyEvery) // by then the former primary has told of its backlog
+	heartbeat := now.Add(s.Settings.LoopWait + 2*surveyEvery) // by then the former primary has published its backlog
 	switch {
 	case waiting != t.waiting && waiting > 0:
 		t.from = now.Add(peerTimeout)
@@ -120,14 +121,14 @@ func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
 	return !now.Before(t.from)
 }
 
-// protectBacklog comes before an operation that makes this member a standby. A start with nobody to follow doesn't wait
-// for a copy: that server may be the next primary, and removes no WAL before it gets new one.
+// protectBacklog saves unarchived WAL before an operation that makes this member a standby. A start without an upstream
+// doesn't wait for the copy: that server may be the next primary, and it removes no WAL until it receives more.
 func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 	pg := a.opt.Postgres
 	switch act := action.(type) {
 	case fsm.StartStandby:
 		if err := pg.HoldLastSegment(ctx); err != nil {
-			a.log.Error("the shutdown checkpoint will not be archived, so a cluster that follows by the archive will lack it", "err", err)
+			a.log.Error("the shutdown checkpoint will not be archived, so a standby cluster that reads the archive will miss it", "err", err)
 		}
 		if act.Upstream != nil {
 			return pg.SaveBacklog(ctx)
@@ -140,28 +141,29 @@ func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 	return nil
 }
 
-// noteShutdown remembers whether this member led when its agent was told to end.
+// noteShutdown records whether this member was the leader when its agent was told to shut down.
 func (a *Agent) noteShutdown(before *fsm.State) {
 	if before.Shutdown == "" && a.state.Shutdown != "" {
 		a.ledLast = before.Leads(mono.Now())
 	}
 }
 
-// finishArchiving runs when the state machine has ended: the leader key has been handed over by then.
+// finishArchiving runs after the state machine has ended, so the leader key has already been handed over.
 func (a *Agent) finishArchiving(ctx context.Context) {
 	if !configured(&a.state) || a.exit.Code != 0 {
 		return
 	}
 	if err := a.opt.Postgres.FinishArchiving(ctx, a.ledLast); err != nil {
-		a.log.Error("WAL on this member is not archived; the agent goes on with it after its next start", "err", err)
+		a.log.Error("WAL on this member is not archived; the agent resumes archiving at its next start", "err", err)
 	}
 }
 
-// firstRetry is how soon a standby tries again an upstream that has changed. Each next pause is half as long again.
+// firstRetry is how soon a standby first retries after its upstream has changed. Each later pause is 50% longer.
 const firstRetry = 100 * time.Millisecond
 
-// hurryStandby makes up for the long wal_retrieve_retry_interval of a standby with a restore_command: for a while after
-// its stream has ended, or the leader has changed, it is woken to try its upstream. Then the archive has its peace.
+// hurryStandby compensates for the long wal_retrieve_retry_interval of a standby that has a restore_command. For a
+// short time after streaming ends or the leader changes, it wakes the standby to retry its upstream. After that it
+// stops, so that the archive isn't polled constantly.
 func (a *Agent) hurryStandby(ctx context.Context) {
 	type situation struct {
 		seeks                 bool

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// cacheWithin bounds how long the agent's start and end wait for patroni.dynamic.json.
+	// cacheWithin limits how long the agent waits for patroni.dynamic.json when it starts or stops.
 	cacheWithin = 2 * time.Second
-	// cacheRetry is the least time between two tries to write it.
+	// cacheRetry is the minimum time between two attempts to write the file.
 	cacheRetry = time.Second
 )
 
-// onVolume waits for a call until ctx has ended, and for grace longer. The call is left behind then: nothing can interrupt it if
-// the volume hangs.
+// onVolume runs call, and waits for it until grace after ctx has ended. Then it abandons the call, because I/O on a
+// hanging volume cannot be interrupted.
 func onVolume[T any](ctx context.Context, grace time.Duration, call func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -45,7 +45,7 @@ func onVolume[T any](ctx context.Context, grace time.Duration, call func() (T, e
 	}
 }
 
-// readCache returns patroni.dynamic.json as it is before the first step; nil: nothing is known of it.
+// readCache reads patroni.dynamic.json before the first step. It returns nil if the file's content is unknown.
 func (a *Agent) readCache(ctx context.Context) *events.ConfigCache {
 	ctx, cancel := context.WithTimeout(ctx, cacheWithin)
 	defer cancel()
@@ -57,8 +57,8 @@ func (a *Agent) readCache(ctx context.Context) *events.ConfigCache {
 	return found
 }
 
-// keepCache writes patroni.dynamic.json once in a run, and again when the configuration or the data has changed. Like Patroni, it doesn't
-// bring back a file that was deleted meanwhile: a runbook may delete it before it stops the agent.
+// keepCache writes patroni.dynamic.json once per run, and again when the configuration or the data directory changes.
+// Like Patroni, it doesn't re-create a deleted file, because a runbook may delete it before stopping the agent.
 func (a *Agent) keepCache(ctx context.Context) {
 	var written []byte
 	var into events.DataID
@@ -86,7 +86,7 @@ func (a *Agent) keepCache(ctx context.Context) {
 	}
 }
 
-// writeCache leaves out the mark of a move between stores, which is no setting.
+// writeCache writes the file without the DCS migration marker, which is not a setting.
 func (a *Agent) writeCache(data events.DataID, config []byte) error {
 	compact, err := dcs.CompactJSON(dcs.KeepMove(nil, config))
 	if err != nil {

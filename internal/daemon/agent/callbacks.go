@@ -19,16 +19,18 @@ import (
 )
 
 const (
-	// askFormer bounds one question to who led before, and formerPause the time between two.
+	// askFormer is the timeout of one request to the former leader. formerPause is the pause between two requests.
 	askFormer   = 300 * time.Millisecond
 	formerPause = 10 * time.Millisecond
-	// stopGrace is what a running on_stop is given when another callback comes: it may be about to take an address away.
+	// stopGrace is how long a running on_stop may continue once another callback is due. It may be about to remove a
+	// virtual IP.
 	stopGrace = time.Second
 )
 
-var errReplaced = errors.New("a newer callback took its place")
+var errReplaced = errors.New("replaced by a newer callback")
 
-// callbacks run one at a time: a newer one ends the one that runs. on_reload has a place of its own, as with Patroni.
+// callbacks runs one callback at a time: a newer one cancels the running one. As in Patroni, on_reload runs
+// independently of the others.
 type callbacks struct {
 	mu      sync.Mutex
 	running map[bool]*callback // by whether it is on_reload
@@ -40,7 +42,8 @@ type callback struct {
 	done chan struct{}
 }
 
-// follow registers a callback in the order in which the machine ordered them, and ends the one before.
+// follow registers a callback as the running one, and cancels its predecessor unless that is on_stop. It returns the
+// new callback's context, the new callback and the predecessor.
 func (c *callbacks) follow(ctx context.Context, on string) (context.Context, *callback, *callback) {
 	ctx, end := context.WithCancelCause(ctx)
 	next := &callback{on: on, end: end, done: make(chan struct{})}
@@ -57,8 +60,8 @@ func (c *callbacks) follow(ctx context.Context, on string) (context.Context, *ca
 	return ctx, next, before
 }
 
-// Farewell is the callback that a keeper runs when a primary ends without an agent; nil: there is none. Where a file has
-// no on_stop, its on_role_change is told of the end.
+// Farewell returns the callback that the keeper runs when a primary stops while no agent is running. That is on_stop,
+// or else on_role_change. It returns nil if neither is configured.
 func Farewell(callbacks map[string]string, scope string) (*keeper.Command, error) {
 	on := fsm.OnStop
 	if callbacks[on] == "" {
@@ -81,7 +84,7 @@ func Farewell(callbacks map[string]string, scope string) (*keeper.Command, error
 	return &keeper.Command{Args: append(words, on, "demoted", scope), Env: os.Environ(), Dir: dir}, nil
 }
 
-// startCall begins a callback. It belongs to the loop, for the order.
+// startCall starts a callback. Only the loop may call it, so that callbacks keep their order.
 func (a *Agent) startCall(ctx context.Context, o fsm.Ordered, act fsm.Call) {
 	ctx, this, before := a.callbacks.follow(ctx, act.On)
 	a.work.Go(func() {
@@ -109,7 +112,7 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, before
 	case err == nil:
 		log.Info("callback done", "took", took)
 	case errors.Is(err, errReplaced):
-		log.Info("callback ended, because a newer one took its place", "took", took)
+		log.Info("callback cancelled, because a newer one was started", "took", took)
 	default:
 		log.Warn("callback failed", "took", took, "err", err, "said", said)
 	}
@@ -120,15 +123,15 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, before
 	a.finished(o, class, err, events.Result{})
 }
 
-// finish waits for the end of a callback whose place was taken, and ends it after a while.
+// finish waits for a replaced callback to end, and cancels it after the given time.
 func (c *callback) finish(within time.Duration) {
 	timer := time.AfterFunc(within, func() { c.end(errReplaced) })
 	defer timer.Stop()
 	<-c.done
 }
 
-// awaitFormer waits until no callback runs any more on the member that led before, so that an address never is on two
-// hosts. One that doesn't answer has none: its lease is over, and its keeper has ended what it had.
+// awaitFormer waits until no callback is running on the former leader, so that a virtual IP is never on two hosts. An
+// unreachable member counts as running none: its lease has expired, and its keeper has stopped what it was running.
 func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 	if act.After == nil {
 		return
@@ -140,7 +143,7 @@ func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 		var st peerStatus
 		asking, end := context.WithTimeout(limit, askFormer)
 		err := a.get(asking, act.After.APIURL, &st)
-		slow := calling && asking.Err() != nil // it has said that one runs, and is only late to say that it has ended
+		slow := calling && asking.Err() != nil // it reported a running callback before, and is only slow to answer now
 		end()
 		if calling = slow || err == nil && st.Regent.Calling; !calling {
 			return
@@ -148,6 +151,6 @@ func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 		routines.Pause(limit, formerPause)
 	}
 	if ctx.Err() == nil {
-		a.log.Warn("the callback of the member that led before has not ended in time; going on without it", "member", string(act.After.Name))
+		a.log.Warn("the former leader's callback has not ended in time; continuing without waiting for it", "member", string(act.After.Name))
 	}
 }

@@ -1,15 +1,15 @@
-// Package agent is the imperative shell around the machine of package fsm.
+// Package agent is the imperative shell around the state machine of package fsm.
 //
 //	sensors ──▶ mailbox ──▶ loop: journal ▶ Step ▶ journal ──▶ executors
-//	  store watch   (coalesces                │                  store, PostgreSQL (one
-//	  keeper         observations)            ▼                  lane), peers, timer
-//	  PostgreSQL                          snapshots                    │
-//	  operators ◀──── REST, logs ◀────────────┘        outcomes ───────┘──▶ mailbox
+//	 store watch   (coalesces        │                          store, PostgreSQL (one
+//	 keeper         observations)    ▼                          lane), peers, timer
+//	 PostgreSQL                  snapshots                          │
+//	 operators ◀──── REST, logs ◀────┘              outcomes ───────┴──▶ mailbox
 //
-// One goroutine, the loop, owns the machine's state; there is no lock around it and
-// no second writer. Sensors and executors are the only translators between the
-// worlds: packages dcs and pgmgr never see an event, and fsm never sees a connection.
+// One goroutine, the loop, owns the state machine's state, so the state needs no lock. Sensors turn what happens
+// outside into events, and executors turn actions into calls. Packages dcs and pgmgr therefore never see an event, and
+// fsm never sees a connection.
 //
-// What leaves the process has a deadline. What is safe only under the lease gets a
-// context that ends with the belief (fsm.Ordered.Until).
+// Every call that leaves the process has a deadline. An action that is safe only under the lease gets a context that
+// ends at the local lease deadline (fsm.Ordered.Until).
 package agent

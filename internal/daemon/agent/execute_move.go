@@ -12,17 +12,16 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// ErrMoved is wrapped by Run's error when the cluster has been moved to another store, on
-// which the next run is to work. PostgreSQL and the keeper's deadline are as they were.
+// ErrMoved is wrapped by Run's error when the cluster has migrated to another store. The next run must use that store.
+// PostgreSQL and the keeper's deadline are unchanged.
 var ErrMoved = errors.New("the cluster has been moved to another store")
 
-// ErrReplaced is wrapped by Run's error when another store has taken the place of the one that the agent was
-// started with, or an older copy of it. PostgreSQL is left as it is; what is to come is another run, with a client
-// that is opened again.
-var ErrReplaced = errors.New("another store answers in the place of the one that this member knew")
+// ErrReplaced is wrapped by Run's error when the store was replaced by a different one, or by an older copy of itself.
+// PostgreSQL is unchanged. The caller must reopen the client and start another run.
+var ErrReplaced = errors.New("the DCS has been replaced by a different one")
 
-// executeTarget carries out what asks the target of a move (ADR 0024). What is not known
-// of its fate says nothing about the store that decides, so that store's health isn't noted.
+// executeTarget carries out the actions on the target store of a DCS migration (ADR 0024). It doesn't update
+// storeHealth, because a failure of the target says nothing about the current store.
 func (a *Agent) executeTarget(ctx context.Context, o fsm.Ordered) {
 	r := events.Result{SentAt: mono.Now()}
 	target, err := a.target()
@@ -53,10 +52,10 @@ func (a *Agent) executeTarget(ctx context.Context, o fsm.Ordered) {
 	a.finished(o, dcs.ClassOf(err), err, r)
 }
 
-var errNoTarget = errors.New("regent.dcs_target isn't in this member's file, or not the move's target")
+var errNoTarget = errors.New("regent.dcs_target is missing from this member's file, or is not the migration's target")
 
-// target is the store that a move leads to. The file may have been changed since the move
-// began; then it is another move's.
+// target returns the target store of the current migration. It fails if the member's file has been changed to name a
+// different target.
 func (a *Agent) target() (dcs.Store, error) {
 	if a.opt.Target == nil {
 		return nil, fmt.Errorf("open the target: %w: %w", dcs.ErrBroken, errNoTarget)
@@ -68,7 +67,7 @@ func (a *Agent) target() (dcs.Store, error) {
 	return a.opt.Target(to)
 }
 
-// settled reads the target, and whether it says that it decides.
+// settled reports whether the target store records this migration as complete.
 func settled(ctx context.Context, target dcs.Store, epoch string) (bool, error) {
 	v, err := target.View(ctx, dcs.Linearizable)
 	if err != nil {
@@ -104,7 +103,7 @@ func (a *Agent) copyTarget(ctx context.Context, target dcs.Store, act fsm.CopyTa
 	return rev, nil
 }
 
-// moveTransaction translates what changes the config key's word about a move.
+// moveTransaction builds the transaction for an action that changes the migration marker in the config key.
 func (a *Agent) moveTransaction(action fsm.Action) (dcs.Txn, error) {
 	s := a.Snapshot()
 	v := s.Store.View

@@ -13,16 +13,14 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// forever stands for "until it is cancelled": how long a start or a stop takes is
-// the machine's business.
+// forever means "until it is cancelled". The state machine decides how long a start or a stop may take.
 const forever = 365 * 24 * time.Hour
 
 func grantOf(f fsm.Fence) keeper.Grant {
 	return keeper.Grant{Revision: f.Revision, Deadline: f.Deadline, Budget: f.Budget, Config: f.Config}
 }
 
-// operate carries out one PostgreSQL operation, and reports how it ended together
-// with an observation made afterwards.
+// operate carries out one PostgreSQL operation. It reports the outcome together with a fresh observation of the server.
 func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	var r events.Result
 	before := a.Snapshot().Postgres.State.Data.GivenUp
@@ -83,7 +81,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 			return err
 		}
 		if err := pg.ReserveTimelines(act.Taken); err != nil {
-			a.log.Warn("another member may have begun a timeline of the number that this one begins", "err", err)
+			a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
 		}
 		tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), act.Sync)
 		r.Timeline = tl
@@ -107,10 +105,12 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	}
 }
 
-// namesakeWait bounds the look at a new upstream's history. One that doesn't answer is followed: it may only be busy.
-const namesakeWait = 500 * time.Millisecond
+// historyTimeout is the timeout for reading a new upstream's timeline history. An upstream that doesn't answer is
+// followed anyway, because it may only be busy.
+const historyTimeout = 500 * time.Millisecond
 
-// follow points the standby elsewhere, unless its timeline is not what the machine took it for.
+// follow points the standby to another upstream. It refuses if the standby's timeline is not the one that the state
+// machine assumed.
 func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) error {
 	pg := a.opt.Postgres
 	if act.Certain {
@@ -119,14 +119,14 @@ func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) er
 	if act.Upstream == nil || act.Timeline == 0 {
 		return pg.Follow(ctx, act.Upstream)
 	}
-	look, cancel := context.WithTimeout(ctx, namesakeWait)
+	look, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	if why, err := pg.Namesake(look, act.Timeline, *act.Upstream); err == nil && why != "" {
 		r.Divergence = &events.Divergence{Why: why, LocalTimeline: act.Timeline}
 		return fmt.Errorf("follow %s: %w: %s", act.Upstream.Name, pgmgr.ErrRefused, why)
 	}
 	if st, err := pg.Observe(ctx); err == nil && st.Ready && st.Timeline != act.Timeline {
-		return fmt.Errorf("follow %s: %w: the server is on timeline %d, and its history was judged on %d", act.Upstream.Name,
+		return fmt.Errorf("follow %s: %w: the server is on timeline %d, but its history was checked for timeline %d", act.Upstream.Name,
 			pgmgr.ErrRefused, st.Timeline, act.Timeline)
 	}
 	return pg.Follow(ctx, act.Upstream)
@@ -134,12 +134,12 @@ func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) er
 
 func stillGranted(f fsm.Fence) error {
 	if now := mono.Now(); now >= f.Deadline.Add(-f.Budget) {
-		return fmt.Errorf("grant of revision %d: %w: its time is over", f.Revision, pgmgr.ErrRefused)
+		return fmt.Errorf("grant of revision %d: %w: it has expired", f.Revision, pgmgr.ErrRefused)
 	}
 	return nil
 }
 
-// primary is where the leader's PostgreSQL is, by the view in effect; nil: nobody knows.
+// primary returns the address of the leader's PostgreSQL according to the current view, or nil if it is unknown.
 func (a *Agent) primary() *events.Upstream {
 	v := a.Snapshot().Store.View
 	m, _ := v.Member(v.Leader.Name)
@@ -151,7 +151,8 @@ func (a *Agent) primary() *events.Upstream {
 	return &at
 }
 
-// startPrimary starts only the data that the sync key names this member for.
+// startPrimary starts the server as a primary, but only on the data directory that the sync key records for this
+// member.
 func (a *Agent) startPrimary(ctx context.Context, act fsm.StartPrimary, r *events.Result) (err error) {
 	pg := a.opt.Postgres
 	if err := stillGranted(act.Fence); err != nil {

@@ -10,17 +10,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// tellProgressEvery is how often the state machine hears that a stop advances.
+// tellProgressEvery is how often the progress of a stop is reported to the state machine.
 const tellProgressEvery = 2 * time.Second
 
-// stop stops the server. After a fast stop of a primary it finds out where the WAL ends, and says so as soon as the
-// shutdown checkpoint is written, before the last processes are gone.
+// stop stops the server. In a fast shutdown of a primary, it reports the final LSN as soon as the shutdown checkpoint
+// is written, before the last processes have exited.
 func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *events.Result) error {
 	opt := a.stopOptions(id, act)
 	known := a.Snapshot().Postgres
 	before, fast := known.State, opt.Mode == keeper.StopFast
 	primary := fast && before.Ready && !before.InRecovery
-	// A promotion may have ended since the last look, or end before the server hears that it is to stop.
+	// A promotion may have finished since the last probe, or may finish before the server gets the stop signal.
 	promoted := fast && before.Ready && before.InRecovery && known.Promoted
 	if primary {
 		opt.OnShutDown = func(end, idle events.LSN) {
@@ -28,7 +28,7 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 			a.mail.put(events.CleanShutdown{ID: id, End: end, Checkpoint: idle})
 		}
 	}
-	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // whatever else is stopped is in a hurry
+	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // all other stops are urgent
 		a.opt.Postgres.BeforeStop(ctx, a.Snapshot().Settings.StopWait)
 	}
 	if err := a.opt.Postgres.Stop(ctx, opt); err != nil {

@@ -19,17 +19,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// storeHealth turns the fate of single calls into the two edges of the store.
+// storeHealth turns the results of single calls into the edge events DCSUnavailable, DCSRestored and DCSReplaced.
 type storeHealth struct {
 	mail *mailbox
 	log  *slog.Logger
 	mu   sync.Mutex
 	down bool
-	// replaced: another store has answered since the one that was opened last did.
+	// replaced is set if a different store has answered since the original one last did.
 	replaced bool
 }
 
-// note takes in how a call ended. A refusal is an answer.
+// note records the result of a call. A refusal shows that the store is reachable.
 func (h *storeHealth) note(err error) {
 	class := dcs.ClassOf(err)
 	failed := class == events.Unavailable || class == events.Unknown
@@ -52,8 +52,8 @@ func (h *storeHealth) note(err error) {
 	}
 }
 
-// recognized: the store that was opened has answered a linearizable read, or knows our lease. No other answer
-// proves that: another store refuses a write as well.
+// recognized records that the original store has answered a linearizable read or renewed this member's lease. No other
+// answer proves its identity, because a different store would also refuse a write.
 func (h *storeHealth) recognized() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -110,7 +110,8 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 	}
 }
 
-// extendFence moves the keeper's deadline. If that refuses, the machine wants to know what it goes by.
+// extendFence extends the keeper's deadline. If the keeper refuses, the outcome includes the revisions that the keeper
+// holds.
 func (a *Agent) extendFence(ctx context.Context, o fsm.Ordered, f fsm.Fence) {
 	err := a.opt.Keeper.Extend(ctx, grantOf(f))
 	var r events.Result
@@ -169,8 +170,8 @@ func (a *Agent) refreshView(ctx context.Context, o fsm.Ordered) {
 	a.finished(o, dcs.ClassOf(err), err, events.Result{})
 }
 
-// admit asks once whether the agent may take part at all. No phase but the first is
-// reached without a linearizable view, so nothing has been done before.
+// admit checks, once, whether the agent may join the cluster. The state machine stays in its first phase until it gets
+// a linearizable view, so nothing has been changed before this check.
 func (a *Agent) admit(ctx context.Context, v events.ClusterView) bool {
 	admitted := true
 	a.admission.Do(func() {
@@ -197,16 +198,16 @@ func (a *Agent) grantLease(ctx context.Context, o fsm.Ordered, act fsm.GrantLeas
 	a.finished(o, dcs.ClassOf(err), err, events.Result{Lease: l.ID, TTL: l.TTL, SentAt: sent})
 }
 
-// newLeaseID draws an id that no other lease has.
+// newLeaseID returns a random lease id.
 func newLeaseID() (events.LeaseID, error) {
 	var unique [8]byte
 	if _, err := rand.Read(unique[:]); err != nil {
-		return "", fmt.Errorf("draw a lease id: %w", err)
+		return "", fmt.Errorf("generate a lease id: %w", err)
 	}
 	return events.LeaseID(hex.EncodeToString(unique[:])), nil
 }
 
-// renewLease is one try (S6, S7): the time is taken before the request leaves.
+// renewLease makes one attempt to renew the lease. It reads the clock before it sends the request (S6, S7).
 func (a *Agent) renewLease(ctx context.Context, o fsm.Ordered, act fsm.RenewLease) {
 	sent := mono.Now()
 	l, err := a.opt.Store.Renew(ctx, act.Lease)
@@ -236,7 +237,8 @@ func (a *Agent) acquireLeader(ctx context.Context, o fsm.Ordered, act fsm.Acquir
 	a.finished(o, dcs.ClassOf(err), err, events.Result{})
 }
 
-// acquisition takes the leader key if it is free and what the race was judged on still holds.
+// acquisition returns the transaction that takes the leader key. It requires that the key is free, and that the keys on
+// which the leader race was decided are unchanged.
 func acquisition(self events.NodeName, act fsm.AcquireLeader) dcs.Txn {
 	return dcs.Txn{
 		Guards: []dcs.Guard{
@@ -247,7 +249,7 @@ func acquisition(self events.NodeName, act fsm.AcquireLeader) dcs.Txn {
 	}
 }
 
-// versionGuard holds if the key is still as it was read; version 0 means absent.
+// versionGuard requires that the key is unchanged since it was read. Version 0 means absent.
 func versionGuard(key string, version events.Revision) dcs.Guard {
 	return dcs.Guard{Key: key, Absent: version == 0, Version: version}
 }
@@ -266,7 +268,7 @@ func (a *Agent) commit(ctx context.Context, o fsm.Ordered) {
 
 var errNoTransaction = errors.New("no executor for the action")
 
-// transaction translates an action into the store's terms.
+// transaction builds the DCS transaction for an action.
 func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	self := string(a.opt.Name)
 	switch act := action.(type) {
@@ -328,7 +330,8 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	}
 }
 
-// mine holds if the leader key is this member's under the lease, and has that version unless it is 0.
+// mine returns a guard that requires this member to hold the leader key under the lease. If version is not 0, the key
+// must have that version.
 func (a *Agent) mine(lease events.LeaseID, version events.Revision) dcs.Guard {
 	if version != 0 {
 		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
@@ -336,7 +339,8 @@ func (a *Agent) mine(lease events.LeaseID, version events.Revision) dcs.Guard {
 	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(a.opt.Name)), Lease: lease}
 }
 
-// release gives the leader key up. Where the store has lost that, only word of where the WAL ends is left.
+// release returns the transaction that releases the leader key. If the store has lost the key, it only publishes the
+// final LSN.
 func (a *Agent) release(act fsm.ReleaseLeader) dcs.Txn {
 	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, act.Version)}, Writes: []dcs.Write{{Key: dcs.KeyLeader, Delete: true}}}
 	if act.Forgotten {
@@ -348,8 +352,8 @@ func (a *Agent) release(act fsm.ReleaseLeader) dcs.Txn {
 	return t
 }
 
-// syncWrite is the holder's only: the leader key must be this member's, and the sync key
-// as it was read (S14).
+// syncWrite returns the transaction that writes the sync key. This member must hold the leader key, and the sync key
+// must be unchanged since it was read (S14).
 func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	mine := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
 	mine.Lease = act.Lease
@@ -360,7 +364,8 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
 }
 
-// statusWrite is the holder's only, and sets every field that Regent keeps in the status key.
+// statusWrite returns the transaction that sets all of Regent's fields in the status key. This member must hold the
+// leader key.
 func (a *Agent) statusWrite(act fsm.WriteStatus) dcs.Txn {
 	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(dcs.StatusData{
 		Optime: act.Optime, Slots: positionsByName(act.Slots), RetainSlots: act.RetainSlots,
@@ -372,8 +377,8 @@ func (a *Agent) statusWrite(act fsm.WriteStatus) dcs.Txn {
 	return t
 }
 
-// statusWrites keep the fields of the status key that they don't set. While there is a Patroni from
-// before 2.1, the position goes into the key that it reads as well.
+// statusWrites returns the writes that update the status key and preserve its other fields. If a member runs Patroni
+// before 2.1, the WAL position is also written to the optime key, which that version reads.
 func (a *Agent) statusWrites(s dcs.StatusData) []dcs.Write {
 	writes := []dcs.Write{dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(a.config.lastStatus(), s))}
 	if slices.ContainsFunc(a.Snapshot().Store.View.Members, readsOptime) {
@@ -382,14 +387,15 @@ func (a *Agent) statusWrites(s dcs.StatusData) []dcs.Write {
 	return writes
 }
 
-// readsOptime: versions before 2.1 know no status key. One that can't be read says nothing.
+// readsOptime reports whether the member runs Patroni before 2.1, which has no status key. An unparsable version counts
+// as newer.
 func readsOptime(m events.Member) bool {
 	var major, minor int
 	n, err := fmt.Sscanf(m.Version, "%d.%d", &major, &minor)
 	return n == 2 && err == nil && (major < 2 || major == 2 && minor < 1)
 }
 
-// memberData is what is published, in the store's terms.
+// memberData converts a member to the content of its key.
 func memberData(m events.Member) dcs.MemberData {
 	return dcs.MemberData{
 		ConnURL: m.ConnURL, ProxyURL: m.ProxyURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version,
@@ -406,7 +412,7 @@ func memberData(m events.Member) dcs.MemberData {
 	}
 }
 
-// writeHistory brings the history key up to the server's own timeline history.
+// writeHistory updates the history key from the server's own timeline history.
 func (a *Agent) writeHistory(ctx context.Context, o fsm.Ordered, act fsm.WriteHistory) {
 	local, err := a.opt.Postgres.TimelineHistory(act.Timeline)
 	if err != nil {
@@ -424,7 +430,8 @@ func (a *Agent) writeHistory(ctx context.Context, o fsm.Ordered, act fsm.WriteHi
 	a.finished(o, dcs.ClassOf(err), err, events.Result{Revision: rev})
 }
 
-// withoutGaps adds the timelines that a history passes over, since others had begun them: they were left where they began.
+// withoutGaps adds the timelines that a history skips because other members had already started them. Each is recorded
+// as ending at the LSN where it began.
 func withoutGaps(local []events.HistoryLine, own events.Timeline) []events.HistoryLine {
 	var out []events.HistoryLine
 	for _, l := range append(slices.Clone(local), events.HistoryLine{Timeline: own}) {
@@ -438,8 +445,8 @@ func withoutGaps(local []events.HistoryLine, own events.Timeline) []events.Histo
 	return out[:len(out)-1]
 }
 
-// mergeHistory keeps what the store already says of a switch (its time, its leader)
-// and adds the switches that it doesn't have; the last one is ours.
+// mergeHistory keeps the time and leader that the store already has for each timeline switch, and adds the missing
+// switches. The last switch is this member's promotion.
 func mergeHistory(known, local []events.HistoryLine, self events.NodeName, now time.Time, keep int) []events.HistoryLine {
 	out := make([]events.HistoryLine, 0, len(local))
 	for i, l := range local {
@@ -462,6 +469,6 @@ func mergeHistory(known, local []events.HistoryLine, self events.NodeName, now t
 	return out
 }
 
-// historyMax is how long the history may grow in the store: a value that is too long isn't written at
-// all, and Consul takes some 380 KB.
+// historyMax limits the size of the history key. A store rejects a value that is too long, and Consul's limit is about
+// 380 KB.
 const historyMax = 256 << 10

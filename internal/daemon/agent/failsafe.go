@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// FailsafeRequest is the body of POST /failsafe: Patroni's, and what a Patroni ignores.
+// FailsafeRequest is the body of POST /failsafe. It has Patroni's fields, and one more that Patroni ignores.
 type FailsafeRequest struct {
 	Name    events.NodeName       `json:"name"`
 	ConnURL string                `json:"conn_url"`
@@ -26,15 +26,15 @@ type FailsafeRequest struct {
 	Regent  *FailsafeDetails      `json:"regent,omitempty"`
 }
 
-// FailsafeDetails are Regent's own: whom the question is meant for, since an address may have
-// become another member's, and for how long the promise is wanted.
+// FailsafeDetails are Regent's additions. They name the intended recipient, because an address may now belong to
+// another member. They also say for how long the recipient must promise not to take the leader key.
 type FailsafeDetails struct {
 	Scope  string          `json:"scope"`
 	Member events.NodeName `json:"member"`
 	TTLms  int64           `json:"ttl_ms"`
 }
 
-// askFailsafe asks all members at once (S12). Each is asked once; the machine asks again.
+// askFailsafe asks all members in parallel, once each (S12). Retries are up to the state machine.
 func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFailsafe) {
 	slots := positionsByName(act.Slots)
 	var asked sync.WaitGroup
@@ -55,15 +55,16 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 	a.finished(o, events.Done, nil, events.Result{})
 }
 
-// postFailsafe puts the question to one member, and returns its WAL position if it gives one. Any answer but its consent is an error.
+// postFailsafe sends the request to one member, and returns that member's WAL position if it gives one. Any answer but
+// "Accepted" is an error.
 func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRequest) (events.LSN, error) {
 	to, err := url.Parse(apiURL)
 	if err != nil || to.Host == "" {
-		return 0, fmt.Errorf("its address %q is none", apiURL)
+		return 0, fmt.Errorf("its address %q is invalid", apiURL)
 	}
 	raw, err := json.Marshal(body)
 	if err != nil {
-		return 0, fmt.Errorf("encode the question: %w", err)
+		return 0, fmt.Errorf("encode the request: %w", err)
 	}
 	to.Path, to.RawQuery = "/failsafe", ""
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), bytes.NewReader(raw))
@@ -97,8 +98,8 @@ func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRe
 	return events.LSN(position), nil
 }
 
-// giveDurably answers when what led to the answer is on disk: a promise that this member could
-// forget is none (S12, S19).
+// giveDurably answers a request only after the journal is on disk. A failsafe promise must survive a crash of this
+// member (S12, S19).
 func (a *Agent) giveDurably(ctx context.Context, act fsm.Respond) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -109,8 +110,8 @@ func (a *Agent) giveDurably(ctx context.Context, act fsm.Respond) {
 	a.answers.give(act.ID, ans)
 }
 
-// failsafeWrite is the holder's only: the leader key must be this member's, and the failsafe key
-// as it was read.
+// failsafeWrite returns the transaction that writes the failsafe key. This member must hold the leader key, and the
+// failsafe key must be unchanged since it was read.
 func (a *Agent) failsafeWrite(act fsm.WriteFailsafe) dcs.Txn {
 	mine := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
 	mine.Lease = act.Lease

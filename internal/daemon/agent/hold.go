@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// holdClients lets poolers pause before a planned stop of the leader's server. The moment that server crashes or has to
-// be fenced the stop is planned no more, and waits for nobody.
+// holdClients lets the poolers pause their clients before a planned stop of the leader's server. It stops waiting as
+// soon as the server crashes or must be fenced.
 func (a *Agent) holdClients(ctx context.Context) {
 	hurried := func(s *fsm.State) bool { return !s.AtLeisure(mono.Now()) }
 	if a.opt.Hold == nil || hurried(a.Snapshot()) {
@@ -21,7 +21,7 @@ func (a *Agent) holdClients(ctx context.Context) {
 	defer cancel()
 	watching.Go(func() {
 		defer cancel()
-		_ = a.Wait(ctx, hurried) // or the hold is over
+		_ = a.Wait(ctx, hurried) // an error means that the hold has ended
 	})
 	a.opt.Hold(ctx)
 }

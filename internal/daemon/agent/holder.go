@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Holder is the agent that holds a data directory's lock, as another process sees it.
+// Holder is another process's connection to the agent that holds the lock on a data directory.
 type Holder struct {
 	PID  int
 	conn *net.UnixConn
@@ -46,8 +46,8 @@ func FindHolder(ctx context.Context, dataDir string) (*Holder, error) {
 	return &Holder{PID: int(cred.Pid), conn: c}, nil
 }
 
-// Wait returns what the agent tells those who wait, or nothing once it has let go of the
-// data directory. The error says that neither happened in time.
+// Wait returns the text that the agent sends with Tell, or "" once the agent has released the data directory. It fails
+// if neither happens in time.
 func (h *Holder) Wait(ctx context.Context, within time.Duration) (told string, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = h.conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -58,16 +58,16 @@ func (h *Holder) Wait(ctx context.Context, within time.Duration) (told string, e
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return "", fmt.Errorf("wait for the agent: %w", err)
-	default: // a closed listener resets those whom nobody has accepted
+	default: // closing a listener resets the connections that it never accepted
 		return string(b), nil
 	}
 }
 
-// Close lets go of the Holder; the agent doesn't notice.
+// Close closes the connection. The agent is not affected.
 func (h *Holder) Close() error { return h.conn.Close() }
 
-// Waiting are those who have found the lock's Holder and wait. Whoever asks for something
-// by a signal connects first, and is here when the signal comes.
+// Waiting accepts and returns the connections of the processes that wait in Holder.Wait. A process that signals the
+// agent connects first, so its connection is pending when the signal arrives.
 func (l *Lock) Waiting() (all []net.Conn) {
 	if err := l.l.SetDeadline(time.Now().Add(5 * time.Millisecond)); err != nil {
 		return nil
@@ -81,11 +81,11 @@ func (l *Lock) Waiting() (all []net.Conn) {
 	}
 }
 
-// Tell gives a text to those who wait, and sends them away.
+// Tell sends the text to the waiting processes, and closes their connections.
 func Tell(waiting []net.Conn, text string) {
 	for _, conn := range waiting {
 		_ = conn.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
-		_, _ = io.WriteString(conn, text) // whoever has gone doesn't want it
+		_, _ = io.WriteString(conn, text) // the process may have exited
 		_ = conn.Close()
 	}
 }

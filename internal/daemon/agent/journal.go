@@ -16,38 +16,39 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// recorder writes the loop's facts and decisions. It belongs to the loop, but for Agent.Quiet.
+// recorder writes the loop's events and decisions to the journal. Only the loop uses it, except for Agent.Quiet.
 //
-// A fact is journaled before it is acted on: what the machine makes of it is computed
-// first, which has no effect, then both are journaled, then the actions are carried out.
-// Facts that only confirm the decision in effect are folded: they wait in memory, as the
-// state before the first of them and their count, until one comes that matters or the
-// stretch has lasted for longest, and are journaled as one record then (ADR 0014).
+// An event is journaled before it is acted on. The decision is computed first, which has no side effects. Then the
+// event and the decision are journaled, and then the actions are carried out.
+//
+// Events that only confirm the current decision form a quiet stretch. The recorder keeps only their count and the state
+// before the first of them. It journals the stretch as one record when a significant event arrives, or after
+// longestStretch (ADR 0014).
 type recorder struct {
 	j    *journal.Journal
 	boot string
 	log  *slog.Logger
-	// open is the fact that is being stepped; a panic of the machine leaves it here.
+	// open is the event that is being processed. It is still set after a panic of the state machine.
 	open *events.Entry
-	last uint64 // number of the last fact
+	last uint64 // sequence number of the last event
 
-	// mu guards the stretch under way, which Agent.Quiet reads from elsewhere.
+	// mu guards the current quiet stretch, which Agent.Quiet reads from other goroutines.
 	mu    sync.Mutex
 	quiet quietStretch
 }
 
-// quietStretch is one that has not been journaled yet. Without events there is none.
+// quietStretch is a quiet stretch that has not been journaled yet. A Count of 0 means that there is none.
 type quietStretch struct {
 	fsm.Stretch
 	before       fsm.State
-	began, ended events.Entry // the first and the last fact
+	began, ended events.Entry // the first and the last event
 }
 
-// longestStretch bounds one: a journal that is read from the disk while its agent runs is at most
-// this much behind, and so is the memory of an agent that was killed.
+// longestStretch limits the duration of a quiet stretch. The journal on disk is at most this far behind its agent, also
+// after the agent was killed.
 const longestStretch = 2 * time.Minute
 
-// snapshotOf is what the journal begins each segment with.
+// snapshotOf encodes the snapshot that begins each segment of the journal.
 func snapshotOf(state fsm.State, binary string) json.RawMessage {
 	b, err := json.Marshal(replay.Snapshot{
 		Schema: fsm.StateSchema, Table: fsm.TableHash(), Binary: binary, State: state,
@@ -58,18 +59,18 @@ func snapshotOf(state fsm.State, binary string) json.RawMessage {
 	return b
 }
 
-// next is the number of the next fact. It belongs to the fact from here on: its actions
-// are named by it.
+// next returns the sequence number of the next event. The number must not change afterwards, because the ids of the
+// event's actions contain it.
 func (r *recorder) next() uint64 {
 	return max(r.j.LastSeq()+r.quiet.Count, r.last) + 1
 }
 
-// begin notes the fact that is about to be stepped.
+// begin records which event is about to be processed.
 func (r *recorder) begin(entry events.Entry) { r.open, r.last = &entry, entry.Seq }
 
-// record journals a fact and what the machine made of it, or takes it into the quiet
-// stretch. The journal's snapshots must still be of the state before. A fact that can't
-// be recorded is acted on all the same: the journal must never stop the agent.
+// record journals an event and its decision, or adds the event to the quiet stretch. The journal's snapshot source must
+// still hold the state before the event. An event that can't be journaled is acted on anyway: the journal must never
+// stop the agent.
 func (r *recorder) record(before, after fsm.State, entry events.Entry, d fsm.Decision) {
 	r.open = nil
 	if !r.j.WantsFact() && fsm.Quiet(before, after, entry.Event, d) {
@@ -80,7 +81,7 @@ func (r *recorder) record(before, after fsm.State, entry events.Entry, d fsm.Dec
 	}
 	r.flush(before)
 	if !r.fact(entry) {
-		return // what follows from it can't be compared
+		return // without the event, a replay could not check the decision
 	}
 	derived, err := fsm.Derive(after, d)
 	if err == nil {
@@ -91,7 +92,7 @@ func (r *recorder) record(before, after fsm.State, entry events.Entry, d fsm.Dec
 	}
 }
 
-// fold takes a fact into the stretch, and returns how long that has lasted.
+// fold adds an event to the quiet stretch, and returns the stretch's duration.
 func (r *recorder) fold(before fsm.State, entry events.Entry) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,7 +106,7 @@ func (r *recorder) fold(before fsm.State, entry events.Entry) time.Duration {
 	return entry.At.Sub(q.began.At)
 }
 
-// flush journals the stretch under way, if any, which has led to the given state.
+// flush journals the current quiet stretch, if there is one. now is the state at its end.
 func (r *recorder) flush(now fsm.State) {
 	r.mu.Lock()
 	q := r.quiet
@@ -124,7 +125,7 @@ func (r *recorder) flush(now fsm.State) {
 	}
 }
 
-// fact journals an event by itself.
+// fact journals a single event, and reports whether that succeeded.
 func (r *recorder) fact(entry events.Entry) bool {
 	payload, err := events.Marshal(entry.Event)
 	if err == nil {
@@ -138,7 +139,7 @@ func (r *recorder) fact(entry events.Entry) bool {
 	return err == nil
 }
 
-// append journals what the machine derived from an entry.
+// append journals what the state machine derived from an entry.
 func (r *recorder) append(kind string, entry events.Entry, content any, covers uint64) error {
 	payload, err := json.Marshal(content)
 	if err != nil {
@@ -150,8 +151,8 @@ func (r *recorder) append(kind string, entry events.Entry, content any, covers u
 	return err
 }
 
-// lose puts a note in the place of facts that can't be recorded, so that their numbers
-// are not given again, and has the next fact begin a new epoch (S19).
+// lose writes a placeholder for events that can't be journaled, so that their sequence numbers are not reused. The next
+// event begins a new epoch (S19).
 func (r *recorder) lose(entry events.Entry, covers uint64, cause error) {
 	r.log.Error("an event could not be journaled", "event", string(entry.Event.Kind()), "err", cause)
 	r.j.StartEpoch("an event could not be journaled")
@@ -160,7 +161,7 @@ func (r *recorder) lose(entry events.Entry, covers uint64, cause error) {
 	}
 }
 
-// crash journals that a part of the agent panicked, with the fact that was being stepped.
+// crash journals a panic of the agent, with the event that was being processed.
 func (r *recorder) crash(s fsm.State, why error) {
 	r.flush(s)
 	if r.open != nil {
@@ -172,9 +173,8 @@ func (r *recorder) crash(s fsm.State, why error) {
 	}
 }
 
-// Quiet tells of the quiet stretch under way, whose facts are not journaled yet, and when
-// its last one came. Count is 0 when the journal has everything; of the rest only Kinds
-// and Since are set. The decision that it confirms is the snapshot's.
+// Quiet returns the current quiet stretch, which is not journaled yet, and the time of its last event. Only Count,
+// Kinds and Since are set. Count is 0 if the journal is complete. The stretch confirms the decision in Snapshot.
 func (a *Agent) Quiet() (under fsm.Stretch, last time.Time) {
 	r := &a.journal
 	r.mu.Lock()

@@ -14,68 +14,67 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// Keeper is a connection to the keeper that outlives the keeper: when it dies, a
-// new one is started (S4). It is what package pgmgr calls a Postmaster.
+// Keeper is a connection to the keeper that survives the keeper's death: a new keeper is then started (S4). It
+// implements pgmgr.Postmaster.
 type Keeper struct {
 	launch keeper.LaunchConfig
 	log    *slog.Logger
 
-	mu       sync.Mutex
-	client   *keeper.Client
-	watchdog keeper.Watchdog
-	ttl      time.Duration // that the watchdog must fit into
-	amiss    string        // what was last said of it
-	told     keeper.Status // the newest answer to Status, of this client
-	farewell *keeper.Command
-	promised bool // this client has been told of farewell
+	mu               sync.Mutex
+	client           *keeper.Client
+	watchdog         keeper.Watchdog
+	ttl              time.Duration // the watchdog's timeout must fit into it
+	lastProblem      string        // the watchdog problem that was logged last
+	told             keeper.Status // this client's latest answer to Status
+	stopCallback     *keeper.Command
+	stopCallbackSent bool // stopCallback has been sent through this client
 }
 
-// NewKeeper returns a link that isn't connected yet; the agent's Run keeps it so.
+// NewKeeper returns a Keeper that isn't connected yet. Agent.Run connects it and keeps it connected.
 func NewKeeper(launch keeper.LaunchConfig, log *slog.Logger) *Keeper {
 	return &Keeper{launch: launch, log: log}
 }
 
-// Back sets the kernel's watchdog that backs every grant from now on (S4); the zero
-// value: none does. ttl is that of the leases which the grants stand for.
+// Back sets the kernel watchdog that protects every later grant (S4). The zero value means no watchdog. ttl is the
+// length of the leases behind the grants.
 func (k *Keeper) Back(w keeper.Watchdog, ttl time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.watchdog, k.ttl = w, ttl
 }
 
-// Farewell sets what the keeper is to run when a primary ends without an agent; nil: nothing. It is told with the next
-// grant, so before a new primary's scripts run.
+// Farewell sets the callback that the keeper runs when a primary stops while no agent is running; nil means none. The
+// keeper receives it with the next grant, and therefore before a new primary's scripts run.
 func (k *Keeper) Farewell(c *keeper.Command) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !reflect.DeepEqual(c, k.farewell) {
-		k.farewell, k.promised = c, false
+	if !reflect.DeepEqual(c, k.stopCallback) {
+		k.stopCallback, k.stopCallbackSent = c, false
 	}
 }
 
-// promise tells the keeper of the farewell, if it hasn't heard of it.
-func (k *Keeper) promise(ctx context.Context, c *keeper.Client) {
+// sendStopCallback sends the stop callback to the keeper, unless the keeper already has it.
+func (k *Keeper) sendStopCallback(ctx context.Context, c *keeper.Client) {
 	k.mu.Lock()
-	command, known := k.farewell, k.promised || k.client != c
+	command, known := k.stopCallback, k.stopCallbackSent || k.client != c
 	k.mu.Unlock()
 	if known {
 		return
 	}
 	err := c.Promise(ctx, command)
 	if err != nil && command != nil {
-		k.log.Warn("the keeper will not run the callback of a stop when this agent is gone", "err", err)
+		k.log.Warn("the keeper will not run the stop callback if this agent dies", "err", err)
 	}
 	if err == nil || errors.Is(err, keeper.ErrRefused) {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.promised = k.client == c && k.farewell == command
+		k.stopCallbackSent = k.client == c && k.stopCallback == command
 	}
 }
 
-// judgeWatchdog replaces what the keeper says of a watchdog that isn't active by whether the
-// one that is required could work for the next grant: the keeper tries one only with a grant,
-// and what an earlier grant met may have passed.
-func (k *Keeper) judgeWatchdog(st *keeper.Status) {
+// checkWatchdog tests whether a required watchdog that isn't active could work for the next grant, and puts the result
+// in st. The keeper's own report may be stale, because the keeper only tries the watchdog when it gets a grant.
+func (k *Keeper) checkWatchdog(st *keeper.Status) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	problem := ""
@@ -87,13 +86,13 @@ func (k *Keeper) judgeWatchdog(st *keeper.Status) {
 		}
 	}
 	switch {
-	case problem == k.amiss:
+	case problem == k.lastProblem:
 	case problem != "":
 		k.log.Warn("this member can't become the primary: the watchdog is required and doesn't work", "err", problem)
 	default:
-		k.log.Info("the watchdog is there: this member may become the primary")
+		k.log.Info("the watchdog works again: this member may become the primary")
 	}
-	k.amiss = problem
+	k.lastProblem = problem
 }
 
 func (k *Keeper) backed(g keeper.Grant) keeper.Grant {
@@ -110,12 +109,12 @@ func (k *Keeper) connect(ctx context.Context) (*keeper.Client, error) {
 		return nil, err
 	}
 	k.mu.Lock()
-	k.client, k.told, k.promised = c, keeper.Status{}, false
+	k.client, k.told, k.stopCallbackSent = c, keeper.Status{}, false
 	k.mu.Unlock()
 	return c, nil
 }
 
-// Attach connects again and adopts a server that runs, for whoever works with the keeper while no agent's Run does.
+// Attach reconnects and adopts a running server. It is for callers that use the keeper while Agent.Run is not running.
 func (k *Keeper) Attach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, keeperLaunch)
 	defer cancel()
@@ -127,9 +126,9 @@ func (k *Keeper) Attach(ctx context.Context) error {
 	return err
 }
 
-// adoptForeign takes a postmaster in charge that runs in the data directory without
-// the keeper knowing it: one that outlived its own keeper, or was started by hand (S5).
-// adopted is false when there is none. Adopting doesn't arm.
+// adoptForeign makes the keeper adopt a postmaster that runs in the data directory without its knowledge (S5). Such a
+// postmaster has outlived its own keeper, or was started by hand. adopted is false if there is none. Adopting doesn't
+// arm the keeper.
 func (k *Keeper) adoptForeign(ctx context.Context) (st keeper.Status, adopted bool, err error) {
 	c, err := k.get()
 	if err != nil {
@@ -143,16 +142,16 @@ func (k *Keeper) adoptForeign(ctx context.Context) (st keeper.Status, adopted bo
 	}
 	st, err = c.Adopt(ctx, 0)
 	if errors.Is(err, keeper.ErrRefused) {
-		return st, false, nil // the file is stale, or the server is on its way out
+		return st, false, nil // the file is stale, or the server is shutting down
 	}
 	return st, err == nil, err
 }
 
-// guarded reports whether the server that runs in the data directory is in the keeper's charge.
+// guarded reports whether the keeper supervises the server that runs in the data directory.
 func guarded(st keeper.Status) bool { return st.Alive && st.Foreign == 0 }
 
-// saidGuarded is guarded by the newest answer to Status, without asking again.
-func (k *Keeper) saidGuarded() bool {
+// guardedAtLastStatus applies guarded to the latest answer to Status, without asking again.
+func (k *Keeper) guardedAtLastStatus() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return guarded(k.told)
@@ -175,12 +174,12 @@ func (k *Keeper) Status(ctx context.Context) (keeper.Status, error) {
 	}
 	st, err := c.Status(ctx)
 	if err == nil {
-		k.judgeWatchdog(&st)
+		k.checkWatchdog(&st)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.client == c {
-		k.told = st // nothing, after an error
+		k.told = st // the zero value after an error
 	}
 	return st, err
 }
@@ -194,7 +193,7 @@ func (k *Keeper) Start(ctx context.Context, r keeper.StartRequest) (keeper.Statu
 	if r.Grant != nil {
 		g := k.backed(*r.Grant)
 		r.Grant = &g
-		defer k.promise(ctx, c)
+		defer k.sendStopCallback(ctx, c)
 	}
 	return c.Start(ctx, r)
 }
@@ -206,7 +205,7 @@ func (k *Keeper) Extend(ctx context.Context, g keeper.Grant) error {
 		return err
 	}
 	err = c.Extend(ctx, k.backed(g))
-	k.promise(ctx, c)
+	k.sendStopCallback(ctx, c)
 	return err
 }
 
@@ -217,7 +216,7 @@ func (k *Keeper) Promote(ctx context.Context, g keeper.Grant) error {
 		return err
 	}
 	err = c.Promote(ctx, k.backed(g))
-	k.promise(ctx, c)
+	k.sendStopCallback(ctx, c)
 	return err
 }
 
@@ -248,7 +247,7 @@ func (k *Keeper) WaitDown(ctx context.Context) error {
 	return c.WaitDown(ctx)
 }
 
-// Shutdown ends the keeper, which refuses while its PostgreSQL lives.
+// Shutdown ends the keeper. The keeper refuses while its PostgreSQL is running.
 func (k *Keeper) Shutdown(ctx context.Context) error {
 	c, err := k.get()
 	if err != nil {

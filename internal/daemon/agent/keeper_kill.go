@@ -13,10 +13,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// killKeeper kills the process that listens on the run directory's socket, and
-// returns when it is gone. The kernel names the process behind a socket even when
-// that stands still. The handle on the process is taken before it is verified, so
-// that a pid that was given away meanwhile is never hit.
+// killKeeper kills the process that listens on the run directory's socket, and waits until it has exited. The kernel
+// identifies the process behind a socket even if that process hangs. The pidfd is opened before the process is
+// verified, so a reused pid is never killed.
 func killKeeper(ctx context.Context, runDir string) (pid int, err error) {
 	pid, err = listenerOf(ctx, runDir)
 	if err != nil {
@@ -24,19 +23,19 @@ func killKeeper(ctx context.Context, runDir string) (pid int, err error) {
 	}
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {
-		return pid, nil // gone by itself
+		return pid, nil // it has already exited
 	}
 	if err != nil {
 		return pid, fmt.Errorf("take a handle on the keeper: %w", err)
 	}
-	defer func() { _ = unix.Close(fd) }() // only a number to let go
-	// A keeper lives in its run directory.
+	defer func() { _ = unix.Close(fd) }() // nothing can be lost
+	// A keeper's working directory is its run directory.
 	want, err := keeper.Resolve(runDir)
 	if err != nil {
 		return pid, err
 	}
 	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != want {
-		return pid, fmt.Errorf("process %d is not the keeper of %s: it lives in %q", pid, want, cwd)
+		return pid, fmt.Errorf("process %d is not the keeper of %s: its working directory is %q", pid, want, cwd)
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return pid, fmt.Errorf("kill the keeper: %w", err)
@@ -55,7 +54,7 @@ func listenerOf(ctx context.Context, runDir string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = conn.Close() }() // nothing was said on it
+	defer func() { _ = conn.Close() }() // nothing was written
 	raw, err := conn.(*net.UnixConn).SyscallConn()
 	if err != nil {
 		return 0, err

@@ -13,51 +13,50 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// The bounds of the patience with a keeper that doesn't answer.
+// These are the timeouts for the keeper's answers.
 const (
-	// keeperAtLeast keeps a machine that is merely busy from costing a primary.
+	// keeperAtLeast prevents a primary from being killed only because its host is busy.
 	keeperAtLeast = 250 * time.Millisecond
 	keeperAtMost  = 3 * time.Second
-	// keeperAtRest is the patience while nothing depends on the keeper's deadline.
+	// keeperAtRest is the timeout while nothing depends on the keeper's deadline.
 	keeperAtRest = 5 * time.Second
 	// keeperLaunch bounds the start of a keeper.
 	keeperLaunch = 5 * time.Second
 )
 
-// keeperTimeout is how long an answer of the keeper may take. While this member
-// acts under its lease, a keeper that stands still is found out, and killed, well
-// before the belief's end even if no renewal succeeds any more: nobody else fences
-// then (S4).
+// keeperTimeout returns how long the keeper may take to answer. While this member acts under its lease, a hanging
+// keeper must be detected and killed well before the local lease deadline, even if no renewal succeeds any more.
+// Nothing else would fence the primary (S4).
 func (a *Agent) keeperTimeout() time.Duration {
-	if !a.keeperAtStake() {
+	if !a.keeperMayBeArmed() {
 		return keeperAtRest
 	}
 	return min(max(events.Belief(a.keeperTTL())/4, keeperAtLeast), keeperAtMost)
 }
 
-// keeperAtStake: the keeper's deadline is in effect, or may be.
-func (a *Agent) keeperAtStake() bool {
+// keeperMayBeArmed reports whether the keeper's deadline is, or may be, in effect.
+func (a *Agent) keeperMayBeArmed() bool {
 	s := a.Snapshot()
 	return s.Holder.Revision != 0 || s.Keeper.Armed
 }
 
-// keeperSilence is how long the keeper may go unasked. Renewals ask it too, so it is a little
-// more than their cadence: while they succeed there is no other question. It is less where a
-// keeper that stands still after a missed renewal would be found out too late. At rest the
-// observations, which ask it as well, are mostly enough.
-func (a *Agent) keeperSilence() time.Duration {
-	if !a.keeperAtStake() {
+// keeperPingInterval returns how long the agent may go without a request to the keeper. Each lease renewal makes a
+// request too, so the interval is slightly longer than the time between renewals, and no ping is needed while they
+// succeed. It is shorter if a keeper that hangs after a missed renewal would otherwise be detected too late. While the
+// keeper is not armed, the requests made by observations are mostly enough.
+func (a *Agent) keeperPingInterval() time.Duration {
+	if !a.keeperMayBeArmed() {
 		return keeperAtRest / 2
 	}
-	const reserve = 120 * time.Millisecond // to end it and its server
+	const reserve = 120 * time.Millisecond // to kill the keeper and its server
 	belief := events.Belief(a.keeperTTL())
 	return min(belief*9/32, belief*3/4-a.keeperTimeout()*3/2-reserve, 1250*time.Millisecond)
 }
 
-// waitForKeeper pauses for d, or until ctx ends, or until the keeper's deadline comes into force:
-// the moment when the patience becomes short must not be slept through.
+// waitForKeeper pauses for d, or until ctx ends. It returns early when the keeper's deadline takes effect, because a
+// shorter timeout applies from then on.
 func (a *Agent) waitForKeeper(ctx context.Context, d time.Duration) {
-	if a.keeperAtStake() {
+	if a.keeperMayBeArmed() {
 		routines.Pause(ctx, d)
 		return
 	}
@@ -65,7 +64,7 @@ func (a *Agent) waitForKeeper(ctx context.Context, d time.Duration) {
 	defer t.Stop()
 	for {
 		changed := a.Changed()
-		if a.keeperAtStake() {
+		if a.keeperMayBeArmed() {
 			return
 		}
 		select {
@@ -83,7 +82,7 @@ func (a *Agent) keeperTTL() time.Duration {
 	return cmp.Or(s.Lease.TTL, s.Settings.TTL)
 }
 
-// watchKeeper keeps a keeper, and turns what it reports into events.
+// watchKeeper keeps a keeper running, and turns its reports into events.
 func (a *Agent) watchKeeper(ctx context.Context) {
 	pause := 10 * time.Millisecond
 	for ctx.Err() == nil {
@@ -107,29 +106,28 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 	}
 }
 
-// connectKeeper connects to the keeper, or starts one. One that serves the run
-// directory and stands still is killed first: it would never fence, and it keeps
-// every other keeper out.
+// connectKeeper connects to the keeper, or starts one. It first kills a keeper that hangs: that one would never fence,
+// and it keeps any other keeper out of the run directory.
 func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
 	silent := func(ctx context.Context) bool {
 		_, err := keeper.Peek(ctx, a.opt.Keeper.launch.RunDir)
 		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}
 	if a.unanswered(ctx, min(a.keeperTimeout(), keeperAtMost), silent) {
-		a.endSilentKeeper(ctx)
+		a.killHungKeeper(ctx)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("start the keeper: %w", err)
 	}
-	// A start that has begun is seen through, so that an agent that ends meanwhile
-	// leaves no keeper behind that it doesn't know.
+	// Don't cancel a start once it has begun. An agent that shuts down meanwhile would leave a keeper behind that it
+	// doesn't know about.
 	launch, cancel := context.WithTimeout(context.WithoutCancel(ctx), keeperLaunch)
 	defer cancel()
 	return a.opt.Keeper.connect(launch)
 }
 
-// unanswered asks twice. A machine that stood still finds its first question late
-// through nobody's fault; the second one gets its time.
+// unanswered reports whether two requests in a row time out. The first may time out only because the whole host was
+// suspended.
 func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, silent func(context.Context) bool) bool {
 	for _, d := range []time.Duration{timeout, timeout / 2} {
 		try, cancel := context.WithTimeout(ctx, d)
@@ -142,9 +140,9 @@ func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, silent fu
 	return true
 }
 
-// endSilentKeeper kills a keeper that doesn't answer. The kernel then ends its
-// PostgreSQL (S4), so that the next keeper begins with a known state.
-func (a *Agent) endSilentKeeper(ctx context.Context) {
+// killHungKeeper kills a keeper that doesn't answer. The kernel then ends its PostgreSQL (S4), so the next keeper
+// starts from a known state.
+func (a *Agent) killHungKeeper(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, keeperLaunch)
 	defer cancel()
 	pid, err := killKeeper(ctx, a.opt.Keeper.launch.RunDir)
@@ -164,10 +162,10 @@ func (a *Agent) serveKeeper(ctx context.Context, c *keeper.Client) (answered boo
 	defer stop()
 	st, err := a.greetKeeper(ctx, c)
 	if ctx.Err() != nil {
-		return false // whoever ends the agent may still want the connection
+		return false // the agent's shutdown may still need the connection
 	}
 	if err != nil {
-		a.log.Warn("the keeper does not say what it guards; connecting again", "err", err)
+		a.log.Warn("the keeper does not report its status; reconnecting", "err", err)
 		a.mail.put(events.KeeperLost{Why: err.Error()})
 		_ = c.Close() // it is of no use any more
 		return false
@@ -189,7 +187,7 @@ func (a *Agent) serveKeeper(ctx context.Context, c *keeper.Client) (answered boo
 	}
 }
 
-// greetKeeper asks a new connection what the keeper guards.
+// greetKeeper asks a newly connected keeper for its status, and makes it adopt a running server.
 func (a *Agent) greetKeeper(ctx context.Context, c *keeper.Client) (keeper.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, keeperAtMost)
 	defer cancel()
@@ -204,16 +202,16 @@ func (a *Agent) greetKeeper(ctx context.Context, c *keeper.Client) (keeper.Statu
 	return st, nil
 }
 
-// adoptForeign looks after a server that runs without the keeper knowing it. It is called
-// right after the keeper was asked for an observation, whose answer counts.
+// adoptForeign adopts a running server that the keeper doesn't know about. It is called right after an observation, and
+// reuses the keeper's status from that.
 func (a *Agent) adoptForeign(ctx context.Context) {
-	if a.opt.Keeper.saidGuarded() {
+	if a.opt.Keeper.guardedAtLastStatus() {
 		return
 	}
 	st, adopted, err := a.opt.Keeper.adoptForeign(ctx)
 	switch {
 	case err != nil:
-		a.log.Debug("no look for a server that the keeper doesn't know", "err", err)
+		a.log.Debug("cannot check for a server that the keeper doesn't know", "err", err)
 	case adopted:
 		a.log.Warn("adopted a running PostgreSQL that the keeper did not start", "pid", st.PID)
 		a.mail.put(keeperFound(st))
@@ -231,22 +229,21 @@ func keeperFound(st keeper.Status) events.KeeperFound {
 	return found
 }
 
-// pingKeeper makes sure that the keeper could fence: one that doesn't answer is
-// killed and replaced. Renewals alone would not show it, because they stop just
-// when the fence is needed (S4); but while there are any, each shows it as well as a
-// question would, so only silences are filled.
+// pingKeeper checks that the keeper is able to fence. A keeper that doesn't answer is killed and replaced. Lease
+// renewals are not enough of a check, because they stop exactly when fencing is needed (S4). Each renewal does count as
+// a ping, so pings are only sent in the gaps.
 func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
 	silent := func(ctx context.Context) bool {
 		_, err := c.Status(ctx)
 		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}
 	for ctx.Err() == nil && c.Err() == nil {
-		if left := a.keeperSilence() - c.Silence(); left > 0 {
+		if left := a.keeperPingInterval() - c.Silence(); left > 0 {
 			a.waitForKeeper(ctx, left)
 			continue
 		}
 		if a.unanswered(ctx, a.keeperTimeout(), silent) {
-			a.endSilentKeeper(ctx)
+			a.killHungKeeper(ctx)
 			_ = c.Close() // serveKeeper sees the end of the events
 			return
 		}

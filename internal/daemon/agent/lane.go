@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// lane runs the PostgreSQL operations one after another. A cancelled operation is
-// left to return before the next begins, so that two never touch the server at once.
+// lane runs the PostgreSQL operations one after another. It waits for a cancelled operation to return before it starts
+// the next, so two never touch the server at once.
 type lane struct {
 	mu      sync.Mutex
 	queue   []operation
@@ -19,8 +19,8 @@ type lane struct {
 	abort   context.CancelFunc
 }
 
-// operation is one turn on the server. One that yields lets others go first, and is cancelled when another
-// waits: it is to be tried again, and a stop must not stand behind it.
+// operation is one job in the lane. If yields is set, other operations go first, and it is cancelled when one of them
+// is waiting. Such an operation is retried later, and must not delay a stop.
 type operation struct {
 	id     events.ActionID
 	yields bool
@@ -46,8 +46,7 @@ func (l *lane) enqueue(op operation) {
 	}
 }
 
-// cancel ends the operation if it runs, and forgets it if it waits. The machine
-// has dropped its outcome already.
+// cancel cancels a running operation, or removes a waiting one. The state machine no longer expects its outcome.
 func (l *lane) cancel(id events.ActionID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,12 +11,12 @@ import (
 	"syscall"
 )
 
-// Lock says that this process is the agent of a data directory.
+// Lock marks this process as the agent of a data directory.
 type Lock struct{ l *net.UnixListener }
 
-// LockDataDir takes the data directory for this agent, or says who has it. The lock
-// is a Unix socket in the abstract namespace, named after the real path: the kernel
-// frees it with the process, however that ends, and no file is left behind.
+// LockDataDir locks the data directory for this agent, and fails if another agent has it. The lock is a Unix socket in
+// the abstract namespace, named after the real path. The kernel frees it however the process ends, and no file is left
+// behind.
 func LockDataDir(dir, name string) (*Lock, error) {
 	socket, real, err := lockName(dir)
 	if err != nil {
@@ -42,7 +42,7 @@ func lockName(dir string) (socket, real string, err error) {
 	return "@regent-agent-" + hex.EncodeToString(sum[:12]), real, nil
 }
 
-// realPath resolves what exists of the path: the directory itself may be made later.
+// realPath resolves symbolic links in the part of the path that exists. The directory itself may be created later.
 func realPath(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {

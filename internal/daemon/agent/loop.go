@@ -15,20 +15,19 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// jumpLimit is how late a timer may fire before the loop concludes that it, or the
-// machine, stood still.
+// jumpLimit is how late a timer may fire before the loop concludes that the process or the host was suspended.
 const jumpLimit = 500 * time.Millisecond
 
-// Run drives the machine until it ends the agent, or its context ends (which leaves
-// PostgreSQL as it is: the keeper's deadline stands). It returns after everything
-// it started has ended. The error wraps ErrExit when the machine wants a failure told.
+// Run drives the state machine until that ends the agent, or until the context ends. In the second case PostgreSQL
+// keeps running, and the keeper's deadline still applies. Run returns after all its goroutines have ended. The error
+// wraps ErrExit if the state machine ended the agent with a failure.
 func (a *Agent) Run(whole context.Context) error {
 	ctx, stop := context.WithCancel(whole)
 	defer stop()
 	a.relayFeedback()
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
-		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchPulses, a.watchStalls,
+		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchHeartbeats, a.watchStalls,
 		a.watchArchive, a.hurryStandby, a.keepCache,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
@@ -56,8 +55,8 @@ func (a *Agent) Run(whole context.Context) error {
 	return err
 }
 
-// guarded runs a part of the agent and turns a panic into the end of the whole: what
-// is left of an agent must not go on renewing a lease.
+// guarded runs a part of the agent, and ends the whole agent if that part panics. A partly working agent must not keep
+// renewing a lease.
 func (a *Agent) guarded(part func()) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -67,7 +66,7 @@ func (a *Agent) guarded(part func()) {
 	part()
 }
 
-// end makes the loop end with the error; the first one tells enough.
+// end makes the loop end with the error. Only the first error is kept.
 func (a *Agent) end(err error) {
 	select {
 	case a.fatal <- err:
@@ -129,8 +128,8 @@ func (a *Agent) loop(ctx context.Context) error {
 	return nil
 }
 
-// take steps one event from the mailbox. Settings come before the view that brings
-// them, so that nothing is decided on it by those that it has replaced.
+// take processes one event from the mailbox. If a view brings new settings, they are applied first, so that no decision
+// on that view uses the old ones.
 func (a *Agent) take(ctx context.Context, ev events.Event) {
 	seen, ok := ev.(events.ClusterObserved)
 	if !ok {
@@ -141,11 +140,11 @@ func (a *Agent) take(ctx context.Context, ev events.Event) {
 		a.noticeConfig(ctx, seen.View)
 	}
 	a.step(ctx, ev)
-	a.noticeConfig(ctx, a.state.Store.View) // a restored store has taken it back
+	a.noticeConfig(ctx, a.state.Store.View) // a restored store may have an older configuration
 }
 
-// noticeJump tells the machine when the loop stood still: its timer, which is
-// never further away than a heartbeat, ought to have fired long ago (S24).
+// noticeJump tells the state machine that the loop was suspended (S24). It detects that by an overdue timer, because
+// the timer is never set further ahead than one loop_wait.
 func (a *Agent) noticeJump(ctx context.Context) {
 	now := mono.Now()
 	if a.timerAt != 0 && now.Sub(a.timerAt) > jumpLimit {
@@ -153,8 +152,8 @@ func (a *Agent) noticeJump(ctx context.Context) {
 	}
 }
 
-// fireTimer delivers the deadline's event. Go's timers only wake: the clock that
-// goes on during a suspend decides whether the time has come (S9).
+// fireTimer delivers the timer's event. Go's timer only wakes the loop. Whether the time has come is decided by the
+// clock that keeps running during a suspend (S9).
 func (a *Agent) fireTimer(ctx context.Context) {
 	now := mono.Now()
 	if a.timerAt == 0 {
@@ -168,8 +167,8 @@ func (a *Agent) fireTimer(ctx context.Context) {
 	a.step(ctx, fsm.TimerEvent(a.timerName))
 }
 
-// step steps the machine with a fact, journals both the fact and the decision, and
-// carries the decision out; then again with Reconsider, until the machine is at rest (S22).
+// step passes an event to the state machine, journals the event and the decision, and carries the decision out. It
+// repeats this with Reconsider until no transition fires (S22).
 func (a *Agent) step(ctx context.Context, ev events.Event) {
 	ev = a.withoutSecrets(ev)
 	for a.exit == nil {
@@ -199,8 +198,8 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 	}
 }
 
-// tell logs a transition with its reason, and a status line when it changed. The
-// words are the journal's.
+// logDecision logs a transition with its reason, and the status line when that changes. It uses the same text as the
+// journal.
 func (a *Agent) tell(before fsm.State, d fsm.Decision) {
 	for _, v := range fsm.Violations(before, a.state, d) {
 		a.log.Error("invariant violated, please report", "seq", d.Seq, "err", v)
@@ -214,7 +213,7 @@ func (a *Agent) tell(before fsm.State, d fsm.Decision) {
 		if d.Status == a.said {
 			ctx = logging.Repeated(ctx)
 			if a.state.Settings.LoopWait < 5*time.Second {
-				level = slog.LevelDebug // a fast heartbeat repeats itself too often to be read
+				level = slog.LevelDebug // with a short loop_wait, the repeated line would flood the log
 			}
 		}
 		a.log.Log(ctx, level, d.Status, "phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq)
@@ -224,7 +223,7 @@ func (a *Agent) tell(before fsm.State, d fsm.Decision) {
 	a.tellImpostors(&before)
 }
 
-// carryOut starts an action. It never blocks: what takes time runs beside the loop.
+// carryOut starts an action. It never blocks: slow actions run in other goroutines.
 func (a *Agent) carryOut(ctx context.Context, o fsm.Ordered) {
 	switch act := o.Action.(type) {
 	case fsm.SetTimer:
@@ -247,7 +246,7 @@ func (a *Agent) carryOut(ctx context.Context, o fsm.Ordered) {
 	case fsm.Exit:
 		a.exit = &act
 	case fsm.ChangeStore:
-		a.log.Info("the cluster has been moved to another store; the agent goes on there")
+		a.log.Info("the cluster has been moved to another store; the agent switches to it")
 		a.end(fmt.Errorf("%w (move %s)", ErrMoved, act.Epoch))
 	case fsm.BeginAnew:
 		a.end(ErrReplaced)
@@ -269,8 +268,8 @@ func (a *Agent) finished(o fsm.Ordered, class events.Class, err error, r events.
 	a.mail.put(ev)
 }
 
-// bounded gives an action its context: at most d, and not beyond the belief that
-// the action needs.
+// bounded returns the context for an action. It ends after d, or at the local lease deadline if the action needs the
+// lease.
 func bounded(ctx context.Context, o fsm.Ordered, d time.Duration) (context.Context, context.CancelFunc) {
 	if o.Until != 0 {
 		d = min(d, o.Until.Sub(mono.Now()))

@@ -8,18 +8,17 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// maxRequests bounds what operators can queue; facts and outcomes have no bound of
-// their own, because actions in flight and sensors are few.
+// maxRequests limits the operators' requests that may be queued. Other events need no limit, because there are few
+// sensors and few running actions.
 const maxRequests = 100
 
-// mailbox collects events for the loop. Of observations only the latest counts, so
-// a newer one replaces an older one that waits; everything else keeps its order
-// and is never dropped.
+// mailbox collects events for the loop. A newer observation replaces an older one that is still waiting. All other
+// events keep their order and are never dropped.
 type mailbox struct {
 	mu       sync.Mutex
 	waiting  []events.Event
 	requests int
-	oldest   events.Instant // when the mailbox was last empty and something came
+	oldest   events.Instant // when the first waiting event arrived
 	wake     chan struct{}  // holds one token while something waits
 }
 
@@ -52,8 +51,7 @@ func (m *mailbox) request(ev events.Event) error {
 func (m *mailbox) add(ev events.Event) {
 	for i, old := range m.waiting {
 		if replaces(ev, old) {
-			// The newer observation takes the end of the queue: what waited behind
-			// the older one happened before it was made.
+			// The newer observation goes to the end of the queue, because the events behind the older one happened before it.
 			m.waiting = append(append(m.waiting[:i:i], m.waiting[i+1:]...), ev)
 			return
 		}
@@ -61,7 +59,7 @@ func (m *mailbox) add(ev events.Event) {
 	m.waiting = append(m.waiting, ev)
 }
 
-// replaces reports whether the newer observation makes the older one worthless.
+// replaces reports whether the newer observation supersedes the older one.
 func replaces(newer, older events.Event) bool {
 	switch n := newer.(type) {
 	case events.PostgresObserved:
@@ -75,14 +73,14 @@ func replaces(newer, older events.Event) bool {
 	}
 }
 
-// stamp notes the arrival of what ends an empty time.
+// stamp records the arrival time of an event if the mailbox is empty.
 func (m *mailbox) stamp() {
 	if len(m.waiting) == 0 {
 		m.oldest = mono.Now()
 	}
 }
 
-// arrived is when the first of what waits came.
+// arrived returns when the first waiting event arrived.
 func (m *mailbox) arrived() events.Instant {
 	m.mu.Lock()
 	defer m.mu.Unlock()

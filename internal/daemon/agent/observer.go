@@ -10,23 +10,22 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// observer looks at PostgreSQL when it is asked to. Requests that come while it
-// looks are one more look.
+// observer probes PostgreSQL on request. All requests that arrive during a probe cause one more probe.
 type observer struct {
 	pg *pgmgr.Manager
-	// commanded tells whether the machine has ordered the server's promotion.
+	// commanded reports whether the state machine has ordered the server's promotion.
 	commanded func() bool
-	// adopt takes a server in charge that the keeper doesn't know (S5).
+	// adopt makes the keeper adopt a server that it doesn't know about (S5).
 	adopt  func(context.Context)
 	mail   *mailbox
 	log    *slog.Logger
 	asked  chan struct{}
-	looked chan events.PostgresState // for the recovery watch; latest only
+	probed chan events.PostgresState // for the recovery watch; latest only
 	last   events.PostgresState      // owned by run
-	// up is the latest server that was seen answering; unseen before the first look, when it may
-	// have answered for long.
+	// up is the pid of the last server that was seen answering. It is unseen before the first probe, when the server may
+	// already have been up for a long time.
 	up int
-	// doubted: the look before was not told, see overslept.
+	// doubted is set if the previous probe was discarded; see agentWasSuspended.
 	doubted bool
 }
 
@@ -37,12 +36,12 @@ func newObserver(
 ) *observer {
 	return &observer{
 		pg: pg, commanded: commanded, adopt: adopt, mail: mail, log: log,
-		asked: make(chan struct{}, 1), looked: make(chan events.PostgresState, 1),
+		asked: make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
 		up: unseen,
 	}
 }
 
-// kick asks for a look; it never blocks.
+// kick requests a probe. It never blocks.
 func (o *observer) kick() {
 	select {
 	case o.asked <- struct{}{}:
@@ -66,12 +65,13 @@ func (o *observer) run(ctx context.Context) {
 	}
 }
 
-// observeWithin bounds a look.
+// observeWithin is the timeout of a probe.
 const observeWithin = 5 * time.Second
 
-// overslept reports whether a look is made again instead of told: it found no answer, and ended long after its time
-// was over, so it was the agent that stood still. Never twice in a row, for a disk that hangs looks the same.
-func (o *observer) overslept(st events.PostgresState, took time.Duration) bool {
+// agentWasSuspended reports whether a probe should be discarded and repeated. That is the case if it got no answer and
+// ended long after its timeout, which suggests that the agent itself was suspended. It is never true twice in a row,
+// because a hanging disk looks the same.
+func (o *observer) agentWasSuspended(st events.PostgresState, took time.Duration) bool {
 	o.doubted = !o.doubted && o.last.Ready && st.Running && !st.Ready && took > observeWithin+time.Second
 	return o.doubted
 }
@@ -87,7 +87,7 @@ func (o *observer) look(ctx context.Context) {
 		}
 		return
 	}
-	if o.overslept(st, mono.Now().Sub(began)) {
+	if o.agentWasSuspended(st, mono.Now().Sub(began)) {
 		o.kick()
 		return
 	}
@@ -98,13 +98,13 @@ func (o *observer) look(ctx context.Context) {
 	o.last = st
 	o.mail.put(events.PostgresObserved{State: st, Began: began})
 	select {
-	case <-o.looked: // nobody took the one before
+	case <-o.probed: // drop the previous result, which was not read
 	default:
 	}
-	o.looked <- st
+	o.probed <- st
 }
 
-// edges are what changed between two looks.
+// edges sends an event for each change since the previous probe.
 func (o *observer) edges(st events.PostgresState) {
 	was := o.last
 	if st.Ready && st.PID != o.up && o.up != unseen {

@@ -39,8 +39,8 @@ func TestALookThatTheAgentSleptThroughIsMadeAgainOnce(t *testing.T) {
 	o.last = events.PostgresState{Running: true, Ready: true}
 	silent := events.PostgresState{Running: true}
 	got := []bool{
-		o.overslept(silent, observeWithin), o.overslept(o.last, 3*observeWithin), o.overslept(events.PostgresState{}, 3*observeWithin),
-		o.overslept(silent, 3*observeWithin), o.overslept(silent, 3*observeWithin),
+		o.agentWasSuspended(silent, observeWithin), o.agentWasSuspended(o.last, 3*observeWithin), o.agentWasSuspended(events.PostgresState{}, 3*observeWithin),
+		o.agentWasSuspended(silent, 3*observeWithin), o.agentWasSuspended(silent, 3*observeWithin),
 	}
 	if want := []bool{false, false, false, true, false}; !slices.Equal(got, want) {
 		t.Errorf("in time, answered, down, overslept, and once more: %v, want %v", got, want)

@@ -9,31 +9,33 @@ import (
 )
 
 const (
-	// writing: with a commit so shortly before a primary's last sign of life, or after it, clients were at work.
+	// activeWindow tells whether clients were writing. They were if a commit happened at most this long before the primary
+	// was last known to be alive, or later.
 	writing = time.Second
-	// comeBack is how long they are waited for.
-	comeBack = 30 * time.Second
+	// firstWriteTimeout is how long to wait for the first write on the new primary.
+	firstWriteTimeout = 30 * time.Second
 )
 
-// lifeSigns follows until when a primary is known to have been at work. It decides nothing: outages are measured by it.
-type lifeSigns struct {
+// primaryTracker tracks until when a primary is known to have been working. It is used only to measure outages.
+type primaryTracker struct {
 	primary events.NodeName
 	sure    events.Instant
-	// seems: by the store it still is, but a dead one's key stands for a ttl.
+	// seems is set while the DCS shows the primary as running. A dead primary's key remains for one ttl.
 	seems bool
-	// serves: it is this member, now.
+	// serves is set while this member is the primary.
 	serves bool
-	// looked is when the store last answered; until doubted, what it says of that primary proves nothing.
-	looked, doubted events.Instant
+	// probed is when the store last answered. Until doubted, the store's information about that primary proves nothing.
+	probed, doubted events.Instant
 }
 
-// see takes in a state. Where that ends an outage it tells who was the primary, and until when.
-func (l *lifeSigns) see(s *fsm.State) (from events.NodeName, until events.Instant) {
+// see updates the tracker from a state. If that ends an outage, it returns the former primary and when that was last
+// known to work.
+func (l *primaryTracker) see(s *fsm.State) (from events.NodeName, until events.Instant) {
 	pg := &s.Postgres.State
 	switch was := *l; {
 	case pg.Running && (was.serves || s.Phase == fsm.Leading && pg.Ready && !pg.InRecovery):
 		if !was.serves || pg.Ready {
-			*l = lifeSigns{primary: s.Self, sure: s.Now, serves: !pg.InRecovery}
+			*l = primaryTracker{primary: s.Self, sure: s.Now, serves: !pg.InRecovery}
 		}
 		if !was.serves {
 			return was.primary, was.sure
@@ -41,7 +43,7 @@ func (l *lifeSigns) see(s *fsm.State) (from events.NodeName, until events.Instan
 	case was.serves:
 		l.serves = false
 		if d := s.Postgres.Down; d != nil && !d.Ours {
-			l.sure = s.Now // a crash is heard of at once
+			l.sure = s.Now // a crash is noticed at once
 		}
 	case s.Store.Known:
 		l.seeOther(s)
@@ -49,22 +51,22 @@ func (l *lifeSigns) see(s *fsm.State) (from events.NodeName, until events.Instan
 	return "", 0
 }
 
-func (l *lifeSigns) seeOther(s *fsm.State) {
+func (l *primaryTracker) seeOther(s *fsm.State) {
 	view := &s.Store.View
-	l.noteSilence(s.Now, s.Settings.TTL)
+	l.noteStoreGap(s.Now, s.Settings.TTL)
 	if s.Store.DownSince == 0 {
-		l.looked = s.Now
+		l.probed = s.Now
 	}
 	switch leader, _ := view.Member(view.Leader.Name); {
 	case leader.Role == events.RoleStandbyLeader:
-		*l = lifeSigns{} // nobody is to write here
+		*l = primaryTracker{} // a standby cluster accepts no writes
 	case leader.Name == l.primary && s.Now < l.doubted:
 	case s.Store.DownSince == 0 && leader.Name != s.Self && leader.IsPrimary() && leader.State == "running":
-		*l = lifeSigns{primary: leader.Name, seems: true, sure: s.Now.Add(-s.Settings.TTL), looked: s.Now}
+		*l = primaryTracker{primary: leader.Name, seems: true, sure: s.Now.Add(-s.Settings.TTL), probed: s.Now}
 		if silent := s.Hears(leader.Name).Since; silent != 0 {
 			l.seems, l.sure = false, silent
 		}
-	case l.seems: // the first view without it: it has said so itself, or its keys have run out together
+	case l.seems: // the first view without the primary: it has stepped down, or all its keys have expired
 		l.seems, l.sure = false, s.Now
 		if _, there := view.Member(l.primary); !there && !view.Leader.Locked() && view.Status.Final == nil {
 			l.sure = s.Now.Add(-s.Settings.TTL)
@@ -72,33 +74,33 @@ func (l *lifeSigns) seeOther(s *fsm.State) {
 	}
 }
 
-// noteSilence notes that the store has not answered for long. A store that was away, or that a frozen agent hasn't asked, gives every
-// lease a full ttl again, and shows a primary that has long been stopped. The first thing that a thawed agent learns
-// may be a failed request.
-func (l *lifeSigns) noteSilence(now events.Instant, ttl time.Duration) {
-	if l.looked != 0 && now.Sub(l.looked) > ttl/2 {
+// noteStoreGap records that the store has not answered for a long time. A store that was down gives every lease a full
+// ttl again, and so it may show a primary that stopped long ago. The same can happen unnoticed while the agent is
+// suspended, and the agent's first request afterwards may fail.
+func (l *primaryTracker) noteStoreGap(now events.Instant, ttl time.Duration) {
+	if l.probed != 0 && now.Sub(l.probed) > ttl/2 {
 		if l.doubted = now.Add(2 * ttl); l.seems {
-			l.seems, l.sure = false, l.looked
+			l.seems, l.sure = false, l.probed
 		}
 	}
 }
 
-// measureOutage tells the machine what clients saw, if this step has ended an outage.
+// measureOutage reports the outage that clients saw to the state machine, if this step has ended one.
 func (a *Agent) measureOutage(ctx context.Context) {
-	from, until := a.signs.see(&a.state)
+	from, until := a.primaries.see(&a.state)
 	if from == "" {
 		return
 	}
 	o := events.OutageMeasured{From: from, Opened: a.state.Wall, Began: a.state.Wall - int64(a.state.Now.Sub(until))}
 	a.work.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, comeBack)
+		ctx, cancel := context.WithTimeout(ctx, firstWriteTimeout)
 		defer cancel()
 		since := time.Unix(0, o.Began).Add(-writing)
 		last, first, err := a.opt.Postgres.Writes(ctx, since)
 		if err != nil {
 			a.log.Debug("no first write was seen", "err", err)
 		}
-		if last.After(since) && last.UnixNano() < o.Opened { // or else the other's clock is ahead
+		if last.After(since) && last.UnixNano() < o.Opened { // otherwise the former primary's clock is ahead
 			o.Began = last.UnixNano()
 			if !first.IsZero() {
 				o.Written = first.UnixNano()

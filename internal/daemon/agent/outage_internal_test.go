@@ -27,7 +27,7 @@ func TestAnOutageBeginsWithTheLastSignOfLife(t *testing.T) {
 		"follows frozen frozen blind follows expired leads":                                "a 110",
 		"follows blind follows follows follows follows follows follows follows told leads": "a 200",
 	} {
-		var signs lifeSigns
+		var primaries primaryTracker
 		got := ""
 		for i, word := range strings.Fields(story) {
 			s := fsm.State{Self: "b", Now: events.Instant(110 + 10*i), Settings: events.Settings{TTL: 30}, Store: fsm.StoreState{Known: true}}
@@ -51,7 +51,7 @@ func TestAnOutageBeginsWithTheLastSignOfLife(t *testing.T) {
 			case "silent":
 				s.Takeover.Heard = []fsm.Heard{{Last: events.PulseChanged{Member: "a"}, Since: 115}}
 			}
-			if from, until := signs.see(&s); from != "" {
+			if from, until := primaries.see(&s); from != "" {
 				got += fmt.Sprintf("%s %d", from, until)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// peerStatus is what GET /patroni says, of Patroni members and ours alike.
+// peerStatus is the answer to GET /patroni, from a Patroni or a Regent member.
 type peerStatus struct {
 	State          string          `json:"state"`
 	Role           string          `json:"role"`
@@ -25,8 +25,8 @@ type peerStatus struct {
 	WAL            *peerWAL        `json:"wal"` // newer than xlog
 	Tags           json.RawMessage `json:"tags"`
 	WatchdogFailed json.RawMessage `json:"watchdog_failed"`
-	// Regent is what Patroni members don't say: how far the WAL of a server goes that
-	// is down, at least or exactly, and whether one that runs has replayed all that it has.
+	// Regent holds the fields that Patroni doesn't send. They include the WAL position of a stopped server, exact or as a
+	// lower bound, and whether a running server has replayed all its WAL.
 	Regent struct {
 		Phase     string           `json:"phase"`
 		DownAt    events.LSN       `json:"down_at"`
@@ -49,8 +49,8 @@ type peerWAL struct {
 	Replayed events.LSN  `json:"replayed_location"`
 }
 
-// ask puts one question to a member. One whose PostgreSQL is not there is not
-// reachable, whatever its agent says; that may tell where its WAL ends.
+// ask requests a member's status. A member whose PostgreSQL is down counts as unreachable even if its agent answers.
+// The agent may still report where the WAL ends.
 func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 	p := events.Peer{Name: addr.Name}
 	var st peerStatus
@@ -83,10 +83,10 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 	return p
 }
 
-// askAgent asks a member's agent. One that hangs leaves time for the question to its server.
+// askAgent asks a member's agent. It leaves enough time to ask the member's PostgreSQL if the agent hangs.
 func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr, into *peerStatus) error {
 	if addr.APIURL == "" {
-		return errors.New("no agent is known to speak for it")
+		return errors.New("the address of its agent is unknown")
 	}
 	if end, limited := ctx.Deadline(); limited && addr.Postgres != nil {
 		var done context.CancelFunc
@@ -94,14 +94,15 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr, into *peerStatu
 		defer done()
 	}
 	err := a.get(ctx, addr.APIURL, into)
-	if err == nil && into.Regent.Phase == events.PhaseAside { // its answer says nothing of what it has
-		return errors.New("it stands aside for an upgrade or restore")
+	if err == nil && into.Regent.Phase == events.PhaseAside { // that answer says nothing about its WAL
+		return errors.New("it is suspended for an upgrade or restore")
 	}
 	return err
 }
 
-// askPostgres asks the server of a member whose agent is silent, or got no answer from it in time, where that
-// matters: a primary that runs without its agent is better than two.
+// askPostgres asks a member's PostgreSQL directly whether it is a primary, if addr has its address. It is used when the
+// member's agent is unreachable, or got no answer from PostgreSQL in time. A primary without an agent is better than
+// two primaries.
 func (a *Agent) askPostgres(ctx context.Context, addr fsm.PeerAddr, p events.Peer) events.Peer {
 	if addr.Postgres == nil || a.opt.Postgres == nil {
 		return p
@@ -136,8 +137,8 @@ func (a *Agent) get(ctx context.Context, url string, into any) error {
 	return nil
 }
 
-// probePeers asks everybody at once; a host that is silent costs the timeout, one
-// that refuses costs nothing (S16).
+// probePeers asks all members in parallel. An unreachable host costs the timeout, and a refused connection costs no
+// time (S16).
 func (a *Agent) probePeers(ctx context.Context, o fsm.Ordered, act fsm.ProbePeers) {
 	var asked sync.WaitGroup
 	for _, addr := range act.Peers {
@@ -148,11 +149,11 @@ func (a *Agent) probePeers(ctx context.Context, o fsm.Ordered, act fsm.ProbePeer
 }
 
 var (
-	errBehind = errors.New("the candidate has not flushed everything")
-	errAstray = errors.New("the candidate is on another timeline")
+	errBehind        = errors.New("the candidate has not flushed everything")
+	errOtherTimeline = errors.New("the candidate is on another timeline")
 )
 
-// askPosition asks until the candidate has everything, or has got no further for the timeout.
+// askPosition polls the candidate until it has all the WAL, or has made no progress for the timeout.
 func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosition) {
 	var last events.Peer
 	deadline := time.Now().Add(act.Timeout)
@@ -177,8 +178,8 @@ func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosit
 			case !last.Reachable:
 				err = fmt.Errorf("ask %s: %s", act.Name, p.Why)
 			case last.Primary, act.Timeline != 0 && last.Timeline != act.Timeline:
-				err = fmt.Errorf("ask %s: %w: %d, not %d", act.Name, errAstray, last.Timeline, act.Timeline)
-				last.Position = 0 // it says nothing about what is ours
+				err = fmt.Errorf("ask %s: %w: %d, not %d", act.Name, errOtherTimeline, last.Timeline, act.Timeline)
+				last.Position = 0 // that position is not on this member's timeline
 			}
 			a.finished(o, events.Unavailable, err, events.Result{Position: last.Position})
 			return

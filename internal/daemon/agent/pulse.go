@@ -18,8 +18,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// pulseTarget is where another member is listened to.
-type pulseTarget struct {
+// heartbeatTarget holds the addresses at which another member is monitored.
+type heartbeatTarget struct {
 	name             events.NodeName
 	apiURL, postgres string
 }
@@ -30,15 +30,15 @@ type heartbeat struct {
 	Leads        events.Revision
 }
 
-// watchPulses listens to the members that the machine wants to hear.
-func (a *Agent) watchPulses(ctx context.Context) {
+// watchHeartbeats monitors the members whose heartbeats the state machine asks for.
+func (a *Agent) watchHeartbeats(ctx context.Context) {
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
-	running := map[pulseTarget]context.CancelFunc{}
+	running := map[heartbeatTarget]context.CancelFunc{}
 	for ctx.Err() == nil {
-		changed, wanted := a.Changed(), map[pulseTarget]bool{}
+		changed, wanted := a.Changed(), map[heartbeatTarget]bool{}
 		for _, p := range a.Snapshot().Listens() {
-			t := pulseTarget{p.Name, p.APIURL, p.Postgres.Addr()}
+			t := heartbeatTarget{p.Name, p.APIURL, p.Postgres.Addr()}
 			if wanted[t] = true; running[t] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				running[t] = stop
@@ -58,29 +58,29 @@ func (a *Agent) watchPulses(ctx context.Context) {
 	}
 }
 
-// heard tells the machine what it doesn't know, or has forgotten.
+// heard passes the event to the state machine, unless the current state already has it.
 func (a *Agent) heard(ev events.PulseChanged) {
 	if a.Snapshot().Hears(ev.Member).Last != ev {
 		a.mail.put(ev)
 	}
 }
 
-// listen tells of a member's pulse, again and again, until ctx ends. Its PostgreSQL is only asked while no heartbeats come: a
-// primary whose agent is being restarted lives.
-func listen(ctx context.Context, client *http.Client, t pulseTarget, tell func(events.PulseChanged)) {
+// listen keeps reporting whether a member is alive, until ctx ends. It probes the member's PostgreSQL only while no
+// heartbeats arrive, because a primary is still alive while its agent restarts.
+func listen(ctx context.Context, client *http.Client, t heartbeatTarget, tell func(events.PulseChanged)) {
 	say := func(p events.Pulse, said heartbeat) {
 		if ctx.Err() == nil {
 			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Leads: said.Leads})
 		}
 	}
-	const soon = 5 * time.Millisecond // the parts of a dying machine don't end at the same instant
+	const soon = 5 * time.Millisecond // the processes on a failing host don't all end at the same instant
 	last, pause := time.Now(), soon
 	for ctx.Err() == nil {
 		agent := heartbeats(ctx, client, t, func(said heartbeat) {
 			last, pause = time.Now(), soon
 			say(events.PulseBeats, said)
 		})
-		switch server := knock(ctx, t.postgres); {
+		switch server := probePostmaster(ctx, t.postgres); {
 		case server == nil:
 			last = time.Now()
 			say(events.PulseServes, heartbeat{})
@@ -94,8 +94,9 @@ func listen(ctx context.Context, client *http.Client, t pulseTarget, tell func(e
 	}
 }
 
-// heartbeats reads them from one connection, until one is overdue. Far members get longer for the first, which takes handshakes.
-func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat func(heartbeat)) error {
+// heartbeats reads heartbeats from one connection until one is overdue. The first may take longer, because the
+// handshakes with a distant member take time.
+func heartbeats(ctx context.Context, client *http.Client, t heartbeatTarget, beat func(heartbeat)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	overdue := time.AfterFunc(events.PulseLate, cancel)
@@ -117,7 +118,7 @@ func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat fu
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
 		var said heartbeat
 		if json.Unmarshal(lines.Bytes(), &said) != nil || said.Name != t.name {
-			break // the address may be another's by now
+			break // the address may now belong to another member
 		}
 		overdue.Reset(events.PulseLate / 2)
 		beat(said)
@@ -125,9 +126,10 @@ func heartbeats(ctx context.Context, client *http.Client, t pulseTarget, beat fu
 	return fmt.Errorf("listen to %s: %w", t.name, io.ErrUnexpectedEOF)
 }
 
-// knock finds out whether a postmaster is at work, without a login or a line in its log: it hangs up on a client that has nothing
-// to say. The kernel alone accepts the connection of one that is frozen.
-func knock(ctx context.Context, addr string) error {
+// probePostmaster checks that a postmaster is working, without logging in or causing a line in its log. A working
+// postmaster closes a connection on which nothing is sent. If it is frozen, the kernel accepts the connection but it
+// stays open.
+func probePostmaster(ctx context.Context, addr string) error {
 	end := time.Now().Add(events.PulseLate / 2)
 	conn, err := (&net.Dialer{Deadline: end}).DialContext(ctx, "tcp", addr)
 	if err == nil {
@@ -138,7 +140,7 @@ func knock(ctx context.Context, addr string) error {
 		_, err = io.Copy(io.Discard, conn)
 	}
 	if err != nil {
-		return fmt.Errorf("knock at %s: %w", addr, err)
+		return fmt.Errorf("probe PostgreSQL at %s: %w", addr, err)
 	}
 	return nil
 }

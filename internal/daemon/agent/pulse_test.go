@@ -32,7 +32,7 @@ func TestAMemberIsGoneOnlyWhenAgentAndServerAre(t *testing.T) {
 	first := func(name events.NodeName) (heard events.PulseChanged) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		listen(ctx, agent.Client(), pulseTarget{name, agent.URL + "/patroni", server.Addr().String()}, func(ev events.PulseChanged) {
+		listen(ctx, agent.Client(), heartbeatTarget{name, agent.URL + "/patroni", server.Addr().String()}, func(ev events.PulseChanged) {
 			heard = ev
 			cancel()
 		})

@@ -13,16 +13,15 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// watchRecovery asks for a look at PostgreSQL the moment it leaves recovery: the
-// startup process removes standby.signal then (PostgreSQL's xlogrecovery.c), and
-// the kernel tells. That is what makes a promotion behind the agent's back a matter
-// of milliseconds without polling.
+// watchRecovery requests a probe as soon as PostgreSQL leaves recovery. The startup process then removes standby.signal
+// (see PostgreSQL's xlogrecovery.c), and inotify reports that. A promotion that the agent didn't order is therefore
+// noticed within milliseconds, without polling.
 func (a *Agent) watchRecovery(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case st := <-a.observe.looked:
+		case st := <-a.observe.probed:
 			if st.Running && st.InRecovery {
 				a.awaitSignalFile(ctx)
 			}
@@ -30,12 +29,11 @@ func (a *Agent) watchRecovery(ctx context.Context) {
 	}
 }
 
-// awaitSignalFile returns when standby.signal is gone, the data directory too, or
-// ctx has ended.
+// awaitSignalFile returns when standby.signal or the data directory is removed, or ctx ends.
 func (a *Agent) awaitSignalFile(ctx context.Context) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
-		a.log.Warn("no inotify; a promotion behind the agent's back is noticed at the next heartbeat", "err", err)
+		a.log.Warn("no inotify; a promotion outside the agent is only noticed after loop_wait", "err", err)
 		routines.Pause(ctx, time.Minute)
 		return
 	}
@@ -48,7 +46,7 @@ func (a *Agent) awaitSignalFile(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if _, err := os.Stat(filepath.Join(a.opt.DataDir, "standby.signal")); err != nil {
-		return // gone already; the look that brought us here told so, or the next will
+		return // already removed; the last probe or the next one reports the promotion
 	}
 	buf := make([]byte, 16*(unix.SizeofInotifyEvent+unix.NAME_MAX+1))
 	for {
@@ -57,7 +55,7 @@ func (a *Agent) awaitSignalFile(ctx context.Context) {
 			return
 		}
 		if removed(buf[:n]) {
-			a.lookUntilPrimary(ctx)
+			a.probeUntilPrimary(ctx)
 			return
 		}
 	}
@@ -80,9 +78,9 @@ func removed(buf []byte) bool {
 	return false
 }
 
-// lookUntilPrimary looks until the server says that recovery is over: the file goes
-// a few milliseconds before it does.
-func (a *Agent) lookUntilPrimary(ctx context.Context) {
+// probeUntilPrimary probes until the server reports that recovery has ended. The signal file is removed a few
+// milliseconds before that.
+func (a *Agent) probeUntilPrimary(ctx context.Context) {
 	for range 20 {
 		a.observe.kick()
 		t := time.NewTimer(25 * time.Millisecond)
@@ -90,7 +88,7 @@ func (a *Agent) lookUntilPrimary(ctx context.Context) {
 		case <-ctx.Done():
 			t.Stop()
 			return
-		case st := <-a.observe.looked:
+		case st := <-a.observe.probed:
 			t.Stop()
 			if !st.Running || !st.InRecovery {
 				return

@@ -5,8 +5,9 @@ import (
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
-// withoutSecrets cleans the messages of a fact before the state machine and the journal get it, so a replay sees what the machine saw.
-// A view stays as the store has it, because members compare it with what they mean to publish.
+// withoutSecrets removes secrets from an event's messages before the state machine and the journal get it, so a replay
+// sees the same event. A view of the DCS is left unchanged, because members compare it with what they intend to
+// publish.
 func (a *Agent) withoutSecrets(ev events.Event) events.Event {
 	seen, ok := ev.(events.ClusterObserved)
 	if !ok {

@@ -15,11 +15,10 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Translate merges a member's file with the dynamic configuration, a JSON mapping
-// (nil: nothing is shared yet, the file's bootstrap.dcs counts), into what the
-// machine and package pgmgr read. Patroni's rules bind the timings while a member
-// is a Patroni (S7). The error names every setting that forbids it; problems are
-// what was adjusted or ignored.
+// Translate merges a member's file with the dynamic configuration, and returns the settings for the state machine and
+// for package pgmgr. dynamic is a JSON mapping. If it is nil, the file's bootstrap.dcs is used. Patroni's rules for the
+// timings apply while any member runs Patroni (S7). The error names every invalid setting. The problems list what was
+// adjusted or ignored.
 func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, []config.Problem, error) {
 	shares := len(dynamic) > 0
 	if !shares {
@@ -46,7 +45,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 		Pause: d.Pause && shares, FencingOff: d.Fencing(local) == config.FencingOff, UseSlots: d.UseSlots, UsePgRewind: pg.Postgres.UsePgRewind,
 		SyncCount: d.SynchronousNodeCount, SyncQuorum: d.SynchronousMode == "quorum", TakeoverAfter: d.TakeoverAfter,
 		RaceBackoff: d.PrimaryRaceBackoff,
-		// Where pg_rewind isn't used it can't fail, and its failure allows nothing.
+		// The option for a failed rewind applies only if pg_rewind is used.
 		RemoveDataDir: pg.Postgres.RemoveDataDirectoryOnDiverged || pg.Postgres.UsePgRewind && pg.Postgres.RemoveDataDirectoryOnRewindFailure,
 		StopWait:      d.StopWait, StallTimeout: d.StallTimeout, MayBootstrap: local.Bootstrap.Present, Tags: local.Tags,
 		ConnURL: serverURL(local.Postgres.ConnectAddress, local), ProxyURL: proxyURL(local), Port: local.Postgres.Port, APIURL: local.REST.URL(),
@@ -63,7 +62,7 @@ func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Setti
 	return set, server, problems, nil
 }
 
-// proxyURL leads to the pooler beside the server, for clients that look for one.
+// proxyURL returns the URL of this member's connection pooler, or "" if it has none.
 func proxyURL(c *config.Config) string {
 	if c.Postgres.ProxyAddress == (config.Address{}) {
 		return ""
@@ -71,12 +70,12 @@ func proxyURL(c *config.Config) string {
 	return serverURL(c.Postgres.ProxyAddress, c)
 }
 
-// serverURL is what others connect to; it carries no credentials.
+// serverURL returns the URL that others connect to. It contains no credentials.
 func serverURL(at config.Address, c *config.Config) string {
 	return fmt.Sprintf("postgres://%s/%s", at, cmp.Or(c.Postgres.Database, "postgres"))
 }
 
-// postgresConfig is the server's part, in pgmgr's terms.
+// postgresConfig converts PostgreSQL's settings to pgmgr's configuration.
 func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) pgmgr.Config {
 	p := s.Postgres
 	params := make(map[string]string, len(p.Parameters)+len(s.CommandLine))
@@ -129,11 +128,12 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 	return out
 }
 
-// systemUser is who the agent is, and with him PostgreSQL: whom it lets in by his name in the system alone.
+// systemUser returns the operating system user that runs the agent and PostgreSQL. Peer authentication admits this
+// name.
 func systemUser() string {
 	u, err := user.Current()
 	if err != nil {
-		return "" // which is refused where it is needed
+		return "" // an empty name is rejected later if it is needed
 	}
 	return u.Username
 }

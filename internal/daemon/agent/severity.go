@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// severity is how much a decision matters to who reads the log: an error when the member stays as
-// it is until a human acts, a warning when it is worse off than it should be.
+// severity returns the log level of a decision. It is an error if the member is stuck until an operator acts, and a
+// warning if the member is degraded.
 func severity(d fsm.Decision) slog.Level {
 	if d.Fired() {
 		switch d.Trigger {
@@ -29,7 +29,7 @@ func severity(d fsm.Decision) slog.Level {
 	return slog.LevelInfo
 }
 
-// needHuman are the rules that find no way on by themselves.
+// needHuman returns the rules that need an operator's intervention.
 func needHuman() []string {
 	return []string{"rejoining/stuck", "joining/data-broken", "leading/paused-foreign"}
 }

@@ -254,7 +254,7 @@ func TestSilentKeeperIsFoundOutWithinTheBelief(t *testing.T) {
 		a := &Agent{}
 		a.published.Store(&fsm.State{Settings: events.Settings{TTL: ttl, LoopWait: 10 * time.Second}, Keeper: fsm.Keeper{Armed: true}})
 		p := a.keeperTimeout()
-		found := a.keeperSilence() + p + p/2 // a pause, and two questions
+		found := a.keeperPingInterval() + p + p/2 // a pause, and two questions
 		belief := events.Belief(ttl)
 		// The last renewal may have been confirmed a cadence ago, and nothing since.
 		if left := belief - min(10*time.Second, belief/4) - found; left < 100*time.Millisecond {
@@ -281,7 +281,7 @@ func TestTheEndOfTheKeepersRestIsNotSleptThrough(t *testing.T) {
 			}
 		}
 		publish(&fsm.State{Settings: events.Settings{TTL: 2 * time.Second}})
-		rest, began := a.keeperSilence(), time.Now()
+		rest, began := a.keeperPingInterval(), time.Now()
 		a.waitForKeeper(t.Context(), rest)
 		if took := time.Since(began); took != rest {
 			t.Errorf("nothing happened for %s, and the wait took %s", rest, took)

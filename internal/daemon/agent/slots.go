@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// syncSlots goes on after the failure of one part.
+// syncSlots carries out all changes to the slots, and continues if one of them fails.
 func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots) {
 	pg := a.opt.Postgres
 	var errs []error
@@ -35,7 +35,7 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 		return dropped
 	}
 	if dropped := drop(act.Stuck, true); len(dropped) > 0 {
-		a.log.Warn("dropped logical slots that held WAL on this standby for nobody", "slots", dropped)
+		a.log.Warn("dropped unused logical slots that retained WAL on this standby", "slots", dropped)
 	}
 	if dropped := append(drop(act.Discard, true), drop(act.Remove, false)...); len(dropped) > 0 {
 		a.log.Info("dropped logical slots", "slots", dropped)
@@ -79,10 +79,11 @@ func failoverSlots(act fsm.SyncSlots) pgmgr.FailoverSlots {
 	return pgmgr.CopyThem
 }
 
-// tellSlots logs what is new about slots. It comes before the step's actions, so no slot is re-created unsaid.
+// tellSlots logs what has changed about the slots. It runs before the step's actions, so no slot is re-created without
+// a log line.
 func (a *Agent) tellSlots(before *fsm.State) {
 	if stuck := a.state.StuckSlots(); stuck != "" && stuck != before.StuckSlots() {
-		a.log.Warn("logical slots hold WAL on this standby, and nobody advances them: they are dropped after member_slots_ttl, "+
+		a.log.Warn("logical slots retain WAL on this standby and are not advancing: they are dropped after member_slots_ttl, "+
 			"unless ignore_slots names them", "slots", stuck, "member_slots_ttl", a.state.Settings.MemberSlotsTTL)
 	}
 	for _, n := range a.state.Permanent.Notes {
@@ -94,22 +95,22 @@ func (a *Agent) tellSlots(before *fsm.State) {
 			a.log.Error("a permanent slot has to be re-created: its consumer misses the changes that it had not read, and must copy its data again",
 				"slot", n.Slot, "reason", n.Why)
 		case slots.Ahead:
-			a.log.Error("a consumer has read changes that were lost with the former primary: it must go on from the slot's position, "+
+			a.log.Error("a consumer has read changes that were lost with the former primary: it must resume from the slot's position, "+
 				"not from its own",
 				"slot", n.Slot, "reason", n.Why)
 		case slots.Lost:
-			a.log.Warn("PostgreSQL has given up a slot on this member; it is replaced", "slot", n.Slot)
+			a.log.Warn("PostgreSQL has invalidated a slot on this member; it is replaced", "slot", n.Slot)
 		case slots.Unsafe:
 			a.log.Warn("a logical slot may not survive a failover to this member", "slot", n.Slot, "reason", n.Why)
 		case slots.Safe:
 			a.log.Info("a logical slot is safe to be used after a failover to this member", "slot", n.Slot)
 		case slots.Failed:
-			a.log.Warn("replication slots can't be kept as they should be", "err", n.Why)
+			a.log.Warn("cannot maintain the replication slots", "err", n.Why)
 		}
 	}
 }
 
-// translateSlots adds what the dynamic configuration says of slots.
+// translateSlots adds the slot settings from the dynamic configuration.
 func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config) []config.Problem {
 	ignored, problems := ignoredSlots(d.IgnoreSlots)
 	slots, unclear := d.PermanentSlots()
@@ -123,8 +124,9 @@ func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config
 	return problems
 }
 
-// syncsSlots reports whether PostgreSQL is to synchronize slots itself. Without feedback it doesn't, and never drops
-// those that it has, which nobody else may: they would keep WAL for ever after they were taken out of slots.
+// syncsSlots reports whether sync_replication_slots is on. PostgreSQL then also needs hot_standby_feedback. Without it,
+// PostgreSQL neither synchronizes nor drops its synchronized slots, and nothing else may drop them. They would retain
+// WAL forever after being removed from the setting slots.
 func syncsSlots(server *pgmgr.Config) (on bool) {
 	for _, all := range []map[string]string{server.Parameters, server.Replica.Parameters} {
 		for name, value := range all {
@@ -136,8 +138,8 @@ func syncsSlots(server *pgmgr.Config) (on bool) {
 	return on
 }
 
-// forceFeedback has the primary keep the catalog's rows that copies of logical slots need. A primary ignores the
-// parameter, and so needs no other configuration than it had as a standby.
+// forceFeedback turns hot_standby_feedback on, so that the primary keeps the catalog rows that copies of logical slots
+// need. It is set for all roles: a primary ignores it, so a promotion needs no change of the configuration.
 func forceFeedback(server *pgmgr.Config) {
 	const feedback = "hot_standby_feedback"
 	without := func(all map[string]string) map[string]string {
@@ -153,8 +155,8 @@ func forceFeedback(server *pgmgr.Config) {
 	server.Parameters[feedback] = "on"
 }
 
-// relayFeedback adds to the settings what no file can tell, since it depends on who streams through this member. Only
-// the loop may ask for them afterwards.
+// relayFeedback wraps Options.Settings to turn hot_standby_feedback on when a member that streams from this one needs
+// it. No configuration file can know that. The wrapper reads the state, so only the loop may call it.
 func (a *Agent) relayFeedback() {
 	read := a.opt.Settings
 	a.opt.Settings = func(shared []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
@@ -166,8 +168,7 @@ func (a *Agent) relayFeedback() {
 	}
 }
 
-// ignoredSlots reads ignore_slots. What can't be understood matches every slot, so that none is dropped
-// that was to stay.
+// ignoredSlots parses ignore_slots. An invalid value matches every slot, so that no slot is dropped by mistake.
 func ignoredSlots(raw json.RawMessage) ([]events.SlotMatch, []config.Problem) {
 	if len(raw) == 0 {
 		return nil, nil

@@ -13,36 +13,36 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// regent.stall_timeout is counted in ticks and not by the clock, so that an agent that stood still itself doesn't blame
-// the server.
+// regent.stall_timeout is counted in ticks and not by the clock, so that an agent that was itself suspended doesn't
+// blame the server.
 const (
 	ticksToFail   = 10
 	ticksToReport = 3
-	// ticksPerLogin: a login costs the server a process, and a line in its log with log_connections.
+	// ticksPerLogin limits the logins. Each costs the server a process, and a log line if log_connections is on.
 	ticksPerLogin = 2
 )
 
-// stallProber is what the watch asks of PostgreSQL and its host.
+// stallProber is what stallWatch needs from PostgreSQL and its host.
 type stallProber interface {
 	Volumes() []pgmgr.Volume
 	ProbeSession(context.Context) pgmgr.Admission
 }
 
-// stallWatch finds out whether a server that runs can work. Only tick and what it calls use its fields, except for
-// those that are atomic.
+// stallWatch detects a server that is running but cannot work. Only tick and the methods that it calls use the fields,
+// except for the atomic one.
 type stallWatch struct {
 	pg stallProber
-	// probe and completed are pgmgr.Volume's.
+	// probe and completed are pgmgr.Volume's Probe and CompletedWrites. Tests replace them.
 	probe     func(pgmgr.Volume) error
 	completed func(pgmgr.Volume) string
-	// look asks for an observation of the server.
+	// observe requests an observation of the server.
 	look func()
 
-	pid int // of the server that the logins are about
+	pid int // the server that the login probes refer to
 
-	// writing is the volume that a probe is at; nil: none is under way.
+	// writing is the volume that is being probed, or nil.
 	writing atomic.Pointer[pgmgr.Volume]
-	// watched is the probe that was under way at the last tick, sign what showed then that its volume works.
+	// watched is the volume that was being probed at the last tick. sign is its progress marker at that time.
 	watched     *pgmgr.Volume
 	sign        string
 	volumeTicks int
@@ -54,7 +54,7 @@ type stallWatch struct {
 	sessionTicks int
 }
 
-// watchStalls tells the state machine whenever the server becomes unable to work, or able again.
+// watchStalls tells the state machine when the server stalls, and when it recovers.
 func (a *Agent) watchStalls(ctx context.Context) {
 	w := &stallWatch{pg: a.opt.Postgres, probe: pgmgr.Volume.Probe, completed: pgmgr.Volume.CompletedWrites, look: a.observe.kick}
 	defer w.logins.Wait()
@@ -81,7 +81,7 @@ func (a *Agent) tellStall(ev events.StallChanged) {
 	a.observe.kick()
 }
 
-// tick takes in what the probes have found, begins the next ones, and returns the worst trouble.
+// tick collects the results of the probes, starts the next ones, and returns the most serious problem.
 func (w *stallWatch) tick(ctx context.Context, s *fsm.State) events.StallChanged {
 	pg := s.Postgres.State
 	off := s.Settings.StallTimeout == 0 || !pg.Running
@@ -111,8 +111,8 @@ func (w *stallWatch) tick(ctx context.Context, s *fsm.State) events.StallChanged
 	}
 }
 
-// checkVolumes counts the ticks for which one probe has been under way while its volume showed no sign of life. A
-// slow volume makes the probe wait too, but completes other writes meanwhile.
+// checkVolumes counts the ticks during which one probe has been pending and its volume has made no progress. A slow
+// volume also delays the probe, but completes other writes meanwhile.
 func (w *stallWatch) checkVolumes(pg events.PostgresState) {
 	v := w.writing.Load()
 	if v == nil {
@@ -132,16 +132,16 @@ func (w *stallWatch) checkVolumes(pg events.PostgresState) {
 	w.volumeTicks++
 }
 
-// probeVolumes is not waited for: nothing can interrupt a write to a volume that hangs.
+// probeVolumes writes to each volume. Nothing waits for it, because a write to a hanging volume cannot be interrupted.
 func (w *stallWatch) probeVolumes() {
 	defer w.writing.Store(nil)
 	for _, v := range w.pg.Volumes() {
 		w.writing.Store(&v)
-		_ = w.probe(v) // an error is an answer; PostgreSQL gets the same, and crashes if it matters
+		_ = w.probe(v) // an error is not a stall; PostgreSQL gets it too, and crashes if it matters
 	}
 }
 
-// checkSessions counts the ticks since a login last came about.
+// checkSessions counts the ticks since the last successful login.
 func (w *stallWatch) checkSessions(ctx context.Context, s *fsm.State) {
 	pg := s.Postgres.State
 	select {

@@ -8,7 +8,8 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// translateStandby adds what a standby cluster has, and turns synchronous mode off there: nothing commits.
+// translateStandby adds the settings of a standby cluster. It turns synchronous mode off there, because nothing
+// commits.
 func translateStandby(s config.Settings, set *events.Settings, server *pgmgr.Config) {
 	if c := s.Standby; c != nil {
 		set.Standby = &events.StandbyCluster{Remote: c.Remote}

@@ -263,7 +263,7 @@ func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
 		p.installKeeper()
 		p.write(string(good))
 	}
-	p.says("the agent is not upgraded and goes on as it is")
+	p.says("the agent is not upgraded and keeps running the old binary")
 	p.leads()
 	if again := p.sql("select pg_postmaster_start_time()"); again != started {
 		t.Errorf("PostgreSQL was restarted: %s, then %s", started, again)

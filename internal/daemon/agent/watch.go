@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// watchStore turns the store's views into events. A watch that ends is begun again.
+// watchStore turns the store's views into events. It restarts a watch that ends.
 func (a *Agent) watchStore(ctx context.Context) {
 	pause := 20 * time.Millisecond
 	for ctx.Err() == nil {
@@ -45,13 +45,13 @@ type configWatch struct {
 	version events.Revision
 	patroni bool
 	known   bool
-	// recalled is the configuration that counts while the store has forgotten it; nil: it hasn't.
+	// recalled is the remembered configuration that is used while the store has lost it; otherwise nil.
 	recalled json.RawMessage
-	// applied: a dynamic configuration has replaced the file's bootstrap.dcs in this run.
+	// applied is set once a dynamic configuration has replaced the file's bootstrap.dcs in this run.
 	applied bool
-	// last is the config key as it was when it could last be read.
+	// last is the last readable value of the config key.
 	last events.DynamicConfig
-	// prepared counts the configurations that PostgreSQL could be given.
+	// prepared counts the configurations that pgmgr has accepted.
 	prepared int
 
 	mu     sync.Mutex // guards status, the key's last value
@@ -70,8 +70,8 @@ func (c *configWatch) keepStatus(b []byte) {
 	c.status = b
 }
 
-// news reports whether the view brings another configuration, or the first or last
-// Patroni member, whose rules bind the timings (S7).
+// changed reports whether the view has a new configuration, or the first Patroni member has joined, or the last one has
+// left. Patroni members restrict the timings (S7).
 func (c *configWatch) news(v events.ClusterView) bool {
 	patroni := false
 	for _, m := range v.Members {
@@ -82,8 +82,8 @@ func (c *configWatch) news(v events.ClusterView) bool {
 	return changed
 }
 
-// noticeConfig applies a changed dynamic configuration. It belongs to the loop, so
-// that no older one can be applied last.
+// noticeConfig applies a changed dynamic configuration. Only the loop may call it, so that an older one is never
+// applied after a newer one.
 func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 	switch raw := a.state.Recall(v); {
 	case raw == nil && v.Config.Stored() != 0 && a.config.news(v):
@@ -92,11 +92,11 @@ func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 			a.log.Error("acknowledged writes may be lost in a failover", "err", err)
 		}
 		a.applyConfig(ctx, v)
-	case raw != nil && a.config.recalled == nil: // without any the file's bootstrap.dcs counts
+	case raw != nil && a.config.recalled == nil: // if there is neither, the file's bootstrap.dcs is used
 		if a.state.Cached(v) != nil {
 			a.log.Info("the dynamic configuration in patroni.dynamic.json is used until the store has one")
 		} else {
-			a.log.Error("the store has forgotten this cluster: its last known configuration stays in effect, and is written back by whoever leads",
+			a.log.Error("the store has forgotten this cluster: its last known configuration stays in effect, and the leader writes it back",
 				"config", string(raw))
 		}
 		a.config.recalled, a.config.known = raw, false
@@ -104,14 +104,13 @@ func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 	}
 }
 
-// Reload applies the local configuration again, with the dynamic one in effect. It
-// returns at once.
+// Reload reapplies the local configuration together with the current dynamic one. It returns at once.
 func (a *Agent) Reload() {
 	a.reload.Store(true)
 	a.mail.signal()
 }
 
-// applyConfig tells the machine of a configuration, or that it can't be kept. It belongs to the loop.
+// applyConfig passes a configuration to the state machine, or reports that it is unusable. Only the loop may call it.
 func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 	shared := a.readable(v.Config)
 	if a.config.recalled != nil {
@@ -125,9 +124,9 @@ func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 			"edit-config` has repaired it",
 			"err", err)
 		changed.Unusable = err.Error()
-		if !a.config.applied || a.state.Store.Read == 0 { // what was applied before that read may be from an old copy of the store
+		if !a.config.applied || a.state.Store.Read == 0 { // before the first linearizable read, it may have come from a stale copy
 			if changed.Settings, pg, changed.Fallback = a.fallBack(shared.Raw, v.Sync.Leader != ""); changed.Fallback {
-				a.prepareConfig(pg) // for its next start: a server that runs is not reloaded
+				a.prepareConfig(pg) // for the next start; a running server is not reloaded
 			}
 		}
 		if on, unread := pauses(shared.Raw); unread {
@@ -150,9 +149,10 @@ func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 	}
 }
 
-var errNoMapping = errors.New("the config key in the store is no JSON mapping: replace it by `regent edit-config --replace FILE`")
+var errNoMapping = errors.New("the config key in the store is not a JSON mapping: replace it with `regent edit-config --replace FILE`")
 
-// readable puts the config key's former value in the place of one that is no mapping, if this run has seen the one replace the other.
+// readable returns the config key's previous value if the new one is not a JSON mapping. It does so only if this run
+// has seen the previous value.
 func (a *Agent) readable(shared events.DynamicConfig) events.DynamicConfig {
 	if shared.Broken == 0 || a.config.last.Version == 0 || a.state.Store.Read == 0 {
 		a.config.last = shared
@@ -163,7 +163,8 @@ func (a *Agent) readable(shared events.DynamicConfig) events.DynamicConfig {
 	return a.config.last
 }
 
-// translate doesn't take a config key that can't be read for a missing one, in whose place bootstrap.dcs counts.
+// translate returns the settings for a config key. An unreadable key is an error. It must not be treated like a missing
+// one, for which bootstrap.dcs is used.
 func (a *Agent) translate(shared events.DynamicConfig) (events.Settings, pgmgr.Config, error) {
 	if shared.Broken != 0 && shared.Raw == nil {
 		return events.Settings{}, pgmgr.Config{}, errNoMapping
@@ -171,9 +172,9 @@ func (a *Agent) translate(shared events.DynamicConfig) (events.Settings, pgmgr.C
 	return a.opt.Settings(shared.Raw, a.config.patroni)
 }
 
-// fallBack finds settings for an agent that starts under a dynamic configuration which it can't apply. The file's bootstrap.dcs
-// won't do: by it a leader might end synchronous mode. They are the last valid ones that this member remembers, or else what is
-// valid in the stored ones.
+// fallBack finds settings for an agent that starts under an invalid dynamic configuration. It uses the last valid one
+// that this member remembers, or else the valid parts of the stored one. The file's bootstrap.dcs is not safe to use,
+// because it might make a leader turn synchronous mode off.
 func (a *Agent) fallBack(stored json.RawMessage, synchronous bool) (events.Settings, pgmgr.Config, bool) {
 	if stored == nil {
 		stored = json.RawMessage(a.state.Settings.BootstrapConfig)
@@ -191,19 +192,19 @@ func (a *Agent) fallBack(stored json.RawMessage, synchronous bool) (events.Setti
 	return events.Settings{}, pgmgr.Config{}, false
 }
 
-// pauses reads from a configuration whether maintenance mode is on, which an operator can ask for
-// whatever else is in it.
+// pauses reports whether a configuration turns maintenance mode on. An operator can request that even if the rest of
+// the configuration is invalid.
 func pauses(shared json.RawMessage) (on, unread bool) {
 	var mapping map[string]json.RawMessage
 	if json.Unmarshal(shared, &mapping) != nil {
 		return false, true
 	}
-	d, _ := config.ParseDynamic(shared) // what is wrong in it has been told
+	d, _ := config.ParseDynamic(shared) // its problems have already been logged
 	return d.Pause, false
 }
 
-// prepareConfig gives PostgreSQL's part to whatever operation comes next, and returns the number under which the
-// machine orders it for the server that runs; 0: it can't be applied.
+// prepareConfig sets PostgreSQL's configuration for the next operation. It returns the number by which the state
+// machine orders a reload of the running server, or 0 if the configuration can't be applied.
 func (a *Agent) prepareConfig(cfg pgmgr.Config) int {
 	if err := a.opt.Postgres.Reconfigure(cfg); err != nil {
 		a.log.Error("PostgreSQL's configuration can't be applied; the current one stays", "err", err)
@@ -213,10 +214,10 @@ func (a *Agent) prepareConfig(cfg pgmgr.Config) int {
 	return a.config.prepared
 }
 
-// configureLimit bounds how long a configuration may keep operations waiting.
+// configureLimit limits how long a reload may delay other operations.
 const configureLimit = 5 * time.Second
 
-// configure brings PostgreSQL's configuration to the server that runs, between operations.
+// configure applies the configuration to the running server, between operations.
 func (a *Agent) configure(ctx context.Context, o fsm.Ordered) {
 	ctx, cancel := context.WithTimeout(ctx, configureLimit)
 	defer cancel()
@@ -226,7 +227,7 @@ func (a *Agent) configure(ctx context.Context, o fsm.Ordered) {
 	if changed {
 		a.log.Info("Reloading PostgreSQL configuration.")
 	}
-	if err != nil && !errors.Is(ctx.Err(), context.Canceled) { // to give way to an operation is no trouble
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) { // being cancelled for another operation is normal
 		a.log.Warn("PostgreSQL's configuration could not be reloaded; trying again", "err", err)
 	}
 	a.finished(o, pgmgr.ClassOf(err), err, events.Result{Reloaded: changed})

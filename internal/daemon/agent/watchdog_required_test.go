@@ -46,7 +46,7 @@ func TestNoLeaderWithoutTheWatchdogThatIsRequired(t *testing.T) {
 	}
 	defer func() { _ = kernel.Close() }()
 	p.leads()
-	p.says("the watchdog is there: this member may become the primary")
+	p.says("the watchdog works again: this member may become the primary")
 	if _, body := p.get("/patroni"); strings.Contains(body, "watchdog_failed") {
 		t.Errorf("the watchdog works: %s", body)
 	}

@@ -25,30 +25,29 @@ import (
 type Settings struct {
 	// Listen is host:port; the host may be a name, an address, * or empty.
 	Listen string
-	// Auth protects what changes something, once its Username is set.
+	// Auth protects the requests that change something, if its Username is set.
 	Auth config.BasicAuth
-	// CertFile makes the server speak TLS. KeyFile is empty when the key is in the
-	// same file; KeyPassword opens an encrypted one.
+	// CertFile turns TLS on. KeyFile is empty if the key is in the same file. KeyPassword decrypts an encrypted key.
 	CertFile, KeyFile string
 	KeyPassword       config.Secret
-	// Ciphers limits those of TLS 1.2, in OpenSSL's words; empty: the runtime's choice.
+	// Ciphers limits the TLS 1.2 cipher suites, in OpenSSL's syntax. Empty means Go's defaults.
 	Ciphers string
-	// VerifyClient is "none" (or empty), "optional" (a certificate of CAFile's
-	// authority for what changes something) or "required" (for everything).
+	// VerifyClient says which requests need a client certificate signed by CAFile: "none" (or empty), "optional" (requests
+	// that change something) or "required" (all).
 	VerifyClient, CAFile string
-	// Allowlist limits what changes something to these hosts, addresses and networks;
-	// AllowMembers adds the hosts of the members' API addresses. Names are resolved when the
-	// settings are put in effect, and those that can't be at each request.
+	// Allowlist limits the requests that change something to these hosts, addresses and networks. AllowMembers adds the
+	// hosts of the members' API addresses. Names are resolved when the settings are applied. A name that can't be resolved
+	// then is retried at each request.
 	Allowlist    []string
 	AllowMembers bool
-	// Headers are added to every answer that has any, SecureHeaders over TLS, in whose stead
-	// Headers of the same name don't count.
+	// Headers are added to every response that has headers. Over TLS, SecureHeaders are added too, and override Headers of
+	// the same name.
 	Headers, SecureHeaders []config.Header
-	// ServerTokens is what the header Server tells: "productonly" hides the version.
+	// ServerTokens controls the Server header: "productonly" hides the version.
 	ServerTokens string
 }
 
-// SettingsOf takes what the member's file says.
+// SettingsOf extracts the settings from the member's file.
 func SettingsOf(c config.REST) Settings {
 	return Settings{
 		Listen: c.Listen.String(), Auth: c.Auth, CertFile: c.CertFile, KeyFile: c.KeyFile, KeyPassword: c.KeyFilePassword,
@@ -63,7 +62,7 @@ const resolveWithin = 2 * time.Second
 // access decides who may connect, and who may change something.
 type access struct {
 	tls *tls.Config // nil: plain text
-	// needsCert: requests that change something must come with a certificate.
+	// needsCert is set if requests that change something need a client certificate.
 	needsCert bool
 	authOn    bool
 	// auth is the hash of the expected credentials, so that comparing takes the same
@@ -75,7 +74,7 @@ type access struct {
 	unresolved []string
 	members    bool
 	headers    []config.Header
-	nameOnly   bool // the version isn't told
+	nameOnly   bool // the Server header omits the version
 }
 
 func newAccess(set Settings) (*access, error) {
@@ -150,13 +149,13 @@ func (a *access) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 	return secured, nil
 }
 
-// check refuses a request that changes something, or returns nil: first by the page that sends it, by address,
-// then by certificate, then by credentials.
+// check returns the refusal of a request that changes something, or nil if it is allowed. It checks the web page's
+// origin, the client's address, its certificate and its credentials, in that order.
 func (a *access) check(ctx context.Context, r *request, members []events.Member) *reply {
-	if a.foreign(r, members) {
-		return inText(http.StatusForbidden, "a page of another site may change nothing here")
+	if a.crossSite(r, members) {
+		return inText(http.StatusForbidden, "cross-site requests may not change anything")
 	}
-	if a.limits(r) && !a.allowed(ctx, r.conn.RemoteAddr(), members) {
+	if a.checksAddress(r) && !a.allowed(ctx, r.conn.RemoteAddr(), members) {
 		return inText(http.StatusForbidden, "Access is denied")
 	}
 	if a.needsCert {
@@ -180,11 +179,11 @@ func (a *access) check(ctx context.Context, r *request, members []events.Member)
 	return nil
 }
 
-// foreign reports whether a browser sends the request for a page that isn't this server's, nor one that the operator has named in
-// Access-Control-Allow-Origin; a * there lets all read, and names nobody. Where nothing proves who asks, the server
-// must also be called by a
-// name that no stranger can point here.
-func (a *access) foreign(r *request, members []events.Member) bool {
+// crossSite reports whether a browser sends the request for a page of another site. An origin that the operator has
+// named in Access-Control-Allow-Origin is accepted, but "*" there only allows reading. If neither credentials nor TLS
+// are configured, the Host header must also be an IP address, localhost or a member's host name. That prevents DNS
+// rebinding.
+func (a *access) crossSite(r *request, members []events.Member) bool {
 	origin := r.header.Get("Origin")
 	if slices.ContainsFunc(a.headers, func(h config.Header) bool {
 		return strings.EqualFold(h.Name, "Access-Control-Allow-Origin") && h.Value == origin
@@ -210,9 +209,9 @@ func unauthorized(text string) *reply {
 	return out
 }
 
-// limits reports whether the address counts. With the members alone it doesn't for a primary in failsafe
-// mode, as in Patroni: the names of their hosts may not be resolved just then, and a refusal demotes it.
-func (a *access) limits(r *request) bool {
+// checksAddress reports whether the client's address is checked. As in Patroni, /failsafe is exempt if only the members
+// are allowed. Their host names may be unresolvable just then, and a refusal would demote the primary.
+func (a *access) checksAddress(r *request) bool {
 	return a.listed || a.members && !strings.HasPrefix(r.path, "/failsafe")
 }
 

@@ -7,9 +7,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// whileAside refuses what takes a machine, while none runs: all that changes something, and the streams, by which other members would
-// take this one for a witness. nil: the request is answered as ever, which for a health check is 503.
-func (s *Server) whileAside(route string) *reply {
+// refuseIfSuspended refuses the requests that need the state machine while that is suspended for an upgrade or restore.
+// These are all changes, and the streams: heartbeats would make other members count this one as a witness. It returns
+// nil for other requests. Those are answered as usual, which for a health check means 503.
+func (s *Server) refuseIfSuspended(route string) *reply {
 	st := s.agent.Snapshot()
 	if st.Phase != events.PhaseAside || changing[route] == nil && !slices.Contains([]string{"GET pulse", "GET events"}, route) {
 		return nil

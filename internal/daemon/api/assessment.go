@@ -15,15 +15,15 @@ import (
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
-// reassessAfter: however many ask, the other members are asked twice a second at most.
+// reassessAfter limits the requests to the other members to two a second, however many clients ask.
 const reassessAfter = 500 * time.Millisecond
 
-// assessments remembers the last one.
+// assessments caches the last assessment.
 type assessments struct {
-	mu   sync.Mutex // held while one is made
+	mu   sync.Mutex // held while an assessment is made
 	at   time.Time
 	last health.Assessment
-	// missedSince is the first of the latest assessments that all found the same leader unreachable; zero: the last did not.
+	// missedSince is when the current leader was first found unreachable, or zero if the last assessment reached it.
 	missedSince time.Time
 }
 
@@ -42,14 +42,15 @@ func (s *Server) encoded(v any) *reply {
 	return inJSON(http.StatusOK, body)
 }
 
-// ownReport has no secrets, and so neither has an assessment that is made of such reports.
+// ownReport returns this member's report. Secrets are removed, so an assessment built from such reports has none
+// either.
 func (s *Server) ownReport(ctx context.Context) health.Report {
 	c := s.look(ctx)
 	r, b := scrub.Messages(s.opt.Secrets, health.ReportOf(&c.state, c.live)), scrub.Messages(s.opt.Secrets, s.brief(&c.state))
 	r.Member, r.Doing, r.Reason, r.Leads, r.Failsafe = s.opt.Name, b.What, b.Why, c.leads(), c.state.FailsafeActive(c.now)
 	pg := c.state.Postgres.State
-	r.Unconfirmed = r.Primary && s.lasts(ctx, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
-	r.ReplayStands = r.Answers && s.lasts(ctx, pg, func(now events.PostgresState) bool {
+	r.Unconfirmed = r.Primary && s.staysStuck(ctx, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
+	r.ReplayStands = r.Answers && s.staysStuck(ctx, pg, func(now events.PostgresState) bool {
 		return health.ShouldReplay(now) && now.Replayed == pg.Replayed
 	})
 	if s.opt.Disks != nil {
@@ -80,8 +81,9 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 // confirmWithin is how long a standby may take to confirm or replay some WAL before it counts as stuck.
 const confirmWithin = time.Second
 
-// lasts reports whether PostgreSQL stays stuck for that long. One observation can't tell that from WAL that is on its way.
-func (s *Server) lasts(ctx context.Context, pg events.PostgresState, stuck func(events.PostgresState) bool) bool {
+// staysStuck reports whether PostgreSQL stays stuck for confirmWithin. A single observation can't tell that apart from
+// WAL in transit.
+func (s *Server) staysStuck(ctx context.Context, pg events.PostgresState, stuck func(events.PostgresState) bool) bool {
 	for until := time.Now().Add(confirmWithin); stuck(pg); {
 		if time.Now().After(until) {
 			return true
@@ -89,21 +91,21 @@ func (s *Server) lasts(ctx context.Context, pg events.PostgresState, stuck func(
 		routines.Pause(ctx, confirmWithin/20)
 		c := s.look(ctx)
 		if pg = c.state.Postgres.State; !c.live {
-			return false // the next report tells of that
+			return false // the next report shows that PostgreSQL doesn't answer
 		}
 	}
 	return false
 }
 
-// assess asks all members, and not the store, which may be what is wrong.
+// assess collects the reports of all members. It doesn't ask the store, which may itself be the problem.
 func (s *Server) assess(ctx context.Context) health.Assessment {
 	s.assessed.mu.Lock()
 	defer s.assessed.mu.Unlock()
 	if time.Since(s.assessed.at) <= reassessAfter {
 		return s.assessed.last
 	}
-	ctx = context.WithoutCancel(ctx) // others share the result; each question has its own limit
-	// Positions are compared: the view comes first, and all reports are of one moment.
+	ctx = context.WithoutCancel(ctx) // the result is shared with other clients; each request has its own timeout
+	// WAL positions are compared, so take the view first, and all reports at the same time.
 	st := s.agent.Snapshot()
 	var own health.Report
 	var reporting sync.WaitGroup
@@ -119,10 +121,11 @@ func (s *Server) assess(ctx context.Context) health.Assessment {
 	return s.assessed.last
 }
 
-// forgetAfter: if nobody has asked for this long, the leader may have answered in between.
+// forgetAfter resets missedSince after a gap between assessments, because the leader may have answered in that gap.
 const forgetAfter = 10 * time.Second
 
-// missed is for how long the leader has not answered. The store doesn't tell when another member's lease ends, so this is what counts down.
+// missed returns how long the leader has been unreachable. It is used to estimate the rest of the leader's lease, which
+// the store doesn't reveal.
 func (a *assessments) missed(c health.Cluster) time.Duration {
 	leader := c.View.Leader.Name
 	switch {

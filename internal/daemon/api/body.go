@@ -20,7 +20,7 @@ func (r *request) mapping(optional bool) (fields, []byte, *reply) {
 	case len(body) == 0:
 		return nil, nil, badRequest("The body is empty, and must be a JSON object")
 	}
-	// The limits come first: they bound the time of all that works on the body.
+	// Check the limits first: they bound the time of all later work on the body.
 	if err := yamltree.CheckJSON(body); err != nil {
 		return nil, nil, badRequest("The body can't be read as JSON: " + err.Error())
 	}

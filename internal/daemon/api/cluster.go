@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// read reads the store, linearizably: what an operator sees and decides on is what
-// is there now. A refusal is in the reply.
+// read reads the store linearizably, so that an operator sees and acts on the current state. On failure it returns the
+// reply to send.
 func (s *Server) read(ctx context.Context) (dcs.View, *reply) {
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
@@ -28,14 +28,13 @@ func (s *Server) read(ctx context.Context) (dcs.View, *reply) {
 	return v, nil
 }
 
-// left says that the cluster has moved to another store than the one that v was read from; empty:
-// it hasn't. A member that is busy follows later than the others, and what it would write until then
-// would be lost.
+// migratedAway returns an error text if the cluster has migrated away from the store that v was read from, and ""
+// otherwise. A busy member switches later than the others, and whatever it wrote until then would be lost.
 func left(v events.ClusterView) string {
 	if !v.Move.Is(events.MoveTarget) {
 		return ""
 	}
-	return "The cluster has been moved to another store (" + v.Move.To + "), and this member has yet to follow: ask another one"
+	return "The cluster has been moved to another store (" + v.Move.To + "), and this member has not switched yet: ask another member"
 }
 
 // storeTimeout bounds a request to the store.
@@ -79,8 +78,8 @@ func (s *Server) cluster(ctx context.Context, _ *request) *reply {
 	return inJSON(http.StatusOK, o.bytes())
 }
 
-// orphans are primaries that members found running although nobody leads. A dead agent's key
-// is gone, so these have no row among the members. The field is ours.
+// orphans lists the primaries that members have found running while there is no leader. They have no row among the
+// members, because a dead agent's key has expired. Patroni doesn't have this field.
 func orphans(v events.ClusterView) (rows [][]byte) {
 	if v.Leader.Locked() {
 		return nil
@@ -96,8 +95,7 @@ func orphans(v events.ClusterView) (rows [][]byte) {
 	return rows
 }
 
-// describeMember is a member's row. Its role comes from the cluster's keys, not from
-// what it says of itself.
+// describeMember returns a member's row. The role comes from the leader and sync keys, not from the member's own key.
 func (s *Server) describeMember(member events.Member, stored []byte, v events.ClusterView, m mode) []byte {
 	leads := v.Leader.Locked() && member.Name == v.Leader.Name
 	role := "replica"
@@ -125,7 +123,7 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 		o.integer("port", int64(at.Port))
 	}
 	var published map[string]json.RawMessage
-	_ = json.Unmarshal(stored, &published) // a member that can't be read has its name only
+	_ = json.Unmarshal(stored, &published) // if the key is unreadable, the row has only the name
 	for _, key := range []string{"timeline", "pending_restart", "pending_restart_reason", "scheduled_restart", "tags"} {
 		if value, ok := published[key]; ok {
 			o.stored(key, value)
@@ -137,7 +135,7 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 	return o.bytes()
 }
 
-// describeLag adds how far a member is behind what the holder last published.
+// describeLag adds how far a member is behind the position that the leader last published.
 func (s *Server) describeLag(o *object, published map[string]json.RawMessage, optime events.LSN) {
 	position := func(key string) (events.LSN, bool) {
 		n, err := strconv.ParseUint(string(published[key]), 10, 64)
@@ -255,7 +253,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	case errors.Is(err, dcs.ErrUnavailable):
 		return pageSaying(http.StatusServiceUnavailable, "DCS is not accessible")
 	default:
-		return pageSaying(http.StatusServiceUnavailable, "The store did not say whether it took the change")
+		return pageSaying(http.StatusServiceUnavailable, "The store did not say whether it applied the change")
 	}
 }
 
@@ -269,8 +267,8 @@ func (s *Server) putConfig(ctx context.Context, r *request) *reply {
 	if err != nil {
 		return badRequest("The body is not valid: " + err.Error())
 	}
-	// It replaces whatever is there, but for the word about a move: that is why the version
-	// read is guarded, and why somebody else's change is no reason to give up.
+	// PUT replaces everything except the DCS migration marker. To preserve that marker, the write is guarded by the
+	// version that was read, and is retried after a concurrent change.
 	for range putTries {
 		v, refusal := s.read(ctx)
 		if refusal != nil {
@@ -317,10 +315,10 @@ func (s *Server) checkConfig(current, next json.RawMessage) *reply {
 	return nil
 }
 
-// notTaken answers for a store that refuses the configuration whoever writes it, and said so before
-// it changed anything: it is too long for it, or the agent may not write.
+// notTaken returns the reply if the store has rejected the configuration without changing anything, and a retry won't
+// help. Either the value is too long, or the agent has no write permission.
 func notTaken(config json.RawMessage, err error) *reply {
-	const long = 128 << 10 // the least of the stores' limits is a few times that
+	const long = 128 << 10 // the smallest limit of any store is a few times this
 	code := http.StatusServiceUnavailable
 	if len(config) > long {
 		code = http.StatusRequestEntityTooLarge
@@ -328,8 +326,8 @@ func notTaken(config json.RawMessage, err error) *reply {
 	return inText(code, fmt.Sprintf("nothing was changed: the store refuses the configuration of %d bytes: %v", len(config), err))
 }
 
-// commitConfig writes the configuration. A write whose outcome is unknown is looked
-// for; only when it isn't there does it stay unknown, since it may still be on its way.
+// commitConfig writes the configuration. If the outcome is unknown, it reads the key back. If the new value isn't
+// there, the outcome stays unknown, because the write may still arrive.
 func (s *Server) commitConfig(ctx context.Context, config json.RawMessage, guards ...dcs.Guard) error {
 	within, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()

@@ -13,42 +13,42 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// condition is the member as one request finds it.
+// condition is the member's state as one request sees it.
 type condition struct {
-	// state is the machine's, with the request's own observation of PostgreSQL in it.
+	// state is the state machine's state, plus this request's own observation of PostgreSQL.
 	state fsm.State
 	now   events.Instant
-	// recalled is the snapshot that all this is made of; nil: more went into it.
+	// recalled is the snapshot that the condition was derived from. It is nil if a live probe was used as well.
 	recalled *fsm.State
-	// live: PostgreSQL answered, and what it said is in state.
+	// live is set if PostgreSQL answered. Its answer is in state.
 	live bool
-	// stale: the machine hasn't seen PostgreSQL for longer than it should, or not since an operation.
+	// stale is set if the state machine's last observation of PostgreSQL is overdue, or predates the last operation.
 	stale bool
-	word  string // state, as Patroni's interfaces say it
+	word  string // the state, in Patroni's terms
 	role  string
-	// known: there is a view of the cluster that isn't older than the store's silence
-	// may be. view is empty otherwise.
+	// known is set if there is a view of the cluster, and the store has not been unreachable for longer than ttl.
+	// Otherwise view is empty.
 	known bool
 	view  events.ClusterView
 	mode  mode
 }
 
-// mode is what the dynamic configuration makes of the cluster.
+// mode holds the cluster's modes according to the dynamic configuration.
 type mode struct {
 	paused bool
 	// sync and quorum are the two kinds of synchronous mode; at most one is on.
 	sync, quorum bool
-	// standby: the whole cluster follows another one.
+	// standby is set in a standby cluster.
 	standby bool
 }
 
-// modeOf reads a dynamic configuration. What can't be read is off.
+// modeOf reads the modes from a dynamic configuration. An unreadable setting counts as off.
 func modeOf(raw json.RawMessage) mode {
 	var c struct {
 		Pause           any `json:"pause"`
 		SynchronousMode any `json:"synchronous_mode"`
 	}
-	_ = json.Unmarshal(raw, &c) // a field of another kind leaves the others readable
+	_ = json.Unmarshal(raw, &c) // a field of the wrong type leaves the others readable
 	m := mode{paused: isOn(c.Pause), sync: isOn(c.SynchronousMode)}
 	if word, ok := c.SynchronousMode.(string); ok {
 		m.quorum = strings.EqualFold(word, "quorum")
@@ -91,8 +91,8 @@ func isOn(v any) bool {
 	return false
 }
 
-// glance is the member's condition as the machine knows it, PostgreSQL unasked.
-func (s *Server) glance() (c condition) {
+// fromSnapshot returns the member's condition as the state machine knows it, without asking PostgreSQL.
+func (s *Server) fromSnapshot() (c condition) {
 	s.fill(&c, s.agent.Snapshot())
 	return c
 }
@@ -104,11 +104,11 @@ func (s *Server) fill(c *condition, snapshot *fsm.State) {
 	c.seeCluster(&s.modes)
 }
 
-// staleAfter is how much longer than a heartbeat the last look at PostgreSQL may be ago. A server
-// that hangs makes a look take longer than that.
+// staleAfter is how much older than loop_wait the last probe of PostgreSQL may be. A probe of a hanging server takes
+// longer than that.
 const staleAfter = 2 * time.Second
 
-// recall is the member's condition by the machine's last look at PostgreSQL.
+// recall returns the member's condition according to the state machine's last probe of PostgreSQL.
 func (s *Server) recall() (c condition) {
 	c.recalled = s.agent.Snapshot()
 	s.fill(&c, c.recalled)
@@ -122,19 +122,19 @@ func (s *Server) recall() (c condition) {
 	return c
 }
 
-// look is the member's condition with PostgreSQL asked now. A server that doesn't
-// answer in time costs lookTimeout and the details.
+// probe returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer within
+// probeTimeout, the condition lacks its details.
 func (s *Server) look(ctx context.Context) condition {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	seen := s.looks.fresh(ctx)
-	c := s.glance() // after the wait: the lease may have gone meanwhile
+	seen := s.prober.fresh(ctx)
+	c := s.fromSnapshot() // after the wait, because the lease may have expired meanwhile
 	if seen != nil && seen.began < c.state.Postgres.After && c.word == "running" {
-		// An operation, leaving the old upstream say, has ended meanwhile, and the server runs.
-		seen, c = s.looks.fresh(ctx), s.glance()
+		// An operation has ended meanwhile (leaving the old upstream, for example), and the server is running.
+		seen, c = s.prober.fresh(ctx), s.fromSnapshot()
 	}
 	if seen == nil || seen.began < c.state.Postgres.After {
-		// No answer, or one from before an operation or a crash that the machine knows of.
+		// There is no answer, or it predates an operation or a crash that the state machine knows about.
 		c.unknownIfRunning()
 		return c
 	}
@@ -149,19 +149,19 @@ func (s *Server) look(ctx context.Context) condition {
 	return c
 }
 
-// goLive takes the server's own word, if it answered.
+// goLive uses the server's own answer, if there is one.
 func (c *condition) goLive() {
 	c.live = c.state.Postgres.State.Ready && (c.word == "running" || c.word == "starting" || c.word == "restarting")
 	if c.live {
 		c.role = c.liveRole()
-		// The leader has come at least as far as its stream, and publishes that only once a heartbeat.
+		// The leader is at least as far as the WAL received from it, but publishes its position only once per loop_wait.
 		if p := c.state.Postgres.State; p.Streaming {
 			c.view.Status.Optime = max(c.view.Status.Optime, p.Received)
 		}
 	}
 }
 
-// unknownIfRunning: the server is there and says nothing.
+// unknownIfRunning marks a server that is running but doesn't answer.
 func (c *condition) unknownIfRunning() {
 	if c.word == "running" {
 		c.word = "unknown"
@@ -180,8 +180,8 @@ func (c *condition) liveRole() string {
 	}
 }
 
-// seeCluster takes the view, unless the store has been silent for a whole ttl: what
-// it said then is nobody's word any more.
+// seeCluster takes the view of the cluster, unless the store has been unreachable for a whole ttl. The view is too old
+// to trust by then.
 func (c *condition) seeCluster(known *modes) {
 	st := c.state.Store
 	silent := st.DownSince != 0 && c.now.Sub(st.DownSince) > c.state.Settings.TTL
@@ -193,18 +193,18 @@ func (c *condition) seeCluster(known *modes) {
 	c.mode.paused = c.state.Settings.Pause
 }
 
-// leads: the member holds the leader lease, by its own clock, now.
+// leads reports whether the member holds the leader lease now, by its own clock.
 //
-// A bootstrapper takes the lock before its server exists; clients are to be sent to it
-// only after the roles are there. One that is cut off may have a successor already.
+// It is false during a bootstrap: the member takes the lock before its server exists, and clients must not be sent
+// there until the roles are created. It is also false for a leader that is cut off, which may already have a successor.
 func (c *condition) leads() bool {
 	return c.state.Leads(c.now) && c.state.Phase != fsm.Bootstrapping && !c.state.CutOff(c.now)
 }
 
-// unlocked: nobody holds the leader lease, as far as is known.
+// unlocked reports whether no member is known to hold the leader lock.
 func (c *condition) unlocked() bool { return !c.known || !c.view.Leader.Locked() }
 
-// inSync: the member is one that commits may wait for.
+// inSync reports whether the sync key lists this member as a synchronous standby.
 func (c *condition) inSync() bool {
 	return c.known && matchesSync(c.view.Sync, c.state.Self)
 }

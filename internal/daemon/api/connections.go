@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// connections bounds how many clients there are. When all places are taken, clients
-// that have been silent for silentFor make room, the longest silent first: whoever
-// opens connections and says nothing can't keep out those who ask, and the other
-// members' probes are among them (safety rule S16). A client that has only just
-// connected is not touched, so a burst of honest ones waits its turn.
+// connections limits the number of clients. When all places are taken, clients that have sent nothing for evictAfter
+// are evicted, oldest first. Idle connections therefore can't lock out real requests, which include the other members'
+// probes (safety rule S16). A client that has only just connected is never evicted, so a burst of normal clients simply
+// queues.
 type connections struct {
 	places chan struct{}
 
@@ -24,9 +23,9 @@ type connections struct {
 type connection struct {
 	conn  net.Conn
 	since time.Time
-	// asked: its request was read; it waits for us now.
+	// asked is set while its request has been read and is being handled.
 	asked bool
-	// evicted: it was closed to make room.
+	// evicted is set if it was closed to make room.
 	evicted bool
 	once    sync.Once
 }
@@ -35,11 +34,11 @@ func newConnections(limit int) *connections {
 	return &connections{places: make(chan struct{}, limit), open: map[*connection]struct{}{}}
 }
 
-// silentFor is how long a client may take to say what it wants while others wait.
-const silentFor = 300 * time.Millisecond
+// evictAfter is how long a client may take to send its request while others are waiting.
+const evictAfter = 300 * time.Millisecond
 
-// admit gives the client a place, waiting for one if it must. Nil: the server is
-// stopping, and conn is closed.
+// admit gives the client a place, and waits for one if necessary. If the server is stopping, it closes conn and returns
+// nil.
 func (cs *connections) admit(ctx context.Context, conn net.Conn) *connection {
 	for !cs.take(ctx) {
 		if ctx.Err() != nil {
@@ -54,7 +53,8 @@ func (cs *connections) admit(ctx context.Context, conn net.Conn) *connection {
 	return c
 }
 
-// take takes a place, or waits for one until making room again is of use.
+// take takes a place. If none is free, it evicts a client and waits. It returns false when it is time to try evicting
+// again.
 func (cs *connections) take(ctx context.Context) bool {
 	select {
 	case cs.places <- struct{}{}:
@@ -72,8 +72,8 @@ func (cs *connections) take(ctx context.Context) bool {
 	return false
 }
 
-// evict closes the client that has been silent for longest, if that is long enough;
-// its goroutine notices. It returns when the next one will have been.
+// evict closes the client that has been idle longest, if that is at least evictAfter. It returns how long to wait
+// before the next attempt.
 func (cs *connections) evict() (again time.Duration) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -84,18 +84,18 @@ func (cs *connections) evict() (again time.Duration) {
 		}
 	}
 	if oldest == nil {
-		return silentFor
+		return evictAfter
 	}
-	if left := silentFor - time.Since(oldest.since); left > 0 {
+	if left := evictAfter - time.Since(oldest.since); left > 0 {
 		return left
 	}
 	oldest.evicted = true
 	oldest.close()
-	return silentFor
+	return evictAfter
 }
 
-// busy notes that the client's request was read. False: the server is stopping, and
-// nothing new is begun.
+// busy records that the client's request has been read. It returns false if the server is stopping, and the request
+// must not be handled.
 func (cs *connections) busy(c *connection) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -103,8 +103,8 @@ func (cs *connections) busy(c *connection) bool {
 	return !cs.stopping
 }
 
-// listen notes that the client has yet to send the rest of its request, or the next one: until busy, it is as silent
-// as one that never began. False: the server is stopping.
+// listen records that the server is waiting for the rest of the client's request, or for its next one. The client can
+// be evicted until busy is called. listen returns false if the server is stopping.
 func (cs *connections) listen(c *connection) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -112,7 +112,8 @@ func (cs *connections) listen(c *connection) bool {
 	return !cs.stopping
 }
 
-// crowded: no connection is kept. Clients that ask without a pause are never silent, and would hold their places for ever.
+// crowded reports whether so many places are taken that no connection is kept alive. Clients that send requests without
+// a pause are never idle, and would hold their places forever.
 func (cs *connections) crowded() bool { return 4*len(cs.places) > 3*cap(cs.places) }
 
 // leave ends the connection and frees its place.
@@ -124,7 +125,7 @@ func (cs *connections) leave(c *connection) {
 	<-cs.places
 }
 
-// closeIdle begins the end: clients that have not asked yet are let go.
+// closeIdle starts the shutdown by closing the connections that have no request in progress.
 func (cs *connections) closeIdle() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -136,7 +137,7 @@ func (cs *connections) closeIdle() {
 	}
 }
 
-// closeAll ends the rest.
+// closeAll closes the remaining connections.
 func (cs *connections) closeAll() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()

@@ -1,25 +1,22 @@
-// Package api is the member's REST API: what load balancers, operators' tools and
-// the other members ask, in the words and bytes of Patroni's.
+// Package api is the member's REST API for load balancers, operators' tools and other members. It is compatible with
+// Patroni's, byte for byte.
 //
 //	client ──▶ listener ─ TLS ─▶ request ─▶ route ─▶ handler ─▶ reply, close
-//	           (bounded)        (deadline)     │        │
-//	                                     access check   ├─ snapshot of the machine's state
-//	                                     (what changes  ├─ one live look at PostgreSQL,
-//	                                      something)    │  shared by who waits for it
-//	                                                    ├─ the store, read linearizably
-//	                                                    └─ requests to the machine
+//	           (bounded)        (deadline)    │         ├─ snapshot of the state machine's state
+//	                                    access check    ├─ one live probe of PostgreSQL, shared
+//	                                    (for changes)   ├─ the store, read linearizably
+//	                                                    └─ requests to the state machine
 //
-// It answers HTTP/1.0 and closes unless a client wants the connection kept, because that is what the
-// clients of this API know; package net/http's server can't be brought to these bytes, so the few lines
-// that write them are here. Reading requests is left to net/http.
+// Like Patroni, it answers with HTTP/1.0 and closes the connection, unless the client asks to keep it. The server of
+// net/http can't produce these bytes, so this package writes the responses itself. It uses net/http to parse requests.
 //
-// Guarantees: a PostgreSQL that hangs delays an answer by a quarter of a second at
-// most, but for the health checks that find it out; a client that is slow, or many of them, can't keep others out for long;
-// what depends on the lease is computed when the answer is written, from the
-// holder's own arithmetic (safety rule S6), so it turns by itself when the lease
-// runs out; nothing that changes the cluster is reported as done, or as not done,
-// unless that is known.
+// Guarantees:
+//   - A hanging PostgreSQL delays an answer by at most 250 ms, except for the health checks that detect the hang.
+//   - Slow clients, or many clients, can't lock others out for long.
+//   - An answer that depends on the lease is computed from the local lease deadline when it is written (safety
+//     rule S6). It changes by itself when the lease expires.
+//   - A change to the cluster is reported as done, or as not done, only if that is known.
 //
-// It decides nothing: switchovers and restarts are events for the machine, and the
-// only keys written here are the configuration and the removal of a schedule.
+// The package makes no decisions. Switchovers and restarts are events for the state machine. The package itself only
+// writes the dynamic configuration, and clears switchover and failover requests.
 package api

@@ -8,31 +8,31 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// documentCounts is how old the times in a health check's document may be. Its status is decided again for each request.
-const documentCounts = 10 * time.Millisecond
+// documentMaxAge is how old the times in a health check's body may be. The status code is computed for each request.
+const documentMaxAge = 10 * time.Millisecond
 
-// documents remembers the last one: writing it is the dearest part of a health check.
+// documents caches the last body, because encoding it is the most expensive part of a health check.
 type documents struct{ last atomic.Pointer[document] }
 
 type document struct {
-	occasion
+	documentKey
 	body []byte
 }
 
-// occasion is what two conditions with one document have in common.
-type occasion struct {
+// documentKey is equal for two conditions that have the same body.
+type documentKey struct {
 	snapshot     *fsm.State
 	moment       events.Instant
 	leads, stale bool
 }
 
-// document is describe, done once for a flood of checks. Nobody may change it.
+// document is a cached describe, for floods of health checks. The caller must not modify the result.
 func (s *Server) document(c *condition) []byte {
 	if c.recalled == nil {
 		return s.describe(c)
 	}
-	now, last := occasion{c.recalled, c.now / events.Instant(documentCounts), c.leads(), c.stale}, s.documents.last.Load()
-	if last == nil || last.occasion != now {
+	now, last := documentKey{c.recalled, c.now / events.Instant(documentMaxAge), c.leads(), c.stale}, s.documents.last.Load()
+	if last == nil || last.documentKey != now {
 		last = &document{now, s.describe(c)}
 		s.documents.last.Store(last)
 	}

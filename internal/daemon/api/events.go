@@ -20,12 +20,13 @@ import (
 const (
 	// maxFollowers bounds the clients of GET /events.
 	maxFollowers = 16
-	// stillHere is the pause after which a client hears that nothing has happened.
-	stillHere = 10 * time.Second
-	// slowDisk is how long the disk may take for records that the memory has no more, before they count as lost.
+	// keepaliveEvery is how long the stream may be idle before a keepalive comment is sent.
+	keepaliveEvery = 10 * time.Second
+	// slowDisk is how long to wait for records that have left the journal's memory but are not on disk yet. After that
+	// they count as lost.
 	slowDisk = 10 * time.Second
-	// atOnce is how many records are taken from the journal's memory at a time.
-	atOnce = 64
+	// batchSize is how many records are taken from the journal's memory at a time.
+	batchSize = 64
 )
 
 func (s *Server) quiet() (fsm.Stretch, time.Time) {
@@ -35,11 +36,10 @@ func (s *Server) quiet() (fsm.Stretch, time.Time) {
 	return s.opt.Quiet()
 }
 
-// events answers GET /events: server-sent events, one for each fact with the decision
-// and its reason, as they are journaled. The id of an event is the journal's number; with
-// Last-Event-ID, or ?after=, the stream goes on behind that one, from the disk if need be.
-// A client that doesn't take what it is sent is dropped: it reads the journal in its own
-// time, and neither the agent nor another client waits for it.
+// events answers GET /events with server-sent events: one for each journaled event, with its decision and reason. The
+// id is the journal's sequence number. With Last-Event-ID or ?after=, the stream resumes after that number, from disk
+// if necessary. Each client reads the journal at its own pace, so it delays neither the agent nor other clients. A
+// client that stops reading is dropped.
 func (s *Server) events(_ context.Context, r *request) *reply {
 	if s.opt.Journal == nil {
 		return inText(http.StatusServiceUnavailable, "this member keeps no journal")
@@ -77,26 +77,26 @@ func (s *Server) events(_ context.Context, r *request) *reply {
 type follower struct {
 	s    *Server
 	conn net.Conn
-	at   uint64 // the last record that was dealt with
-	// fact waits for its decision, which is the next record.
+	at   uint64 // the last record that was handled
+	// fact is an event that waits for its decision, which is the next record.
 	fact *journal.Record
 }
 
-// run sends events until the client or the server goes.
+// run sends events until the client disconnects or the server stops.
 func (f *follower) run(ctx context.Context, last uint64) error {
 	if err := f.write([]byte(": events of " + string(f.s.opt.Name) + "\n\n")); err != nil {
 		return err
 	}
-	if f.at > last { // of a journal that is no more
+	if f.at > last { // the number is from a journal that no longer exists
 		if err := f.lost("the journal ends before this number"); err != nil {
 			return err
 		}
 		f.at = last
 	}
-	pause := time.NewTimer(stillHere)
+	pause := time.NewTimer(keepaliveEvery)
 	defer pause.Stop()
 	for {
-		records, more, ok := f.s.opt.Journal.After(f.at, atOnce)
+		records, more, ok := f.s.opt.Journal.After(f.at, batchSize)
 		var err error
 		switch {
 		case !ok:
@@ -110,7 +110,7 @@ func (f *follower) run(ctx context.Context, last uint64) error {
 			case <-more:
 			case <-pause.C:
 				err = f.write([]byte(": still here\n\n"))
-				pause.Reset(stillHere)
+				pause.Reset(keepaliveEvery)
 			}
 			if err != nil {
 				return err
@@ -120,17 +120,17 @@ func (f *follower) run(ctx context.Context, last uint64) error {
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		pause.Reset(stillHere)
+		pause.Reset(keepaliveEvery)
 	}
 }
 
-// catchUp sends what the disk has and the memory has no more.
+// catchUp sends the records that are on disk but no longer in memory.
 func (f *follower) catchUp(ctx context.Context) error {
 	began := f.at
 	if err := f.fromDisk(ctx); err != nil || f.at != began || ctx.Err() != nil {
 		return err
 	}
-	// The writer may be behind: a busy disk can take longer than the memory lasts.
+	// The writer may be behind. On a busy disk, records can leave the memory before they are written.
 	waitLimit, cancel := context.WithTimeout(ctx, slowDisk)
 	defer cancel()
 	if f.s.opt.Journal.Sync(waitLimit) == nil {
@@ -138,7 +138,7 @@ func (f *follower) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
-	// The disk doesn't have them: go on where the memory begins.
+	// They are not on disk, so continue with the oldest record in memory.
 	to := f.s.opt.Journal.LastSeq()
 	if oldest := f.s.opt.Journal.Recent(1 << 20); len(oldest) > 0 {
 		to = oldest[0].First() - 1
@@ -146,7 +146,7 @@ func (f *follower) catchUp(ctx context.Context) error {
 	if to <= f.at {
 		return nil
 	}
-	err := f.lost("the disk did not take these records")
+	err := f.lost("these records could not be written to disk")
 	f.at = to
 	return err
 }
@@ -187,7 +187,7 @@ func (f *follower) all(records []journal.Record) error {
 	return nil
 }
 
-// take sends a record; a fact waits for the decision behind it.
+// take sends a record. It holds an event back until the decision that follows it.
 func (f *follower) take(r journal.Record) error {
 	f.at = r.Seq
 	decided := r.Kind == replay.KindDecision && f.fact != nil && f.fact.Seq+1 == r.Seq
@@ -211,15 +211,15 @@ func (f *follower) take(r journal.Record) error {
 	}
 }
 
-// told is the data of an event.
+// eventData is the data field of a server-sent event.
 type told struct {
 	Seq   uint64    `json:"seq"`
 	Time  time.Time `json:"time"`
 	Event string    `json:"event"`
-	// Fact in words, and as it was journaled.
+	// Fact is the event as a sentence. Content is the event as it was journaled.
 	Fact    string          `json:"fact,omitempty"`
 	Content json.RawMessage `json:"content,omitempty"`
-	// Decision is what the machine made of it, with its reason.
+	// Decision is the state machine's decision, with its reason.
 	Decision *fsm.Derived `json:"decision,omitempty"`
 }
 
@@ -250,8 +250,7 @@ func (f *follower) lost(why string) error {
 	}{f.at, why})
 }
 
-// event writes one event. A kind is a word and JSON has no line breaks, so each is one
-// line.
+// event writes one server-sent event. Neither the kind nor the JSON contains a line break, so each takes one line.
 func (f *follower) event(id, kind string, data any) error {
 	body, err := json.Marshal(data)
 	if err != nil {

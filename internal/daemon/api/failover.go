@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// failoverRequest is an operator's request for another leader.
+// failoverRequest is an operator's switchover or failover request.
 type failoverRequest struct {
 	action    string // switchover or failover
 	leader    events.NodeName
@@ -46,7 +46,7 @@ func (s *Server) failover(ctx context.Context, r *request) *reply {
 	return s.changeLeader(ctx, r, "failover")
 }
 
-// changeLeader checks a request, gives it to the machine, and waits for what becomes of it.
+// changeLeader checks a request, passes it to the state machine, and waits for the outcome.
 func (s *Server) changeLeader(ctx context.Context, r *request, action string) *reply {
 	body, _, refusal := r.mapping(false)
 	if refusal != nil {
@@ -65,7 +65,7 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	if text := left(v); text != "" {
 		return inText(http.StatusServiceUnavailable, text)
 	}
-	s.log.Info("received a request for another leader", "action", w.action, "leader", string(w.leader),
+	s.log.Info("received a switchover or failover request", "action", w.action, "leader", string(w.leader),
 		"candidate", string(w.candidate), "scheduled_at", w.scheduled, "client", r.conn.RemoteAddr().String())
 	if refusal := s.checkForm(&w, modeOf(v.Config.Raw)); refusal != nil {
 		s.refused(w, string(refusal.body))
@@ -92,14 +92,14 @@ func clientOf(r *request) string {
 	return host
 }
 
-// refused puts into the journal that a request was turned down before it became one.
+// refused journals that a request was rejected before it was written to the store.
 func (s *Server) refused(w failoverRequest, why string) {
 	if s.opt.Tell != nil {
 		s.opt.Tell(events.LeaderRequestRefused{From: w.leader, To: w.candidate, Why: why})
 	}
 }
 
-// schedule writes a request for later to the request key; whoever leads then judges it.
+// schedule writes a scheduled request to the failover key. The leader at the scheduled time checks it.
 func (s *Server) schedule(ctx context.Context, w failoverRequest) *reply {
 	id, err := requestID(w.action)
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *Server) schedule(ctx context.Context, w failoverRequest) *reply {
 	defer cancel()
 	ev := events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, ScheduledAt: w.scheduled, DropSlots: w.dropSlots, By: w.by}
 	if ok, text, err := s.opt.Ask(ctx, id, ev); !ok || err != nil {
-		s.log.Warn("the request for another leader was not confirmed", "reason", text, "err", err)
+		s.log.Warn("the switchover or failover request was not confirmed", "reason", text, "err", err)
 		return s.notWritten(w)
 	}
 	return inText(http.StatusAccepted, w.title()+" scheduled")
@@ -136,8 +136,8 @@ func readRequest(body fields, action string) (failoverRequest, bool) {
 	return w, ok
 }
 
-// checkForm checks what can be said without asking the members. A failover that names
-// the leader goes on as a switchover.
+// checkForm makes the checks that don't need the other members. A failover that names the leader is treated as a
+// switchover.
 func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 	refuse := func(text string) *reply { return inText(http.StatusBadRequest, text) }
 	switch {
@@ -175,7 +175,8 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 	return nil
 }
 
-// checkPossible says in Patroni's words that the request can't be granted in this cluster, and what these leave open; "" if it may be.
+// checkPossible returns Patroni's error text if the request is impossible in this cluster, and a more detailed reason.
+// It returns "" if the request may succeed.
 func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.ClusterView) (text, why string) {
 	able, no := succession.Judge(v, succession.Rules{Sync: modeOf(v.Config.Raw).sync},
 		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate})
@@ -190,7 +191,7 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 		return w.action + " is not possible: can not find sync_standby", ""
 	case succession.NobodyElse:
 		return w.action + " is not possible: cluster does not have members except leader", ""
-	case succession.LeadsAlready: // the leader says so itself
+	case succession.LeadsAlready: // the leader reports that itself
 		return "", ""
 	}
 	if why := s.noneGood(ctx, able); why != "" {
@@ -199,7 +200,7 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 	return "", ""
 }
 
-// carryOut submits the request and waits for its end.
+// carryOut submits the request and waits for its outcome.
 func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.ClusterView) *reply {
 	id, err := requestID(w.action)
 	if err != nil {
@@ -216,11 +217,11 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 	if ok && err == nil {
 		return s.await(ctx, w, before)
 	}
-	s.log.Warn("the request for another leader was not confirmed", "action", w.action, "reason", text, "err", err)
+	s.log.Warn("the switchover or failover request was not confirmed", "action", w.action, "reason", text, "err", err)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
-		return s.notWritten(w) // the machine did not take it
+		return s.notWritten(w) // the state machine did not accept it
 	}
-	// Not confirmed is not the same as not written.
+	// The request may have been written even though that was not confirmed.
 	raw, refusal := s.read(ctx)
 	if refusal != nil {
 		return unknownOutcome(w)
@@ -234,7 +235,7 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 		return s.await(ctx, w, before)
 	}
 	if err != nil {
-		return unknownOutcome(w) // it may still be on its way through the machine
+		return unknownOutcome(w) // the state machine may still be processing it
 	}
 	return s.notWritten(w)
 }
@@ -242,7 +243,7 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 func requestID(action string) (string, error) {
 	var unique [8]byte
 	if _, err := rand.Read(unique[:]); err != nil {
-		return "", fmt.Errorf("draw an id: %w", err)
+		return "", fmt.Errorf("generate an id: %w", err)
 	}
 	return action + "-" + hex.EncodeToString(unique[:]), nil
 }
@@ -259,8 +260,8 @@ func unknownOutcome(w failoverRequest) *reply {
 	return inText(http.StatusServiceUnavailable, w.title()+" status unknown")
 }
 
-// await follows the machine's view of the cluster until the request has come true, was turned down, or has made no
-// progress for the time that clients of this endpoint know from Patroni.
+// await watches the state machine's view of the cluster until the request has succeeded or was rejected. It gives up if
+// there is no progress for as long as Patroni would wait.
 func (s *Server) await(ctx context.Context, w failoverRequest, before events.ClusterView) *reply {
 	var orphaned <-chan time.Time
 	var replayed events.LSN
@@ -306,24 +307,24 @@ func (s *Server) await(ctx context.Context, w failoverRequest, before events.Clu
 	}
 }
 
-// stopsPrimary reports whether this member is at work on a stop of its server. The state machine ends that work when it
-// stands still, so whoever waits for it needs no limit of his own.
+// stopsPrimary reports whether this member is working on stopping its server. The state machine aborts that work if it
+// makes no progress, so a caller that waits for it needs no timeout of its own.
 func stopsPrimary(st *fsm.State) bool {
 	preparing, _ := st.Preparing()
 	working := st.Op != nil && st.Op.Kind == (fsm.Stop{}).Kind() && !st.Unkillable() && !st.Demote.Killed
 	return preparing || working || st.InFlight(fsm.AskPosition{})
 }
 
-// takesWrites reports whether the leader's promotion is complete. Patroni publishes that too late to be waited for.
+// takesWrites reports whether the leader's promotion is complete. It is always true for a Patroni leader, which
+// publishes that too late to wait for.
 func takesWrites(v events.ClusterView) bool {
 	m, known := v.Member(v.Leader.Name)
 	return !known || m.Regent == "" || m.IsPrimary() && m.State == "running" || m.Role == events.RoleStandbyLeader
 }
 
-// outcome reads what has become of the request from a view later than before; nil while
-// that is open. The holder clears the request key of a request that it turns down. While
-// nobody leads a cleared key says nothing yet: whoever led may have cleared it and
-// gone, so the next leader decides.
+// outcome returns the result of the request according to a later view, or nil while it is undecided. The leader rejects
+// a request by clearing the failover key. While there is no leader, a cleared key proves nothing: the former leader may
+// have cleared it before it stepped down. The result then depends on who leads next.
 func (w failoverRequest) outcome(before, now events.ClusterView) *reply {
 	leader := now.Leader.Name
 	switch {
@@ -356,7 +357,7 @@ func lower(done string) string {
 	return "switched"
 }
 
-// unschedule answers DELETE /switchover: it clears a scheduled wish, whoever wrote it.
+// unschedule answers DELETE /switchover. It clears a scheduled request, no matter who wrote it.
 func (s *Server) unschedule(ctx context.Context, _ *request) *reply {
 	raw, refusal := s.read(ctx)
 	if refusal != nil {

@@ -36,7 +36,7 @@ func bubble(t *testing.T, test func(w *world)) {
 		s := w.build()
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); s.looks.run(ctx) }()
+		go func() { defer close(done); s.prober.run(ctx) }()
 		defer func() {
 			cancel()
 			<-done
@@ -396,7 +396,7 @@ func TestConfigWritesTellWhatIsKnown(t *testing.T) {
 		{"PATCH", mem.Refuse, 409, "Conflict"},
 		{"PATCH", mem.Lose, 503, "DCS is not accessible"},
 		{"PATCH", mem.LoseReply, 200, `{"ttl": 20}`},
-		{"PATCH", mem.Delay, 503, "The store did not say whether it took the change"},
+		{"PATCH", mem.Delay, 503, "The store did not say whether it applied the change"},
 		{"PUT", mem.Lose, 502, "Bad Gateway"},
 		{"PUT", mem.LoseReply, 200, `{"ttl": 20}`},
 		{"PUT", mem.Delay, 502, "Bad Gateway"},

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// vouchTimeout bounds the answer to a primary that asks for a promise; a Patroni waits for 2 s.
-	vouchTimeout = 2 * time.Second
-	// longestPromise bounds what may be asked for: it keeps this member from leading.
+	// failsafeTimeout limits the time to answer POST /failsafe. Patroni waits for 2 s.
+	failsafeTimeout = 2 * time.Second
+	// longestPromise limits how long a primary may ask this member not to take the leader key.
 	longestPromise = time.Hour
 )
 
-// failsafe answers GET /failsafe with the members that a primary without the store would ask.
+// failsafe answers GET /failsafe with the members that the primary would contact if it lost the store.
 func (s *Server) failsafe(context.Context, *request) *reply {
 	members := s.agent.Snapshot().Store.View.Failsafe.Members
 	if len(members) == 0 {
@@ -33,9 +33,9 @@ func (s *Server) failsafe(context.Context, *request) *reply {
 	return inJSON(http.StatusOK, o.bytes())
 }
 
-// vouch answers POST /failsafe, with which a primary that the store doesn't answer asks this
-// member to promise not to lead (safety rule S12). Nothing but 200 and "Accepted" is a promise.
-func (s *Server) vouch(ctx context.Context, r *request) *reply {
+// acceptFailsafe answers POST /failsafe. With it, a primary that has lost the store asks this member to promise not to
+// take the leader key (safety rule S12). Only 200 with "Accepted" is a promise.
+func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 	var asked struct {
 		Name   events.NodeName `json:"name"`
 		Slots  json.RawMessage `json:"slots"`
@@ -69,15 +69,15 @@ func (s *Server) vouch(ctx context.Context, r *request) *reply {
 		}
 		ev.TTL = time.Duration(d.TTLms) * time.Millisecond
 	}
-	ctx, cancel := context.WithTimeout(ctx, vouchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, failsafeTimeout)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, ev)
 	switch {
 	case err != nil:
-		s.log.Warn("a primary without the store was not answered", "node", string(asked.Name), "err", err)
+		s.log.Warn("could not answer a failsafe request", "node", string(asked.Name), "err", err)
 		return page(http.StatusServiceUnavailable)
 	case !ok:
-		s.log.Warn("a primary without the store was refused", "node", string(asked.Name), "reason", text)
+		s.log.Warn("refused a failsafe request", "node", string(asked.Name), "reason", text)
 		return inText(http.StatusInternalServerError, text)
 	}
 	out := inText(http.StatusOK, text)

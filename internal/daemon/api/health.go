@@ -29,8 +29,8 @@ const (
 	checkReadOnlyQuorum
 )
 
-// checkOf finds the check that a path asks for. Most names count wherever they are in
-// the path, the first in this order: clients send //leader, /primary/ and the like.
+// checkOf returns the check that a path asks for. Most names match anywhere in the path, because clients send //leader,
+// /primary/ and the like. The first match in this order wins.
 func checkOf(path string) check {
 	has := func(part string) bool { return strings.Contains(path, part) }
 	switch {
@@ -65,7 +65,7 @@ func checkOf(path string) check {
 	}
 }
 
-// byLease: the check asks for the lease, and takes no parameters.
+// byLease reports whether the check depends on the leader lease. Such a check takes no parameters.
 func (k check) byLease() bool {
 	return k == checkStandbyLeader || k == checkLeader || k == checkPrimary
 }
@@ -76,14 +76,14 @@ func (s *Server) health(ctx context.Context, r *request) *reply {
 	return inJSON(statusOf(ok), s.document(&c))
 }
 
-// healthStatus answers it with the status alone.
+// healthStatus answers a health check with the status code only.
 func (s *Server) healthStatus(ctx context.Context, r *request) *reply {
 	_, ok := s.examine(ctx, r)
 	return verdict(ok)
 }
 
-// examine decides a health check by what the machine knows: load balancers ask by the hundred, and
-// must not wait for PostgreSQL. It is asked, once for all who wait, where that knowledge doesn't do.
+// examine decides a health check from the state machine's state, because load balancers send hundreds and must not wait
+// for PostgreSQL. It probes PostgreSQL only if that state is not enough. All waiting requests share one probe.
 func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool) {
 	k := checkOf(r.path)
 	if _, closed := s.opt.Closed(); closed && k != checkHealth {
@@ -91,8 +91,8 @@ func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool)
 	}
 	st := s.agent.Snapshot()
 	if pg := &st.Postgres; k != checkNothing && k != checkLeader &&
-		(st.Stall.Failed || s.postmaster.hangs(ctx, pg.State.PID) || s.looks.hangs(ctx, pg)) {
-		c = s.glance()
+		(st.Stall.Failed || s.postmaster.hangs(ctx, pg.State.PID) || s.prober.hangs(ctx, pg)) {
+		c = s.fromSnapshot()
 		c.unknownIfRunning()
 		return c, false
 	}
@@ -106,8 +106,8 @@ func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool)
 	return c, c.passes(k, r)
 }
 
-// seemsBehind: the replica's position is from the last heartbeat, the leader's may be newer, so
-// what looks like lag may be none.
+// seemsBehind reports whether a failed lag check may be a false alarm. The replica's position is from the last probe,
+// and the leader's may be newer.
 func (c *condition) seemsBehind(r *request) bool {
 	_, asked := r.param("lag")
 	return asked && c.word == "running" && c.role == "replica"
@@ -142,15 +142,15 @@ func (c *condition) passes(k check, r *request) bool {
 	}
 }
 
-// goesByRole: in maintenance mode a primary runs on when the store is silent and its lease
-// is over, and nobody takes over from it: clients belong there all the same.
+// goesByRole reports whether PostgreSQL's role decides instead of the lease. In maintenance mode a primary keeps
+// running when the store is unreachable and its lease has expired. No member takes over, so clients must still be sent
+// there.
 func (c *condition) goesByRole() bool {
 	held := c.state.Store.DownSince != 0 && c.view.Leader.Name == c.state.Self
 	return c.mode.paused && !c.leads() && (!c.known || held)
 }
 
-// passesByLease decides by the lease, and the role of PostgreSQL plays no part, but where
-// there is nothing else to go by.
+// passesByLease decides a check by the lease. It ignores PostgreSQL's role, unless goesByRole is true.
 func (c *condition) passesByLease(k check) bool {
 	if c.goesByRole() {
 		switch k {
@@ -172,8 +172,9 @@ func (c *condition) passesByLease(k check) bool {
 	}
 }
 
-// longClosed: the leader's server has taken no writes for too long to send clients to it, because it is in crash recovery or
-// replays before its promotion. A short restart or promotion doesn't count: load balancers take their time to come back.
+// longClosed reports whether the leader's server has accepted no writes for too long to send clients to it. That
+// happens in crash recovery, or in the replay before a promotion. A short restart or promotion doesn't count, because
+// load balancers are slow to mark a server as up again.
 func (c *condition) longClosed() bool {
 	s := &c.state
 	p := s.Postgres.State
@@ -189,15 +190,14 @@ func (c *condition) holdsEither() bool {
 	return c.passesByLease(checkPrimary) || c.passesByLease(checkStandbyLeader)
 }
 
-// servesReads: a running replica that may get clients, and isn't too far behind for
-// this one.
+// servesReads reports whether this is a running replica that may get clients, and is within the request's lag limit.
 func (c *condition) servesReads(r *request) bool {
 	if c.word != "running" || c.role != "replica" || c.state.Settings.Tags.NoLoadBalance {
 		return false
 	}
 	p := c.state.Postgres.State
 	if p.Outgrown != "" {
-		return false // what it shows grows older until it is restarted
+		return false // its data gets more stale until it is restarted
 	}
 	if want, ok := r.param("replication_state"); ok && want != c.state.ReplicationState() {
 		return false
@@ -233,7 +233,7 @@ func (c *condition) tagsMatch(r *request) bool {
 	return true
 }
 
-// tagText is how a tag's value is compared: text as it is, anything else in lower case.
+// tagText returns a tag's value for comparison: a string as it is, anything else in lower case.
 func tagText(raw json.RawMessage) string {
 	var text string
 	if json.Unmarshal(raw, &text) == nil && string(raw) != "null" {
@@ -245,8 +245,8 @@ func tagText(raw json.RawMessage) string {
 	return strings.ToLower(string(raw))
 }
 
-// liveness tells whether the machine still gets its heartbeats. The grace is longer
-// for members without a primary: restarting their agent is no help to anybody.
+// liveness answers GET /liveness: whether the state machine still gets its periodic ticks. A member that doesn't run a
+// primary gets twice the time, because restarting its agent is not urgent.
 func (s *Server) liveness(context.Context, *request) *reply {
 	st := s.agent.Snapshot()
 	grace := st.Settings.TTL
@@ -254,14 +254,14 @@ func (s *Server) liveness(context.Context, *request) *reply {
 		grace *= 2
 	}
 	due := st.NextTick
-	if due == 0 { // not begun yet
+	if due == 0 { // the loop has not started yet
 		due, grace = s.born, max(grace, time.Minute)
 	}
 	return verdict(st.Settings.Pause || s.mono().Before(due.Add(grace)))
 }
 
-// readiness tells whether clients that this member gets will find what they need: the
-// leadership, or a stream that is close enough to the primary.
+// readiness answers GET /readiness. The member is ready if it is the leader, or if it streams and is close enough to
+// the primary.
 func (s *Server) readiness(ctx context.Context, r *request) *reply {
 	if _, closed := s.opt.Closed(); closed {
 		return verdict(false)
@@ -269,13 +269,13 @@ func (s *Server) readiness(ctx context.Context, r *request) *reply {
 	c := s.recall()
 	ok := c.leads() || c.readyToRead(r)
 	if !ok && (c.stale || c.word == "running") {
-		c = s.look(ctx) // the stream may have begun, and the lag be gone, since the last heartbeat
+		c = s.look(ctx) // streaming may have started, or the lag may have gone, since the last probe
 		ok = c.leads() || c.readyToRead(r)
 	}
 	return verdict(ok)
 }
 
-// readyToRead: a replica that streams, and is close to the primary.
+// readyToRead reports whether this is a streaming replica that is close enough to the primary.
 func (c *condition) readyToRead(r *request) bool {
 	p := c.state.Postgres.State
 	if c.word != "running" || c.state.ReplicationState() != "streaming" || !c.known && !c.state.FailsafeActive(c.now) {
@@ -294,8 +294,8 @@ func (c *condition) readyToRead(r *request) bool {
 	return int64(c.view.Status.Optime)-int64(location) <= limit
 }
 
-// absent answers what this release doesn't have: the page that clients take for
-// "use something else".
+// notImplemented answers an unsupported request with the 501 page. Clients recognize it and fall back to another
+// method.
 func absent(r *request) *reply {
 	return pageSaying(http.StatusNotImplemented, "Unsupported method ('"+r.method+"')")
 }

@@ -10,9 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// object writes a JSON mapping in the form of Python's encoder, which scripts grep
-// and hash: keys in the order of the calls, a blank after each comma and colon,
-// ASCII only.
+// object writes a JSON mapping as Python's encoder does, because scripts grep and hash the output. Keys are in the
+// order of the calls, a space follows each comma and colon, and the output is ASCII.
 type object struct{ b []byte }
 
 // raw adds a value that is encoded already.
@@ -96,7 +95,7 @@ type field struct {
 // fields are a request's body in the order in which it was written.
 type fields []field
 
-var errNoMapping = errors.New("the body is no JSON mapping")
+var errNoMapping = errors.New("the body is not a JSON mapping")
 
 // readFields reads one JSON mapping and nothing after it. Of a repeated key the last
 // value counts.

@@ -10,32 +10,33 @@ import (
 )
 
 const (
-	// lookTimeout is how long a request waits for PostgreSQL. Members that compare
-	// positions give each other 300 ms (safety rule S16).
-	lookTimeout = 250 * time.Millisecond
-	// lookLimit ends an observation that hangs, whoever waits for it.
-	lookLimit = 5 * time.Second
-	// answerCounts is how long an answer of PostgreSQL is good for health checks; halfway the next one is asked for.
-	answerCounts = time.Second
-	// hangsAfter tells a server that hangs from one that is busy.
+	// probeTimeout is how long a request waits for PostgreSQL. Members that compare WAL positions wait 300 ms for each
+	// other (safety rule S16).
+	probeTimeout = 250 * time.Millisecond
+	// probeLimit cancels a hanging probe, whether or not a request still waits for it.
+	probeLimit = 5 * time.Second
+	// answerMaxAge is how long an answer from PostgreSQL is valid for health checks. The next probe starts after half of
+	// that.
+	answerMaxAge = time.Second
+	// hangsAfter is how long a server may take to answer before it counts as hanging, and not just busy.
 	hangsAfter = 2 * time.Second
 )
 
-// looks are the live observations of PostgreSQL. One is made at a time, however many
-// ask, and each serves all who asked before it began: a position that was read before
-// the question would be a cached vote (S16). Cancelling an observation would cost the
-// heartbeat its connection, so those who can't wait leave, and it goes on.
-type looks struct {
+// prober runs the live probes of PostgreSQL, one at a time. Each probe serves all requests that arrived before it
+// began. A later request can't use it, because a WAL position that was read before the request would be stale (S16). A
+// request that times out stops waiting, but the probe continues: cancelling it would close the connection that the
+// agent's own probes use.
+type prober struct {
 	observe func(context.Context) (events.PostgresState, error)
 	now     func() events.Instant
-	asked   chan struct{} // holds one token while somebody waits
+	asked   chan struct{} // holds one token while a request waits
 
 	mu   sync.Mutex
-	next *look // not begun; nil while nobody waits
-	// answered is when the server last said anything, a refusal too; hung: it has let a check wait in vain since.
+	next *look // the next probe; nil while no request waits
+	// answered is when the server last answered, even with a refusal. hung is set if a health check has timed out since.
 	answered events.Instant
 	hung     bool
-	// answer is closed and replaced whenever it does.
+	// answer is closed and replaced whenever the server answers.
 	answer chan struct{}
 }
 
@@ -46,12 +47,12 @@ type look struct {
 	ok    bool
 }
 
-func newLooks(observe func(context.Context) (events.PostgresState, error), now func() events.Instant) *looks {
-	return &looks{observe: observe, now: now, asked: make(chan struct{}, 1), answer: make(chan struct{})}
+func newProber(observe func(context.Context) (events.PostgresState, error), now func() events.Instant) *prober {
+	return &prober{observe: observe, now: now, asked: make(chan struct{}, 1), answer: make(chan struct{})}
 }
 
-// run makes the observations.
-func (l *looks) run(ctx context.Context) {
+// run runs the probes.
+func (l *prober) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,11 +66,11 @@ func (l *looks) run(ctx context.Context) {
 		if this == nil {
 			continue
 		}
-		within, cancel := context.WithTimeout(ctx, lookLimit)
+		within, cancel := context.WithTimeout(ctx, probeLimit)
 		this.began = l.now()
 		st, err := l.observe(within)
 		cancel()
-		// Without its keeper's word, what the server itself answered still counts.
+		// The server's own answer counts even if the keeper didn't answer.
 		this.state, this.ok = st, err == nil || st.Ready
 		close(this.done)
 		if now := l.now(); st.Ready || err == nil && now.Sub(this.began) < hangsAfter {
@@ -81,20 +82,20 @@ func (l *looks) run(ctx context.Context) {
 	}
 }
 
-// hangs reports whether the server runs and says nothing. However many ask, it costs the server two or three questions a second, and
-// none while nobody does; only who finds no recent answer waits for one.
-func (l *looks) hangs(ctx context.Context, seen *fsm.Postgres) bool {
+// hangs reports whether the server is running but doesn't answer. It causes at most two or three probes a second, and
+// none while there are no requests. It waits only if there is no recent answer.
+func (l *prober) hangs(ctx context.Context, seen *fsm.Postgres) bool {
 	l.mu.Lock()
 	if seen.State.Ready && seen.At > l.answered {
 		l.answered, l.hung = seen.At, false
 	}
 	age, hung, answer := l.now().Sub(l.answered), l.hung, l.answer
 	l.mu.Unlock()
-	if !seen.State.Running || age < answerCounts/2 {
+	if !seen.State.Running || age < answerMaxAge/2 {
 		return false
 	}
 	l.ask()
-	if age < answerCounts || hung {
+	if age < answerMaxAge || hung {
 		return hung
 	}
 	waitLimit := time.NewTimer(hangsAfter)
@@ -112,7 +113,7 @@ func (l *looks) hangs(ctx context.Context, seen *fsm.Postgres) bool {
 }
 
 // ask returns the observation that begins next.
-func (l *looks) ask() *look {
+func (l *prober) ask() *look {
 	l.mu.Lock()
 	if l.next == nil {
 		l.next = &look{done: make(chan struct{})}
@@ -128,7 +129,7 @@ func (l *looks) ask() *look {
 
 // fresh returns an observation that began after the call, or nil when there is none
 // before ctx ends.
-func (l *looks) fresh(ctx context.Context) *look {
+func (l *prober) fresh(ctx context.Context) *look {
 	mine := l.ask()
 	select {
 	case <-mine.done:

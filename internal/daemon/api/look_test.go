@@ -62,7 +62,7 @@ func TestHungPostgresDelaysNobodyForLong(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if took := time.Since(began); took != lookTimeout {
+		if took := time.Since(began); took != probeTimeout {
 			w.t.Errorf("took %v", took)
 		}
 		if n := w.agent.observed; n != 1 {
@@ -170,11 +170,11 @@ func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
 				time.Sleep(hangsAfter - 1)
 				return s.Postgres.State, nil
 			}
-			time.Sleep(answerCounts)
+			time.Sleep(answerMaxAge)
 			ask(200, hangsAfter-1)
 
 			release := w.agent.hang()
-			time.Sleep(answerCounts)
+			time.Sleep(answerMaxAge)
 			ask(503, hangsAfter)
 			ask(503, 0)
 			release()
@@ -233,7 +233,7 @@ func TestADocumentIsSharedForAMomentAndOneSnapshot(t *testing.T) {
 			if got := w.server.document(&c); string(got) != string(w.server.describe(&c)) {
 				w.t.Errorf("old: %s", got)
 			}
-			c.now = c.now.Add(documentCounts)
+			c.now = c.now.Add(documentMaxAge)
 		}
 	})
 }

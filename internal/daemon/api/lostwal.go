@@ -19,8 +19,8 @@ func (s *Server) acknowledgeLostWAL(ctx context.Context, r *request) *reply {
 		return inText(http.StatusServiceUnavailable, err.Error())
 	}
 	s.log.Info("lost WAL was acknowledged", "lost", lost.String(), "client", r.conn.RemoteAddr().String())
-	// It is recorded either way. The wait is for whoever looks right after the answer.
-	s.comesTo(ctx, min(s.agent.Snapshot().Settings.LoopWait+time.Second, 12*time.Second), func(st *fsm.State) bool {
+	// The acknowledgement is already recorded. Wait, so that a client that checks right away sees it.
+	s.waitForState(ctx, min(s.agent.Snapshot().Settings.LoopWait+time.Second, 12*time.Second), func(st *fsm.State) bool {
 		return st.Postgres.State.Data.GivenUp == nil
 	})
 	return inText(http.StatusOK, "the lost WAL is acknowledged")

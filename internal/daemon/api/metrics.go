@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/daemon/metrics"
 )
 
-// metrics answers GET /metrics, always with 200: Patroni's names, in its order and words,
-// which dashboards know; then Regent's own.
+// metrics answers GET /metrics, always with 200. Patroni's metrics come first, with its order and help texts, for
+// existing dashboards. Regent's own follow.
 func (s *Server) metrics(ctx context.Context, _ *request) *reply {
 	c := s.look(ctx)
 	labels := []metrics.Label{{Name: "scope", Value: s.opt.Scope}, {Name: "name", Value: string(s.opt.Name)}}
@@ -31,7 +31,7 @@ func (s *Server) metrics(ctx context.Context, _ *request) *reply {
 	return &reply{code: 200, kind: metrics.ContentType, body: p.Bytes()}
 }
 
-// measureServer writes what Patroni tells of the member's PostgreSQL.
+// measureServer writes Patroni's metrics about the member's PostgreSQL.
 func (s *Server) measureServer(p *metrics.Page, c *condition) {
 	gauge := func(name, help, value string) { p.Add(metrics.Gauge, "patroni_"+name, help, value) }
 	is := func(name, what string, v bool) {
@@ -81,7 +81,7 @@ func (s *Server) measureServer(p *metrics.Page, c *condition) {
 	}
 }
 
-// measureCluster writes the rest of what Patroni tells.
+// measureCluster writes the rest of Patroni's metrics.
 func (s *Server) measureCluster(p *metrics.Page, c *condition) {
 	pg := c.state.Postgres.State
 	var version, timeline uint64
@@ -92,7 +92,7 @@ func (s *Server) measureCluster(p *metrics.Page, c *condition) {
 	const help = "Version of Postgres (if running), 0 otherwise."
 	if s.old() {
 		p.Family(kind, name, help)
-		p.Sample(name+" ", metrics.Whole(version)) // with that version's blank
+		p.Sample(name+" ", metrics.Whole(version)) // 3.0.4 has a space after the name
 		kind = metrics.Counter
 	} else {
 		p.Add(kind, name, help, metrics.Whole(version))
@@ -111,7 +111,7 @@ func (s *Server) measureCluster(p *metrics.Page, c *condition) {
 	}
 }
 
-// stateWords are the states by the number that they have in the metrics.
+// stateWords returns the states, indexed by their number in the metrics.
 func stateWords() []string {
 	return []string{
 		"initializing new cluster", "initdb failed", "running custom bootstrap script", "custom bootstrap failed", "creating replica",
@@ -123,20 +123,20 @@ func stateWords() []string {
 const stateLegend = "Values: 0=initdb, 1=initdb_failed, 2=custom_bootstrap, 3=custom_bootstrap_failed, 4=creating_replica, 5=running, " +
 	"6=starting, 7=bootstrap_starting, 8=start_failed, 9=restarting, 10=restart_failed, 11=stopping, 12=stopped, 13=stop_failed, 14=crashed"
 
-// packedVersion is the version that is imitated with two digits for each part.
+// packedVersion returns the emulated Patroni version, with two digits for each part.
 func packedVersion() string {
 	var b strings.Builder
 	for part := range strings.SplitSeq(fsm.PatroniVersion, ".") {
 		n, err := strconv.Atoi(part)
 		if err != nil {
-			break // a suffix is no number
+			break // a suffix, not a number
 		}
 		fmt.Fprintf(&b, "%02d", n)
 	}
 	return b.String()
 }
 
-// epoch rewrites a time as PostgreSQL prints it in seconds since 1970; 0 for none.
+// epoch converts a time from PostgreSQL's format to seconds since 1970. It returns 0 if there is none.
 func epoch(s string) string {
 	t, err := time.Parse("2006-01-02 15:04:05.999999-07:00", events.PythonTime(s))
 	if err != nil {

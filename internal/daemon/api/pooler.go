@@ -12,14 +12,14 @@ import (
 	"github.com/pgregent/regent/internal/daemon/pooler"
 )
 
-// pooler answers POST /pooler by handing the connection to the hub. It outlasts the API, which an agent that ends closes
-// first: the pools have yet to be paused then.
+// pooler answers POST /pooler by handing the connection to the hub. The connection outlives the API: an agent that
+// shuts down closes the API first, and pauses the pools afterwards.
 func (s *Server) pooler(_ context.Context, r *request) *reply {
 	switch hub := s.opt.Poolers; {
 	case r.header.Get("Upgrade") != pooler.Protocol:
 		return inText(http.StatusBadRequest, "this is for `regent pgbouncer`")
 	case hub == nil || hub.Full():
-		return inText(http.StatusServiceUnavailable, "no more poolers are taken")
+		return inText(http.StatusServiceUnavailable, "no more poolers are accepted")
 	}
 	return &reply{
 		code: http.StatusSwitchingProtocols, kind: "application/x-ndjson",
@@ -33,7 +33,7 @@ func (s *Server) pooler(_ context.Context, r *request) *reply {
 	}
 }
 
-// spare leaves it to the handler to end a connection, also when the server stops.
+// spare stops tracking a connection, so that only its handler closes it, even when the server stops.
 func (cs *connections) spare(conn net.Conn) {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()

@@ -13,10 +13,11 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// kernelCounts is how long the kernel's word on the postmaster is good.
-const kernelCounts = 20 * time.Millisecond
+// kernelMaxAge is how long the postmaster's process state from the kernel is cached.
+const kernelMaxAge = 20 * time.Millisecond
 
-// postmaster times its standstills, which the agent's own kept session doesn't feel.
+// postmaster measures how long the postmaster process has been stopped or blocked. The agent's own session is already
+// open, and doesn't notice that.
 type postmaster struct {
 	ask func(pid int) pgmgr.Standstill
 
@@ -25,14 +26,14 @@ type postmaster struct {
 	since, asked time.Time
 }
 
-// stands returns the standstill in effect, and whether it has lasted too long for a busy machine.
+// stands returns the current standstill, and whether it has lasted longer than a busy host would explain.
 func (p *postmaster) stands(pid int) (still pgmgr.Standstill, long bool) {
 	if p.ask == nil || pid == 0 {
 		return still, false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.asked) >= kernelCounts {
+	if time.Since(p.asked) >= kernelMaxAge {
 		p.asked = time.Now()
 		if now := p.ask(pid); now != p.last {
 			p.last, p.since = now, time.Now()
@@ -41,23 +42,24 @@ func (p *postmaster) stands(pid int) (still pgmgr.Standstill, long bool) {
 	return p.last, p.last.Why != "" && p.asked.Sub(p.since) >= hangsAfter
 }
 
-// forget makes the next question go to the kernel.
+// forget clears the cache, so that the next call asks the kernel.
 func (p *postmaster) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.asked = time.Time{}
 }
 
-// hangs waits until a standstill has ended or is long.
+// hangs waits until a standstill has ended or has lasted hangsAfter, and reports whether it has lasted that long.
 func (p *postmaster) hangs(ctx context.Context, pid int) bool {
 	first, long := p.stands(pid)
 	for now := first; first.Why != "" && now == first && !long && ctx.Err() == nil; now, long = p.stands(pid) {
-		routines.Pause(ctx, kernelCounts)
+		routines.Pause(ctx, kernelMaxAge)
 	}
 	return long
 }
 
-// brief is the machine's, unless a standstill is known to be long.
+// brief returns the state machine's summary, unless an upgrade, a restore or a long standstill of the postmaster
+// overrides it.
 func (s *Server) brief(st *fsm.State) story.Brief {
 	if b, closed := s.opt.Closed(); closed {
 		b.Code = health.Suspended
@@ -67,7 +69,7 @@ func (s *Server) brief(st *fsm.State) story.Brief {
 	if still, long := s.postmaster.stands(st.Postgres.State.PID); long {
 		b.What, b.Trouble, b.Code = fmt.Sprintf("PostgreSQL on %s takes no new connections.", st.Self), true, health.PostgresStalled
 		b.Why = fmt.Sprintf("its postmaster, process %d, %s", still.PID, still.Why)
-		b.Do = "Free that process, or kill it: that counts as a crash, which the agent handles."
+		b.Do = "Unblock that process, or kill it. Killing it counts as a crash, which the agent handles."
 	}
 	return b
 }

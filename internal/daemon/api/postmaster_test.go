@@ -26,8 +26,8 @@ func TestOnlyALongStandstillOfThePostmasterIsAHang(t *testing.T) {
 		}
 		ask(false, 0)
 		still.Why, progress = "waits for a disk", 1 // whenever it is looked at, but gets on
-		ask(false, kernelCounts)
-		ask(false, kernelCounts)
+		ask(false, kernelMaxAge)
+		ask(false, kernelMaxAge)
 		still.Naps, progress = 0, 0
 		ask(true, hangsAfter)
 		ask(true, 0)

@@ -9,10 +9,10 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// maxListeners bounds the clients of GET /pulse, who keep their places.
+// maxListeners limits the clients of GET /pulse, whose connections stay open.
 const maxListeners = 64
 
-// pulse answers GET /pulse with this agent's heartbeats, a line of JSON each, until the client goes.
+// pulse answers GET /pulse with this agent's heartbeats, one line of JSON each, until the client disconnects.
 func (s *Server) pulse(context.Context, *request) *reply {
 	select {
 	case s.listening <- struct{}{}:
@@ -38,7 +38,8 @@ func (s *Server) pulse(context.Context, *request) *reply {
 	}}
 }
 
-// awaitBeat returns when the next heartbeat is due, or there is something else to say: a successor waits for that.
+// awaitBeat returns when the next heartbeat is due. It returns earlier if the member that this one reports as
+// unreachable changes, because a takeover waits for that.
 func (s *Server) awaitBeat(ctx context.Context, said events.NodeName) {
 	ctx, cancel := context.WithTimeout(ctx, events.PulseEvery)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// because adds why a request was refused or came to nothing. It is a header, since scripts compare the body with Patroni's.
+// because adds the reason why a request was refused or failed. It goes into a header, because scripts compare the body
+// with Patroni's.
 func (r *reply) because(why string) *reply {
 	if why != "" {
 		r.headers = append(r.headers, [2]string{"Regent-Reason", strings.Join(strings.FieldsFunc(why, unicode.IsControl), " ")})
@@ -20,7 +21,8 @@ func (r *reply) because(why string) *reply {
 	return r
 }
 
-// whyFailed is the reason for a request, made after before, whose key was cleared without a new leader.
+// whyFailed explains why the failover key was cleared without a change of the leader. before is the view from before
+// the request.
 func whyFailed(st *fsm.State, before events.ClusterView) string {
 	leader := st.Store.View.Leader
 	switch r := st.Store.Refusal; {
@@ -34,11 +36,12 @@ func whyFailed(st *fsm.State, before events.ClusterView) string {
 	return "the log of " + string(leader.Name) + " says why"
 }
 
-// orphanFor is how long a primary without the leader key has to be seen before a failover is refused for it: one that
-// has just lost the key is about to be stopped.
+// orphanFor is how long a primary must be seen without the leader key before a failover is refused because of it. A
+// primary that has only just lost the key is about to be stopped.
 const orphanFor = time.Second
 
-// orphan is the primary that keeps the candidate from taking a free leader key; empty: it has found none.
+// orphan returns the primary that keeps the candidate from taking a free leader key, or "" if the candidate has found
+// none.
 func (w failoverRequest) orphan(v events.ClusterView) events.NodeName {
 	m, _ := v.Member(w.candidate)
 	if v.Leader.Locked() || v.Failover.Candidate != w.candidate {
@@ -47,8 +50,8 @@ func (w failoverRequest) orphan(v events.ClusterView) events.NodeName {
 	return m.Orphan
 }
 
-// withdraw takes back a request that a living primary stands against, or it would come true long after it was refused.
-// Nil: the cluster has changed meanwhile, or the store didn't say.
+// withdraw clears a request that a running primary blocks. Otherwise it would be carried out long after it was refused.
+// It returns nil if the cluster has changed meanwhile, or the store didn't confirm the write.
 func (s *Server) withdraw(ctx context.Context, w failoverRequest, v events.ClusterView) *reply {
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
@@ -57,7 +60,7 @@ func (s *Server) withdraw(ctx context.Context, w failoverRequest, v events.Clust
 		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{}))},
 	})
 	if err != nil {
-		s.log.Info("the request for another leader was not withdrawn", "err", err)
+		s.log.Info("the switchover or failover request was not withdrawn", "err", err)
 		return nil
 	}
 	why := string(w.orphan(v)) + " is still a primary, without the leader key: start its agent, or stop its PostgreSQL"

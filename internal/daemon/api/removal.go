@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// removeMember answers POST /remove-member when this member keeps nothing for the named one any more.
+// removeMember answers POST /remove-member, once this member has dropped everything that it keeps for the named member.
 func (s *Server) removeMember(ctx context.Context, r *request) *reply {
 	var asked struct {
 		Name  events.NodeName `json:"name"`
@@ -34,11 +34,11 @@ func (s *Server) removeMember(ctx context.Context, r *request) *reply {
 		return page(http.StatusInternalServerError)
 	}
 	s.log.Info("received a request to remove a member", "member", string(name), "client", r.conn.RemoteAddr().String())
-	// The deletion of its key may be on its way here. If the key stays, the machine refuses.
-	s.comesTo(ctx, s.storeTimeout(), func(st *fsm.State) bool { _, listed := st.Store.View.Member(name); return !listed })
+	// The deletion of its key may not have reached this member yet. If the key stays, the state machine refuses.
+	s.waitForState(ctx, s.storeTimeout(), func(st *fsm.State) bool { _, listed := st.Store.View.Member(name); return !listed })
 	// The state machine knows the slot from its last observation, which may be older than the member's stop.
-	nextLook := min(s.agent.Snapshot().Settings.LoopWait+2*time.Second, 40*time.Second)
-	s.comesTo(ctx, nextLook, func(st *fsm.State) bool { return !st.RemainsOf(name).InUse })
+	nextProbe := min(s.agent.Snapshot().Settings.LoopWait+2*time.Second, 40*time.Second)
+	s.waitForState(ctx, nextProbe, func(st *fsm.State) bool { return !st.RemainsOf(name).InUse })
 	asking, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
 	ok, text, err := s.opt.Ask(asking, id, events.RemovalRequested{ID: id, Member: name})
@@ -52,14 +52,14 @@ func (s *Server) removeMember(ctx context.Context, r *request) *reply {
 		return inText(http.StatusOK, slot+" stays: `slots` or `ignore_slots` names it, or it was made by hand")
 	case !had.Slot:
 		return inText(http.StatusOK, "there is no "+slot)
-	case !s.comesTo(ctx, waitLimit, func(st *fsm.State) bool { return !st.RemainsOf(name).Slot }):
+	case !s.waitForState(ctx, waitLimit, func(st *fsm.State) bool { return !st.RemainsOf(name).Slot }):
 		return inText(http.StatusServiceUnavailable, slot+" is not dropped yet: PostgreSQL is down here, or the leader keeps its own")
 	}
 	return inText(http.StatusOK, slot+" is dropped")
 }
 
-// comesTo reports whether the machine's state is as wanted within that time.
-func (s *Server) comesTo(ctx context.Context, within time.Duration, wanted func(*fsm.State) bool) bool {
+// waitForState reports whether the state machine reaches the wanted state within the given time.
+func (s *Server) waitForState(ctx context.Context, within time.Duration, wanted func(*fsm.State) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for {

@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// reload answers POST /reload when the file has been read; what it changes follows.
+// reload answers POST /reload once the file has been read. The changes are applied afterwards.
 func (s *Server) reload(context.Context, *request) *reply {
 	if err := s.opt.Reload(); err != nil {
 		return inText(http.StatusUnprocessableEntity, "the configuration in effect stays: "+err.Error())
@@ -23,8 +23,8 @@ func (s *Server) reload(context.Context, *request) *reply {
 	return inText(http.StatusAccepted, "reload scheduled")
 }
 
-// restart answers POST /restart when PostgreSQL is up again, or isn't going to be; one
-// for later at once.
+// restart answers POST /restart once PostgreSQL is up again, or the restart has failed. A scheduled restart is answered
+// at once.
 func (s *Server) restart(ctx context.Context, r *request) *reply {
 	filters, _, refusal := r.mapping(true)
 	if refusal != nil {
@@ -36,7 +36,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	if slices.ContainsFunc(filters, func(f field) bool { return f.key == "schedule" }) {
 		c = s.look(ctx)
 	} else {
-		c = s.lookWhenCalm(ctx, calm)
+		c = s.probeWhenCalm(ctx, calm)
 	}
 	w, refusal := s.readRestart(filters, &c)
 	if refusal != nil {
@@ -57,12 +57,12 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 		return failed("restart conditions are not satisfied")
 	case c.state.Op != nil || c.state.Phase == fsm.Restarting:
 		return failed(underWay(&c.state) + " already in progress")
-	case c.state.Startable(): // maintenance mode keeps it down, and the machine starts it
+	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
 	case !c.live:
 		return failed("postgres is still starting")
 	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
-		// The machine would keep the request until it can act on it, long after the
-		// operator was told that nothing happened.
+		// The state machine would keep the request until it can act on it. That may be long after the operator was told that
+		// nothing happened.
 		return failed("restart failed")
 	}
 	limit := max(c.state.Settings.PrimaryStartTimeout, time.Minute) + 2*time.Minute
@@ -72,8 +72,8 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: w.timeout})
-	for try := 1; err == nil && !ok && passing(s.agent.Snapshot()) && calm.Err() == nil; try++ {
-		// It began in between, and the machine refuses what it can't do at once.
+	for try := 1; err == nil && !ok && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
+		// A short operation has started meanwhile, and the state machine refuses what it can't do at once.
 		s.awaitCalm(calm)
 		again := id + "-" + strconv.Itoa(try)
 		ok, text, err = s.opt.Ask(ctx, again, events.RestartRequested{ID: again, Timeout: w.timeout})
@@ -115,25 +115,26 @@ func (s *Server) whileWorking(ctx context.Context, limit time.Duration) (context
 	return ctx, func() { cancel(); watching.Wait() }
 }
 
-// calmWithin is how long a restart waits for what keeps PostgreSQL busy for moments.
+// calmWithin is how long a restart waits for short operations on PostgreSQL to end.
 const calmWithin = 30 * time.Second
 
-// lookWhenCalm looks once nothing passing is under way, or calm has ended. A look takes time, in which the next may begin.
-func (s *Server) lookWhenCalm(ctx, calm context.Context) condition {
+// probeWhenCalm probes PostgreSQL once no short operation is running, or calm has ended. It repeats the probe if
+// another such operation has started meanwhile.
+func (s *Server) probeWhenCalm(ctx, calm context.Context) condition {
 	for {
 		s.awaitCalm(calm)
-		if c := s.look(ctx); c.state.Op == nil || !passing(&c.state) || calm.Err() != nil {
+		if c := s.look(ctx); c.state.Op == nil || !brieflyBusy(&c.state) || calm.Err() != nil {
 			return c
 		}
 	}
 }
 
-// awaitCalm waits until nothing is under way that ends by itself in moments, or for the end of ctx:
-// after a restart of the leader, for example, its replicas compare their history with it.
+// awaitCalm waits until no short operation is running, or ctx ends. For example, after a restart of the leader its
+// replicas compare their timeline history with it.
 func (s *Server) awaitCalm(ctx context.Context) {
 	for {
 		changed := s.agent.Changed()
-		if !passing(s.agent.Snapshot()) {
+		if !brieflyBusy(s.agent.Snapshot()) {
 			return
 		}
 		select {
@@ -144,10 +145,11 @@ func (s *Server) awaitCalm(ctx context.Context) {
 	}
 }
 
-// passing: what the member is busy with takes moments, and is no reason to refuse a restart.
-func passing(st *fsm.State) bool {
+// brieflyBusy reports whether the member is busy with something that takes only moments, and is no reason to refuse a
+// restart.
+func brieflyBusy(st *fsm.State) bool {
 	if st.Op == nil {
-		found := st.Phase == fsm.Init || st.Phase == fsm.Joining // the agent has just been started beside its server
+		found := st.Phase == fsm.Init || st.Phase == fsm.Joining // the agent has just started, and its server is already running
 		return found && !st.Postgres.Known || (found || st.Phase == fsm.Rejoining && !st.Rejoin.Reinit) && st.Postgres.State.Ready
 	}
 	switch st.Op.Kind {
@@ -158,7 +160,7 @@ func passing(st *fsm.State) bool {
 	}
 }
 
-// scheduleRestart gives a restart for later to the machine, which remembers one.
+// scheduleRestart passes a scheduled restart to the state machine, which keeps at most one.
 func (s *Server) scheduleRestart(ctx context.Context, id string, at events.RestartSchedule) *reply {
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
@@ -192,8 +194,8 @@ func (s *Server) unscheduleRestart(ctx context.Context, _ *request) *reply {
 	}
 }
 
-// reinitialize answers POST /reinitialize as soon as the machine has accepted it; the
-// member's state tells how far it is.
+// reinitialize answers POST /reinitialize as soon as the state machine has accepted it. The member's state shows the
+// progress.
 func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 	body, _, refusal := r.mapping(true)
 	if refusal != nil {
@@ -233,8 +235,8 @@ func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 // copyLoginWithin bounds proveCopyLogin.
 const copyLoginWithin = 5 * time.Second
 
-// proveCopyLogin makes the replication connection that the copy will need, before a running PostgreSQL is stopped for it.
-// The copy itself does so again before it removes anything.
+// proveCopyLogin tests the replication connection that the copy needs, before a running PostgreSQL is stopped. The copy
+// tests it again before it removes anything.
 func (s *Server) proveCopyLogin(ctx context.Context, ev events.ReinitRequested) error {
 	st := s.agent.Snapshot()
 	source := st.ReinitSource(ev)
@@ -249,7 +251,7 @@ func (s *Server) proveCopyLogin(ctx context.Context, ev events.ReinitRequested) 
 	return nil
 }
 
-// underWay is what keeps PostgreSQL busy, in Patroni's words.
+// underWay returns Patroni's name for the running operation.
 func underWay(st *fsm.State) string {
 	if st.Op == nil || st.Phase == fsm.Restarting {
 		return "restart"
@@ -268,16 +270,16 @@ func underWay(st *fsm.State) string {
 	}
 }
 
-// restartRequest is a restart as it was asked for.
+// restartRequest is the parsed body of POST /restart.
 type restartRequest struct {
-	// satisfied: this member meets the conditions now.
+	// satisfied is set if this member meets the conditions now.
 	satisfied bool
 	timeout   time.Duration
 	schedule  *events.RestartSchedule // nil: now
 }
 
-// readRestart reads the conditions in the order in which they were written. Those of a
-// restart for later are judged then.
+// readRestart reads the conditions in the order in which they were written. The conditions of a scheduled restart are
+// checked when it is due.
 func (s *Server) readRestart(filters fields, c *condition) (w restartRequest, refusal *reply) {
 	w.satisfied = true
 	at := events.RestartSchedule{}
@@ -330,7 +332,7 @@ func (s *Server) checkRole(filters fields, c *condition) (role string, ok bool, 
 	return want, want == c.role, nil
 }
 
-// checkOlder: the running server must be older than the given version.
+// checkOlder parses a version, and reports whether the running server is older.
 func checkOlder(text string, c *condition) (version int, ok bool, refusal *reply) {
 	version, ok = pgconf.ParseVersion(text)
 	if !ok {
@@ -351,7 +353,7 @@ func readTimeout(value json.RawMessage) (time.Duration, *reply) {
 	return time.Duration(n * float64(time.Second)), nil
 }
 
-// plainText is a JSON scalar as people write it.
+// plainText returns a JSON scalar without quotes.
 func plainText(value json.RawMessage) string {
 	var text string
 	if json.Unmarshal(value, &text) == nil {
@@ -360,7 +362,7 @@ func plainText(value json.RawMessage) string {
 	return string(value)
 }
 
-// truthy is Python's idea of truth, which clients rely on.
+// truthy applies Python's truth test, which clients rely on.
 func truthy(value json.RawMessage) bool {
 	var v any
 	if json.Unmarshal(value, &v) != nil {

@@ -11,7 +11,8 @@ import (
 // handler answers one kind of request.
 type handler func(*Server, context.Context, *request) *reply
 
-// changing are the requests that change something, so the client must be allowed to: by method and first segment of the path.
+// changing holds the handlers that change something, and therefore need authorization. The key is the method and the
+// first segment of the path.
 var changing = map[string]handler{
 	"PATCH config":      (*Server).patchConfig,
 	"PUT config":        (*Server).putConfig,
@@ -24,7 +25,7 @@ var changing = map[string]handler{
 	"POST upgrade":      (*Server).upgrade,
 	"POST pooler":       (*Server).pooler,
 	"POST reinitialize": (*Server).reinitialize,
-	"POST failsafe":     (*Server).vouch,
+	"POST failsafe":     (*Server).acceptFailsafe,
 	"POST sigterm":      (*Server).sigterm,
 	"POST citus":        (*Server).citus,
 	"POST mpp":          (*Server).citus,
@@ -36,8 +37,8 @@ var changing = map[string]handler{
 	"POST demote-cluster":       (*Server).demoteCluster,
 }
 
-// telling are those that only tell something.
-var telling = map[string]handler{
+// readOnly holds the handlers that change nothing.
+var readOnly = map[string]handler{
 	"GET patroni":    (*Server).member,
 	"GET cluster":    (*Server).cluster,
 	"GET history":    (*Server).history,
@@ -56,10 +57,10 @@ var telling = map[string]handler{
 	"GET events":     (*Server).events,
 }
 
-// Routes lists all requests that have an answer of their own, as "GET patroni"; what else is asked by GET is a health check.
+// Routes lists all requests that have their own handler, in the form "GET patroni". Any other GET is a health check.
 func Routes() []string {
 	return slices.Sorted(func(yield func(string) bool) {
-		for _, of := range []map[string]handler{telling, changing} {
+		for _, of := range []map[string]handler{readOnly, changing} {
 			for name := range maps.Keys(of) {
 				if !yield(name) {
 					return
@@ -76,8 +77,9 @@ func (s *Server) answer(ctx context.Context, a *access, r *request) *reply {
 	return s.withoutSecrets(segment, s.route(ctx, a, r.method+" "+segment, r))
 }
 
-// withoutSecrets cleans the messages in an answer, which may come from an old journal or from a member of an earlier release.
-// The dynamic configuration is served as it is: clients edit it and write it back. The keys of /failsafe are members' names.
+// withoutSecrets removes secrets from the messages in an answer, which may come from an old journal or from a member of
+// an earlier release. /config is exempt, because clients edit it and write it back. /failsafe is exempt, because its
+// keys are member names.
 func (s *Server) withoutSecrets(segment string, out *reply) *reply {
 	clean := *out
 	switch {
@@ -90,7 +92,7 @@ func (s *Server) withoutSecrets(segment string, out *reply) *reply {
 }
 
 func (s *Server) route(ctx context.Context, a *access, name string, r *request) *reply {
-	if refusal := s.whileAside(name); refusal != nil {
+	if refusal := s.refuseIfSuspended(name); refusal != nil {
 		return refusal
 	}
 	if change := changing[name]; change != nil {
@@ -99,7 +101,7 @@ func (s *Server) route(ctx context.Context, a *access, name string, r *request) 
 		}
 		return change(s, ctx, r)
 	}
-	switch tell := telling[name]; {
+	switch tell := readOnly[name]; {
 	case tell != nil:
 		return tell(s, ctx, r)
 	case r.method == http.MethodGet:

@@ -25,8 +25,7 @@ func (s *Server) readSchedule(text, action string) (time.Time, *reply) {
 // isoTime is a time as Python writes it, in the zone that it was given in.
 func isoTime(at time.Time) string { return at.Format("2006-01-02T15:04:05.999999-07:00") }
 
-// parseTime reads a point in time in ISO 8601 and the spellings close to it; zoned
-// tells whether it says in which zone.
+// parseTime parses a time in ISO 8601 or a similar format. zoned reports whether it has a time zone.
 func parseTime(text string) (at time.Time, zoned, ok bool) {
 	text = strings.TrimSpace(text)
 	if i := strings.IndexAny(text, "Tt"); i == len("2006-01-02") {

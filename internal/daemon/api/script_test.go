@@ -132,9 +132,9 @@ func (w *world) playMember(d *datadriven.TestData) string {
 	w.agent.mu.Unlock()
 	if hang {
 		w.unhang = w.agent.hang()
-		w.server.looks.mu.Lock()
-		w.server.looks.answered = s.Postgres.At // the clock stands still
-		w.server.looks.mu.Unlock()
+		w.server.prober.mu.Lock()
+		w.server.prober.answered = s.Postgres.At // the clock stands still
+		w.server.prober.mu.Unlock()
 	}
 	w.agent.change(func(old *fsm.State) { *old = s })
 	return ""

@@ -31,67 +31,65 @@ import (
 
 // Agent is what the API reads of the agent it belongs to.
 type Agent interface {
-	// Snapshot returns the machine's latest state. It is never changed.
+	// Snapshot returns the state machine's latest state, which is never modified.
 	Snapshot() *fsm.State
 	// Changed returns a channel that is closed at the next change of the snapshot.
 	Changed() <-chan struct{}
-	// Observe looks at PostgreSQL now. It may take seconds when the server hangs.
+	// Observe probes PostgreSQL now. It may take seconds if the server hangs.
 	Observe(ctx context.Context) (events.PostgresState, error)
 }
 
-// Options are what the API is made of.
+// Options are the API's dependencies.
 type Options struct {
 	Name    events.NodeName
 	Scope   string
 	Version string // of Regent
-	// Compat is "3.0.4" for that version's words where the two differ; anything else
-	// means 4.1's.
+	// Compat is "3.0.4" to answer like that version of Patroni. Anything else means 4.1.
 	Compat string
 	Agent  Agent
-	// Ask hands an operator's request to the machine and waits for its answer. An
-	// error means that the answer isn't known, unless the request was not taken.
+	// Ask passes an operator's request to the state machine and waits for the answer. An error means that the request was
+	// not accepted, or that the answer is unknown.
 	Ask func(ctx context.Context, id string, ev events.Event) (ok bool, text string, err error)
-	// Tell hands the machine a fact that has no answer; nil: nobody keeps it.
+	// Tell passes an event that needs no answer to the state machine. It may be nil.
 	Tell func(ev events.Event)
-	// Reload reads the member's configuration again, as SIGHUP does, and says why everything
-	// stays as it is. Several clients may ask at a time; it may call Server.Reload.
+	// Reload rereads the member's configuration, as SIGHUP does. After an error nothing has changed. It may be called
+	// concurrently, and it may call Server.Reload.
 	Reload func() error
-	// Target tells of the store that the cluster is to be moved to, as this member's file
-	// names it; key is what the digest is keyed with. Nil: there are no moves.
+	// Target describes the target of a DCS migration according to this member's file. key is the key for the digest. If
+	// Target is nil, migrations are not possible.
 	Target func(ctx context.Context, key string) TargetReport
-	// AskRemote asks the servers that a standby cluster follows; the error tells of those that didn't answer.
+	// AskRemote queries the servers that a standby cluster follows. The error names those that didn't answer.
 	AskRemote func(ctx context.Context, remote events.Upstream) ([]pgmgr.RemoteServer, error)
-	// CheckConfig refuses a change of the dynamic configuration that promises what this
-	// release can't keep; nil takes everything, as Patroni does. current is empty when there
-	// is none yet. Its error is for the operator.
+	// CheckConfig rejects a change of the dynamic configuration that this release can't honor. Its error is meant for the
+	// operator. current is empty if there is no configuration yet. If CheckConfig is nil, everything is accepted, as in
+	// Patroni.
 	CheckConfig func(current, next []byte) error
 	Store       dcs.Store
-	// Journal is what GET /why and GET /events read; nil: they have nothing to tell.
+	// Journal is read by GET /why and GET /events. It may be nil.
 	Journal *journal.Journal
-	// Book is that journal's.
+	// Book is the chronicle of that journal.
 	Book *chronicle.Book
-	// Secrets are hidden in the messages of answers; nil: only those that the words before them announce.
+	// Secrets removes secrets from the messages in answers. If it is nil, only secrets that follow a keyword are removed.
 	Secrets *scrub.Scrubber
-	// Progress tells how far something is that takes long; nil: nothing does.
+	// Progress returns the progress of a long operation, or nil if none is running. It may be nil.
 	Progress func() *pgmgr.Progress
-	// Closed says why an upgrade or restore keeps clients away; nil or false: none does.
+	// Closed reports whether, and why, an upgrade or restore keeps clients away. It may be nil.
 	Closed func() (story.Brief, bool)
-	// Readiness is the latest check that this member could lead and be followed; nil: it makes none.
+	// Readiness returns the result of the latest readiness check. It may be nil.
 	Readiness func() health.Readiness
-	// Disks measures those that PostgreSQL writes to; nil: nobody does.
+	// Disks measures the file systems that PostgreSQL writes to. It may be nil.
 	Disks func() []health.Disk
-	// StoreDown are the servers of the store that are known to be down; nil: nobody checks.
+	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
-	// Standstill is pgmgr.StandstillOf; nil: there never is one.
+	// Standstill is pgmgr.StandstillOf. It may be nil.
 	Standstill func(pid int) pgmgr.Standstill
-	// Quiet tells of the quiet stretch that isn't in the journal yet, and when it was
-	// last confirmed; nil: there never is one.
+	// Quiet returns the quiet stretch that isn't in the journal yet, and the time of its last event. It may be nil.
 	Quiet func() (under fsm.Stretch, last time.Time)
 	// Meter adds Regent's own metrics to Patroni's; nil leaves them out.
 	Meter *metrics.Meter
-	// Poolers takes the sidecars of PgBouncers; nil: nobody does. Run doesn't return before it is closed.
+	// Poolers serves the PgBouncer sidecars. It may be nil. Run doesn't return until it is closed.
 	Poolers *pooler.Hub
-	// Upgrade judges the installed program and, unless check is set, has it take the agent's place soon.
+	// Upgrade checks the installed binary. Unless check is set, the agent re-executes it soon afterwards.
 	Upgrade func(ctx context.Context, check bool) (Installed, error)
 	// Peers asks other members' REST APIs.
 	Peers *http.Client
@@ -104,7 +102,7 @@ type Options struct {
 // grace is how long requests under way may take to end when the server stops.
 const grace = time.Second
 
-// Server is the API of one member. New, then Run, once.
+// Server is the API of one member. Call New, then Run once.
 type Server struct {
 	opt      Options
 	log      *slog.Logger
@@ -112,7 +110,7 @@ type Server struct {
 	mono     func() events.Instant
 	wall     func() time.Time
 	born     events.Instant
-	looks    *looks
+	prober   *prober
 	conns    *connections
 	modes    modes
 	assessed assessments
@@ -123,9 +121,9 @@ type Server struct {
 	ended     bool // Run has closed the listener
 	// reading and following bound the clients that read the journal.
 	reading, following chan struct{}
-	// listening bounds those that take heartbeats.
+	// listening limits the clients of GET /pulse.
 	listening chan struct{}
-	// watching bounds those that wait for the page.
+	// watching limits the clients that wait for the web page.
 	watching chan struct{}
 	drawn    drawings
 
@@ -133,7 +131,7 @@ type Server struct {
 	documents  documents
 }
 
-// serving is what the settings in effect come to.
+// serving holds the listener and the access rules of the current settings.
 type serving struct {
 	listen   string
 	listener net.Listener
@@ -163,7 +161,7 @@ func New(o Options) (*Server, error) {
 	if o.Book != nil {
 		o.Book.Hide(o.Secrets)
 	}
-	s.looks = newLooks(o.Agent.Observe, func() events.Instant { return s.mono() })
+	s.prober = newProber(o.Agent.Observe, func() events.Instant { return s.mono() })
 	next, err := s.prepare(o.Settings)
 	if err != nil {
 		return nil, err
@@ -181,7 +179,7 @@ func (s *Server) prepare(set Settings) (*serving, error) {
 		return nil, fmt.Errorf("rest api: %w", err)
 	}
 	if len(access.unresolved) > 0 {
-		s.log.Warn("names of restapi.allowlist have no address; they are looked up again at each request that changes something",
+		s.log.Warn("cannot resolve names in restapi.allowlist; retrying at each request that changes something",
 			"names", strings.Join(access.unresolved, ", "))
 	}
 	return &serving{listen: set.Listen, access: access}, nil
@@ -212,9 +210,8 @@ func (s *Server) Addr() net.Addr { return s.serving.Load().listener.Addr() }
 // Close ends a server that was not run.
 func (s *Server) Close() error { return s.serving.Load().listener.Close() }
 
-// Reload puts other settings in effect: credentials and certificates for the next
-// connection, another address at once. Certificate files are read again each time.
-// On an error everything stays as it is.
+// Reload applies new settings. Credentials and certificates apply to the next connection, and a new address applies at
+// once. Certificate files are reread each time. After an error nothing has changed.
 func (s *Server) Reload(set Settings) error {
 	next, err := s.prepare(set)
 	if err != nil {
@@ -230,7 +227,7 @@ func (s *Server) Reload(set Settings) error {
 	if next.listen != old.listen {
 		next.listener, err = listen(next.listen)
 		if errors.Is(err, syscall.EADDRINUSE) && samePort(next.listen, old.listener.Addr()) {
-			return s.takeOver(old, next)
+			return s.replaceListener(old, next)
 		}
 		if err != nil {
 			return err
@@ -249,9 +246,9 @@ func samePort(listen string, have net.Addr) bool {
 	return errA == nil && errB == nil && a == b
 }
 
-// takeOver puts next in the place of old where they can't listen side by side: on one port of
-// 127.0.0.1 and of 0.0.0.0, say. For a moment nobody listens; accept waits for the end of it.
-func (s *Server) takeOver(old, next *serving) error {
+// replaceListener closes the old listener before it opens the new one. It is for addresses that conflict, such as the
+// same port on 127.0.0.1 and 0.0.0.0. Nothing listens for a moment, and accept waits until that is over.
+func (s *Server) replaceListener(old, next *serving) error {
 	err := old.listener.Close()
 	if err != nil {
 		return fmt.Errorf("rest api: %w", err)
@@ -277,7 +274,7 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var work sync.WaitGroup
-	work.Go(func() { s.looks.run(ctx) })
+	work.Go(func() { s.prober.run(ctx) })
 	work.Go(func() {
 		<-ctx.Done()
 		s.closeListener()
@@ -328,14 +325,14 @@ func (s *Server) accept(ctx context.Context, work *sync.WaitGroup) error {
 	return nil
 }
 
-// serve handles one connection. A defect in a handler costs its client the answer,
-// never the agent, on which a primary depends.
+// serve handles one connection. A panic in a handler fails only that request. It must never end the agent, on which a
+// primary depends.
 func (s *Server) serve(ctx context.Context, c *connection) {
 	defer s.conns.leave(c)
 	access := s.serving.Load().access
 	defer func() {
 		if p := recover(); p != nil {
-			s.log.Error("a request broke the rest api, please report", "err", fmt.Sprint(p))
+			s.log.Error("a request handler of the rest api panicked, please report", "err", fmt.Sprint(p))
 			s.send(c.conn, access, page(http.StatusInternalServerError))
 		}
 	}()
@@ -344,7 +341,7 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 	}
 	conn, err := access.secure(ctx, c.conn)
 	if err != nil {
-		s.log.Debug("a client of the rest api was turned away", "client", c.conn.RemoteAddr().String(), "err", err)
+		s.log.Debug("a client of the rest api failed the TLS handshake", "client", c.conn.RemoteAddr().String(), "err", err)
 		return
 	}
 	for in := requestsOf(conn); ; {
@@ -352,7 +349,7 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 		if idle == 0 {
 			return
 		}
-		// Who was let in by certificates that a reload has replaced connects again.
+		// A reload may have replaced the certificates. A TLS client must then reconnect.
 		if !s.conns.listen(c) || !in.another(idle) || s.serving.Load().
 			access != access && (access.tls != nil || s.serving.Load().access.tls != nil) {
 			hangUp(conn, false)
@@ -362,7 +359,8 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 	}
 }
 
-// exchange answers one request, and says how long the next one is waited for; 0: it has hung up.
+// exchange answers one request, and returns how long to wait for the next one. It returns 0 if the connection is
+// finished.
 func (s *Server) exchange(ctx context.Context, c *connection, access *access, in *requests) time.Duration {
 	began := time.Now()
 	r, err := in.next()
@@ -377,7 +375,7 @@ func (s *Server) exchange(ctx context.Context, c *connection, access *access, in
 		out.kept = r.idle > 0 && out.stream == nil && !out.isPage && !s.conns.crowded()
 	case errors.Is(err, errHead):
 		out = page(http.StatusRequestHeaderFieldsTooLarge)
-	case wasSilence(err):
+	case clientIsGone(err):
 		return 0
 	default:
 		out = page(http.StatusBadRequest)
@@ -405,7 +403,7 @@ func (s *Server) send(conn net.Conn, access *access, out *reply) bool {
 		name = "Regent"
 	}
 	if _, err := conn.Write(out.encode(name, s.wall(), access.headers)); err != nil {
-		s.log.Debug("a client of the rest api did not take its answer", "err", err)
+		s.log.Debug("a client of the rest api did not read its answer", "err", err)
 		return false
 	}
 	return true

@@ -148,7 +148,7 @@ func TestSlowBodiesMakeRoom(t *testing.T) {
 		client := connect("GET /leader HTTP/1.1\r\n\r\n")
 		defer client.Close()
 		answer, err := io.ReadAll(client)
-		if took := time.Since(began); took > silentFor || err != nil || !strings.HasPrefix(string(answer), "HTTP/1.0 200 OK") {
+		if took := time.Since(began); took > evictAfter || err != nil || !strings.HasPrefix(string(answer), "HTTP/1.0 200 OK") {
 			w.t.Errorf("after %v: %.60q, %v", took, answer, err)
 		}
 		w.server.conns.closeAll()

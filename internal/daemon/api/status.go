@@ -16,9 +16,8 @@ func (s *Server) member(ctx context.Context, _ *request) *reply {
 	return inJSON(200, s.describe(&c))
 }
 
-// describe is the document of GET /patroni and of the health checks. Other members
-// compare positions by it, so its keys and their order are Patroni's; what is
-// Regent's own comes last, in a key that Patroni ignores.
+// describe returns the body of GET /patroni and of the health checks. Other members compare WAL positions by it, so its
+// keys and their order are Patroni's. Regent's own fields come last, under a key that Patroni ignores.
 func (s *Server) describe(c *condition) []byte {
 	var o object
 	o.text("state", c.word)
@@ -58,10 +57,10 @@ func (s *Server) describe(c *condition) []byte {
 	return o.bytes()
 }
 
-// spell is the role in the words of the version that is imitated.
+// spell returns the role's name in the emulated version of Patroni.
 func (s *Server) spell(role string) string { return config.Spell(role, s.opt.Compat) }
 
-// old reports whether the words are those of 3.0.4.
+// old reports whether Patroni 3.0.4 is emulated.
 func (s *Server) old() bool { return config.OldWords(s.opt.Compat) }
 
 // describeServer adds what only an answering PostgreSQL knows.
@@ -70,8 +69,8 @@ func (s *Server) describeServer(o *object, c *condition) {
 	o.integer("server_version", int64(p.ServerVersion))
 	var xlog object
 	if p.InRecovery {
-		// What was flushed, because a hand-off waits for it (safety rule S15); before
-		// anything was streamed, what was replayed.
+		// Report the flushed position, because a switchover waits for it (safety rule S15). If nothing has been streamed yet,
+		// report the replayed position.
 		received := p.Received
 		if received == 0 {
 			received = p.Replayed
@@ -112,7 +111,7 @@ func describeStandby(row events.StandbyState) []byte {
 	return o.bytes()
 }
 
-// describeSelf is Regent's own part.
+// describeSelf returns Regent's own fields.
 func (s *Server) describeSelf(c *condition) object {
 	var o object
 	st := &c.state
@@ -125,14 +124,15 @@ func (s *Server) describeSelf(c *condition) object {
 	if ttl == 0 {
 		ttl = st.Settings.TTL
 	}
-	// B of safety rule S2: how long before the belief's end the server is stopped.
+	// This is B of safety rule S2: how long before the local lease deadline the server is stopped. The JSON name "belief"
+	// means that deadline.
 	o.integer("stop_budget_ms", events.StopBudget(ttl).Milliseconds())
 	if c.leads() {
 		o.integer("belief_left_ms", st.BeliefEnd().Sub(c.now).Milliseconds())
 	}
 	if p := st.Postgres.State; !p.Ready && p.Data.Content == events.DataCluster {
-		// A race waits for a member that has more WAL than the others, and a server
-		// that is down can't be asked.
+		// The leader race waits for a member that has more WAL than the others. A server that is down can't be asked, so its
+		// position is reported here.
 		lsn, timeline := p.Data.End()
 		o.unsigned("down_at", uint64(lsn))
 		o.unsigned("down_timeline", uint64(timeline))
@@ -161,7 +161,7 @@ func (s *Server) describeSelf(c *condition) object {
 		o.flag("calling", true)
 	}
 	if p := s.opt.Progress(); p != nil {
-		raw, _ := json.Marshal(p) // words and numbers
+		raw, _ := json.Marshal(p) // it has only strings and numbers
 		o.stored("progress", raw)
 	}
 	o.text("fencing", s.fencing(st))
@@ -191,7 +191,7 @@ func describeTrust(o *object, st *fsm.State) {
 	}
 }
 
-// scheduledRestart is the restart to come; nil: none.
+// scheduledRestart describes the scheduled restart, or returns nil if there is none.
 func scheduledRestart(st *fsm.State) *object {
 	r := st.Schedule
 	if r == nil {
@@ -212,11 +212,14 @@ func scheduledRestart(st *fsm.State) *object {
 	return &o
 }
 
-// fencing says what would stop this member's PostgreSQL in time: "armed" (the keeper,
-// at the deadline), "ready" (the keeper, nothing to fence), "adopted" (a server that
-// the keeper didn't start: no exit status, no death signal, safety rule S5),
-// "stopping" (it is being stopped), "lost" (no keeper at the moment), "paused" (nothing:
-// maintenance mode is on, S11), or "off" (nothing: the setting is off).
+// fencing says what would stop this member's PostgreSQL in time:
+//   - "armed": the keeper, at the deadline.
+//   - "ready": the keeper, but there is nothing to fence.
+//   - "adopted": the keeper, which didn't start the server, so there is no exit status or death signal (S5).
+//   - "stopping": it is being stopped.
+//   - "lost": nothing, because there is no keeper at the moment.
+//   - "paused": nothing, because maintenance mode is on (S11).
+//   - "off": nothing, because fencing is turned off.
 func (s *Server) fencing(st *fsm.State) string {
 	switch {
 	case st.Settings.FencingOff:

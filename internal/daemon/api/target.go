@@ -6,23 +6,22 @@ import (
 	"net/http"
 )
 
-// TargetReport is what a member says of the store that the cluster is to be moved to. It
-// holds no secret: Digest is keyed by what the asker drew for this one time.
+// TargetReport is a member's description of the target of a DCS migration. It reveals no secret, because Digest is
+// keyed with a random value that the client chose for this request.
 type TargetReport struct {
-	// InForce is the store that decides for this member, File the one that its file names.
+	// InForce is the store that this member uses. File is the one that its file names.
 	InForce string `json:"in_force"`
 	File    string `json:"file"`
-	// Epoch is that of the last move that the member remembers.
+	// Epoch identifies the last migration that the member remembers.
 	Epoch string `json:"epoch,omitempty"`
 	// Target is regent.dcs_target.
 	Target string `json:"target,omitempty"`
 	Digest string `json:"digest,omitempty"`
-	// Problem is why the member can't take part in a move; empty: it can.
+	// Problem says why the member can't take part in a migration. It is empty if it can.
 	Problem string `json:"problem,omitempty"`
 }
 
-// target answers POST /dcs-target, with {"key": …}, which changes nothing but that the
-// target is opened.
+// target answers POST /dcs-target, whose body is {"key": …}. Its only effect is that the target is opened.
 func (s *Server) target(ctx context.Context, r *request) *reply {
 	var asked struct {
 		Key string `json:"key"`

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// redrawAfter: however many watch the page, it is drawn twice a second at most.
+	// redrawAfter limits rendering the page to twice a second, however many clients watch it.
 	redrawAfter = 500 * time.Millisecond
-	// peerTimeout is how long it waits for another member.
+	// peerTimeout is how long the page waits for another member.
 	peerTimeout = 1500 * time.Millisecond
 )
 
-// chronicle answers GET /chronicle with this member's account of a time, by default the last hour.
+// chronicle answers GET /chronicle with this member's account of a period, by default the last hour.
 func (s *Server) chronicle(ctx context.Context, r *request) *reply {
 	since, until := s.wall().Add(-time.Hour), s.wall()
 	for name, into := range map[string]*time.Time{"since": &since, "until": &until} {
@@ -48,7 +48,7 @@ func (s *Server) chronicle(ctx context.Context, r *request) *reply {
 }
 
 func (s *Server) account(since, until time.Time) chronicle.Account {
-	c := s.glance()
+	c := s.fromSnapshot()
 	now := &chronicle.Present{Time: s.wall(), Phase: c.state.Phase, Brief: s.brief(&c.state), Progress: s.opt.Progress()}
 	if c.leads() {
 		now.Lease = c.state.BeliefEnd().Sub(c.now)
@@ -61,9 +61,9 @@ func (s *Server) account(since, until time.Time) chronicle.Account {
 	return a
 }
 
-// drawings are the page as it was last drawn, for each window.
+// drawings caches the rendered page for each time window.
 type drawings struct {
-	mu   sync.Mutex // held while one is drawn
+	mu   sync.Mutex // held while a page is rendered
 	last map[web.Window]drawing
 }
 
@@ -73,7 +73,7 @@ type drawing struct {
 	accounts []chronicle.Account
 }
 
-// ui answers GET /ui. It doesn't ask the store, which may be what is wrong.
+// ui answers GET /ui. It doesn't ask the store, which may itself be the problem.
 func (s *Server) ui(ctx context.Context, r *request) *reply {
 	if s.opt.Journal == nil {
 		return inText(http.StatusServiceUnavailable, "this member keeps no journal")
@@ -82,7 +82,7 @@ func (s *Server) ui(ctx context.Context, r *request) *reply {
 	case s.watching <- struct{}{}:
 		defer func() { <-s.watching }()
 	default:
-		return inText(http.StatusServiceUnavailable, "too many ask")
+		return inText(http.StatusServiceUnavailable, "too many requests")
 	}
 	name, _ := r.param("last")
 	window, access := web.WindowOf(name), s.serving.Load().access
@@ -99,7 +99,7 @@ func (s *Server) ui(ctx context.Context, r *request) *reply {
 		html, err := web.Page{State: s.agent.Snapshot(), Health: verdict, Window: window, Login: access.authOn,
 			Certificate: access.needsCert}.HTML(chronicle.Merge(since, s.wall(), accounts))
 		if err != nil {
-			s.log.Error("the page could not be drawn, please report", "err", err)
+			s.log.Error("the page could not be rendered, please report", "err", err)
 			return page(http.StatusInternalServerError)
 		}
 		d = drawing{time.Now(), html, accounts}
@@ -109,7 +109,8 @@ func (s *Server) ui(ctx context.Context, r *request) *reply {
 		headers: [][2]string{{"Content-Security-Policy", web.Policy()}, {"Cache-Control", "no-store"}}}
 }
 
-// gather asks all members, and those that this one remembers. Of one that doesn't answer stays what it told before.
+// gather collects the accounts of all members, including those that this member only remembers. For an unreachable
+// member it keeps the previous account.
 func (s *Server) gather(ctx context.Context, since time.Time, before []chronicle.Account) []chronicle.Account {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()

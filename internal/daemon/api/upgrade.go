@@ -7,17 +7,18 @@ import (
 	"slices"
 )
 
-// ErrNotNow is wrapped by Options.Upgrade when the member is busy with something that passes.
+// ErrNotNow is wrapped by Options.Upgrade when the member is temporarily busy.
 var ErrNotNow = errors.New("not now")
 
-// Installed is the program that lies where the agent was started from.
+// Installed describes the binary at the path that the agent was started from.
 type Installed struct {
 	Version string
-	// Running: the agent is that program.
+	// Running is set if the agent already runs that binary.
 	Running bool
 }
 
-// upgrade answers POST /upgrade. It can be asked again until it says 200; the client has no say in which program is run.
+// upgrade answers POST /upgrade. A client can repeat it until it gets 200. The client cannot choose which binary is
+// run.
 func (s *Server) upgrade(ctx context.Context, r *request) *reply {
 	body, _, refusal := r.mapping(true)
 	switch {

@@ -10,12 +10,12 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// readWithin is how long a request waits for its turn at the journal. Answers are
-// computed one at a time: a crowd that asks for reasons must not cost the agent its CPU.
+// readWithin is how long a request waits for its turn to read the journal. Answers are computed one at a time, so that
+// many clients can't use up the agent's CPU.
 const readWithin = 2 * time.Second
 
-// why answers GET /why with the decision in effect, its reason, and what was rejected; or
-// with the current one at the time ?at=, as RFC 3339 or as seconds since 1970.
+// why answers GET /why with the current decision, its reason, and the rejected alternatives. With ?at=, in RFC 3339 or
+// seconds since 1970, it answers for that time.
 func (s *Server) why(ctx context.Context, r *request) *reply {
 	now := s.wall()
 	at := now
@@ -27,8 +27,8 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 			return inText(http.StatusBadRequest, "at must be a time like 2026-11-23T03:22:35Z, or seconds since 1970")
 		}
 	} else {
-		s.postmaster.forget()                                          // a health check may have asked just before the standstill began
-		s.postmaster.hangs(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief to know
+		s.postmaster.forget()                                          // the cache may predate the standstill
+		s.postmaster.hangs(ctx, s.agent.Snapshot().Postgres.State.PID) // so that brief sees a long standstill
 		verdict = s.assess(ctx)
 	}
 	done, refusal := s.turnAtJournal(ctx)
@@ -55,7 +55,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		answer.Brief, answer.Health = answer.Brief.Within(state.Self, verdict), &verdict
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
-		// The moment lies in a stretch that is still going on.
+		// The time lies in the current quiet stretch.
 		answer.Continue(state.Self, state.Last, under, last)
 		answer.Now = false
 	}
@@ -72,7 +72,7 @@ func (s *Server) turnAtJournal(ctx context.Context) (done func(), refusal *reply
 	case s.reading <- struct{}{}:
 		return func() { <-s.reading }, nil
 	case <-turn.C:
-		return nil, inText(http.StatusServiceUnavailable, "too many ask")
+		return nil, inText(http.StatusServiceUnavailable, "too many requests")
 	case <-ctx.Done():
 		return nil, page(http.StatusServiceUnavailable)
 	}

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// maxHead bounds a request's line and headers, maxBody its body: a configuration
-	// is a few kB, and the stores take no more than this.
+	// maxHead limits a request's line and headers, and maxBody its body. A configuration has a few kB, and no store
+	// accepts more than maxBody.
 	maxHead = 64 << 10
 	maxBody = 1 << 20
-	// headWithin bounds the TLS handshake and the reading of a request's head,
-	// bodyWithin that of its body, and writeWithin the reply. A client that needs
-	// longer is of no use to anybody, and keeps others out.
+	// headWithin is the timeout for the TLS handshake and the request's head, bodyWithin for its body, and writeWithin for
+	// the reply. A slower client would only keep others out.
 	headWithin  = 5 * time.Second
 	bodyWithin  = 10 * time.Second
 	writeWithin = 5 * time.Second
-	// lingerWithin is how long a client that still sends may go on doing so, so that
-	// it reads the reply instead of a reset connection.
+	// lingerWithin is how long the server keeps reading from a client that is still sending. The client then gets the
+	// reply instead of a connection reset.
 	lingerWithin = 500 * time.Millisecond
-	// idleWithin is how long a connection waits for another request; againWithin, one whose client may wait for its end instead.
+	// idleWithin is how long a kept connection waits for another request. againWithin applies instead if the client may be
+	// waiting for the connection to close.
 	idleWithin  = 2 * time.Minute
 	againWithin = 250 * time.Millisecond
 )
@@ -39,30 +39,29 @@ const (
 // handler wants it.
 type request struct {
 	method string
-	// path begins with exactly one slash where the client's did with any number; the
-	// query is cut off.
+	// path is the request's path without the query. Leading slashes are collapsed to one.
 	path   string
 	query  url.Values
 	header http.Header
 	// length of the body; negative when the client didn't say.
 	length int64
-	// streams: the body comes in chunks, which this server doesn't take.
+	// streams is set if the body is chunked, which this server doesn't accept.
 	streams bool
 	body    io.Reader
 	conn    net.Conn
 	line    string // for the log
-	host    string // as the client calls this server
+	host    string // the Host header
 	// idle is how long the connection is kept for another request; 0: it is closed.
 	idle time.Duration
-	// listen and heard say that the client is waited for, and that it has said all. heard is false
-	// when the server is stopping.
+	// listen reports that the server waits for the body, and heard that the body is complete. heard returns false if the
+	// server is stopping.
 	listen func()
 	heard  func() bool
 }
 
 var errHead = fmt.Errorf("the request's head is longer than %d bytes", maxHead)
 
-// requests are those of one connection.
+// requests reads the requests of one connection.
 type requests struct {
 	conn     net.Conn
 	noted    notingReader
@@ -88,8 +87,9 @@ func (q *requests) another(within time.Duration) bool {
 	return err == nil && q.conn.SetReadDeadline(time.Now().Add(headWithin)) == nil
 }
 
-// idleAfter says whether a connection is kept. Patroni closes each, and clients have come to count on it: a request written by hand
-// is read up to the end of the connection, and Python's http.client, which asks for "identity", fails on a kept one that has ended since.
+// idleAfter returns how long to keep the connection open after a request. Patroni closes every connection, and some
+// clients depend on that. Hand-written clients read until the connection ends. Python's http.client, which sends
+// "Accept-Encoding: identity", fails on a kept connection that has closed since.
 func (q *requests) idleAfter(in *http.Request) time.Duration {
 	reads := in.Method == http.MethodGet || in.Method == http.MethodHead || in.Method == http.MethodOptions
 	switch encoding := in.Header.Get("Accept-Encoding"); {
@@ -136,8 +136,7 @@ func (q *requests) next() (*request, error) {
 	return r, nil
 }
 
-// notingReader keeps the error that ended reading: a line that was cut short by it
-// reads like a malformed one.
+// notingReader records the error that ended reading. Without it, a truncated line would look like a malformed one.
 type notingReader struct {
 	from io.Reader
 	err  error
@@ -152,8 +151,7 @@ func (n *notingReader) Read(b []byte) (int, error) {
 	return got, err
 }
 
-// param is a parameter of the query; empty values count as absent, of several the
-// first counts.
+// param returns a query parameter. Empty values count as absent. Of several values the first counts.
 func (r *request) param(name string) (string, bool) {
 	for _, v := range r.query[name] {
 		if v != "" {
@@ -163,8 +161,7 @@ func (r *request) param(name string) (string, bool) {
 	return "", false
 }
 
-// read takes the whole body; a refusal is in the reply. Without a length it is
-// empty if it is optional.
+// read reads the whole body, or returns the reply that refuses it. An optional body without a length counts as empty.
 func (r *request) read(optional bool) ([]byte, *reply) {
 	switch {
 	case r.length < 0 && optional:
@@ -178,7 +175,7 @@ func (r *request) read(optional bool) ([]byte, *reply) {
 		return nil, badRequest("The connection has ended")
 	}
 	r.listen()
-	body, err := io.ReadAll(r.body) // grows with what comes, not with what was announced
+	body, err := io.ReadAll(r.body) // allocates for what arrives, not for what was announced
 	if err != nil || int64(len(body)) != r.length {
 		return nil, badRequest(fmt.Sprintf("Content-Length is %d, and only %d bytes of the body arrived", r.length, len(body)))
 	}
@@ -220,7 +217,7 @@ func inJSON(code int, body []byte) *reply {
 	return &reply{code: code, kind: "application/json", body: body}
 }
 
-// inText answers with a sentence, under the content type that clients know.
+// inText answers with a sentence, using Patroni's content type.
 func inText(code int, text string) *reply {
 	return &reply{code: code, kind: "text/html", body: []byte(text)}
 }
@@ -236,7 +233,7 @@ func badRequest(cause string) *reply {
 	return errorPage(http.StatusBadRequest, http.StatusText(http.StatusBadRequest), cause).because(printable(cause))
 }
 
-// printable has spaces for all that a header can't hold.
+// printable replaces the characters that a header can't hold with spaces.
 func printable(text string) string {
 	return strings.Map(func(c rune) rune {
 		if c < ' ' || c > '~' {
@@ -271,7 +268,7 @@ func explanation(code int) string {
 	case http.StatusBadRequest:
 		return "The request is not valid HTTP"
 	case http.StatusConflict:
-		return "Somebody else changed it at the same time"
+		return "Another client changed it at the same time"
 	case http.StatusRequestHeaderFieldsTooLarge:
 		return "The request's head is longer than " + strconv.Itoa(maxHead) + " bytes"
 	case http.StatusLengthRequired:
@@ -281,7 +278,7 @@ func explanation(code int) string {
 	case http.StatusNotImplemented:
 		return "Server does not support this operation" // clients look for these words
 	case http.StatusBadGateway:
-		return "What was asked for is not there, or the change was not taken"
+		return "The resource does not exist, or the change was not applied"
 	case http.StatusServiceUnavailable:
 		return "It can't be done at the moment"
 	default:
@@ -322,9 +319,8 @@ func (r *reply) encode(server string, now time.Time, extra []config.Header) []by
 // unread reports whether the client may still be sending.
 func (r *request) unread() bool { return r == nil || r.streams || r.length > 0 }
 
-// hangUp says that the reply is complete: TLS clients take an end without a word for
-// an attack. What a client still sends is taken for a moment, because closing with
-// unread bytes destroys the reply on its way.
+// hangUp closes the sending side, because TLS clients treat an end without close_notify as an attack. It then briefly
+// reads what the client still sends, because closing with unread data resets the connection and destroys the reply.
 func hangUp(conn net.Conn, unread bool) {
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil || !unread {
@@ -335,9 +331,9 @@ func hangUp(conn net.Conn, unread bool) {
 	}
 }
 
-// wasSilence reports whether reading ended because the client said nothing, or
-// nothing more: there is nobody to answer.
-func wasSilence(err error) bool {
+// clientIsGone reports whether reading ended because the client closed the connection or timed out. No answer is needed
+// then.
+func clientIsGone(err error) bool {
 	var timeout net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || (errors.As(err, &timeout) && timeout.Timeout())
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// writeArchive tells what this member has yet to put into the WAL archive, whatever its role.
+// writeArchive writes the metrics about this member's unarchived WAL, in any role.
 func writeArchive(p *Page, a events.Archiving, now time.Time) {
 	var age time.Duration
 	if a.Waiting > 0 {
 		age = max(now.Sub(time.Unix(a.Since, 0)), 0).Truncate(time.Second)
 	}
-	p.Add(Gauge, "regent_archive_backlog_files", "WAL files that this member has yet to archive, also as a former primary.",
+	p.Add(Gauge, "regent_archive_backlog_files", "WAL files that this member still has to archive, including those from when it was the primary.",
 		Whole(uint64(max(a.Waiting, 0))))
 	p.Add(Gauge, "regent_archive_backlog_seconds", "How long the oldest of these files has waited.", Seconds(age))
 	p.Add(Gauge, "regent_archive_failing", "Value is 1 if this member can't archive a WAL file, 0 otherwise.", Flag(a.Failing != ""))

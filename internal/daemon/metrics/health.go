@@ -2,13 +2,13 @@ package metrics
 
 import "github.com/pgregent/regent/internal/health"
 
-// WriteHealth tells this member's assessment of the cluster.
+// WriteHealth writes this member's assessment of the cluster.
 func WriteHealth(p *Page, a health.Assessment) {
 	p.Add(Gauge, "regent_cluster_health", "Severity of the cluster's worst problem: 0 none, 1 note, 2 warning, 3 critical.",
 		Whole(uint32(a.Severity)))
 	p.Add(Gauge, "regent_cluster_writable", "Value is 1 if clients are known to be able to write, 0 otherwise.",
 		Flag(a.Writable == health.Yes))
-	p.Add(Gauge, "regent_cluster_has_successor", "Value is 1 if a member is known to take over if the leader dies, 0 otherwise.",
+	p.Add(Gauge, "regent_cluster_has_successor", "Value is 1 if a member is known to be ready to take over when the leader fails, 0 otherwise.",
 		Flag(a.Failover.Successor != ""))
 	const problem = "regent_cluster_problem"
 	p.Family(Gauge, problem, "Value is 1 for each problem of the cluster, by code, severity and member.")

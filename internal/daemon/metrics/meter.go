@@ -46,7 +46,7 @@ func tripBounds() []time.Duration {
 	}
 }
 
-// Stepped takes in what the loop came to, and how long after the fact had arrived.
+// Stepped records the state after a step of the loop, and the time since the event arrived.
 func (m *Meter) Stepped(s *fsm.State, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,21 +81,21 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 	pg := s.Postgres.State
 	p.Add(Gauge, "regent_apply_delay_seconds", "recovery_min_apply_delay of a delayed replica, 0 otherwise.", Seconds(pg.ApplyDelay))
 	p.Add(Gauge, "regent_replay_delayed", "Value is 1 if replay waits for that delay to pass, 0 otherwise.", Flag(pg.ReplayDelayed))
-	p.Add(Gauge, "regent_postgres_stalled", "Value is 1 if a volume of PostgreSQL hangs or it takes no new session, 0 otherwise.",
+	p.Add(Gauge, "regent_postgres_stalled", "Value is 1 if a volume of PostgreSQL hangs or PostgreSQL accepts no new session, 0 otherwise.",
 		Flag(s.Stall.Cause != "" && s.Stall.Cause != events.StallFull))
 	p.Add(Gauge, "regent_connections_full", "Value is 1 if max_connections is used up, 0 otherwise.", Flag(s.Stall.Cause == events.StallFull))
-	p.Add(Counter, "regent_defects_total", "Transitions that the state machine refused; anything but 0 is a defect worth a report.",
+	p.Add(Counter, "regent_defects_total", "Transitions that the state machine refused; any value but 0 is a bug, please report it.",
 		Whole(uint64(s.Defects)))
 	p.Add(Gauge, "regent_goroutines", "Goroutines of the agent.", Whole(uint64(runtime.NumGoroutine())))
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p.Add(Gauge, "regent_last_failover_outage_seconds",
-		"From the last write on the former primary to the first on this one; without writers, the time in which none was possible. "+
-			"0 if no change is known.", Seconds(m.outage.last))
+		"Time from the last write on the former primary to the first on the new one; without writers, how long writes were impossible. "+
+			"0 if no change of primary is known.", Seconds(m.outage.last))
 	p.Add(Counter, "regent_primary_changes_total", "Changes of primary that this member saw since it started.", Whole(m.outage.changes))
 	const decisions = "regent_decision_seconds"
-	p.Family(histogram, decisions, "Time from a fact's arrival until it was journaled, decided upon and acted upon.")
+	p.Family(histogram, decisions, "Time from an event's arrival until it was journaled, decided and acted on.")
 	m.decisions.write(p, decisions)
 	m.writeTrips(p)
 }
@@ -108,7 +108,7 @@ func (m *Meter) writeJournal(p *Page, s *fsm.State) {
 	st := m.journal.Stats()
 	p.Add(Gauge, "regent_journal_bytes", "Size of the journal on disk.", Whole(uint64(max(st.Bytes, 0))))
 	p.Add(Counter, "regent_journal_records_total", "Number of the journal's last record.", Whole(st.Records))
-	p.Add(Gauge, "regent_journal_epoch", "Epoch of the journal; one more after each gap in it.", Whole(st.Epoch))
+	p.Add(Gauge, "regent_journal_epoch", "Epoch of the journal, which increases after each gap.", Whole(st.Epoch))
 }
 
 func (m *Meter) writeTrips(p *Page) {
@@ -116,7 +116,7 @@ func (m *Meter) writeTrips(p *Page) {
 		return
 	}
 	const name = "regent_store_round_trip_seconds"
-	p.Family(histogram, name, "Calls to the store by operation and by how they ended (done, refused, unavailable, unknown).")
+	p.Family(histogram, name, "Calls to the store by operation and outcome (done, refused, unavailable, unknown).")
 	for _, t := range slices.SortedFunc(maps.Keys(m.trips), func(a, b trip) int {
 		return cmp.Or(cmp.Compare(a.op, b.op), cmp.Compare(a.class, b.class))
 	}) {

@@ -7,18 +7,19 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// outage follows which primary this member sees at work, and measures the gap between two.
+// outage tracks which primary this member sees working, and measures the gap between two primaries.
 type outage struct {
-	primary events.NodeName // seen last
-	at      events.Instant  // when
+	primary events.NodeName // the primary that was seen last
+	at      events.Instant  // when it was seen last
 	last    time.Duration   // gap at the last change of primary
 	changes uint64
 }
 
-// see takes in a state. The new primary measures the outage, and publishes it. Until then, and where that is a Patroni, it is the
-// time between this member's last sight of one and its first of the other.
+// see updates the tracker from a state. The new primary measures the outage and publishes it. Until it has, or if it
+// runs Patroni, the outage is the time between this member's last sight of the old primary and its first of the new
+// one.
 func (o *outage) see(s *fsm.State) {
-	primary, ok := atWork(s)
+	primary, ok := workingPrimary(s)
 	if !ok {
 		return
 	}
@@ -32,9 +33,8 @@ func (o *outage) see(s *fsm.State) {
 	o.primary, o.at = primary, s.Now
 }
 
-// atWork is the primary that this member sees at work: itself, or the one whose changes
-// it receives.
-func atWork(s *fsm.State) (events.NodeName, bool) {
+// workingPrimary returns the primary that this member sees working: itself, or the one that it streams from.
+func workingPrimary(s *fsm.State) (events.NodeName, bool) {
 	pg := s.Postgres.State
 	leader := s.Store.View.Leader
 	switch {
@@ -43,7 +43,7 @@ func atWork(s *fsm.State) (events.NodeName, bool) {
 	case s.Phase == fsm.Leading && !pg.InRecovery && s.Leads(s.Now), s.Phase == fsm.Relaying:
 		return s.Self, true
 	case s.Phase == fsm.Following && pg.Streaming && s.Store.Known && leader.Locked() && leader.Name != s.Self:
-		// What it publishes of itself comes sooner than the end of a stream that carries nothing.
+		// The leader's member key shows a stop sooner than an idle stream does.
 		m, known := s.Store.View.Member(leader.Name)
 		return leader.Name, !known || m.State == "running"
 	}

@@ -36,9 +36,8 @@ func NewPage(labels ...Label) *Page { return &Page{labels: join(labels)} }
 // Bytes is the page so far.
 func (p *Page) Bytes() []byte { return []byte(p.out.String()) }
 
-// Add writes a family of one sample. The value is text, because Patroni has numbers that
-// no formatting of a float gives (030004), and positions would lose digits as floats.
-// Notes become comment lines between help and type.
+// Add writes a family with one sample. The value is a string, because Patroni has values that no float format produces
+// (030004), and LSNs would lose digits as floats. Notes become comment lines between HELP and TYPE.
 func (p *Page) Add(kind Kind, name, help, value string, notes ...string) {
 	p.Family(kind, name, help, notes...)
 	p.Sample(name, value)
@@ -53,8 +52,7 @@ func (p *Page) Family(kind Kind, name, help string, notes ...string) {
 	p.out.WriteString("# TYPE " + name + " " + string(kind) + "\n")
 }
 
-// Sample writes one value. A blank at the end of the name stays, as one version of Patroni
-// had it.
+// Sample writes one value. It keeps a trailing space in the name, which one version of Patroni has.
 func (p *Page) Sample(name, value string, labels ...Label) {
 	all := p.labels
 	if own := join(labels); own != "" {
@@ -87,8 +85,7 @@ func Flag(b bool) string {
 // Seconds prints a duration.
 func Seconds(d time.Duration) string { return Float(d.Seconds()) }
 
-// Float prints a number without losing digits, and never in exponent form, which people
-// read badly.
+// Float formats a number without losing digits, and without an exponent.
 func Float(f float64) string {
 	switch {
 	case math.IsInf(f, 1):

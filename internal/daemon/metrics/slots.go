@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/internal/health/slots"
 )
 
-// writeSlots tells of this member's replication slots, and of the cluster's consumers that have missed changes.
+// writeSlots writes the metrics about this member's replication slots, and about consumers that have missed changes.
 func writeSlots(p *Page, o slots.Overview) {
 	each := func(name, help string, value func(slots.Slot) *uint64) {
 		known := slices.DeleteFunc(slices.Clone(o.Slots), func(s slots.Slot) bool { return value(s) == nil })

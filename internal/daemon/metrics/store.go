@@ -8,8 +8,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Store returns the store with its round trips counted. Watches are not: they ask once and
-// are told ever after.
+// Store wraps the store to measure its round trips. Watches are not measured, because they are streams.
 func (m *Meter) Store(s dcs.Store) dcs.Store { return &metered{Store: s, m: m} }
 
 // metered is the store that the agent gets.
@@ -18,7 +17,7 @@ type metered struct {
 	m *Meter
 }
 
-// trip is what round trips are told apart by.
+// trip holds the labels of a round trip.
 type trip struct {
 	op    string
 	class events.Class

@@ -8,15 +8,15 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// board is where a sidecar and its links to the members leave word for each other. Links never wait for PgBouncer.
+// board is the state that a sidecar shares with its links to the members, so that links never wait for PgBouncer.
 type board struct {
 	mu      sync.Mutex
 	notices map[string]notice // of the members that answer, by address
-	// deposed are members that went on saying that they serve, on that timeline, when another did on a later one.
+	// deposed holds the members that still claimed to serve on this timeline while another member served on a later one.
 	deposed map[events.NodeName]events.Timeline
-	news    bell
+	news    changeSignal
 	report  report
-	amended bell
+	amended changeSignal
 }
 
 func newBoard(r report) *board {
@@ -49,9 +49,9 @@ func (b *board) lost(address string) {
 	}
 }
 
-// situation is what the notices come to.
+// situation summarizes the members' notices.
 type situation struct {
-	leader  *notice // nil: nobody says that it serves, or two do alike
+	leader  *notice // nil if no member claims to serve, or two do on the same timeline
 	hold    string
 	members []string
 }
@@ -73,7 +73,7 @@ func (b *board) read() (s situation, news <-chan struct{}) {
 	}
 	for _, n := range b.notices {
 		s.hold = max(s.hold, n.Hold)
-		// A member that is called under two addresses is heard sooner on one of them.
+		// A member that is linked under two addresses may report on one of them first.
 		doubt = doubt || s.leader != nil && n.Name == s.leader.Name && !n.Serves
 	}
 	if doubt {
@@ -97,7 +97,7 @@ func (b *board) reported() (report, <-chan struct{}) {
 	return b.report, b.amended.rung()
 }
 
-// origin is an address of a REST API without its path; empty if it is none.
+// origin returns the address of a REST API without its path, or "" if it is invalid.
 func origin(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {

@@ -17,10 +17,11 @@ import (
 // commandWithin bounds a command that PgBouncer answers at once.
 const commandWithin = 2 * time.Second
 
-// everyDatabase is PgBouncer's name for those without a line of their own. They can't be paused but with all others.
+// everyDatabase is PgBouncer's name for the databases without a line of their own. They can only be paused together
+// with all others.
 const everyDatabase = "*"
 
-// login says how to get into an admin console.
+// login holds the address and credentials of an admin console.
 type login struct {
 	Host               string
 	Port               int
@@ -29,7 +30,7 @@ type login struct {
 
 func (l login) String() string { return l.Host + ":" + strconv.Itoa(l.Port) }
 
-// console is a connection to an admin console, made when it is needed. It is for one goroutine.
+// console is a connection to an admin console, opened on demand. It is not safe for concurrent use.
 type console struct {
 	login login
 	conn  *pgconn.PgConn
@@ -51,7 +52,7 @@ func (c *console) connect(ctx context.Context) error {
 
 func (c *console) close() {
 	if c.conn != nil {
-		_ = c.conn.Conn().Close() // without a farewell, which one that hangs would not take
+		_ = c.conn.Conn().Close() // without a Terminate message, which a hanging PgBouncer would not read
 		c.conn = nil
 	}
 }
@@ -65,7 +66,8 @@ func (c *console) await(ctx context.Context, command string) ([]map[string]strin
 	}
 	results, err := c.exchange(ctx, command)
 	if err != nil {
-		// After a refusal the connection is kept: a RELOAD that stopped above admin_users lets nobody log in again.
+		// Keep the connection after an error response. If a RELOAD stopped parsing before admin_users, no new login is
+		// possible.
 		if !says(err, "") || ctx.Err() != nil {
 			c.close()
 		}
@@ -74,8 +76,8 @@ func (c *console) await(ctx context.Context, command string) ([]map[string]strin
 	return results, nil
 }
 
-// exchange speaks the protocol itself, because pgconn follows a timeout with a cancel request. That comes whenever it
-// comes, and makes PgBouncer resume.
+// exchange speaks the protocol itself, because pgconn sends a cancel request after a timeout. That request arrives at
+// an unpredictable time, and makes PgBouncer resume.
 func (c *console) exchange(ctx context.Context, command string) (rows []map[string]string, err error) {
 	wire, socket := c.conn.Frontend(), c.conn.Conn()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
@@ -112,8 +114,8 @@ func (c *console) exchange(ctx context.Context, command string) (rows []map[stri
 	}
 }
 
-// run is await for commands that take no time, and may be given twice: the connection may be one to a PgBouncer that
-// has been restarted since.
+// run is await for quick commands that are safe to repeat. It retries once, because PgBouncer may have been restarted
+// since the connection was opened.
 func (c *console) run(ctx context.Context, command string) ([]map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandWithin)
 	defer cancel()
@@ -145,7 +147,7 @@ func (c *console) resume(ctx context.Context, databases []string) error {
 	return nil
 }
 
-// on is a command for one database.
+// on returns a command for one database.
 func on(command, database string) string {
 	if database == everyDatabase {
 		return command
@@ -153,7 +155,7 @@ func on(command, database string) string {
 	return command + ` "` + strings.ReplaceAll(database, `"`, `""`) + `"`
 }
 
-// says reports whether PgBouncer has refused with these words. It has one code for all its errors.
+// says reports whether err is a PgBouncer error that contains these words. PgBouncer uses one code for all its errors.
 func says(err error, words string) bool {
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && strings.Contains(refusal.Message, words)

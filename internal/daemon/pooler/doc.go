@@ -1,13 +1,15 @@
-// Package pooler makes PgBouncer follow the primary, and hold its clients while that changes by plan.
+// Package pooler makes PgBouncer follow the primary, and pauses its clients during a planned change of the primary.
 //
 //	agent ── Hub ◀── POST /pooler, kept open ── sidecar ──▶ the included file, the admin console
-//	  notices: I lead, I don't, hold! ──▶          │
-//	  ◀── reports: held                            └──▶ guard, a process for the time of a pause
+//	          notices: serving, not serving, hold ──▶ │
+//	          ◀── reports: held                       └──▶ watchdog process, for the time of a pause
 //
-// A sidecar runs beside each PgBouncer and calls every member. So it needs no port and no access to the store, and
-// members need no list of poolers. It pauses when the leader asks, and resumes when a member says that it leads
-// and serves, or at its time limit. PgBouncer has no such limit of its own: a note on disk hands a pause to the next
-// sidecar, and the guard ends it if none comes.
+// A sidecar runs beside each PgBouncer and connects to every member. It therefore needs no port and no access to the
+// store, and members need no list of poolers. It pauses the pools when the leader asks. It resumes them when a member
+// reports that it is the leader and serves, or at a time limit.
 //
-// Nothing here decides who leads, and only a planned stop ever waits for it, for a bounded time.
+// PgBouncer has no such limit of its own. A note on disk passes a pause on to the next sidecar. If no sidecar starts, a
+// watchdog process (the "guard") resumes the pools.
+//
+// This package never decides who leads. Only a planned stop waits for it, and only for a limited time.
 package pooler

@@ -13,15 +13,15 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// heading marks the file as one that may be written over.
+// heading marks the file as Regent's, so that it may be overwritten.
 const heading = "; Written by Regent, from regent.pgbouncer. Include it below [databases].\n"
 
 var hostForm = regexp.MustCompile(`^[\w.:%-]+$`)
 
-// render is the included file for a leader.
+// render returns the content of the included file for a leader.
 func render(databases []config.PooledDatabase, to *notice) (string, error) {
 	if !hostForm.MatchString(to.Host) || to.Port <= 0 {
-		return "", fmt.Errorf("point the pools to %s: %q, port %d, is no address", to.Name, to.Host, to.Port)
+		return "", fmt.Errorf("point the pools to %s: %q, port %d, is not a valid address", to.Name, to.Host, to.Port)
 	}
 	text := heading
 	for _, d := range databases {
@@ -30,7 +30,8 @@ func render(databases []config.PooledDatabase, to *notice) (string, error) {
 	return text, nil
 }
 
-// Prepare sees that the included file is there, since PgBouncer doesn't start without it, and is nobody else's.
+// Prepare creates the included file if it is missing, because PgBouncer doesn't start without it. It fails if Regent
+// didn't write the existing file.
 func Prepare(path string) error {
 	have, err := readOwn(path)
 	if err != nil || have != "" {
@@ -39,7 +40,7 @@ func Prepare(path string) error {
 	return replace(path, heading)
 }
 
-// readOwn returns nothing for a file that is missing.
+// readOwn reads a file that Regent has written. It returns "" if the file is missing.
 func readOwn(path string) (string, error) {
 	have, err := os.ReadFile(path)
 	switch {
@@ -58,7 +59,7 @@ func replace(path, text string) error {
 	err := atomicfile.Write(path, []byte(text), 0o644)
 	var failed *fs.PathError
 	if errors.As(err, &failed) && failed.Op == "open" && failed.Path != filepath.Dir(path) { // the temporary file
-		return fmt.Errorf("write %s: %w: its directory must be this user's to write", path, failed.Err)
+		return fmt.Errorf("write %s: %w: this user must be able to write to its directory", path, failed.Err)
 	}
 	return err
 }

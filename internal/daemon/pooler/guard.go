@@ -17,18 +17,21 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 )
 
-// SeeThrough is how long a process that ends stays for a change under way: its own hand-over, for one.
+// SeeThrough is how long a process that is shutting down waits for a running switchover to finish, such as the one that
+// its own shutdown causes.
 const SeeThrough = 5 * time.Second
 
 const (
-	// guardAfter lets a sidecar that lives go first.
-	guardAfter = 500 * time.Millisecond
-	guardLooks = 100 * time.Millisecond
-	// guardTries is how long a guard calls a PgBouncer that doesn't answer. The note stays for the next sidecar.
+	// guardAfter delays the watchdog, so that a live sidecar resumes the pools first.
+	guardAfter     = 500 * time.Millisecond
+	guardPollEvery = 100 * time.Millisecond
+	// guardTries is how long the watchdog retries a PgBouncer that doesn't answer. After that the note stays for the next
+	// sidecar.
 	guardTries = 10 * time.Minute
 )
 
-// note is on disk from before pools are paused until they are resumed. It tells them from those that an operator paused.
+// note is written to disk before pools are paused, and removed when they are resumed. It distinguishes them from pools
+// that an operator has paused.
 type note struct {
 	Databases []string       `json:"databases"`
 	Boot      string         `json:"boot"`
@@ -43,7 +46,7 @@ func (n *note) write(path string) error {
 	return replace(path, string(text))
 }
 
-// readNote returns nil when there is none. No pause outlives the boot in which it began.
+// readNote returns nil if there is no note, or if it is from before the last boot.
 func readNote(path string) (*note, error) {
 	var n note
 	text, err := os.ReadFile(path)
@@ -66,23 +69,25 @@ func removeNote(path string) error {
 	return nil
 }
 
-// orders are what a guard is told, on its standard input because of the password.
+// orders are the watchdog's parameters. They are passed on standard input, because they contain the password.
 type orders struct {
 	Login login
 	Path  string
 	Note  note
 }
 
-// Guard resumes the pools of one pause when its time is over, and returns as soon as somebody else has. It is all
-// that the process of Options.Guard does, with its standard input and output. When asked is closed it is to end, as
-// the sidecar probably is: that gets SeeThrough, then the pools are resumed.
+// Guard is the sidecar's watchdog, and the main function of the process that Options.Guard prepares. It resumes the
+// pools of one pause when the time limit has passed, and returns early if the sidecar has resumed them.
+//
+// Closing asked requests a shutdown, which the sidecar has probably been asked for too. Guard then waits for
+// SeeThrough, and resumes the pools.
 func Guard(ctx context.Context, in io.Reader, ready io.Writer, asked <-chan struct{}) error {
 	var o orders
 	if err := json.NewDecoder(in).Decode(&o); err != nil {
-		return fmt.Errorf("read the guard's orders: %w", err)
+		return fmt.Errorf("read the watchdog's parameters: %w", err)
 	}
 	if _, err := io.WriteString(ready, "\n"); err != nil {
-		return fmt.Errorf("answer the steward: %w", err)
+		return fmt.Errorf("answer the sidecar: %w", err)
 	}
 	c := console{login: o.Login}
 	defer c.close()
@@ -92,7 +97,7 @@ func Guard(ctx context.Context, in io.Reader, ready io.Writer, asked <-chan stru
 			return ctx.Err()
 		case <-asked:
 			limit, tries, asked = min(limit, mono.Now().Add(SeeThrough)), guardAfter, nil
-		case <-time.After(guardLooks):
+		case <-time.After(guardPollEvery):
 		}
 		n, err := readNote(o.Path)
 		if err != nil {
@@ -111,8 +116,9 @@ func Guard(ctx context.Context, in io.Reader, ready io.Writer, asked <-chan stru
 	}
 }
 
-// postGuard returns when the guard has its orders. In a session of its own, no signal to the sidecar's group ends it.
-func postGuard(ctx context.Context, cmd *exec.Cmd, o orders) error {
+// startGuard starts the watchdog, and returns when that has read its orders. The watchdog runs in its own session, so a
+// signal to the sidecar's process group doesn't end it.
+func startGuard(ctx context.Context, cmd *exec.Cmd, o orders) error {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -134,5 +140,5 @@ func postGuard(ctx context.Context, cmd *exec.Cmd, o orders) error {
 
 func dismiss(guard *exec.Cmd) {
 	_ = guard.Process.Kill() // it may have ended by itself
-	_ = guard.Wait()         // which tells of that kill
+	_ = guard.Wait()         // it only reports the kill
 }

@@ -17,7 +17,7 @@ import (
 
 const (
 	maxSidecars = 256 // half of the REST API's connections
-	// answerWithin is what a sidecar gets beyond its drain time.
+	// answerWithin is how long a sidecar may take in addition to its drain time.
 	answerWithin = time.Second
 )
 
@@ -27,7 +27,7 @@ type Member interface {
 	Changed() <-chan struct{}
 }
 
-// Hub is an agent's side: it tells the sidecars that have called what its member is.
+// Hub is the agent's side of the protocol. It sends the member's state to the connected sidecars.
 type Hub struct {
 	log   *slog.Logger
 	open  context.Context
@@ -36,7 +36,7 @@ type Hub struct {
 	mu       sync.Mutex // guards the rest
 	sidecars map[*report]struct{}
 	hold     string
-	changed  bell
+	changed  changeSignal
 }
 
 // NewHub returns a hub, which has to be closed.
@@ -56,14 +56,14 @@ func (h *Hub) change(f func()) {
 	h.changed.ring()
 }
 
-// Full reports that no more sidecars should be let in.
+// Full reports whether the limit of sidecars has been reached.
 func (h *Hub) Full() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.sidecars) >= maxSidecars
 }
 
-// Poolers says "ok" of each pooler whose sidecar is connected, or what is wrong with it.
+// Poolers returns "ok" or the current problem for each pooler whose sidecar is connected.
 func (h *Hub) Poolers() map[string]string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -76,13 +76,13 @@ func (h *Hub) Poolers() map[string]string {
 	return all
 }
 
-// Serve talks to one sidecar until it goes or the hub is closed, and closes conn.
+// Serve talks to one sidecar until that disconnects or the hub is closed. It closes conn.
 func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 	last := &report{}
 	h.change(func() { h.sidecars[last] = struct{}{} })
 	defer h.change(func() { delete(h.sidecars, last) })
 	ctx, end := context.WithCancel(h.open)
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing is left to be said on it
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // there is nothing left to send
 	var telling sync.WaitGroup
 	defer telling.Wait()
 	defer end()
@@ -95,7 +95,7 @@ func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 			h.change(func() { *last = r })
 		}
 	})
-	h.log.Debug("a pooler has gone", "pooler", last.Name, "err", err)
+	h.log.Debug("a pooler has disconnected", "pooler", last.Name, "err", err)
 }
 
 func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
@@ -137,8 +137,8 @@ func noticeOf(s *fsm.State, hold string) notice {
 	return n
 }
 
-// Hold has the pools paused, and returns when no transaction is left in them, when their sidecars have had their
-// time, or when ctx ends. Nothing takes it back: pools are resumed when a member serves.
+// Hold asks the sidecars to pause their pools. It returns when no transaction is left in them, when the sidecars have
+// timed out, or when ctx ends. There is no call to undo it: the pools are resumed when a member serves.
 func (h *Hub) Hold(ctx context.Context) {
 	id, began := rand.Text(), time.Now()
 	h.change(func() { h.hold = id })
@@ -147,11 +147,11 @@ func (h *Hub) Hold(ctx context.Context) {
 		for r := range h.sidecars {
 			switch {
 			case r.Held != id:
-				h.log.Warn("a pooler is not waited for any longer; its clients may see errors", "pooler", r.Name)
+				h.log.Warn("a pooler did not pause in time; its clients may see errors", "pooler", r.Name)
 			case r.Trouble != "":
 				h.log.Warn("clients of a pooler may see errors", "pooler", r.Name, "err", r.Trouble)
 			default:
-				h.log.Info("a pooler holds its clients", "pooler", r.Name, "took", time.Since(began))
+				h.log.Info("a pooler has paused its clients", "pooler", r.Name, "took", time.Since(began))
 			}
 		}
 	})
@@ -170,7 +170,7 @@ func (h *Hub) Hold(ctx context.Context) {
 	}
 }
 
-// awaited is how long the slowest sidecar may take that has yet to answer; 0: all have.
+// awaited returns the longest timeout of the sidecars that have not answered yet, or 0 if all have.
 func (h *Hub) awaited(id string) (timeout time.Duration, changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

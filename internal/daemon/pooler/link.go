@@ -14,11 +14,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// callAgain is short: an agent that has just begun may be asked for a switchover at once.
-const callAgain = 100 * time.Millisecond
+// reconnectAfter is short, because an agent that has just started may be asked for a switchover at once.
+const reconnectAfter = 100 * time.Millisecond
 
-// errTurnedAway: the member answers, and doesn't talk to this sidecar.
-var errTurnedAway = errors.New("pools follow it, but are not paused before it stops")
+// errRejected means that the member answers, but doesn't accept this sidecar's connection.
+var errRejected = errors.New("pools follow it, but are not paused before it stops")
 
 // keepLinks keeps a link to each member that the settings or another member name.
 func (s *sidecar) keepLinks(ctx context.Context) {
@@ -36,7 +36,7 @@ func (s *sidecar) keepLinks(ctx context.Context) {
 			}
 		}
 		for at, end := range links {
-			// Only a cluster that works knows who has left it.
+			// Trust the list of members only while there is a working leader.
 			if now.leader != nil && len(now.leader.Members) > 0 && !slices.Contains(wanted, at) {
 				end()
 				delete(links, at)
@@ -54,16 +54,16 @@ func (s *sidecar) link(ctx context.Context, at string) {
 	defer s.board.lost(at)
 	var warned time.Time
 	for {
-		again := callAgain
+		again := reconnectAfter
 		err := s.converse(ctx, at)
-		if !errors.Is(err, errTurnedAway) {
+		if !errors.Is(err, errRejected) {
 			s.board.lost(at)
 		} else if again = beatEvery; !s.poll(ctx, at) {
 			s.board.lost(at)
 		}
 		if ctx.Err() == nil && time.Since(warned) > 10*time.Minute {
 			warned = time.Now()
-			s.Log.Warn("the pooler has no word from a member", "member", at, "err", err)
+			s.Log.Warn("the pooler has no connection to a member", "member", at, "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -73,19 +73,19 @@ func (s *sidecar) link(ctx context.Context, at string) {
 	}
 }
 
-// converse takes a member's notices and sends it reports, until the connection ends.
+// converse receives a member's notices and sends it reports, until the connection ends.
 func (s *sidecar) converse(ctx context.Context, at string) error {
 	ctx, end := context.WithCancelCause(ctx)
 	var telling sync.WaitGroup
 	defer telling.Wait()
 	defer end(nil)
-	slow := time.AfterFunc(silentFor, func() { end(context.DeadlineExceeded) })
+	slow := time.AfterFunc(idleTimeout, func() { end(context.DeadlineExceeded) })
 	conn, err := s.call(ctx, at)
 	slow.Stop()
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing is left to be said on it
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // there is nothing left to send
 	telling.Go(func() {
 		for ctx.Err() == nil {
 			r, amended := s.board.reported()
@@ -136,10 +136,10 @@ func (s *sidecar) call(ctx context.Context, at string) (io.ReadWriteCloser, erro
 	case http.StatusForbidden:
 		why += " (see its restapi.allowlist, and ctl.certfile here)"
 	}
-	return nil, fmt.Errorf("%s: %w", why, errTurnedAway)
+	return nil, fmt.Errorf("%s: %w", why, errRejected)
 }
 
-// poll makes a notice of what every member tells everybody, and reports whether it could.
+// poll builds a notice from the member's public endpoints, and reports whether that succeeded.
 func (s *sidecar) poll(ctx context.Context, at string) bool {
 	var self struct{ Patroni struct{ Scope string } }
 	var cluster struct {
@@ -168,9 +168,9 @@ func (s *sidecar) poll(ctx context.Context, at string) bool {
 	return true
 }
 
-// get returns the status of an answer in JSON; 0: there was none.
+// get decodes a JSON answer and returns its status code, or 0 if there was no valid answer.
 func (s *sidecar) get(ctx context.Context, url string, into any) int {
-	ctx, cancel := context.WithTimeout(ctx, silentFor)
+	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

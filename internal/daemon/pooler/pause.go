@@ -14,7 +14,7 @@ import (
 // sweepAfter is how long connections to a former leader get to end by themselves.
 const sweepAfter = time.Second
 
-// names are what is paused for the databases of the settings.
+// names returns the names to pause for the configured databases.
 func (s *sidecar) names() (names []string) {
 	for _, d := range s.Databases {
 		if d.Name == everyDatabase {
@@ -25,54 +25,55 @@ func (s *sidecar) names() (names []string) {
 	return names
 }
 
-// inherit takes over the pause of a sidecar that ended, and whose guard may have ended with it.
+// inherit takes over the pause of an earlier sidecar, whose watchdog may have ended too.
 func (s *sidecar) inherit(ctx context.Context) {
 	n, err := readNote(s.notePath)
 	if err != nil {
-		s.Log.Warn("it isn't known what was paused, so all is resumed", "err", err)
+		s.Log.Warn("it is unknown which pools were paused, so all are resumed", "err", err)
 		n = &note{Databases: s.names(), Boot: mono.BootID()}
 	}
 	if s.paused = n; n != nil {
-		if err := s.vouch(ctx, n); err != nil {
-			s.Log.Warn("a pause that was taken over has no guard", "err", err)
+		if err := s.protectPause(ctx, n); err != nil {
+			s.Log.Warn("cannot start the watchdog for a pause of an earlier sidecar", "err", err)
 		}
 	}
 }
 
-// vouch sees to it that a pause will end, whatever becomes of this process. Without that none begins.
-func (s *sidecar) vouch(ctx context.Context, n *note) error {
+// protectPause writes the note and starts the watchdog, so that a pause ends even if this process dies. No pause begins
+// without that.
+func (s *sidecar) protectPause(ctx context.Context, n *note) error {
 	if err := n.write(s.notePath); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, silentFor)
+	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()
 	guard := s.Guard()
-	if err := postGuard(ctx, guard, orders{Login: s.console.login, Path: s.notePath, Note: *n}); err != nil {
-		if s.paused == nil { // else the note is all that tells the next sidecar of a pause
+	if err := startGuard(ctx, guard, orders{Login: s.console.login, Path: s.notePath, Note: *n}); err != nil {
+		if s.paused == nil { // otherwise the next sidecar needs the note to learn of the pause
 			err = errors.Join(err, removeNote(s.notePath))
 		}
-		return fmt.Errorf("start the guard of a pause: %w", err)
+		return fmt.Errorf("start the watchdog of a pause: %w", err)
 	}
 	s.paused, s.guard = n, guard
 	return nil
 }
 
-// pause makes clients wait, and returns nil when no transaction is left. Pools stay paused when some are.
+// pause makes clients wait, and returns nil when no transaction is left. The pools stay paused even if some are left.
 func (s *sidecar) pause(ctx context.Context) error {
 	if s.paused != nil {
-		return nil // one change follows another; the time limit stands
+		return nil // already paused for an earlier change; its time limit still applies
 	}
 	have, err := s.console.databases(ctx)
 	if err != nil {
 		return err
 	}
 	names := slices.DeleteFunc(s.names(), func(name string) bool { return name != everyDatabase && have[name]["paused"] != "0" })
-	if err := s.vouch(ctx, &note{Databases: names, Boot: mono.BootID(), Until: mono.Now().Add(s.PauseTimeout)}); err != nil {
+	if err := s.protectPause(ctx, &note{Databases: names, Boot: mono.BootID(), Until: mono.Now().Add(s.PauseTimeout)}); err != nil {
 		return err
 	}
 	err = s.drain(ctx, names)
 	switch {
-	case says(err, "already"): // as a whole, by an operator, who will resume it
+	case says(err, "already"): // an operator has paused all of PgBouncer, and will resume it
 		return s.forget()
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("transactions or sessions outlast drain_timeout (%s), and end with the primary", s.DrainTimeout)
@@ -84,8 +85,8 @@ func (s *sidecar) pause(ctx context.Context) error {
 	return err
 }
 
-// drain pauses the databases at the same time, since PAUSE answers only when the last transaction has ended. It gives
-// way to a new leader.
+// drain pauses the databases in parallel, because PAUSE answers only when the last transaction has ended. It stops
+// waiting when there is a new leader.
 func (s *sidecar) drain(ctx context.Context, names []string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.DrainTimeout)
 	var pausing, watching sync.WaitGroup
@@ -117,7 +118,8 @@ func (s *sidecar) resume(ctx context.Context) error {
 	if s.paused == nil {
 		return nil
 	}
-	// A PgBouncer that hung may have a PAUSE yet to read, on another connection. After an answer it has.
+	// A PgBouncer that was hanging may still have an unread PAUSE on another connection. Once it answers, it has read
+	// that.
 	if _, err := s.console.databases(ctx); err != nil {
 		return err
 	}
@@ -136,15 +138,16 @@ func (s *sidecar) forget() error {
 	return removeNote(s.notePath)
 }
 
-// sweep ends connections that hang on a former leader: to a dead host they would fill the pool until TCP gives up.
-// PgBouncer can only end all connections of a database, its clients' too, which leaves it paused.
+// sweep kills connections that hang on a former leader. If its host is dead, they would fill the pool until TCP times
+// out. PgBouncer can only kill all connections of a database, including its clients', and that leaves the database
+// paused.
 func (s *sidecar) sweep(ctx context.Context, leader *notice) error {
 	if s.sweepAt == 0 || mono.Now() < s.sweepAt {
 		return nil
 	}
 	stuck, err := s.stuck(ctx, leader)
 	if err == nil && len(stuck) > 0 {
-		err = s.vouch(ctx, &note{Databases: stuck, Boot: mono.BootID(), Until: mono.Now().Add(commandWithin)})
+		err = s.protectPause(ctx, &note{Databases: stuck, Boot: mono.BootID(), Until: mono.Now().Add(commandWithin)})
 	}
 	if err != nil {
 		return err
@@ -159,7 +162,7 @@ func (s *sidecar) sweep(ctx context.Context, leader *notice) error {
 	return s.resume(ctx)
 }
 
-// stuck are the databases that still have connections from before the last reload.
+// stuck returns the databases that still have connections from before the last reload.
 func (s *sidecar) stuck(ctx context.Context, leader *notice) (names []string, err error) {
 	have, err := s.console.databases(ctx)
 	if err != nil {

@@ -33,7 +33,7 @@ func TestAHoldIsBounded(t *testing.T) {
 		"it pauses":        {func(n notice, r *report, _ net.Conn) { r.Held = n.Hold }, time.Hour, 0},
 		"it dies":          {func(_ notice, _ *report, conn net.Conn) { _ = conn.Close() }, time.Hour, 0},
 		"it never pauses":  {func(notice, *report, net.Conn) {}, time.Hour, time.Minute + answerWithin},
-		"it falls silent":  {func(notice, *report, net.Conn) { <-time.After(time.Hour) }, time.Hour, silentFor},
+		"it falls silent":  {func(notice, *report, net.Conn) { <-time.After(time.Hour) }, time.Hour, idleTimeout},
 		"the stop hurries": {func(notice, *report, net.Conn) {}, time.Millisecond, time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,46 +10,46 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Protocol is what the connection of POST /pooler is upgraded to: lines of JSON, in both directions. Each line tells
-// the whole state of its sender, so that a new connection needs no history.
+// Protocol is what the connection of POST /pooler is upgraded to: lines of JSON, in both directions. Each line has the
+// whole state of its sender, so a new connection needs no history.
 const Protocol = "regent-pooler"
 
 const (
-	beatEvery = time.Second     // both sides repeat themselves
-	silentFor = 5 * time.Second // then the other side counts as gone
+	beatEvery   = time.Second     // both sides resend their state this often
+	idleTimeout = 5 * time.Second // after this long without a line, the other side counts as gone
 )
 
-// notice is what a member tells.
+// notice is what a member sends to a sidecar.
 type notice struct {
 	Scope string          `json:"scope"`
 	Name  events.NodeName `json:"name"`
-	// Serves: it leads, its PostgreSQL is up at Host and Port, and no stop has been decided.
+	// Serves is set if the member is the leader, its PostgreSQL is up at Host and Port, and no stop is planned.
 	Serves   bool            `json:"serves,omitempty"`
 	Host     string          `json:"host,omitempty"`
 	Port     int             `json:"port,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
-	// Hold names a planned stop that waits for the pools to be paused.
+	// Hold identifies a planned stop that waits for the pools to be paused.
 	Hold string `json:"hold,omitempty"`
 	// Members are the addresses of all members' REST APIs.
 	Members []string `json:"members,omitempty"`
 }
 
-// report is what a sidecar tells.
+// report is what a sidecar sends to the members.
 type report struct {
 	Name string `json:"name"`
-	// Drain is how long it waits for transactions to end.
+	// Drain is how long the sidecar waits for transactions to end.
 	Drain time.Duration `json:"drain"`
-	// Held is the last hold for which it has done what it could.
+	// Held is the last hold that the sidecar has finished handling.
 	Held    string `json:"held,omitempty"`
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// receive hands on each line until the connection ends, falls silent, or brings something else. It closes the
-// connection, which also ends a write that hangs.
+// receive passes each line to take, until the connection ends, times out, or delivers an invalid line. It closes the
+// connection, which also ends a hanging write.
 func receive[T any](conn io.ReadCloser, take func(T)) error {
-	hangUp := func() { _ = conn.Close() } // nothing is left to be said on it
+	hangUp := func() { _ = conn.Close() } // there is nothing left to send
 	defer hangUp()
-	silence := time.AfterFunc(silentFor, hangUp)
+	silence := time.AfterFunc(idleTimeout, hangUp)
 	defer silence.Stop()
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
@@ -57,7 +57,7 @@ func receive[T any](conn io.ReadCloser, take func(T)) error {
 		if err := json.Unmarshal(lines.Bytes(), &line); err != nil {
 			return fmt.Errorf("read a line: %w", err)
 		}
-		silence.Reset(silentFor)
+		silence.Reset(idleTimeout)
 		take(line)
 	}
 	if err := lines.Err(); err != nil {
@@ -66,17 +66,17 @@ func receive[T any](conn io.ReadCloser, take func(T)) error {
 	return io.EOF
 }
 
-// bell wakes all who wait for a change. Its owner's lock guards it.
-type bell struct{ next chan struct{} }
+// changeSignal wakes all goroutines that wait for a change. Its owner's lock guards it.
+type changeSignal struct{ next chan struct{} }
 
-func (b *bell) rung() <-chan struct{} {
+func (b *changeSignal) rung() <-chan struct{} {
 	if b.next == nil {
 		b.next = make(chan struct{})
 	}
 	return b.next
 }
 
-func (b *bell) ring() {
+func (b *changeSignal) ring() {
 	if b.next != nil {
 		close(b.next)
 		b.next = nil

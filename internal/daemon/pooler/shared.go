@@ -10,11 +10,12 @@ import (
 	"strings"
 )
 
-// errSharedPort: each connection to the console may reach another process, so a pause could not be ended for certain.
+// errSharedPort means that each connection to the console may reach a different process, so a pause could not be ended
+// reliably.
 var errSharedPort = errors.New("regent.pgbouncer.admin is a TCP port that several PgBouncer processes can share (so_reuseport): " +
 	"only one of them would follow the primary, and none is paused. List the Unix socket of each process there, as /directory:port")
 
-// reachesAll returns nil unless a process on this PgBouncer's port may have no sidecar.
+// reachesAll returns an error if a PgBouncer process on this port may have no sidecar.
 func (s *sidecar) reachesAll(ctx context.Context) error {
 	at := s.console.login
 	processes := max(listeners("/proc/net/tcp", at.Port), listeners("/proc/net/tcp6", at.Port))
@@ -32,7 +33,7 @@ func (s *sidecar) reachesAll(ctx context.Context) error {
 		}
 		return nil
 	}
-	if processes == 0 { // it is down, or in another network namespace, where its processes can't be counted
+	if processes == 0 { // PgBouncer is down, or in another network namespace, where its processes can't be counted
 		settings, err := s.console.run(ctx, "SHOW CONFIG")
 		if !slices.ContainsFunc(settings, func(row map[string]string) bool { return row["key"] == "so_reuseport" && row["value"] == "1" }) {
 			return err
@@ -44,7 +45,8 @@ func (s *sidecar) reachesAll(ctx context.Context) error {
 	return nil
 }
 
-// listeners is the largest number of sockets in one of the kernel's tables that listen on the same address with that port.
+// listeners returns the largest number of sockets that listen on one address with this port, according to a table in
+// /proc/net.
 func listeners(table string, port int) (most int) {
 	f, err := os.Open(table)
 	if err != nil {
@@ -57,7 +59,7 @@ func listeners(table string, port int) (most int) {
 	for lines.Scan(); lines.Scan(); {
 		field := strings.Fields(lines.Text())
 		if len(field) < 10 || field[3] != listening {
-			break // they come first, and connections may be many
+			break // listening sockets come first, and there may be many connections after them
 		}
 		if address, inode := field[1], field[9]; strings.HasSuffix(address, suffix) && !seen[inode] {
 			seen[inode] = true

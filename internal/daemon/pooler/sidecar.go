@@ -20,11 +20,11 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// Options are what sidecars are made of. All fields but Auth are needed.
+// Options are the sidecars' dependencies. All fields but Auth are required.
 type Options struct {
 	config.PgBouncer
 	Scope string
-	// Client calls the members, with Auth.
+	// Client connects to the members, with Auth.
 	Client *http.Client
 	Auth   config.BasicAuth
 	// Guard prepares a process that runs the function Guard.
@@ -32,8 +32,8 @@ type Options struct {
 	Log   *slog.Logger
 }
 
-// Run has a sidecar look after each admin console. When finish is closed they end as soon as nothing is paused; when
-// ctx ends they do at once, and leave a pause to the next sidecar or its guard.
+// Run runs one sidecar for each admin console. When finish is closed, they end as soon as nothing is paused. When ctx
+// ends, they end at once, and leave a pause to the next sidecar or to the watchdog.
 func Run(ctx context.Context, o Options, finish <-chan struct{}) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -48,25 +48,25 @@ func Run(ctx context.Context, o Options, finish <-chan struct{}) {
 	}
 }
 
-// sidecar looks after one PgBouncer process. What is below board belongs to run.
+// sidecar manages one PgBouncer process. Only run uses the fields after board.
 type sidecar struct {
 	Options
 	board *board
 
 	console  console
 	notePath string
-	paused   *note     // nil: nothing, by a sidecar
-	guard    *exec.Cmd // of that pause
+	paused   *note     // nil if no sidecar has paused anything
+	guard    *exec.Cmd // the watchdog of that pause
 	held     string
-	leader   events.NodeName // to which the pools point
-	loaded   string          // the file as PgBouncer is known to have it
-	sweepAt  events.Instant  // when to look for connections to the leader before; 0: there was none
+	leader   events.NodeName // the member that the pools point to
+	loaded   string          // the file content that PgBouncer is known to have loaded
+	sweepAt  events.Instant  // when to look for connections to the former leader; 0 if there was none
 	trouble  string
 }
 
 func newSidecar(o Options, at config.Address) *sidecar {
 	l := login{Host: at.Host, Port: at.Port, Username: o.Username, Password: o.Password.Reveal()}
-	host, _ := os.Hostname() // only people read it
+	host, _ := os.Hostname() // only used for display
 	o.Log = o.Log.With("pooler", l.String())
 	return &sidecar{
 		Options: o, console: console{login: l},
@@ -80,14 +80,14 @@ func (s *sidecar) run(ctx context.Context, finish <-chan struct{}) {
 	s.inherit(ctx)
 	for finishing := false; !finishing || s.paused != nil; {
 		now, news := s.board.read()
-		err := s.attend(ctx, now)
+		err := s.reconcile(ctx, now)
 		if ctx.Err() != nil {
 			return
 		}
-		s.tell(err)
+		s.publishStatus(err)
 		again := beatEvery
 		if s.paused != nil || finishing {
-			again = guardLooks
+			again = guardPollEvery
 		}
 		select {
 		case <-ctx.Done():
@@ -100,16 +100,16 @@ func (s *sidecar) run(ctx context.Context, finish <-chan struct{}) {
 	}
 }
 
-// attend does what the situation asks for. What fails is due again at the next call.
-func (s *sidecar) attend(ctx context.Context, now situation) error {
+// reconcile does what the situation requires. Whatever fails is retried at the next call.
+func (s *sidecar) reconcile(ctx context.Context, now situation) error {
 	asked := now.hold != "" && now.hold != s.held
 	if asked {
 		s.held = now.hold
 	}
 	var err error
 	switch {
-	case now.leader != nil: // then whoever asks has been deposed
-		// What can be reached is pointed to the leader even if another process can't be.
+	case now.leader != nil: // then a member that asks for a hold has been deposed
+		// Point this process to the leader even if another one can't be reached.
 		missed := s.reachesAll(ctx)
 		if err = s.point(ctx, now.leader, missed == nil); err == nil {
 			if err = s.resume(ctx); err == nil {
@@ -139,14 +139,14 @@ func (s *sidecar) attend(ctx context.Context, now situation) error {
 	return err
 }
 
-// tell passes on how things stand, to the members and, once, to the log.
-func (s *sidecar) tell(err error) {
+// publishStatus sends the sidecar's state to the members, and logs each problem once.
+func (s *sidecar) publishStatus(err error) {
 	trouble := ""
 	if err != nil {
 		trouble = err.Error()
 	}
 	if trouble != "" && trouble != s.trouble {
-		s.Log.Warn("the pools are not as they should be", "err", err)
+		s.Log.Warn("cannot manage the pools", "err", err)
 	}
 	if s.trouble = trouble; trouble == "" && s.leader == "" && s.paused == nil {
 		trouble = "no primary is known yet"
@@ -154,7 +154,8 @@ func (s *sidecar) tell(err error) {
 	s.board.amend(s.held, trouble)
 }
 
-// point returns nil when PgBouncer makes its new connections to the leader. Without all, there are other processes that don't.
+// point makes PgBouncer open its new connections to the leader. all is false if there are other PgBouncer processes
+// that no sidecar reaches.
 func (s *sidecar) point(ctx context.Context, to *notice, all bool) error {
 	want, err := render(s.Databases, to)
 	if err != nil {
@@ -162,7 +163,7 @@ func (s *sidecar) point(ctx context.Context, to *notice, all bool) error {
 	}
 	have, err := readOwn(s.File)
 	if err == nil && have != want {
-		err = replace(s.File, want) // first: one that is down will start with it
+		err = replace(s.File, want) // write it first, so that a stopped PgBouncer starts with it
 	}
 	if err != nil {
 		return err
@@ -184,8 +185,9 @@ func (s *sidecar) point(ctx context.Context, to *notice, all bool) error {
 	return nil
 }
 
-// reload goes by where the pools point afterwards, not by the answer to RELOAD. Before 1.25 that succeeds whatever PgBouncer
-// made of its files. Since then it fails for any mistake in them, although the lines before the mistake have been applied.
+// reload checks where the pools point afterwards, because the answer to RELOAD is unreliable. Before PgBouncer 1.25 it
+// succeeds even if the files are invalid. Since 1.25 it fails for any mistake, although the lines before the mistake
+// have been applied.
 func (s *sidecar) reload(ctx context.Context, to *notice) error {
 	_, failed := s.console.run(ctx, "RELOAD")
 	if failed == nil {
@@ -202,11 +204,12 @@ func (s *sidecar) reload(ctx context.Context, to *notice) error {
 	return nil
 }
 
-// probeDatabase is a name that has no line of its own. Nobody connects to it, and PgBouncer forgets it after autodb_idle_timeout.
+// probeDatabase is a database name without a line of its own. No client connects to it, and PgBouncer forgets it after
+// autodb_idle_timeout.
 const probeDatabase = "regent_probe"
 
-// verifyFallback finds out where the line for all other databases points. PgBouncer doesn't show that line, only the
-// databases that it has made of it, and RECONNECT makes one.
+// verifyFallback checks where the "*" line points. PgBouncer doesn't show that line, only the databases that it has
+// created from it. RECONNECT creates one.
 func (s *sidecar) verifyFallback(ctx context.Context, to *notice) error {
 	if !slices.Contains(s.names(), everyDatabase) {
 		return nil
@@ -221,7 +224,7 @@ func (s *sidecar) verifyFallback(ctx context.Context, to *notice) error {
 	return err
 }
 
-// verify asks PgBouncer where the databases point that have a line of their own.
+// verify checks that the databases with a line of their own point to the leader.
 func (s *sidecar) verify(ctx context.Context, to *notice) error {
 	have, err := s.console.databases(ctx)
 	if err != nil {

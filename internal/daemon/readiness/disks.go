@@ -20,7 +20,8 @@ type Disks struct {
 	latest    atomic.Pointer[[]health.Disk]
 }
 
-// Measure returns the last measurement if a file system hangs, which the agent's own probe reports. The result must not be changed.
+// Measure measures the file systems. If one hangs, it returns the previous result; the agent's stall probe reports the
+// hang. The result must not be modified.
 func (d *Disks) Measure() []health.Disk {
 	if d.measuring.CompareAndSwap(false, true) {
 		done := make(chan struct{})
@@ -43,7 +44,7 @@ func (d *Disks) Measure() []health.Disk {
 func (d *Disks) measure() (disks []health.Disk) {
 	for _, v := range d.Volumes() {
 		var fs unix.Statfs_t
-		if unix.Statfs(v.Dir, &fs) == nil && fs.Blocks > 0 { // else the directory has just gone, or the file system has no size
+		if unix.Statfs(v.Dir, &fs) == nil && fs.Blocks > 0 { // otherwise the directory was just removed, or the file system has no size
 			disks = append(disks, health.Disk{
 				Dir: v.Dir, Free: int64(fs.Bavail) * int64(fs.Frsize), Size: int64(fs.Blocks) * int64(fs.Frsize),
 				NoInodes: fs.Files > 0 && fs.Ffree == 0, ReadOnly: fs.Flags&unix.ST_RDONLY != 0,

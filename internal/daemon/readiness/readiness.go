@@ -1,6 +1,6 @@
-// Package readiness regularly checks that this member could lead and be followed, so that a problem is found before a failover
-// finds it. It decides when to check and what is certain enough to report; pgmgr makes the checks. It changes nothing, and no
-// decision of the agent rests on it.
+// Package readiness regularly checks that this member could become the primary and be followed, so that problems are
+// found before a failover. It decides when to check, and what is certain enough to report. Package pgmgr makes the
+// checks. They change nothing, and no decision of the agent depends on them.
 package readiness
 
 import (
@@ -21,15 +21,16 @@ import (
 const (
 	// settle is how long nothing must have changed before a check, and how long a flaw must last to be reported.
 	settle = 2 * time.Second
-	// idlePoll is how often a change is looked for while no check is near.
+	// idlePoll is how often the checker looks for changes while no check is due soon.
 	idlePoll = 5 * time.Second
-	// every is the time between checks, and again that while something is wrong.
+	// every is the time between checks. again applies instead while something is wrong.
 	every = 5 * time.Minute
 	again = 15 * time.Second
-	// doubtFor, plus the ttl, is how long a check must have been impossible to be reported. A member that has died is listed as
-	// running until its lease ends.
+	// doubtFor, plus the ttl, is how long a check must have been impossible before that is reported. The ttl is added
+	// because a dead member is listed as running until its lease expires.
 	doubtFor = time.Minute
-	// checkTimeout bounds one check. After it comes a pause of at least rest times what it took, for servers with many databases.
+	// checkTimeout limits one check. The pause after a check is at least rest times its duration, which matters for
+	// servers with many databases.
 	checkTimeout = 2 * time.Minute
 	rest         = 10
 	// grace is how long Run waits for a check that was cancelled.
@@ -68,7 +69,8 @@ func New(pg Postgres, snapshot func() *fsm.State, log *slog.Logger) *Checker {
 // Latest is the result of the last check. It never blocks; the findings must not be changed.
 func (c *Checker) Latest() health.Readiness { return *c.latest.Load() }
 
-// Run checks until ctx ends. A file operation on a volume that hangs can't be cancelled: it is left behind, so that the agent can end.
+// Run checks until ctx ends. A file operation on a hanging volume can't be cancelled, so Run abandons it to let the
+// agent end.
 func (c *Checker) Run(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
@@ -107,7 +109,8 @@ func (c *Checker) loop(ctx context.Context) {
 	}
 }
 
-// situation changes whenever a check could have another result for a known reason. Empty: this is no time for one.
+// situation returns a fingerprint that changes whenever a check is expected to have a different result. It returns ""
+// if no check is possible now.
 func (c *Checker) situation(s *fsm.State) string {
 	if s == nil || !s.Postgres.State.Running || !s.Postgres.State.Ready || s.Shutdown != "" ||
 		!slices.Contains([]fsm.Phase{fsm.Leading, fsm.Following, fsm.Relaying, fsm.Rejoining, fsm.Racing}, s.Phase) {
@@ -134,7 +137,8 @@ func peersOf(s *fsm.State) (peers []pgmgr.Peer) {
 	return peers
 }
 
-// suspend keeps what was found, since it may be why PostgreSQL is down. That a stopped server can't be checked is no finding.
+// suspend keeps the findings while no check is possible, because they may explain why PostgreSQL is down. It drops
+// those that only say that something could not be checked.
 func (c *Checker) suspend() {
 	r := c.Latest()
 	r.Findings = slices.DeleteFunc(slices.Clone(r.Findings), func(f health.Finding) bool { return f.Code == health.NotChecked })
@@ -146,21 +150,21 @@ func (c *Checker) suspend() {
 	}
 }
 
-// check makes one, and returns the time until the next.
+// check runs one check, and returns the time until the next.
 func (c *Checker) check(ctx context.Context, s *fsm.State, situation string) time.Duration {
 	began := time.Now()
 	within, cancel := context.WithTimeout(ctx, checkTimeout)
 	flaws := c.pg.CheckReady(within, peersOf(s))
 	cancel()
 	if ctx.Err() != nil || c.situation(c.snapshot()) != situation {
-		return settle // it saw a change half done
+		return settle // something changed during the check
 	}
 	now, next := time.Now(), every
 	since := map[flawKey]time.Time{}
 	var secrets scrub.Scrubber
 	secrets.Learn(c.pg.Passwords()...)
 	var findings []health.Finding
-	open := false // something is neither known to be wrong nor to be right
+	open := false // a flaw is not confirmed yet
 
 	for _, f := range flaws {
 		key := flawKey{f.Kind, f.About}

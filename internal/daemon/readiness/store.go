@@ -19,8 +19,8 @@ const (
 	serversTimeout = 5 * time.Second
 )
 
-// StoreChecker finds servers of the store that are down while a majority still works, which no request to the store shows.
-// Only the leader checks, so that the store is asked once for each cluster.
+// StoreChecker finds servers of the store that are down while a majority still works. Normal requests to the store
+// don't reveal that. Only the leader checks, so the store is asked once per cluster.
 type StoreChecker struct {
 	store    dcs.Surveyor
 	snapshot func() *fsm.State
@@ -29,7 +29,7 @@ type StoreChecker struct {
 	suspects []string
 }
 
-// NewStoreChecker returns one that has found nothing yet. For a store that doesn't tell of its servers it never will.
+// NewStoreChecker returns a checker without findings. It never finds anything if the store can't list its servers.
 func NewStoreChecker(store dcs.Store, snapshot func() *fsm.State) *StoreChecker {
 	c := &StoreChecker{snapshot: snapshot}
 	c.store, _ = store.(dcs.Surveyor)
@@ -47,7 +47,7 @@ func (c *StoreChecker) Run(ctx context.Context) {
 	}
 }
 
-// check makes one, and returns the time until the next.
+// check runs one check, and returns the time until the next.
 func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if s := c.snapshot(); s == nil || s.Phase != fsm.Leading && s.Phase != fsm.Relaying || s.Store.DownSince != 0 {
 		c.suspects = nil
@@ -58,7 +58,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	defer cancel()
 	servers, err := c.store.Servers(ctx)
 	if err != nil {
-		return serversEvery // what was found still stands
+		return serversEvery // keep the previous findings
 	}
 	var suspects []string
 	var down []health.StoreServer
@@ -76,7 +76,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	case len(suspects) > 0:
 		return settle
 	case !slices.ContainsFunc(servers, func(s dcs.Server) bool { return s.Unasked == "" }):
-		return every // the store refuses the question, and may log each refusal
+		return every // the store refuses the request, and may log each refusal
 	default:
 		return serversEvery
 	}

@@ -1,7 +1,7 @@
-// Package systemd tells the service manager how an agent is doing, by the datagrams of
-// sd_notify(3): no library, a line of text to the socket that the environment names.
+// Package systemd reports an agent's status to the service manager, with the datagrams of sd_notify(3).
 //
-// Without that socket everything here does nothing, so callers need not ask where they run.
+// If the environment names no socket, everything here does nothing, so callers need not check whether they run under
+// systemd.
 package systemd
 
 import (
@@ -16,12 +16,11 @@ import (
 // Notifier sends the service manager's notifications. The zero value sends none.
 type Notifier struct {
 	addr *net.UnixAddr
-	// Watchdog is how often the service manager wants a sign of life at the latest;
-	// zero: it wants none.
+	// Watchdog is the longest time that the service manager allows between keepalives. Zero means that it expects none.
 	Watchdog time.Duration
 }
 
-// sendWithin is the patience with a full queue: the caller is the agent's loop.
+// sendWithin is the timeout if the socket's queue is full. It is short because the caller is the agent's loop.
 const sendWithin = 5 * time.Millisecond
 
 // New reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID from the environment. A socket
@@ -42,7 +41,7 @@ func New(environ []string) (*Notifier, error) {
 	}
 	us, err := strconv.ParseInt(usec, 10, 64)
 	if err != nil || us <= 0 || us > int64(1<<62)/1000 {
-		return n, fmt.Errorf("read WATCHDOG_USEC: %q is no time", usec)
+		return n, fmt.Errorf("read WATCHDOG_USEC: %q is not a valid time", usec)
 	}
 	n.Watchdog = time.Duration(us) * time.Microsecond
 	return n, nil
@@ -60,9 +59,9 @@ func lookup(environ []string, name string) string {
 // Listening reports whether there is a service manager to tell.
 func (n *Notifier) Listening() bool { return n.addr != nil }
 
-// Send sends assignments such as "READY=1" in one datagram. A value's line breaks become
-// blanks, because a line break ends an assignment. It waits a few milliseconds at most: a
-// service manager that doesn't read must not hold up an agent, and is told the next time.
+// Send sends assignments such as "READY=1" in one datagram. Line breaks in a value become spaces, because a line break
+// ends an assignment. Send waits at most a few milliseconds, so a service manager that doesn't read can't hold up the
+// agent.
 func (n *Notifier) Send(assignments ...string) error {
 	if n.addr == nil || len(assignments) == 0 {
 		return nil

@@ -8,19 +8,20 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// Service tells the service manager what the agent's loop comes to. Its methods belong to
-// the loop: one that hangs gives no sign of life and is ended by the watchdog, and the
-// keeper stops a primary when its lease ends.
+// Service reports the state of the agent's loop to the service manager. Only the loop calls its methods. A hanging loop
+// therefore sends no keepalive, and systemd's watchdog ends the agent. The keeper then stops a primary when its lease
+// ends.
 type Service struct {
 	n   *Notifier
 	log *slog.Logger
-	// now is how the agent is doing, told what the service manager has received of that. The difference goes with the next datagram.
-	now, told news
-	hopeless  bool   // the stop won't end: PostgreSQL's processes can't be killed
-	failed    string // the last failure to send, logged once
+	// now is the agent's status, and told is what the service manager has received. The next datagram carries the
+	// difference.
+	now, told  serviceStatus
+	unkillable bool   // the stop can't finish, because PostgreSQL's processes can't be killed
+	failed     string // the last failure to send, logged once
 }
 
-type news struct {
+type serviceStatus struct {
 	ready, stopping bool
 	status          string
 }
@@ -29,14 +30,13 @@ type news struct {
 func NewService(n *Notifier, log *slog.Logger) *Service { return &Service{n: n, log: log} }
 
 const (
-	// extendEvery is how often a start or stop under way asks for more time, extend for
-	// how much.
+	// extendEvery is how often a running start or stop asks for more time. extend says how much.
 	extendEvery = 5 * time.Second
 	extend      = "EXTEND_TIMEOUT_USEC=60000000"
 )
 
-// Every is how often the loop must call Beat; zero: never. Long starts are extended by
-// beats, so they are wanted without a watchdog as well.
+// Every returns how often the loop must call Beat, or zero for never. Beat also extends the timeout of a long start, so
+// it is needed even without a watchdog.
 func (s *Service) Every() time.Duration {
 	switch {
 	case !s.n.Listening():
@@ -48,31 +48,31 @@ func (s *Service) Every() time.Duration {
 	}
 }
 
-// Beat is the loop's sign of life.
+// Beat sends the loop's keepalive.
 func (s *Service) Beat() {
-	if s.now.ready && !s.now.stopping || s.hopeless {
+	if s.now.ready && !s.now.stopping || s.unkillable {
 		s.send("WATCHDOG=1")
 		return
 	}
-	// A copy of terabytes and a long recovery are no starts that hang, and a large
-	// checkpoint is no stop that does.
+	// Extend the timeout. Copying terabytes, a long recovery or a large checkpoint must not count as a hanging start or
+	// stop.
 	s.send("WATCHDOG=1", extend)
 }
 
-// Stepped takes in what the loop came to.
+// Stepped reports the state after a step of the loop.
 func (s *Service) Stepped(st *fsm.State) {
-	s.now = news{
+	s.now = serviceStatus{
 		ready:    s.now.ready || joined(st),
 		stopping: s.now.stopping || st.Shutdown != "" || st.Phase == fsm.Stopping,
 		status:   st.Last.Status,
 	}
-	s.hopeless = st.Unkillable()
+	s.unkillable = st.Unkillable()
 	s.send()
 }
 
-// joined: PostgreSQL is up in its place, or a heartbeat found nothing under way: the agent
-// waits for a store, a leader or an operator, and whoever starts the members one after the
-// other must not be kept waiting for what only the next ones bring.
+// joined reports whether the start is complete. It is when PostgreSQL is up in its role, or when a tick finds no
+// operation running. In the second case the agent waits for the store, a leader or an operator. A script that starts
+// the members one by one must not block then, because the agent may be waiting for the next member.
 func joined(s *fsm.State) bool {
 	if s.Postgres.State.Running && s.Postgres.State.Ready {
 		return s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Phase == fsm.Relaying && s.Postgres.State.Ready || s.Settings.Pause
@@ -98,6 +98,6 @@ func (s *Service) send(assignments ...string) {
 		s.told, s.failed = s.now, ""
 	case s.failed != err.Error():
 		s.failed = err.Error()
-		s.log.Warn("the service manager isn't told how the agent is doing", "err", err)
+		s.log.Warn("cannot send the agent's status to the service manager", "err", err)
 	}
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Account is what one member tells of a time. It is the answer to GET /chronicle.
+// Account is one member's record of a period. It is the answer to GET /chronicle.
 type Account struct {
 	Member events.NodeName `json:"member"`
-	// Entries and Sightings are oldest first; the first sighting may be from before the time.
+	// Entries and Sightings are sorted oldest first. The first sighting may be from before the period.
 	Entries   []Entry    `json:"entries,omitempty"`
 	Sightings []Sighting `json:"sightings,omitempty"`
 	Spans     []Span     `json:"spans,omitempty"`
-	// Cut: there were too many, and the older ones are left out.
+	// Cut is set if there were too many entries, and the older ones were left out.
 	Cut bool `json:"cut,omitempty"`
-	// Present and Samples are told by a running agent only.
+	// Present and Samples are set only by a running agent.
 	Present *Present `json:"present,omitempty"`
 	Samples []Sample `json:"samples,omitempty"`
-	// Silent is why the member could not be asked; what else is here is older, or from its disk.
+	// Silent says why the member was unreachable. The other fields are then older, or were read from its disk.
 	Silent string `json:"-"`
-	// Ahead is by how much its clock is ahead of the asker's at least; negative: behind.
+	// Ahead is the minimum by which the member's clock is ahead of the caller's. It is negative if the clock is behind.
 	Ahead time.Duration `json:"-"`
 }
 
@@ -41,43 +41,44 @@ type Entry struct {
 	Why    string          `json:"why,omitempty"`
 	// Phase is the one that it entered.
 	Phase fsm.Phase `json:"phase,omitempty"`
-	// Failure: it was nobody's wish.
+	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
-	// Down: its PostgreSQL has ended.
+	// Down is set if the member's PostgreSQL has stopped.
 	Down    bool                   `json:"down,omitempty"`
 	Outage  *events.OutageMeasured `json:"outage,omitempty"`
 	GivenUp *events.GivenUp        `json:"given_up,omitempty"`
-	// Verdict is what came of comparing its history with the leader's.
+	// Verdict is the result of comparing the member's timeline history with the leader's.
 	Verdict events.Verdict `json:"verdict,omitempty"`
-	// Replacement: with this step of an upgrade or restore the member began to lead, or applications were let in.
+	// Replacement is set on the step of an upgrade or restore in which the member became the leader, or applications were
+	// let in.
 	Replacement *Replacement `json:"replacement,omitempty"`
 }
 
-// Sighting is a change of the leader key, as a member saw it. No Leader: nobody held it.
+// Sighting is a change of the leader key, as one member saw it. Leader is empty if the key was free.
 type Sighting struct {
 	Time     time.Time       `json:"time"`
 	Leader   events.NodeName `json:"leader,omitempty"`
 	Revision events.Revision `json:"revision"`
 }
 
-// Span is a time that a member spent in one phase. Of the times between spans its journal knows nothing.
+// Span is a period that a member spent in one phase. The journal has no record of the gaps between spans.
 type Span struct {
 	From  time.Time `json:"from"`
 	To    time.Time `json:"to"`
 	Phase fsm.Phase `json:"phase"`
 }
 
-// Present is a member now.
+// Present is a member's current state.
 type Present struct {
 	Time  time.Time   `json:"time"`
 	Phase fsm.Phase   `json:"phase"`
 	Brief story.Brief `json:"brief"`
-	// Lease is how much longer it may lead without a renewal; 0: it doesn't lead.
+	// Lease is how much longer the member may lead without a renewal, or 0 if it is not the leader.
 	Lease    time.Duration   `json:"lease,omitempty"`
 	Progress *pgmgr.Progress `json:"progress,omitempty"`
 }
 
-// Sample is a look at the leader's PostgreSQL.
+// Sample is one measurement of the leader's PostgreSQL.
 type Sample struct {
 	Time     time.Time  `json:"time"`
 	Position events.LSN `json:"position"`
@@ -85,10 +86,10 @@ type Sample struct {
 	Lag map[events.NodeName]int64 `json:"lag,omitempty"`
 }
 
-// ErrNone is the error for a member that answers with something else.
-var ErrNone = errors.New("it keeps no chronicle: it is a Patroni, or an older Regent")
+// ErrNone means that a member's answer is not an Account.
+var ErrNone = errors.New("it has no GET /chronicle: it runs Patroni, or an older Regent")
 
-// Decode reads the answer of a member that was asked between two moments.
+// Decode parses a member's answer. asked and answered are the times of the request and the response.
 func Decode(member events.NodeName, answer []byte, asked, answered time.Time) (Account, error) {
 	var a Account
 	switch err := json.Unmarshal(answer, &a); {
@@ -97,13 +98,13 @@ func Decode(member events.NodeName, answer []byte, asked, answered time.Time) (A
 	case a.Present == nil:
 		return Account{}, ErrNone
 	case a.Member != member:
-		return Account{}, errors.New("at its address answers " + string(a.Member))
+		return Account{}, errors.New("another member answers at its address: " + string(a.Member))
 	}
 	a.Ahead = max(a.Present.Time.Sub(answered), 0) + min(a.Present.Time.Sub(asked), 0)
 	return a, nil
 }
 
-// Silence says in short why a member could not be asked.
+// Silence says briefly why a member was unreachable.
 func Silence(err error) string {
 	var request *url.Error
 	switch {

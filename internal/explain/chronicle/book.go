@@ -16,21 +16,21 @@ import (
 const (
 	// maxEntries keeps an account within a megabyte.
 	maxEntries = 800
-	// keptSamples are a second apart at least; toldSamples of them make a plot.
-	keptSamples, toldSamples = 900, 150
+	// keptSamples is how many samples are kept, at least a second apart. An account condenses them to plotSamples.
+	keptSamples, plotSamples = 900, 150
 	allSegments              = 1 << 20
 )
 
-// Book makes accounts of one journal. It is safe for concurrent use.
+// Book builds accounts from one journal. It is safe for concurrent use.
 type Book struct {
 	dir     string
 	secrets *scrub.Scrubber
 
 	reading sync.Mutex
-	// closed are the digests of segments that grow no more, which are read once.
+	// closed caches the digests of complete segments, so that each is read only once.
 	closed map[uint64]*digest
 
-	sampling sync.Mutex // never held while the disk is read: the agent's loop takes it
+	sampling sync.Mutex // never held during disk reads, because the agent's loop takes it
 	samples  []Sample
 	sampled  events.Instant
 }
@@ -38,10 +38,10 @@ type Book struct {
 // Open returns the book of the journal in a directory. Nothing is read yet.
 func Open(dir string) *Book { return &Book{dir: dir} }
 
-// Hide adds secrets to those that the journal itself gives away. It is called before the first Account.
+// Hide sets secrets to remove, in addition to those found in the journal itself. Call it before the first Account.
 func (b *Book) Hide(secrets *scrub.Scrubber) { b.secrets = secrets }
 
-// Stepped takes in the state of the agent that writes the journal.
+// Stepped takes a sample from the state of the agent that writes the journal.
 func (b *Book) Stepped(s *fsm.State) {
 	b.sampling.Lock()
 	defer b.sampling.Unlock()
@@ -58,7 +58,7 @@ func (b *Book) Stepped(s *fsm.State) {
 	b.sampled, b.samples = s.Postgres.At, append(last(b.samples, keptSamples-1), sample)
 }
 
-// Account tells of a time. With the present of a running agent its last phase lasts until then.
+// Account returns the account of a period. If now is set, the last phase is extended until now.Time.
 func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 	all, err := b.read(since, until)
 	if err != nil {
@@ -93,7 +93,7 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 	return scrub.Messages(b.secrets, a), nil
 }
 
-// read joins the digests of the segments that may hold the time.
+// read joins the digests of the segments that may overlap the period.
 func (b *Book) read(since, until time.Time) (all digest, err error) {
 	b.reading.Lock()
 	defer b.reading.Unlock()
@@ -101,7 +101,7 @@ func (b *Book) read(since, until time.Time) (all digest, err error) {
 	if err != nil {
 		return all, err
 	}
-	closed := map[uint64]*digest{} // without what the journal has deleted
+	closed := map[uint64]*digest{} // drops the segments that the journal has deleted
 	for i, p := range slices.Backward(places) {
 		d := b.closed[p.Segment]
 		if wanted := p.Wall <= until.UnixNano() && (i == 0 || places[i-1].Wall >= since.UnixNano()); wanted {
@@ -125,12 +125,12 @@ func (b *Book) samplesOf(since, until time.Time) (out []Sample) {
 	b.sampling.Lock()
 	defer b.sampling.Unlock()
 	within := slices.DeleteFunc(slices.Clone(b.samples), func(s Sample) bool { return s.Time.Before(since) || s.Time.After(until) })
-	for group := range slices.Chunk(within, len(within)/toldSamples+1) {
+	for group := range slices.Chunk(within, len(within)/plotSamples+1) {
 		one := group[len(group)-1]
 		one.Lag = map[events.NodeName]int64{}
 		for _, s := range group {
 			for name, lag := range s.Lag {
-				one.Lag[name] = max(one.Lag[name], lag) // peaks stay
+				one.Lag[name] = max(one.Lag[name], lag) // keep the peaks
 			}
 		}
 		out = append(out, one)

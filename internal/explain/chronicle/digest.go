@@ -12,21 +12,21 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// digest is what is worth telling of a segment, or of several.
+// digest holds the significant content of one or more segments.
 type digest struct {
 	member    events.NodeName
 	entries   []Entry
 	sightings []Sighting
 	spans     []Span
-	// broken: the next span doesn't go on from the last one. again says the same of the first.
-	broken, anew bool
-	// replaced: the state machine has just begun on the data of an upgrade or restore.
+	// broken is set if there is a gap after the last span, and gapBefore if there is one before the first.
+	broken, gapBefore bool
+	// replaced is set if the state machine has just started on the data of an upgrade or restore.
 	replaced bool
-	// ends: it reaches to the journal's end.
+	// ends is set if the digest reaches the journal's end.
 	ends bool
-	// view is the newest that this run of the agent has had; no Time: none.
+	// view is the newest view in this run of the agent. Its Time is zero if there is none.
 	view Sighting
-	// told are failures and waits since the last turn, which repeat themselves.
+	// told holds the failures and waits that were recorded since the last change of phase, to suppress repeats.
 	told map[string]bool
 }
 
@@ -46,7 +46,7 @@ func digestOf(p journal.Place) (*digest, error) {
 	}
 	for e := range p.Read() {
 		if e.Kind != journal.KindGap {
-			_ = json.Unmarshal(e.Payload, &before) // without it the facts tell, a little later
+			_ = json.Unmarshal(e.Payload, &before) // if this fails, later events supply the same information
 			break
 		}
 	}
@@ -69,13 +69,13 @@ func (d *digest) take(c story.Chapter) {
 		d.member, d.view = started.Node, Sighting{}
 	}
 	if restarts || c.Note != "" {
-		d.broken, d.anew = true, d.anew || len(d.spans) == 0
+		d.broken, d.gapBefore = true, d.gapBefore || len(d.spans) == 0
 	}
 	if c.Note != "" {
 		if c.Wall.IsZero() && len(d.spans) > 0 {
 			c.Wall = d.spans[len(d.spans)-1].To
 		}
-		if d.replaced = strings.HasSuffix(c.Note, dataReplaced); !d.replaced { // the steps tell of that time
+		if d.replaced = strings.HasSuffix(c.Note, dataReplaced); !d.replaced { // the steps of the upgrade or restore cover that time
 			d.add(c, Entry{What: "the journal lacks records", Why: c.Note, Failure: true})
 		}
 		return
@@ -86,7 +86,7 @@ func (d *digest) take(c story.Chapter) {
 		return
 	}
 	d.spend(c.Wall, j.To)
-	// An agent that starts has its own old copy of the store first.
+	// An agent that is starting first sees its own stale copy of the store.
 	if n := len(d.sightings); j.To != fsm.Init && !d.view.Time.IsZero() && (n == 0 || d.sightings[n-1].Leader != d.view.Leader) {
 		d.sightings = append(d.sightings, d.view)
 	}
@@ -103,10 +103,10 @@ func (d *digest) take(c story.Chapter) {
 	}
 }
 
-// stage is a reason that only names how far some work is.
+// stage matches a reason that only names the stage of some work.
 var stage = regexp.MustCompile(`^[a-z ]+: [a-z-]+$`)
 
-// reasonOf a turn is the rule's, or the table's where that says more.
+// reasonOf returns the reason for a change of phase: the rule's, or the transition table's if that is more informative.
 func reasonOf(j *fsm.Derived) string {
 	for _, e := range fsm.Table() {
 		if e.Trigger == j.Trigger && e.To == j.To && stage.MatchString(j.Text) {
@@ -116,12 +116,12 @@ func reasonOf(j *fsm.Derived) string {
 	return j.Text
 }
 
-// decisions are those that matter although the phase stays.
+// decisions describes the rules that are significant even though the phase doesn't change.
 var decisions = map[string]string{
-	"racing/defer": "doesn't take the leadership", "racing/take": "tries to take the leader lock",
-	"racing/head-start": "lets another go first",
+	"racing/defer": "doesn't take the leader lock", "racing/take": "tries to take the leader lock",
+	"racing/head-start": "lets another candidate go first",
 	"leading/sync-key":  "changes the synchronous standbys", "leading/refuse-switchover": "refuses a switchover",
-	"leading/failsafe":     "goes on without the store",
+	"leading/failsafe":     "keeps running without the store",
 	"leading/unresponsive": "finds PostgreSQL hanging", "following/unresponsive": "finds PostgreSQL hanging",
 	"demoting/moving-key": "hands over", "stopping/moving-key": "hands over",
 	"rejoining/rewind": "rewinds", "rejoining/stuck": "can't rejoin", "joining/data-broken": "can't use its data",
@@ -167,10 +167,10 @@ func (d *digest) fact(c story.Chapter) {
 func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 	switch r := ev.Result; {
 	case r.GivenUp != nil:
-		d.add(c, Entry{What: "gives up what only it had", Why: r.GivenUp.String(), GivenUp: r.GivenUp, Failure: true})
+		d.add(c, Entry{What: "discards its diverged WAL", Why: r.GivenUp.String(), GivenUp: r.GivenUp, Failure: true})
 	case r.Divergence != nil && r.Divergence.Verdict != events.VerdictWait && d.first(string(r.Divergence.Verdict)):
 		d.add(c, Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict})
-	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // the store's failures are told once, by its silence
+	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // failures of the store are reported once, by DCSUnavailable
 		what := ev.Action + " failed"
 		if ev.Action == "judge" {
 			what = "can't compare its history with the leader's"
@@ -192,14 +192,15 @@ func clip(text string) string {
 	return text
 }
 
-// see passes over a view that another one has overtaken. One that is still older after some seconds is of a restored store.
+// see ignores a view that is older than the last one. If views are still older after some seconds, the store was
+// restored, and they are accepted.
 func (d *digest) see(at time.Time, v events.ClusterView) {
 	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
 		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
 	}
 }
 
-// spend notes that the last phase went on until then, and which it is from then on.
+// spend extends the last span until at, and starts a new one if the phase differs.
 func (d *digest) spend(at time.Time, phase fsm.Phase) {
 	n := len(d.spans)
 	goesOn := n > 0 && !d.broken && !at.Before(d.spans[n-1].To)
@@ -217,7 +218,7 @@ func (d *digest) join(next *digest) {
 	d.member = next.member
 	d.entries, d.sightings = append(d.entries, next.entries...), append(d.sightings, next.sightings...)
 	if len(next.spans) > 0 {
-		d.broken = d.broken || next.anew
+		d.broken = d.broken || next.gapBefore
 		d.spend(next.spans[0].From, next.spans[0].Phase)
 		d.spend(next.spans[0].To, next.spans[0].Phase)
 		d.spans = append(d.spans, next.spans[1:]...)

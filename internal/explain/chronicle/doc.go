@@ -1,7 +1,9 @@
-// Package chronicle tells what happened in a cluster: who was what when, why, and what it cost.
+// Package chronicle reconstructs what happened in a cluster: which member had which role when, why, and what each
+// outage cost.
 //
 //	a member's journal ─▶ Book ─▶ Account ─┐
 //	another member's, over REST ─▶ Account ─┴─▶ Merge ─▶ History ─▶ the web page, the incident report
 //
-// Only what was journaled is told, nothing is recomputed: the journals of other releases read alike. Times are each member's own clock's.
+// It reports only what was journaled and recomputes nothing, so it also reads the journals of other releases. Times are
+// from each member's own clock.
 package chronicle

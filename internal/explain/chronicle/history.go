@@ -10,20 +10,21 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// History is a cluster's, from the accounts that could be had.
+// History is a cluster's history, merged from the available accounts.
 type History struct {
 	Since, Until time.Time
-	// Accounts are by name. A leader that the others saw and that gave none has one that is Silent.
+	// Accounts are sorted by name. A leader that others saw, but that gave no account, gets one with Silent set.
 	Accounts []Account
 	// All these are oldest first.
 	Entries []Entry
 	Reigns  []Reign
 	Outages []Outage
-	// Losses are those that belong to no outage: of a standby that was ahead of the successor, or was promoted by hand.
+	// Losses are the losses of WAL that belong to no outage. They come from a standby that was ahead of the new primary,
+	// or was promoted by hand.
 	Losses []string
 }
 
-// Reign is a time in which one member held the leader key, or nobody.
+// Reign is a period in which one member held the leader key. Leader is empty if the key was free.
 type Reign struct {
 	From, To time.Time
 	Leader   events.NodeName
@@ -32,11 +33,12 @@ type Reign struct {
 // Outage is a time without writes, and what it cost.
 type Outage struct {
 	Began, Ended time.Time
-	// From and To are the primaries before and after; no To: it goes on.
+	// From and To are the primaries before and after. To is empty if the outage is not over.
 	From, To events.NodeName
-	// Basis says what the two times are, Cause why it came to that, Loss what was given up and where that is.
+	// Basis says how Began and Ended were measured. Cause says why it happened. Loss says what was lost, and where a copy
+	// is.
 	Basis, Cause, Loss string
-	// Lost: something was. Held: it goes on, because To is closed to applications.
+	// Lost is set if data was lost. Held is set if the outage continues because To is closed to applications.
 	Lost, Held bool
 }
 
@@ -57,7 +59,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h.findReigns()
 	for _, r := range h.Reigns {
 		if r.Leader != "" && h.Account(r.Leader).Member == "" {
-			h.Accounts = append(h.Accounts, Account{Member: r.Leader, Silent: "it is no member now"})
+			h.Accounts = append(h.Accounts, Account{Member: r.Leader, Silent: "it is no longer a member"})
 		}
 	}
 	slices.SortFunc(h.Accounts, func(a, b Account) int { return cmp.Compare(a.Member, b.Member) })
@@ -71,7 +73,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	return h
 }
 
-// Account is that of a member; the zero value: there is none.
+// Account returns a member's account, or the zero value if there is none.
 func (h History) Account(member events.NodeName) Account {
 	for _, a := range h.Accounts {
 		if a.Member == member {
@@ -81,12 +83,13 @@ func (h History) Account(member events.NodeName) Account {
 	return Account{}
 }
 
-// findReigns believes whoever saw a change first. An older revision is a late view, unless the same member has seen a newer one
-// before: then it is another store's.
+// findReigns dates each change of the leader key by its first sighting. It ignores a sighting with an older revision as
+// a late view. If the same member has seen a newer revision before, though, the store was replaced, and the sighting
+// counts.
 func (h *History) findReigns() {
 	type sighting struct {
 		Sighting
-		anew bool
+		otherStore bool
 	}
 	var all []sighting
 	for _, a := range h.Accounts {
@@ -97,7 +100,7 @@ func (h *History) findReigns() {
 	slices.SortStableFunc(all, func(a, b sighting) int { return a.Time.Compare(b.Time) })
 	var newest events.Revision
 	for _, s := range all {
-		if s.Revision < newest && !s.anew {
+		if s.Revision < newest && !s.otherStore {
 			continue
 		}
 		newest = s.Revision
@@ -113,7 +116,8 @@ func (h *History) findReigns() {
 	h.Reigns = slices.DeleteFunc(h.Reigns, func(r Reign) bool { return r.To.Before(h.Since) })
 }
 
-// findOutages takes those that new primaries measured; where none did, the leader key tells what it can.
+// findOutages uses the outages that new primaries measured. Where there is no measurement, it infers the outage from
+// the leader key.
 func (h *History) findOutages() {
 	for _, e := range h.Entries {
 		if m := e.Outage; m != nil {
@@ -121,7 +125,7 @@ func (h *History) findOutages() {
 			if o.Ended = o.Began.Add(m.Length()); m.Written != 0 {
 				o.Basis = "from the last write to the first"
 			}
-			// One that is promoted by hand in maintenance mode takes writes beside the leader, not after it.
+			// A member that is promoted by hand in maintenance mode accepts writes alongside the leader, so that is no outage.
 			if o.From == o.To || !slices.ContainsFunc(h.Reigns, func(r Reign) bool {
 				return r.Leader == o.From && r.From.Before(o.Began) && r.To.After(o.Ended.Add(skew))
 			}) {
@@ -134,7 +138,7 @@ func (h *History) findOutages() {
 		if next := slices.IndexFunc(h.Reigns[i+1:], func(r Reign) bool { return r.Leader != "" }); next >= 0 {
 			o.Ended, o.To = h.Reigns[i+1+next].From, h.Reigns[i+1+next].Leader
 		}
-		// In maintenance mode, and where a store forgets its keys, a primary goes on without one.
+		// A primary keeps running without the leader key in maintenance mode, and when the store loses its keys.
 		wentOn := (o.To == o.From || o.To == "") && slices.ContainsFunc(h.Account(o.From).Spans, func(s Span) bool {
 			return s.Phase == fsm.Leading && s.From.Before(o.Began) && s.To.After(o.Began) && s.To.After(o.Ended.Add(-skew))
 		})
@@ -144,7 +148,7 @@ func (h *History) findOutages() {
 			h.Outages = append(h.Outages, o)
 		}
 	}
-	// While the store is away the key stands, and only its holder knows that it has stopped.
+	// While the store is down the leader key remains, and only the leader itself knows that it has stopped.
 	if n := len(h.Reigns); n > 0 {
 		if r := h.Reigns[n-1]; h.stopped(r.Leader, h.Until).After(r.From) {
 			h.Outages = append(h.Outages, Outage{Began: h.Until, Ended: h.Until, From: r.Leader})
@@ -154,7 +158,7 @@ func (h *History) findOutages() {
 	for i := range h.Outages {
 		o := &h.Outages[i]
 		if down := h.stopped(o.From, o.Began); !down.IsZero() && (o.Basis == "" || o.Began.Sub(down) > skew) {
-			o.Began, o.Basis = down, "from the end of the former primary's PostgreSQL on"
+			o.Began, o.Basis = down, "since the former primary's PostgreSQL stopped"
 		}
 		o.Cause = h.cause(*o)
 		o.Loss, o.Lost = h.loss(*o)
@@ -164,7 +168,8 @@ func (h *History) findOutages() {
 	}
 }
 
-// stopped is when a member that had led before a moment, and didn't then, saw its PostgreSQL end; zero: it tells of no such thing.
+// stopped returns when the PostgreSQL of a former leader stopped. It returns zero if the member was still the leader at
+// the given time, or its account shows no such stop.
 func (h History) stopped(member events.NodeName, before time.Time) (down time.Time) {
 	var left time.Time
 	for _, e := range h.Account(member).Entries {
@@ -189,7 +194,7 @@ func (h History) stopped(member events.NodeName, before time.Time) (down time.Ti
 // skew is by how much members' clocks may differ before the order of their entries is in doubt.
 const skew = 500 * time.Millisecond
 
-// cause is why the former primary stopped, in its own words if it had any.
+// cause returns why the former primary stopped, from its own journal if possible.
 func (h History) cause(o Outage) string {
 	var own, others string
 	for _, e := range h.Entries {
@@ -209,16 +214,17 @@ func (h History) cause(o Outage) string {
 	case a.Silent != "" || a.Cut:
 		return fmt.Sprintf("%s stopped leading, and can't be asked why%s", o.From, others)
 	default:
-		return fmt.Sprintf("%s went silent: its agent or its host died or froze, or it was cut off%s", o.From, others)
+		return fmt.Sprintf("%s became unreachable: its agent or its host died or froze, or it was cut off%s", o.From, others)
 	}
 }
 
-// loss is known only when the former primary has handed over, or has come back and compared its history.
+// loss describes what an outage lost. That is known only after the former primary has handed over, or has returned and
+// compared its timeline history.
 func (h History) loss(o Outage) (text string, lost bool) {
 	if o.From == o.To {
-		return "nothing: the same member went on", false
+		return "nothing: the same member is the primary again", false
 	}
-	text = fmt.Sprintf("not known yet: what %s alone has is still on its disk", o.From)
+	text = fmt.Sprintf("not known yet: any WAL that only %s has is still on its disk", o.From)
 	for _, e := range h.Entries {
 		switch {
 		case e.Member != o.From || e.Time.Before(o.Began):
@@ -235,7 +241,7 @@ func (h History) loss(o Outage) (text string, lost bool) {
 	return text, lost
 }
 
-// loss says what was given up, and how it is read.
+// loss says how much WAL was lost, and how to inspect it.
 func (e Entry) loss() string {
 	g := e.GivenUp
 	text := fmt.Sprintf("%s of WAL that only %s had", events.Size(g.Bytes()), e.Member)
@@ -246,28 +252,28 @@ func (e Entry) loss() string {
 		g.Timeline, g.Fork)
 }
 
-// Doubts are the reasons why the history may not be whole.
+// Doubts returns the reasons why the history may be incomplete.
 func (h History) Doubts() (out []string) {
 	for _, a := range h.Accounts {
 		switch {
 		case a.Silent != "":
 			out = append(out, fmt.Sprintf("%s can't be asked: %s.", a.Member, a.Silent))
 		case a.Cut:
-			out = append(out, fmt.Sprintf("Of %s only the last %d entries are here: ask for a shorter time.", a.Member, maxEntries))
+			out = append(out, fmt.Sprintf("For %s only the last %d entries are shown: choose a shorter period.", a.Member, maxEntries))
 		case len(a.Spans) == 0:
-			out = append(out, fmt.Sprintf("The journal of %s has nothing of this time.", a.Member))
+			out = append(out, fmt.Sprintf("The journal of %s has no records for this period.", a.Member))
 		case a.Spans[0].From.After(h.Since) && a.Spans[0].Phase != fsm.Init:
-			out = append(out, fmt.Sprintf("The journal of %s begins later than was asked.", a.Member))
+			out = append(out, fmt.Sprintf("The journal of %s begins after the start of this period.", a.Member))
 		}
 		if a.Ahead.Abs() > skew {
 			out = append(out,
-				fmt.Sprintf("The clock of %s is off by %s, and so may be times and outages.", a.Member, a.Ahead.Round(100*time.Millisecond)))
+				fmt.Sprintf("The clock of %s is off by %s, so times and outages may be off too.", a.Member, a.Ahead.Round(100*time.Millisecond)))
 		}
 	}
 	return out
 }
 
-// String says between whom it lay.
+// String names the primaries before and after the outage.
 func (o Outage) String() string {
 	if o.Held {
 		return string(o.To) + " is closed to applications"

@@ -12,20 +12,21 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// Replacement says that an outage was that of an upgrade or restore, and what it cost.
+// Replacement says that an outage was caused by an upgrade or restore, and what it cost.
 type Replacement struct {
 	Cause string `json:"cause"`
 	Loss  string `json:"loss"`
 	Lost  bool   `json:"lost,omitempty"`
-	// Down is when the primary From was stopped. It is set only where the next primary is up, or a hold ends; To leads then.
+	// Down is when the primary From was stopped. It is set only on the step in which the next primary, To, is up, or in
+	// which a hold ends.
 	Down time.Time       `json:"down,omitzero"`
 	From events.NodeName `json:"from,omitempty"`
 	To   events.NodeName `json:"to,omitempty"`
-	// Held: applications are still kept out.
+	// Held is set if applications are still kept out.
 	Held bool `json:"held,omitempty"`
 }
 
-// stepEntries are the steps of upgrades and restores, but for the bookkeeping among them.
+// stepEntries returns the steps of upgrades and restores, except for mere bookkeeping.
 func stepEntries(dir string) (entries []Entry, err error) {
 	bookkeeping := []cutover.Step{cutover.Wait, cutover.Remember, cutover.Settle, cutover.Leave, cutover.Measure, cutover.Tidy,
 		cutover.WatchCopy, cutover.Resume}
@@ -70,7 +71,7 @@ func replacementOf(c *cutover.Change) *Replacement {
 	case c.Back && c.Served && !c.Hold:
 		r.Loss, r.Lost = fmt.Sprintf("all that was written since the %s is only in the other data%s", c.Kind, kept), true
 	case c.Back && c.Named && !c.Whole(c.Primary):
-		r.Loss, r.Lost = fmt.Sprintf("what %s may not have got from the last primary", c.Primary), true
+		r.Loss, r.Lost = fmt.Sprintf("any WAL that %s had not received from the last primary", c.Primary), true
 	case c.Back && c.Former != "" && c.Primary != c.Former:
 		r.Loss = fmt.Sprintf("only the rows of unlogged tables: %s leads with a standby's data", c.Primary)
 	case !c.Back && c.Kind == cutover.Restore:
@@ -79,7 +80,7 @@ func replacementOf(c *cutover.Change) *Replacement {
 	return r
 }
 
-// replacement is that of the upgrade or restore that ended an outage; nil: none did.
+// replacement returns the upgrade or restore that ended an outage, or nil.
 func (h History) replacement(o Outage) (found *Replacement) {
 	for _, e := range h.Entries {
 		if e.Replacement != nil && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew)) {
@@ -95,8 +96,9 @@ func servedBy(c *cutover.Change, primary events.NodeName) *Replacement {
 	return r
 }
 
-// findReplacements takes the outages of upgrades and restores from their steps. No state machine runs in them, so none may
-// have seen the leader key free. A hold is part of the outage, which then ends with --open, or after --revert.
+// findReplacements derives the outages of upgrades and restores from their steps. No state machine runs during them, so
+// possibly no member saw the leader key free. A hold is part of the outage, which then ends with --open or after
+// --revert.
 func (h *History) findReplacements() {
 	var found []Outage
 	for _, e := range h.Entries {
@@ -119,7 +121,7 @@ func (h *History) findReplacements() {
 			}
 			o.Began, o.From = before.Began, before.From
 			found[n-1] = o
-		case n == 0 || !o.Began.Equal(found[n-1].Began): // else another member tells of the same --open
+		case n == 0 || !o.Began.Equal(found[n-1].Began): // otherwise this is another member's entry for the same --open
 			found = append(found, o)
 		}
 	}

@@ -1,6 +1,7 @@
-// Package replay reads a journal back through the machine: to rebuild an agent's
-// state at its start, and to prove that every journaled decision is what the
-// machine decides today from the same facts.
+// Package replay runs a journal through the state machine again. It rebuilds an agent's state at its start. It also
+// verifies that the state machine still makes every journaled decision from the same events.
+//
+// In this package a "fact" is a journaled event, and a "program" is a binary of Regent, identified by its hash.
 package replay
 
 import (
@@ -19,15 +20,14 @@ import (
 // KindDecision is the kind of the derived records.
 const KindDecision = "decision"
 
-// KindQuiet is the kind of the record that stands for a quiet stretch: facts that only
-// confirmed the decision in effect, folded into what they changed (an fsm.Stretch).
+// KindQuiet is the kind of the record for a quiet stretch: events that only confirmed the current decision. Its payload
+// is an fsm.Stretch, which holds their combined effect on the state.
 const KindQuiet = "quiet"
 
-// KindLost is the kind of the record in the place of a fact that could not be encoded.
-// A new epoch begins after it.
+// KindLost is the kind of the placeholder for an event that could not be encoded. A new epoch begins after it.
 const KindLost = "lost"
 
-// KindPanic is the kind of the record that tells of a panic; it decides nothing.
+// KindPanic is the kind of the record of a panic. It doesn't affect the state.
 const KindPanic = "panic"
 
 // Panic is the payload of KindPanic and KindLost.
@@ -39,34 +39,35 @@ type Panic struct {
 type Snapshot struct {
 	Schema int       `json:"schema"`
 	Table  string    `json:"table"`  // hash of the transition table and schemas
-	Binary string    `json:"binary"` // hash of the program that wrote it
+	Binary string    `json:"binary"` // hash of the binary that wrote it
 	State  fsm.State `json:"state"`
 }
 
-// BinaryHash identifies the running program, which another may have replaced at its path. It runs against a primary's deadline
-// at every start, where a cryptographic hash would take longer than all the rest.
+// BinaryHash identifies the running binary, even if the file at its path has been replaced. It is a CRC, because it
+// runs at every start, while a primary's deadline approaches. A cryptographic hash would take longer than the rest of
+// the start.
 func BinaryHash() (string, error) {
 	f, err := os.Open("/proc/self/exe")
 	if err != nil { // not Linux
 		var path string
 		if path, err = os.Executable(); err != nil {
-			return "", fmt.Errorf("find the running program: %w", err)
+			return "", fmt.Errorf("find the running binary: %w", err)
 		}
 		f, err = os.Open(path)
 	}
 	if err != nil {
-		return "", fmt.Errorf("hash the running program: %w", err)
+		return "", fmt.Errorf("hash the running binary: %w", err)
 	}
 	defer f.Close()
 	h := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	size, err := io.Copy(h, f)
 	if err != nil {
-		return "", fmt.Errorf("hash the running program: %w", err)
+		return "", fmt.Errorf("hash the running binary: %w", err)
 	}
 	return fmt.Sprintf("%08x%08x", h.Sum32(), size), nil
 }
 
-// Entry decodes a fact's record.
+// Entry decodes an event's record.
 func Entry(r journal.Record) (events.Entry, error) {
 	ev, err := events.Unmarshal(events.Kind(r.Kind), r.Payload)
 	if err != nil {
@@ -75,19 +76,19 @@ func Entry(r journal.Record) (events.Entry, error) {
 	return events.Entry{Seq: r.Seq, At: r.At, Wall: r.Wall, Event: ev}, nil
 }
 
-// ErrUnusable: the journal is in order, and this program can't continue it (another
-// schema, an event it doesn't know, decisions that it would take otherwise). The
-// agent begins a new epoch with an empty state, which is always legal and safe (S19), or with what ErrOtherRules keeps.
+// ErrUnusable means that the journal is intact, but this binary can't continue it. It may have another schema, an
+// unknown event, or decisions by other rules. The agent then begins a new epoch. It starts with an empty state, which
+// is always safe (S19), or with the state that ErrOtherRules keeps.
 var ErrUnusable = errors.New("the journal can't be continued")
 
-// ErrOtherRules is the case of ErrUnusable in which a release with other rules has written the journal. What it
-// remembers of the cluster is kept all the same.
+// ErrOtherRules is the case of ErrUnusable in which a release with other rules wrote the journal. What the journal
+// remembers about the cluster is still used.
 var ErrOtherRules = fmt.Errorf("%w as it was: another release wrote it, by other rules; what it remembers of the cluster is kept",
 	ErrUnusable)
 
-// Resume rebuilds the state from what a journal remembers: the snapshot, and the facts after it. With an error the
-// state is the zero State, but with ErrOtherRules it is that of a run on another boot, of which no time and no
-// promise counts.
+// Resume rebuilds the state from a journal's snapshot and the events after it. On an error it returns the zero State.
+// The exception is ErrOtherRules: the state is then marked as coming from another boot, so that its times and promises
+// don't count.
 func Resume(r journal.Recovered) (fsm.State, error) {
 	if r.Snapshot == nil {
 		if len(r.Records) > 0 {
@@ -113,8 +114,8 @@ func Resume(r journal.Recovered) (fsm.State, error) {
 	return state, nil
 }
 
-// fold steps the facts. A fact on which the machine panics ended the agent once, and
-// must not end it at every start: it makes the journal unusable instead.
+// fold applies the events to the state. If an event makes the state machine panic, fold returns an error, which makes
+// the journal unusable. Otherwise the same event would crash the agent at every start.
 func fold(
 	state fsm.State, records []journal.Record, step func(fsm.State, events.Entry) (fsm.State, fsm.Decision),
 ) (_ fsm.State, err error) {
@@ -158,38 +159,36 @@ func unfold(before fsm.State, rec journal.Record) (after fsm.State, stretch fsm.
 // Report is the result of a Check.
 type Report struct {
 	Facts     int // events stepped
-	Quiet     int // stretches put in place of the facts that they stand for
+	Quiet     int // quiet stretches applied
 	Compared  int // decisions recomputed and found equal
 	Epochs    int
 	Gaps      int
-	Uncounted int // decisions of another program or table, which are not compared
+	Uncounted int // decisions of another binary or transition table, which are not compared
 	LastSeq   uint64
-	// Programs are those that wrote the journal, each from its first record on, while the
-	// next one is another: an upgrade begins a new comparison.
+	// Programs are the binaries that wrote the journal, in order. Each upgrade adds one.
 	Programs []Program
 }
 
-// Program is what wrote a part of a journal.
+// Program is a binary that wrote a part of a journal.
 type Program struct {
 	Binary string
-	From   uint64 // its first fact
-	// Compared: its decisions are this replay's to compare.
+	From   uint64 // its first event
+	// Compared is set if this replay compares its decisions.
 	Compared bool
 }
 
-// AnyProgram has a Check compare the decisions of every program with the same table.
+// AnyProgram makes Check compare the decisions of every binary with the same transition table.
 const AnyProgram = ""
 
-// ErrDiffers: a journaled decision is not what the machine decides from the same facts.
+// ErrDiffers means that the state machine doesn't make a journaled decision from the same events.
 var ErrDiffers = errors.New("the replay differs from the journal")
 
-// Check recomputes every decision of the journal in dir and stops at the first that
-// differs. Compared are those of the program with that hash, under this one's table (S20):
-// rules that another program had are not this one's, although it reads its facts.
+// Check recomputes every decision of the journal in dir, and stops at the first that differs. It compares only the
+// decisions that the binary with the given hash made under the current transition table (S20). Another binary's events
+// are read, but its rules may differ.
 func Check(dir, program string) (Report, error) { return CheckEach(dir, program, nil) }
 
-// CheckEach is Check, and hands every step that it recomputes to each, unless that is nil: the
-// states before and after, and the decision with its actions.
+// CheckEach is like Check, and also calls each for every recomputed step, unless each is nil.
 func CheckEach(dir, program string, each func(before, after fsm.State, d fsm.Decision)) (Report, error) {
 	c := checker{machine: fsm.New(), table: fsm.TableHash(), program: program, each: each}
 	for e, err := range journal.Read(dir) {
@@ -214,7 +213,7 @@ type checker struct {
 	state    fsm.State
 	usable   bool // the state is known
 	program  string
-	compare  bool // what follows was decided by that program, under the same table
+	compare  bool // the following records are from that binary, under the same table
 	epoch    uint64
 	seq      uint64 // of the last record
 	decision fsm.Decision
@@ -250,11 +249,11 @@ func (c *checker) take(r journal.Record) error {
 	return nil
 }
 
-// snapshot starts over, or, in the middle of an epoch, is compared with the state.
+// snapshot resets the state to a snapshot. In the middle of an epoch, it first compares the two.
 func (c *checker) snapshot(r journal.Record) error {
 	var snap Snapshot
 	if err := json.Unmarshal(r.Payload, &snap); err != nil || snap.Schema != fsm.StateSchema {
-		c.usable = false // another schema: the facts that follow can't be stepped from it
+		c.usable = false // another schema, so the following events can't be applied to it
 		return nil
 	}
 	same := c.wrote(snap, r.Seq+1)
@@ -268,15 +267,15 @@ func (c *checker) snapshot(r journal.Record) error {
 			return fmt.Errorf("encode state: %w", err)
 		}
 		if string(mine) != string(theirs) {
-			return fmt.Errorf("%w: the state at the snapshot is another", ErrDiffers)
+			return fmt.Errorf("%w: the state at the snapshot differs", ErrDiffers)
 		}
 	}
 	c.state, c.usable = snap.State, true
 	return nil
 }
 
-// wrote notes who has written what follows; false if that isn't who wrote what came before.
-// Whoever came later went on from what it made itself of its predecessor's facts.
+// wrote records which binary wrote the following records, and reports whether it is the same as before. A new binary
+// started from its own interpretation of its predecessor's events, so its snapshot is not compared.
 func (c *checker) wrote(snap Snapshot, from uint64) (same bool) {
 	c.compare = snap.Table == c.table && (c.program == AnyProgram || snap.Binary == c.program)
 	if n := len(c.report.Programs); n > 0 && c.report.Programs[n-1].Binary == snap.Binary {
@@ -293,7 +292,7 @@ func (c *checker) fact(r journal.Record) error {
 	}
 	entry, err := Entry(r)
 	if err != nil {
-		c.usable = false // an event of a newer program
+		c.usable = false // an event of a newer binary
 		return nil
 	}
 	before := c.state
@@ -305,8 +304,8 @@ func (c *checker) fact(r journal.Record) error {
 	return nil
 }
 
-// quiet puts a stretch in place. One that was folded by this table's machine and doesn't
-// fit is a difference like that of a decision.
+// quiet applies a quiet stretch. If it was written under the current table and doesn't fit the state, that counts as a
+// differing decision.
 func (c *checker) quiet(r journal.Record) error {
 	c.report.LastSeq = r.Seq
 	if !c.usable {

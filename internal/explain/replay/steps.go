@@ -20,10 +20,10 @@ const (
 	KindOutcome = "outcome"
 )
 
-// StepsDir is where it lies.
+// StepsDir returns the directory of that journal.
 func StepsDir(journalDir string) string { return filepath.Join(journalDir, "cutover") }
 
-// Step is the payload of KindStep: a decision with all that it follows from.
+// Step is the payload of KindStep: a decision and all its inputs.
 type Step struct {
 	Program   string            `json:"program"`
 	Situation cutover.Situation `json:"situation"`
@@ -36,7 +36,7 @@ type Outcome struct {
 	Error string       `json:"error,omitempty"`
 }
 
-// Taken is a journaled step with what came of it.
+// Taken is a journaled step with its outcome.
 type Taken struct {
 	Step
 	Seq   uint64
@@ -46,7 +46,7 @@ type Taken struct {
 	Error string
 }
 
-// Change is the one that the step belongs to.
+// Change returns the change that the step belongs to.
 func (t *Taken) Change() *cutover.Change {
 	s := &t.Situation
 	switch {
@@ -58,8 +58,8 @@ func (t *Taken) Change() *cutover.Change {
 	return &s.Record.Change
 }
 
-// Steps reads all that are in an agent's journal directory, oldest first. Damaged parts are passed over: `regent journal
-// verify` tells of them.
+// Steps reads all steps in an agent's journal directory, oldest first. It skips damaged parts, which `regent journal
+// verify` reports.
 func Steps(journalDir string) ([]Taken, error) {
 	dir := StepsDir(journalDir)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
@@ -86,7 +86,8 @@ func Steps(journalDir string) ([]Taken, error) {
 	return all, nil
 }
 
-// CheckSteps decides each step of that program again, and stops at the first that differs. Others' are only counted.
+// CheckSteps recomputes each step that the given binary decided, and stops at the first that differs. It only counts
+// the steps of other binaries.
 func CheckSteps(journalDir, program string) (compared, uncounted int, err error) {
 	steps, err := Steps(journalDir)
 	for _, t := range steps {

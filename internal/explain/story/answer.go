@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// Summary is the situation in three lines and the health of the cluster, each followed by an empty line; empty: neither is known.
+// Summary returns the situation in three lines, and the health of the cluster. Each part is followed by an empty line,
+// and is left out if it is unknown.
 func (a Answer) Summary() string {
 	var out strings.Builder
 	if b := a.Brief; b.What != "" {
@@ -35,7 +36,7 @@ func (a Answer) Text(zone *time.Location) string {
 	w.b.WriteString(a.Summary())
 	w.heading(a)
 	if a.Hole != "" {
-		fmt.Fprintf(&w.b, "The journal has a hole after this (%s): later decisions may be missing.\n", oneLine(a.Hole))
+		fmt.Fprintf(&w.b, "The journal has a gap after this (%s): later decisions may be missing.\n", oneLine(a.Hole))
 	}
 	if a.Phase == "" {
 		return w.b.String()
@@ -52,7 +53,7 @@ func (a Answer) Text(zone *time.Location) string {
 	w.field("lost", a.GivenUp)
 	w.rejected(a)
 	if len(a.Turns) > 0 {
-		w.b.WriteString("\nthe way there:\n")
+		w.b.WriteString("\nwhat led to it:\n")
 		for _, t := range a.Turns {
 			line := fmt.Sprintf("%s  #%d  %s  =>  %s -> %s: %s", w.time(t.Time), t.Seq, t.Text, t.From, t.To, t.Reason)
 			fmt.Fprintf(&w.b, "  %s%s\n", oneLine(line), ordered(t.Ordered))
@@ -84,7 +85,7 @@ func (w *answerWriter) heading(a Answer) {
 		when, is = "As of "+w.time(a.Time), "is"
 	}
 	if a.Phase == "" {
-		fmt.Fprintf(&w.b, "%s nothing is known of what %s made of fact #%d.\n", when, who, a.Seq)
+		fmt.Fprintf(&w.b, "%s it is not known what %s decided on event #%d.\n", when, who, a.Seq)
 		return
 	}
 	since := ""
@@ -124,22 +125,22 @@ func (w *answerWriter) rejected(a Answer) {
 	case a.Unsure != "":
 		fmt.Fprintf(&w.b, "\n%s\n", oneLine(a.Unsure))
 	case len(a.Rejected) == 0:
-		w.b.WriteString("\nIt was the first rule of its phase: nothing else was asked.\n")
+		w.b.WriteString("\nIt was the first rule of its phase: no other rule was checked.\n")
 	default:
-		w.b.WriteString("\nasked before, and rejected:\n")
+		w.b.WriteString("\nrules that were checked first, and rejected:\n")
 		for _, r := range a.Rejected {
 			fmt.Fprintf(&w.b, "  %s: %s\n", r.Rule, oneLine(r.Why))
 		}
 	}
 }
 
-// kindsText counts the facts of a quiet stretch by what they were.
+// kindsText counts the events of a quiet stretch by kind.
 func kindsText(kinds map[events.Kind]int) string {
 	names := map[events.Kind]string{
-		events.KindLeaseRenewed: "renewal", events.KindTick: "heartbeat", events.KindPostgresObserved: "look at PostgreSQL",
+		events.KindLeaseRenewed: "renewal", events.KindTick: "heartbeat", events.KindPostgresObserved: "probe of PostgreSQL",
 		events.KindClusterObserved: "view of the store", events.KindTimerFired: "timer", events.KindActionFinished: "outcome",
 	}
-	plurals := map[string]string{"look at PostgreSQL": "looks at PostgreSQL", "view of the store": "views of the store"}
+	plurals := map[string]string{"probe of PostgreSQL": "probes of PostgreSQL", "view of the store": "views of the store"}
 	var sorted []events.Kind
 	for kind := range kinds {
 		sorted = append(sorted, kind)

@@ -11,22 +11,22 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// Brief is a member's situation in three sentences, for somebody who has just been woken.
+// Brief is a member's situation in three sentences, for an operator who has just been paged.
 type Brief struct {
 	What string `json:"what"`
 	Why  string `json:"why"`
 	Do   string `json:"do"`
-	// Trouble: it may not pass by itself.
+	// Trouble is set if the situation may not resolve itself.
 	Trouble bool `json:"trouble,omitempty"`
 	// Code names the trouble.
 	Code health.Code `json:"code,omitempty"`
 }
 
-// BriefOf tells a state.
+// BriefOf summarizes a state.
 func BriefOf(s *fsm.State) Brief {
 	if s.Phase == events.PhaseAside {
 		return Brief{Code: health.Suspended, What: s.Last.Status, Why: s.Last.Reason.Text,
-			Do: "Wait: it goes on by itself. That command with `--resume` watches, and with `--revert` goes back."}
+			Do: "Wait: it continues by itself. Run that command with `--resume` to watch it, or with `--revert` to undo it."}
 	}
 	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: withUpstreamName(s, Plain(s.Last.Reason.Text))}
 	if t := health.TroubleOf(s); t.Code != "" {
@@ -42,9 +42,9 @@ func BriefOf(s *fsm.State) Brief {
 	case s.Settings.Pause:
 		b.Do = "Maintenance mode is on, so nothing fails over: `regent resume` when the work is done."
 	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
-		b.Do = "Wait: it goes on by itself."
+		b.Do = "Wait: it continues by itself."
 	case s.Postgres.State.Data.GivenUp != nil:
-		b.Do = "Nothing urgent. It gave up WAL when it rejoined: `regent list` says where the copy is."
+		b.Do = "Nothing urgent. It discarded diverged WAL when it rejoined: `regent list` says where the copy is."
 	case s.Postgres.State.PendingRestart:
 		b.Do = "Nothing urgent. Changed settings wait for `regent restart " + s.Scope + " --pending`."
 	default:
@@ -53,7 +53,7 @@ func BriefOf(s *fsm.State) Brief {
 	return b
 }
 
-// withUpstreamName names the member that a standby streams from, which the decision knows by its address.
+// withUpstreamName adds the upstream member's name to a reason that has only its address.
 func withUpstreamName(s *fsm.State, reason string) string {
 	for _, m := range s.Store.View.Members {
 		if up, ok := m.Upstream(); ok && up.Addr() == s.Postgres.State.Upstream {
@@ -63,19 +63,19 @@ func withUpstreamName(s *fsm.State, reason string) string {
 	return reason
 }
 
-// journaledBrief tells a decision whose state can't be recomputed, as in the journal of another release.
+// journaledBrief summarizes a decision whose state can't be recomputed, as in the journal of another release.
 func journaledBrief(member events.NodeName, d fsm.Derived) Brief {
 	return Brief{
 		What: cmp.Or(string(member), "The agent") + " " + Doing(d.To) + ".", Why: Plain(d.Text),
-		Do: "The journal doesn't tell. `regent list` says how the cluster is now.",
+		Do: "The journal doesn't say. `regent list` shows the cluster's current state.",
 	}
 }
 
-// layers are what each caller adds to a failed connection, before the address and the cause, and a member's own name.
+// layers matches the prefixes that callers add to a connection error, and the suffix with the member's own name.
 var layers = regexp.MustCompile(
 	"judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
 
-// Plain is a reason without what only a developer reads.
+// Plain removes the parts of a reason that only a developer needs.
 func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString(reason, "")) }
 
 var jargon = strings.NewReplacer(
@@ -84,15 +84,15 @@ var jargon = strings.NewReplacer(
 )
 
 var phaseWords = map[fsm.Phase]string{
-	fsm.Init: "is looking at the store and at PostgreSQL", fsm.Joining: "is finding its place in the cluster",
+	fsm.Init: "is reading the state of the store and of PostgreSQL", fsm.Joining: "is joining the cluster",
 	fsm.Bootstrapping: "is creating the cluster", fsm.Cloning: "is copying the data", fsm.Starting: "is starting as a replica",
-	fsm.Following: "is a replica", fsm.Rejoining: "is rejoining as a replica", fsm.Racing: "is comparing with the others who is to lead",
+	fsm.Following: "is a replica", fsm.Rejoining: "is rejoining as a replica", fsm.Racing: "is taking part in the leader race",
 	fsm.Promoting: "is becoming the primary", fsm.Leading: "is the primary", fsm.Relaying: "leads a standby cluster",
 	fsm.Reviving: "is starting its crashed primary again", fsm.Demoting: "is being demoted", fsm.Restarting: "is restarting PostgreSQL",
 	fsm.Stopping: "is shutting down", fsm.Stopped: "has shut down",
 }
 
-// Doing says what a member does in a phase, to follow its name.
+// Doing describes what a member does in a phase. The result follows the member's name in a sentence.
 func Doing(p fsm.Phase) string {
 	if words, ok := phaseWords[p]; ok {
 		return words
@@ -116,7 +116,8 @@ func doing(s *fsm.State) string {
 	}
 }
 
-// Within puts a member's situation into that of its cluster, so that "Nothing" is said only where nothing is to be done anywhere.
+// Within adds the cluster's worst problem to a member's brief, so that it says "Nothing" only if nothing needs to be
+// done on any member.
 func (b Brief) Within(member events.NodeName, a health.Assessment) Brief {
 	if a.Severity < health.Warning {
 		return b
@@ -124,7 +125,7 @@ func (b Brief) Within(member events.NodeName, a health.Assessment) Brief {
 	switch worst := a.Problems[0]; {
 	case worst.Code == health.Suspended, worst.Code == health.MaintenanceMode,
 		worst.Member == member && (worst.Title == b.What || worst.Code == b.Code):
-		// The member says so itself.
+		// The brief already says that.
 	case b.Trouble && worst.Severity < health.Critical:
 	case b.Trouble && worst.Code != health.LeaderUnreachable:
 		b.What = a.Headline + " " + b.What

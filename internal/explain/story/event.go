@@ -8,8 +8,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Sentence tells an event in a few words, for people who read a night's journal. It
-// knows every kind; nil is an event of a newer version.
+// Sentence describes an event in a few words. It knows every kind. A nil event stands for one of a newer version.
 func Sentence(e events.Event) string {
 	for _, tell := range []func(events.Event) string{agentSentence, storeSentence, postgresSentence, requestSentence, failsafeSentence} {
 		if s := tell(e); s != "" {
@@ -30,7 +29,7 @@ func agentSentence(e events.Event) string {
 	case events.Reconsider:
 		return "and then"
 	case events.TimeJumped:
-		return "this host stood still for " + short(e.By)
+		return "the agent or its host was frozen for " + short(e.By)
 	case events.JournalDegraded:
 		if e.Why == "" {
 			return "the journal can be written again"
@@ -40,7 +39,7 @@ func agentSentence(e events.Event) string {
 		return "asked to end by " + e.By
 	case events.ConfigChanged:
 		if e.Unusable != "" {
-			return "the cluster's configuration can't be kept here: " + e.Unusable
+			return "the dynamic configuration can't be applied here: " + e.Unusable
 		}
 		return fmt.Sprintf("settings changed: ttl %s, loop_wait %s, retry_timeout %s",
 			short(e.Settings.TTL), short(e.Settings.LoopWait), short(e.Settings.RetryTimeout))
@@ -79,7 +78,7 @@ func storeSentence(e events.Event) string {
 	case events.DCSRestored:
 		return "the store answers again"
 	case events.DCSReplaced:
-		return "another store answers in the place of the one that was opened: " + e.Why
+		return "the store has been replaced by a different one: " + e.Why
 	case events.LeaseAcquired:
 		return fmt.Sprintf("acquired the leader key at revision %d", e.Revision)
 	case events.LeaseRenewed:
@@ -159,7 +158,7 @@ func postgresSentence(e events.Event) string {
 		}
 		return s
 	case events.UnexpectedPrimary:
-		return fmt.Sprintf("PostgreSQL left recovery unasked, timeline %d", e.Timeline)
+		return fmt.Sprintf("PostgreSQL was promoted outside the agent, timeline %d", e.Timeline)
 	case events.CleanShutdown:
 		return fmt.Sprintf("PostgreSQL has written its last checkpoint, which ends at %s", e.End)
 	case events.StopAdvanced:
@@ -172,7 +171,7 @@ func postgresSentence(e events.Event) string {
 	case events.WalReceiverEnded:
 		return "streaming ended from " + orNowhere(e.Upstream)
 	case events.PulseChanged:
-		return pulseSentence(e)
+		return heartbeatSentence(e)
 	case events.OutageMeasured:
 		return "takes writes after an outage of " + short(e.Length())
 	case events.SyncLost:
@@ -252,7 +251,7 @@ func requestSentence(e events.Event) string {
 		}
 		return "restart requested"
 	case events.LeaderRequestRefused:
-		return "turned down a request for another leader: " + e.Why
+		return "rejected a switchover or failover request: " + e.Why
 	case events.RemovalRequested:
 		return "removal of member " + string(e.Member) + " requested"
 	case events.RestartWithdrawn:
@@ -267,7 +266,7 @@ func requestSentence(e events.Event) string {
 func failsafeSentence(e events.Event) string {
 	switch e := e.(type) {
 	case events.FailsafeAsked:
-		return fmt.Sprintf("%s, which the store doesn't answer, asks for a promise not to lead", e.From)
+		return fmt.Sprintf("%s, which cannot reach the store, asks for a promise not to lead", e.From)
 	case events.FailsafeAnswered:
 		if e.Accepted {
 			return fmt.Sprintf("%s promised not to lead", e.Member)
@@ -278,7 +277,7 @@ func failsafeSentence(e events.Event) string {
 	}
 }
 
-// short rounds a duration to what people care about.
+// short rounds a duration for display.
 func short(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:
@@ -288,16 +287,16 @@ func short(d time.Duration) string {
 	}
 }
 
-func pulseSentence(e events.PulseChanged) string {
+func heartbeatSentence(e events.PulseChanged) string {
 	switch {
 	case e.Pulse == events.PulseGone:
 		return fmt.Sprintf("%s's agent and PostgreSQL refuse connections", e.Member)
 	case e.Pulse == events.PulseSilent:
-		return fmt.Sprintf("nothing is heard of %s", e.Member)
+		return fmt.Sprintf("%s is unreachable", e.Member)
 	case e.Pulse == events.PulseServes:
 		return fmt.Sprintf("%s's agent sends no heartbeats, and its PostgreSQL answers", e.Member)
 	case e.Misses != "":
-		return fmt.Sprintf("%s says that it hears nothing of %s", e.Member, e.Misses)
+		return fmt.Sprintf("%s reports that %s is unreachable", e.Member, e.Misses)
 	default:
 		return fmt.Sprintf("%s sends heartbeats", e.Member)
 	}

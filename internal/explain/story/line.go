@@ -12,8 +12,7 @@ import (
 // TimeLayout is how times are printed.
 const TimeLayout = "2006-01-02 15:04:05.000"
 
-// Line tells a chapter on one line: time, number, what happened, and after => what the
-// agent made of it.
+// Line formats a chapter as one line: the time, the sequence number, the event, and after "=>" the decision.
 func (c Chapter) Line() string {
 	if c.Note != "" {
 		return "------- " + oneLine(c.Note) + " -------"
@@ -33,7 +32,7 @@ func (c Chapter) Line() string {
 	return oneLine(line)
 }
 
-// decided is the phase or its change, the reason and what was ordered.
+// decided formats the phase or its change, the reason, and the actions.
 func (c Chapter) decided() string {
 	d, ok := c.derived()
 	if !ok {
@@ -53,7 +52,7 @@ func (c Chapter) decided() string {
 	return s + ordered(d.Actions)
 }
 
-// ordered tells a decision's actions in brackets.
+// ordered formats a decision's actions in brackets.
 func ordered(kinds []string) string {
 	if told := orders(kinds); len(told) > 0 {
 		return "  [" + strings.Join(told, ", ") + "]"
@@ -61,8 +60,7 @@ func ordered(kinds []string) string {
 	return ""
 }
 
-// orders are the actions that say something to a person: not that the machine will be
-// woken, or looks again.
+// orders returns the actions that matter to a reader. It leaves out timers, probes and reads of the store.
 func orders(kinds []string) []string {
 	var out []string
 	for _, kind := range kinds {
@@ -75,7 +73,7 @@ func orders(kinds []string) []string {
 	return out
 }
 
-// oneLine keeps a story one line a chapter whatever an error's text holds.
+// oneLine replaces control characters, so that each chapter stays on one line whatever an error's text contains.
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -88,16 +86,16 @@ func oneLine(s string) string {
 	}, s)
 }
 
-// Idle is what a digest left out: facts after which the same rule kept the same phase.
+// Idle summarizes the events that a Digest left out. After each of them, the same rule kept the same phase.
 type Idle struct {
 	Count uint64
-	// Failed are those among them that say that something failed again.
+	// Failed counts those that repeat an earlier failure.
 	Failed   uint64
 	From, To time.Time
 	Phase    fsm.Phase
 }
 
-// Line tells it in the place of its facts.
+// Line formats the summary that is printed instead of the events.
 func (i Idle) Line() string {
 	if i.To.Before(i.From) {
 		return fmt.Sprintf("%s  ...  quiet until %s, by a clock that was set back, %d routine event%s, still %s",
@@ -111,22 +109,21 @@ func (i Idle) Line() string {
 		i.From.Format(TimeLayout), short(i.To.Sub(i.From)), i.Count, plural(int(min(i.Count, 2))), i.Phase)
 }
 
-// tellsIdle is how long a stretch must be to be told: between the steps of a failover
-// there are routine facts too, and a line for each pause would hide the story.
-const tellsIdle = time.Second
+// minIdle is how long an idle stretch must be to get a line. There are routine events between the steps of a failover
+// too, and a line for each pause would hide the steps.
+const minIdle = time.Second
 
-// Digest leaves out what a person would skip: heartbeats and observations after which
-// the same rule kept the same phase, and what fails again as it did before. The zero Digest is
-// ready.
+// Digest filters out what a reader would skip: repeated failures, and ticks and observations after which the same rule
+// kept the same phase. The zero Digest is ready to use.
 type Digest struct {
 	rule string
 	idle Idle
-	// failed are the failures that were told since the last turn, or since the store answered.
+	// failed holds the failures that were shown since the last change of phase, or since the store came back.
 	failed map[string]bool
 }
 
-// Take reports whether the chapter is worth telling, and what was left out since the
-// last one that was, if that is worth a line.
+// Take reports whether the chapter should be shown. It also returns what was left out before it, if that deserves a
+// line.
 func (d *Digest) Take(c Chapter) (tell bool, idle *Idle) {
 	rule := d.rule
 	j, ok := c.derived()
@@ -153,7 +150,7 @@ func (d *Digest) Take(c Chapter) (tell bool, idle *Idle) {
 	return false, nil
 }
 
-// again reports whether the chapter tells of a failure that was told already.
+// again reports whether the chapter repeats a failure that was already shown.
 func (d *Digest) again(c Chapter) bool {
 	if _, back := c.Event.(events.DCSRestored); back || c.Turned() || d.failed == nil {
 		d.failed = map[string]bool{}
@@ -161,7 +158,7 @@ func (d *Digest) again(c Chapter) bool {
 	var what string
 	switch e := c.Event.(type) {
 	case events.RenewalFailed:
-		what = string(e.Kind()) // of whatever class: the first one told what there is to know
+		what = string(e.Kind()) // of any class; the first one is informative enough
 	case events.ActionFinished:
 		if e.Class != events.Done {
 			what = e.Action
@@ -175,18 +172,17 @@ func (d *Digest) again(c Chapter) bool {
 	return known
 }
 
-// End is what was left out since the last chapter that was told; nil when that is not
-// worth a line.
+// End returns what was left out since the last chapter that was shown, or nil if that doesn't deserve a line.
 func (d *Digest) End() *Idle {
 	out := d.idle
 	d.idle = Idle{}
-	if lasted := out.To.Sub(out.From); out.Count == 0 || lasted >= 0 && lasted < tellsIdle {
+	if lasted := out.To.Sub(out.From); out.Count == 0 || lasted >= 0 && lasted < minIdle {
 		return nil
 	}
 	return &out
 }
 
-// routine are the facts that come all the time.
+// routine reports whether the chapter is one of the events that occur all the time.
 func routine(c Chapter) bool {
 	if c.Quiet != nil {
 		return true

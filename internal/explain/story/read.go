@@ -15,14 +15,14 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// Chapter is one fact with what came of it.
+// Chapter is one event with the resulting decision.
 type Chapter struct {
 	Seq  uint64
 	Wall time.Time
 	Kind string
-	// Member is whose journal it is, also where the state is not known; empty: nothing has told.
+	// Member is the journal's owner, even if the state is unknown. It is empty if no record has named the member yet.
 	Member events.NodeName
-	// Event is nil when this program doesn't know the kind.
+	// Event is nil if this binary doesn't know the kind.
 	Event events.Event
 	// Journaled is what the agent decided then; nil when the record is missing, as at a
 	// live journal's end.
@@ -31,16 +31,16 @@ type Chapter struct {
 	Known    bool
 	Decision fsm.Decision
 	State    fsm.State
-	// Note is set instead of all else but Wall for a hole in the journal.
+	// Note describes a gap in the journal. If it is set, only Wall is set besides.
 	Note string
-	// Quiet is set for a stretch of facts that only confirmed the decision: Seq and Wall
-	// are those of the last one, and Event is nil.
+	// Quiet is set for a stretch of events that only confirmed the decision. Seq and Wall are then those of the last
+	// event, and Event is nil.
 	Quiet *fsm.Stretch
-	// From is the time of a quiet stretch's first fact; otherwise Wall.
+	// From is the time of a quiet stretch's first event. Otherwise it equals Wall.
 	From time.Time
 }
 
-// Phase after the chapter; empty when nothing tells.
+// Phase returns the phase after the chapter, or "" if it is unknown.
 func (c Chapter) Phase() fsm.Phase {
 	switch {
 	case c.Journaled != nil:
@@ -77,8 +77,8 @@ func (c Chapter) derived() (fsm.Derived, bool) {
 	}
 }
 
-// Agrees reports whether the recomputed decision is the journaled one, as far as people
-// can see. Without either of the two there is nothing to disagree about.
+// Agrees reports whether the visible parts of the recomputed decision equal the journaled one. It is true if either is
+// missing.
 func (c Chapter) Agrees() bool {
 	if c.Journaled == nil || !c.Known {
 		return true
@@ -87,8 +87,8 @@ func (c Chapter) Agrees() bool {
 	return j.From == d.From && j.To == d.To && j.Trigger == d.Trigger && j.Rule == d.Reason.Rule && j.Text == d.Reason.Text
 }
 
-// Read iterates over the journal in dir, oldest first. A place that can't be read becomes
-// a chapter with a Note; an error is one of the file system. Times are told in zone.
+// Read iterates over the journal in dir, oldest first. An unreadable part becomes a chapter with a Note. Errors come
+// from the file system. Times are in zone.
 func Read(dir string, zone *time.Location) iter.Seq2[Chapter, error] {
 	return readEntries(journal.Read(dir), zone)
 }
@@ -142,23 +142,23 @@ func readEntries(entries iter.Seq2[journal.Entry, error], zone *time.Location) i
 	}
 }
 
-// reader puts a fact and the decision that follows it together. While the state isn't
-// known it recomputes nothing, and needs no machine.
+// reader pairs each event with the decision that follows it. While the state is unknown it recomputes nothing, and
+// needs no state machine.
 type reader struct {
 	machine *fsm.Machine
 	state   fsm.State
-	known   bool // the state is
+	known   bool // state is valid
 	epoch   uint64
 	zone    *time.Location
 	pending *Chapter
 	stopped bool
-	// secrets are those of the settings that the journal has held so far.
+	// secrets holds the secrets from the settings seen in the journal so far.
 	secrets scrub.Scrubber
 	yield   func(Chapter, error) bool
 }
 
-// tell hides the secrets that an earlier release has journaled in messages. The state stays as it is: the next
-// decision is computed from it.
+// tell yields a chapter, after removing secrets that an earlier release journaled in messages. It doesn't change the
+// state, because the next decision is computed from that.
 func (r *reader) tell(c Chapter) {
 	s := &r.secrets
 	if started, ok := c.Event.(events.AgentStarted); ok {
@@ -227,7 +227,7 @@ func (r *reader) take(rec journal.Record) {
 	}
 }
 
-// snapshot is where the state is known from, unless it was written under another schema.
+// snapshot takes the state from a snapshot, unless that has another schema.
 func (r *reader) snapshot(rec journal.Record) {
 	var s replay.Snapshot
 	if err := json.Unmarshal(rec.Payload, &s); err != nil || s.Schema != fsm.StateSchema {
@@ -257,7 +257,7 @@ func (r *reader) fact(rec journal.Record) {
 
 func (r *reader) wall(nanos int64) time.Time { return time.Unix(0, nanos).In(r.zone) }
 
-// quiet tells a stretch in which one decision was confirmed again and again.
+// quiet yields the chapter for a quiet stretch.
 func (r *reader) quiet(rec journal.Record) {
 	c := Chapter{Seq: rec.Seq, Wall: r.wall(rec.Wall), Kind: rec.Kind}
 	c.From = c.Wall
@@ -280,7 +280,7 @@ func (r *reader) quiet(rec journal.Record) {
 	r.tell(c)
 }
 
-// broken tells of a panic, or of a fact that could not be journaled.
+// broken yields the chapter for a panic, or for an event that could not be journaled.
 func (r *reader) broken(rec journal.Record) {
 	var p replay.Panic
 	note := "a part of the agent panicked"
@@ -296,7 +296,7 @@ func (r *reader) broken(rec journal.Record) {
 
 func (r *reader) decided(rec journal.Record) {
 	if r.pending == nil {
-		return // its fact was lost
+		return // its event was lost
 	}
 	var d fsm.Derived
 	if err := json.Unmarshal(rec.Payload, &d); err == nil {
@@ -305,7 +305,7 @@ func (r *reader) decided(rec journal.Record) {
 	r.flush()
 }
 
-// LastState is the latest state that the journal in dir tells; false: none, or there is no journal that can be read.
+// LastState returns the latest state in the journal in dir. ok is false if there is none, or the journal is unreadable.
 func LastState(dir string) (last fsm.State, ok bool) {
 	places, _ := journal.Newest(dir, 1) // with an error there are none
 	for c := range ReadPlaces(places, time.UTC) {

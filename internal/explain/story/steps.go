@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// Step is one of an upgrade or restore.
+// Step is one step of an upgrade or restore.
 type Step struct {
 	Seq     uint64    `json:"seq"`
 	Time    time.Time `json:"time"`
@@ -25,7 +25,7 @@ type Step struct {
 	Error string        `json:"error,omitempty"`
 }
 
-// StepOf tells a journaled step.
+// StepOf converts a journaled step.
 func StepOf(t replay.Taken) Step {
 	s := Step{Seq: t.Seq, Time: t.Began, Command: string(t.Change().Kind), Step: string(t.Decision.Step), Reason: t.Decision.Why}
 	if Failed(t) {
@@ -37,7 +37,8 @@ func StepOf(t replay.Taken) Step {
 	return s
 }
 
-// Failed is false for a step that gave way to a newer record, which may be the one that it has written itself.
+// Failed reports whether a step failed. Being cancelled by a newer record is not a failure: the step may have written
+// that record itself.
 func Failed(t replay.Taken) bool {
 	return t.Error != "" && !strings.Contains(t.Error, agents.ErrOvertaken.Error())
 }
@@ -47,12 +48,13 @@ var (
 	logRoutine = regexp.MustCompile(`LOG: +(starting PostgreSQL|listening on) [^|]*\| | \| LOG: +database system is shut down`)
 )
 
-// Gist is an error without the times in the lines that it quotes from PostgreSQL's log, and without the lines of every start.
+// Gist shortens an error that quotes PostgreSQL's log. It removes the timestamps, and the lines that every start
+// prints.
 func Gist(failure string) string {
 	return logRoutine.ReplaceAllString(logPrefix.ReplaceAllString(failure, ""), "")
 }
 
-// Line tells it on one line.
+// Line formats the step as one line.
 func (s Step) Line(zone *time.Location) string {
 	line := fmt.Sprintf("%s  %s #%d  %s  =>  %s", s.Time.In(zone).Format(TimeLayout), s.Command, s.Seq, s.Reason, s.Step)
 	if s.Error != "" {
@@ -66,7 +68,8 @@ func (s Step) Line(zone *time.Location) string {
 // stepsMatterFor is how long after its last step an upgrade or restore is still part of an answer.
 const stepsMatterFor = time.Hour
 
-// withSteps adds the latest steps of an upgrade or restore. While the state machine was suspended they are the answer.
+// withSteps adds the latest steps of an upgrade or restore. If the state machine was suspended at that time, they
+// replace the answer.
 func (a Answer) withSteps(dir string) (Answer, error) {
 	all, err := replay.Steps(dir)
 	later := slices.IndexFunc(all, func(t replay.Taken) bool { return t.Began.After(a.At) })
@@ -97,7 +100,7 @@ func suspended(before Answer, t replay.Taken, ends bool) Answer {
 		Phase: events.PhaseAside, Rule: fmt.Sprintf("%s/%s", kind, t.Decision.Step), Reason: t.Decision.Why,
 		Unsure: "The state machine is suspended while the data is replaced.",
 		Brief: Brief{What: fmt.Sprintf("%s is suspended for regent %s.", t.Situation.Self, kind), Why: t.Decision.Why,
-			Do: "Wait: it goes on by itself."},
+			Do: "Wait: it continues by itself."},
 	}
 	if Failed(t) {
 		a.Brief.Why, a.Brief.Trouble = fmt.Sprintf("it has failed to %s: %s", t.Decision.Step, t.Error), true

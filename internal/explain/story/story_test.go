@@ -126,7 +126,7 @@ func TestWhyNamesEveryRejectedAlternative(t *testing.T) {
 	want := []string{
 		"At 2026-11-23 03:23:00.000 pg01 was " + string(d.To), "since 2026-11-23 03:22:35.030",
 		"because  " + d.Reason.Text, "rule     " + d.Reason.Rule, "fact     #", "again    #", "2026-11-23 03:22:55.000: heartbeat",
-		"asked before, and rejected:",
+		"rules that were checked first, and rejected:",
 	}
 	for _, r := range d.Reason.Rejected {
 		want = append(want, "  "+r.Rule+": "+r.Why)
@@ -320,7 +320,7 @@ func TestWhyAnswersForAMomentInWhichNothingHappened(t *testing.T) {
 	for _, s := range []string{
 		"At 2026-11-23 03:55:55.000 pg01 was ", ", since 2026-11-23 03:22:35.030.",
 		"still    the same since 2026-11-23 03:22:45.000, last confirmed 2026-11-23 04:02:35.000, by 240 facts (240 heartbeats)",
-		"asked before, and rejected:",
+		"rules that were checked first, and rejected:",
 	} {
 		if !strings.Contains(text, s) {
 			t.Errorf("%q is missing in:\n%s", s, text)

@@ -15,11 +15,10 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// Answer says which decision was in effect at a time, and how it came to that. It is what
-// GET /why sends, and what Text prints.
+// Answer says which decision was in effect at a given time, and what led to it. GET /why sends it, and Text prints it.
 type Answer struct {
 	Member events.NodeName `json:"member,omitempty"`
-	// At is the time that was asked for; Now: the question is about the present.
+	// At is the time that was asked for. Now is set if the question is about the present.
 	At  time.Time `json:"at"`
 	Now bool      `json:"now,omitempty"`
 	// Known is false when the journal begins later; then nothing else is set.
@@ -28,13 +27,13 @@ type Answer struct {
 	Brief Brief `json:"brief,omitzero"`
 	// Health is the assessment of the whole cluster, from a running agent that is asked about the present.
 	Health *health.Assessment `json:"health,omitempty"`
-	// Seq and Time of the last fact that was taken in.
+	// Seq and Time are those of the last event that was processed.
 	Seq  uint64    `json:"seq,omitempty"`
 	Time time.Time `json:"time,omitzero"`
 	// Phase, and since when, as far as the journal goes back.
 	Phase fsm.Phase `json:"phase,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// The decision in the journal's words.
+	// These fields hold the decision as it was journaled.
 	Rule    string      `json:"rule,omitempty"`
 	Reason  string      `json:"reason,omitempty"`
 	Trigger fsm.Trigger `json:"trigger,omitempty"`
@@ -42,36 +41,36 @@ type Answer struct {
 	Edge    string      `json:"edge,omitempty"`
 	Status  string      `json:"status,omitempty"`
 	Ordered []string    `json:"ordered,omitempty"`
-	// Fact led to the decision first, without another decision since. Again is the last
-	// one that led to it, when that is another one.
+	// Fact is the event that first led to the decision, with no other decision since. Again is the last event that led to
+	// it, if that is a different one.
 	Fact  *Moment `json:"fact,omitempty"`
 	Again *Moment `json:"again,omitempty"`
-	// Confirmed: it held through a quiet stretch.
+	// Confirmed is set if the decision lasted through a quiet stretch.
 	Confirmed *Confirmed `json:"confirmed,omitempty"`
-	// Rejected are the rules that were asked before, in order. Unsure says why there are
-	// none, or none that can be trusted.
+	// Rejected lists the rules that were checked first and didn't apply, in order. Unsure says why that list is missing or
+	// unreliable.
 	Rejected []fsm.Rejected `json:"rejected,omitempty"`
 	Unsure   string         `json:"unsure,omitempty"`
-	// Hole: there is a gap after the last fact, so that it may not have been the last.
+	// Hole describes a gap after the last event. Later events may be missing.
 	Hole string `json:"hole,omitempty"`
-	// Ends: the journal has nothing of a later time.
+	// Ends is set if the journal has no later records.
 	Ends bool `json:"-"`
 	// GivenUp is what the member lost when it last rejoined, for as long as a copy of it is kept.
 	GivenUp string `json:"given_up,omitempty"`
-	// Turns are the latest changes of phase before, oldest first.
+	// Turns are the latest changes of phase, oldest first.
 	Turns []Turn `json:"turns,omitempty"`
-	// Steps are the latest of an upgrade or restore, oldest first.
+	// Steps are the latest steps of an upgrade or restore, oldest first.
 	Steps []Step `json:"steps,omitempty"`
 }
 
-// Moment is a fact and when it was taken in.
+// Moment is an event and when it was processed.
 type Moment struct {
 	Seq  uint64    `json:"seq"`
 	Time time.Time `json:"time"`
 	Text string    `json:"text"`
 }
 
-// Confirmed tells of a quiet stretch, or of several in a row.
+// Confirmed summarizes one or more consecutive quiet stretches.
 type Confirmed struct {
 	Count uint64              `json:"count"`
 	Kinds map[events.Kind]int `json:"kinds"`
@@ -88,16 +87,15 @@ type Turn struct {
 	Ordered []string  `json:"ordered,omitempty"`
 }
 
-// maxTurns is how far back an answer tells the way; maxLookBack, how many segments are
-// searched for it, and for the beginning of the decision.
+// maxTurns is how many changes of phase an answer lists. maxLookBack is how many segments are searched for them, and
+// for the beginning of the decision.
 const (
 	maxTurns    = 5
 	maxLookBack = 8
 )
 
-// Ask reads the journal in dir up to a time. It steps through one segment, the newest
-// begun by then, and searches a few before it, so that its cost doesn't depend on the
-// length of the journal.
+// Ask reads the journal in dir up to the given time. It replays only the segment that contains that time, and searches
+// a few before it, so its cost doesn't depend on the journal's length.
 func Ask(dir string, at time.Time) (Answer, error) {
 	a, err := askMachine(dir, at)
 	if err != nil {
@@ -121,9 +119,9 @@ func askMachine(dir string, at time.Time) (Answer, error) {
 		a.Ends = false
 		if back, ok := startOf(newer[i-1]); ok && a.Brief.What != "" {
 			a.Brief = Brief{
-				What: "The agent may not have run then. The last that it wrote before: " + a.Brief.What,
-				Why:  "it ended without a word, and was started again at " + back.UTC().Format(TimeLayout) + " UTC",
-				Do:   "`regent incident` tells what the others saw.",
+				What: "The agent may not have been running then. Its last record before that: " + a.Brief.What,
+				Why:  "it ended without a record of a shutdown, and was started again at " + back.UTC().Format(TimeLayout) + " UTC",
+				Do:   "`regent incident` shows what the other members saw.",
 			}
 		}
 	}
@@ -141,8 +139,8 @@ func startOf(p journal.Place) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// AskNow is Ask about the present: the journal's end, whatever the clock showed there. It
-// may have been set back since then, or have been wrong.
+// AskNow is Ask for the present. It uses the journal's end regardless of the timestamps there, because the clock may
+// have been wrong or set back.
 func AskNow(dir string, now time.Time) (Answer, error) {
 	places, err := journal.Newest(dir, maxLookBack)
 	if err != nil {
@@ -185,28 +183,28 @@ func answer(places []journal.Place, s search) (Answer, error) {
 type search struct {
 	at     time.Time
 	answer Answer
-	last   Chapter // in effect at the time
-	// first is where the decision was first come to, as far as is known; settled: surely.
+	last   Chapter // the decision in effect at the time
+	// first is the earliest known chapter with this decision. settled is set once it is certain to be the first.
 	first   Chapter
 	settled bool
-	// fact is the last one that came from outside, and cause the one that led to first.
+	// fact is the last external event, and cause is the external event that led to first.
 	fact, cause Chapter
 	// confirmed are the quiet stretches of the same decision.
 	confirmed []Chapter
 	turns     []Chapter
 	hole      string
-	// later: the segment goes on beyond the time.
+	// later is set if the segment continues after the time.
 	later bool
-	// early is the fact of first while that is not decoded.
+	// early is first's event record while that has not been decoded.
 	early journal.Record
 }
 
-// take goes forward in the segment of the time.
+// take processes the next chapter of the segment that contains the time.
 func (s *search) take(c Chapter) {
 	switch {
 	case c.From.After(s.at):
 		s.later = true
-		return // not the end: the clock may have been set back later
+		return // keep reading, because the clock may have been set back later
 	case c.Note != "":
 		s.hole, s.first, s.settled, s.confirmed = c.Note, Chapter{}, true, nil
 		return
@@ -228,8 +226,8 @@ func (s *search) take(c Chapter) {
 	}
 }
 
-// before goes back through a segment from its end. What it tells of is not recomputed,
-// and decoded only where it matters: most decisions confirm the one after them.
+// before searches an earlier segment backwards from its end. It recomputes nothing, and decodes only the records that
+// matter, because most decisions just confirm the next one.
 func (s *search) before(p journal.Place) error {
 	var entries []journal.Entry
 	for e, err := range p.Read() {
@@ -264,7 +262,8 @@ func (s *search) before(p journal.Place) error {
 	return nil
 }
 
-// confirms tells from a decision's bytes whether it is certainly the current one.
+// confirms returns a quick test on a decision's bytes. If the test is true, the record certainly has the current
+// decision.
 func (s *search) confirms() func(payload []byte) bool {
 	d, ok := s.last.derived()
 	rule, err := json.Marshal(d.Rule)
@@ -275,7 +274,7 @@ func (s *search) confirms() func(payload []byte) bool {
 	return func(payload []byte) bool { return bytes.Contains(payload, part) }
 }
 
-// earlier takes a decision, or a quiet stretch, that comes before all that is known.
+// earlier processes a decision or a quiet stretch that precedes everything seen so far.
 func (s *search) earlier(fact journal.Entry, rec journal.Record) {
 	r := reader{zone: s.at.Location(), yield: func(c Chapter, _ error) bool {
 		switch {
@@ -299,7 +298,7 @@ func (s *search) earlier(fact journal.Entry, rec journal.Record) {
 	r.take(rec)
 }
 
-// only is the chapter of a fact alone.
+// only returns the chapter of an event without its decision.
 func (s *search) only(fact journal.Record) (c Chapter) {
 	r := reader{zone: s.at.Location(), yield: func(told Chapter, _ error) bool {
 		c = told
@@ -329,7 +328,7 @@ func (s *search) conclude() {
 	}
 	d, ok := c.derived()
 	if !ok {
-		a.Unsure = "the journal doesn't say what was made of the fact"
+		a.Unsure = "the journal has no decision for this event"
 		return
 	}
 	a.Phase, a.Rule, a.Reason, a.Status, a.Ordered = d.To, d.Rule, d.Text, d.Status, d.Actions
@@ -376,8 +375,8 @@ func (a *Answer) confirm(q fsm.Stretch, last time.Time) {
 	}
 }
 
-// Continue tells what a running agent knows beyond its journal: a quiet stretch that it
-// has not written yet, and which decision it confirms.
+// Continue adds what a running agent knows beyond its journal: the quiet stretch that is not written yet, and the
+// decision that it confirms.
 func (a *Answer) Continue(member events.NodeName, d fsm.Decision, q fsm.Stretch, last time.Time) {
 	a.Member, a.Now = member, true
 	if q.Count == 0 {
@@ -394,8 +393,8 @@ func (a *Answer) Continue(member events.NodeName, d fsm.Decision, q fsm.Stretch,
 	a.confirm(q, last)
 }
 
-// sameRule: two chapters came to the same decision, though its figures may differ. What
-// took an edge is followed by another one of the same rule at most.
+// sameRule reports whether two chapters have the same decision, even if the numbers in the reason differ. A transition
+// is followed by at most one more of the same rule.
 func sameRule(a, b Chapter) bool {
 	x, okX := a.derived()
 	y, okY := b.derived()
@@ -413,7 +412,7 @@ func moment(c Chapter) Moment {
 	return Moment{Seq: c.Seq, Time: c.Wall, Text: text}
 }
 
-// edgeText is the edge that was taken, with the table's sentence for it.
+// edgeText returns the transition that was taken, with its explanation from the transition table.
 func edgeText(d fsm.Derived) string {
 	s := string(d.From) + " -" + string(d.Trigger) + "-> " + string(d.To)
 	for _, e := range fsm.Table() {
@@ -424,14 +423,14 @@ func edgeText(d fsm.Derived) string {
 	return s
 }
 
-// rejected lists the rules that were asked before. A journal doesn't keep them, so they
-// are recomputed, and told only if the recomputation comes to the journaled decision.
+// rejected lists the rules that were checked before the one that applied. A journal doesn't keep them, so they are
+// recomputed. They are returned only if the recomputed decision equals the journaled one.
 func rejected(c Chapter) ([]fsm.Rejected, string) {
 	switch {
 	case !c.Known:
 		return nil, "The rejected alternatives can't be recomputed: the journal has no usable snapshot before this."
 	case !c.Agrees():
-		return nil, "This version of the program would decide otherwise: " + c.Decision.Reason.Text
+		return nil, "This version of Regent would decide differently: " + c.Decision.Reason.Text
 	}
 	return c.Decision.Reason.Rejected, ""
 }

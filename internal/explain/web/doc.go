@@ -1,5 +1,6 @@
-// Package web draws a cluster for people: the page that an agent serves at /ui, and the incident report.
+// Package web renders the web page that an agent serves at /ui, and the incident report.
 //
-// Both are made here, from a chronicle.History and the same templates; the page's script only fetches it again and sends what an operator
-// confirms. Nothing comes from another host, and nothing is built: the directory files is what a browser gets.
+// Both are rendered here, from a chronicle.History and the same templates. The page's script only reloads it and sends
+// the requests that an operator confirms. Nothing is loaded from another host, and there is no build step: a browser
+// gets the content of the directory "files".
 package web

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// layout has the phases in rows of three, which fit a telephone; the way to the leadership goes down the middle.
+// layout arranges the phases in rows of three, which fit a phone's screen. The path to leadership runs down the middle.
 var layout = []fsm.Phase{
 	fsm.Init, fsm.Joining, fsm.Bootstrapping,
 	fsm.Cloning, fsm.Starting, "",
@@ -45,7 +45,8 @@ func corner(phase fsm.Phase) (x, y int) {
 	return i % 3 * cellWidth, i / 3 * cellHeight
 }
 
-// Machine is the transition table, with the members that are in each phase and the edges that they took in this time.
+// Machine returns the diagram of the state machine, with the members in each phase and the transitions that they took
+// in this period.
 func (p past) Machine() (m machine) {
 	names, taken := map[fsm.Phase][]string{}, map[[2]fsm.Phase]bool{}
 	for _, a := range p.Accounts {
@@ -79,7 +80,8 @@ func (p past) Machine() (m machine) {
 	return m
 }
 
-// path goes from one box's rim to the other's, bent so that the way back is another line.
+// path returns a curve between the borders of two boxes. It is bent, so that the opposite direction gets a separate
+// line.
 func path(from, to fsm.Phase) string {
 	x1, y1 := corner(from)
 	x2, y2 := corner(to)

@@ -24,7 +24,8 @@ type Window struct {
 var windows = []Window{{"1m", time.Minute}, {"15m", 15 * time.Minute}, {"2h", 2 * time.Hour}, {"1d", 24 * time.Hour},
 	{"7d", 7 * 24 * time.Hour}}
 
-// WindowOf is the one of that name, or else two hours: long enough for whoever was woken.
+// WindowOf returns the window with that name. The default is two hours, which covers the incident that an operator was
+// paged for.
 func WindowOf(name string) Window {
 	if i := slices.IndexFunc(windows, func(w Window) bool { return w.Name == name }); i >= 0 {
 		return windows[i]
@@ -37,11 +38,11 @@ type Page struct {
 	State  *fsm.State
 	Health health.Assessment
 	Window Window
-	// Login and Certificate say what requests that change something must come with.
+	// Login and Certificate say whether requests that change something need credentials or a client certificate.
 	Login, Certificate bool
 }
 
-// HTML draws it.
+// HTML renders the page.
 func (p Page) HTML(h chronicle.History) ([]byte, error) {
 	return render("page.html", page{Page: p, past: pastOf(h), View: p.State.Store.View, Windows: windows})
 }
@@ -53,14 +54,14 @@ type page struct {
 	Windows []Window
 }
 
-// card is a member: what it has published, and what it says.
+// card shows one member: its key in the store, and its own account.
 type card struct {
 	events.Member
 	*chronicle.Present
 	Title, Class, Lag, Link, Silent, Address, Do string
 }
 
-// Cards are all members, also those that were a moment ago.
+// Cards returns a card for each member, including those that have just disappeared.
 func (p page) Cards() (cards []card) {
 	for _, a := range p.Accounts {
 		m, there := p.View.Member(a.Member)
@@ -101,7 +102,7 @@ func (p page) Cards() (cards []card) {
 	return cards
 }
 
-// lag is the leader's word if it has one: the positions in the store are of different moments.
+// lag prefers the leader's own measurement, because the positions in the store are from different times.
 func (p page) lag(m events.Member) int64 {
 	if samples := p.Account(p.View.Leader.Name).Samples; len(samples) > 0 {
 		if lag, ok := samples[len(samples)-1].Lag[m.Name]; ok {
@@ -129,20 +130,20 @@ func (p page) Headline() headline {
 	return h
 }
 
-// Further are the problems that the headline doesn't tell of. Notes are on the members' cards.
+// Further returns the warnings and critical problems after the headline's. Notes are shown on the members' cards.
 func (p page) Further() []health.Problem {
 	all := slices.DeleteFunc(slices.Clone(p.Health.Problems), func(found health.Problem) bool { return found.Severity < health.Warning })
 	return all[min(len(all), 1):]
 }
 
-// Serving: there is a leader to switch over from, or to copy from. A loss in the past doesn't change that.
+// Serving reports whether there is a leader to switch over from, or to copy from. A past loss of WAL doesn't affect it.
 func (p page) Serving() bool {
 	return p.Health.Leader != "" && !slices.ContainsFunc(p.Health.Problems, func(found health.Problem) bool {
 		return slices.Contains([]health.Code{health.NoPrimary, health.LeaderUnreachable, health.StoreUnreachable, health.Suspended}, found.Code)
 	})
 }
 
-// Commits says whom they wait for.
+// Commits says which standbys commits wait for.
 func (p page) Commits() string {
 	switch k := p.View.Sync; {
 	case !p.State.Settings.Sync:
@@ -154,7 +155,7 @@ func (p page) Commits() string {
 	}
 }
 
-// Latest is the history with the newest first, and no more of it than anybody reads on a page.
+// Latest returns the history with the newest entries first, cut to a readable length.
 func (p page) Latest() past {
 	out := p.past
 	out.Entries, out.Outages = slices.Clone(p.Entries[max(len(p.Entries)-150, 0):]), slices.Clone(p.Outages)

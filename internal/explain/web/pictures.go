@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// past is a history on an axis of time, which begins where anything is known. Times are told in the zone of its end.
+// past is a history on a time axis that begins with the first record. Times are shown in the time zone of Until.
 type past struct {
 	chronicle.History
 	from time.Time
@@ -31,7 +31,7 @@ func pastOf(h chronicle.History) past {
 	return p
 }
 
-// Clock tells a time to the second, with its day if that isn't the last one.
+// Clock formats a time to the second. It adds the date unless that is the period's last day.
 func (p past) Clock(t time.Time) string {
 	if t = t.In(p.Until.Location()); t.YearDay() != p.Until.YearDay() {
 		return t.Format("Jan 2 15:04:05")
@@ -62,7 +62,7 @@ type bar struct {
 	Class, Word, Title string
 }
 
-// bar is wide enough to be seen, however short its time.
+// bar returns a bar that is wide enough to be seen, however short its period.
 func (p past) bar(from, to time.Time, class, word, title string) bar {
 	const least, forWord = 0.4, 7
 	b := bar{X: min(p.x(from), 100-least), Width: max(math.Round(100*(p.x(to)-p.x(from)))/100, least), Class: class}
@@ -72,7 +72,7 @@ func (p past) bar(from, to time.Time, class, word, title string) bar {
 	return b
 }
 
-// Lanes say who took writes when, and what each member was.
+// Lanes returns the timeline: which member accepted writes when, and each member's role.
 func (p past) Lanes() []lane {
 	lanes := []lane{{Name: "writes"}}
 	for _, r := range p.Reigns {
@@ -81,7 +81,7 @@ func (p past) Lanes() []lane {
 				r.From = o.Ended
 			}
 		}
-		// Whether a leader that has fallen silent still takes writes, nobody knows.
+		// It is unknown whether an unreachable leader still accepts writes.
 		if a := p.Account(r.Leader); r.To.Equal(p.Until) && a.Silent != "" && len(a.Spans) > 0 && a.Spans[len(a.Spans)-1].To.After(r.From) {
 			r.To = a.Spans[len(a.Spans)-1].To
 		}
@@ -111,8 +111,8 @@ func (p past) Lanes() []lane {
 	return lanes
 }
 
-// ledUntil is the end of a span as the primary. A journal lacks its last quiet minutes when the agent dies, and shows a frozen one as
-// leading until it wakes; the successor knows better.
+// ledUntil returns the end of a span as the primary. It prefers the successor's measurement. The member's own journal
+// lacks its last quiet minutes if the agent died, and shows a frozen agent as leading until it wakes.
 func (p past) ledUntil(a chronicle.Account, span int) time.Time {
 	for _, o := range p.Outages {
 		if o.From == a.Member && o.Began.After(a.Spans[span].From) && (span == len(a.Spans)-1 || o.Began.Before(a.Spans[span+1].From)) {
@@ -146,11 +146,11 @@ type line struct {
 type point struct {
 	at    time.Time
 	value int64
-	// alone: no line leads to it.
+	// alone is set if no line leads to this point.
 	alone bool
 }
 
-// Plots are of what the leaders saw, a line a member.
+// Plots returns the plots of the leaders' measurements, with one line for each member.
 func (p past) Plots() []plot {
 	written, behind := map[events.NodeName][]point{}, map[events.NodeName][]point{}
 	for _, a := range p.Accounts {

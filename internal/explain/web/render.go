@@ -45,12 +45,12 @@ func render(name string, data any) ([]byte, error) {
 		err = t.ExecuteTemplate(&out, name, data)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("draw %s: %w", name, err)
+		return nil, fmt.Errorf("render %s: %w", name, err)
 	}
 	return out.Bytes(), nil
 }
 
-// prose sets what stands between backticks as code.
+// prose renders text between backticks as code.
 func prose(text string) template.HTML {
 	parts := strings.Split(template.HTMLEscapeString(text), "`")
 	for i := 1; i < len(parts); i += 2 {

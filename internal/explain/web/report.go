@@ -10,18 +10,18 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// Report is what happened in a cluster, to be kept and passed on.
+// Report is the incident report of a cluster.
 type Report struct {
 	past
 	Scope string
-	// Health is the cluster's now; nil: the report ends earlier.
+	// Health is the cluster's current health, or nil if the report ends in the past.
 	Health *health.Assessment
 }
 
-// ReportOf a history.
+// ReportOf returns the report for a history.
 func ReportOf(scope string, h chronicle.History) Report { return Report{past: pastOf(h), Scope: scope} }
 
-// HTML is one file that needs no other.
+// HTML renders the report as a self-contained file.
 func (r Report) HTML() ([]byte, error) { return render("report.html", r) }
 
 // Period is the time that it covers.
@@ -29,7 +29,7 @@ func (r Report) Period() string {
 	return r.Since.In(r.Until.Location()).Format(time.DateTime) + " to " + r.Until.Format(time.DateTime+" MST")
 }
 
-// Summary is the whole in a line.
+// Summary returns a one-line summary.
 func (r Report) Summary() string {
 	var total time.Duration
 	for _, o := range r.Outages {
@@ -43,7 +43,7 @@ func (r Report) Summary() string {
 		text = "One outage of " + length(total) + "."
 	}
 	if len(r.Losses) > 0 || slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost }) {
-		text += " WAL was given up."
+		text += " WAL was discarded."
 	}
 	switch n := len(r.Reigns); {
 	case r.Health != nil && r.Health.Severity == health.Critical:
@@ -57,10 +57,10 @@ func (r Report) Summary() string {
 	}
 }
 
-// plain keeps names and reasons, which others have chosen, from being taken for a table's border, a tag, a link or a picture.
+// plain escapes names and reasons, so that Markdown doesn't read them as table borders, tags, links or images.
 var plain = strings.NewReplacer("|", `\|`, "<", `\<`, "](", `]\(`, `\`, `\\`, "\n", " ").Replace
 
-// Markdown is the same for a terminal or a ticket.
+// Markdown renders the report for a terminal or a ticket.
 func (r Report) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# What happened in %s\n\n%s\n\n**%s**\n", plain(r.Scope), r.Period(), plain(r.Summary()))
@@ -68,11 +68,11 @@ func (r Report) Markdown() string {
 		fmt.Fprintf(&b, "\n%s\n", plain(doubt))
 	}
 	for _, o := range r.Outages {
-		fmt.Fprintf(&b, "\n## %s: %s\n\n* **Outage**: %s, %s (%s to %s)\n* **Cause**: %s\n* **Given up**: %s\n",
+		fmt.Fprintf(&b, "\n## %s: %s\n\n* **Outage**: %s, %s (%s to %s)\n* **Cause**: %s\n* **Lost**: %s\n",
 			r.Clock(o.Began), plain(o.String()), length(o.Length()), o.Basis, r.Exact(o.Began), r.Exact(o.Ended), plain(o.Cause), plain(o.Loss))
 	}
 	for _, loss := range r.Losses {
-		fmt.Fprintf(&b, "\n**Given up outside of an outage**: %s\n", plain(loss))
+		fmt.Fprintf(&b, "\n**Lost outside of an outage**: %s\n", plain(loss))
 	}
 	heading := "\n## Now\n\n"
 	if r.Health != nil {
@@ -85,7 +85,7 @@ func (r Report) Markdown() string {
 	for _, a := range r.Accounts {
 		if now := a.Present; now != nil {
 			fmt.Fprintf(&b, "%s* %s", heading, plain(now.Brief.What))
-			if r.Health == nil { // else it has the remedies
+			if r.Health == nil { // otherwise the problems above include the remedies
 				fmt.Fprintf(&b, " To do: %s", plain(now.Brief.Do))
 			}
 			b.WriteString("\n")

@@ -20,7 +20,7 @@ type Fact struct {
 	Event events.Event
 }
 
-// Writer is a journal under construction. Its decisions are the real machine's.
+// Writer builds a journal. The real state machine makes its decisions.
 type Writer struct {
 	tb      testing.TB
 	j       *journal.Journal
@@ -68,8 +68,7 @@ func (w *Writer) Close() {
 	}
 }
 
-// Step journals a fact and its decision, and reconsiders until the machine is at rest.
-// It returns the last decision.
+// Step journals an event and its decision, and reconsiders until no transition fires. It returns the last decision.
 func (w *Writer) Step(f Fact) fsm.Decision {
 	w.tb.Helper()
 	d := w.step(f)
@@ -97,8 +96,8 @@ func (w *Writer) step(f Fact) fsm.Decision {
 	return d
 }
 
-// Quiet steps facts that change nothing, and journals them as one record. It fails the
-// test when one of them is none of that sort.
+// Quiet processes events that change nothing, and journals them as one record. It fails the test if one of them does
+// change something.
 func (w *Writer) Quiet(facts ...Fact) {
 	w.tb.Helper()
 	before := w.state
@@ -131,8 +130,8 @@ func (w *Writer) Quiet(facts ...Fact) {
 // instant is the monotonic time that goes with a wall time.
 func instant(t time.Time) events.Instant { return events.Instant(t.UnixNano() % int64(24*time.Hour)) }
 
-// Fact journals a fact alone; Decided, a decision as another program could have made it.
-// Together they make journals that this program's machine would not have written.
+// Fact journals an event without a decision. Together with Decided, it builds journals that this binary's state machine
+// would not have written.
 func (w *Writer) Fact(f Fact, payload string) {
 	w.tb.Helper()
 	w.append(journal.Record{Kind: string(f.Event.Kind()), Wall: f.At.UnixNano(), Boot: "b", Payload: json.RawMessage(payload)})
@@ -176,11 +175,11 @@ func (w *Writer) append(r journal.Record) uint64 {
 	return seq
 }
 
-// FileSecret is the secret of WriteLeaky's journal that only the member's configuration file gives away.
+// FileSecret is the secret in WriteLeaky's journal that can only be recognized from the member's configuration file.
 const FileSecret = "Planted4File"
 
-// WriteLeaky writes a minute's journal of member pg00 in cluster demo, from a time on, as releases did that hid nothing.
-// Each secret in it begins with Planted4, and its messages have the word "rejected".
+// WriteLeaky writes one minute of a journal for member pg00 in cluster demo, as releases wrote it that didn't remove
+// secrets. Each secret in it begins with Planted4, and its messages contain the word "rejected".
 func WriteLeaky(tb testing.TB, dir string, from time.Time) {
 	tb.Helper()
 	const said = "script: rejected " + FileSecret + " Planted4SharedArchiveKey ldapbindpasswd=Planted4LDAP"

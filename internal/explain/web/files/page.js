@@ -2,7 +2,7 @@ const byId = (id) => document.getElementById(id);
 const dialog = document.querySelector("dialog");
 const form = dialog.querySelector("form");
 
-// renew makes a part like its next version. What is the same stays in place: a click, a selection or a screen reader isn't cut short.
+// renew updates a part to its next version. Unchanged nodes stay in place, so clicks, selections and screen readers aren't interrupted.
 function renew(part, next) {
   const had = [...part.childNodes];
   const has = [...next.childNodes];
@@ -13,7 +13,7 @@ function renew(part, next) {
   });
 }
 
-// refresh renews the live parts. The focus stays, and so does a part from which somebody is copying.
+// refresh renews the live parts. It keeps the focus, and skips a part in which text is selected.
 async function refresh() {
   const answer = await fetch(location.pathname + location.search, { signal: AbortSignal.timeout(5000) });
   if (!answer.ok) throw new Error(answer.statusText);
@@ -37,7 +37,7 @@ async function follow() {
 }
 setTimeout(follow, 700);
 
-// send tells what came of a button's request. The credentials are used once, and the browser is kept from remembering them.
+// send sends a button's request and returns the result. The credentials are used once, and the browser doesn't remember them.
 async function send({ request, leader, candidate, pause }) {
   const [method, path] = request.split(" ");
   const headers = { "Content-Type": "application/json" };
@@ -55,7 +55,7 @@ async function send({ request, leader, candidate, pause }) {
     if (answer.ok) return { text: pause ? "Done." : `Done: ${text}` };
     return { text: `It answers ${answer.status}: ${text.startsWith("<!") ? answer.statusText : text}` };
   } catch {
-    return { text: "No answer. It may have been done all the same: look before you try again." };
+    return { text: "No answer. The request may have been carried out anyway: check before you try again." };
   }
 }
 
@@ -65,7 +65,7 @@ function show(text, open) {
   byId("close").textContent = open ? "Cancel" : "Close";
 }
 
-// asked is the button as it was when it was pressed: what is confirmed is what was read, whatever has changed since.
+// asked is a copy of the button from when it was pressed, so the user confirms what they read even if the page has changed since.
 let asked;
 
 function ask(button) {
@@ -94,7 +94,7 @@ form.addEventListener("submit", async (event) => {
 
 byId("close").addEventListener("click", () => dialog.close());
 
-// A member takes orders from its own page only, so the others' pages link to its buttons. A link from elsewhere opens no question.
+// A member accepts requests only from its own page, so other members' pages link to its buttons. Links from elsewhere open no dialog.
 const meant = byId(decodeURIComponent(location.hash.slice(1)));
 if (meant?.dataset.request) {
   history.replaceState(null, "", location.pathname + location.search);
