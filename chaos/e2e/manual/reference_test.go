@@ -53,12 +53,12 @@ func TestReferenceOfTheRESTAPI(t *testing.T) {
 
 	var b strings.Builder
 	b.WriteString(
-		"# REST API\n\nGenerated from chaos/e2e/manual; `make generate` rewrites it. The same for programs: [openapi.json](openapi.json).\n\n" +
-			"Reading is open, unless client certificates are asked for. What changes something needs the credentials of `restapi.authentication` " +
-			"where there are any: " +
-			"401 without them, 403 from an address that `restapi.allowlist` lacks. Answers to changes are sentences.\n\n## Health checks\n\n" +
-			"By GET (with the document of `GET /patroni`), HEAD or OPTIONS: 200 when it is so, 503 when not.\n" +
-			"\n| Path | It is so when |\n|---|---|\n")
+		"# REST API\n\nGenerated from chaos/e2e/manual; `make generate` rewrites it. [openapi.json](openapi.json) has the same content.\n\n" +
+			"Any client may read, unless client certificates are required. If `restapi.authentication` is set, a request that changes " +
+			"something needs its credentials, and gets 401 without them. It gets 403 from an address that is not in `restapi.allowlist`. " +
+			"Most changes are answered with a sentence of text.\n\n## Health checks\n\n" +
+			"Use GET, HEAD or OPTIONS. The status is 200 if the check passes, and 503 if not. GET also returns the body of `GET /patroni`.\n" +
+			"\n| Path | Passes if the member is |\n|---|---|\n")
 	for _, c := range checks {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(c.name, ", ", "`, `"), c.means)
 	}
@@ -254,9 +254,9 @@ func TestReferenceOfMetrics(t *testing.T) {
 		Write(page, &fsm.State{Postgres: fsm.Postgres{State: events.PostgresState{Ready: true, Slots: []events.SlotState{{RestartLSN: 1}}}}}, 0)
 	metrics.WriteHealth(page, health.Assessment{})
 	var b strings.Builder
-	b.WriteString("# Metrics\n\nGenerated from what an agent says; `make generate` rewrites it. They are at `GET /metrics`, " +
+	b.WriteString("# Metrics\n\nGenerated from an agent's output; `make generate` rewrites it. The metrics are at `GET /metrics`, " +
 		"with the labels `scope` and `name`. " +
-		"Beside these there are `regent_journal_bytes`, `regent_journal_records_total`, `regent_journal_epoch`, and the histogram " +
+		"There are also `regent_journal_bytes`, `regent_journal_records_total`, `regent_journal_epoch`, and the histogram " +
 		"`regent_store_round_trip_seconds` by operation and outcome.\n\n| Metric | Type | |\n|---|---|---|\n")
 	seen := map[string]bool{}
 	help := regexp.MustCompile(`(?m)^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$`)
@@ -298,9 +298,10 @@ func TestReferenceOfEvents(t *testing.T) {
 		means[typ.Name] = strings.Join(strings.Fields(typ.Doc), " ")
 	}
 	var b bytes.Buffer
-	b.WriteString("# Events of the journal\n\nGenerated from package events; `make generate` rewrites it. They are what an agent knows: " +
-		"`regent journal show` tells them, " +
-		"`GET /events` sends them as they happen, and each decision stands behind the event that led to it.\n\n| Event | |\n|---|---|\n")
+	b.WriteString(
+		"# Events of the journal\n\nGenerated from package events; `make generate` rewrites it. Events are all that an agent knows. " +
+			"`regent journal show` prints them, and " +
+			"`GET /events` sends them as they happen. Each decision follows the event that led to it.\n\n| Event | |\n|---|---|\n")
 	for _, kind := range events.Kinds() {
 		text := means[string(kind)]
 		if text == "" {
