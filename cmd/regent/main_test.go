@@ -104,7 +104,7 @@ func TestRootGetsExitCodeOne(t *testing.T) {
 	}
 }
 
-func TestWhatWaits(t *testing.T) {
+func TestWhichInvocationsAreDaemons(t *testing.T) {
 	for call, want := range map[string]bool{
 		"patroni x.yml": true, "regent agent x.yml": true, "regent witness x.yml": true,
 		"regent list": false, "regent": false, "patronictl agent": false,
@@ -116,7 +116,7 @@ func TestWhatWaits(t *testing.T) {
 	}
 }
 
-// TestUpgradeTakesItsFileLikeOtherCommands: as the argument, or by -c on either side.
+// The file can be given as the argument, or by -c on either side of the command's name.
 func TestUpgradeTakesItsFileLikeOtherCommands(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing.yml")
 	for _, args := range [][]string{{"upgrade", missing}, {"upgrade", "-c", missing}, {"-c", missing, "upgrade"}} {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// fileWithBinaries writes a member's file whose bin_dir has all that is looked for. Each pair of texts is replaced in it.
+// fileWithBinaries writes a member's file whose bin_dir has all required binaries. It applies each pair of replacements
+// to the file.
 func fileWithBinaries(t *testing.T, pairs ...string) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "file") // t.TempDir has the test's name, which leaves no room for a socket's path
@@ -28,7 +29,8 @@ func fileWithBinaries(t *testing.T, pairs ...string) string {
 	return path
 }
 
-// A play that passed with Patroni goes on, and is told what Regent doubts. Under its own name Regent stays strict.
+// A provisioning script that passed with Patroni still passes, and gets Regent's doubts as warnings. Under its own name
+// Regent stays strict.
 func TestValidateConfigPassesWhatPatroniPasses(t *testing.T) {
 	const top, pg, dcs = "scope: demo\n", "postgresql:\n", "ttl: 30"
 	for _, c := range []struct {

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestUnitKeepsPostgresAlive: what the example must say, and that systemd takes it, where
-// there is one to ask.
+// The example unit has the required settings, and systemd accepts it, if systemd is installed.
 func TestUnitKeepsPostgresAlive(t *testing.T) {
 	b, err := os.ReadFile("../../docs/examples/regent.service")
 	if err != nil {

@@ -2,7 +2,7 @@ package config
 
 import "github.com/pgregent/regent/internal/config/yamltree"
 
-// WithBinDir is this configuration with another postgresql.bin_dir.
+// WithBinDir returns a copy of the configuration with another postgresql.bin_dir.
 func (c *Config) WithBinDir(dir string) *Config {
 	out := *c
 	out.root, out.Postgres.BinDir = c.root.Clone(), dir

@@ -10,14 +10,14 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// checker walks a tree along the table of keys and notes what is unknown, of the wrong
-// type, out of bounds or without effect.
+// checker checks a tree against the table of keys. It reports keys that are unknown, have the wrong type, are out of
+// bounds or have no effect.
 type checker struct {
 	index *keyIndex
 	// prefix goes in front of paths in messages: "bootstrap.dcs." or nothing.
 	prefix   string
 	problems []Problem
-	lost     []astray
+	lost     []misplacedKeys
 	// skip leaves out paths that are reported elsewhere.
 	skip func(path string) bool
 }
@@ -29,7 +29,7 @@ func (c *checker) add(at yamltree.Pos, sev Severity, path, value, message, hint 
 }
 
 func (c *checker) section(path string, t *yamltree.Node) {
-	var above *yamltree.Entry // the last section, which a key below it may have slipped out of
+	var above *yamltree.Entry // the previous section, to which a wrongly indented key may belong
 	for i := range t.Keys {
 		e := &t.Keys[i]
 		full := yamltree.JoinPath(path, e.Key)
@@ -78,7 +78,7 @@ func isMethod(path string, e *yamltree.Entry, section *yamltree.Node) bool {
 
 func (c *checker) unknown(path string, e *yamltree.Entry, above *yamltree.Entry) {
 	if section, empty := c.sectionFor(path, above, e.Key); section != "" {
-		c.stray(path, e, section, empty)
+		c.noteMisplaced(path, e, section, empty)
 		return
 	}
 	if row, ok := c.index.row(yamltree.JoinPath(path,
@@ -117,7 +117,7 @@ func (c *checker) value(row key, full string, e *yamltree.Entry) {
 	}
 	switch {
 	case row.env != "" && e.Value.IsScalar() && unfilled(row, e.Value.Text):
-		c.add(e.Value.Pos, Warning, full, shown, "has a variable that nobody fills in", "write the value, or set "+envPrefix+row.env)
+		c.add(e.Value.Pos, Warning, full, shown, "has a variable that is never expanded", "write the value, or set "+envPrefix+row.env)
 	case row.typ == tSection:
 		c.section(full, e.Value)
 	case row.typ == tSettings:
@@ -140,8 +140,7 @@ func (c *checker) settings(path string, t *yamltree.Node) {
 	}
 }
 
-// isDefault reports whether the value is what an absent key means, so that writing it
-// down is no reason for a notice.
+// isDefault reports whether the value equals the default. Such a value gets no notice.
 func isDefault(row key, t *yamltree.Node) bool {
 	switch row.typ {
 	case tBool:
@@ -162,8 +161,7 @@ func isDefault(row key, t *yamltree.Node) bool {
 	return false
 }
 
-// conform says what is wrong with a value's form, and what would be right. An empty
-// message means that it is fine.
+// conform returns what is wrong with a value's form, and a hint. The message is empty if the value is fine.
 func conform(row key, t *yamltree.Node) (message, hint string) {
 	ok := true
 	switch row.typ {
@@ -243,7 +241,7 @@ func conformAddress(row key, t *yamltree.Node) (message, hint string) {
 	if ok {
 		port := 0
 		if row.typ == tConnect {
-			port = 1 // any: that of listen will be used
+			port = 1 // a placeholder; the port of listen will be used
 		}
 		if _, ok = readAddress(s, port); row.typ == tListen {
 			_, ok = readListen(s)
@@ -261,8 +259,7 @@ func conformAddress(row key, t *yamltree.Node) (message, hint string) {
 	return "is not of the form host:port", "for example 10.0.0.1:8008; IPv6 addresses stand in brackets"
 }
 
-// readEnum returns the word of the table that the value stands for. YAML turns on and
-// off into booleans before anyone can see the words.
+// readEnum returns the table's word for a value. YAML has already turned "on" and "off" into booleans.
 func readEnum(row key, t *yamltree.Node) (string, bool) {
 	s, ok := readText(t)
 	if !ok {
@@ -288,7 +285,8 @@ func readEnum(row key, t *yamltree.Node) (string, bool) {
 
 var variableMark = regexp.MustCompile(`\$\{[A-Za-z_][A-Za-z_0-9]*(:?[-?+][^}]*)?\}`)
 
-// unfilled reports a value that a shell, or compose, was to fill in. A secret may have such signs within.
+// unfilled reports whether a value has a variable that a shell or Docker Compose should have expanded. A secret may
+// legitimately contain such characters.
 func unfilled(row key, s string) bool {
 	found := variableMark.FindString(s)
 	return found != "" && (row.typ != tSecret || found == s)

@@ -14,7 +14,7 @@ func hasContent(t *yamltree.Node) bool {
 	}
 }
 
-// CitusGroup is citus.group as it is written in a file of Patroni's; empty: there is none.
+// CitusGroup returns citus.group from a Patroni file, or "" if there is none.
 func (c *Config) CitusGroup() string {
 	if t := c.root.At("citus.group"); !t.IsNull() {
 		return t.Text
@@ -22,7 +22,8 @@ func (c *Config) CitusGroup() string {
 	return ""
 }
 
-// checkCitus refuses a section that asks for anything: going on without it would leave an operator relying on what isn't there.
+// checkCitus refuses a citus section with any content. Ignoring it would let an operator rely on a feature that is
+// missing.
 func checkCitus(t *yamltree.Node) []Problem {
 	v := t.At("citus")
 	if v.IsNull() || !hasContent(v) {

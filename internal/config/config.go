@@ -9,9 +9,9 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Config is the local configuration of one member: its file (or directory, or variable)
-// with the environment over it, decoded. A value that could not be read is at its
-// default here, and Validate says so. A Config is never changed after Load.
+// Config is the decoded local configuration of one member: its file (or directory, or variable), overridden by the
+// environment. An unreadable value has its default here, and Validate reports it. A Config is never modified after
+// Load.
 type Config struct {
 	// Source names where the configuration came from, for messages.
 	Source string
@@ -33,8 +33,7 @@ type Config struct {
 	Consul Consul
 
 	Bootstrap Bootstrap
-	// Postgres is the local section alone, what /config adds is left out; Effective
-	// gives the settings in effect.
+	// Postgres is the local section only. Effective merges it with /config.
 	Postgres Postgres
 	Watchdog Watchdog
 	Tags     events.Tags
@@ -63,18 +62,18 @@ type REST struct {
 	KeyFilePassword   Secret
 	// Ciphers is a list in OpenSSL's form; empty: the runtime's.
 	Ciphers string
-	// VerifyClient is "none", "optional" or "required", and CAFile whose certificates count.
+	// VerifyClient is "none", "optional" or "required". CAFile is the authority for client certificates.
 	VerifyClient, CAFile string
 	// Allowlist holds addresses, networks and names; AllowMembers adds the members' hosts.
 	Allowlist    []string
 	AllowMembers bool
-	// Headers are added to answers; those of TLS are in SecureHeaders alone.
+	// Headers are added to responses. SecureHeaders are added only over TLS.
 	Headers, SecureHeaders []Header
 	// ServerTokens is "original", "minimal" or "productonly".
 	ServerTokens string
 }
 
-// Header is one of an HTTP answer. Neither part can break out of its line.
+// Header is an HTTP response header. Neither part contains a line break.
 type Header struct{ Name, Value string }
 
 // URL is the address published as api_url.
@@ -92,7 +91,7 @@ type Ctl struct {
 	Auth     BasicAuth
 	Insecure bool
 	CACert   string
-	// CertFile is shown to servers. KeyFile is empty when the key is in the same file.
+	// CertFile is the client certificate. KeyFile is empty when the key is in the same file.
 	CertFile, KeyFile string
 	KeyFilePassword   Secret
 }
@@ -107,22 +106,22 @@ type Raft struct {
 	DataDir      string
 	// Password is the cluster secret. Unset or empty: plain text, with a warning.
 	Password Secret
-	// AcceptPassword is let in as well, while the secret is being changed.
+	// AcceptPassword is a second secret that is accepted while the secret is being changed.
 	AcceptPassword Secret
-	// CertFile, KeyFile and CAFile take the secret's place; all three or none.
+	// CertFile, KeyFile and CAFile replace the secret. Either all three are set, or none.
 	CertFile, KeyFile, CAFile string
 	// HeartbeatTimeout, ElectionTimeout and LeaderLeaseTimeout come from regent.raft.
 	HeartbeatTimeout, ElectionTimeout, LeaderLeaseTimeout time.Duration
 }
 
-// Bootstrap is how a new cluster comes into being.
+// Bootstrap says how a new cluster is created.
 type Bootstrap struct {
-	// Present: the section exists; without it this member never creates a cluster.
+	// Present is set if the section exists. Without it this member never creates a cluster.
 	Present bool
-	// DCS is the first contents of /config: a compact JSON mapping in the file's order
-	// and words, {} when the file has none.
+	// DCS is the initial content of /config: a compact JSON mapping with the file's order and key names, or {} if the file
+	// has none.
 	DCS json.RawMessage
-	// Method takes the place of initdb; its Name is empty where none does.
+	// Method replaces initdb, unless its Name is empty.
 	Method Method
 	// InitDB are the allowed options, in order.
 	InitDB []Option
@@ -143,14 +142,14 @@ type Watchdog struct {
 	Driver string
 }
 
-// Fencing says who stops a primary that lost its lease.
+// Fencing says what stops a primary that has lost its lease.
 type Fencing string
 
-// The two ways.
+// These are the fencing modes.
 const (
-	// FencingKeeper: the keeper does, even when the agent is dead (safety rule S2).
+	// FencingKeeper makes the keeper stop the primary, even if the agent is dead (safety rule S2).
 	FencingKeeper Fencing = "keeper"
-	// FencingOff: only a living agent does; two primaries are possible.
+	// FencingOff leaves it to the agent. If that is dead, two primaries are possible.
 	FencingOff Fencing = "off"
 )
 
@@ -162,7 +161,7 @@ type Regent struct {
 	// JournalDir and JournalMaxSize (bytes, all segments together) are the journal's.
 	JournalDir     string
 	JournalMaxSize int64
-	// Compat is "3.0.4" or "4.1": whose words are published.
+	// Compat is "3.0.4" or "4.1": the version of Patroni whose role names are published.
 	Compat string
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer

@@ -180,7 +180,7 @@ postgresql: {data_dir: %s, bin_dir: %s, callbacks: {on_stop: /nowhere/vip.sh 10.
 		"can't be opened: no such file or directory",
 		"lacks pg_rewind: not found in it",
 		"postgresql.callbacks.on_stop /nowhere/vip.sh 10.0.0.100 can't be run: no such file or directory",
-		"holds files (family-photos.tar) but is no data directory",
+		"holds files (family-photos.tar) but is not a data directory",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in:\n%s", want, text)
@@ -204,8 +204,7 @@ func TestValidateIsTheSameEachTime(t *testing.T) {
 	}
 }
 
-// FuzzConfiguration: whatever the bytes, the loader and all that works on its result
-// answers without a panic, and a problem always has words.
+// For any input, Load and everything that uses its result return without a panic, and every problem has a message.
 func FuzzConfiguration(f *testing.F) {
 	f.Add([]byte(secretive), []byte(`{"ttl": 30, "postgresql": {"parameters": {"port": 1}}}`))
 	for _, file := range []string{"testdata/sample.yml", "testdata/as_printed.yml.txt"} {
@@ -275,9 +274,9 @@ func FuzzMerge(f *testing.F) {
 	})
 }
 
-// TestCheckHostJudgesTheDataDirectory by PostgreSQL's own conditions, and leaves what an
-// agent has left half-made to the agent.
-func TestCheckHostJudgesTheDataDirectory(t *testing.T) {
+// CheckHost applies PostgreSQL's own requirements to the data directory. It accepts one that an agent has left
+// incomplete.
+func TestCheckHostChecksTheDataDirectory(t *testing.T) {
 	root := t.TempDir()
 	dir := filepath.Join(root, "data")
 	c, err := Parse("f.yml",
@@ -312,7 +311,7 @@ func TestCheckHostJudgesTheDataDirectory(t *testing.T) {
 	}
 	wants("absent", HostOptions{}, "")
 	put("left-over")
-	wants("other files", HostOptions{}, "holds files (left-over) but is no data directory")
+	wants("other files", HostOptions{}, "holds files (left-over) but is not a data directory")
 	wants("an unfinished copy", HostOptions{Unfinished: true}, "")
 	put("PG_VERSION")
 	wants("a data directory", HostOptions{}, "")

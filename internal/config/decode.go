@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// The decoders read a normalized tree into the structs. They are tolerant: a value of
-// the wrong form leaves the default, and the checker reports it from the same tables.
+// The decoders read a normalized tree into the structs. A value of the wrong form leaves the default. The checker
+// reports it, using the same tables.
 
 func str(t *yamltree.Node, def string) string {
 	if s, ok := readText(t); ok {

@@ -78,28 +78,27 @@ func decodeRole(t *yamltree.Node, role string) RoleSettings {
 	return s
 }
 
-// publishedHost chooses, of the hosts where PostgreSQL listens, the one that others are told: the first that they may
-// reach.
+// publishedHost returns the listen address to publish: the first one that other hosts can reach.
 func publishedHost(hosts string) string {
 	list := strings.Split(hosts, ",")
 	for i := range list {
 		list[i] = strings.TrimSpace(list[i])
 	}
 	for _, h := range list {
-		if h != "" && h != "*" && h != "0.0.0.0" && h != "::" && !thisMachine(h) {
+		if h != "" && h != "*" && h != "0.0.0.0" && h != "::" && !isLoopbackHost(h) {
 			return h
 		}
 	}
 	return list[0]
 }
 
-// thisMachine reports the names and addresses by which a machine reaches itself.
-func thisMachine(host string) bool {
+// isLoopbackHost reports whether a name or address refers to the local host.
+func isLoopbackHost(host string) bool {
 	host = strings.ToLower(host)
 	return host == "localhost" || strings.HasPrefix(host, "127.") || host == "::1"
 }
 
-// localHost chooses where the agent connects to when PostgreSQL listens on hosts.
+// localHost returns the address that the agent connects to when PostgreSQL listens on hosts.
 func localHost(hosts string) string {
 	first := ""
 	for i, h := range strings.Split(hosts, ",") {
@@ -148,8 +147,8 @@ func settingsOf(t *yamltree.Node) map[string]string {
 	return m
 }
 
-// settingText is a scalar as PostgreSQL wants it. YAML has already made a boolean of
-// `on`, so a boolean becomes on or off again, which every GUC of type bool or enum knows.
+// settingText formats a scalar for PostgreSQL. YAML has already turned `on` into a boolean, so a boolean becomes on or
+// off again, which every parameter of type bool or enum accepts.
 func settingText(t *yamltree.Node) string {
 	switch t.Kind {
 	case yamltree.Bool:

@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// reader reads settings of a section; the empty one is the whole tree. What is missing, of the wrong form or out of
-// bounds gets the default that the table shows, which stands nowhere else.
+// reader reads the settings of a section, or of the whole tree if the section is empty. A value that is missing,
+// malformed or out of bounds gets the default from the table, which is the only place for defaults.
 type reader struct {
 	index   *keyIndex
 	tree    *yamltree.Node
@@ -36,7 +36,7 @@ func (r reader) seconds(path string) time.Duration {
 	return def
 }
 
-// number is one of bytes, or of anything else.
+// number reads a size in bytes, or any other integer.
 func (r reader) number(path string) int64 {
 	row := r.row(path)
 	if n, ok := readSize(r.tree.At(path)); ok && row.limits.allow(float64(n)) {
@@ -50,7 +50,7 @@ func (r reader) boolean(path string) bool {
 	return boolean(r.tree.At(path), r.row(path).def == "true")
 }
 
-// word is one of an enumeration.
+// word reads a value of an enumeration.
 func (r reader) word(path string) string {
 	row := r.row(path)
 	if v := r.tree.At(path); v != nil {
@@ -61,7 +61,7 @@ func (r reader) word(path string) string {
 	return row.def
 }
 
-// raw is a mapping or list as JSON; nil: there is none.
+// raw returns a mapping or list as JSON, or nil if there is none.
 func (r reader) raw(path string) json.RawMessage {
 	if v := r.tree.At(path); !v.IsNull() && v.Kind >= yamltree.List {
 		return v.JSON()

@@ -10,7 +10,7 @@ import (
 type Change struct {
 	// Path is dotted; below parameters and other free mappings it goes on to the key.
 	Path string
-	// NeedsRestart: the agent has to be restarted for it; all else a reload takes up.
+	// NeedsRestart is set if the change needs a restart of the agent. A reload applies all others.
 	NeedsRestart bool
 }
 
@@ -45,7 +45,7 @@ func diffTrees(path string, a, b *yamltree.Node, changes *[]Change) {
 	}
 }
 
-// needsRestart asks the row of the path, or of the nearest key above it that has one.
+// needsRestart looks the path up in the table. If it has no row, the nearest parent's row applies.
 func needsRestart(path string) bool {
 	for path != "" {
 		if row, ok := localIndex.row(path); ok {

@@ -11,10 +11,10 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Dynamic is the dynamic configuration: the contents of /config with defaults for what
-// is missing or wrong. It is a value; the parts that are raw must not be changed.
+// Dynamic is the dynamic configuration: the content of /config, with defaults for missing or invalid values. Its raw
+// JSON fields must not be modified.
 type Dynamic struct {
-	// TTL, LoopWait and RetryTimeout as written. What binds is Timings.
+	// TTL, LoopWait and RetryTimeout are as written. Timings returns the values in effect.
 	TTL, LoopWait, RetryTimeout time.Duration
 
 	// Lags are in bytes; MaximumLagOnSyncnode of 0 or less means no limit.
@@ -49,11 +49,11 @@ type Dynamic struct {
 	// StallTimeout is regent.stall_timeout; 0: off.
 	StallTimeout time.Duration
 
-	fencing Fencing        // as shared; empty: each member's file decides
+	fencing Fencing        // from /config; if empty, each member's file decides
 	root    *yamltree.Node // normalized
 }
 
-// Fencing is what holds for a member with that file.
+// Fencing returns the fencing mode of a member with the given file.
 func (d Dynamic) Fencing(local *Config) Fencing {
 	if d.fencing != "" {
 		return d.fencing
@@ -61,12 +61,12 @@ func (d Dynamic) Fencing(local *Config) Fencing {
 	return local.Regent.Fencing
 }
 
-// ParseDynamic reads the contents of /config, or of bootstrap.dcs, as leniently as
-// Patroni does: a bad value gives its default and a Warning. Fractions of seconds and
-// units are allowed. An Error among the problems means that this configuration must not
-// be taken up: it is no JSON mapping, or promises safety that this release can't give.
-// The agent keeps the last valid one then, and stands aside. The returned Dynamic
-// is usable in any case. Empty raw is an empty mapping.
+// ParseDynamic reads the content of /config, or of bootstrap.dcs, as leniently as Patroni does: a bad value gives its
+// default and a Warning. Fractions of seconds and units are allowed. Empty raw is an empty mapping.
+//
+// An Error among the problems means that the configuration must not be applied. It is not a JSON mapping, or it
+// promises safety that this release can't give. The agent then keeps the last valid one, and is not promoted. The
+// returned Dynamic is usable in any case.
 func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 	if len(raw) == 0 {
 		raw = json.RawMessage("{}")
@@ -80,9 +80,9 @@ func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 	return decodeDynamic(t), checkDynamic(t, "")
 }
 
-// Introduced are the problems that a dynamic configuration has and the one before it had not. What was
-// wrong already is no reason to refuse another change: it may be the one that an emergency asks for. What members would
-// only leave out with a warning can be an Error here, where it can still be put right.
+// Introduced returns the problems that a change adds to a dynamic configuration. An existing problem is no reason to
+// refuse a change, which may be urgent. Some problems that members only warn about are an Error here, while they can
+// still be corrected.
 func Introduced(before, after json.RawMessage) []Problem {
 	_, old := ParseDynamic(before)
 	_, found := ParseDynamic(after)
@@ -95,12 +95,12 @@ func Introduced(before, after json.RawMessage) []Problem {
 	return found
 }
 
-// checkDynamic runs the table and the rules of modes, slots and parameters over a
-// normalized dynamic configuration.
+// checkDynamic checks a normalized dynamic configuration against the table, and the rules for modes, slots and
+// parameters.
 func checkDynamic(t *yamltree.Node, prefix string) []Problem {
 	c := checker{index: dynamicIndex, prefix: prefix, skip: func(path string) bool {
 		name, ok := strings.CutPrefix(path, "postgresql.")
-		return ok && strings.Contains(localOnly, " "+name+" ") // told by checkSharedPostgresql
+		return ok && strings.Contains(localOnly, " "+name+" ") // checkSharedPostgresql reports these
 	}}
 	c.section("", t)
 	problems := append(c.problems, checkSyncMode(t, prefix)...)
@@ -116,8 +116,8 @@ func checkDynamic(t *yamltree.Node, prefix string) []Problem {
 	return problems
 }
 
-// failsafeTTL is the least ttl with failsafe mode. All members are asked, again if need be,
-// between the half of the belief and its end (safety rule S12).
+// failsafeTTL is the minimum ttl in failsafe mode. All members must be asked, with retries, in the second half of the
+// time until the local lease deadline (safety rule S12).
 const failsafeTTL = 5 * time.Second
 
 func checkFailsafe(t *yamltree.Node, prefix string) []Problem {
@@ -135,7 +135,7 @@ func checkFailsafe(t *yamltree.Node, prefix string) []Problem {
 
 func decodeDynamic(t *yamltree.Node) Dynamic {
 	r := reader{index: dynamicIndex, tree: t}
-	var ignored json.RawMessage // whatever is there: a wrong form must not pass for an empty list
+	var ignored json.RawMessage // keep any value: a malformed one must not be taken for an empty list
 	if v := t.At("ignore_slots"); !v.IsNull() {
 		ignored = v.JSON()
 	}
@@ -170,22 +170,22 @@ func decodeDynamic(t *yamltree.Node) Dynamic {
 	}
 }
 
-// Timings are the three periods in effect.
+// Timings are the effective ttl, loop_wait and retry_timeout.
 type Timings struct {
 	TTL, LoopWait, RetryTimeout time.Duration
 }
 
-// TimingRule says which rules bind the timings.
+// TimingRule says which rules limit the timings.
 type TimingRule struct {
-	// Patroni: a member of the cluster is a Patroni, so its floors and its rule
-	// loop_wait + 2·retry_timeout ≤ ttl bind everybody (safety rule S7).
+	// Patroni is set if a member runs Patroni. Its minimum values, and its rule loop_wait + 2·retry_timeout ≤ ttl, then
+	// apply to all members (safety rule S7).
 	Patroni bool
-	// Store is the section's name: raft, etcd3 or consul. It sets the floor of ttl.
+	// Store is the section's name: raft, etcd3 or consul. It determines the minimum ttl.
 	Store string
 }
 
-// Timings returns the periods in effect under a rule, with a Warning for each one that
-// had to be changed. What /config says stays as the operator wrote it.
+// Timings returns the effective timings under a rule, with a Warning for each one that had to be adjusted. /config
+// itself stays as the operator wrote it.
 func (d Dynamic) Timings(rule TimingRule) (Timings, []Problem) {
 	t := Timings{d.TTL, d.LoopWait, d.RetryTimeout}
 	asked := map[string]time.Duration{"ttl": d.TTL, "loop_wait": d.LoopWait, "retry_timeout": d.RetryTimeout}
@@ -211,7 +211,7 @@ func (d Dynamic) Timings(rule TimingRule) (Timings, []Problem) {
 	}
 	const least = 100 * time.Millisecond
 	if t.LoopWait < least {
-		adjust("loop_wait", &t.LoopWait, least, "a faster heartbeat only costs work")
+		adjust("loop_wait", &t.LoopWait, least, "a shorter interval only adds load")
 	}
 	if t.RetryTimeout < least {
 		adjust("retry_timeout", &t.RetryTimeout, least, "a call needs some time")
@@ -219,7 +219,7 @@ func (d Dynamic) Timings(rule TimingRule) (Timings, []Problem) {
 	return t, problems
 }
 
-// ttlFloor gives the least ttl, the least that is advised, and the reason.
+// ttlFloor returns the minimum ttl, the recommended minimum, and the reason.
 func ttlFloor(store string) (floor, advised time.Duration, why string) {
 	switch store {
 	case "consul":
@@ -238,7 +238,7 @@ func clampLikePatroni(t *Timings, adjust func(path string, v *time.Duration, to 
 		min  time.Duration
 	}{{"ttl", &t.TTL, 20 * time.Second}, {"loop_wait", &t.LoopWait, time.Second}, {"retry_timeout", &t.RetryTimeout, 3 * time.Second}} {
 		if *f.v < f.min {
-			adjust(f.path, f.v, f.min, "Patroni's least value binds while a member is a Patroni")
+			adjust(f.path, f.v, f.min, "Patroni's minimum applies while a member runs Patroni")
 		}
 	}
 	if t.LoopWait+2*t.RetryTimeout <= t.TTL {
@@ -255,7 +255,8 @@ func clampLikePatroni(t *Timings, adjust func(path string, v *time.Duration, to 
 	adjust("retry_timeout", &t.RetryTimeout, ((t.TTL - time.Second) / 2).Truncate(time.Second), why)
 }
 
-// stallTimeout is at least a second unless it is off: less would take every hiccup for a failure.
+// stallTimeout returns regent.stall_timeout. Unless it is off, it is at least a second, so that a brief delay doesn't
+// count as a failure.
 func (r reader) stallTimeout() time.Duration {
 	if d := r.seconds("regent.stall_timeout"); d > 0 {
 		return max(d, time.Second)

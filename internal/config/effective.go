@@ -18,7 +18,7 @@ type Settings struct {
 	// order in which Patroni gives them, so that neither ALTER SYSTEM nor an included
 	// file can change them. All members agree on them through /config.
 	CommandLine []Param
-	// DefaultLocks: nobody has set max_locks_per_transaction, whose default depends on the server's version.
+	// DefaultLocks is set if max_locks_per_transaction is not configured. Its default depends on the server's version.
 	DefaultLocks bool
 	// Standby is nil in a cluster that has a primary of its own.
 	Standby *Standby
@@ -28,11 +28,12 @@ type Settings struct {
 const localOnly = " connect_address proxy_address listen data_dir config_dir config_base_name bin_dir bin_name pgpass " +
 	"authentication database krbsrvname use_unix_socket use_unix_socket_repl "
 
-// Effective merges the shared settings with a member's own (interfaces, sections 1.1
-// and 1.9): a local key replaces the shared one, parameters merge one by one with the
-// local one winning, use_slots and the command-line parameters are the shared ones.
-// serverVersion is PostgreSQL's number (150004); 0 stands for 13 or later. The problems
-// tell which parameters were dropped or moved.
+// Effective merges the dynamic configuration with a member's own settings. A local key replaces the shared one.
+// Parameters are merged one by one, and the local one wins. use_slots and the command-line parameters always come from
+// the dynamic configuration.
+//
+// serverVersion is PostgreSQL's version number, such as 150004; 0 means 13 or later. The problems say which parameters
+// were dropped or moved.
 func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem) {
 	shared := d.root.Get("postgresql")
 	if shared == nil || shared.Kind != yamltree.Map {
@@ -74,13 +75,13 @@ func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem
 	return s, append(m.problems, more...)
 }
 
-// checkSharedPostgresql tells what of a shared postgresql section has no effect.
+// checkSharedPostgresql reports the keys of a shared postgresql section that have no effect there.
 func checkSharedPostgresql(pg *yamltree.Node, prefix string) []Problem {
 	var problems []Problem
 	for _, e := range pg.Keys {
 		if strings.Contains(localOnly, " "+e.Key+" ") {
 			problems = append(problems, problemAt(e.Pos, Notice, prefix+"."+e.Key,
-				"has no effect here, it counts in the local file only", "remove it"))
+				"has no effect here, it applies only in the local file", "remove it"))
 		}
 	}
 	m := newParameterMerge(prefix+".parameters", 0)
@@ -90,8 +91,8 @@ func checkSharedPostgresql(pg *yamltree.Node, prefix string) []Problem {
 	return slices.Concat(problems, m.problems, checkRoles(pg, prefix))
 }
 
-// checkRoles tells what of the settings for one role has no effect, and where a role has no rules of its own and
-// would keep the other's.
+// checkRoles reports role-specific settings that have no effect. It also reports a role that has no rules of its own,
+// and would keep those of the other role.
 func checkRoles(pg *yamltree.Node, prefix string) []Problem {
 	var problems []Problem
 	for _, role := range [][2]string{{"primary", "replica"}, {"replica", "primary"}, {"standby_leader", "replica"}} {
@@ -109,7 +110,7 @@ func checkRoles(pg *yamltree.Node, prefix string) []Problem {
 	return problems
 }
 
-// checkLocalParameters tells what of a local section's parameters has no effect.
+// checkLocalParameters reports the parameters that have no effect in a local file.
 func checkLocalParameters(pg *yamltree.Node) []Problem {
 	m := newParameterMerge("postgresql.parameters", 0)
 	m.add(pg.Get("parameters"), false)

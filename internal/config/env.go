@@ -18,8 +18,8 @@ var oldVariables = map[string]string{
 	"LOGLEVEL": "LOG_LEVEL", "LOGFORMAT": "LOG_FORMAT", "LOG_DATEFMT": "LOG_DATEFORMAT",
 }
 
-// variables picks the non-empty PATRONI_* ones, without their prefix. The last of
-// equals counts.
+// variables returns the non-empty PATRONI_* variables, without their prefix. If a name is repeated, the last value
+// counts.
 func variables(environ []string) map[string]string {
 	vars := map[string]string{}
 	for _, kv := range environ {
@@ -39,9 +39,8 @@ func variables(environ []string) map[string]string {
 	return vars
 }
 
-// environmentTree turns the variables into a tree to be patched over the file's. A
-// variable that is no setting's is left alone, as Patroni does: the prefix is shared
-// with scripts.
+// environmentTree turns the variables into a tree that is merged over the file's. Like Patroni, it ignores a variable
+// that matches no setting, because scripts use the same prefix.
 func environmentTree(vars map[string]string) (*yamltree.Node, []Problem) {
 	byVariable := map[string]key{}
 	for _, row := range localIndex.rows {

@@ -15,11 +15,11 @@ import (
 
 // Layer is what one source says of a setting.
 type Layer struct {
-	// Name is default, /config, file or variable; Place is where in the source it stands.
+	// Name is default, /config, file or variable. Place is the position in that source.
 	Name, Place string
 	// Value as written, *** for secrets; empty when the source says nothing.
 	Value string
-	// Counts: this is the value in effect. Note is why another one isn't, where that surprises.
+	// Counts is set on the value in effect. Note says why a value is not in effect, if that may be surprising.
 	Counts bool
 	Note   string
 
@@ -28,24 +28,24 @@ type Layer struct {
 
 // Explanation is where a setting's value comes from.
 type Explanation struct {
-	// Key is the setting's path in today's words, Doc what it does.
+	// Key is the setting's path, with current key names. Doc describes it.
 	Key, Doc string
-	// Shared: all members may share a value of it.
+	// Shared is set if the setting can be in the dynamic configuration.
 	Shared bool
-	// Remark says that another value than the one that counts is used, and why.
+	// Remark explains why the value in use differs from the layer that counts, if it does.
 	Remark string
-	// Layers in the order of their weight, the weakest first.
+	// Layers are sorted by precedence, lowest first.
 	Layers []Layer
 }
 
 // ErrNoSetting is wrapped by the error about a key that isn't known.
 var ErrNoSetting = errors.New("there is no such setting")
 
-// ErrSection is wrapped by the error about a key that stands for others; it names them.
+// ErrSection is wrapped by the error for a key that is a section. The error names its settings.
 var ErrSection = errors.New("is a section")
 
-// Explain tells what each source says of one setting, and which of them counts. path and environ are as for Load, which
-// has to accept them; shared is the contents of /config, nil where they aren't known.
+// Explain reports each source's value of one setting, and which of them applies. path and environ are as for Load, and
+// must be acceptable to it. shared is the content of /config, or nil if that is unknown.
 func Explain(path string, environ []string, shared json.RawMessage, key string) (Explanation, error) {
 	s, err := findSetting(key)
 	if err != nil {
@@ -100,16 +100,16 @@ func Explain(path string, environ []string, shared json.RawMessage, key string) 
 	return x, nil
 }
 
-// setting is a key with what decides over its value.
+// setting is a key, and the sources that can set it.
 type setting struct {
 	path          string
 	row           key
-	parameter     string // its name, for one of PostgreSQL's
-	local, shared bool   // counts in the file, in /config
+	parameter     string // set for a PostgreSQL parameter
+	local, shared bool   // whether it applies in the file, and in /config
 }
 
-// findSetting takes a path as it stands in a file or in /config, in old words and new; the name of a setting of
-// PostgreSQL will do.
+// findSetting accepts a path from a file or from /config, with old or current key names. The bare name of a PostgreSQL
+// parameter works too.
 func findSetting(path string) (setting, error) {
 	inner, first := strings.CutPrefix(path, "bootstrap.dcs.")
 	if !strings.Contains(path, ".") && isServerSetting(path) {
@@ -169,7 +169,7 @@ func lookUp(x *keyIndex, t *yamltree.Node) (key, bool) {
 	return row, ok
 }
 
-// in finds the setting in a tree. PostgreSQL's names are the same in any case.
+// in finds the setting in a tree. PostgreSQL's parameter names are case-insensitive.
 func (s setting) in(t *yamltree.Node) *yamltree.Node {
 	if s.parameter == "" {
 		return t.At(s.path)
@@ -248,7 +248,7 @@ func (s setting) defaultParameter() (value, doc string) {
 	return "PostgreSQL's own", "A setting of PostgreSQL."
 }
 
-// choose marks the layer that counts: the last one that says something which can be used.
+// choose marks the layer that applies: the last one with a usable value.
 func (s setting) choose(layers []Layer) {
 	ours := slices.Contains([]string{"listen_addresses", "port", "cluster_name"}, s.parameter) || refusedRecovery(s.parameter)
 	best := 0
@@ -259,9 +259,9 @@ func (s setting) choose(layers []Layer) {
 		case l.given && ours:
 			layers[i].Note = "the agent decides"
 		case usable && !s.local && l.Name != "/config":
-			layers[i].Note = "counts in /config only"
+			layers[i].Note = "applies only in /config"
 		case usable && s.path == "regent.fencing" && layers[best].Name == "/config":
-			layers[i].Note = "what all members share wins"
+			layers[i].Note = "the dynamic configuration wins"
 		case usable:
 			best = i
 		}

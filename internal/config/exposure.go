@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Unsafe reports whether the problem lets strangers in. It is a Notice, because such a file works, here as with Patroni.
+// Unsafe reports whether the problem allows unauthorized access. It is only a Notice, because such a file works, as it
+// does with Patroni.
 func (p Problem) Unsafe() bool { return p.kind == exposed }
 
 // placeholder matches what samples and manuals have in the place of a password.
@@ -47,7 +48,7 @@ func (v *validator) exposure() {
 	}
 }
 
-// open reports whether other hosts can change something without showing who they are.
+// open reports whether other hosts can make changes without authentication.
 func (r REST) open() bool {
 	addr, err := netip.ParseAddr(r.Listen.Host)
 	if err == nil && addr.IsLoopback() || strings.EqualFold(r.Listen.Host, "localhost") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzEnvironment: any value of any variable is read and checked without a panic, and gives problems with words.
+// Any value of any variable is read and checked without a panic, and every problem has a message.
 func FuzzEnvironment(f *testing.F) {
 	var names []string
 	for _, row := range localIndex.rows {

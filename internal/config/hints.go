@@ -17,17 +17,18 @@ func isServerSetting(name string) bool {
 	return strings.Contains("\n"+serverSettings, "\n"+strings.ToLower(name)+"\n")
 }
 
-// astray are neighbouring keys that one lost indentation has put beside the section that they belong to.
-type astray struct {
+// misplacedKeys are adjacent keys that lack one level of indentation, and so are beside their section instead of inside
+// it.
+type misplacedKeys struct {
 	section string // dotted
-	empty   bool   // has nothing else in it
+	empty   bool   // the section has no other keys
 	keys    []yamltree.Entry
-	parent  string // where they stand
-	problem int    // the finding's index; what it keeps from being defined is told by it alone
+	parent  string // where the keys are now
+	problem int    // index of the problem, which replaces those about the missing settings
 }
 
-// sectionFor finds the section that a key, unknown where it stands, has slipped out of: the one above it, or the
-// last one within that. An empty section misses whatever follows it.
+// sectionFor finds the section that an unknown key probably belongs to: the preceding section, or the last one within
+// that. An empty section is assumed to be missing whatever follows it.
 func (c *checker) sectionFor(parent string, above *yamltree.Entry, name string) (section string, empty bool) {
 	if above == nil {
 		return "", false
@@ -65,18 +66,18 @@ func (c *checker) knows(section, name string) bool {
 	return slices.Contains(c.index.children(section), name)
 }
 
-// stray notes a key that slipped out of a section, together with the neighbours of which that is true.
-func (c *checker) stray(parent string, e *yamltree.Entry, section string, empty bool) {
+// noteMisplaced records a wrongly indented key, and groups it with adjacent ones of the same section.
+func (c *checker) noteMisplaced(parent string, e *yamltree.Entry, section string, empty bool) {
 	if n := len(c.lost); n > 0 && c.lost[n-1].section == section && c.lost[n-1].parent == parent {
 		c.lost[n-1].keys = append(c.lost[n-1].keys, *e)
-		c.problems[c.lost[n-1].problem] = c.strayProblem(c.lost[n-1])
+		c.problems[c.lost[n-1].problem] = c.misplacedProblem(c.lost[n-1])
 		return
 	}
-	c.lost = append(c.lost, astray{section: section, empty: empty, keys: []yamltree.Entry{*e}, parent: parent, problem: len(c.problems)})
-	c.problems = append(c.problems, c.strayProblem(c.lost[len(c.lost)-1]))
+	c.lost = append(c.lost, misplacedKeys{section: section, empty: empty, keys: []yamltree.Entry{*e}, parent: parent, problem: len(c.problems)})
+	c.problems = append(c.problems, c.misplacedProblem(c.lost[len(c.lost)-1]))
 }
 
-func (c *checker) strayProblem(l astray) Problem {
+func (c *checker) misplacedProblem(l misplacedKeys) Problem {
 	names := make([]string, len(l.keys))
 	for i, e := range l.keys {
 		names[i] = e.Key
@@ -97,14 +98,14 @@ func (c *checker) strayProblem(l astray) Problem {
 		"indent "+them+" deeper than "+where+" if "+they+" there")
 }
 
-// missing reports whether a setting is missing only because its key slipped out of its section.
-func (l astray) missing(path string) bool {
+// missing reports whether a setting is missing only because its key is wrongly indented.
+func (l misplacedKeys) missing(path string) bool {
 	return slices.ContainsFunc(l.keys, func(e yamltree.Entry) bool {
 		return strings.HasPrefix(path+".", yamltree.JoinPath(l.section, e.Key)+".")
 	})
 }
 
-// suggest finds what an unknown key may have been meant to be.
+// suggest returns a "did you mean" hint for an unknown key.
 func (c *checker) suggest(path string, e *yamltree.Entry) string {
 	paths := slices.Clone(c.index.leaves[e.Key])
 	if c.prefix == "" {
@@ -129,8 +130,8 @@ func (c *checker) suggest(path string, e *yamltree.Entry) string {
 	return "did you mean `" + c.prefix + yamltree.JoinPath(path, best) + "`?"
 }
 
-// fit tells how well a setting suits a value that was found elsewhere: by the keys that both know, then by
-// the section they share.
+// fit scores how well a setting matches a value that was found elsewhere: first by common keys, then by a common
+// section.
 func (c *checker) fit(path, found string, val *yamltree.Node) int {
 	fits := 0
 	if val != nil {
@@ -147,7 +148,7 @@ func (c *checker) fit(path, found string, val *yamltree.Node) int {
 	return fits
 }
 
-// distance is the number of letters to insert, delete, replace or swap.
+// distance returns the edit distance: the number of letters to insert, delete, replace or swap.
 func distance(a, b string) int {
 	prev2, prev, cur := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range prev {

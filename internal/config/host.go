@@ -19,21 +19,19 @@ import (
 
 // HostOptions choose what CheckHost looks at.
 type HostOptions struct {
-	// IgnorePorts leaves out whether the ports are free, as for a node that runs.
+	// IgnorePorts skips the check that the ports are free, as needed for a running member.
 	IgnorePorts bool
-	// Path is searched for programs when bin_dir isn't set, as in $PATH.
+	// Path is searched for binaries when bin_dir isn't set, like $PATH.
 	Path string
-	// Unfinished: the data directory was left half-made by an agent, which knows what to
-	// do with it.
+	// Unfinished is set if an agent left the data directory incomplete. The agent handles that case.
 	Unfinished bool
-	// AnyUser: whoever asks isn't the agent's user, who may do more or less.
+	// AnyUser is set if the caller may not be the agent's user, and so may have different permissions.
 	AnyUser bool
 }
 
-// CheckHost looks whether this host has what the configuration counts on: programs,
-// folders, certificates, names, free ports. It is for an agent that is about to start a
-// PostgreSQL: one that comes back to a running server must take charge of that, whatever
-// else is amiss.
+// CheckHost checks that this host has what the configuration needs: binaries, directories, certificates, resolvable
+// names and free ports. It is for an agent that is about to start PostgreSQL. An agent that finds a running server must
+// manage it whatever else is wrong.
 func CheckHost(c *Config, o HostOptions) []Problem {
 	v := validator{c: c, root: c.root}
 	v.programs(o.Path)
@@ -70,7 +68,8 @@ func CheckHost(c *Config, o HostOptions) []Problem {
 	return ordered(v.problems)
 }
 
-// debianStart warns when Debian's start.conf has the server started at boot: a former primary would take writes beside its successor.
+// debianStart warns if Debian's start.conf starts the server at boot. A former primary would then accept writes
+// alongside its successor.
 func (v *validator) debianStart() {
 	path := filepath.Join(v.c.Postgres.ConfigDir, "start.conf")
 	text, _ := os.ReadFile(path) // only Debian's layout has one
@@ -83,7 +82,7 @@ func (v *validator) debianStart() {
 	}
 }
 
-// absolute leaves out what PostgreSQL reads relative to its own directory.
+// absolute returns "" for a relative path, which PostgreSQL resolves from its own directory.
 func absolute(path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -91,7 +90,7 @@ func absolute(path string) string {
 	return ""
 }
 
-// reason is the system's word for an error, without the path that the message has.
+// reason returns the system's error text without the path, which the message already has.
 func reason(err error) string {
 	var p *fs.PathError
 	if errors.As(err, &p) {
@@ -126,17 +125,17 @@ func (v *validator) programs(searchPath string) {
 			missing = append(missing, name)
 		} else if real, err := filepath.EvalSymlinks(path); program == "postgres" &&
 			err == nil && !keeper.IsServer(path) && !keeper.IsServer(real) {
-			v.add(Error, "postgresql.bin_name.postgres", "is no name by which the server's processes can be known",
-				"name the program postgres, or a link to it: edb-postgres and postgres-15 will do too")
+			v.add(Error, "postgresql.bin_name.postgres", "is not a name by which the keeper can recognize the server's processes",
+				"name the binary postgres, or a link to it: edb-postgres and postgres-15 will do too")
 		}
 	}
 	if len(missing) > 0 {
 		v.add(Error, "postgresql.bin_dir", "lacks "+strings.Join(missing, ", ")+": not found "+where,
-			"install PostgreSQL's server package, or set bin_dir to its programs")
+			"install PostgreSQL's server package, or set bin_dir to its binaries")
 	}
 }
 
-// executableIn returns the program's path, "" if there is none.
+// executableIn returns the binary's path, or "" if it isn't found.
 func executableIn(folders []string, name string) string {
 	for _, dir := range folders {
 		path := filepath.Join(dir, name)
@@ -148,8 +147,8 @@ func executableIn(folders []string, name string) string {
 	return ""
 }
 
-// dataDirectory accepts one that is absent or empty, for the agent to fill, and one
-// that looks like a cluster's, if PostgreSQL will take it.
+// dataDirectory accepts a directory that is absent or empty, which the agent fills. It also accepts an existing data
+// directory that PostgreSQL would accept.
 func (v *validator) dataDirectory(unfinished, anyUser bool) {
 	const key = "postgresql.data_dir"
 	dir := v.c.Postgres.DataDir
@@ -171,7 +170,7 @@ func (v *validator) dataDirectory(unfinished, anyUser bool) {
 		return
 	}
 	if _, err := os.Stat(filepath.Join(dir, "PG_VERSION")); err != nil {
-		v.add(Error, key, fmt.Sprintf("holds files (%s) but is no data directory: it has no PG_VERSION", entries[0].Name()),
+		v.add(Error, key, fmt.Sprintf("holds files (%s) but is not a data directory: it has no PG_VERSION", entries[0].Name()),
 			"name an empty directory or a data directory; the agent never empties a directory that it didn't fill")
 		return
 	}
@@ -180,17 +179,17 @@ func (v *validator) dataDirectory(unfinished, anyUser bool) {
 		v.add(Error, key, "can't be looked at: "+reason(err), "")
 		return
 	}
-	// PostgreSQL's own conditions (its manual, section 19.2), which it tells only in its log.
+	// These are PostgreSQL's own requirements (its manual, section 19.2). It reports them only in its log.
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() && !anyUser {
 		v.add(Error, key, fmt.Sprintf("belongs to user %d, and the agent is user %d", st.Uid, os.Geteuid()),
-			fmt.Sprintf("run the agent as the data directory's owner, or give it away: chown -R %d %s", os.Geteuid(), dir))
+			fmt.Sprintf("run the agent as the data directory's owner, or change the owner: chown -R %d %s", os.Geteuid(), dir))
 	}
 	if mode := info.Mode().Perm(); mode&0o027 != 0 {
 		v.add(Error, key, fmt.Sprintf("has mode %04o, with which PostgreSQL doesn't start", mode), "chmod 0700 "+dir)
 	}
 }
 
-// creatable looks at the deepest directory above that exists.
+// creatable checks that the nearest existing parent directory is writable.
 func (v *validator) creatable(key, path string) {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		_, err := os.Stat(dir)
@@ -214,8 +213,7 @@ func (v *validator) writable(key, dir string) {
 // resolveWithin bounds all look-ups of names together.
 const resolveWithin = 3 * time.Second
 
-// resolvable warns of names that don't resolve: they may do so later, and others may see
-// them where this host doesn't.
+// resolvable warns about names that don't resolve. That is not an error: they may resolve later, or on other hosts.
 func (v *validator) resolvable() {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveWithin)
 	defer cancel()

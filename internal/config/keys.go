@@ -73,14 +73,15 @@ func (t typ) String() string {
 type status uint8
 
 const (
-	// honoured: it works.
+	// honoured means that the setting works.
 	honoured status = iota
-	// notYet: known, and left undone. The agent starts, and says so; validate fails.
+	// notYet means that the setting is known but not implemented. The agent starts with a warning, and validate fails.
 	notYet
-	// moot: known, and has no meaning here (settings of Patroni's Python machinery).
-	// Silent, because nothing an operator expects is missing.
+	// moot means that the setting tunes Patroni's Python runtime. It is ignored without a warning, because no expected
+	// feature is missing.
 	moot
-	// promised: allowed only at values that promise nothing.
+	// promised means that the setting promises something that Regent can't give, so only values that turn it off are
+	// allowed.
 	promised
 )
 
@@ -106,7 +107,7 @@ type limits struct{ lo, hi float64 }
 func atLeast(lo float64) *limits     { return &limits{lo, 1 << 62} }
 func between(lo, hi float64) *limits { return &limits{lo, hi} }
 
-// allow reports whether a number is within; nil has no bounds.
+// allow reports whether n is within the limits. Nil limits allow everything.
 func (l *limits) allow(n float64) bool { return l == nil || n >= l.lo && n <= l.hi }
 
 // key is one row of the table of settings.
@@ -119,10 +120,9 @@ type key struct {
 	enum   []string
 	limits *limits
 	status status
-	// fatal: a value of the wrong form forbids the start, since no default does what was
-	// meant.
+	// fatal is set if a malformed value prevents the start, because no default would do what was meant.
 	fatal bool
-	// restart: a change needs a restart of the agent, not only a reload.
+	// restart is set if a change needs a restart of the agent, and not only a reload.
 	restart bool
 	doc     string
 }

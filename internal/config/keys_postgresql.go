@@ -2,8 +2,8 @@ package config
 
 import "strings"
 
-// postgresqlKeys are the keys of the postgresql section that may stand in the local
-// file and in /config alike; the local one replaces the shared one.
+// postgresqlKeys are the keys of the postgresql section that are allowed in both the local file and /config. The local
+// value wins.
 func postgresqlKeys() []key {
 	rows := []key{
 		{path: "postgresql.parameters", typ: tSettings, doc: "PostgreSQL's parameters. Values in the member's file override the dynamic " +
@@ -55,7 +55,7 @@ func postgresqlKeys() []key {
 	return rows
 }
 
-// localPostgresqlKeys count in the local file only.
+// localPostgresqlKeys apply only in the local file.
 func localPostgresqlKeys() []key {
 	rows := []key{
 		{
@@ -78,7 +78,7 @@ func localPostgresqlKeys() []key {
 			path: "postgresql.config_base_name", typ: tString, def: "postgresql",
 			restart: true, doc: "Name of the configuration file, without .conf.",
 		},
-		{path: "postgresql.bin_dir", typ: tPath, def: "$PATH", env: "POSTGRESQL_BIN_DIR", doc: "PostgreSQL's programs."},
+		{path: "postgresql.bin_dir", typ: tPath, def: "$PATH", env: "POSTGRESQL_BIN_DIR", doc: "The directory of PostgreSQL's binaries."},
 		{path: "postgresql.bin_name", typ: tSection, doc: "Alternative names of PostgreSQL's binaries."},
 		{path: "postgresql.pgpass", typ: tPath, def: "RUN_DIR/pgpass", env: "POSTGRESQL_PGPASS",
 			doc: "Password file of the member's own connections. (Patroni's default is ~/pgpass, which two members of one user would share.)"},
@@ -108,7 +108,7 @@ func localPostgresqlKeys() []key {
 	return rows
 }
 
-// authenticationKeys are the same three times.
+// authenticationKeys returns the same keys for each of the three roles.
 func authenticationKeys() []key {
 	var rows []key
 	for _, role := range []struct{ name, doc string }{

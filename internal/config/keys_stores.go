@@ -2,8 +2,8 @@ package config
 
 import "strings"
 
-// The sections of the stores. A store that isn't built in is refused as a whole, so
-// the rows of the others matter for their reference and their variables only.
+// These are the stores' sections. A store that isn't built in is refused as a whole, so its rows matter only for the
+// reference and for its variables.
 
 // storeNames in the order in which Patroni looks for them when several are given.
 func storeNames() []string {

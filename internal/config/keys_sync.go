@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// syncKeys are the shared settings about whom commits wait for, and when a standby takes over.
+// syncKeys are the dynamic settings for synchronous replication and takeovers.
 func syncKeys() []key {
 	return []key{
 		{path: "primary_race_backoff", typ: tSeconds, def: "0", limits: atLeast(0),
@@ -25,7 +25,7 @@ func syncKeys() []key {
 	}
 }
 
-// checkSyncMode refuses a mode that is misspelt. Its default would do without the protection that was asked for.
+// checkSyncMode refuses a misspelled mode. Falling back to the default would drop the requested protection.
 func checkSyncMode(t *yamltree.Node, prefix string) []Problem {
 	mode := t.At("synchronous_mode")
 	if mode.IsNull() {
@@ -35,12 +35,12 @@ func checkSyncMode(t *yamltree.Node, prefix string) []Problem {
 		return nil
 	}
 	p := problemAt(mode.Pos, Error, prefix+"synchronous_mode",
-		"is no mode: commits would wait for no standby", "set it to on, quorum or off")
+		"is not a valid mode: commits would wait for no standby", "set it to on, quorum or off")
 	p.Value = mode.Display()
 	return []Problem{p}
 }
 
-// takeoverAfter is 0 where the lease is to be waited for.
+// takeoverAfter returns 0 if a standby must wait for the lease to expire.
 func (r reader) takeoverAfter() time.Duration {
 	if r.word("regent.takeover") == "lease" {
 		return 0

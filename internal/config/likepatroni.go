@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// What Patroni's validator checks too, in each release.
+// These list the settings that Patroni's validator also checks, by release.
 const (
 	patroniTypes = `postgresql.use_pg_rewind postgresql.pg_ctl_timeout postgresql.pg_hba postgresql.pg_ident postgresql.parameters
 		bootstrap.initdb bootstrap.dcs.ttl bootstrap.dcs.loop_wait bootstrap.dcs.retry_timeout bootstrap.dcs.maximum_lag_on_failover
@@ -18,9 +18,10 @@ const (
 	patroniHost      = `restapi.listen postgresql.listen raft.bind_addr postgresql.bin_dir postgresql.bin_name.postgres`
 )
 
-// LikePatroni joins the findings of Validate and CheckHost, graded for a script that was written for `patroni --validate-config`.
-// An Error is what Patroni refuses too, or a file with which no agent starts. The rest is at most a Warning: a later step of the
-// script may bring the certificates, or set the owner of the data directory.
+// LikePatroni joins the findings of Validate and CheckHost, with severities for a script that was written for `patroni
+// --validate-config`. A finding is an Error only if Patroni refuses it too, or if no agent could start with the file.
+// The rest is at most a Warning, because a later step of the script may install the certificates or set the data
+// directory's owner.
 func LikePatroni(c *Config, file, host []Problem) []Problem {
 	among := func(p Problem, paths string) bool { return slices.Contains(strings.Fields(paths), p.Path) }
 	all := slices.Concat(file, host)
@@ -39,7 +40,7 @@ func LikePatroni(c *Config, file, host []Problem) []Problem {
 	return all
 }
 
-// mayBeData: the directory is missing, empty, or a data directory.
+// mayBeData reports whether the directory is missing, empty, or a data directory.
 func mayBeData(dir string) bool {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -14,15 +14,16 @@ import (
 // ErrEmpty is returned when no source gave a single setting.
 var ErrEmpty = errors.New("the configuration is empty")
 
-// Load reads a local configuration. path is a file, or a directory whose *.yml and *.yaml
-// files are merged in the order of their names; environ, in the form of os.Environ, is
-// patched over it. If nothing is at path (or path is empty) the document in
-// PATRONI_CONFIGURATION is everything; without that variable the environment alone is.
+// Load reads a local configuration. path is a file, or a directory whose *.yml and *.yaml files are merged in the order
+// of their names. environ, in the form of os.Environ, overrides it. If path is empty or doesn't exist, only the
+// document in PATRONI_CONFIGURATION is used. Without that variable, only the environment is used. Relative directories
+// are made absolute.
 //
-// What can't be read at all is an error: Problems with every syntax error at once, or
-// one of the file system's. Everything else that is wrong is told by Validate. Load
-// keeps nothing, so the agent calls it again to reload, with the environment it was
-// started with, and keeps the old Config when it fails. Relative directories are made absolute.
+// Load fails only if the configuration can't be read at all. The error is then from the file system, or is a Problems
+// with all syntax errors. Validate reports everything else.
+//
+// Load keeps no state. To reload, the agent calls it again with its original environment, and keeps the old Config if
+// that fails.
 func Load(path string, environ []string) (*Config, error) {
 	c, err := load(path, environ)
 	if err != nil {
@@ -56,8 +57,8 @@ func load(path string, environ []string) (*Config, error) {
 	return finish(source, root, append(problems, envProblems...)), nil
 }
 
-// anchored takes relative directories as seen from where this program was started, as Patroni does:
-// PostgreSQL and the keeper work elsewhere.
+// anchored resolves relative directories against the working directory, as Patroni does. PostgreSQL and the keeper have
+// other working directories.
 func (c *Config) anchored() (*Config, error) {
 	root, problems := c.root.Clone(), c.problems
 	for _, path := range []string{

@@ -125,7 +125,7 @@ func readFields(t *yamltree.Node) (fields []logging.Field, bad []string) {
 	return fields, bad
 }
 
-// log checks what the table of keys can't.
+// log makes the checks of the log section that the table of keys can't express.
 func (v *validator) log() {
 	t := v.root.Get("log")
 	format := t.Get("format")
@@ -135,7 +135,7 @@ func (v *validator) log() {
 			v.add(Warning, "log.format", "names "+strings.Join(bad, "; "), "")
 		}
 	case !format.IsNull() && !format.IsScalar():
-		v.add(Warning, "log.format", "is "+format.Kind.String()+", which counts with `type: json` only",
+		v.add(Warning, "log.format", "is "+format.Kind.String()+", which applies only with `type: json`",
 			"write a template, such as \""+logging.DefaultFormat+"\"")
 	case !format.IsNull():
 		if err := logging.CheckFormat(format.Text); err != nil {
@@ -143,18 +143,18 @@ func (v *validator) log() {
 		}
 	}
 	if len(entries(t.Get("static_fields"))) > 0 && !v.c.Log.JSON {
-		v.add(Warning, "log.static_fields", "counts with `type: json` only", "remove it, or log in JSON")
+		v.add(Warning, "log.static_fields", "applies only with `type: json`", "remove it, or log in JSON")
 	}
 	if _, ok := readMode(t.Get("mode")); !ok {
-		v.add(Warning, "log.mode", "is no permission of a file; it is ignored", "write four digits, such as 0640")
+		v.add(Warning, "log.mode", "is not a file mode; it is ignored", "write four digits, such as 0640")
 	}
 	for _, e := range entries(t.Get("loggers")) {
 		v.logger(e)
 	}
 }
 
-// logger checks the level of a component. Of one that isn't here nothing can be heard; that is all
-// the same to who wanted to hear less of a library.
+// logger checks the level of a component. A component that Regent doesn't have logs nothing. That is harmless if the
+// setting was meant to quieten one of Patroni's libraries.
 func (v *validator) logger(e yamltree.Entry) {
 	path := "log.loggers." + e.Key
 	level, ok := readLevel(e.Value)
@@ -163,9 +163,9 @@ func (v *validator) logger(e yamltree.Entry) {
 	severity, message, hint := Warning, "", ""
 	switch {
 	case !ok:
-		message, hint = "is no level", "use one of: DEBUG, INFO, WARNING, ERROR"
+		message, hint = "is not a log level", "use one of: DEBUG, INFO, WARNING, ERROR"
 	case !known && (ours || logging.Level(level) < slog.LevelWarn):
-		severity, message, hint = Notice, "is no component of this program; it is ignored", "there are: "+
+		severity, message, hint = Notice, "is not a component of Regent; it is ignored", "there are: "+
 			strings.Join(logging.Components(), ", ")
 	default:
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/base/logging"
 )
 
-// TestEveryKeyOfTheLogArrives, in the spellings that Patroni takes.
+// Every key of the log section is decoded, in all spellings that Patroni accepts.
 func TestEveryKeyOfTheLogArrives(t *testing.T) {
 	const file = `
 log:

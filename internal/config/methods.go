@@ -9,22 +9,22 @@ import (
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
-// Method is an operator's own way to fill a data directory: the section of bootstrap or postgresql that another key
+// Method is a custom way to fill a data directory. It is a section under bootstrap or postgresql that another key
 // names.
 type Method struct {
 	Name string
-	// Command is a command line, split as a shell does; empty: there is none. Args are the section's free keys, as
+	// Command is a command line, which is split as a shell does. It may be empty. Args are the section's other keys, as
 	// arguments in the file's order.
 	Command string
 	Args    []string
-	// NoParams: it isn't told what every method is.
+	// NoParams leaves out the standard arguments.
 	NoParams bool
-	// KeepData: it goes on with what the data directory holds.
+	// KeepData keeps the data directory's content.
 	KeepData bool
-	// NoLeader: it needs no member to copy from.
+	// NoLeader is set if the method needs no member to copy from.
 	NoLeader bool
-	// RecoveryConf are settings for the recovery of a restored cluster; KeepRecoveryConf: those count that the
-	// command has written.
+	// RecoveryConf holds the recovery settings of a restored cluster. With KeepRecoveryConf, those that the command has
+	// written are used.
 	RecoveryConf     map[string]string
 	KeepRecoveryConf bool
 }
@@ -41,13 +41,13 @@ const (
 	builtinBootstrap = "initdb"
 	builtinCopy      = "basebackup"
 
-	// reservedBootstrap are the keys of a method's section that are no arguments. A replica's method is told those of
-	// its own too, unless it wants no parameters.
+	// reservedBootstrap and reservedCopy are the keys of a method's section that are not arguments. A replica's method
+	// gets its reserved keys as arguments too, unless it has no_params.
 	reservedBootstrap = " command no_params keep_existing_recovery_conf recovery_conf "
 	reservedCopy      = " no_params keep_data no_leader no_master "
 )
 
-// decodeBootstrapMethod is the zero Method where initdb makes the cluster.
+// decodeBootstrapMethod returns the zero Method if initdb creates the cluster.
 func decodeBootstrapMethod(bootstrap *yamltree.Node) Method {
 	name := str(bootstrap.Get("method"), builtinBootstrap)
 	if isWord(name, builtinBootstrap, "", "off", "none", "false") {
@@ -69,7 +69,7 @@ func isWord(s string, words ...string) bool {
 	return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(s, w) })
 }
 
-// decodeCopyMethods reads create_replica_methods. One without a section is left out, as it says nothing of how.
+// decodeCopyMethods reads create_replica_methods. It leaves out a method that has no section.
 func decodeCopyMethods(pg *yamltree.Node) []Method {
 	var out []Method
 	for _, name := range stringsOf(pg.Get("create_replica_methods")) {
@@ -97,7 +97,8 @@ func decodeCopyMethods(pg *yamltree.Node) []Method {
 	return out
 }
 
-// arguments are a section's scalars as --key=value, booleans as Python prints them, which scripts know.
+// arguments formats a section's scalars as --key=value. Booleans are spelled as in Python, which existing scripts
+// expect.
 func arguments(section *yamltree.Node, reserved string) []string {
 	var args []string
 	for _, e := range section.Keys {
@@ -140,8 +141,8 @@ func decodeUsers(t *yamltree.Node) []NewUser {
 	return out
 }
 
-// methods checks the operator's own ways to a new cluster and to a new replica. None of them is needed where data is,
-// so that nothing here forbids a start.
+// methods checks the custom methods for creating a cluster or a replica. A member that has data needs none of them, so
+// no problem here prevents a start.
 func (v *validator) methods() {
 	if m := v.c.Bootstrap.Method; m.Name != "" {
 		if m.Command == "" {
@@ -178,7 +179,7 @@ func (v *validator) commandLine(path, line string) {
 		return
 	}
 	if _, err := script.Split(line); err != nil {
-		v.add(Warning, path, "can't be taken apart as a shell would", "close its quotes")
+		v.add(Warning, path, "can't be split into words as a shell would", "close its quotes")
 	}
 }
 
@@ -201,7 +202,7 @@ func (v *validator) users() {
 		}
 		for _, o := range stringsOf(e.Value.Get("options")) {
 			if !roleAttribute.MatchString(o) {
-				p := problemAt(e.Value.Get("options").Pos, Warning, path+".options", "is no attribute of a role and is left out",
+				p := problemAt(e.Value.Get("options").Pos, Warning, path+".options", "is not a role attribute and is left out",
 					"use createdb, createrole, superuser, replication, bypassrls, inherit or login, or one of them after `no`; "+
 						"grant the rest in post_bootstrap")
 				p.Value = o

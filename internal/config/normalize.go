@@ -7,8 +7,8 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Old spellings become today's before anything else looks at a tree, so that nothing
-// else knows them. Positions stay those of the old words.
+// Old key names are replaced by the current ones before anything else reads a tree, so no other code needs to know
+// them. The positions remain those of the old names.
 
 // rename moves old to new in a mapping. keepNew decides who wins when both are there.
 func rename(t *yamltree.Node, old, name string, keepNew bool) {
@@ -33,8 +33,8 @@ func rename(t *yamltree.Node, old, name string, keepNew bool) {
 	}
 }
 
-// normalizeLocal returns a copy of a local configuration in today's words. bootstrap.dcs
-// keeps its words, because they are what goes into the store.
+// normalizeLocal returns a copy of a local configuration with current key names. bootstrap.dcs is unchanged, because it
+// is written to the store as it is.
 func normalizeLocal(t *yamltree.Node) *yamltree.Node {
 	t = t.Clone()
 	if pg := t.Get("postgresql"); pg != nil && pg.Kind == yamltree.Map {
@@ -65,8 +65,8 @@ func normalizeLocal(t *yamltree.Node) *yamltree.Node {
 	return t
 }
 
-// liftCredentials moves postgresql.superuser and its like below authentication. The
-// old name of the rewind role also turned rewinding on.
+// liftCredentials moves postgresql.superuser and similar keys under authentication. The old name of the rewind role
+// also turned pg_rewind on.
 func liftCredentials(pg *yamltree.Node) {
 	if pg.Get("authentication") != nil {
 		return
@@ -115,7 +115,7 @@ func normalizePostgresql(pg *yamltree.Node) {
 	rename(pg, "create_replica_method", "create_replica_methods", true)
 }
 
-// normalizeDynamic returns a copy of a dynamic configuration in today's words.
+// normalizeDynamic returns a copy of a dynamic configuration with current key names.
 func normalizeDynamic(t *yamltree.Node) *yamltree.Node {
 	t = t.Clone()
 	rename(t, "master_start_timeout", "primary_start_timeout", true)

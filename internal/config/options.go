@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Option is an option of one of PostgreSQL's programs.
+// Option is an option of one of PostgreSQL's tools.
 type Option struct {
 	Name string // without dashes
 	// Value is meant only when HasValue is set; a flag has none.
@@ -22,9 +22,8 @@ func (o Option) Arg() string {
 	return "--" + o.Name
 }
 
-// readOptions takes the two forms of options: a list of flags and one-key mappings, or
-// one mapping, whose empty and false values are left out. Numbers are taken where
-// Patroni insists on quotes; one pair of quotes inside a value falls away.
+// readOptions accepts two forms: a list of flags and one-key mappings, or one mapping, whose empty and false values are
+// left out. It accepts numbers, which Patroni requires to be quoted. It removes one pair of quotes inside a value.
 func readOptions(t *yamltree.Node) (options []Option, ok bool) {
 	switch {
 	case t.IsNull():
@@ -69,7 +68,7 @@ func conformOptions(t *yamltree.Node) (message, hint string) {
 	return "", ""
 }
 
-// Options that would change where a program works, which is the agent's business.
+// These options are refused, because the agent must control where a tool reads and writes.
 const (
 	refusedInitDB = " pgdata nosync no-sync pwfile sync-only username version help "
 	refusedRewind = " target-pgdata source-pgdata source-server write-recovery-conf dry-run restore-target-wal config-file " +

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// controlled is a parameter that all members must agree on: taken from /config only.
+// controlled is a parameter that must be equal on all members. It is taken only from /config.
 type controlled struct {
 	name, def string
 	// accept returns the value in its usual form, or false.
@@ -17,8 +17,8 @@ type controlled struct {
 	wants string
 }
 
-// controlledParameters in the order of the command line, after listen_addresses, port
-// and cluster_name, which nobody sets.
+// controlledParameters returns them in the order of the command line. They follow listen_addresses, port and
+// cluster_name, which are not configurable as parameters.
 func controlledParameters() []controlled {
 	return []controlled{
 		{"wal_level", "replica", acceptWALLevel, "replica or logical"},
@@ -65,7 +65,7 @@ func acceptWALLevel(t *yamltree.Node) (string, bool) {
 	return "", false
 }
 
-// parameterMerge sorts parameters into the file, the command line, recovery, and away.
+// parameterMerge assigns each parameter to the file, the command line or the recovery settings, or drops it.
 type parameterMerge struct {
 	path           string // of the parameters, for messages
 	version        int
@@ -153,7 +153,7 @@ func isControlled(name string) bool {
 	return false
 }
 
-// isRecovery reports the settings that lived in recovery.conf once.
+// isRecovery reports whether a parameter used to be in recovery.conf.
 func isRecovery(name string) bool {
 	switch name {
 	case "restore_command", "archive_cleanup_command", "recovery_end_command", "recovery_min_apply_delay",
@@ -163,8 +163,8 @@ func isRecovery(name string) bool {
 	return name == "recovery_target" || strings.HasPrefix(name, "recovery_target_")
 }
 
-// refusedRecovery reports the recovery settings that are the agent's own business: a
-// member follows the primary, on its latest timeline, without a target.
+// refusedRecovery reports whether the agent controls a recovery setting. A member always follows the primary, on its
+// latest timeline, without a target.
 func refusedRecovery(name string) bool {
 	switch name {
 	case "standby_mode", "primary_conninfo", "primary_slot_name":
@@ -191,7 +191,7 @@ func (m *parameterMerge) addRecovery(name string, e yamltree.Entry) {
 	m.recovery[name] = settingText(e.Value)
 }
 
-// addRecoveryConf takes recovery_conf, without what a follower can't have.
+// addRecoveryConf adds recovery_conf, without the settings that the agent controls.
 func (m *parameterMerge) addRecoveryConf(settings map[string]string) {
 	for name, value := range settings {
 		name = strings.ToLower(name)
@@ -268,17 +268,17 @@ func readMegabytes(t *yamltree.Node) (int64, bool) {
 	return n >> 20, ok
 }
 
-// Setter says who decides over a setting of PostgreSQL.
+// Setter says who sets a PostgreSQL parameter.
 type Setter int
 
-// The three who may.
+// These are the possible setters.
 const (
 	SetByAgent Setter = iota
 	SetByAll          // in /config
 	SetByMember
 )
 
-// WhoSets says who decides over a setting of PostgreSQL.
+// WhoSets returns who sets a PostgreSQL parameter.
 func WhoSets(name string) Setter {
 	name = strings.ToLower(name)
 	switch name {

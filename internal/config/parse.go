@@ -8,7 +8,8 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// parseYAML reads one YAML document. The tree is nil when the text can't be read; then the problems hold the one Error why.
+// parseYAML reads one YAML document. If the text can't be read, the tree is nil, and the problems hold one Error with
+// the reason.
 func parseYAML(source string, text []byte) (*yamltree.Node, []Problem) {
 	root, found := yamltree.Parse(source, text, yamltree.Schema{IsKey: isSettingName, Mistakes: countMistakes})
 	var problems []Problem
@@ -35,7 +36,7 @@ func countMistakes(root *yamltree.Node) int {
 	return len(c.problems)
 }
 
-// readLimited reads a configuration file, and no more of another file than it takes to see that it is none.
+// readLimited reads a configuration file. Of a file that is too large to be one, it reads only enough to find that out.
 func readLimited(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -49,8 +49,8 @@ func patchTree(base, over *yamltree.Node) (changed bool) {
 	return changed
 }
 
-// ToJSON converts a YAML document to the compact JSON of /config, keys in order.
-// `edit-config` hands what the operator wrote through it.
+// ToJSON converts a YAML document to the compact JSON of /config, with the keys in order. `edit-config` uses it for the
+// operator's input.
 func ToJSON(source string, yaml []byte) (json.RawMessage, error) {
 	t, problems := parseYAML(source, yaml)
 	if t == nil {

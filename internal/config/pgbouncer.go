@@ -21,7 +21,7 @@ type PgBouncer struct {
 	// File is written for pgbouncer.ini to include.
 	File      string
 	Databases []PooledDatabase
-	// Members are REST APIs to begin with, as scheme://host:port.
+	// Members are the REST APIs to contact first, as scheme://host:port.
 	Members                    []string
 	DrainTimeout, PauseTimeout time.Duration
 }
@@ -68,7 +68,8 @@ var (
 	pooledReserved = regexp.MustCompile(`(?:^|\s)(host|port|password)\s*=`)
 )
 
-// decodePgBouncer tells wrong of what it leaves out, by the key below the section.
+// decodePgBouncer decodes the section. It calls wrong for each value that it leaves out, with the key inside the
+// section.
 func decodePgBouncer(root *yamltree.Node, wrong func(key, message, hint string)) (p PgBouncer) {
 	t := root.At(pgbouncerSection)
 	if t.IsNull() {
@@ -101,7 +102,7 @@ func decodePgBouncer(root *yamltree.Node, wrong func(key, message, hint string))
 		if at, ok := readMemberURL(text); ok {
 			p.Members = append(p.Members, at)
 		} else {
-			wrong("members", "names something that is no REST API",
+			wrong("members", "has an entry that is not the address of a REST API",
 				"write 10.0.0.11:8008 or https://pg1:8008; credentials belong in ctl.authentication")
 		}
 	}
@@ -150,7 +151,7 @@ func decodePooled(lines []string, wrong func(message, hint string)) (all []Poole
 func (v *validator) pgbouncer() {
 	decodePgBouncer(v.root, func(key, message, hint string) {
 		p := v.problem(Error, yamltree.JoinPath(pgbouncerSection, key), message, hint)
-		p.Value = "" // what is wrong with it may be a password
+		p.Value = "" // the invalid value may contain a password
 		v.append(p)
 	})
 }

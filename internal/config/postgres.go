@@ -10,20 +10,20 @@ type Postgres struct {
 	// LocalHost is where the agent itself connects to: the first listen address, or
 	// the loopback address when that stands for all.
 	LocalHost string
-	// ConnectAddress is published to others; ProxyAddress is zero unless set.
+	// ConnectAddress is published to other members. ProxyAddress is zero unless set.
 	ConnectAddress, ProxyAddress Address
 
 	DataDir        string
 	ConfigDir      string // = DataDir unless set
 	ConfigBaseName string // without .conf
 	BinDir         string // empty: search $PATH
-	// BinName maps a program's usual name to the one to call; only differences.
+	// BinName maps a binary's usual name to the name to run. It has only those that differ.
 	BinName  map[string]string
 	PgPass   string
 	Database string
 
 	Superuser, Replication Credentials
-	// Rewind is a copy of Superuser when the file has no such role; HasRewind tells.
+	// Rewind is a copy of Superuser if the file has no such role. HasRewind is then false.
 	Rewind    Credentials
 	HasRewind bool
 
@@ -47,11 +47,11 @@ type Postgres struct {
 	CreateReplicaMethods []Method
 	// Basebackup are the allowed options, in order.
 	Basebackup []Option
-	// Rewind are those of pg_rewind, without what the agent sets itself.
+	// RewindOptions are pg_rewind's options, without those that the agent sets itself.
 	RewindOptions []Option
 	// KrbSrvName is the service's name in Kerberos tickets, for all roles.
 	KrbSrvName string
-	// Primary, Replica and StandbyLeader are what counts in that role only.
+	// Primary, Replica and StandbyLeader apply only in that role.
 	Primary, Replica, StandbyLeader RoleSettings
 	// Callbacks maps on_start, on_stop, on_restart, on_reload, on_role_change to a
 	// command line.
@@ -59,7 +59,7 @@ type Postgres struct {
 	PrePromote, BeforeStop string
 }
 
-// RoleSettings are parameters, merged over those for everybody, and whole files in their places.
+// RoleSettings are parameters that are merged over the common ones, and files that replace the common ones.
 type RoleSettings struct {
 	Parameters     map[string]string
 	PgHBA, PgIdent []string

@@ -14,14 +14,13 @@ type Severity int
 
 // The severities, from harmless to fatal.
 const (
-	// Notice: the setting is ignored by this release, or unknown, and the agent runs as
-	// if it weren't there. Or it works as written, and carries a risk.
+	// Notice means that the setting is unknown or ignored by this release. It is also used for a setting that works as
+	// written, but is risky.
 	Notice Severity = iota
-	// Warning: the value is wrong. The agent runs, with the default or with what the
-	// message says. `regent config validate` fails.
+	// Warning means that the value is wrong. The agent runs with the default, or with what the message says. `regent
+	// config validate` fails.
 	Warning
-	// Error: the agent doesn't start, because running would mean something other than
-	// what the file asks for.
+	// Error means that the agent doesn't start, because it could not do what the file asks for.
 	Error
 )
 
@@ -130,10 +129,10 @@ const (
 	other problemKind = iota
 	notHonoured
 	unknownKey
-	// unwritable is a warning about what is there already, and an error where somebody writes it.
+	// unwritable is a Warning for an existing value, and an Error for a change that introduces it.
 	unwritable
-	wrongKind // a value that the setting can't have, whatever its size
-	replaced  // a value out of bounds, in whose place one counts that isn't the bound
+	wrongKind // a value of the wrong type
+	replaced  // an out-of-bounds value that is replaced by something other than the bound
 	exposed   // see Unsafe
 	unfit     // see Unfit
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Reference returns the manual of all settings as Markdown, made from the tables that
-// the agent itself goes by.
+// Reference returns the reference of all settings as Markdown. It is generated from the tables that the agent itself
+// uses.
 func Reference() string {
 	var b strings.Builder
 	b.WriteString("# Settings\n\n" +
@@ -45,7 +45,7 @@ func Reference() string {
 	return b.String()
 }
 
-// writeTable prints the rows of an index, those below skip left out.
+// writeTable prints the rows of an index, except those under skip.
 func writeTable(b *strings.Builder, x *keyIndex, skip string) {
 	b.WriteString("| Key | Type | Default | Variable | Works | Meaning |\n|---|---|---|---|---|---|\n")
 	for _, k := range x.rows {
@@ -53,7 +53,7 @@ func writeTable(b *strings.Builder, x *keyIndex, skip string) {
 			continue
 		}
 		section, _, below := strings.Cut(k.path, ".")
-		foreign := wayFrom(section) != "" // a store that only Patroni has; how its keys are spelled is of no use to anybody
+		foreign := wayFrom(section) != "" // a store that only Patroni supports, so its keys are not listed
 		if foreign && below {
 			continue
 		}

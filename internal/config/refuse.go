@@ -11,18 +11,18 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// longest bounds what an operator may set ttl, loop_wait and retry_timeout to. After a ttl that was
-// meant in milliseconds, a dead primary would be missed for hours.
+// longest is the maximum for ttl, loop_wait and retry_timeout. With a ttl that was meant in milliseconds, a dead
+// primary would go unnoticed for hours.
 const longest = time.Hour
 
-// Meaningless says what in a changed dynamic configuration can't be meant, as an error for whoever
-// writes it; nil: nothing. An agent that finds such a value uses another, and whoever wrote it would
-// believe that it holds. What was wrong before holds no other change up.
+// Meaningless returns an error if a change introduces invalid values into the dynamic configuration. An agent would
+// replace such a value with another, while the operator believes that it applies. Values that were already invalid
+// don't block a change.
 func Meaningless(before, after json.RawMessage) error {
 	var found Problems
 	for _, p := range Introduced(before, after) {
 		if p.kind == wrongKind || p.kind == replaced {
-			p.Hint, _, _ = strings.Cut(p.Hint, "; until then") // it isn't written
+			p.Hint, _, _ = strings.Cut(p.Hint, "; until then") // no default is used, because nothing is written
 			found = append(found, p)
 		}
 	}

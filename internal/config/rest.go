@@ -59,8 +59,8 @@ func decodeCtl(t *yamltree.Node, rest REST, compat string) Ctl {
 	return c
 }
 
-// Network reads an address, or a network with the length or the mask of its prefix. What is neither
-// is a name, unless it has a slash.
+// Network parses an address, or a network with a prefix length or a mask. Anything else is a host name, unless it has a
+// slash.
 func Network(entry string) (netip.Prefix, bool) {
 	if addr, err := netip.ParseAddr(strings.Trim(entry, "[]")); err == nil {
 		addr = addr.Unmap().WithZone("")
@@ -79,7 +79,7 @@ func Network(entry string) (netip.Prefix, bool) {
 	return netip.PrefixFrom(addr, ones).Masked(), bits != 0
 }
 
-// readHeaders returns the usable headers, and the names of those that would break an answer.
+// readHeaders returns the usable headers, and the names of those that would corrupt a response.
 func readHeaders(t *yamltree.Node) (headers []Header, bad []string) {
 	if t == nil || t.Kind != yamltree.Map {
 		return nil, nil
@@ -87,7 +87,7 @@ func readHeaders(t *yamltree.Node) (headers []Header, bad []string) {
 	for _, e := range t.Keys {
 		value, ok := readText(e.Value)
 		switch {
-		case !ok: // reported as no single value
+		case !ok: // the checker reports that it is not a scalar
 		case e.Key == "" || strings.ContainsFunc(e.Key, notInHeaderName) || strings.ContainsFunc(value, unicode.IsControl):
 			bad = append(bad, fmt.Sprintf("%q", e.Key))
 		default:
@@ -101,7 +101,7 @@ func notInHeaderName(r rune) bool {
 	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }
 
-// access checks who may speak to the REST API, and how.
+// access checks the REST API's access control settings.
 func (v *validator) access() {
 	rest := v.c.REST
 	if (rest.Auth.Username == "") != (rest.Auth.Password.Reveal() == "") {
@@ -119,7 +119,7 @@ func (v *validator) access() {
 	for _, entry := range rest.Allowlist {
 		if _, ok := Network(entry); !ok && strings.Contains(entry, "/") {
 			v.add(Warning, "restapi.allowlist",
-				fmt.Sprintf("holds %q, which is no network: it lets nobody in", entry), "for example 10.0.0.0/8")
+				fmt.Sprintf("holds %q, which is not a network: it matches no client", entry), "for example 10.0.0.0/8")
 		}
 	}
 	v.ciphers()
@@ -143,8 +143,8 @@ func (v *validator) access() {
 	}
 }
 
-// certificates looks whether each certificate's key opens and belongs to it. What can't be opened as
-// a file has been told.
+// certificates checks that each certificate's key can be decrypted and matches it. Unreadable files have already been
+// reported.
 func (v *validator) certificates() {
 	for _, c := range []struct {
 		path, cert, key string
@@ -173,6 +173,6 @@ func (v *validator) ciphers() {
 	case errors.Is(err, tlsconf.ErrNoCipher):
 		v.add(Error, key, "can't be used: "+tlsconf.ErrNoCipher.Error(), "")
 	case len(missing) > 0:
-		v.add(Notice, key, "holds ciphers that this program lacks; clients agree on one of the others: "+strings.Join(missing, ", "), "")
+		v.add(Notice, key, "holds ciphers that Regent doesn't support; clients agree on one of the others: "+strings.Join(missing, ", "), "")
 	}
 }

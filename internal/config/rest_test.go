@@ -2,8 +2,8 @@ package config
 
 import "testing"
 
-// TestWhichCertificateIsShownToMembers: that of ctl, and restapi's only to who keeps to the words of
-// 3.0.4, as Patroni did until then.
+// Members present the certificate of ctl. With regent.compat 3.0.4 they fall back to that of restapi, as that Patroni
+// did.
 func TestWhichCertificateIsShownToMembers(t *testing.T) {
 	const rest = "restapi: {certfile: /rest.pem, keyfile: /rest.key, keyfile_password: r, cafile: /ca.pem}\n"
 	for _, c := range []struct{ file, cert, key, password string }{

@@ -7,9 +7,9 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Salvage returns a dynamic configuration without the top-level keys that have an Error. It is for a member that remembers no
-// valid one, and is not promoted meanwhile. Synchronous mode is on in it if the mode can't be read, or if the cluster is known to
-// be synchronous.
+// Salvage returns a dynamic configuration without the top-level keys that have an Error. It is for a member that
+// remembers no valid configuration; that member is not promoted meanwhile. Synchronous mode is on in the result if the
+// mode is unreadable, or if the cluster is known to be synchronous.
 func Salvage(raw json.RawMessage, synchronous bool) json.RawMessage {
 	t := normalizeDynamic(readShared(raw))
 	for _, p := range checkDynamic(t, "") {

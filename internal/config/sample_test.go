@@ -119,7 +119,7 @@ func TestTheSampleCorrectedMeansWhatItSays(t *testing.T) {
 			t.Errorf("%s=%s would be in postgresql.conf", gone, v)
 		}
 	}
-	// The store gets the file's own words in the file's order.
+	// The store gets the file's own key names, in the file's order.
 	if got := string(c.Bootstrap.DCS); !strings.HasPrefix(got,
 		`{"ttl":30,"loop_wait":10,"retry_timeout":10,"maximum_lag_on_failover":1048576,"master_start_timeout":300,`) {
 		t.Errorf("bootstrap.dcs is %s", got)
@@ -238,8 +238,8 @@ func TestTheLineOfAMistakeIsFoundInALongFile(t *testing.T) {
 	}
 }
 
-// TestRelativeFoldersAreTakenFromWhereTheAgentIsStarted: Patroni's own sample has one.
-func TestRelativeFoldersAreTakenFromWhereTheAgentIsStarted(t *testing.T) {
+// Patroni's own sample has a relative directory.
+func TestRelativeDirectoriesAreTakenFromWhereTheAgentIsStarted(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()
 	if err != nil {
@@ -263,8 +263,7 @@ func TestRelativeFoldersAreTakenFromWhereTheAgentIsStarted(t *testing.T) {
 	}
 }
 
-// TestAnAddressWithoutAPortHasTheListenersPort: Patroni takes such a file, and the address must not
-// give way to that of listen, which may be 0.0.0.0.
+// Patroni accepts such a file. The address must not be replaced by that of listen, which may be 0.0.0.0.
 func TestAnAddressWithoutAPortHasTheListenersPort(t *testing.T) {
 	c, err := Parse("patroni.yml", []byte(`restapi: {listen: "0.0.0.0:8008", connect_address: 10.0.0.1}
 postgresql: {listen: "0.0.0.0:5433", connect_address: "[fd00::1]"}
@@ -277,7 +276,7 @@ postgresql: {listen: "0.0.0.0:5433", connect_address: "[fd00::1]"}
 	}
 }
 
-// TestMeaninglessValuesAreRefused, and what Patroni takes isn't.
+// Invalid values are refused, and values that Patroni accepts are not.
 func TestMeaninglessValuesAreRefused(t *testing.T) {
 	for _, bad := range []string{
 		`{"ttl":"abc"}`, `{"ttl":0}`, `{"ttl":-1}`, `{"ttl":30000}`, `{"ttl":"2h"}`, `{"ttl":true}`, `{"ttl":[30]}`, `{"loop_wait":"0"}`,
@@ -307,7 +306,7 @@ func TestMeaninglessValuesAreRefused(t *testing.T) {
 	}
 }
 
-// TestWhatWasWrongBeforeHoldsNoChangeUp: maintenance mode, for example.
+// An existing invalid value must not block a change such as turning maintenance mode on.
 func TestWhatWasWrongBeforeHoldsNoChangeUp(t *testing.T) {
 	const before = `{"failsafe_mode":true,"ttl":4,"tll":3}`
 	if found := Introduced([]byte(before), []byte(`{"failsafe_mode":true,"ttl":4,"tll":3,"pause":true}`)); len(found) > 0 {
@@ -318,8 +317,8 @@ func TestWhatWasWrongBeforeHoldsNoChangeUp(t *testing.T) {
 	}
 }
 
-// One line that PostgreSQL can't read keeps every member's server from starting. Who writes it is told; from
-// elsewhere it is left out.
+// One line that PostgreSQL can't parse keeps every member's server from starting. A change that adds it is refused. If
+// it gets there by other means, it is left out.
 func TestNamesThatAreNoParametersAreRefusedWhereTheyAreWritten(t *testing.T) {
 	for name, why := range map[string]string{
 		"work mem": "can't be a parameter's name", "": "has no name", " ": "can't be", "a\nport": "can't be", "a.b.c": "can't be",

@@ -64,7 +64,7 @@ func (s Secret) MarshalYAML() (any, error) { return s.String(), nil }
 // LogValue hides the content from slog.
 func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
-// Shown is the file with the variables over it, in today's words and as JSON, without its secrets.
+// Shown returns the file, overridden by the variables, as JSON with current key names and without secrets.
 func (c *Config) Shown() json.RawMessage {
 	return hideSecrets("", c.root).JSON()
 }
@@ -72,7 +72,7 @@ func (c *Config) Shown() json.RawMessage {
 // Secrets are the values that Shown hides.
 func (c *Config) Secrets() []string { return differing(c.root, hideSecrets("", c.root)) }
 
-// Teach tells s the secrets of the file and its variables, and the names that must stay readable.
+// Teach gives s the secrets of the file and its variables, and the names that must stay readable.
 func (c *Config) Teach(s *scrub.Scrubber) {
 	s.Keep(string(c.Name), c.Scope)
 	if !c.root.IsNull() {
@@ -105,9 +105,8 @@ func differing(t, shown *yamltree.Node) (out []string) {
 	return out
 }
 
-// inlinePassword is one among other words, as in a line of
-// regent.pgbouncer.databases. Programs differ on where it ends, so the rest goes
-// too.
+// inlinePassword matches a password among other words, as in a line of regent.pgbouncer.databases. Tools disagree on
+// where it ends, so the rest of the line is hidden too.
 var inlinePassword = regexp.MustCompile(`(?is)(password\s*=\s*).+`)
 
 func hideSecrets(path string, t *yamltree.Node) *yamltree.Node {

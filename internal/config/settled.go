@@ -9,13 +9,13 @@ import (
 
 const firstShared = "bootstrap.dcs"
 
-// OnlyNew reports whether a problem is about bootstrap.dcs, which counts for nothing once the cluster exists.
+// OnlyNew reports whether a problem is about bootstrap.dcs, which is ignored once the cluster exists.
 func (p Problem) OnlyNew() bool {
 	return p.Path == firstShared || strings.HasPrefix(p.Path, firstShared+".")
 }
 
-// Settled is the configuration of a member whose cluster exists: /config has long taken bootstrap.dcs's place. The
-// problems are those of Validate, and what was wrong there is one notice.
+// Settled adapts a configuration and the problems from Validate to a cluster that already exists. /config has replaced
+// bootstrap.dcs there, so the problems of that section become one notice.
 func Settled(c *Config, ps []Problem) (*Config, []Problem) {
 	i := slices.IndexFunc(ps, Problem.OnlyNew)
 	if i < 0 {
@@ -23,8 +23,8 @@ func Settled(c *Config, ps []Problem) (*Config, []Problem) {
 	}
 	notice := ps[i]
 	notice.Severity, notice.Path, notice.Value, notice.kind = Notice, firstShared, "", other
-	notice.Message = "counts for nothing: the cluster exists, and what its members share is in /config"
-	notice.Hint = "remove the section, which would be refused for a new cluster; `regent edit-config` changes what is shared"
+	notice.Message = "is ignored: the cluster exists, and its dynamic configuration is in /config"
+	notice.Hint = "remove the section, which would be refused for a new cluster; `regent edit-config` changes the dynamic configuration"
 	if worst, _ := Worst(slices.DeleteFunc(slices.Clone(ps), func(p Problem) bool { return !p.OnlyNew() })); worst < Warning {
 		return c, ps
 	}
@@ -36,8 +36,8 @@ func Settled(c *Config, ps []Problem) (*Config, []Problem) {
 	return out, ordered(append(rest, notice))
 }
 
-// Unread finds what Patroni's own Raft has left in the directory of the embedded store, which can't read it. There is
-// nothing to say once that store has begun.
+// Unread warns about files of Patroni's Raft in the embedded store's directory, because that store can't read them. It
+// reports nothing once the embedded store has its own data.
 func Unread(c *Config) []Problem {
 	if c.Store != "raft" || c.Raft.DataDir == "" {
 		return nil
@@ -53,7 +53,7 @@ func Unread(c *Config) []Problem {
 	return v.problems
 }
 
-// globText makes a path a pattern for itself.
+// globText escapes a path for use in a glob pattern.
 func globText(path string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace(path)
 }

@@ -30,8 +30,8 @@ func slotKeys() []key {
 
 var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 
-// PermanentSlots are those that a cluster of this kind keeps, sorted by name. Unclear matches the slots whose
-// entries can't be understood: a slip of the pen must not cost a consumer its slot.
+// PermanentSlots returns the slots for this kind of cluster, sorted by name. unclear matches the slots whose entries
+// are invalid, so that a typo doesn't cost a consumer its slot.
 func (d Dynamic) PermanentSlots() (slots []events.PermanentSlot, unclear []events.SlotMatch) {
 	all := d.root.Get("slots")
 	if all.IsNull() || !d.UseSlots {
@@ -56,7 +56,7 @@ func (d Dynamic) PermanentSlots() (slots []events.PermanentSlot, unclear []event
 	return slots, unclear
 }
 
-// readSlot reads an entry of slots, and the only kind of cluster that has it; empty: both.
+// readSlot reads an entry of slots. only is the kind of cluster that has the slot, or "" for both.
 func readSlot(e yamltree.Entry, path string) (slot events.PermanentSlot, only string, wrong *Problem) {
 	refuse := func(at yamltree.Pos, field, message, hint string) (events.PermanentSlot, string, *Problem) {
 		p := problemAt(at, Warning, path+field, message+", so the slot isn't kept", hint)
@@ -64,10 +64,10 @@ func readSlot(e yamltree.Entry, path string) (slot events.PermanentSlot, only st
 		return events.PermanentSlot{}, "", &p
 	}
 	if !slotName.MatchString(e.Key) {
-		return refuse(e.Pos, "", "is no name that PostgreSQL takes", "use up to 63 lower-case letters, digits and underscores")
+		return refuse(e.Pos, "", "is not a valid slot name", "use up to 63 lower-case letters, digits and underscores")
 	}
 	if !e.Value.IsNull() && e.Value.Kind != yamltree.Map && hasContent(e.Value) {
-		return refuse(e.Pos, "", "is "+e.Value.Kind.String()+" and no mapping",
+		return refuse(e.Pos, "", "is "+e.Value.Kind.String()+", not a mapping",
 			"write type: physical, or type: logical with database and plugin")
 	}
 	said := map[string]string{}
@@ -100,15 +100,15 @@ func readSlot(e yamltree.Entry, path string) (slot events.PermanentSlot, only st
 
 func slotFields() []string { return []string{"type", "database", "plugin", "cluster_type"} }
 
-// checkSlots reports what is wrong with the permanent slots. Patroni runs with such entries, so they keep
-// no member from starting; they are refused where somebody writes them.
+// checkSlots reports problems of the permanent slots. Patroni runs with such entries, so they don't prevent a start. A
+// change that introduces them is refused.
 func checkSlots(t *yamltree.Node, prefix string) (problems []Problem) {
 	all := t.Get("slots")
 	if all.IsNull() || !hasContent(all) {
 		return nil
 	}
 	if all.Kind != yamltree.Map {
-		p := problemAt(all.Position(), Warning, prefix+"slots", "is "+all.Kind.String()+" and no mapping, so no slot is kept or dropped",
+		p := problemAt(all.Position(), Warning, prefix+"slots", "is "+all.Kind.String()+", not a mapping, so no slot is kept or dropped",
 			"write each slot's name, and below it type, database and plugin")
 		p.kind = unwritable
 		return []Problem{p}

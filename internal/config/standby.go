@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Standby is the section standby_cluster, as it holds for one member.
+// Standby is the section standby_cluster, as it applies to one member.
 type Standby struct {
 	// Remote has no host where WAL comes from an archive alone.
 	Remote events.Upstream
@@ -54,8 +54,8 @@ func standbyKeys() []key {
 	}
 }
 
-// followsRemote: host, port or restore_command make a standby cluster; other keys
-// alone do nothing.
+// followsRemote reports whether this is a standby cluster. That needs host, port or restore_command; the other keys
+// alone have no effect.
 func followsRemote(shared *yamltree.Node) bool {
 	return shared != nil && events.SaysStandby(shared.JSON())
 }
@@ -67,7 +67,7 @@ func decodeStandby(shared, pg *yamltree.Node) (*Standby, []Problem) {
 	}
 	t := shared.Get("standby_cluster")
 	s := &Standby{Slot: scalarText(t.Get("primary_slot_name")), Recovery: map[string]string{}}
-	s.Remote, _ = readRemote(t, "") // checkStandby has told
+	s.Remote, _ = readRemote(t, "") // checkStandby has reported the problems
 	for _, name := range []string{"restore_command", "archive_cleanup_command", "recovery_min_apply_delay"} {
 		if v := scalarText(t.Get(name)); v != "" {
 			s.Recovery[name] = v

@@ -11,13 +11,13 @@ import (
 
 // Consul is the section of a Consul agent, as it stands in the file: dcs/consul resolves it.
 type Consul struct {
-	// Host is host or host:port, URL replaces it, Port and Scheme.
+	// Host is host or host:port. URL overrides Host, Port and Scheme.
 	Host, URL, Scheme string
 	Port              int
 	Token             Secret
 	// Verify the server's certificate, against CACert or the system's authorities.
 	Verify bool
-	// Cert and Key are our own certificate; the key may be in the same file.
+	// Cert and Key are the client certificate. The key may be in the same file.
 	CACert, Cert, Key string
 	DC                string
 	// Consistency is default, consistent or stale.
@@ -44,7 +44,7 @@ func decodeConsul(t *yamltree.Node) Consul {
 		ServiceCheckTLSServerName: str(t.Get("service_check_tls_server_name"), ""),
 	}
 	if s := str(t.Get("port"), ""); s != "" {
-		c.Port, _ = strconv.Atoi(s) // the validator says so
+		c.Port, _ = strconv.Atoi(s) // the validator reports an invalid port
 	}
 	return c
 }
@@ -65,17 +65,17 @@ func (v *validator) consul() {
 	case c.URL != "":
 		u, err := url.Parse(c.URL)
 		if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" {
-			v.add(Error, "consul.url", "is "+strconv.Quote(redactURL(c.URL))+", which is no address", "write http://host:port")
+			v.add(Error, "consul.url", "is "+strconv.Quote(redactURL(c.URL))+", which is not an address", "write http://host:port")
 			return
 		}
 		https = u.Scheme == "https"
 	case c.Host != "":
 		if a, ok := readAddress(c.Host, 8500); !ok || a.Host == "" {
-			v.add(Error, "consul.host", "is "+strconv.Quote(c.Host)+", which is no address", "write host, or host:port")
+			v.add(Error, "consul.host", "is "+strconv.Quote(c.Host)+", which is not an address", "write host, or host:port")
 		}
 	}
 	if c.Port < 0 || c.Port > 65535 {
-		v.add(Error, "consul.port", "is no port", "leave it out for 8500")
+		v.add(Error, "consul.port", "is not a port", "leave it out for 8500")
 	}
 	if !https && (c.CACert != "" || c.Cert != "") {
 		v.add(Warning, "consul.scheme", "is http: certificates have no effect, and everything is plain text", "set scheme: https")
@@ -85,7 +85,7 @@ func (v *validator) consul() {
 	}
 	if t := section.Get("service_check_interval"); !t.IsNull() {
 		if d, ok := readSeconds(t); !ok || d <= 0 {
-			v.add(Error, "consul.service_check_interval", "is no time", "write 5s")
+			v.add(Error, "consul.service_check_interval", "is not a duration", "write 5s")
 		}
 	}
 }

@@ -44,18 +44,18 @@ func TestConsulSection(t *testing.T) {
 	}
 }
 
-// What can't work is said at once, and secrets are not.
-func TestConsulSectionIsJudged(t *testing.T) {
+// Unusable settings are reported at once, without their secrets.
+func TestConsulSectionIsValidated(t *testing.T) {
 	for section, says := range map[string]string{
 		"{host: 'a b'}":                       "which is no address",
-		"{url: 'ftp://me:word@c:1'}":          `"c:1", which is no address`,
+		"{url: 'ftp://me:word@c:1'}":          `"c:1", which is not an address`,
 		"{url: 'http://c:1/path'}":            "which is no address",
 		"{scheme: ftp}":                       "neither http nor https",
 		"{consistency: strong}":               "none of default, consistent and stale",
-		"{port: 70000}":                       "is no port",
+		"{port: 70000}":                       "is not a port",
 		"{cacert: /etc/ca}":                   "certificates have no effect",
 		"{scheme: https, key: /etc/key}":      "set without cert",
-		"{service_check_interval: sometimes}": "is no time",
+		"{service_check_interval: sometimes}": "is not a duration",
 	} {
 		var all []string
 		for _, p := range Validate(consulOf(t, section), Support{Stores: []string{"consul"}}) {

@@ -15,12 +15,12 @@ type Etcd3 struct {
 	Endpoints []string
 	// SRV is a domain whose records name the servers, SRVSuffix the end of their service names.
 	SRV, SRVSuffix string
-	// Fixed: no other servers than these are used (use_proxies, proxy).
+	// Fixed is set if only these servers are used (use_proxies, proxy).
 	Fixed bool
-	// Protocol of what names none itself: http or https.
+	// Protocol is the default for addresses without a scheme: http or https.
 	Protocol string
-	// CACert is the servers' authority; empty: the system's. Cert and Key are our own; the key
-	// may be in the same file, and encrypted.
+	// CACert is the servers' authority; empty means the system's. Cert and Key are the client certificate. The key may be
+	// in the same file, and may be encrypted.
 	CACert, Cert, Key string
 	KeyPassword       Secret
 	Username          string
@@ -51,7 +51,7 @@ func decodeEtcd3(t *yamltree.Node) Etcd3 {
 	for _, name := range names {
 		endpoint, user, ok := readEndpoint(name, e.Protocol)
 		if !ok {
-			continue // the validator says so
+			continue // the validator reports it
 		}
 		e.Endpoints = append(e.Endpoints, endpoint)
 		if user != nil && e.Username == "" {
@@ -63,7 +63,7 @@ func decodeEtcd3(t *yamltree.Node) Etcd3 {
 	return e
 }
 
-// etcdNames is the key that says where the servers are, and what it says.
+// etcdNames returns the key that names the servers, and its values.
 func etcdNames(t *yamltree.Node) (from string, names []string) {
 	for _, k := range []string{"proxy", "url", "srv"} {
 		if s := str(t.Get(k), ""); s != "" {
@@ -121,7 +121,7 @@ func (v *validator) etcd3() {
 			if strings.Contains(name, "@") {
 				at = "etcd3" // the value itself may hold a password
 			}
-			v.add(Error, at, "holds "+strconv.Quote(redactURL(name))+", which is no address", "write host:port, or http://host:port")
+			v.add(Error, at, "holds "+strconv.Quote(redactURL(name))+", which is not an address", "write host:port, or http://host:port")
 		}
 		secured = secured || strings.HasPrefix(endpoint, "https:")
 	}
@@ -137,7 +137,7 @@ func (v *validator) etcd3() {
 	}
 }
 
-// redactURL leaves out what stands before an @.
+// redactURL removes the credentials before an @.
 func redactURL(s string) string {
 	if i := strings.LastIndexByte(s, '@'); i >= 0 {
 		return s[i+1:]
@@ -145,10 +145,10 @@ func redactURL(s string) string {
 	return s
 }
 
-// Etcd2 is the section of an etcd whose older API held the cluster; the keys are the same.
+// Etcd2 returns the section for etcd's v2 API, which has the same keys as etcd3.
 func (c *Config) Etcd2() Etcd3 { return decodeEtcd3(c.root.Get("etcd")) }
 
-// EtcdAt is the section for the server of a URL alone.
+// EtcdAt returns a section that names only the server at a URL.
 func EtcdAt(address string) Etcd3 {
 	t := yamltree.NewMap(yamltree.Pos{})
 	t.Set("url", yamltree.Pos{}, yamltree.NewString(address, yamltree.Pos{}))

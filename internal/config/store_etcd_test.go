@@ -52,12 +52,12 @@ func etcdOf(t *testing.T, section string) *Config {
 	return c
 }
 
-// What can't work is said at once, and passwords are not.
-func TestEtcd3SectionIsJudged(t *testing.T) {
+// Unusable settings are reported at once, without their passwords.
+func TestEtcd3SectionIsValidated(t *testing.T) {
 	for section, says := range map[string]string{
 		"{username: u, password: p}":                           "etcd3 names no server",
 		"{host: 'a b'}":                                        "which is no address",
-		"{url: 'ftp://me:word@e:4'}":                           `"e:4", which is no address`,
+		"{url: 'ftp://me:word@e:4'}":                           `"e:4", which is not an address`,
 		"{host: a, protocol: gopher}":                          "neither http nor https",
 		"{host: a, cacert: /ca.pem}":                           "certificates have no effect",
 		"{host: a, protocol: https, key: /k.pem}":              "is set without cert",

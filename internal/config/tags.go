@@ -9,10 +9,9 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// decodeTags reads the tags and what of them is published. NoFailover and NoSync are
-// resolved: a written nofailover wins over failover_priority, a priority of 0 or less
-// means nofailover otherwise. A flag that is neither true nor false counts as set, as it
-// does for the members that read it from the store. Raw is nil when nothing is published.
+// decodeTags reads the tags and their published form. It resolves NoFailover and NoSync: an explicit nofailover
+// overrides failover_priority, and otherwise a priority of 0 or less means nofailover. A flag that is neither true nor
+// false counts as set, as it does for the members that read it from the store. Raw is nil if nothing is published.
 func decodeTags(t *yamltree.Node) events.Tags {
 	tags := events.Tags{
 		NoFailover:       truthy(t.Get("nofailover")),
@@ -63,7 +62,7 @@ func publishedTags(t *yamltree.Node) []byte {
 	return out.JSON()
 }
 
-// truthy is Python's idea of it, with the words that mean false added.
+// truthy is Python's truth test, except that the words for false count as false.
 func truthy(t *yamltree.Node) bool {
 	if t.IsNull() {
 		return false

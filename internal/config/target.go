@@ -10,8 +10,8 @@ import (
 // targetPath is the section of the store that the cluster is to be moved to.
 const targetPath = "regent.dcs_target"
 
-// Target is this configuration with the store of regent.dcs_target in place of its own.
-// False: the file names no target.
+// Target returns this configuration with its store replaced by regent.dcs_target. It returns false if the file names no
+// target.
 func (c *Config) Target() (*Config, bool) {
 	t := c.root.At(targetPath)
 	if t == nil || t.Kind != yamltree.Map || len(t.Keys) == 0 {
@@ -28,7 +28,7 @@ func (c *Config) Target() (*Config, bool) {
 	return decodeConfig(c.Source, normalizeLocal(root)), true
 }
 
-// target judges the target's section as one of a store that is in use.
+// target validates the target's section like that of an active store.
 func (v *validator) target(s Support) {
 	c, ok := v.c.Target()
 	if !ok {

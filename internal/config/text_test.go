@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// What an editor does to a text when it saves it changes nothing, or is named.
+// The way in which an editor saves a file either has no effect, or is named in the error.
 func TestHowAFileWasSavedDoesNotMatter(t *testing.T) {
 	const text = "# für Köln 🐘\nscope: demo\nname: pg01\nbootstrap:\n  pg_hba:\n  - local all all peer\ntags:\n  town: Köln\n"
 	want := string(must(t, []byte(text)).Shown())

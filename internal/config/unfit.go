@@ -13,18 +13,19 @@ import (
 // maxRoleName is how many bytes of a role's name PostgreSQL keeps.
 const maxRoleName = 63
 
-// Unfit reports whether the problem is a name or password that some place can't carry. It is a Notice, because a member that
-// has it already must keep starting.
+// Unfit reports whether the problem is a name or password that can't be used everywhere it is needed. It is only a
+// Notice, because an existing member must still be able to start.
 func (p Problem) Unfit() bool { return p.kind == unfit }
 
-// misfit is a value that would arrive as another one in a place that it is sent to.
+// misfit is a value that would be altered somewhere it is sent to.
 type misfit struct {
 	path, why, hint string
-	// shared: all members have the same value, so a member that joins has no choice.
+	// shared is set if all members have the same value, so a joining member has no choice.
 	shared bool
 }
 
-// RefuseUnfit is the reason for which a member that has no data, and has never been in the cluster, must not start; nil: there is none.
+// RefuseUnfit returns an error if a new member must not start with its names or passwords. A new member has no data,
+// and has never been in the cluster.
 func RefuseUnfit(c *Config, clusterExists bool) error {
 	var reasons []string
 	for _, m := range c.misfits() {
@@ -42,7 +43,7 @@ func RefuseUnfit(c *Config, clusterExists bool) error {
 	return fmt.Errorf("%s (see docs/limits.md)", strings.Join(reasons, ". "))
 }
 
-// unfit tells of the values that have no finding yet.
+// unfit reports the misfits that have no other finding yet.
 func (v *validator) unfit() {
 	for _, m := range v.c.misfits() {
 		if slices.ContainsFunc(v.problems, func(p Problem) bool { return p.Path == m.path && p.Severity > Notice }) {

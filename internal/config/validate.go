@@ -18,13 +18,12 @@ type Support struct {
 	Stores []string
 }
 
-// Validate returns everything that is wrong with a configuration, ordered by place.
-// It looks at nothing but its arguments; CheckHost looks at the machine.
+// Validate returns all problems of a configuration, ordered by position. It reads only its arguments; CheckHost
+// inspects the host.
 //
-// An agent refuses to start when Errors of the result isn't nil, and logs StartLines of
-// it; `regent config validate` prints each problem and fails when the worst is a
-// Warning or an Error. Notices are no reason to fail: a file that works with
-// Patroni is allowed to hold what this release ignores.
+// An agent refuses to start if Errors of the result isn't nil, and logs StartLines of it. `regent config validate`
+// prints each problem, and fails on a Warning or an Error. A Notice is no reason to fail, because a file that works
+// with Patroni may contain settings that this release ignores.
 func Validate(c *Config, s Support) []Problem {
 	v := validator{c: c, root: c.root, problems: slices.Clone(c.problems)}
 	local := checker{index: localIndex, skip: func(path string) bool {
@@ -52,7 +51,7 @@ func Validate(c *Config, s Support) []Problem {
 	v.target(s)
 	v.options()
 	v.methods()
-	v.folders()
+	v.directories()
 	v.scripts(false)
 	v.access()
 	v.log()
@@ -65,7 +64,7 @@ func Validate(c *Config, s Support) []Problem {
 	return ordered(v.problems)
 }
 
-// ordered sorts by place, findings without one last, and drops repetitions.
+// ordered sorts by position, with findings that have none last, and drops duplicates.
 func ordered(ps []Problem) []Problem {
 	sort.SliceStable(ps, func(i, j int) bool {
 		a, b := ps[i], ps[j]
@@ -117,7 +116,7 @@ type validator struct {
 	c        *Config
 	root     *yamltree.Node
 	problems []Problem
-	lost     []astray // their findings begin at told
+	lost     []misplacedKeys // their problem indexes are relative to told
 	told     int
 }
 
@@ -127,7 +126,7 @@ func (v *validator) add(sev Severity, path, message, hint string) {
 	v.append(v.problem(sev, path, message, hint))
 }
 
-// problem is one at the place of a path: its value, else the nearest section.
+// problem returns a problem at the position of a path's value, or else of the nearest section.
 func (v *validator) problem(sev Severity, path, message, hint string) Problem {
 	t, at := v.root, yamltree.Pos{Source: v.c.Source}
 	for _, name := range strings.Split(path, ".") {
@@ -157,7 +156,7 @@ func (v *validator) required() {
 		t := v.root.At(r.path)
 		row, _ := localIndex.row(r.path)
 		if t.IsNull() || t.IsScalar() && t.Text == "" {
-			if i := slices.IndexFunc(v.lost, func(l astray) bool { return l.missing(r.path) }); i >= 0 {
+			if i := slices.IndexFunc(v.lost, func(l misplacedKeys) bool { return l.missing(r.path) }); i >= 0 {
 				v.problems[v.told+v.lost[i].problem].Severity = Error
 				continue
 			}
@@ -166,7 +165,7 @@ func (v *validator) required() {
 			wrong = append(wrong, v.problem(Error, r.path, message, hint))
 		}
 	}
-	for _, p := range wrong { // after the others, whose places must stay
+	for _, p := range wrong { // append them last, because the earlier indexes must not change
 		v.drop(p.Path)
 		v.append(p)
 	}
@@ -211,17 +210,18 @@ func (v *validator) addresses() {
 		switch host := strings.ToLower(a.addr.Host); {
 		case host == "" || host == "*" || host == "0.0.0.0" || host == "::" || strings.Contains(host, ","):
 			if given == nil {
-				v.add(Warning, a.path, "is not defined, and "+a.fallback+" is no single address that others could use", hint)
+				v.add(Warning, a.path, "is not defined, and "+a.fallback+" is not a single address that others could use", hint)
 				continue
 			}
-			v.add(severityOfAny(a.path), a.path, "is no address that others could use", hint)
-		case given != nil && thisMachine(host):
+			v.add(severityOfAny(a.path), a.path, "is not an address that others could use", hint)
+		case given != nil && isLoopbackHost(host):
 			v.add(Notice, a.path, "is reachable from this host only", hint+", unless all members run here")
 		}
 	}
 }
 
-// severityOfAny: a voter without an address can't work, a member without one can.
+// severityOfAny returns the severity of a wildcard address. A voter can't work without a real address, but a member
+// can.
 func severityOfAny(path string) Severity {
 	if path == "raft.self_addr" {
 		return Error
@@ -259,7 +259,7 @@ func (v *validator) store(s Support) {
 	}
 }
 
-// wayFrom tells how a cluster gets away from a store that only Patroni has.
+// wayFrom explains how to migrate from a store that only Patroni supports.
 func wayFrom(store string) string {
 	const way = "`regent dcs import` brings a running cluster there, see docs/from-patroni.md"
 	switch store {
@@ -309,7 +309,7 @@ func (v *validator) raft() {
 		v.add(Error, "raft.self_addr", "is not defined",
 			"write the address under which the other members reach this one, for example 10.0.0.1:2222")
 	case complete && len(seen) == 1:
-		v.add(Notice, "raft.partner_addrs", "makes two voters, which survive the loss of neither",
+		v.add(Notice, "raft.partner_addrs", "makes two voters, so the store fails if either is lost",
 			"add a third node, for example a witness")
 	}
 	files := 0
@@ -319,7 +319,7 @@ func (v *validator) raft() {
 		}
 	}
 	if files > 0 && files < 3 {
-		v.add(Error, "regent.raft.certfile", "needs keyfile and cafile, and they it", "give all three, or none and raft.password")
+		v.add(Error, "regent.raft.certfile", "must be set together with keyfile and cafile", "give all three, or none and raft.password")
 	}
 	if v.c.Raft.AcceptPassword.Reveal() != "" && v.c.Raft.Password.Reveal() == "" {
 		v.add(Error, "regent.raft.accept_password", "is set without raft.password", "set raft.password to the secret that this node uses")
@@ -365,12 +365,12 @@ func (v *validator) options() {
 	}
 }
 
-// logins: without a superuser's name the agent is the system's user to PostgreSQL.
+// logins checks the credentials. Without a superuser name, the agent logs in as the operating system user.
 func (v *validator) logins() {
 	const key = "postgresql.authentication.superuser"
 	if v.c.Postgres.KrbSrvName != "" {
 		v.add(Notice, "postgresql.krbsrvname",
-			"counts for replication, pg_basebackup and pg_rewind alone: the agent itself can't log in by Kerberos",
+			"applies only to replication, pg_basebackup and pg_rewind: the agent itself can't log in by Kerberos",
 			"let the roles of postgresql.authentication in by another method, such as scram-sha-256")
 	}
 	switch who := v.c.Postgres.Superuser; {

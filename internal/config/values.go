@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// The readers of single values. Each takes what Patroni takes for the type, and says
-// false for anything else; what to do then is the caller's business.
+// These functions read single values. Each accepts what Patroni accepts for the type, and returns false for anything
+// else.
 
 // readBool takes YAML's booleans and the words on, true, yes, 1 and their opposites in
 // any case.
@@ -125,8 +125,8 @@ func readUnit(t *yamltree.Node) (number float64, unit string, ok bool) {
 	return number, strings.TrimSpace(s[i+1:]), isNumber
 }
 
-// readStrings takes a list of scalars, or one string with commas; inline brackets and
-// quotes around the parts fall away, as they do in environment variables.
+// readStrings accepts a list of scalars, or one string with commas. As in environment variables, brackets and quotes
+// around the parts are removed.
 func readStrings(t *yamltree.Node) ([]string, bool) {
 	if t.IsScalar() {
 		return splitList(t.Text), true
@@ -200,8 +200,8 @@ func readAddress(s string, defaultPort int) (Address, bool) {
 	return Address{Host: host, Port: port}, true
 }
 
-// readListen reads where PostgreSQL listens: hosts with commas between them, and a port, PostgreSQL's own by
-// default. A number alone is neither.
+// readListen parses PostgreSQL's listen setting: hosts separated by commas, and a port, which defaults to PostgreSQL's.
+// A bare number is rejected.
 func readListen(s string) (Address, bool) {
 	s = strings.TrimSpace(s)
 	hosts, port, ok := splitPort(s, postgresPort)
@@ -215,19 +215,19 @@ func readListen(s string) (Address, bool) {
 			return Address{}, false
 		}
 		if _, err := netip.ParseAddr(list[i]); strings.Contains(list[i], ":") && err != nil {
-			return Address{}, false // a port of its own
+			return Address{}, false // a host must not have its own port
 		}
 	}
 	if strings.Contains(hosts, ":") {
 		hosts = strings.Join(list, ",")
-	} // else as written, which is what a server runs with that Patroni started
+	} // otherwise keep it as written, like a server that Patroni started
 	return Address{Host: hosts, Port: port}, true
 }
 
 const postgresPort = 5432
 
-// splitPort takes the port off the end. The last part of an IPv6 address is none, unless what stands before it is
-// an address as well.
+// splitPort removes the port from the end. The last part of an IPv6 address counts as a port only if the rest is a
+// valid address too.
 func splitPort(s string, defaultPort int) (host string, port int, ok bool) {
 	host, text := s, ""
 	if i := strings.LastIndexByte(s, ':'); i >= 0 && !strings.HasSuffix(s, "]") {

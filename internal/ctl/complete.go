@@ -12,10 +12,10 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// completionTimeout is how long a shell may stand still for the members' names.
+// completionTimeout is how long a shell completion may wait for the members' names.
 const completionTimeout = 2 * time.Second
 
-// addCompletion says what may follow a command, by its usage line and its options.
+// addCompletion sets up the completion of a command's arguments and options, based on its usage line.
 func addCompletion(a *session.App, cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		var offer cobra.CompletionFunc
@@ -27,7 +27,7 @@ func addCompletion(a *session.App, cmd *cobra.Command) {
 			}
 		}
 		if offer != nil {
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // one that the command has itself stays
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // a command's own completion takes precedence
 		}
 	})
 	if cmd.ValidArgsFunction != nil || !strings.Contains(cmd.Use, "CLUSTER_NAME") {
@@ -48,8 +48,8 @@ func addCompletion(a *session.App, cmd *cobra.Command) {
 	}
 }
 
-// offerMembers names those that fit an option and aren't named yet; nobody if the store doesn't answer. Shells evaluate what
-// they are offered, so names with unusual characters are left out.
+// offerMembers returns the members that fit an option and aren't on the command line yet. It returns none if the store
+// doesn't answer. Shells evaluate what they are offered, so names with unusual characters are left out.
 func offerMembers(ctx context.Context, a *session.App, args []string, option string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()

@@ -120,7 +120,7 @@ func eachCommand(c *cobra.Command, visit func(*cobra.Command)) {
 	}
 	visit(c)
 	if c.Name() == "completion" {
-		return // its help tells what each shell needs
+		return // its help already explains each shell
 	}
 	for _, sub := range c.Commands() {
 		eachCommand(sub, visit)

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// RunEditor returns an Env.Edit that starts the first of the programs that is there, on
-// the terminal of this process. A program may have arguments, as in "code --wait".
+// RunEditor returns an Env.Edit that starts the first editor that exists, on this process's terminal. An editor may
+// have arguments, as in "code --wait".
 func RunEditor(in io.Reader, out, errs io.Writer) func(ctx context.Context, programs []string, file string) (int, error) {
 	return func(ctx context.Context, programs []string, file string) (int, error) {
 		var missing error
@@ -38,8 +38,8 @@ func RunEditor(in io.Reader, out, errs io.Writer) func(ctx context.Context, prog
 	}
 }
 
-// RunPager returns an Env.Page for the terminal of this process. An interrupt is the pager's to handle: killed, it would leave
-// the terminal in disorder.
+// RunPager returns an Env.Page for this process's terminal. The pager handles interrupts itself, because killing it
+// would leave the terminal in a bad state.
 func RunPager(environ []string, out, errs io.Writer) func(ctx context.Context, programs []string, text string) error {
 	return func(ctx context.Context, programs []string, text string) error {
 		for _, p := range programs {
@@ -49,9 +49,9 @@ func RunPager(environ []string, out, errs io.Writer) func(ctx context.Context, p
 			}
 			cmd := exec.CommandContext(context.WithoutCancel(ctx), words[0], words[1:]...)
 			cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(text), out, errs
-			cmd.Env = append([]string{"LESS=FRX"}, environ...) // colours pass, and what fits the screen asks for no key
+			cmd.Env = append([]string{"LESS=FRX"}, environ...) // pass colours through, and don't page what fits the screen
 			if filepath.Base(words[0]) == "less" {
-				cmd.Args = append(cmd.Args, "-R") // also under a LESS of the operator's
+				cmd.Args = append(cmd.Args, "-R") // even if the operator has set LESS
 			}
 			if cmd.Start() == nil {
 				return cmd.Wait()

@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples are calls without the program's name, which may be regent or patronictl. A test holds them against the commands' options.
+// examples are command lines without the binary's name, which may be regent or patronictl. A test checks them against
+// the commands' options.
 const examples = `
 agent /etc/regent/patroni.yml
 agent --check /etc/regent/patroni.yml  # would it start?
@@ -70,7 +71,7 @@ why --member pg2 --at 10m  # ten minutes ago
 witness /etc/regent/witness.yml
 `
 
-// addExamples fills in those of a command that brings none.
+// addExamples sets the examples of a command that has none of its own.
 func addExamples(cmd *cobra.Command) {
 	if cmd.Example != "" || cmd.HasSubCommands() {
 		return

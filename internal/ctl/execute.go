@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// Execute runs root with the arguments, tells errors on stderr, and returns the exit code.
+// Execute runs root with the arguments, prints errors on stderr, and returns the exit code.
 func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []string) int {
 	prepareCommand(a, root)
 	root.SetArgs(args)
@@ -20,7 +20,7 @@ func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []st
 	root.SetErr(a.Env.Err)
 	_, err := root.ExecuteContextC(ctx)
 	if isFlagError(err) {
-		err = flagError(root, err) // before the command's name, cobra hands them on as they are
+		err = flagError(root, err) // cobra doesn't pass errors before the command's name through flagError
 	}
 	var wrong *session.UsageError
 	var exit *session.ExitError
@@ -46,7 +46,7 @@ func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []st
 	}
 }
 
-// prepareCommand makes a command and those below it complain the way of patronictl, and completes their help.
+// prepareCommand makes a command and its subcommands report errors as patronictl does, and completes their help.
 func prepareCommand(a *session.App, cmd *cobra.Command) {
 	cmd.SilenceErrors, cmd.SilenceUsage, cmd.DisableFlagsInUseLine = true, true, true
 	cmd.SetFlagErrorFunc(flagError)
@@ -67,7 +67,7 @@ func prepareCommand(a *session.App, cmd *cobra.Command) {
 	}
 }
 
-// flagError puts what pflag found wrong into click's words.
+// flagError rewrites an error of pflag in the words of click, patronictl's option parser.
 func flagError(cmd *cobra.Command, err error) error {
 	var missing *pflag.ValueRequiredError
 	var unknown *pflag.NotExistError
@@ -90,7 +90,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	return session.Usage(cmd, "%v", err)
 }
 
-// isFlagError tells an error of pflag that nobody has put into words yet.
+// isFlagError reports whether err is an error of pflag that flagError hasn't rewritten yet.
 func isFlagError(err error) bool {
 	var missing *pflag.ValueRequiredError
 	var unknown *pflag.NotExistError
@@ -106,7 +106,7 @@ func invalidValue(f *pflag.Flag, err *pflag.InvalidValueError) string {
 	return fmt.Sprintf("'%s' is not a valid %s.", err.GetValue(), f.Value.Type())
 }
 
-// dashed is an option as it was written; group are the letters that it stood among.
+// dashed returns an option as it was written. group is the cluster of short options that it was part of.
 func dashed(name, group string) string {
 	if group != "" {
 		return "-" + name

@@ -41,7 +41,8 @@ func ProcessEnv(version string, in, out, errs *os.File) session.Env {
 	}
 }
 
-// isTerminal: a character device is close enough; what is at stake is clearing a screen.
+// isTerminal reports whether f is a character device. That is accurate enough, because it only decides on things like
+// clearing the screen.
 func isTerminal(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0

@@ -14,8 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/store"
 )
 
-// Root is the program's command with the operator's commands below it. A program adds
-// its own and gives it to Execute.
+// Root returns the root command with the operator's commands. A binary adds its own, and passes it to Execute.
 func Root(a *session.App) *cobra.Command {
 	root := session.Group(&cobra.Command{
 		Use:   a.Env.Program + " [OPTIONS] COMMAND [ARGS]...",
@@ -47,7 +46,8 @@ Examples:
 {{.Example}}{{end}}
 `
 
-// addPatronictlOptions gives the commands that patronictl has what they share: the option --group, and that their cluster must exist.
+// addPatronictlOptions gives patronictl's commands the option --group, and makes them require that their cluster
+// exists.
 func addPatronictlOptions(a *session.App, root *cobra.Command) {
 	grouped := strings.Fields("dsn edit-config failover flush history list pause query reinit reload remove restart resume show-config " +
 		"switchover topology version")

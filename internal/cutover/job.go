@@ -172,7 +172,7 @@ func (j *job) remind(ctx context.Context) error {
 		switch {
 		case mine.Change.Phase == cutover.Building:
 			t.Writes = append(t.Writes, initialize(cutover.Closed))
-		case mine.Change.Phase == cutover.Starting && j.situation.Cluster.System == cutover.Closed: // the member that takes the leader lock reopens it
+		case mine.Change.Phase == cutover.Starting && j.situation.Cluster.System == cutover.Closed: // taking the lock reopens it
 		case j.situation.StaleSystem():
 			t.Writes = append(t.Writes, initialize(mine.Generation.System))
 		}

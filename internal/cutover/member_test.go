@@ -83,7 +83,7 @@ func TestAHoldThatAnOlderAgentHasDroppedIsWrittenBack(t *testing.T) {
 	}
 }
 
-func TestADecisionVoidsWhatWasJudgedBeforeIt(t *testing.T) {
+func TestADecisionVoidsEarlierAttemptsToLead(t *testing.T) {
 	m, _ := member(t, cutover.Record{}, cutover.Note{})
 	before, _ := m.stored(t)
 	decide := func(r *cutover.Record, v dcs.View, txn *dcs.Txn) error {
@@ -175,7 +175,7 @@ func TestConsumersOfLogicalSlotsGetAnAlarm(t *testing.T) {
 	}
 }
 
-// The note has the store's record in it. The release's own code has written it, with every field set.
+// The note contains the store's record. The released version's own code wrote this sample, with every field set.
 func TestWhatTheFormerReleaseStoredOpensWhole(t *testing.T) {
 	from, into := Postgres{RunDir: "testdata/722baba"}, Postgres{RunDir: t.TempDir()}
 	n, err := from.ReadNote()

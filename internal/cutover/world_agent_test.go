@@ -15,16 +15,16 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// agent is a model of the member's state machine: it keeps a lease, leads, follows and copies, on the views that the member
-// lets it see. It is more reckless than the real one, which the worlds of package fsm test: it takes a free leader key whatever
-// generation its data is of. Only the member's barring keeps it from that.
+// agent is a model of the member's state machine. It keeps a lease, leads, follows and copies, based on the views that
+// the Member lets it see. It is less careful than the real one, which package fsm tests: it takes a free leader key
+// whatever the generation of its data. Only the Member's barring prevents that.
 type agent struct {
 	*node
 	member *Member
 	store  dcs.Store
 	lease  events.LeaseID
 	end    context.CancelFunc
-	// free is since when it has seen nobody lead; zero: somebody does.
+	// free is since when the leader key has been seen free, or zero if it is held.
 	free time.Time
 
 	// The world's mutex guards these.
@@ -120,7 +120,8 @@ func (a *agent) step(ctx context.Context, raw dcs.View) {
 	}
 }
 
-// mayLead: a primary's data leads at once. A standby waits, and leaves the key to whoever has more.
+// mayLead reports whether the member may take the leader key. A primary's data may at once. A standby waits, and leaves
+// the key to a member with more WAL.
 func (a *agent) mayLead(v events.ClusterView) bool {
 	if v.Leader.Locked() || a.dir == nil || a.dir.half || v.Initialize.SystemID.Valid() && v.Initialize.SystemID != a.dir.system {
 		return false

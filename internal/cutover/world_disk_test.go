@@ -21,7 +21,8 @@ type data struct {
 	system     events.SystemID
 	rows       int
 	standby    bool
-	// half: it was not made whole. disabled: its control file is renamed. starts counts the changes of that file.
+	// half marks an incomplete directory. disabled is set if its control file is renamed. starts counts the changes of
+	// that file.
 	half, disabled bool
 	starts         int
 	files          *files
@@ -152,7 +153,7 @@ func (n *node) Restore(ctx context.Context, c *cutover.Change, _ *pgmgr.Gauge) (
 	}), n.w.play.build, always(func() { next.half = false }))
 }
 
-// deletes judges the removal of data: it has never taken a write, or the operator has finished (S51).
+// deletes checks that data may be removed: it has never taken a write, or the operator has finished the change (S51).
 func (n *node) deletes(d *data) {
 	if d != nil && !d.half && !n.w.finished && (d.generation == "" && d.files.ranAs != newID && !d.disabled ||
 		d.generation != "" && d.starts > 0 && !d.disabled) {

@@ -21,14 +21,14 @@ import (
 
 var pairs = flag.Int("pairs", 30, "how many runs with two or three faults each play gets")
 
-// play is what an operator does, and what is wrong from the start.
+// play is a scenario: what the operator does, and what is wrong from the start.
 type play struct {
 	name   string
 	change cutover.Change
 	hold   bool
 	// then is what the operator does when the new data runs, before finishing.
 	then func(*world)
-	// buildFails, neverStarts and doubts are wrong from the start. quick: a restore takes less than a lease lasts.
+	// buildFails, neverStarts and doubts are faults that exist from the start. quick makes a restore shorter than a lease.
 	buildFails, neverStarts, quick bool
 	doubts                         events.NodeName
 	// want is the generation that serves in the end, if there is no fault.
@@ -61,8 +61,8 @@ func plays() []play {
 	}
 }
 
-// look is the operator's view of the store.
-func (w *world) look() (cutover.Record, cutover.Cluster) {
+// readStore returns the operator's view of the store.
+func (w *world) readStore() (cutover.Record, cutover.Cluster) {
 	v, err := w.store.Client("operator").View(w.ctx, dcs.Linearizable)
 	must(w.t, err)
 	r, err := Read(v)
@@ -85,7 +85,7 @@ func (w *world) decide(serial int64, what string, edit func(*cutover.Record, cut
 // until waits for up to ten minutes.
 func (w *world) until(what string, holds func(cutover.Record, cutover.Cluster) bool) bool {
 	for end := time.Now().Add(10 * time.Minute); !w.t.Failed(); routines.Pause(w.ctx, tick) {
-		r, in := w.look()
+		r, in := w.readStore()
 		for _, report := range r.Change.Reports {
 			if report.Stuck() {
 				w.stuck = append(w.stuck, report.Problem)
@@ -103,7 +103,8 @@ func (w *world) until(what string, holds func(cutover.Record, cutover.Cluster) b
 
 var everybody = []events.NodeName{"a", "b", "c"}
 
-// settled: one member serves and the others follow, with the data that the record names. The operator does nothing for that.
+// settled reports whether one member serves and the others follow, with the data that the record names. That must
+// happen without the operator.
 func (w *world) settled(r cutover.Record, in cutover.Cluster) bool {
 	ok := !r.Change.Halts() && len(r.Unsettled(in, everybody)) == 0 && in.Leader != ""
 	w.locked(func() {
@@ -128,7 +129,7 @@ func (w *world) settle() bool {
 	})
 }
 
-// begin checks, prepares and gives the word, as the command does. It gives up where that would.
+// begin checks, prepares and starts the change, as the command does. It fails where the command would.
 func (w *world) begin() bool {
 	p := w.play.change
 	if p.Primary == "" {
@@ -150,7 +151,7 @@ func (w *world) begin() bool {
 	await(func(p *cutover.Change) bool {
 		return !slices.ContainsFunc(everybody, func(n events.NodeName) bool { return p.Reports[n].Findings == nil })
 	})
-	if _, in := w.look(); !gone {
+	if _, in := w.readStore(); !gone {
 		if p.PlanReuse(in); p.Reuse {
 			await(func(p *cutover.Change) bool { return p.Reports[p.Fallback].Mirrored })
 		}
@@ -206,7 +207,8 @@ func (w *world) finish() {
 	})
 }
 
-// perform plays to the end, at which one generation serves with all that was acknowledged on it, and nothing else is left.
+// perform plays a scenario to the end. One generation must then serve with all its acknowledged rows, and no other data
+// may be left.
 func perform(t *testing.T, p play, faults ...fault) (w *world) {
 	synctest.Test(t, func(t *testing.T) {
 		var end func()
@@ -218,14 +220,14 @@ func perform(t *testing.T, p play, faults ...fault) (w *world) {
 		if !w.settle() {
 			return
 		}
-		if r, _ := w.look(); p.then != nil && r.Change.Open() {
+		if r, _ := w.readStore(); p.then != nil && r.Change.Open() {
 			p.then(w)
 			w.settle()
 		}
-		if r, _ := w.look(); r.Change.Held() {
+		if r, _ := w.readStore(); r.Change.Held() {
 			w.open()
 		}
-		if r, _ := w.look(); r.Serial != 0 {
+		if r, _ := w.readStore(); r.Serial != 0 {
 			w.finish()
 		}
 		w.until("nothing is left over", func(cutover.Record, cutover.Cluster) (clean bool) {

@@ -19,8 +19,9 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// The world runs real Members on virtual time, with the model store, and with models of the disks (world_disk_test.go) and of
-// the state machine (world_agent_test.go). Every effect of a member passes world.effect, where one of them gets the trouble.
+// The simulation runs real Members on virtual time. It uses the model store, and models of the disks
+// (world_disk_test.go) and of the state machine (world_agent_test.go). Every effect of a member passes through
+// world.effect, which injects a fault into one of them.
 
 const (
 	oldSystem, upgradedSystem events.SystemID = "7000000000000000001", "7000000000000000002"
@@ -135,7 +136,7 @@ func (w *world) locked(f func()) {
 
 var errDisk = errors.New("input/output error")
 
-// effect does the parts of one effect in their order, as far as the trouble lets it. A part may be nil.
+// effect runs the parts of one effect in order, until the fault interrupts them. A part may be nil.
 func (w *world) effect(ctx context.Context, n *node, name string, parts ...func() error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -169,7 +170,7 @@ func (w *world) effect(ctx context.Context, n *node, name string, parts ...func(
 	return nil
 }
 
-// troubleAt counts the effect, and inflicts the trouble that isn't the effect's own.
+// troubleAt counts the effect, and injects the faults that affect more than this effect.
 func (w *world) troubleAt(n *node, name string) trouble {
 	if !w.armed {
 		return ""
@@ -218,7 +219,7 @@ func (w *world) troubleAt(n *node, name string) trouble {
 
 const tick = 500 * time.Millisecond
 
-// clock is the keepers, the applications, replication, and the judge of what must hold at any time.
+// clock simulates the keepers, the applications and replication, and checks the invariants.
 func (w *world) clock() {
 	for ; w.ctx.Err() == nil; routines.Pause(w.ctx, tick) {
 		w.store.Expire()
@@ -231,7 +232,7 @@ func (w *world) clock() {
 				}
 			}
 			w.replicate()
-			w.judgeTheWayBack()
+			w.checkRevertIsPossible()
 		})
 	}
 }
@@ -263,8 +264,9 @@ func (w *world) replicate() {
 	}
 }
 
-// judgeTheWayBack: until the operator finishes, somebody has all of the old data, on files that no other data has run on (S51).
-func (w *world) judgeTheWayBack() {
+// checkRevertIsPossible checks that, until the operator finishes, some member has all of the old data, on files that no
+// other data has run on (S51).
+func (w *world) checkRevertIsPossible() {
 	for _, n := range w.nodes {
 		for _, d := range append(slices.Collect(maps.Values(n.shelves)), n.dir) {
 			if d != nil && d.generation == "" && !d.half && d.files.ranAs != newID && d.rows >= w.acked[""] {
@@ -298,7 +300,7 @@ type journaled struct {
 	Decision  cutover.Decision
 }
 
-// troubledStore makes a member's writes to the store effects.
+// troubledStore turns a member's writes to the store into effects.
 type troubledStore struct {
 	dcs.Store
 	n *node

@@ -94,9 +94,9 @@ func (d *daemon) serverRuns(ctx context.Context) bool {
 
 // keeperGuards reports whether a keeper says that PostgreSQL runs.
 func (d *daemon) keeperGuards(ctx context.Context) bool {
-	look, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	probeCtx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
-	st, err := keeper.Peek(look, d.local.Regent.RunDir)
+	st, err := keeper.Peek(probeCtx, d.local.Regent.RunDir)
 	return err == nil && st.Alive
 }
 
@@ -117,9 +117,9 @@ func withAdvice(err error, denied string) error {
 // ownRunDir refuses a run directory whose keeper manages another data directory, because the agent could never start
 // PostgreSQL through it. A keeper that doesn't answer is dealt with later, by the agent.
 func ownRunDir(ctx context.Context, runDir, dataDir string) error {
-	look, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	probeCtx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
-	st, err := keeper.Peek(look, runDir)
+	st, err := keeper.Peek(probeCtx, runDir)
 	if err != nil {
 		return nil
 	}

@@ -39,7 +39,7 @@ regent: {run_dir: ` + dir + `/run}
 `
 }
 
-// TestReloadKeepsWhatAnAgentIs: a file that describes another member is no reload.
+// A reload refuses a file that describes another member.
 func TestReloadKeepsWhatAnAgentIs(t *testing.T) {
 	load := func(edit func(string) string) *config.Config {
 		path := filepath.Join(t.TempDir(), "patroni.yml")

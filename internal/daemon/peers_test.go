@@ -31,8 +31,7 @@ func issue(t *testing.T, path, name string) {
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
 }
 
-// TestMembersAreShownTheCertificateOfTheLastGoodReload: one that is renewed on disk counts after a
-// reload, and a broken one changes nothing.
+// A certificate that is renewed on disk is used after a reload. A broken one changes nothing.
 func TestMembersAreShownTheCertificateOfTheLastGoodReload(t *testing.T) {
 	member := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, r.TLS.PeerCertificates[0].Subject.CommonName)

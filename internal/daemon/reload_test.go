@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/freeport"
 )
 
-// running is a daemon as far as a reload touches it, and its log.
+// running returns the parts of a daemon that a reload touches, and its log.
 func running(t *testing.T) (d *daemon, a *agent.Agent, log *bytes.Buffer) {
 	t.Helper()
 	d, log = &daemon{path: filepath.Join(t.TempDir(), "patroni.yml"), warned: map[string]bool{}}, &bytes.Buffer{}
@@ -58,8 +58,7 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// TestReloadIsWholeOrNothing: with a certificate that can't be read the server goes on speaking
-// HTTP, so the others must not be told of HTTPS.
+// If the certificate can't be read, the server keeps speaking HTTP, so the member must not publish an HTTPS address.
 func TestReloadIsWholeOrNothing(t *testing.T) {
 	d, a, log := running(t)
 	before := d.local
@@ -72,7 +71,7 @@ func TestReloadIsWholeOrNothing(t *testing.T) {
 	}
 }
 
-// TestReloadSaysWhatComesOfEachChange: the level counts at once, and what doesn't is named.
+// The log level applies at once, and the settings that don't are named.
 func TestReloadSaysWhatComesOfEachChange(t *testing.T) {
 	d, a, log := running(t)
 	reload := func(text string) string {

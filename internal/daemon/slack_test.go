@@ -13,7 +13,7 @@ import (
 
 const slackTold = "the process has "
 
-// TestTimersAreLazyFromTheFirstThreadOn: also those of threads that are older than main.
+// The timer slack also applies to threads that start before main.
 func TestTimersAreLazyFromTheFirstThreadOn(t *testing.T) {
 	const inside = "REGENT_TEST_SLACK"
 	if os.Getenv(inside) != "" {
@@ -21,7 +21,7 @@ func TestTimersAreLazyFromTheFirstThreadOn(t *testing.T) {
 		LazyTimers() // executes this test again, once
 		now, err := timerSlack()
 		fmt.Println(slackTold, now, err, before == os.Getpid())
-		// Of another thread than the one that is calling.
+		// Read it in a different thread from the calling one.
 		done := make(chan time.Duration)
 		go func() { other, _ := timerSlack(); done <- other }()
 		fmt.Println(slackTold, <-done)

@@ -43,7 +43,7 @@ func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked 
 	ctx, cancel := context.WithTimeout(ctx, twinWait)
 	defer cancel()
 	found := make(chan error, 1)
-	go func() { found <- t.look(ctx) }()
+	go func() { found <- t.readAndCheck(ctx) }()
 	for {
 		select {
 		case err := <-found:
@@ -65,7 +65,7 @@ func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked 
 }
 
 // readAndCheck reads the store as soon as it answers, and runs the check.
-func (t *twinCheck) look(ctx context.Context) error {
+func (t *twinCheck) readAndCheck(ctx context.Context) error {
 	for {
 		v, err := t.store.View(ctx, dcs.Linearizable)
 		if err == nil {

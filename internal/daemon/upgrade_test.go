@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestAProgramThatDoesNotAnswerIsNamedSo: being killed for it is not what an operator has to know.
+// The error says that the binary didn't answer, and not that it was killed for that.
 func TestAProgramThatDoesNotAnswerIsNamedSo(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "regent")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nexec sleep 60\n"), 0o755); err != nil {
@@ -23,8 +23,7 @@ func TestAProgramThatDoesNotAnswerIsNamedSo(t *testing.T) {
 	}
 }
 
-// TestARequestToEndOutlivesTheRunThatHeardIt: an upgrade and a move end the agent's loop, and a signal may
-// come before the next one reads any.
+// An upgrade or a DCS migration ends the agent's loop, and a signal may arrive before the next run reads any.
 func TestARequestToEndOutlivesTheRunThatHeardIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		heard   os.Signal

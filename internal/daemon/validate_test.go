@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// What bootstrap.dcs asks for in vain forbids the start of a new cluster, and of no other.
+// An error in bootstrap.dcs prevents the start of a new cluster, but not of an existing one.
 func TestBootstrapDCSBindsNewClustersOnly(t *testing.T) {
 	dir := t.TempDir()
 	load := func(more string) *config.Config {
@@ -49,7 +49,7 @@ func TestBootstrapDCSBindsNewClustersOnly(t *testing.T) {
 	if _, _, err := validate(dead, silent); err != nil {
 		t.Errorf("no store, and data: %v", err)
 	}
-	// Other mistakes forbid the start of any, and where there is none nobody is asked.
+	// Other errors prevent any start. Without errors the store is not asked.
 	if _, _, err := validate(load("citus: {group: 0}\nbootstrap: {dcs: {synchronous_mode: some}}\n"), answers(true, nil)); err == nil {
 		t.Error("an agent started with `citus:`")
 	}

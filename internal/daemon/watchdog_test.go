@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// TestWatchdogOf: Patroni's timeouts, for the ttl in effect.
+// The timeouts are Patroni's, for the current ttl.
 func TestWatchdogOf(t *testing.T) {
 	for _, tt := range []struct {
 		section config.Watchdog

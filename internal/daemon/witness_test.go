@@ -65,7 +65,7 @@ func TestWitnessesVoteAndReload(t *testing.T) {
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	// use writes through one node, as soon as it lets us.
+	// use writes through one node, as soon as that accepts the credentials.
 	use := func(i int, s embedded.Security) {
 		t.Helper()
 		secured, err := s.TLS("operator")
@@ -86,7 +86,7 @@ func TestWitnessesVoteAndReload(t *testing.T) {
 			}
 		}
 		defer client.Close()
-		// On a busy machine leaders come and go; unguarded, twice is as good as once.
+		// On a busy host the Raft leader changes often. The write has no guard, so repeating it is harmless.
 		for err = dcs.ErrUnknown; dcs.ClassOf(err) == events.Unknown && ctx.Err() == nil; {
 			_, err = client.Commit(ctx, dcs.Txn{Writes: []dcs.Write{dcs.Put("k", nil)}})
 		}

@@ -16,9 +16,9 @@ type Cluster struct {
 	// View is the store's keys. With StoreError they are the last that were seen, if any.
 	View       events.ClusterView
 	StoreError string
-	// Rules count if no member reports its own.
+	// Rules apply if no member reports its own.
 	Rules Rules
-	// LeaderMissed is for how long the leader is known not to have answered.
+	// LeaderMissed is how long the leader is known to have been unreachable.
 	LeaderMissed time.Duration
 	// Reports has one for each member that was asked. A member of the view without one counts as unreachable.
 	Reports []Report
@@ -36,18 +36,18 @@ const (
 
 // Assessment is the verdict on a cluster. It is the answer to GET /assessment.
 type Assessment struct {
-	// Severity is that of the worst problem, and Headline says it in a line.
+	// Severity is that of the worst problem. Headline summarizes it in one line.
 	Severity Severity        `json:"severity"`
 	Headline string          `json:"headline"`
 	Leader   events.NodeName `json:"leader,omitempty"`
-	// Writable: clients can write now. In a standby cluster they never can, and that is no problem.
+	// Writable says whether clients can write now. In a standby cluster they never can, and that is not a problem.
 	Writable Answer   `json:"writable"`
 	Failover Failover `json:"failover"`
-	// Problems are the worst first, and causes before their effects.
+	// Problems are sorted worst first, with causes before their effects.
 	Problems []Problem `json:"problems"`
 }
 
-// assessor is an assessment in the making.
+// assessor builds an Assessment.
 type assessor struct {
 	Cluster
 	Assessment
@@ -55,7 +55,7 @@ type assessor struct {
 	leader Report
 }
 
-// Assess judges a cluster.
+// Assess evaluates a cluster's health.
 func Assess(c Cluster) Assessment { return assess(c).Assessment }
 
 func assess(c Cluster) *assessor {
@@ -93,7 +93,7 @@ func (a *assessor) complete() {
 	}
 	a.Leader = a.View.Leader.Name
 	for _, r := range slices.Clone(a.Reports) {
-		if r.Leads && !a.report(a.Leader).Leads { // its word is newer than the view
+		if r.Leads && !a.report(a.Leader).Leads { // its report is newer than the view
 			a.Leader = r.Member
 		}
 		for _, m := range r.Missing {
@@ -136,7 +136,7 @@ func (a *assessor) troubled(codes ...Code) (Report, bool) {
 	return Report{}, false
 }
 
-// add records a problem. Of two with one code, member and title the first stays.
+// add records a problem, unless one with the same code, member and title exists.
 func (a *assessor) add(code Code, severity Severity, member events.NodeName, title, cause, remedy string) {
 	if !slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == code && p.Member == member && p.Title == title }) {
 		a.Problems = append(a.Problems, Problem{code, severity, member, title, cause, remedy})

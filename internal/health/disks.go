@@ -20,7 +20,7 @@ type Disk struct {
 const (
 	// noRoom is too little for one WAL file of the usual size.
 	noRoom = 16 << 20
-	// nearlyFull: a disk is reported when less than this fraction of it is free.
+	// nearlyFull is the fraction of free space below which a disk is reported.
 	nearlyFull = 0.02
 
 	makeRoom = "Make room, or enlarge it. Never delete files in pg_wal: `regent doctor` shows what keeps them."

@@ -14,14 +14,16 @@ import (
 
 // Failover is what would happen if the primary died now.
 type Failover struct {
-	// Successor is the likeliest one: the members compare their positions again when it happens. Empty: nobody is known to take over.
+	// Successor is the most likely new primary, or "" if no member is known to be able to take over. The members compare
+	// their positions again in a real failover.
 	Successor events.NodeName `json:"successor,omitempty"`
 	// Obstacle is why there is none.
 	Obstacle string `json:"obstacle,omitempty"`
 	// Seconds is how long a dead host can go unnoticed. The replay of ReplayBytes and the promotion come on top.
 	Seconds     float64 `json:"seconds,omitempty"`
 	ReplayBytes int64   `json:"replay_bytes,omitempty"`
-	// KeepsCommits: no acknowledged commit would be lost. Otherwise LagBytes is the WAL that the successor lacks now.
+	// KeepsCommits is set if no acknowledged commit would be lost. Otherwise LagBytes is the WAL that the successor lacks
+	// now.
 	KeepsCommits bool  `json:"keeps_commits"`
 	LagBytes     int64 `json:"lag_bytes,omitempty"`
 	// LostSlots names the logical slots that the successor lacks, with the reasons.
@@ -128,7 +130,7 @@ func (a *assessor) candidates() (able []Report, obstacles []string) {
 	return able, obstacles
 }
 
-// obstacle is why a member would not take over, to follow its name; empty: none is known.
+// obstacle says why a member would not take over, as a phrase to follow its name. It returns "" if no reason is known.
 func (a *assessor) obstacle(r Report) string {
 	_, blocked := r.finding(PromotionBlocked)
 	switch behind := a.behind(r); {
@@ -156,7 +158,7 @@ func (a *assessor) obstacle(r Report) string {
 	return ""
 }
 
-// missingVotes: where some of the standbys may lack a commit, one more than that has to answer.
+// missingVotes reports whether too few quorum standbys answer. If N standbys may lack a commit, N+1 must answer.
 func (a *assessor) missingVotes() string {
 	if voters := a.members(func(r Report) bool { return r.Answers && a.inSync(r.Member) }); len(voters) <= a.View.Sync.Quorum {
 		return fmt.Sprintf("needs the answers of %d quorum standbys, and only %d answer", a.View.Sync.Quorum+1, len(voters))

@@ -17,14 +17,14 @@ const (
 	archiveLate = 5 * time.Minute
 )
 
-func goesOn(r Report) string {
+func waitRemedy(r Report) string {
 	if r.Partial {
 		return "Look at its log."
 	}
 	return fmt.Sprintf("Wait: it continues by itself. `regent why --member %s` shows its progress.", r.Member)
 }
 
-// checkMember adds what checkWrites and checkStore have not said of a member.
+// checkMember adds a member's problems that checkWrites and checkStore have not reported.
 func (a *assessor) checkMember(r Report) {
 	if r.Unreachable != "" {
 		if r.Member != a.Leader {
@@ -40,7 +40,7 @@ func (a *assessor) checkMember(r Report) {
 		a.add(ConfigInvalid, Warning, r.Member, fmt.Sprintf("%s can't apply the configuration, and is not promoted.", r.Member), r.Unusable,
 			repairConfig)
 	}
-	a.checkReadiness(r) // early: what it has found may be the cause of the rest
+	a.checkReadiness(r) // early, because its findings may be the cause of the rest
 	if !a.checkTrouble(r) && r.Member != a.Leader {
 		a.checkReplication(r)
 	}
@@ -63,14 +63,14 @@ func (a *assessor) restartRemedy(r Report) string {
 	if f, found := r.finding(WouldNotStart); found {
 		return "Don't restart it yet: PostgreSQL would not start. " + f.Remedy + "."
 	}
-	return fmt.Sprintf("When it suits, run `regent restart %s --pending`.", a.Scope)
+	return fmt.Sprintf("At a convenient time, run `regent restart %s --pending`.", a.Scope)
 }
 
-// checkTrouble passes on what the member itself has found, and reports whether that explains its state.
+// checkTrouble adds the problem that the member itself reports, and returns whether that explains its state.
 func (a *assessor) checkTrouble(r Report) bool {
 	t, severity := r.Trouble, Warning
 	switch t.Code {
-	case "", StoreUnreachable, NoPrimary, OrphanedPrimary, CommitsBlocked, SlotLostChanges: // these are the cluster's
+	case "", StoreUnreachable, NoPrimary, OrphanedPrimary, CommitsBlocked, SlotLostChanges: // reported for the cluster
 		return false
 	case ReplayDelayed:
 		severity = Note
@@ -118,14 +118,14 @@ func (r Report) troubleTitle() string {
 func (a *assessor) checkReplication(r Report) {
 	name, behind := r.Member, a.behind(r)
 	switch {
-	case !a.leader.settled(): // standbys have nobody to follow, which has been said
+	case !a.leader.settled(): // the leader's problem is already reported
 	case !r.Answers && r.Key.State == "running":
 		a.add(PostgresStalled, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't answer in time.", name), "", checkLoad)
 	case !r.Answers && a.Rules.Paused:
 		a.add(MemberNotReady, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't run.", name), "maintenance mode is on",
 			"Start it, or run `regent resume`.")
 	case !r.settled():
-		a.add(MemberNotReady, Warning, name, r.Doing, r.Reason, goesOn(r))
+		a.add(MemberNotReady, Warning, name, r.Doing, r.Reason, waitRemedy(r))
 	case r.Primary:
 	case r.ReplayPaused:
 		a.add(ReplayPaused, Warning, name, fmt.Sprintf("Replay is paused on %s.", name),
@@ -133,7 +133,7 @@ func (a *assessor) checkReplication(r Report) {
 	case !r.Streaming && !r.Key.Tags.NoStream && r.Trouble.Code == StoreUnreachable:
 		a.add(NotStreaming, Warning, name, fmt.Sprintf("%s doesn't stream.", name), "it can't reach the store to learn who leads",
 			"Check that host's network.")
-	case !r.Streaming && !r.Partial && !r.Key.Tags.NoStream && !r.Key.AwaitsDelay: // older Patronis don't tell
+	case !r.Streaming && !r.Partial && !r.Key.Tags.NoStream && !r.Key.AwaitsDelay: // older Patronis omit it
 		a.add(NotStreaming, Warning, name, fmt.Sprintf("%s doesn't stream.", name), r.Reason, r.streamRemedy())
 	case r.Key.ApplyDelay > 0 || r.Key.Tags.NoStream:
 	case r.ReplayStands:
@@ -163,8 +163,8 @@ func (a *assessor) behind(r Report) int64 {
 	return max(int64(max(a.leader.Position, a.View.Status.Optime))-int64(r.Position), 0)
 }
 
-// lags: the standby lacks more than maximum_lag_on_failover. Against the position in the store, which is older than its report
-// and is what a failover goes by, every byte counts.
+// lags reports whether the standby lacks more than maximum_lag_on_failover. No tolerance applies against the position
+// in the store, which is older than the standby's report, and is the one that a failover uses.
 func (a *assessor) lags(r Report) bool {
 	return int64(a.View.Status.Optime)-int64(r.Position) > a.Rules.MaximumLag || a.behind(r) > max(a.Rules.MaximumLag, inFlight)
 }
@@ -207,7 +207,8 @@ func (a *assessor) checkReadiness(r Report) {
 // muchRetained is the WAL that a slot without a consumer may retain before that is a warning. It is the default of max_wal_size.
 const muchRetained = 1 << 30
 
-// checkUnreadSlots leaves out the slots of members: that one is missing has been said.
+// checkUnreadSlots reports slots without a consumer. It leaves out the slots of members, because a missing member is
+// already reported.
 func (a *assessor) checkUnreadSlots(r Report) {
 	for _, s := range r.Unread {
 		if slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == s.Name }) {

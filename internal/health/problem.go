@@ -26,11 +26,11 @@ type Severity int
 const (
 	// OK is the severity of a cluster without problems.
 	OK Severity = iota
-	// Note: worth knowing, and no reason to act now.
+	// Note is worth knowing, but no reason to act now.
 	Note
-	// Warning: it will hurt at the next failure, or it could not be checked.
+	// Warning means that the problem will matter in the next failure, or that something could not be checked.
 	Warning
-	// Critical: clients can't write, or may not be able to, or data is lost.
+	// Critical means that clients can't write, or may not be able to, or that data is lost.
 	Critical
 )
 
@@ -102,22 +102,23 @@ const (
 
 // The codes of a readiness check.
 const (
-	// LoginRefused: a login that members need between each other after a failover would fail.
+	// LoginRefused means that a login between members, needed after a failover, would fail.
 	LoginRefused Code = "login-refused"
-	// WouldNotStart: PostgreSQL would not start with its present files, for a missing library for example.
+	// WouldNotStart means that PostgreSQL would not start with its current files, for example because of a missing
+	// library.
 	WouldNotStart Code = "would-not-start"
-	// LibraryMissing: a library that the databases or logical slots use is not installed here.
+	// LibraryMissing means that a library that the databases or logical slots use is not installed here.
 	LibraryMissing Code = "library-missing"
-	// ScriptUnusable: a callback or replica method can't be run.
+	// ScriptUnusable means that a callback or replica method can't be run.
 	ScriptUnusable Code = "script-unusable"
-	// PromotionBlocked: pre_promote can't be run, so this member would not be promoted.
+	// PromotionBlocked means that pre_promote can't be run, so this member would not be promoted.
 	PromotionBlocked Code = "promotion-blocked"
-	// ArchiveUnusable: this member could not write to the WAL archive, or read from it.
+	// ArchiveUnusable means that this member could not write to the WAL archive, or read from it.
 	ArchiveUnusable Code = "archive-unusable"
-	// SettingOverridden: ALTER SYSTEM overrides a setting of the configuration.
+	// SettingOverridden means that ALTER SYSTEM overrides a setting of the configuration.
 	SettingOverridden Code = "setting-overridden"
-	// ReadOnlyDefault: default_transaction_read_only is on for the whole server.
+	// ReadOnlyDefault means that default_transaction_read_only is on for the whole server.
 	ReadOnlyDefault Code = "read-only-default"
-	// NotChecked: a part of the check could not be made.
+	// NotChecked means that a part of the check could not be made.
 	NotChecked Code = "not-checked"
 )

@@ -11,30 +11,30 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// Report is what a member says of itself now. It is the answer to GET /report.
+// Report is a member's current status. It is the answer to GET /report.
 type Report struct {
 	Member events.NodeName `json:"member"`
 	// Unreachable is why the member could not be asked. Nothing else is known then.
 	Unreachable string `json:"-"`
-	// Partial: it is a Patroni or an older Regent, which tells of its PostgreSQL only.
+	// Partial is set for Patroni or an older Regent, which reports only on its PostgreSQL.
 	Partial bool `json:"-"`
 
 	Phase fsm.Phase `json:"phase"`
-	// Doing is a sentence on what it does, and Reason says why.
+	// Doing is a sentence on what the member is doing. Reason says why.
 	Doing  string `json:"doing"`
 	Reason string `json:"reason"`
-	// Trouble is what it knows to be wrong, and may not pass by itself.
+	// Trouble is a problem that the member knows about, and that may not resolve itself.
 	Trouble Trouble `json:"trouble,omitzero"`
 	// Unusable is why it can't apply the configuration.
 	Unusable string `json:"unusable,omitempty"`
-	// Key is what it publishes in the store, or would.
+	// Key is what the member publishes in the store, or would publish if it could.
 	Key   events.Member `json:"key"`
 	Rules Rules         `json:"rules"`
-	// Leads: it holds the leader lock by its own clock. Failsafe: it does so without the store.
+	// Leads is set if the member holds the leader lock by its own clock. Failsafe is set if it does so without the store.
 	Leads    bool `json:"leads,omitempty"`
 	Failsafe bool `json:"failsafe,omitempty"`
 
-	// Answers: PostgreSQL answered just now. Without that, the rest of this group is empty.
+	// Answers is set if PostgreSQL answered just now. Otherwise the rest of this group is empty.
 	Answers bool `json:"answers,omitempty"`
 	Primary bool `json:"primary,omitempty"`
 	// Position is what a primary has written, or a standby has received.
@@ -42,19 +42,20 @@ type Report struct {
 	Replayed     events.LSN `json:"replayed,omitempty"`
 	Streaming    bool       `json:"streaming,omitempty"`
 	ReplayPaused bool       `json:"replay_paused,omitempty"`
-	// ReplayStands: it has WAL to replay, and has been seen to replay none.
+	// ReplayStands is set if the standby has WAL to replay, and was seen to make no progress.
 	ReplayStands bool `json:"replay_stands,omitempty"`
 	// Commits wait for Needed of the Synchronous standbys, which are connected; with RemoteApply, for their replay.
 	Needed      int               `json:"needed,omitempty"`
 	Synchronous []events.NodeName `json:"synchronous,omitempty"`
 	RemoteApply bool              `json:"remote_apply,omitempty"`
-	// LocalCommit: synchronous_commit has them wait for nobody. Unconfirmed: the standbys have been seen not to confirm WAL.
+	// LocalCommit is set if synchronous_commit makes commits wait for no standby. Unconfirmed is set if the standbys were
+	// seen not to confirm WAL.
 	LocalCommit bool `json:"local_commit,omitempty"`
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// Unread are a primary's slots without a consumer.
 	Unread []UnreadSlot `json:"unread_slots,omitempty"`
 
-	// Successors and Excluded are a leader's: see fsm.State.Successors.
+	// Successors and Excluded are set by the leader only; see fsm.State.Successors.
 	Successors []events.NodeName          `json:"successors,omitempty"`
 	Excluded   map[events.NodeName]string `json:"excluded,omitempty"`
 	// Missing are the members that it remembers, and that have no key in the store.
@@ -62,13 +63,13 @@ type Report struct {
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.
 	ArchiveWait time.Duration `json:"archive_wait,omitempty"`
 	Disks       []Disk        `json:"disks,omitempty"`
-	// StoreDown is a leader's.
+	// StoreDown is set by the leader only.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`
 }
 
-// UnreadSlot is a replication slot that nobody reads, and the bytes of WAL that it retains.
+// UnreadSlot is a replication slot without a consumer, and the bytes of WAL that it retains.
 type UnreadSlot struct {
 	Name    string `json:"name"`
 	Retains int64  `json:"retains"`
@@ -89,11 +90,12 @@ type Rules struct {
 	Synchronous   bool          `json:"synchronous,omitempty"`
 	Strict        bool          `json:"strict,omitempty"`
 	Paused        bool          `json:"paused,omitempty"`
-	// Standby: the whole cluster follows another one.
+	// Standby is set in a standby cluster.
 	Standby bool `json:"standby,omitempty"`
 }
 
-// ReportOf is the part of a report that the state holds. answers: its PostgreSQL has just been observed, and answered.
+// ReportOf returns the part of a report that comes from the state. answers says whether PostgreSQL has just answered a
+// probe.
 func ReportOf(s *fsm.State, answers bool) Report {
 	set, pg := s.Settings, s.Postgres.State
 	r := Report{Member: s.Self, Phase: s.Phase, Key: s.Member(), Answers: answers, Unusable: s.Configuration.Unusable, Rules: Rules{
@@ -149,7 +151,7 @@ func ShouldReplay(pg events.PostgresState) bool {
 	return pg.InRecovery && pg.Received > pg.Replayed+inFlight && !pg.ReplayPaused && !pg.ReplayDelayed && pg.ReplayBlockedBy == ""
 }
 
-// needed is how many standbys a commit waits for. Of a setting that the user has made, only "at least one" is known.
+// needed returns how many standbys a commit waits for. For a user's own setting, only "at least one" is known.
 func needed(pg events.PostgresState) int {
 	switch names := events.ReadSyncNames(pg.SyncNames); {
 	case pg.SyncNames == "" || pg.LocalCommit:
@@ -214,12 +216,12 @@ func readHealthCheck(m events.Member, answer []byte) (Report, error) {
 	return r, nil
 }
 
-// settled: the member is at rest in its role, and its PostgreSQL answers.
+// settled reports whether the member is stable in its role, and its PostgreSQL answers.
 func (r Report) settled() bool {
 	return r.Answers && (r.Partial || r.Phase == fsm.Leading || r.Phase == fsm.Following || r.Phase == fsm.Relaying)
 }
 
-// WouldNotStart: its readiness check has found that PostgreSQL would not start again.
+// WouldNotStart reports whether the readiness check has found that PostgreSQL would not start again.
 func (r Report) WouldNotStart() bool {
 	_, found := r.finding(WouldNotStart)
 	return found

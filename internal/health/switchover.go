@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// PlanSwitchover says, a sentence a line, who would become the leader, why, and what clients would see. The order of the candidates
-// is the leader's own. The error says why the switchover would be refused or fail.
+// PlanSwitchover describes which member would become the leader, why, and what clients would see, in one sentence per
+// line. It uses the leader's own order of candidates. The error says why the switchover would be refused or fail.
 func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]string, error) {
 	a := assess(c)
 	l := a.leader
@@ -64,7 +64,8 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	return plan, nil
 }
 
-// switchoverCandidates are the leader's successors that nothing else speaks against, and why each other member is none.
+// switchoverCandidates returns the leader's successors that have no other obstacle, and the reason why each other
+// member is not a candidate.
 func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName, passed map[events.NodeName]string) {
 	passed = map[events.NodeName]string{}
 	maps.Copy(passed, a.leader.Excluded)

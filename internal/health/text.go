@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Lines says a problem for a terminal: what and why, then the remedy.
+// Lines formats a problem for a terminal: what and why, then the remedy.
 func (p Problem) Lines() []string {
 	return []string{fmt.Sprintf("%s [%s] %s", strings.ToUpper(p.Severity.String()), p.Code, p.Finding()), "  -> " + p.Remedy}
 }
@@ -19,7 +19,7 @@ func (p Problem) Finding() string {
 	return fmt.Sprintf("%s Cause: %s.", p.Title, strings.TrimSuffix(p.Cause, "."))
 }
 
-// Lines says the verdict for a terminal, with the problems that are to be shown.
+// Lines formats the verdict for a terminal, with the problems that show selects.
 func (a Assessment) Lines(show func(Problem) bool) []string {
 	lines := []string{"Health: " + a.Headline}
 	for _, p := range a.Problems {
@@ -34,7 +34,7 @@ func (a Assessment) Lines(show func(Problem) bool) []string {
 	return lines
 }
 
-// Outlook is what a failure of the leader would lead to; empty while nobody leads.
+// Outlook says what a failure of the leader would lead to. It returns "" if there is no leader.
 func (a Assessment) Outlook() string {
 	if a.Leader == "" {
 		return ""

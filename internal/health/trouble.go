@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// Trouble is something that one member knows to be wrong, and that may not pass by itself.
+// Trouble is a problem that one member knows about, and that may not resolve itself.
 type Trouble struct {
 	Code Code `json:"code"`
 	// Cause is empty where the reason of the member's last decision says it.
@@ -18,7 +18,7 @@ type Trouble struct {
 	Remedy string `json:"remedy"`
 }
 
-// TroubleOf is the worst in a member's state; the zero value: there is none.
+// TroubleOf returns the worst problem in a member's state, or the zero value if there is none.
 func TroubleOf(s *fsm.State) Trouble {
 	return cmp.Or(clusterTrouble(s), memberTrouble(s), consumerTrouble(s))
 }
@@ -55,7 +55,7 @@ func clusterTrouble(s *fsm.State) Trouble {
 
 const fixAndWait = "Fix what the reason names; PostgreSQL's log says more. It is tried again by itself."
 
-// memberTrouble is the same for what ails this member.
+// memberTrouble returns this member's own problem, and its remedy.
 func memberTrouble(s *fsm.State) Trouble {
 	pg, me := s.Postgres.State, s.Member()
 	reinit := fmt.Sprintf("`regent reinit %s %s`", s.Scope, s.Self)
@@ -80,7 +80,7 @@ func memberTrouble(s *fsm.State) Trouble {
 		return Trouble{AgentLoginRefused, pg.Why,
 			fmt.Sprintf("Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload %s %s`.", s.Scope, s.Self)}
 	case rule == "unresponsive" || pg.Hung:
-		return Trouble{PostgresStalled, pg.Why, "PostgreSQL hangs: look at the machine's disks and memory."}
+		return Trouble{PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory."}
 	case rule == "pause-after-failure" || rule == "again":
 		return Trouble{OperationFailing, "", fixAndWait}
 	case s.Phase == fsm.Reviving && (s.Revive.Why != "" || s.Revive.Tries > 1):

@@ -86,7 +86,7 @@ func (a *assessor) checkUnreachableLeader() {
 func (a *assessor) checkUnsettledLeader() {
 	l := a.leader
 	switch t := l.Trouble; {
-	case t.Code == AgentLoginRefused || t.Code == OutOfConnections: // sessions that exist may work
+	case t.Code == AgentLoginRefused || t.Code == OutOfConnections: // existing sessions may still work
 		a.Writable = Unknown
 		a.add(t.Code, Critical, l.Member, l.troubleTitle(), t.Cause, t.Remedy)
 	case t.Code == StoreUnreachable:
@@ -101,7 +101,7 @@ func (a *assessor) checkUnsettledLeader() {
 		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("The leader %s has no running primary.", l.Member), "maintenance mode is on",
 			"Start PostgreSQL there, or end maintenance mode: `regent resume`.")
 	default:
-		a.add(NoPrimary, Critical, l.Member, l.Doing, l.Reason, goesOn(l))
+		a.add(NoPrimary, Critical, l.Member, l.Doing, l.Reason, waitRemedy(l))
 	}
 }
 
@@ -111,7 +111,7 @@ func (a *assessor) checkCommits() {
 	standby := func(name events.NodeName) Report {
 		i := slices.IndexFunc(a.Reports, func(r Report) bool { return quorum.Same(events.NodeName(events.StandbyName(r.Member)), name) })
 		if i < 0 {
-			return Report{Answers: true} // no member: the primary's word is all there is
+			return Report{Answers: true} // not a member, so only the primary's report is available
 		}
 		return a.Reports[i]
 	}
@@ -142,7 +142,7 @@ func (a *assessor) checkCommits() {
 		a.add(CommitsBlocked, Critical, l.Member, "Commits may be waiting for a synchronous standby that doesn't answer.",
 			"they wait for "+join(l.Synchronous),
 			a.releaseCommits())
-	case slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Member == l.Member && p.Severity == Critical }): // of its disks
+	case slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Member == l.Member && p.Severity == Critical }): // a disk
 		a.Writable = Unknown
 	default:
 		a.Writable = Yes
@@ -161,13 +161,13 @@ func (a *assessor) releaseCommits() string {
 	case a.Rules.Strict:
 		return "The leader takes another standby if there is one. If not, bring one back, or switch synchronous_mode_strict off."
 	default:
-		return "Wait: the leader takes another standby, or goes on without one."
+		return "Wait: the leader takes another standby, or continues without one."
 	}
 }
 
 const restoreStore = "Bring back a majority of the store's servers, or the network to them."
 
-// checkStore reports who can't reach the store, once for all.
+// checkStore reports the members that can't reach the store, in a single problem.
 func (a *assessor) checkStore() {
 	cut := a.members(func(r Report) bool { return r.Trouble.Code == StoreUnreachable })
 	if len(cut) == 0 && a.StoreError == "" || a.has(StoreUnreachable, "") || a.has(StoreUnreachable, a.Leader) {
@@ -184,7 +184,8 @@ func (a *assessor) checkStore() {
 	a.add(StoreUnreachable, severity, "", title, cmp.Or(r.Trouble.Cause, a.StoreError), cmp.Or(r.Trouble.Remedy, restoreStore))
 }
 
-// checkStoreServers reports the servers that the store goes on without. Those of the embedded store are mostly members.
+// checkStoreServers reports the store's servers that are down while it still has a majority. Those of the embedded
+// store are mostly members.
 func (a *assessor) checkStoreServers() {
 	for _, s := range a.leader.StoreDown {
 		if a.report(events.NodeName(s.Name)).Unreachable == "" {

@@ -1,6 +1,6 @@
-// Package child is for programs that run themselves again as a child, as another user or in
-// namespaces of its own: signals are passed on to it, and orphans, which come to whoever stays
-// above it, are reaped, because to PostgreSQL a zombie postmaster still looks alive.
+// Package child helps a binary that re-runs itself as a child, as another user or in its own namespaces. It forwards
+// signals to the child. It also reaps the orphans that the parent inherits, because to PostgreSQL a zombie postmaster
+// still looks alive.
 package child
 
 import (
@@ -14,21 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Forwarding passes on what this process is told. Before To is called it is kept.
+// Forwarding forwards this process's signals. It buffers them until To is called.
 type Forwarding struct {
 	signals chan os.Signal
-	done    chan struct{} // closed when nothing is passed on any more; nil before To
+	done    chan struct{} // closed when forwarding has ended; nil before To
 }
 
-// Forward begins to collect SIGINT, SIGTERM, SIGHUP and the others named. It is called before the
-// child is started, so that nothing is missed. Stop ends it.
+// Forward starts collecting SIGINT, SIGTERM, SIGHUP and the given signals. Call it before starting the child, so that
+// no signal is missed. Stop ends it.
 func Forward(others ...os.Signal) *Forwarding {
 	f := &Forwarding{signals: make(chan os.Signal, 8)}
 	signal.Notify(f.signals, append(others, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)...)
 	return f
 }
 
-// To names the child, once.
+// To starts forwarding to the child. Call it once.
 func (f *Forwarding) To(child *os.Process) {
 	f.done = make(chan struct{})
 	go func() {
@@ -39,7 +39,7 @@ func (f *Forwarding) To(child *os.Process) {
 	}()
 }
 
-// Stop lets signals be what they were.
+// Stop restores the previous handling of the signals.
 func (f *Forwarding) Stop() {
 	signal.Stop(f.signals)
 	close(f.signals)
@@ -48,8 +48,8 @@ func (f *Forwarding) Stop() {
 	}
 }
 
-// Run starts the command, which what names in errors, and returns its exit code when it has ended.
-// Signals are passed on to it, and all children reaped meanwhile.
+// Run runs the command and returns its exit code. Meanwhile it forwards signals to it and reaps all children. what
+// names the command in errors.
 func Run(cmd *exec.Cmd, what string, others ...os.Signal) (int, error) {
 	f := Forward(others...)
 	defer f.Stop()
@@ -60,8 +60,8 @@ func Run(cmd *exec.Cmd, what string, others ...os.Signal) (int, error) {
 	return Reap(cmd.Process.Pid, what)
 }
 
-// Reap reaps children until pid is among them, and returns its exit code. After a signal that is 128 and the signal's
-// number, as in a shell, with an error. what names it in errors.
+// Reap reaps children until pid has exited, and returns its exit code. If a signal ended it, Reap returns 128 plus the
+// signal's number, as a shell does, and an error. what names the process in errors.
 func Reap(pid int, what string) (int, error) {
 	for {
 		var ws unix.WaitStatus

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// components are the names under which packages log: those of the parts of Patroni that do the same.
+// components maps packages to logger names. The names are those of the corresponding parts of Patroni.
 func components() [][2]string {
 	return [][2]string{
 		{"internal/daemon/agent.", "patroni.ha"},
@@ -21,7 +21,7 @@ func components() [][2]string {
 
 const module = "github.com/pgregent/regent/"
 
-// component is who logs a record.
+// component returns the name of the component that logged a record.
 func component(r slog.Record) string {
 	from, _ := runtime.CallersFrames([]uintptr{r.PC}).Next()
 	for _, c := range components() {
@@ -40,7 +40,7 @@ func parent(name string) string {
 	return name[:cut]
 }
 
-// Components are the names that Options.Levels may have; a name counts also for those below it.
+// Components returns the names that Options.Levels may use. A name also covers the components below it.
 func Components() []string {
 	names := []string{"patroni"}
 	for _, c := range components() {

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// FileName is that of the log in its directory, where collectors look for it; rotated ones end in .1 and so on.
+// FileName is the log file's name, which log collectors expect. Rotated files end in .1, .2 and so on.
 const FileName = "patroni.log"
 
-// file is a log file. What it doesn't take goes to stderr.
+// file is a log file. Lines that can't be written to it go to stderr.
 type file struct {
 	*lane
 	path   string
 	o      Options
 	stderr *output
 
-	// The lane's.
+	// Only the lane's goroutine uses these fields.
 	open    *os.File
 	size    int64
-	failing string // what has been said
+	failing string // the error that was last reported
 }
 
 func openFile(o Options, stderr *output, former *file) *file {
@@ -55,7 +55,7 @@ func (f *file) take(line []byte) {
 	}
 }
 
-// settle says once that something is wrong, and that it is over.
+// settle reports a write error once, and again when writing works again.
 func (f *file) settle(err error) {
 	switch {
 	case err == nil && f.failing != "":
@@ -67,7 +67,7 @@ func (f *file) settle(err error) {
 	}
 }
 
-// ready opens the file unless it is open.
+// ready opens the file if it isn't open.
 func (f *file) ready() error {
 	if f.open != nil {
 		return nil

@@ -43,7 +43,7 @@ func TestFilesRotateUnderPatronisNames(t *testing.T) {
 	}
 }
 
-// TestAReloadKeepsLinesInOrder, and the size of a file that it opens again.
+// A reload keeps the lines in order, and knows the size of the file that it reopens.
 func TestAReloadKeepsLinesInOrder(t *testing.T) {
 	o := Options{Dir: t.TempDir(), Format: "%(message)s", Size: 1000, Keep: 1}
 	log := Open(os.Stderr, o)
@@ -59,8 +59,8 @@ func TestAReloadKeepsLinesInOrder(t *testing.T) {
 	}
 }
 
-// TestWhatTheFileDoesNotTakeIsOnStderr, with the reason, said once; and the file is used again
-// when it can be.
+// Lines that can't be written to the file go to stderr, with the reason given once. The file is used again when it
+// works.
 func TestWhatTheFileDoesNotTakeIsOnStderr(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "later")
 	stderr := &bytes.Buffer{}
@@ -82,7 +82,7 @@ func TestWhatTheFileDoesNotTakeIsOnStderr(t *testing.T) {
 	}
 }
 
-// TestAFullDiskIsSurvived: /dev/full takes nothing, as a full disk does.
+// /dev/full accepts no write, like a full disk.
 func TestAFullDiskIsSurvived(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Symlink("/dev/full", filepath.Join(dir, FileName)); err != nil {
@@ -98,8 +98,7 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 	}
 }
 
-// TestADiskThatHangsHoldsNobodyUp: a pipe that nobody reads stands for it, and takes even the
-// opening for ever.
+// A pipe without a reader simulates the hanging disk. Even opening it blocks forever.
 func TestADiskThatHangsHoldsNobodyUp(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
@@ -133,7 +132,7 @@ func TestADiskThatHangsHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-// stuck takes nothing until it is let go.
+// stuck blocks every write until it is released.
 type stuck struct {
 	free chan struct{}
 	bytes.Buffer
@@ -144,8 +143,7 @@ func (s *stuck) Write(b []byte) (int, error) {
 	return s.Buffer.Write(b)
 }
 
-// TestAReaderOfStderrThatHangsHoldsNobodyUp: a container's log driver may block, and the agent has a
-// lease to renew.
+// A container's log driver may block, and the agent still has to renew its lease.
 func TestAReaderOfStderrThatHangsHoldsNobodyUp(t *testing.T) {
 	reader := &stuck{free: make(chan struct{})}
 	log := Open(reader, Options{Format: "%(message)s", Queue: 2})

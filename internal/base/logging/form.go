@@ -14,7 +14,7 @@ import (
 	"github.com/ncruces/go-strftime"
 )
 
-// form is how lines look, and which there are.
+// form holds the format of lines, and the levels that select them.
 type form struct {
 	min    slog.Level
 	levels map[string]slog.Level
@@ -36,7 +36,7 @@ func newForm(o Options) *form {
 	}
 	var err error
 	if f.plain, err = parse(o.Format); err != nil || o.Format == "" {
-		f.plain, _ = parse(DefaultFormat) // it is a good one
+		f.plain, _ = parse(DefaultFormat) // DefaultFormat is valid
 	}
 	return f
 }
@@ -50,7 +50,7 @@ func (f *form) lowest() slog.Level {
 	return lowest
 }
 
-// wants reports whether the component that logs is to be heard.
+// wants reports whether the record's level is enabled for its component.
 func (f *form) wants(r slog.Record) bool {
 	if len(f.levels) == 0 {
 		return r.Level >= f.min
@@ -85,13 +85,13 @@ func (f *form) line(r slog.Record, added []addition) ([]byte, error) {
 	return f.plain.fill(factsOf(r, f.time(r.Time), b.String())), nil
 }
 
-// object is the line of a JSON log.
+// object formats a record for a JSON log.
 func (f *form) object(r slog.Record, added []addition) ([]byte, error) {
 	var b bytes.Buffer
 	o := &slog.HandlerOptions{Level: r.Level}
 	static := f.static
 	if len(f.fields) > 0 {
-		static = nil // they stand among the fields
+		static = nil // they are already among the fields
 		o.ReplaceAttr = func(groups []string, a slog.Attr) slog.Attr {
 			if len(groups) == 0 && (a.Key == slog.MessageKey || a.Key == slog.LevelKey || a.Key == slog.TimeKey) {
 				return slog.Attr{}
@@ -115,7 +115,7 @@ func (f *form) object(r slog.Record, added []addition) ([]byte, error) {
 	return f.named(r, b.Bytes())
 }
 
-// named puts the fields that were asked for in front of a record's own.
+// named puts the configured fields before the record's own.
 func (f *form) named(r slog.Record, own []byte) ([]byte, error) {
 	facts := factsOf(r, f.time(r.Time), r.Message)
 	attrs := make([]slog.Attr, 0, len(f.fields)+len(f.static))
@@ -164,7 +164,7 @@ func field(b *strings.Builder, group string, a slog.Attr) {
 	fmt.Fprintf(b, " %s%s=%s", group, a.Key, text)
 }
 
-// oneLine keeps what others wrote, a setting's name say, from looking like a line of its own.
+// oneLine keeps external text, such as a setting's name, from looking like a separate log line.
 func oneLine(text string) string {
 	if !strings.ContainsFunc(text, unicode.IsControl) {
 		return text

@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/base/logging"
 )
 
-// TestFormatIsPythons: what a collector was taught to read stays readable.
+// A log collector that is configured for Patroni's format can still parse the lines.
 func TestFormatIsPythons(t *testing.T) {
 	for _, c := range []struct{ format, date, want string }{
 		{"", "%Y-%m-%d %H:%M:%S %z", `^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d [+-]\d{4} WARNING: hello seq=1\n$`},
@@ -60,7 +60,7 @@ func TestJSONFieldsHaveTheNamesThatWereAskedFor(t *testing.T) {
 	}
 }
 
-// TestAReloadReachesLoggersThatWereMadeBefore: components keep theirs for life.
+// Components keep their loggers for the life of the process.
 func TestAReloadReachesLoggersThatWereMadeBefore(t *testing.T) {
 	var b bytes.Buffer
 	log := logging.Open(&b, logging.Options{})
@@ -80,7 +80,7 @@ func TestAComponentHasItsOwnLevel(t *testing.T) {
 		{nil, 2},
 		{map[string]string{"patroni": "DEBUG"}, 3},
 		{map[string]string{"patroni": "ERROR"}, 0},
-		{map[string]string{"patroni.api": "DEBUG"}, 2}, // of somebody else
+		{map[string]string{"patroni.api": "DEBUG"}, 2}, // another component
 	} {
 		var b bytes.Buffer
 		log := logging.Open(&b, logging.Options{Levels: c.levels})

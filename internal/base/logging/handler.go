@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// handler is a slog.Handler of a Log; it keeps what With added as it came, because the log's form may change.
+// handler is the slog.Handler of a Log. It stores attributes unformatted, because the log's format may change.
 type handler struct {
 	log   *Log
 	added []addition
@@ -19,7 +19,7 @@ type addition struct {
 	attrs []slog.Attr
 }
 
-// Enabled implements slog.Handler. Which component logs is known later.
+// Enabled implements slog.Handler. It uses the lowest level of all components, because the component isn't known yet.
 func (h *handler) Enabled(_ context.Context, l slog.Level) bool { return l >= h.log.lowest.Level() }
 
 // WithAttrs implements slog.Handler.
@@ -48,7 +48,7 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 		return err
 	}
 	if l.lost > 0 {
-		note := slog.NewRecord(r.Time, slog.LevelError, "lines of the log were lost, because they were not taken in time", 0)
+		note := slog.NewRecord(r.Time, slog.LevelError, "log lines were lost, because they could not be written in time", 0)
 		note.AddAttrs(slog.Int("lines", l.lost))
 		if text, err := l.form.line(note, nil); err == nil && l.offer(text) {
 			l.lost = 0

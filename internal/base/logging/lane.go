@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// endWithin is how long something that hangs may hold up the end of a log.
+// endWithin is how long a hanging write may delay closing the log.
 const endWithin = time.Second
 
-// lane hands lines to a goroutine that writes them, because what they are written to may hang.
+// lane passes lines to a goroutine that writes them, because the destination may hang.
 type lane struct {
 	lines chan []byte
 	done  chan struct{}
 }
 
-// newLane begins when the former one, if any, has taken its last lines: they may go to the same
-// place. After the last line of its own it calls last.
+// newLane starts writing once the former lane, if any, has written its last line, because both may have the same
+// destination. It calls last after its own last line.
 func newLane(size int, former *lane, put func([]byte), last func()) *lane {
 	l := &lane{lines: make(chan []byte, size), done: make(chan struct{})}
 	go func() {
@@ -42,10 +42,10 @@ func (l *lane) offer(line []byte) bool {
 	}
 }
 
-// end lets the goroutine end when all is written.
+// end makes the goroutine exit once all lines are written.
 func (l *lane) end() { close(l.lines) }
 
-// wait returns when it has ended, or after a moment.
+// wait waits for the goroutine to exit, at most for endWithin.
 func (l *lane) wait() {
 	end := time.NewTimer(endWithin)
 	defer end.Stop()
@@ -55,7 +55,7 @@ func (l *lane) wait() {
 	}
 }
 
-// output is stderr. Without a lane who writes waits for it.
+// output is stderr. Without a lane, writes block the caller.
 type output struct {
 	mu   sync.Mutex
 	w    io.Writer
@@ -73,10 +73,10 @@ func (o *output) offer(line []byte) bool {
 	return true
 }
 
-// put has nobody to tell an error: whoever took stderr away doesn't want to know.
+// put ignores errors, because there is nowhere to report them.
 func (o *output) put(line []byte) { _, _ = o.w.Write(line) }
 
-// buffer gives stderr a lane for that many lines, or takes it away when all is written.
+// buffer gives stderr a lane for size lines. With 0 it removes the lane, once all lines are written.
 func (o *output) buffer(size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -1,7 +1,8 @@
-// Package logging gives the agent's log its form and its place. The form is Patroni's line, which
-// monitoring greps, with the structured fields behind the message, or one JSON object a line; the
-// place is stderr or a file that is rotated. Both can change while the log is in use, and neither
-// holds up who logs.
+// Package logging formats and writes the agent's log.
+//
+// The format is either Patroni's line, which monitoring greps, with the structured fields after the message, or one
+// JSON object per line. The destination is stderr or a rotated file. Both can change while the log is in use, and a
+// hanging destination doesn't block the callers.
 package logging
 
 import (
@@ -15,14 +16,14 @@ import (
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
-// Options are what the log section of a member's file says. The zero value logs to stderr from INFO on.
+// Options hold the log section of a member's file. The zero value logs INFO and above to stderr.
 type Options struct {
 	// Level is one of Python's level names; an unknown one counts as INFO.
 	Level string
-	// Levels are those of single components, by their names; see Components.
+	// Levels sets the levels of single components; see Components.
 	Levels map[string]string
-	// JSON asks for one JSON object per line, of these Fields; none: time, level and msg. What a
-	// component adds to its message follows them.
+	// JSON selects one JSON object per line, with the given Fields. The default fields are time, level and msg. A record's
+	// own attributes follow them.
 	JSON   bool
 	Fields []Field
 	// Static fields are in every JSON record.
@@ -31,18 +32,18 @@ type Options struct {
 	Format string
 	// DateFormat is strftime's; empty: 2006-01-02 15:04:05,000.
 	DateFormat string
-	// Once leaves out a heartbeat's line that says what the last one said.
+	// Once suppresses a status line that repeats the previous one.
 	Once bool
 
 	// Dir is where patroni.log is; empty: stderr. The directory must exist.
 	Dir string
 	// Mode is the permissions of the files; 0: what the process's umask leaves.
 	Mode fs.FileMode
-	// At Size bytes a file is rotated, and Keep of them are kept. With 0 of either it grows.
+	// A file is rotated at Size bytes, and Keep rotated files are kept. If either is 0, the file is never rotated.
 	Size int64
 	Keep int
-	// Queue is how many lines wait for a disk, or a reader of stderr, that hangs, before more are
-	// dropped. With 0 who logs to stderr waits.
+	// Queue is how many lines are buffered while the disk or the reader of stderr hangs. Further lines are dropped. With
+	// 0, logging to stderr blocks.
 	Queue int
 }
 
@@ -63,7 +64,7 @@ func Level(name string) slog.Level {
 	}
 }
 
-// Log is where an agent's components log to. The zero value is of no use.
+// Log is the log of an agent's components. Create it with Open.
 type Log struct {
 	*slog.Logger
 	stderr *output
@@ -74,10 +75,10 @@ type Log struct {
 	mu   sync.Mutex // guards the rest, and keeps lines whole
 	form *form
 	file *file // nil: stderr
-	lost int   // lines that nobody took, since the last that was
+	lost int   // lines dropped since the last one that was written
 }
 
-// Open begins a log. What is wrong with its file is said on stderr, where the lines go then.
+// Open opens a log. If its file is unusable, that is reported on stderr, and the lines go there.
 func Open(stderr io.Writer, o Options) *Log {
 	l := &Log{stderr: &output{w: stderr}}
 	l.Logger = slog.New(&handler{log: l})
@@ -85,13 +86,12 @@ func Open(stderr io.Writer, o Options) *Log {
 	return l
 }
 
-// New is Open for a log that stays as it is.
+// New is Open for a log that is never reloaded.
 func New(stderr io.Writer, min slog.Level, asJSON bool) *slog.Logger {
 	return Open(stderr, Options{Level: levelName(min), JSON: asJSON}).Logger
 }
 
-// Reload puts other options in effect, also for loggers that were made before. A file is opened
-// again each time, as programs that move log files away expect.
+// Reload applies new options, also to existing loggers. It always reopens the file, as tools like logrotate expect.
 func (l *Log) Reload(o Options) {
 	next := newForm(o)
 	l.mu.Lock()
@@ -115,7 +115,7 @@ func (l *Log) offer(line []byte) bool {
 	return l.stderr.offer(line)
 }
 
-// Close waits a moment for what is not yet written. Later lines go to stderr, and are waited for.
+// Close waits briefly for the buffered lines to be written. Later lines go to stderr, unbuffered.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,7 +127,7 @@ func (l *Log) Close() {
 	l.stderr.buffer(0)
 }
 
-// InFile reports whether lines go to a file, so that who starts the agent by hand doesn't see them.
+// InFile reports whether lines go to a file, where a user who starts the agent by hand doesn't see them.
 func (l *Log) InFile() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,5 +136,5 @@ func (l *Log) InFile() bool {
 
 type repeated struct{}
 
-// Repeated marks the line that is logged with the context as saying what the last one said.
+// Repeated returns a context that marks a log line as a repeat of the previous one.
 func Repeated(ctx context.Context) context.Context { return context.WithValue(ctx, repeated{}, true) }

@@ -6,11 +6,12 @@ import (
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
-// Secrets are hidden in every line. Whoever reads a configuration teaches them.
+// Secrets returns the scrubber that hides secrets in every line. Code that reads a configuration adds its secrets
+// there.
 func (l *Log) Secrets() *scrub.Scrubber { return &l.secrets }
 
-// withoutSecrets cleans a record. The message is the program's own, and monitoring
-// greps it, so a password that is a common word leaves it alone.
+// withoutSecrets removes secrets from a record. Learned secrets are not searched for in the message: that text is
+// Regent's own, monitoring greps it, and a password may be a common word.
 func (l *Log) withoutSecrets(r slog.Record) slog.Record {
 	clean := slog.NewRecord(r.Time, r.Level, scrub.Words(r.Message), r.PC)
 	r.Attrs(func(a slog.Attr) bool {

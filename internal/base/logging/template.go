@@ -15,13 +15,13 @@ import (
 // DefaultFormat is Patroni's line.
 const DefaultFormat = "%(asctime)s %(levelname)s: %(message)s"
 
-// Field is one of a JSON record.
+// Field is a field of a JSON record.
 type Field struct {
 	// Name is that of Python's attribute, As the key in the record.
 	Name, As string
 }
 
-// factNames are the attributes of Python's records that can be told.
+// factNames returns the supported attributes of Python's log records.
 func factNames() []string {
 	return []string{
 		"asctime", "created", "filename", "funcName", "levelname", "levelno", "lineno", "message", "module", "msecs", "name",
@@ -44,7 +44,7 @@ func factsOf(r slog.Record, at, message string) map[string]any {
 	}
 }
 
-// template is a plain line: texts, each before the fact of the same place, and one more.
+// template is the format of a plain line: literal texts that alternate with placeholders, with a text at each end.
 type template struct {
 	texts []string
 	facts []placeholder
@@ -54,7 +54,7 @@ type placeholder struct{ name, verb string }
 
 var placeholders = regexp.MustCompile(`%(?:%|\((\w*)\)([-#0 +]*\d*(?:\.\d+)?)([a-zA-Z]))`)
 
-var errTemplate = errors.New("a % that begins no %(name)s")
+var errTemplate = errors.New("a % that is not part of a %(name)s")
 
 // parse reads a template in Python's form.
 func parse(format string) (template, error) {
@@ -99,13 +99,13 @@ func (t template) fill(facts map[string]any) []byte {
 	return append(append(b, t.texts[len(t.texts)-1]...), '\n')
 }
 
-// CheckFormat says what is wrong with a template.
+// CheckFormat validates a template.
 func CheckFormat(format string) error {
 	_, err := parse(format)
 	return err
 }
 
-// FieldsOf are those that a template names, for JSON records.
+// FieldsOf returns the fields that a template names, for JSON records.
 func FieldsOf(format string) []Field {
 	var fields []Field
 	for _, found := range placeholders.FindAllStringSubmatch(format, -1) {
@@ -116,7 +116,7 @@ func FieldsOf(format string) []Field {
 	return fields
 }
 
-// CheckField says what is wrong with a field of a JSON record.
+// CheckField validates the name of a field of a JSON record.
 func CheckField(name string) error {
 	if !slices.Contains(factNames(), name) {
 		return fmt.Errorf("%s, which no record has; there are: %s", name, strings.Join(factNames(), ", "))

@@ -1,7 +1,6 @@
-// Package mono is the only reader of the machine's monotonic clock. It reads
-// CLOCK_BOOTTIME, because Go's own monotonic clock stands still while a machine
-// is suspended, and a suspended primary must not wake up believing that it still
-// leads (safety rule S9).
+// Package mono is the only reader of the host's monotonic clock. It reads CLOCK_BOOTTIME, because Go's monotonic clock
+// stops while a host is suspended. A suspended primary must not wake up and assume that its lease is still valid
+// (safety rule S9).
 package mono
 
 import (
@@ -17,7 +16,7 @@ import (
 func Now() events.Instant {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		// The clock exists on every Linux since 2.6.39; without it no lease can be believed.
+		// Every Linux since 2.6.39 has this clock. Without it, no lease deadline can be trusted.
 		panic("read CLOCK_BOOTTIME: " + err.Error())
 	}
 	return events.Instant(ts.Nano())

@@ -20,7 +20,7 @@ func Parse(raw []byte) (pyjson.Value, error) {
 	return respell(v), nil
 }
 
-// respell changes the items of a list or an object in place.
+// respell rewrites the numbers in a value as Python prints them. It changes lists and objects in place.
 func respell(v pyjson.Value) pyjson.Value {
 	for i, item := range v.Items() {
 		v.Items()[i] = respell(item)

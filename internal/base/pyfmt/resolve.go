@@ -2,8 +2,8 @@ package pyfmt
 
 import "regexp"
 
-// plainMeans says whether a plain scalar of YAML 1.1 would be read as something else
-// than a string, so that a string of this form needs quotes.
+// plainMeans reports whether YAML 1.1 would read s, unquoted, as something other than a string. Such a string needs
+// quotes.
 func plainMeans(s string) bool {
 	if s == "" {
 		return true

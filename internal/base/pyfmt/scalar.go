@@ -29,8 +29,8 @@ func isPrintable(r rune) bool {
 	return r >= 0xa0 && r <= 0xd7ff || r >= 0xe000 && r <= 0xfffd || r >= 0x10000
 }
 
-// analyse looks for what gets in the way of a style: characters with a meaning, blanks at
-// the ends or beside line breaks, characters that must be escaped.
+// analyse returns the styles that s allows. Indicator characters, spaces at the ends or next to line breaks, and
+// characters that need escaping each rule some out.
 func analyse(s string) styles {
 	rs := []rune(s)
 	if len(rs) == 0 {
@@ -79,8 +79,7 @@ func indicators(rs []rune) (flow, block bool) {
 	return flow, block
 }
 
-// plain and single write pieces between single blanks, and fold at one that stands
-// beyond the width.
+// plain, like single, writes word by word, and folds the line at the first single space beyond the width.
 func (w *writer) plain(rs []rune, indent int, key bool) {
 	for i := 0; i < len(rs); {
 		end := i + runLength(rs[i:], rs[i] == ' ')
@@ -111,7 +110,7 @@ func (w *writer) single(rs []rune, indent int, key bool) {
 	w.write("'")
 }
 
-// runLength is the length of the blanks, or of what is no blank, at the beginning.
+// runLength returns the length of the leading run of spaces, or of other characters if blank is false.
 func runLength(rs []rune, blank bool) int {
 	for i, r := range rs {
 		if (r == ' ') != blank || isBreak(r) && i > 0 || isBreak(rs[0]) {

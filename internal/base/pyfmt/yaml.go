@@ -32,12 +32,12 @@ func Flow(v pyjson.Value) string {
 	return w.out.String()
 }
 
-// writer counts columns in runes, as the width is meant.
+// writer counts columns in runes, because the width is in characters.
 type writer struct {
 	out    strings.Builder
 	column int
 	flow   bool
-	// ordered: keys stay as they were set.
+	// ordered keeps the keys in insertion order.
 	ordered bool
 }
 

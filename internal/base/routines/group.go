@@ -1,18 +1,17 @@
-// Package routines counts the goroutines of something that can be closed, and lets them pause until it is.
+// Package routines has helpers for the goroutines of a component that can be closed.
 package routines
 
 import "sync"
 
-// Group is a sync.WaitGroup that can be closed to new goroutines before it is waited for,
-// which a WaitGroup alone leaves to its users: adding to it beside Wait is a race. The zero
-// value is ready.
+// Group is a sync.WaitGroup that can be closed to new goroutines. With a plain WaitGroup, adding a goroutine during
+// Wait is a race. The zero value is ready to use.
 type Group struct {
 	mu     sync.Mutex // guards closed, and orders Start before Wait
 	closed bool
 	wg     sync.WaitGroup
 }
 
-// Start runs f in a goroutine, and reports whether it does: not after Close.
+// Start runs f in a goroutine. After Close it does nothing and returns false.
 func (g *Group) Start(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -22,7 +21,7 @@ func (g *Group) Start(f func()) bool {
 	return !g.closed
 }
 
-// Close lets nobody start any more, and doesn't wait.
+// Close prevents new goroutines from starting. It doesn't wait.
 func (g *Group) Close() {
 	g.mu.Lock()
 	g.closed = true

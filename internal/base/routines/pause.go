@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Pause waits, no longer than ctx lasts. It reports whether the whole time passed.
+// Pause waits for d, or until ctx ends. It reports whether the whole time passed.
 func Pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// content is what a field holds. Programs decide by names, positions and states, so only the fields listed here are ever changed.
+// content classifies what a field holds. Only the fields listed in contentOf are ever changed, because clients make
+// decisions from names, positions and states.
 type content int
 
 const (
@@ -34,8 +35,8 @@ func contentOf(field string) content {
 	}
 }
 
-// Answer hides the secrets in the messages of a JSON document, and in the copies of settings that it holds, from which it also learns.
-// All other bytes stay as they are. What is not JSON is cleaned as Text.
+// Answer hides the secrets in the messages of a JSON document, and in the copies of settings in it. It also learns
+// secrets from those settings. All other bytes are unchanged. Input that is not JSON is cleaned with Text.
 func (s *Scrubber) Answer(raw []byte) []byte {
 	if !json.Valid(raw) {
 		return []byte(s.Text(string(raw)))
@@ -88,7 +89,7 @@ func endOfString(raw []byte, quote int) int {
 	return i + 1
 }
 
-// below is the content of a key in a mapping. The key may be a path.
+// below returns the content class of a key in a mapping. The key may be a path.
 func (s *Scrubber) below(mapping content, key string) content {
 	switch {
 	case mapping == secret || mapping == settings && s.isSecret(key):
@@ -143,8 +144,9 @@ func (e *cleanError) Error() string { return e.message }
 // Unwrap returns the error as it was.
 func (e *cleanError) Unwrap() error { return e.cause }
 
-// Messages returns v with the secrets hidden in its messages, which are known by their names in JSON, and in the values of parameters that
-// wait for a restart. Other settings and maps stay. Nothing that v points to is changed.
+// Messages returns v with the secrets hidden in its messages, and in the values of parameters that wait for a restart.
+// Messages are recognized by their JSON field names. Other settings and maps are unchanged. Nothing that v points to is
+// modified.
 func Messages[T any](s *Scrubber, v T) T {
 	if clean, changed := s.walk(reflect.ValueOf(&v).Elem(), false); changed {
 		reflect.ValueOf(&v).Elem().Set(clean)

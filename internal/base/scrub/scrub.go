@@ -21,7 +21,8 @@ const (
 var (
 	secretKey = regexp.MustCompile(`(?i)` + words +
 		`|(?:command|conninfo|^key|^auth|^callbacks|_headers|^pre_promote|^before_stop|^post_init|^post_bootstrap)$`)
-	// assigned and inJSON match what announces a secret, and then the secret. A quoted file name with a colon after it announces none.
+	// assigned and inJSON match a keyword and the secret that follows it. A quoted file name followed by a colon is not a
+	// keyword.
 	assigned = regexp.MustCompile(`(?i)(` + words + `\w*\s*=\s*|--[\w-]*` + words + `\s+)(` + word + `)`)
 	inJSON   = regexp.MustCompile(`(?i)(` + words + `\w*\\?"\s*:\s*)(\\"[^"]*"|"(?:\\.|[^"\\])*"?|\d+)`)
 	login    = regexp.MustCompile(`://[^/\s"]*@`)
@@ -40,23 +41,23 @@ func Names(setting string) bool {
 	return secretName.MatchString(setting) && setting != "password_encryption"
 }
 
-// Words hides the secrets that can be told by what stands before them.
+// Words hides the secrets that can be recognized by the words before them.
 func Words(text string) string { return (*Scrubber)(nil).Text(text) }
 
-// Scrubber remembers the secrets that it has met. The zero value is ready, and it is safe for concurrent use.
-// A nil Scrubber learns nothing, and hides what Words hides.
+// Scrubber remembers the secrets that it has seen. The zero value is ready to use, and it is safe for concurrent use. A
+// nil Scrubber learns nothing, and hides only what Words hides.
 type Scrubber struct {
 	mu      sync.RWMutex
 	learned []string // the oldest first
 	names   []string
-	known   []string // what is looked for, the longest first: one may be a part of another
-	studied string   // the latest settings: a journal repeats them
-	// keys are those that were checked: a journal repeats a few of them a million times.
+	known   []string // the strings to search for, longest first, because one may contain another
+	studied string   // the settings that were studied last; a journal repeats them
+	// keys caches the checked keys, because a journal repeats a few of them a million times.
 	keys sync.Map
 }
 
 const (
-	// everyday are words that logs are full of, and that people take for passwords all the same.
+	// everyday are words that are common in logs, but that people use as passwords anyway.
 	everyday = "postgresql patroni regent replicator replication replicas primary master standby leader rewind password secret " +
 		"cluster database superuser true false none null"
 	// maxLearned bounds the work for each text. Beyond it the oldest secrets are forgotten.
@@ -65,8 +66,8 @@ const (
 	distinct = 8
 )
 
-// Learn adds secrets. Those of under four characters and everyday words are known by their place alone: hiding them everywhere would
-// spell them out.
+// Learn adds secrets. Secrets of under four characters, and everyday words, are hidden only after a keyword. Hiding
+// them everywhere would reveal what they are.
 func (s *Scrubber) Learn(secrets ...string) {
 	if s != nil {
 		s.add(&s.learned,
@@ -74,7 +75,8 @@ func (s *Scrubber) Learn(secrets ...string) {
 	}
 }
 
-// Keep adds names that must stay readable, such as those of members. A secret that is part of one is known by its place alone.
+// Keep adds names that must stay readable, such as those of members. A secret that is part of such a name is hidden
+// only after a keyword.
 func (s *Scrubber) Keep(names ...string) {
 	if s != nil {
 		s.add(&s.names, names)
@@ -138,7 +140,7 @@ func (s *Scrubber) Text(text string) string {
 	return inJSON.ReplaceAllString(text, "${1}"+hidden)
 }
 
-// mayAnnounce spares most texts the regular expressions, which are slow.
+// mayAnnounce is a quick test that lets most texts skip the slow regular expressions.
 func mayAnnounce(text string) bool {
 	if !strings.ContainsAny(text, `="`) && !strings.Contains(text, "--") {
 		return false
@@ -154,7 +156,7 @@ func mayPresent(text string) bool {
 	})
 }
 
-// announced splits a match of assigned. The secret is empty where the name only looks like that of one.
+// announced splits a match of assigned. The secret is empty if the name only resembles the name of a secret.
 func announced(match string) (before, secret string) {
 	parts := assigned.FindStringSubmatch(match)
 	if parts == nil || strings.HasPrefix(parts[1], "--no-") || strings.HasPrefix(parts[1], "password_encryption") {
@@ -185,7 +187,8 @@ func hide(text, secret string) string {
 
 func inWord(c byte) bool { return c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z' }
 
-// Document cleans every string of JSON, which stays JSON, and anything else as Text. It is for people; see Answer for programs.
+// Document cleans every string in a JSON document, and any other input with Text. The result is for people to read. Use
+// Answer for output that clients parse.
 func (s *Scrubber) Document(raw []byte) []byte {
 	var v any
 	in := json.NewDecoder(bytes.NewReader(raw))

@@ -78,7 +78,7 @@ func secretsOf(key string, v any) (out []string) {
 	return out
 }
 
-// within finds the secrets that a line announces, with and without their quotes.
+// within returns the secrets that follow a keyword in a line, with and without their quotes.
 func within(line string) (out []string) {
 	for _, match := range urlPassword.FindAllStringSubmatch(line, -1) {
 		out = append(out, match[1])

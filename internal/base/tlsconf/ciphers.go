@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// suite is a cipher suite of TLS 1.2 under OpenSSL's name, and the words that choose it. Weak ones
-// are chosen by their name only.
+// suite is a TLS 1.2 cipher suite, with its OpenSSL name and the keywords that select it. A weak suite is selected only
+// by its name.
 type suite struct {
 	name  string
 	id    uint16
@@ -17,7 +17,7 @@ type suite struct {
 	weak  bool
 }
 
-// suites are all that the runtime has.
+// suites returns all suites that Go supports.
 func suites() []suite {
 	const (
 		ecdsa = " ALL DEFAULT HIGH ECDHE EECDH kECDHE kEECDH aECDSA ECDSA AES "
@@ -50,12 +50,11 @@ func suites() []suite {
 	}
 }
 
-// ErrNoCipher: a list leaves none that this program has.
-var ErrNoCipher = errors.New("no cipher is left that this program has; one that it has is ECDHE-RSA-AES256-GCM-SHA384")
+// ErrNoCipher means that a list selects no supported cipher.
+var ErrNoCipher = errors.New("no supported cipher is left; a supported one is ECDHE-RSA-AES256-GCM-SHA384")
 
-// Ciphers reads a list in OpenSSL's form, which like there is about TLS 1.2 only: TLS 1.3 has no
-// weak ones to leave out. Missing names the wanted ciphers that this program lacks; clients agree on
-// one of the rest.
+// Ciphers parses a list in OpenSSL's format. As in OpenSSL it applies to TLS 1.2 only, because TLS 1.3 has no weak
+// ciphers. missing names the requested ciphers that are not supported. Clients negotiate one of the others.
 func Ciphers(list string) (ids []uint16, missing []string, err error) {
 	all := suites()
 	chosen, killed := make([]bool, len(all)), make([]bool, len(all))
@@ -95,7 +94,7 @@ func Ciphers(list string) (ids []uint16, missing []string, err error) {
 	return ids, missing, nil
 }
 
-// is reports whether a suite has all the words, which + joins.
+// is reports whether a suite matches all keywords of an element, in which they are joined by "+".
 func (s suite) is(element string, weakToo bool) bool {
 	if element == s.name {
 		return true

@@ -1,12 +1,9 @@
-// Package tlsconf makes the TLS that the members of a cluster speak with each
-// other, from a shared secret alone or from certificate files.
+// Package tlsconf configures TLS between the members of a cluster, from a shared secret or from certificate files.
 //
-// From a secret: the key of a certificate authority is derived from it (HKDF,
-// Ed25519), so every node that knows the secret can issue itself a certificate for
-// its own name and check everybody else's. Nothing is stored or exchanged. The
-// price: whoever knows the secret is a member, under any name. The secret is
-// membership.
+// With a secret, the key of a certificate authority is derived from it (HKDF, Ed25519). Every node that knows the
+// secret can then issue its own certificate and verify the others'. Nothing is stored or exchanged. The consequence is
+// that anyone who knows the secret can join, under any name.
 //
-// The certificates' validity spans centuries and is checked at a fixed time. A
-// database cluster must not fall apart because a clock was wrong when it booted.
+// These certificates are valid for centuries, and are verified at a fixed time. A cluster must not break because a
+// clock was wrong at boot.
 package tlsconf

@@ -45,15 +45,14 @@ func (f Files) certificate() (*tls.Certificate, error) {
 	return &cert, nil
 }
 
-// What goes wrong between two ends, in words for an operator.
+// These errors explain a failed handshake to an operator.
 var (
-	// ErrSecretDiffers: the peer's certificate wasn't derived from our secret, or
-	// the peer says so of ours.
+	// ErrSecretDiffers means that the two ends' certificates were derived from different secrets.
 	ErrSecretDiffers = errors.New("the cluster secret differs")
-	// ErrUntrusted: the peer's certificate isn't one of our authority's.
+	// ErrUntrusted means that the configured authority did not issue the peer's certificate.
 	ErrUntrusted = errors.New("the peer's certificate isn't from the configured authority")
-	// ErrRefused: the peer says that of our certificate, which is from files.
+	// ErrRefused means that the peer rejected this node's certificate, which is from files.
 	ErrRefused = errors.New("the peer refused our certificate: it isn't from the peer's authority, or has expired")
-	// ErrPlain: this end speaks TLS and the peer doesn't.
+	// ErrPlain means that this end speaks TLS and the peer doesn't.
 	ErrPlain = errors.New("the peer speaks plain text, this node TLS: give both the same cluster secret")
 )

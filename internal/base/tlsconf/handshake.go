@@ -38,7 +38,7 @@ func Explain(err error, cfg *tls.Config) error {
 	if header := (tls.RecordHeaderError{}); errors.As(err, &header) {
 		return fmt.Errorf("%w: %w", ErrPlain, err)
 	}
-	// The package gives alerts of the peer no type outside of QUIC.
+	// crypto/tls has no exported type for a peer's alert, except with QUIC.
 	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "remote error" &&
 		strings.Contains(op.Err.Error(), "bad certificate") {
 		if cfg != nil && cfg.GetCertificate != nil { // FromFiles

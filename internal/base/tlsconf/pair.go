@@ -12,7 +12,7 @@ import (
 
 var (
 	errEncrypted = errors.New("the key is encrypted, and no password is given")
-	errPassword  = errors.New("the password doesn't open the key")
+	errPassword  = errors.New("the password doesn't decrypt the key")
 )
 
 // Pair reads a certificate and its key, which may be in the same file: then key is empty. The
@@ -41,7 +41,7 @@ func Pair(cert, key, password string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// opened returns the key in the clear; what isn't encrypted stays as it is.
+// opened returns the decrypted key. An unencrypted key is returned unchanged.
 func opened(content []byte, password string) ([]byte, error) {
 	for rest := content; ; {
 		var block *pem.Block
@@ -78,7 +78,7 @@ func opened(content []byte, password string) ([]byte, error) {
 	}
 }
 
-// Authorities reads the certificates that others' are checked against.
+// Authorities reads the CA certificates from a file.
 func Authorities(file string) (*x509.CertPool, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {

@@ -47,7 +47,7 @@ func TestAnEncryptedKeyOpensWithItsPassword(t *testing.T) {
 		if _, err := tlsconf.Pair(f.Cert, path, "geheim"); err != nil {
 			t.Errorf("%s: %v", form, err)
 		}
-		for password, want := range map[string]string{"": "no password is given", "falsch": "the password doesn't open the key"} {
+		for password, want := range map[string]string{"": "no password is given", "falsch": "the password doesn't decrypt the key"} {
 			if _, err := tlsconf.Pair(f.Cert, path,
 				password); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
 				t.Errorf("%s with password %q: %v, want %q", form, password, err, want)

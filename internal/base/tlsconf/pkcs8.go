@@ -14,7 +14,7 @@ import (
 	"github.com/youmark/pkcs8"
 )
 
-// pbkdf2Params takes the place of the library's PBKDF2, which knows neither SHA-384 nor SHA-512, nor a stated key length.
+// pbkdf2Params replaces the library's PBKDF2, which doesn't support SHA-384, SHA-512 or an explicit key length.
 type pbkdf2Params struct {
 	Salt       []byte
 	Iterations int
@@ -22,7 +22,7 @@ type pbkdf2Params struct {
 	PRF        pkix.AlgorithmIdentifier `asn1:"optional"`
 }
 
-// maxIterations keeps a damaged file from keeping a connection waiting.
+// maxIterations keeps a damaged key file from blocking a connection for long.
 const maxIterations = 10_000_000
 
 // DeriveKey implements pkcs8.KDFParameters.

@@ -14,13 +14,12 @@ import (
 	"time"
 )
 
-// FromSecret returns the configuration of a node for both ends of a connection:
-// mutual TLS 1.3 among everyone who knows the secret. Host names are not checked,
-// the peer's node name is in its certificate (see Peer).
+// FromSecret returns a node's configuration for both ends of a connection: mutual TLS 1.3 among all nodes that know the
+// secret. Host names are not checked. The peer's node name is in its certificate (see Peer).
 //
-// Peers that know one of the accepted secrets instead are let in as well. That is how a
-// secret is changed without a moment in which nodes refuse each other: first every node
-// accepts the new one, then every node uses it and accepts the old one, then nobody does.
+// Peers that know one of the accepted secrets are admitted too. That allows changing the secret without nodes refusing
+// each other. First every node accepts the new secret. Then every node uses it and accepts the old one. Finally the old
+// one is removed.
 func FromSecret(secret, node string, accepted ...string) (*tls.Config, error) {
 	if secret == "" || node == "" {
 		return nil, errors.New("tls from the cluster secret: the secret and the node's name must not be empty")
@@ -61,8 +60,8 @@ func base() *tls.Config {
 	}
 }
 
-// The certificates' validity, and the time at which it is checked. Fixed, so that
-// no wall clock decides who may join.
+// These are the certificates' validity and the time at which it is checked. They are fixed, so that no wall clock
+// decides which nodes may join.
 var (
 	validFrom  = time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)
 	validAt    = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -121,7 +120,7 @@ func issue(node string, caKey ed25519.PrivateKey, ca *x509.Certificate) (tls.Cer
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, nil
 }
 
-// verify checks the peer's chain; anything wrong with it is mismatch.
+// verify checks the peer's chain. Any error wraps mismatch.
 func verify(state tls.ConnectionState, roots *x509.CertPool, at time.Time, mismatch error) error {
 	if len(state.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: the peer showed no certificate", mismatch)

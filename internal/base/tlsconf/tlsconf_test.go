@@ -182,7 +182,7 @@ func TestFilesOfAnotherAuthorityAreUntrusted(t *testing.T) {
 	}
 }
 
-// A secret changes in three steps, and at each of them nodes before and after it meet.
+// A secret is changed in three steps. At each step, nodes that have made it and nodes that haven't can connect.
 func TestASecretIsChangedWithoutAMomentOfRefusal(t *testing.T) {
 	node := func(secret string, accepted ...string) *tls.Config {
 		t.Helper()

@@ -27,9 +27,9 @@ func New(c config.Ctl) (*http.Client, error) {
 			TLSClientConfig:     secure,
 			DialContext:         (&net.Dialer{Timeout: ConnectTimeout}).DialContext,
 			TLSHandshakeTimeout: ConnectTimeout,
-			DisableKeepAlives:   true, // only a new connection tells whether a request has left
+			DisableKeepAlives:   true, // only a new connection shows whether a request was sent
 		},
-		// A member doesn't redirect; whoever answers with one isn't a member.
+		// A member doesn't redirect; a server that does is not a member.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }

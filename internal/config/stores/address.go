@@ -19,13 +19,13 @@ type Address struct {
 	Config *config.Config
 	// Addrs are the nodes of the embedded store, host:port, or the servers of another one.
 	Addrs []string
-	// Cluster is the base path of its keys; empty when it isn't known, and any will do.
+	// Cluster is the base path of the cluster's keys. If it is empty, any cluster is accepted.
 	Cluster string
 	// Secret of the cluster; unset: plain text.
 	Secret config.Secret
 	// Accept is a second secret that nodes may use, while it is being changed.
 	Accept config.Secret
-	// Files of certificates take the secret's place where there are any.
+	// Files, if set, are certificates that replace the secret.
 	Files tlsconf.Files
 }
 
@@ -70,8 +70,7 @@ func notBuiltIn(store, where string) error {
 		store, where, strings.Join(Names(), ", "))
 }
 
-// outside completes the address of a store that isn't in the agents. It serves many
-// clusters, so one has to be named.
+// outside completes the address of an external store. Such a store serves many clusters, so the cluster must be named.
 func (at Address) outside(c *config.Config) (Address, error) {
 	if at.Cluster == "" && c.Scope != "" {
 		at.Cluster = dcs.BasePath(c.Namespace, c.Scope)

@@ -17,7 +17,7 @@ const (
 	ProbeTimeout = 3 * time.Second
 )
 
-// A Connector connects to a store as a client. Programs use Connect; tests put in a store in memory.
+// A Connector connects to a store as a client. Commands use Connect, and tests substitute a store in memory.
 type Connector func(ctx context.Context, at Address) (dcs.Store, error)
 
 // Connect connects to a store without becoming one of its nodes. The caller closes it.

@@ -1,4 +1,4 @@
-// Package stores makes the store that a configuration names: the one place that knows all
-// backends. The agent takes part in its cluster's embedded store, and is a client of the
-// others; operators' commands are clients of any.
+// Package stores opens the store that a configuration names. It is the only package that knows all backends. The agent
+// is a node of its cluster's embedded store, and a client of the other stores. The operator's commands are clients of
+// all of them.
 package stores

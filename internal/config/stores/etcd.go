@@ -33,9 +33,8 @@ func etcdConfig(ctx context.Context, e config.Etcd3, prefix string, log *slog.Lo
 
 type srvLookup func(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 
-// lookupSRV finds the servers that a domain's records name. Patroni's order: records for
-// clients first, and TLS before plain text. The records of peers, which it would ask for the
-// addresses of clients, are not used.
+// lookupSRV finds the servers in a domain's SRV records. It uses Patroni's order: client records first, and TLS before
+// plain text. Unlike Patroni, it doesn't use the peer records.
 func lookupSRV(ctx context.Context, lookup srvLookup, domain, suffix string) ([]string, error) {
 	var failures []error
 	for _, r := range []struct{ service, scheme string }{

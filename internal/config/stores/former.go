@@ -16,13 +16,13 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// Former is what a cluster takes along from a store that isn't built in.
+// Former is the data that a cluster imports from a store that isn't built in.
 type Former struct {
 	// SystemID is empty where the source doesn't know it.
 	SystemID events.SystemID
 	// Config is a JSON mapping, History a JSON list or empty.
 	Config, History json.RawMessage
-	// Leader holds the lock there, or nobody does.
+	// Leader holds the leader lock there. It may be empty.
 	Leader events.NodeName
 }
 
@@ -65,7 +65,7 @@ func readEtcd2(ctx context.Context, client *http.Client, e config.Etcd3, server,
 	if err != nil {
 		return fail(err)
 	}
-	// A quorum vouches for what is read, where the server's own copy might be old.
+	// Read with a quorum, because the server's own copy may be stale.
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target+"?recursive=true&quorum=true", nil)
 	if err != nil {
 		return fail(err)

@@ -67,7 +67,7 @@ func TestEtcdsOldAPIIsRead(t *testing.T) {
 		!strings.Contains(err.Error(), "there is no such cluster") {
 		t.Errorf("a cluster that isn't there: %v", err)
 	}
-	patroni := func(w http.ResponseWriter, _ *http.Request) { // what it doesn't know is a health check to it
+	patroni := func(w http.ResponseWriter, _ *http.Request) { // Patroni treats an unknown path as a health check
 		w.WriteHeader(http.StatusServiceUnavailable)
 		if _, err := w.Write([]byte(`{"state": "running", "role": "replica", "patroni": {"version": "3.0.2"}}`)); err != nil {
 			t.Error(err)

@@ -19,9 +19,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// Agents make a cluster on Consul: Patroni's keys, one session each, half of the ttl, and
-// commands and switchovers as on any store. They know Consul by an agent in client mode, whose
-// restart costs nothing; an operator who ends the primary's session makes another one.
+// Agents form a cluster on Consul, with Patroni's keys and one session each of half the ttl. Commands and switchovers
+// work as on any store. The agents reach Consul through an agent in client mode, whose restart causes no outage.
+// Destroying the primary's session causes a failover.
 func TestAgentsOnConsul(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute: real clusters are left out of -short")
@@ -114,8 +114,8 @@ func (w *trial) restartConsul(client *api.Client, agent *consultest.Server, prim
 	w.Logf("Consul's agent was restarted: the longest time without an acknowledged row was %v", w.gapSince(from))
 }
 
-// endSession destroys the session on which the leader key hangs. The others see that the holder wrote a
-// moment ago, and leave the key to whoever has all that it acknowledged.
+// endSession destroys the session that holds the leader key. The others see that the leader wrote a moment ago, and
+// leave the key to a member that has all acknowledged commits.
 func (w *trial) endSession(client *api.Client, primary *sandbox.Node) {
 	w.Helper()
 	w.writes()
@@ -163,7 +163,7 @@ func (w *trial) writes() {
 	}
 }
 
-// oneSessionEach: the leader key and its holder's member key are held by one session.
+// oneSessionEach checks that one session holds both the leader key and the leader's member key.
 func oneSessionEach(t *testing.T, client *api.Client, primary *sandbox.Node) {
 	t.Helper()
 	pairs, _, err := client.KV().List("service/demo/", &api.QueryOptions{RequireConsistent: true})

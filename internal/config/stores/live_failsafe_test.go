@@ -17,10 +17,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// The store is away for several ttl, and failsafe mode is on: the primary accepts every write,
-// because all members vouch for it, and leads on when the store is back, whose leases have ended.
-// Without one of them it is stopped before its deadline, and without the mode as well. Nobody ever
-// sees two primaries.
+// The store is down for several ttl in failsafe mode. The primary accepts every write, because all members confirm it.
+// It stays the leader when the store is back, although the leases have expired. If one member is missing, or the mode
+// is off, it is stopped before its deadline. There are never two primaries.
 func TestFailsafeModeOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
@@ -38,8 +37,8 @@ func TestFailsafeModeOnEtcd(t *testing.T) {
 	w.play()
 }
 
-// The same on the embedded store, most of whose voters stand still. They are witnesses: a
-// member whose agent is gone can't vouch for anybody.
+// The same on the embedded store, with most voters frozen. They are witnesses, because a member whose agent is gone
+// can't answer failsafe requests.
 func TestFailsafeModeWithoutTheMajorityOfTheEmbeddedStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
@@ -61,7 +60,7 @@ func TestFailsafeModeWithoutTheMajorityOfTheEmbeddedStore(t *testing.T) {
 	w.play()
 }
 
-// failsafeTrial is a cluster in failsafe mode, whose store can be silenced.
+// failsafeTrial is a cluster in failsafe mode, whose store can be made unreachable.
 type failsafeTrial struct {
 	*trial
 	silence, speak func() error
@@ -79,7 +78,7 @@ func (w *failsafeTrial) play() {
 	w.Logf("%.1f s: a primary, and all others stream", time.Since(w.began).Seconds())
 	w.mode(primary, true)
 	w.underLoad(func() {
-		w.goesOn(primary)
+		w.keepsWriting(primary)
 		w.stopsWithoutAMember(w.settled())
 		w.mode(w.settled(), false)
 		w.stopsWithoutTheMode(w.settled())
@@ -147,9 +146,9 @@ func (w *failsafeTrial) do(f func() error) {
 	}
 }
 
-// goesOn: three ttl without the store cost no write, although a replica's agent is killed and
-// started again meanwhile.
-func (w *failsafeTrial) goesOn(primary *sandbox.Node) {
+// keepsWriting checks that three ttl without the store cost no write, even though a replica's agent is killed and
+// restarted meanwhile.
+func (w *failsafeTrial) keepsWriting(primary *sandbox.Node) {
 	w.Helper()
 	if err := w.writer.Await(w.ctx, 1, 0); err != nil {
 		w.Fatal(err)
@@ -160,7 +159,7 @@ func (w *failsafeTrial) goesOn(primary *sandbox.Node) {
 		w.until("failsafe mode at work in "+n.Name(), func() bool { return w.active(n) })
 	}
 	w.Logf("%.1f s after the store fell silent, all members say that failsafe mode is at work", time.Since(from).Seconds())
-	// An agent that starts without the store vouches all the same: its journal knows of the mode.
+	// An agent that starts without the store still answers failsafe requests, because its journal remembers the mode.
 	if err := w.another(primary).KillAgent(); err != nil {
 		w.Fatal(err)
 	}
@@ -173,7 +172,7 @@ func (w *failsafeTrial) goesOn(primary *sandbox.Node) {
 	if now := w.settled(); now != primary {
 		w.Errorf("the leadership went from %s to %s", primary.Name(), now.Name())
 	}
-	// A demotion and its end take far longer than any write on a busy machine.
+	// A demotion and the recovery from it would take far longer than any write on a busy host.
 	if gap := w.gapSince(from); gap > w.cluster.TTL()/2 {
 		w.Errorf("for %v no write was acknowledged", gap)
 	} else {
@@ -181,7 +180,7 @@ func (w *failsafeTrial) goesOn(primary *sandbox.Node) {
 	}
 }
 
-// leadsByTheStore: the status line is that of a holder whose lease is confirmed.
+// leadsByTheStore reports whether the status line is that of a leader with a confirmed lease.
 func (w *failsafeTrial) leadsByTheStore(n *sandbox.Node) bool {
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, n.RESTURL()+"/patroni", nil)
 	if err != nil {
@@ -208,7 +207,7 @@ func (w *failsafeTrial) another(primary *sandbox.Node) *sandbox.Node {
 	return w.cluster.Nodes()[1]
 }
 
-// stopsWithoutAMember: one that vouched is gone, so the promises end.
+// stopsWithoutAMember checks that the primary stops when one member is gone, because its promise expires.
 func (w *failsafeTrial) stopsWithoutAMember(primary *sandbox.Node) {
 	w.Helper()
 	other := w.another(primary)
@@ -229,13 +228,13 @@ func (w *failsafeTrial) stopsWithoutAMember(primary *sandbox.Node) {
 func (w *failsafeTrial) stopsWithoutTheMode(primary *sandbox.Node) {
 	w.Helper()
 	w.do(w.silence)
-	// A renewal is at most a quarter of the belief old, and a tenth of the ttl is for the stop.
+	// The last renewal is at most a quarter of the local lease old, and a tenth of the ttl is reserved for the stop.
 	w.stops(primary, "the store fell silent, with failsafe mode off", w.cluster.TTL()/2)
 	w.do(w.speak)
 	w.settled()
 }
 
-// stops: the primary's server is stopped within a ttl, and not before its lease can have ended.
+// stops checks that the primary's server is stopped within a ttl, but not before its lease can have ended.
 func (w *failsafeTrial) stops(primary *sandbox.Node, since string, least time.Duration) {
 	w.Helper()
 	from := time.Now()

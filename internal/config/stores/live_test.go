@@ -35,8 +35,8 @@ type trial struct {
 	watcher *workload.Watcher
 }
 
-// Agents make a cluster on etcd; it survives the death of etcd's leader and the silence of
-// another server without a demotion, switches over, and fails over when the primary's host goes. Nobody ever sees two primaries.
+// Agents form a cluster on etcd. It survives the death of etcd's leader and the freezing of another server without a
+// demotion. It switches over, and fails over when the primary's host dies. There are never two primaries.
 func TestAgentsOnEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
@@ -46,7 +46,7 @@ func TestAgentsOnEtcd(t *testing.T) {
 	etcd := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
 	w := powerOn(t, ctx, sandbox.Options{
 		Store: fmt.Sprintf("etcd3:\n  hosts: ['%s']\n", strings.Join(etcd.URLs(), "', '")),
-		// Within the two thirds of it that a primary has without a renewal a busy etcd elects a leader.
+		// A primary lasts two thirds of this without a renewal, which is enough for a busy etcd to elect a leader.
 		TTL: 6 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second,
 	})
 	w.etcd = etcd
@@ -89,8 +89,8 @@ func powerOn(t *testing.T, ctx context.Context, o sandbox.Options) *trial {
 	return w
 }
 
-// oneLeaseEach: in etcd there are Patroni's keys, and the leader key hangs on the lease of its
-// holder's member key.
+// oneLeaseEach checks that etcd has Patroni's keys, and that the leader key has the same lease as the leader's member
+// key.
 func (w *trial) oneLeaseEach(primary *sandbox.Node) {
 	w.Helper()
 	leases, leader := map[string]int64{}, int64(0)
@@ -115,7 +115,7 @@ func (w *trial) oneLeaseEach(primary *sandbox.Node) {
 	if err != nil {
 		w.Fatal(err)
 	}
-	// An agent to whom a lease was granted too late has got another one; the first ends by itself.
+	// An agent whose first lease was granted too late has requested another. The first expires by itself.
 	w.until("there is one lease for each of three agents", func() bool {
 		n := 0
 		err := w.etcd.Use(w.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -147,7 +147,7 @@ func (w *trial) commands(primary *sandbox.Node) {
 	}
 }
 
-// underLoad plays with a writer and a watcher of roles beside it, and judges what they saw.
+// underLoad runs play alongside a writer and a watcher of roles, and checks what they saw.
 func (w *trial) underLoad(play func()) {
 	w.writer = workload.NewWriter(workload.WriterConfig{DSN: w.cluster.DSN(), Nodes: w.cluster.PortNames(), Origin: w.began})
 	w.watcher = workload.NewWatcher(w.began, w.cluster.Targets())
@@ -173,7 +173,7 @@ func (w *trial) underLoad(play func()) {
 	}
 }
 
-// kept: no row that was acknowledged under the load is lost.
+// kept checks that no row that was acknowledged under the load is lost.
 func (w *trial) kept() {
 	w.Helper()
 	rows, err := workload.Rows(w.ctx, w.cluster.DSN(), workload.Table)
@@ -201,9 +201,8 @@ func (w *trial) settled() *sandbox.Node {
 	return primary
 }
 
-// loseEtcdServers kills etcd's leader, and freezes a server that doesn't lead: the primary
-// stays. A frozen leader is another matter: thawed, it may revoke everybody's lease, see
-// docs/guarantees.md.
+// loseEtcdServers kills etcd's leader and freezes a follower, and checks that the primary stays. It doesn't freeze the
+// leader, which may revoke all leases when it is thawed; see docs/guarantees.md.
 func (w *trial) loseEtcdServers(primary *sandbox.Node) {
 	w.Helper()
 	for _, how := range []string{"killed", "frozen"} {
@@ -237,7 +236,7 @@ func (w *trial) loseEtcdServers(primary *sandbox.Node) {
 	}
 }
 
-// wait lets time pass: leases are about nothing else.
+// wait lets real time pass, because lease expiry depends on nothing else.
 func (w *trial) wait(d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -20,8 +20,8 @@ func Names() []string { return []string{"consul", "etcd3", "raft"} }
 // Support tells config.Validate what this build has.
 func Support() config.Support { return config.Support{Stores: Names()} }
 
-// Open opens the store of an agent. The embedded one becomes part of its cluster; others
-// may be down meanwhile, and are waited for by their calls.
+// Open opens the store of an agent. The embedded store joins its Raft cluster. An external store may be down at this
+// time; later calls wait for it.
 func Open(ctx context.Context, c *config.Config, log *slog.Logger) (dcs.Store, error) {
 	switch c.Store {
 	case "raft":
@@ -35,8 +35,7 @@ func Open(ctx context.Context, c *config.Config, log *slog.Logger) (dcs.Store, e
 	}
 }
 
-// Dial opens a store that is no part of this program, as a client of the keys below a base
-// path (see dcs.BasePath). A nil log is silent.
+// Dial opens an external store, as a client of the keys under a base path (see dcs.BasePath). log may be nil.
 func Dial(ctx context.Context, c *config.Config, base string, log *slog.Logger) (dcs.Store, error) {
 	switch c.Store {
 	case "etcd3":
@@ -87,7 +86,7 @@ func RaftSecurity(r config.Raft) embedded.Security {
 	}
 }
 
-// Reload lets an open store use what a reloaded configuration may change: secrets.
+// Reload gives an open store the secrets of a reloaded configuration. Nothing else can change.
 func Reload(store dcs.Store, next *config.Config) error {
 	switch s := store.(type) {
 	case *embedded.Store:

@@ -165,7 +165,7 @@ func TestSRVRecords(t *testing.T) {
 	}
 }
 
-// A reload takes secrets; anything else that it changes about the store is told apart.
+// A reload may change the secrets. Any other change makes it a different store.
 func TestSameStore(t *testing.T) {
 	base := load(t, "hosts: 'a:1,b:2'", "username: u", "password: p")
 	for line, same := range map[string]bool{"password: q": true, "username: v": true, "hosts: [a:1]": false, "protocol: https": false} {

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// Describe names a store in public words, the same on every member.
+// Describe returns a description of the store that has no secrets, and is the same on every member.
 func Describe(c *config.Config) string {
 	where := ""
 	switch c.Store {
@@ -49,8 +49,8 @@ func voters(c *config.Config) []string {
 	return slices.Compact(out)
 }
 
-// Digest tells whether two members mean the same store with the same secrets, without
-// telling any: it is keyed by something that is used once.
+// Digest lets two members check that they have the same store and secrets without revealing them. key must be used only
+// once.
 func Digest(c *config.Config, key string) string {
 	h := hmac.New(sha256.New, []byte(key))
 	fmt.Fprintf(h, "%q %q %q ", Describe(c), c.Namespace, c.Scope)
@@ -65,22 +65,22 @@ func Digest(c *config.Config, key string) string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// Moved is what a member remembers of the last move between stores: its file names the
-// store that was left until somebody changes it.
+// Moved is a member's record of the last DCS migration. It is needed because the member's file names the old store
+// until an operator changes it.
 type Moved struct {
-	// Epoch of the move, as read in the store that was left.
+	// Epoch identifies the migration, as read in the old store.
 	Epoch string `json:"epoch"`
-	// From and To are the file's own section, and its target, as they were then.
+	// From and To describe the file's own store and its target at that time.
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Base is what the stores that were left had reached: the keeper has seen their revisions.
+	// Base is the revision that the old stores had reached. The keeper has seen their revisions.
 	Base events.Revision `json:"base"`
 }
 
-// movedFile is where it is remembered, in regent.run_dir.
+// movedFile is the record's file in regent.run_dir.
 const movedFile = "store.json"
 
-// ReadMoved reads what is remembered; the zero value: nothing.
+// ReadMoved reads the record. It returns the zero value if there is none.
 func ReadMoved(runDir string) (Moved, error) {
 	b, err := os.ReadFile(filepath.Join(runDir, movedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -96,7 +96,7 @@ func ReadMoved(runDir string) (Moved, error) {
 	return m, nil
 }
 
-// Write remembers it.
+// Write saves the record.
 func (m Moved) Write(runDir string) error {
 	b, err := json.Marshal(m)
 	if err != nil {
@@ -108,8 +108,8 @@ func (m Moved) Write(runDir string) error {
 	return nil
 }
 
-// InForce is the configuration with the store that decides, as far as this member
-// remembers: the file's own, unless the cluster was moved away from that one.
+// InForce returns the configuration with the active store. That is the file's own store, unless the record says that
+// the cluster has migrated away from it.
 func (m Moved) InForce(file *config.Config) (*config.Config, error) {
 	if m.Epoch == "" || Describe(file) != m.From {
 		return file, nil

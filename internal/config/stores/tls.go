@@ -10,11 +10,11 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
-// clientFiles are what a client of a store may have to show and to check. All are optional.
+// clientFiles are the TLS files of a store's client. All are optional.
 type clientFiles struct {
 	// ca is the servers' authority; empty: the system's.
 	ca string
-	// cert is our own; its key is in the same file if key is empty.
+	// cert is the client certificate. Its key is in the same file if key is empty.
 	cert, key string
 	// password of an encrypted key.
 	password string
@@ -44,8 +44,8 @@ func clientTLS(f clientFiles) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// valid is the certificate, unless it has ended. The server would say so too, in a word that
-// gets lost more often than not, because it hangs up at the same time.
+// valid returns the certificate, or an error if it has expired. The server would reject it too, but its alert is
+// usually lost, because it closes the connection at the same time.
 func (f clientFiles) valid(now time.Time) (*tls.Certificate, error) {
 	pair, err := f.certificate()
 	if err == nil && pair.Leaf != nil && now.After(pair.Leaf.NotAfter) {

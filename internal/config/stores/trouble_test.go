@@ -16,9 +16,9 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// What a user has to change when the store can't be used is said, on etcd and on Consul: a wrong
-// address, a wrong port, TLS where there is none, and servers without a majority. Passwords,
-// tokens and certificates have tests of their own (TestEtcdOverTLS, and those of the two stores).
+// The errors of etcd and Consul say what to change: for a wrong address, a wrong port, TLS to a plain port, and servers
+// without a majority. Passwords, tokens and certificates have their own tests (TestEtcdOverTLS, and those of the two
+// stores).
 func TestTroubleSaysWhatToDo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts servers of etcd and Consul")
@@ -106,7 +106,7 @@ func troubled(t *testing.T, section string, says ...string) {
 	}
 }
 
-// lacking is what is wrong with an error, as a line; empty: it is as it should be.
+// lacking says what is wrong with an error, or returns "" if it is as expected.
 func lacking(err error, says []string) string {
 	if err == nil {
 		return "\nit succeeded"

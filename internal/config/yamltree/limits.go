@@ -15,7 +15,7 @@ const (
 	maxExpanded = 2 * MaxBytes
 	// maxDigits is the length from which a word is text: converting a number takes quadratic time. Python has the same limit.
 	maxDigits = 4300
-	// maxDiagnosed is the size up to which a broken file is read many times over, for a better message.
+	// maxDiagnosed is the size up to which a broken file is parsed repeatedly, to give a better message.
 	maxDiagnosed = 64 << 10
 )
 

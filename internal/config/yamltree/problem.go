@@ -15,11 +15,11 @@ type ProblemKind uint8
 
 // The kinds of problems.
 const (
-	// Unreadable: the text gives no tree.
+	// Unreadable means that the text can't be parsed.
 	Unreadable ProblemKind = iota
-	// OddWord: an unquoted word has characters that its author probably did not mean.
+	// OddWord means that an unquoted word has characters that its author probably did not intend.
 	OddWord
-	// DuplicateKey: a mapping has a key twice, and the last value counts.
+	// DuplicateKey means that a mapping has a key twice. The last value counts.
 	DuplicateKey
 )
 

@@ -10,10 +10,9 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// The plain scalars of YAML 1.1 as PyYAML's safe loader reads them, which is how every
-// patroni.yml in the world was read when its author tested it. PyYAML is stricter than
-// the YAML 1.1 text in places (`y` and `n` are strings, an exponent needs a dot and a
-// sign) and those places are kept.
+// These match the plain scalars of YAML 1.1 as PyYAML's safe loader reads them, because every existing patroni.yml was
+// tested with that. Where PyYAML is stricter than YAML 1.1, so are these: `y` and `n` are strings, and an exponent
+// needs a dot and a sign.
 var (
 	reInt = regexp.MustCompile(`^(?:[-+]?0b[0-1_]+|[-+]?0[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)` +
 		`|[-+]?0x[0-9a-fA-F_]+|[-+]?[1-9][0-9_]*(?::[0-5]?[0-9])+)$`)

@@ -51,12 +51,11 @@ func encodingProblem(source string, text []byte) (Problem, bool) {
 		"save the file as UTF-8; if it is in Latin-1: `iconv -f LATIN1 -t UTF-8 FILE`"), true
 }
 
-// locate finds the line where reading fails for good: the text up to the line before
-// can be read, and no longer beginning can. The column is that of the line's first
-// character.
+// locate finds the line with the error: the text up to the previous line can be parsed, and no longer prefix can. The
+// column is that of the line's first character.
 //
-// A beginning also fails while a quote or bracket is open, so a binary search may stop
-// at one that is closed some lines on; then it starts over behind that.
+// A prefix also fails while a quote or bracket is open. The binary search may therefore stop at one that is closed a
+// few lines later, and then restarts after it.
 func locate(text []byte) (line, column int) {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	ends := make([]int, len(lines)+1) // ends[n] is the length of the first n lines

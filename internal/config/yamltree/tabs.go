@@ -32,8 +32,8 @@ func (s Schema) tabProblem(source string, text []byte) (Problem, bool) {
 	return unreadableAt(Pos{source, first, column}, message, s.tabHint(text)), true
 }
 
-// tabHint finds the width of a tab with which the file can be read, and with which most of its keys
-// stand where they belong: lines that are indented with blanks fit to one width only.
+// tabHint finds the tab width with which the file can be parsed and most keys are in the right section. Lines that are
+// indented with spaces fit only one width.
 func (s Schema) tabHint(text []byte) string {
 	best, fewest := 0, 0
 	for _, width := range []int{2, 4, 8, 3} {

@@ -36,8 +36,8 @@ func PlainText(text []byte) []byte {
 	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 }
 
-// likeBlank reports the characters that look like a blank, or like nothing, and are letters to YAML. They
-// come with text that is copied from web pages and word processors.
+// likeBlank reports whether a character looks like a space, or is invisible, but is a letter to YAML. Such characters
+// come from web pages and word processors.
 func likeBlank(r rune) bool {
 	return r != ' ' && unicode.Is(unicode.Zs, r) || r == '\u200b' || r == '\u2060' || r == '\ufeff'
 }
@@ -71,11 +71,11 @@ func strayBlank(source string, text []byte) (Problem, bool) {
 	return Problem{}, false
 }
 
-// fenceProblem finds the marks that a page in Markdown has around a file's text.
+// fenceProblem finds a Markdown code fence that was copied with the text.
 func fenceProblem(source string, text []byte) (Problem, bool) {
 	for i, line := range strings.Split(string(text), "\n") {
 		if mark := strings.TrimSpace(line); strings.HasPrefix(mark, "```") || strings.HasPrefix(mark, "~~~") {
-			return unreadableAt(Pos{source, i + 1, 1}, "a mark of the page that the text was copied from",
+			return unreadableAt(Pos{source, i + 1, 1}, "a code fence from the page that the text was copied from",
 				"remove the lines that begin with "+mark[:3]), true
 		}
 	}
@@ -88,20 +88,20 @@ var (
 	dashWithout  = regexp.MustCompile(`^ *-[A-Za-z'"{]`)
 )
 
-// templateProblem finds a place that a template was to fill in. A mapping as a key, which is the same to YAML, is
-// nothing that a configuration has.
+// templateProblem finds an unexpanded template placeholder. YAML reads it as a mapping used as a key, which no
+// configuration has.
 func templateProblem(source string, text []byte) (Problem, bool) {
 	for i, line := range strings.Split(string(text), "\n") {
 		if at := templateMark.FindStringSubmatchIndex(line); at != nil {
-			return unreadableAt(Pos{source, i + 1, utf8.RuneCountInString(line[:at[2]]) + 1}, "a place that a template was to fill in",
-				"give the file that your tool made of the template"), true
+			return unreadableAt(Pos{source, i + 1, utf8.RuneCountInString(line[:at[2]]) + 1}, "an unexpanded template placeholder",
+				"use the file that your tool generated from the template"), true
 		}
 	}
 	return Problem{}, false
 }
 
-// missingBlank finds a key or a list's dash with its value right behind it, in the lines that lead to where reading
-// failed: YAML takes them all for one text.
+// missingBlank finds a colon or a list's dash without a space after it, in the lines before the parse error. YAML reads
+// such lines as one scalar.
 func (s Schema) missingBlank(source string, text []byte, failed int) (Problem, bool) {
 	lines := strings.Split(string(text), "\n")
 	found := Problem{}
@@ -121,7 +121,7 @@ func (s Schema) missingBlank(source string, text []byte, failed int) (Problem, b
 	return found, found.Message != ""
 }
 
-// oddText says what in an unquoted word is surely not meant to belong to it.
+// oddText reports characters in an unquoted word that are certainly unintended.
 func oddText(s string) (message, hint string) {
 	if i := strings.IndexFunc(s, likeBlank); i >= 0 {
 		r, _ := utf8.DecodeRuneInString(s[i:])

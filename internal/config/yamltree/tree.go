@@ -57,9 +57,8 @@ type Pos struct {
 	Line, Column int
 }
 
-// Node is one value with its position. Mappings keep the order they were written in,
-// because the first contents of /config do. Trees are shared
-// freely and never changed after they were built; whoever merges copies first.
+// Node is one value with its position. Mappings keep their order, because the initial content of /config must. Trees
+// are shared, and are never modified after they were built. Code that merges trees copies them first.
 type Node struct {
 	Kind Kind
 	Pos  Pos
@@ -79,11 +78,11 @@ type Entry struct {
 	Key   string
 	Pos   Pos
 	Value *Node
-	// WrittenAs is the file's word for a key that was renamed, or NotWritten; empty for other keys.
+	// WrittenAs is the name in the file of a key that was renamed, or NotWritten. It is empty for other keys.
 	WrittenAs string
 }
 
-// NotWritten as WrittenAs means that the file has no word in the key's place.
+// NotWritten as WrittenAs means that the file has no key at this level.
 const NotWritten = "-"
 
 // Get returns the value of a key, nil when the key or the mapping is absent.
@@ -107,7 +106,7 @@ func (t *Node) At(path string) *Node {
 	return t
 }
 
-// AsWritten is a dotted path in the words of the file.
+// AsWritten returns a dotted path with the key names that the file uses.
 func (t *Node) AsWritten(path string) string {
 	out := ""
 	for path != "" && t != nil && t.Kind == Map {
@@ -131,7 +130,7 @@ func (t *Node) AsWritten(path string) string {
 	return JoinPath(out, path)
 }
 
-// SetWrittenAs says that the file has another word, or none, in a key's place.
+// SetWrittenAs records that the file has another name for a key, or none.
 func (t *Node) SetWrittenAs(key, old string) {
 	for i := range t.Keys {
 		if t.Keys[i].Key == key {

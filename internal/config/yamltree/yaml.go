@@ -31,7 +31,7 @@ func Parse(source string, text []byte, schema Schema) (*Node, []Problem) {
 		}
 		return nil, c.problems
 	}
-	if t.IsScalar() { // a mapping, to whoever wrote it?
+	if t.IsScalar() { // the author may have meant a mapping
 		if p, ok := strayBlank(source, text); ok {
 			return nil, []Problem{p}
 		}

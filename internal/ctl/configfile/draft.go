@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// draft is what a written patroni.yml says. Its zero values are left out or written as what has to be filled in.
+// draft is the content of a generated patroni.yml. Zero values are left out, or written as placeholders to fill in.
 type draft struct {
 	scope, name, host string
 	port              string // of PostgreSQL
@@ -36,7 +36,7 @@ type draft struct {
 	shared, own    pyjson.Value // PostgreSQL's settings
 	pgHBA, pgIdent []string
 
-	// running: it describes a server that exists. The rest is about that one.
+	// running is set if the draft describes an existing server. The following fields apply only then.
 	running bool
 	slots   pyjson.Value
 	sync    pyjson.Value // the keys of synchronous mode
@@ -83,7 +83,8 @@ func (d *draft) take(g generation, environ []string) error {
 	return nil
 }
 
-// inventPasswords makes those that nobody has given, and that no server has yet, so that the file is safe as it is written.
+// inventPasswords generates the passwords that the operator has not given and that no server uses yet, so that the file
+// is safe as written.
 func (d *draft) inventPasswords() {
 	if d.running && d.restPassword == "" {
 		d.note("restapi.authentication has a new random password. Give all members the same one")
@@ -126,7 +127,7 @@ func sampleDraft() draft {
 	}
 }
 
-// outerAddress is the first address of this host that others may reach; the loopback one without any.
+// outerAddress returns the first address of this host that other hosts may reach, or else the loopback address.
 func outerAddress() string {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -183,7 +184,7 @@ func (d draft) bootstrap() pyjson.Value {
 	if len(d.slots.Keys()) > 0 {
 		dcs.Set("slots", d.slots)
 	}
-	if d.running { // whoever could log in before can do so after a switchover
+	if d.running { // so that the same clients can log in after a switchover
 		d.setRules(&pg)
 	}
 	dcs.Set("postgresql", pg)
@@ -232,7 +233,7 @@ func listOfTexts(texts []string) pyjson.Value {
 	return pyjson.List(items...)
 }
 
-// settingValue writes a number as one.
+// settingValue converts a parameter's value, and keeps a number unquoted.
 func settingValue(s string) pyjson.Value {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && strconv.FormatInt(n, 10) == s {
 		return pyjson.Int(n)
@@ -240,7 +241,7 @@ func settingValue(s string) pyjson.Value {
 	return pyjson.String(s)
 }
 
-// object makes a mapping of keys and their values, in turns.
+// object builds a mapping from alternating keys and values.
 func object(pairs ...any) pyjson.Value {
 	o := pyjson.Object()
 	for i := 0; i+1 < len(pairs); i += 2 {

@@ -83,7 +83,7 @@ func explainKey(ctx context.Context, a *session.App, key string) error {
 		}
 	}
 	if unknown != "" {
-		a.Env.Log.Warn("What the members share is not known: " + unknown)
+		a.Env.Log.Warn("The dynamic configuration is not known: " + unknown)
 	}
 	if unread != nil {
 		a.Env.Log.Warn("Whether ALTER SYSTEM overrides it is not known: " + unread.Error())
@@ -124,7 +124,7 @@ func addAlterSystem(a *session.App, file string, x *config.Explanation) error {
 	return nil
 }
 
-// sharedConfig reads what the members share; one without any shares an empty mapping.
+// sharedConfig reads the dynamic configuration. It returns an empty mapping if the cluster has none.
 func sharedConfig(ctx context.Context, a *session.App) (json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, stores.ProbeTimeout)
 	defer cancel()

@@ -17,7 +17,8 @@ import (
 
 // generation says how a configuration is to be written.
 type generation struct {
-	// Sample: one for a new cluster; otherwise that of the PostgreSQL at DSN, which may be empty for libpq's variables.
+	// Sample selects a sample for a new cluster. Otherwise the configuration of the PostgreSQL at DSN is written. An empty
+	// DSN uses libpq's variables.
 	Sample bool
 	DSN    string
 	// Scope is the cluster's name; empty: one is made of cluster_name. Partners are the nodes of the embedded store.
@@ -88,7 +89,7 @@ func writeConfigFile(ctx context.Context, a *session.App, g generation) error {
 	if err == nil {
 		_, err = f.WriteString(text)
 		if err = errors.Join(err, f.Close()); err != nil && missing == nil {
-			err = errors.Join(err, os.WriteFile(g.File, former, 0o600)) // the room that it had is free again
+			err = errors.Join(err, os.WriteFile(g.File, former, 0o600)) // restore the old content; its disk space is free again
 		}
 	}
 	if err != nil {
@@ -104,11 +105,11 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 		return fmt.Errorf("read --dsn: %w", err)
 	}
 	if cfg.Database == "" {
-		cfg.Database = "postgres" // libpq takes the user's name, of which there seldom is a database
+		cfg.Database = "postgres" // libpq's default is the user's name, which is seldom a database
 	}
 	conn, err := connect(ctx, cfg)
 	var refused *pgconn.PgError
-	if cfg.Password == "" && errors.As(err, &refused) && strings.HasPrefix(refused.Code, "28") { // SQL's class of logins
+	if cfg.Password == "" && errors.As(err, &refused) && strings.HasPrefix(refused.Code, "28") { // the SQLSTATE class of failed authorization
 		password, asked, askErr := a.AskSecret(ctx, "Please enter the user password:")
 		if askErr != nil {
 			return askErr

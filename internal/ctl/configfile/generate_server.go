@@ -77,7 +77,7 @@ func (d *draft) readServer(ctx context.Context, conn *pgconn.PgConn) error {
 	return d.readSettings(ctx, conn, standby)
 }
 
-// takeListen chooses the address that the other members are told: one that the server listens on.
+// takeListen picks the address to publish from those that the server listens on.
 func (d *draft) takeListen(addresses string) {
 	if d.listen = addresses; addresses == "" {
 		d.listen = "localhost"
@@ -96,7 +96,7 @@ func (d *draft) takeListen(addresses string) {
 		"Change postgresql.listen and the three addresses of this host, and restart it", d.listen)
 }
 
-// fileLines reads one of the server's files without what means nothing in it.
+// fileLines reads one of the server's files, without comments and empty lines.
 func fileLines(ctx context.Context, conn *pgconn.PgConn, setting string) ([]string, error) {
 	got, err := rows(ctx, conn, "SELECT pg_catalog.pg_read_file(pg_catalog.current_setting('"+setting+"'))")
 	if err != nil {
@@ -118,8 +118,8 @@ const standbysSQL = `SELECT r.pid, r.usename, COALESCE(pg_catalog.host(r.client_
 
 var conninfoUser = regexp.MustCompile(`(?:^| )user=(?:'((?:[^'\\]|\\.)*)'|(\S+))`)
 
-// readReplicationUser takes the role that standbys are seen to stream as. Without one it names a role that has yet to be
-// made: one that merely has REPLICATION may belong to a logical consumer or a backup tool.
+// readReplicationUser uses the role that the standbys stream as. If none is streaming, it names a role that the
+// operator must create. A role that merely has REPLICATION may belong to a logical consumer or a backup tool.
 func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) error {
 	got, err := rows(ctx, conn, `SELECT conninfo FROM pg_catalog.pg_stat_wal_receiver`)
 	if err != nil {
@@ -188,12 +188,12 @@ const settingsSQL = `SELECT DISTINCT ON (pg_catalog.lower(name)) name, value, fi
 		WHERE source = 'command line' OR name IN ('max_connections', 'max_locks_per_transaction', 'max_worker_processes')
 	) s ORDER BY pg_catalog.lower(name), seqno DESC`
 
-// ofThisHost matches the parameters that name files of one host, or say what one standby is for.
+// ofThisHost matches the parameters that are specific to one host or one standby.
 var ofThisHost = regexp.MustCompile(
 	`^(ssl|ssl_.*_(file|dir)|ssl_passphrase_.*|krb_server_keyfile|external_pid_file|unix_socket_.*|log_directory|` +
 		`recovery_min_apply_delay|promote_trigger_file)$`)
 
-// readSettings takes what somebody has set, but for what the agent sets itself.
+// readSettings reads the parameters that are set explicitly, except those that the agent sets itself.
 func (d *draft) readSettings(ctx context.Context, conn *pgconn.PgConn, standby bool) error {
 	got, err := rows(ctx, conn, settingsSQL)
 	if err != nil {

@@ -62,18 +62,19 @@ func validate(ctx context.Context, a *session.App, path string) error {
 	return nil
 }
 
-// dropNewClusterProblems asks the store where something is wrong with bootstrap.dcs: that matters for a new cluster only.
+// dropNewClusterProblems drops the problems of bootstrap.dcs if the store says that the cluster exists. They matter
+// only for a new cluster.
 func dropNewClusterProblems(ctx context.Context, a *session.App, c *config.Config, problems []config.Problem) []config.Problem {
 	if !slices.ContainsFunc(problems, func(p config.Problem) bool { return p.OnlyNew() && p.Severity > config.Notice }) {
 		return problems
 	}
-	a.Errorf("Asking the store (%s) whether cluster %s exists, because bootstrap.dcs counts for a new one only.\n", c.Store, c.Scope)
+	a.Errorf("Asking the store (%s) whether cluster %s exists, because bootstrap.dcs applies only to a new one.\n", c.Store, c.Scope)
 	there, err := clusterExists(ctx, a, c)
 	switch {
 	case err != nil:
 		return append(problems, config.Problem{
 			Source: c.Source, Path: "bootstrap.dcs", Severity: config.Notice,
-			Message: "counts for a new cluster only; whether this one exists could not be seen: " + err.Error(),
+			Message: "applies only to a new cluster; cannot check whether this one exists: " + err.Error(),
 		})
 	case there:
 		_, problems = config.Settled(c, problems)
@@ -90,9 +91,8 @@ func clusterExists(ctx context.Context, a *session.App, c *config.Config) (bool,
 	return stores.Exists(ctx, at, a.Env.Open)
 }
 
-// validateHere validates a configuration together with the host, in the way of patroni --validate-config: a line on
-// stderr for each setting that is wrong, nothing for a good one, and the exit codes 1 and 0. With lenient, what Patroni passes
-// is printed as a warning, and is no failure.
+// validateHere validates a configuration and the host, like patroni --validate-config. It prints a line on stderr for
+// each wrong setting and fails, or prints nothing. With lenient, whatever Patroni accepts is only a warning.
 func validateHere(ctx context.Context, a *session.App, path string, ignorePorts, print, lenient bool) error {
 	c, err := config.Load(path, a.Env.Environ)
 	if err != nil {

@@ -165,8 +165,7 @@ func (w *World) Expect(input string) {
 	}
 }
 
-// Call implements Caller: the next answer of the script, which must be asked for as the
-// script says.
+// Call implements Caller. It returns the script's next answer, and checks that the request matches it.
 func (w *World) Call(_ context.Context, method, url string, body []byte) (int, []byte, error) {
 	w.calls = append(w.calls, fmt.Sprintf("%s %s %s", method, url, body))
 	if len(w.Rest) == 0 || w.Rest[0].Request != method+" "+url {
@@ -263,7 +262,7 @@ func (w *World) Run(args ...string) (out, errs string, code int) {
 	return o.String(), e.String(), code
 }
 
-// Meanwhile is an input during which something happens.
+// Meanwhile is an input that runs a function when it is read, as if during a prompt.
 type Meanwhile func()
 
 func (m Meanwhile) Read([]byte) (int, error) { m(); return 0, io.EOF }

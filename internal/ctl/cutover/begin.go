@@ -47,7 +47,8 @@ func changingFlags(a *session.App, cmd *cobra.Command, o *options) {
 	a.TargetFlags(cmd)
 }
 
-// validate refuses options that contradict each other. Of each group of those that describe a new change one may be given.
+// validate refuses options that contradict each other. groups lists the options that describe a new change. At most one
+// of each group may be given.
 func (o *options) validate(cmd *cobra.Command, args []string, groups ...string) error {
 	for _, group := range append(groups, "check", "hold") {
 		given := slices.DeleteFunc(strings.Fields(group+" resume revert finish open"), func(name string) bool {
@@ -95,27 +96,27 @@ func runChange(ctx context.Context, s *session.Session, o options) error {
 	return watchChange(ctx, s, false)
 }
 
-// mayHalt says why the agents can't be asked to stop the cluster.
+// mayHalt returns an error if the agents can't be asked to stop the cluster.
 func mayHalt(c session.Cluster) error {
 	switch {
 	case c.Paused():
-		return session.Fail("Cluster %s is in maintenance mode, in which agents stop and start nothing: resume it first", c.Name)
+		return session.Fail("Cluster %s is in maintenance mode, in which the agents don't stop or start PostgreSQL: resume it first", c.Name)
 	case c.Move != nil && !c.Move.Is(events.MoveSettled):
 		return session.Fail("Cluster %s is being moved to another store: let that end first", c.Name)
 	}
 	if found := c.Orphans(); len(found) > 0 {
-		return session.Fail("%s runs as a primary without its agent, and would go on beside the next: start the agent, or stop that PostgreSQL",
+		return session.Fail("%s runs as a primary without its agent, and would keep running alongside the next primary: start the agent, or stop that PostgreSQL",
 			session.Printable(found[0].Name))
 	}
 	for _, m := range c.All {
 		if m.Regent == "" {
-			return session.Fail("%s is run by Patroni, which would go on with the data that it has: give it to Regent first", m.Name)
+			return session.Fail("%s is run by Patroni, which would keep using the old data: switch it to Regent first", m.Name)
 		}
 	}
 	return nil
 }
 
-// assignRoles fills in who does what, or says why the change can't begin.
+// assignRoles decides which member does what, or returns why the change can't begin.
 func assignRoles(c session.Cluster, o options) (cutover.Change, error) {
 	p := o.want
 	p.Members = session.MemberNames(c.All, func(session.Member) bool { return true })
@@ -147,7 +148,7 @@ func assignRoles(c session.Cluster, o options) (cutover.Change, error) {
 	return p, mayHalt(c)
 }
 
-// refused makes an error of the command of a refusal.
+// refused turns a refusal into the command's error.
 func refused(err error) error {
 	if why := cutover.Refusal(""); errors.As(err, &why) {
 		return session.Fail("%s", why)
@@ -158,7 +159,7 @@ func refused(err error) error {
 // inCutover is the cluster as the decisions on upgrades and restores see it.
 func inCutover(c session.Cluster) cutover.Cluster { return cutover.ClusterOf(c.ClusterView) }
 
-// beginChange has the members check, asks, and gives the word.
+// beginChange has the members run their checks, asks for confirmation, and starts the change.
 func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o options) error {
 	p, err := assignRoles(c, o)
 	if err != nil {
@@ -172,7 +173,7 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 	update := func(ctx context.Context, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
 		return agents.Update(ctx, s.Store, c.Record.Serial, edit)
 	}
-	defer func() { // one that stays is only checked
+	defer func() { // a leftover proposal would only be checked, never carried out
 		_ = update(context.WithoutCancel(ctx), func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
 			if r.Proposed != nil && r.Proposed.To.ID == p.To.ID {
 				r.Proposed = nil
@@ -190,13 +191,13 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 		return err
 	}
 	if o.check {
-		s.App.Println("No check forbids it. Nothing was changed.")
+		s.App.Println("All checks have passed. Nothing was changed.")
 		return nil
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to stop cluster "+s.Name+" for this?"); err != nil {
 		return err
 	}
-	if err := prepareWayBack(ctx, s, c, &p); err != nil {
+	if err := prepareFallback(ctx, s, c, &p); err != nil {
 		return err
 	}
 	if err := prepareStop(ctx, s, c, &p); err != nil {
@@ -217,10 +218,10 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 	}))
 }
 
-// decided tells what to do about a decision that may have been written.
+// decided adds advice to the error of a write that may have succeeded.
 func decided(kind cutover.Kind, err error) error {
 	if errors.Is(err, dcs.ErrUnknown) || errors.Is(err, agents.ErrOvertaken) {
-		return fmt.Errorf("%w: `regent %s --resume` shows what holds", err, kind)
+		return fmt.Errorf("%w: `regent %s --resume` shows the current state", err, kind)
 	}
 	return refused(err)
 }

@@ -15,17 +15,17 @@ import (
 	agents "github.com/pgregent/regent/internal/cutover"
 )
 
-// wayBack finds who is to lead with the old data, and what is lost by that.
-func wayBack(c session.Cluster, named events.NodeName) (primary events.NodeName, losses []string, err error) {
+// planRevert returns the member that would lead with the old data, and what a revert would lose.
+func planRevert(c session.Cluster, named events.NodeName) (primary events.NodeName, losses []string, err error) {
 	if primary, losses, err = c.Record.Change.WayBack(inCutover(c), named); err != nil {
 		return "", nil, refused(err)
 	}
 	return primary, losses, mayHalt(c)
 }
 
-// lookAtKept returns the cluster once the member that would lead has just seen its old data. The way back has no way back:
-// without that data the cluster would stay down.
-func lookAtKept(ctx context.Context, s *session.Session, c session.Cluster, named events.NodeName) (session.Cluster, error) {
+// confirmOldData returns the cluster once the member that would lead has confirmed that it still has its old data. A
+// revert can't be undone, and without that data the cluster would stay down.
+func confirmOldData(ctx context.Context, s *session.Session, c session.Cluster, named events.NodeName) (session.Cluster, error) {
 	var asked int64
 	err := agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
 		r.LookAgain(s.App.Env.Now())
@@ -38,9 +38,9 @@ func lookAtKept(ctx context.Context, s *session.Session, c session.Cluster, name
 	began := time.Now()
 	err = pollUntil(ctx, s, func(now session.Cluster) (bool, error) {
 		if c = now; c.Record.Serial != asked {
-			return false, session.Fail("Another command has taken this one's place")
+			return false, session.Fail("Another command has superseded this one")
 		}
-		primary, _, err := wayBack(c, named)
+		primary, _, err := planRevert(c, named)
 		r := c.Record.Change.Reports[primary]
 		if err == nil && r.Tidied != asked && time.Since(began) > session.ReplyTimeout {
 			err = session.Fail("%s doesn't say whether it still has the old data (%s). Nothing was changed",
@@ -60,19 +60,19 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		return session.Fail("The %s was finished, and the old data deleted", ch.Kind)
 	}
 	named := events.NodeName(o.member)
-	if !ch.Halts() && (o.discard || ch.Hold) { // without which it is refused anyway
+	if !ch.Halts() && (o.discard || ch.Hold) { // otherwise the revert is refused anyway
 		var err error
-		if c, err = lookAtKept(ctx, s, c, named); err != nil {
+		if c, err = confirmOldData(ctx, s, c, named); err != nil {
 			return err
 		}
 	}
-	primary, losses, err := wayBack(c, named)
+	primary, losses, err := planRevert(c, named)
 	if err != nil {
 		return err
 	}
 	lost := strings.Join(losses, ", and ")
 	if lost != "" && !o.discard {
-		return session.Fail("The cluster would lose %s. Give --discard-writes if that is meant. Nothing was changed", lost)
+		return session.Fail("The cluster would lose %s. Give --discard-writes to accept that. Nothing was changed", lost)
 	}
 	s.App.Printf("Cluster %s stops, and goes back to its data from before the %s. It loses %s.\n", s.Name, ch.Kind, cmp.Or(lost, "nothing"))
 	if ch.Held() {
@@ -88,7 +88,7 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	}
 	err = agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
 		now := session.ReadCluster(s.Name, v)
-		if still, _, err := wayBack(now, named); err != nil || still != primary { // a question may stand for long
+		if still, _, err := planRevert(now, named); err != nil || still != primary { // the prompt may have been open for long
 			return cmp.Or(err, session.Fail("%s can't lead any more. Nothing was changed: run the command again", primary))
 		}
 		r.Revert(inCutover(now), primary, o.member != "", s.App.Env.Now())
@@ -155,13 +155,13 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		return refused(err)
 	}
 	if kept := keptData(ch, here); kept != "" {
-		s.App.Printf("This deletes for good:\n%s", kept)
+		s.App.Printf("This permanently deletes:\n%s", kept)
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to finish? You cannot roll back afterwards."); err != nil {
 		return err
 	}
 	err = agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, v dcs.View, _ *dcs.Txn) error {
-		return r.Finish(inCutover(session.ReadCluster(s.Name, v)), here, s.App.Env.Now()) // a question may stand for long
+		return r.Finish(inCutover(session.ReadCluster(s.Name, v)), here, s.App.Env.Now()) // the prompt may have been open for long
 	})
 	if err != nil {
 		return decided(ch.Kind, err)

@@ -11,7 +11,7 @@ import (
 	agents "github.com/pgregent/regent/internal/cutover"
 )
 
-// A question may stand for hours, and what it asks about can't be undone.
+// A prompt may stay open for hours, and the action that it confirms can't be undone.
 func TestAChangeIsEndedOnlyIfThatIsStillRightAfterTheAnswer(t *testing.T) {
 	for _, c := range []struct{ option, phase, happens, told string }{
 		{"--finish", "serving", "-leader", "doesn't serve"},

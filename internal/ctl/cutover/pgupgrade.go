@@ -61,7 +61,7 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// planUpgrade completes the change by what the primary has found, and says what is going to happen.
+// planUpgrade completes the change with the primary's findings, and prints the plan.
 func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error {
 	found := p.Reports[p.Primary].Findings
 	for _, name := range p.Members {
@@ -77,7 +77,7 @@ func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error
 	}
 	for _, slot := range found.Slots {
 		if !slices.ContainsFunc(p.Members, func(n events.NodeName) bool { return events.SlotName(n) == slot }) {
-			s.App.Printf("  Note: whoever streams through the slot %s isn't here, and needs a new copy; a member makes it when it is back\n", slot)
+			s.App.Printf("  Note: the standby that uses the slot %s is not connected, and must be reinitialized; a member does that when it returns\n", slot)
 		}
 	}
 	s.App.Printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+

@@ -14,23 +14,24 @@ import (
 
 // What pg-upgrade and restore do before the cluster stops: check, say what is going to happen, and prepare.
 
-// stillEvery is how often a long check shows that it goes on.
+// stillEvery is how often a long check prints that it is still running.
 const stillEvery = 5 * time.Second
 
-// checkChange waits for every member's findings, and prints them. A check may take long; its beginning doesn't.
+// checkChange waits for every member's findings, and prints them. A check may take any time, but it must start
+// promptly.
 func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change) error {
 	s.App.Printf("Checking on %s ...\n", cutover.Names(p.Members))
 	began, told := time.Now(), time.Now()
 	err := pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		if now := c.Record.Proposed; now == nil || now.To.ID != p.To.ID {
-			return false, session.Fail("Another command has taken this one's place")
+			return false, session.Fail("Another command has superseded this one")
 		}
 		p.Reports = c.Record.Proposed.Reports
 		var busy []events.NodeName
 		for _, name := range p.Members {
 			r, begun := p.Reports[name]
 			if _, there := c.Find(name); !there || !begun && time.Since(began) > session.ReplyTimeout {
-				return false, session.Fail("%s doesn't check: its agent is down, or of an older release. Nothing was changed", name)
+				return false, session.Fail("%s has not started its checks: its agent is down, or of an older release. Nothing was changed", name)
 			}
 			if r.Problem != "" {
 				return false, session.Fail("%s: %s. Nothing was changed", name, session.Printable(r.Problem))
@@ -69,7 +70,7 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 	return err
 }
 
-// planChange completes the change by what the members have found, and says what is going to happen.
+// planChange completes the change with the members' findings, and prints the plan.
 func planChange(s *session.Session, c session.Cluster, p *cutover.Change) error {
 	if older := p.Older(); p.Hold && len(older) > 0 {
 		return session.Fail("--hold needs this release of Regent on all members, and these have an older one: %s. Nothing was changed",
@@ -86,9 +87,9 @@ func planChange(s *session.Session, c session.Cluster, p *cutover.Change) error 
 	return nil
 }
 
-// prepareWayBack has the standby that keeps its old data copy its relation files while the cluster still serves. After the stop it
-// only has to copy those that have changed since.
-func prepareWayBack(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change) error {
+// prepareFallback makes the standby that keeps its old data copy its relation files while the cluster still serves.
+// After the stop it only has to copy those that have changed since.
+func prepareFallback(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change) error {
 	if !p.Reuse {
 		return nil
 	}
@@ -99,7 +100,7 @@ func prepareWayBack(ctx context.Context, s *session.Session, c session.Cluster, 
 	log.say("step", string(p.Fallback)+" copies its relation files; the cluster still serves", 0)
 	return pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		if c.Record.Proposal() != p.To.ID {
-			return false, session.Fail("Another command has taken this one's place")
+			return false, session.Fail("Another command has superseded this one")
 		}
 		r := c.Record.Proposed.Reports[p.Fallback]
 		switch _, there := c.Find(p.Fallback); {
@@ -111,7 +112,7 @@ func prepareWayBack(ctx context.Context, s *session.Session, c session.Cluster, 
 			log.say("work", string(p.Fallback)+": "+r.Doing, 3*time.Second)
 		}
 		if r.Mirrored && slices.Contains(p.Preferred, p.Fallback) && len(c.Record.Unsettled(inCutover(c), []events.NodeName{p.Fallback})) > 0 {
-			log.say("step", "waiting for "+string(p.Fallback)+" to stream again", 0) // else another standby would have to be the way back
+			log.say("step", "waiting for "+string(p.Fallback)+" to stream again", 0) // otherwise another standby would have to keep the old data
 			return false, nil
 		}
 		return r.Mirrored, nil
@@ -129,7 +130,7 @@ func prepareStop(ctx context.Context, s *session.Session, c session.Cluster, p *
 	newChangeLog(s.App).say("step", string(p.Former)+" runs a checkpoint; the cluster still serves", 0)
 	return pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		if c.Record.Proposal() != p.To.ID {
-			return false, session.Fail("Another command has taken this one's place")
+			return false, session.Fail("Another command has superseded this one")
 		}
 		r := c.Record.Proposed.Reports[p.Former]
 		return r.Checkpointed || r.Problem != "" || c.Leader.Name != p.Former, nil // a change of the leader is noticed next

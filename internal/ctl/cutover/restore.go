@@ -69,8 +69,8 @@ func restoreCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// readTarget refuses a recovery target now that PostgreSQL would refuse when the cluster is down already. An empty target
-// is a script's mistake, and does not mean the end of the archive.
+// readTarget validates the recovery target now, because PostgreSQL would reject it only when the cluster is already
+// down. An empty target is a script's mistake, and does not mean the end of the archive.
 func readTarget(a *session.App, cmd *cobra.Command, r *events.RestoreOptions) error {
 	for by, form := range map[string]string{
 		"time": `.+`, "name": `[^\x00-\x1f]+`, "lsn": `[[:xdigit:]]{1,8}/[[:xdigit:]]{1,8}`, "xid": `[1-9]\d{0,18}`,
@@ -83,7 +83,7 @@ func readTarget(a *session.App, cmd *cobra.Command, r *events.RestoreOptions) er
 		}
 	}
 	if !regexp.MustCompile(`^(|current|latest|[1-9]\d{0,8})$`).MatchString(r.Timeline) {
-		return session.Usage(cmd, "Invalid value for '--timeline': '%s' is no number, current or latest.", r.Timeline)
+		return session.Usage(cmd, "Invalid value for '--timeline': '%s' is not a number, current or latest.", r.Timeline)
 	}
 	if r.By != "time" {
 		return nil
@@ -103,7 +103,7 @@ func readTarget(a *session.App, cmd *cobra.Command, r *events.RestoreOptions) er
 	return nil
 }
 
-// planRestore says what is going to happen.
+// planRestore prints the plan.
 func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) {
 	target := "the end of the archive"
 	if r := p.Restore; r.By != "" {
@@ -114,15 +114,15 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) {
 	planCopies(s, c, p)
 	p.Bytes = p.Reports[p.Primary].Findings.Bytes
 	if away := unguarded(c); len(away) > 0 {
-		s.App.Printf("Away with today's data: %s. check_timeline will be set, so that it can't lead under Patroni or an older Regent either.\n",
+		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni or an older Regent either.\n",
 			session.Printable(strings.Join(away, ", ")))
 	}
-	s.App.Println("The cluster will lack all that was written later, and its logical slots. Today's data is kept until --finish; " +
+	s.App.Println("The cluster loses everything that was written later, and its logical slots. The current data is kept until --finish; " +
 		"--revert goes back to it.")
 }
 
-// unguarded are the slots of members that are away, unless check_timeline is on. Nobody knows which agent they come back with, and
-// their data has the system identifier of the restored, and more WAL.
+// unguarded returns the slots of members that are down, unless check_timeline is on. Such a member may return with any
+// agent. Its data has the same system identifier as the restored data, and more WAL.
 func unguarded(c session.Cluster) []string {
 	if session.IsOn(c.Dynamic.Get("check_timeline")) {
 		return nil

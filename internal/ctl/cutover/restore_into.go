@@ -100,11 +100,11 @@ func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
 		return pgmgr.Config{}, session.Fail("--into needs the configuration of a member on this host, with postgresql.data_dir: " +
 			"give its file by -c")
 	}
-	c, _ = agents.WithPrograms(ctx, c) // then the file's binaries count, and a backup of another version is refused
+	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are used, and a backup of another version is refused
 	shared, err := os.ReadFile(filepath.Join(c.Postgres.DataDir, "patroni.dynamic.json"))
 	d, problems := config.ParseDynamic(shared)
 	if err != nil || config.Errors(problems) != nil {
-		d, _ = config.ParseDynamic(c.Bootstrap.DCS) // what is wrong with it is for `config validate` to tell
+		d, _ = config.ParseDynamic(c.Bootstrap.DCS) // `config validate` reports its problems
 	}
 	s, _ := config.Effective(c, d, 0)
 	p := s.Postgres

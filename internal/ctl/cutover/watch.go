@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// pollUntil reads the cluster again and again. A store that is away for a while is waited for.
+// pollUntil reads the cluster repeatedly until done returns true. It waits for a store that is temporarily down.
 func pollUntil(ctx context.Context, s *session.Session, done func(session.Cluster) (bool, error)) error {
 	for heard := time.Now(); ; {
 		c, err := s.View(ctx)
@@ -34,7 +34,7 @@ func pollUntil(ctx context.Context, s *session.Session, done func(session.Cluste
 	}
 }
 
-// changeLog prints what is new.
+// changeLog prints the progress of a change, without repeating itself.
 type changeLog struct {
 	app  *session.App
 	said map[string]string
@@ -48,7 +48,7 @@ func newChangeLog(a *session.App) *changeLog {
 	return &changeLog{app: a, said: map[string]string{}, at: map[string]time.Time{}, failures: map[events.NodeName]int{}}
 }
 
-// say prints a text unless it was the last of its topic, or that was less than every ago.
+// say prints a text, unless it equals the last text of its topic, or that was printed less than every ago.
 func (l *changeLog) say(topic, text string, every time.Duration) {
 	if l.said[topic] == text || time.Since(l.at[topic]) < every {
 		return
@@ -57,7 +57,7 @@ func (l *changeLog) say(topic, text string, every time.Duration) {
 	l.app.Printf("%s %s\n", l.app.Env.Now().Format(time.TimeOnly), session.Printable(text))
 }
 
-// tell prints the news of a view, and reports whether nothing is left to wait for.
+// tell prints what has changed in a view, and reports whether the change is complete.
 func (l *changeLog) tell(c session.Cluster) bool {
 	ch := c.Record.Change
 	if ch.Failure != "" {
@@ -73,11 +73,11 @@ func (l *changeLog) tell(c session.Cluster) bool {
 	if !ch.Up.IsZero() {
 		text := fmt.Sprintf("Outage: %s", ch.Up.Sub(ch.Down).Round(100*time.Millisecond))
 		if ch.Held() {
-			text += " until the primary was up; applications wait on until --open"
+			text += " until the primary was up; applications keep waiting until --open"
 		} else if ch.Hold && ch.Back && ch.Served && ch.Failure == "" {
 			text += " for going back, after that of the " + string(ch.Kind) + " and the hold"
 		} else if commitsNeedStandby(c) {
-			text += "; commits wait on until a replica follows"
+			text += "; commits keep waiting until a replica follows"
 		}
 		l.say("outage", text, 0)
 	}
@@ -115,8 +115,8 @@ func (l *changeLog) tell(c session.Cluster) bool {
 	return !ch.Halts() && (ch.Races() || len(late) == 0 && (ch.Back || ch.Analyzed || ch.Kind != cutover.Upgrade))
 }
 
-// stuck is an error if a member fails at the same step again and again. An operator who has just fixed the cause is not
-// told of earlier tries: one has to fail that began after the command did.
+// stuck returns an error if a member keeps failing at the same step. An attempt that began after this command must have
+// failed, so that an operator who has just fixed the cause doesn't see an old error.
 func (l *changeLog) stuck(ch cutover.Change) error {
 	for _, name := range ch.Members {
 		r := ch.Reports[name]
@@ -131,7 +131,7 @@ func (l *changeLog) stuck(ch cutover.Change) error {
 	return nil
 }
 
-// watchChange follows the agents' work to its end. back: it is meant to end at the old data.
+// watchChange follows the agents' work to its end. back is set if the change is expected to end with the old data.
 func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	log := newChangeLog(s.App)
 	var ch cutover.Change
@@ -140,7 +140,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		return ch.Phase != "" && log.tell(c), log.stuck(ch) // a store that has lost the record gets it back
 	})
 	if err != nil {
-		s.App.Println("The agents go on without this command: --resume watches again, --revert goes back.")
+		s.App.Println("The agents continue without this command: --resume watches again, --revert goes back.")
 		return err
 	}
 	switch {
@@ -150,7 +150,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 			s.App.Println("The new version has archived no WAL. If you have prepared the archive for it (pgBackRest: " +
 				"stanza-upgrade), do that again for this one.")
 		} else if ch.Served && ch.Kind == cutover.Upgrade {
-			s.App.Println("If WAL is archived, give this version an archive without the other's (pgBackRest: stanza-upgrade), and make a backup.")
+			s.App.Println("If WAL is archived, give this version its own archive (pgBackRest: stanza-upgrade), and make a backup.")
 		}
 	case ch.Held():
 		s.App.Printf("Cluster %s runs on the new data, closed to applications. Look at it as the superuser, then give --open or --revert.\n",

@@ -12,7 +12,8 @@ import (
 
 const day = 24 * time.Hour
 
-// certificates looks at this host's files, and at what agents serve: a renewed file counts only after a reload.
+// certificates checks this host's files, and the certificates that agents serve. A renewed file takes effect only after
+// a reload.
 func (e *exam) certificates() string {
 	c, pg := e.Config, e.postgres
 	own := []string{
@@ -60,7 +61,8 @@ func (e *exam) certificates() string {
 	return "the first certificate ends on " + slices.MinFunc(seen, byEnd).NotAfter.Format(time.DateOnly)
 }
 
-// dates gives a short-lived certificate, which a program renews, until the last quarter of its life.
+// dates checks a chain's validity. A short-lived certificate, which is renewed automatically, is reported only in the
+// last quarter of its life.
 func (e *exam) dates(where string, chain []*x509.Certificate) {
 	for _, c := range chain {
 		life, left := c.NotAfter.Sub(c.NotBefore), c.NotAfter.Sub(e.now)
@@ -89,7 +91,7 @@ func readCertificates(path string) (out []*x509.Certificate, err error) {
 	}
 	err = errors.New("it holds no certificate")
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if c, unparsed := x509.ParseCertificate(block.Bytes); unparsed == nil { // a key may lie beside them
+		if c, unparsed := x509.ParseCertificate(block.Bytes); unparsed == nil { // the file may also contain a key
 			out, err = append(out, c), nil
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// clusterKnown says so if it isn't.
+// clusterKnown reports whether the store could be read, and adds a finding if not.
 func (e *exam) clusterKnown() bool {
 	if e.StoreErr != nil {
 		e.say(Warning, "not checked for the cluster: the store can't be read").then("see the check store")
@@ -56,20 +56,20 @@ func (e *exam) membership() string {
 			e.say(Warning, "%s %s", m.Name, why).then("regent why --member %s", m.Name)
 		}
 		if m.Impostors != "" {
-			e.say(Warning, "something else streams under the name of %s, which can't be a synchronous standby meanwhile", m.Impostors).
+			e.say(Warning, "another replication client uses the name %s, so that member can't be a synchronous standby", m.Impostors).
 				then("find it in pg_stat_replication on %s, and give it another application_name", m.Name)
 		}
 	}
 	for _, slot := range e.view.Status.RetainSlots {
 		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) {
-			e.say(Warning, "the member with the slot %s is away, and WAL is kept for it", slot).
+			e.say(Warning, "the member with the slot %s is down, and WAL is retained for it", slot).
 				then("start it; if it is gone for good: regent remove --member NAME")
 		}
 	}
 	return string(e.view.Leader.Name) + " leads, and all others follow"
 }
 
-// unwell says what keeps a member from doing its part; empty: nothing.
+// unwell says what keeps a member from doing its job, or returns "" if nothing does.
 func (f *facts) unwell(m events.Member) string {
 	behind := int64(f.view.Status.Optime) - int64(m.XLogLocation)
 	if sent, ok := f.behind(m.Name); ok {
@@ -84,7 +84,7 @@ func (f *facts) unwell(m events.Member) string {
 		return ""
 	case m.Stranded != "":
 		return "doesn't replicate: " + m.Stranded
-	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream && !m.AwaitsDelay: // older Patronis don't tell
+	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream && !m.AwaitsDelay: // older Patronis omit it
 		return "doesn't stream"
 	case behind > f.shared.MaximumLagOnFailover && !m.Tags.NoFailover:
 		return "is " + size(behind) + " behind, more than maximum_lag_on_failover"
@@ -92,7 +92,8 @@ func (f *facts) unwell(m events.Member) string {
 	return ""
 }
 
-// behind compares as a race would: what the member has now, with what the leader has published. Its key may be a heartbeat old.
+// behind returns the lag as the leader race computes it: the member's current position against the leader's published
+// one. The member's own key may be one loop_wait old.
 func (f *facts) behind(name events.NodeName) (int64, bool) {
 	for _, m := range f.members {
 		if at := max(m.agent.XLog.Received, m.agent.XLog.Replayed); m.Name == name && at > 0 {
@@ -102,7 +103,7 @@ func (f *facts) behind(name events.NodeName) (int64, bool) {
 	return 0, false
 }
 
-// poolers goes by what their sidecars tell the leader, which is who would ask them to pause.
+// poolers checks what the sidecars report to the leader, because the leader is the one that asks them to pause.
 func (e *exam) poolers() string {
 	i := slices.IndexFunc(e.members, func(m *member) bool { return m.Name == e.view.Leader.Name && m.agentErr == nil })
 	if i < 0 {
@@ -122,9 +123,9 @@ func (e *exam) poolers() string {
 }
 
 func (e *exam) storeHealth() string {
-	try := events.Belief(e.timings.TTL) / 8 // of a renewal, by safety rule S7
+	try := events.Belief(e.timings.TTL) / 8 // the timeout of a renewal (safety rule S7)
 	took := e.latency.Round(10 * time.Microsecond)
-	const faster = "give the store faster disks or a shorter way, or raise ttl"
+	const faster = "give the store faster disks or a faster network, or raise ttl"
 	switch {
 	case e.StoreErr != nil:
 		e.say(Critical, "the store can't be read: %v",
@@ -132,9 +133,9 @@ func (e *exam) storeHealth() string {
 	case e.view.Move.Is(events.MoveTarget):
 		e.say(Critical, "the cluster has been moved to another store, %s", e.view.Move.To).then("name that one in the file")
 	case e.latency > try:
-		e.say(Critical, "a read takes %s, and a renewal of the lease is given up after %s", took, try).then(faster)
+		e.say(Critical, "a read takes %s, and a renewal of the lease times out after %s", took, try).then(faster)
 	case e.latency > try/4:
-		e.say(Warning, "a read takes %s, and a renewal of the lease is given up after %s", took, try).then(faster)
+		e.say(Warning, "a read takes %s, and a renewal of the lease times out after %s", took, try).then(faster)
 	default:
 		e.say(OK, "a read takes %s; %d of its %d voters are known to work", took,
 			count(e.servers, func(s dcs.Server) bool { return s.Voter && s.Down+s.Unasked == "" }), e.voters())
@@ -142,22 +143,22 @@ func (e *exam) storeHealth() string {
 	if e.serversErr != nil && e.StoreErr == nil {
 		e.say(Warning, "its servers are not known: %v", e.serversErr).then("look at them with the store's own tools")
 	}
-	gone, mend := "replace it as the store's manual says", "upgrade it (docs/stores.md)"
+	gone, fix := "replace it as the store's manual says", "upgrade it (docs/stores.md)"
 	if e.Config.Store == "raft" {
-		gone, mend = "regent remove --member NAME", "move raft.data_dir to a faster disk"
+		gone, fix = "regent remove --member NAME", "move raft.data_dir to a faster disk"
 	}
 	for _, s := range e.servers {
 		switch {
 		case s.Down != "":
 			e.say(Warning, "its server %s at %s doesn't work: %s", s.Name, s.Addr, s.Down).then("start or fix it; if it is gone for good: %s", gone)
 		case s.Flaw != "":
-			e.say(Warning, "its server %s: %s", s.Name, s.Flaw).then("%s", mend)
+			e.say(Warning, "its server %s: %s", s.Name, s.Flaw).then("%s", fix)
 		case s.Unasked != "":
 			e.say(Note, "its server %s was not checked: %s", s.Name, s.Unasked).then("look at it with the store's own tools")
 		}
 	}
 	if n := e.voters(); n > 0 && n%2 == 0 {
-		e.say(Note, "%d voters survive no more losses than %d", n, n-1).then("add one, a witness for example (docs/stores.md)")
+		e.say(Note, "%d voters tolerate no more failures than %d would", n, n-1).then("add one, a witness for example (docs/stores.md)")
 	}
 	return ""
 }
@@ -175,7 +176,7 @@ func count[T any](all []T, counts func(T) bool) (n int) {
 
 func (e *exam) clock() string {
 	const advice = "run chrony or systemd-timesyncd on every host: " +
-		"leases don't depend on it, but schedules, certificates and restores to a moment do"
+		"leases don't depend on it, but schedules, certificates and point-in-time recovery do"
 	for _, m := range e.members {
 		switch skew := m.agent.skew.Round(time.Second); {
 		case m.local:
@@ -188,7 +189,7 @@ func (e *exam) clock() string {
 		}
 	}
 	if e.host.unsynchronized {
-		e.say(Note, "no time service keeps this host's clock").then(advice)
+		e.say(Note, "no time service synchronizes this host's clock").then(advice)
 	}
 	e.clusterKnown()
 	return "the members' clocks are within two seconds of this host's"
@@ -202,7 +203,7 @@ func (e *exam) fencing() string {
 		switch word := m.agent.Regent.Fencing; {
 		case word == "off" || m.local && e.shared.Fencing(e.Config) == config.FencingOff:
 			e.say(Critical, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
-				then("remove regent.fencing from its file and from the shared settings")
+				then("remove regent.fencing from its file and from the dynamic configuration")
 		case m.agentErr != nil:
 			e.say(Note, "not checked on %s, whose agent can't be asked", m.Name).then("see the check members")
 		case word == "":
@@ -212,7 +213,7 @@ func (e *exam) fencing() string {
 			e.say(Critical, "the agent of %s has no keeper", m.Name).then("`journalctl -u regent` there says why regent-keeper doesn't start")
 		case word == "adopted":
 			e.say(Note, "PostgreSQL on %s wasn't started by its keeper: it outlives agent and keeper if both are killed", m.Name).
-				then("when it suits: regent restart %s %s", e.Config.Scope, m.Name)
+				then("at a convenient time: regent restart %s %s", e.Config.Scope, m.Name)
 		}
 	}
 	return "a keeper stops the primary before its lease ends, also without the agent"

@@ -18,12 +18,12 @@ func (e *exam) consumers() {
 	for _, m := range e.view.Members {
 		if lost := succession.LostSlots(leader.Slots, m); lost != "" && !m.Tags.NoFailover {
 			e.say(Warning, "a failover to %s would lose the logical slot %s",
-				m.Name, lost).then("if it doesn't pass, see that member's log and docs/slots.md")
+				m.Name, lost).then("if this persists, see that member's log and docs/slots.md")
 		}
 	}
 }
 
-// consumersAhead checks whether the primary sends consumers what no standby has yet.
+// consumersAhead checks whether the primary sends consumers changes that no standby has yet.
 func (e *exam) consumersAhead(m *member) {
 	if m.server.Standby || !slices.ContainsFunc(m.Slots, func(r events.SlotReport) bool { return r.Logical }) {
 		return

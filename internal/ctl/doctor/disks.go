@@ -11,20 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-type folder struct{ what, path string }
+type directory struct{ what, path string }
 
-// folders are where this node writes.
-func (f *facts) folders() (out []folder) {
+// directories returns the directories that this member writes to.
+func (f *facts) directories() (out []directory) {
 	c := f.Config
 	if f.isMember() {
-		out = []folder{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir}, {"journal", c.Regent.JournalDir}}
-		spaces, _ := os.ReadDir(f.inData("pg_tblspc")) // there is no data yet, or the check of permissions tells
+		out = []directory{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir}, {"journal", c.Regent.JournalDir}}
+		spaces, _ := os.ReadDir(f.inData("pg_tblspc")) // on an error there is no data yet, or the permissions check reports it
 		for _, s := range spaces {
-			out = append(out, folder{"tablespace " + s.Name(), resolved(f.inData("pg_tblspc/" + s.Name()))})
+			out = append(out, directory{"tablespace " + s.Name(), resolved(f.inData("pg_tblspc/" + s.Name()))})
 		}
 	}
 	if c.Store == "raft" && c.Raft.DataDir != "" {
-		out = append(out, folder{"store", c.Raft.DataDir})
+		out = append(out, directory{"store", c.Raft.DataDir})
 	}
 	return out
 }
@@ -45,7 +45,7 @@ func (d disk) String() string {
 }
 
 func (f *facts) measureDisks() (out []disk) {
-	for _, dir := range f.folders() {
+	for _, dir := range f.directories() {
 		d := measure(dir.path)
 		i := slices.IndexFunc(out, func(known disk) bool { return d.err == nil && known.device == d.device })
 		if i < 0 {
@@ -56,7 +56,7 @@ func (f *facts) measureDisks() (out []disk) {
 	return out
 }
 
-// measure looks at where a directory is, or would be made.
+// measure measures the file system on which a directory is, or would be created.
 func measure(path string) disk {
 	var st unix.Stat_t
 	var sys unix.Statfs_t
@@ -99,7 +99,7 @@ func (e *exam) disks() string {
 		case slices.Contains(d.holds, "WAL") && d.total < wal:
 			e.say(Warning, "%s is smaller than max_wal_size, %s", d, size(wal)).then("lower max_wal_size, or enlarge it")
 		case d.volatile:
-			e.say(Warning, "%s is memory, and empty after a reboot", d).then("move that to a real disk")
+			e.say(Warning, "%s is in memory, and is empty after a reboot", d).then("move that to a real disk")
 		default:
 			e.say(OK, "%s has %s of %s left", d, size(d.free), size(d.total))
 		}
@@ -111,7 +111,7 @@ func (e *exam) disks() string {
 	}
 	for _, m := range e.members {
 		if kept := e.change.Reports[m.Name].Kept; len(kept) > 0 && !e.change.Held() {
-			e.say(Note, "%s keeps data that is not in use: %s", m.Name, strings.Join(kept, ", ")).then("when nothing is missed: regent %s --finish",
+			e.say(Note, "%s keeps data that is not in use: %s", m.Name, strings.Join(kept, ", ")).then("when you no longer need it: regent %s --finish",
 				e.change.Kind)
 		}
 	}

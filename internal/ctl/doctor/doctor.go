@@ -1,7 +1,9 @@
-// Package doctor looks at one node and its cluster for what will hurt at the next failure, and says what to do about it.
+// Package doctor checks one host and its cluster for problems that would matter in the next failure, and says how to
+// fix them.
 //
-// It gathers what the store, the agents and their servers say, each within a bound and side by side; then the checks judge
-// that and this host's files. It changes nothing, and needs no agent. What could not be seen is a finding, never a pass.
+// It first queries the store, the agents and their servers, in parallel and with timeouts. The checks then evaluate
+// those answers and this host's files. It changes nothing, and needs no running agent. Anything that could not be
+// checked is a finding, never a pass.
 package doctor
 
 import (
@@ -17,13 +19,13 @@ type Level int
 
 // The levels.
 const (
-	// OK: looked at, and in order.
+	// OK means that the check ran and found no problem.
 	OK Level = iota
-	// Note: a choice whose price is to be known, or a check that doesn't apply from here.
+	// Note is for a choice whose cost the operator should know, or a check that doesn't apply from this host.
 	Note
-	// Warning: it will hurt at a failure or in time, or it could not be looked at.
+	// Warning is for a problem that will matter later or in a failure, or a check that could not run.
 	Warning
-	// Critical: it hurts now, or data is at stake.
+	// Critical is for a problem that matters now, or puts data at risk.
 	Critical
 )
 
@@ -32,7 +34,7 @@ func (l Level) String() string { return [...]string{"ok", "note", "warning", "cr
 // MarshalText gives the level's word.
 func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// Finding is one thing that a check has to say. All but those that are OK have advice.
+// Finding is one result of a check. It has advice unless its level is OK.
 type Finding struct {
 	Check  string `json:"check"`
 	Level  Level  `json:"level"`
@@ -66,11 +68,11 @@ func (r Report) String() string {
 		cmp.Or(r.Cluster, "?"), cmp.Or(r.Member, "outside"), count[Critical], count[Warning], count[Note], &b)
 }
 
-// check adds what it finds to the exam, and returns what there is to say if that is nothing.
+// check is one named check. Its function adds findings to the exam, and returns the text to show if it adds none.
 type check struct {
 	name string
 	run  func(*exam) string
-	// local: it takes a member's file, on that member's host.
+	// local is set if the check needs a member's file, on that member's host.
 	local bool
 }
 
@@ -103,7 +105,9 @@ func Checks() (names []string) {
 }
 
 // Examine runs all checks but those to skip.
-func Examine(ctx context.Context, p Patient, skip []string) Report { return gather(ctx, p).judge(skip) }
+func Examine(ctx context.Context, p Patient, skip []string) Report {
+	return gather(ctx, p).runChecks(skip)
+}
 
 // Unreadable is the report of a node whose configuration can't be loaded.
 func Unreadable(err error) Report {
@@ -112,13 +116,13 @@ func Unreadable(err error) Report {
 	}
 }
 
-// exam is the facts, and what the check under way has found in them.
+// exam holds the gathered facts, and the findings of the running check.
 type exam struct {
 	*facts
 	found []Finding
 }
 
-func (f *facts) judge(skip []string) Report {
+func (f *facts) runChecks(skip []string) Report {
 	r := Report{Cluster: f.Config.Scope, Member: string(f.Config.Name), Findings: []Finding{}}
 	for _, c := range checks {
 		e := exam{facts: f}
@@ -144,7 +148,7 @@ func (f *facts) judge(skip []string) Report {
 	return r
 }
 
-// say adds a finding, which is good for then until the next one is added.
+// say adds a finding. The result is valid for a call of then only until the next finding is added.
 func (e *exam) say(l Level, format string, args ...any) *Finding {
 	e.found = append(e.found, Finding{Level: l, Text: oneLine(fmt.Sprintf(format, args...))})
 	return &e.found[len(e.found)-1]

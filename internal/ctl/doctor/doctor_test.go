@@ -26,28 +26,28 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// ward is a healthy cluster of three machines, seen from its leader pg1, whose files are real.
-type ward struct {
+// fixture is a healthy cluster of three hosts, seen from its leader pg1, whose files are real.
+type fixture struct {
 	*facts
 	t   *testing.T
 	dir string
 }
 
-func (w ward) must(err error) {
+func (w fixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w ward) write(name, text string, mode os.FileMode) string {
+func (w fixture) write(name, text string, mode os.FileMode) string {
 	path := filepath.Join(w.dir, name)
 	w.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), mode), os.Chmod(path, mode)))
 	return path
 }
 
-func newWard(t *testing.T) ward {
-	w := ward{facts: &facts{now: time.Now(), latency: time.Millisecond}, t: t, dir: t.TempDir()}
+func newWard(t *testing.T) fixture {
+	w := fixture{facts: &facts{now: time.Now(), latency: time.Millisecond}, t: t, dir: t.TempDir()}
 	w.write("data/PG_VERSION", "15\n", 0o600)
 	w.Executable = w.write("regent-keeper", "", 0o700)
 	var err error
@@ -79,7 +79,7 @@ func newWard(t *testing.T) ward {
 	return w
 }
 
-func (w ward) join(n int) {
+func (w fixture) join(n int) {
 	name, host := fmt.Sprint("pg", n), fmt.Sprint("10.0.0.", n)
 	w.servers = append(w.servers, dcs.Server{Name: name, Addr: host + ":2222", Voter: true})
 	w.view.Members = append(w.view.Members, events.Member{
@@ -88,15 +88,15 @@ func (w ward) join(n int) {
 	})
 }
 
-func (w ward) server() *serverReport { return &w.members[0].server }
+func (w fixture) server() *serverReport { return &w.members[0].server }
 
-func set(member int, name, value string) func(ward) {
-	return func(w ward) { w.members[member].server.Settings[name] = value }
+func set(member int, name, value string) func(fixture) {
+	return func(w fixture) { w.members[member].server.Settings[name] = value }
 }
 
 // given has the findings of a valid file in which one variable was changed.
-func given(variable string) func(ward) {
-	return func(w ward) {
+func given(variable string) func(fixture) {
+	return func(w fixture) {
 		c, err := config.Load(w.write("valid.yml", `
 scope: shop
 name: pg1
@@ -109,10 +109,10 @@ postgresql: {listen: '10.0.0.1:5432', data_dir: /data, authentication: {replicat
 	}
 }
 
-func withSlot(s slot) func(ward) { return func(w ward) { w.server().Slots = []slot{s} } }
+func withSlot(s slot) func(fixture) { return func(w fixture) { w.server().Slots = []slot{s} } }
 
-func validFor(from, to time.Duration) func(ward) {
-	return func(w ward) {
+func validFor(from, to time.Duration) func(fixture) {
+	return func(w fixture) {
 		public, key, err := ed25519.GenerateKey(nil)
 		w.must(err)
 		c := &x509.Certificate{NotBefore: w.now.Add(from), NotAfter: w.now.Add(to)}
@@ -123,8 +123,8 @@ func validFor(from, to time.Duration) func(ward) {
 }
 
 // clockOff has pg2 answer over TLS with a clock that is wrong by so much.
-func clockOff(by time.Duration) func(ward) {
-	return func(w ward) {
+func clockOff(by time.Duration) func(fixture) {
+	return func(w fixture) {
 		s := httptest.NewTLSServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
 			out.Header().Set("Date", time.Now().Add(by).UTC().Format(http.TimeFormat))
 			fmt.Fprint(out, "{}")
@@ -134,8 +134,8 @@ func clockOff(by time.Duration) func(ward) {
 	}
 }
 
-// onEtcd puts the store's only server on a machine of that name.
-func (w ward) onEtcd(host string) {
+// onEtcd puts the store's only server on a host of that name.
+func (w fixture) onEtcd(host string) {
 	w.Config.Store, w.servers = "etcd3", []dcs.Server{{Name: "e1", Addr: host + ":2380", Voter: true}}
 }
 
@@ -145,39 +145,39 @@ var troubles = []struct {
 	check string
 	level Level
 	words string
-	harm  func(ward)
+	harm  func(fixture)
 }{
-	{"configuration", Warning, "ttl 1s is below 2s", func(w ward) { w.view.Config.Raw = []byte(`{"ttl":1}`); w.derive() }},
+	{"configuration", Warning, "ttl 1s is below 2s", func(w fixture) { w.view.Config.Raw = []byte(`{"ttl":1}`); w.derive() }},
 	{"configuration", Warning, "accepts changes from the network without authentication", given("RESTAPI_LISTEN=0.0.0.0:8008")},
 	{"configuration", Warning, "replication.password is a placeholder", given("REPLICATION_PASSWORD=change-me")},
 	{"configuration", Warning, "raft.password is weak", given("RAFT_PASSWORD=a")},
 	{"configuration", Warning, "contains a comma", given("NAME=pg1,dc1")},
-	{"permissions", Critical, "has mode 0777", func(w ward) {
+	{"permissions", Critical, "has mode 0777", func(w fixture) {
 		w.must(os.Chmod(w.dir+"/data", 0o777))
 		w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true})
 	}},
-	{"permissions", Critical, "postgres may not write in", func(w ward) { w.host.user.id++ }},
-	{"permissions", Warning, "may read the secrets", func(w ward) { w.Config.REST.KeyFile = "/etc/passwd" }}, // public wherever tests run
-	{"programs", Critical, "lacks postgres, initdb", func(w ward) {
+	{"permissions", Critical, "postgres may not write in", func(w fixture) { w.host.user.id++ }},
+	{"permissions", Warning, "may read the secrets", func(w fixture) { w.Config.REST.KeyFile = "/etc/passwd" }}, // public wherever tests run
+	{"programs", Critical, "lacks postgres, initdb", func(w fixture) {
 		w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true})
 	}},
-	{"programs", Critical, "data is of PostgreSQL 15, the programs are 17.1", func(w ward) { w.host.installed = "17.1" }},
-	{"programs", Warning, "15.4 runs, and 15.5 is installed", func(w ward) { w.host.installed = "15.5" }},
-	{"programs", Critical, "regent-keeper is neither", func(w ward) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
-	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w ward) { w.reports[1].ReplayPaused = true }},
-	{"health", Critical, "[commits-blocked]", func(w ward) { w.reports[0].Needed = 1 }},
-	{"members", Critical, "nobody leads", func(w ward) { w.view.Leader.Name = "" }},
-	{"members", Critical, "agent of pg2 can't be asked", func(w ward) { w.members[1].agentErr = errSilent }},
-	{"members", Warning, "pg2 doesn't stream", func(w ward) { w.members[1].ReplicationState = "" }},
-	{"members", Warning, "something else streams under the name of pg2", func(w ward) { w.members[0].Impostors = "pg2" }},
-	{"members", Warning, "pg2 is 8 MB behind", func(w ward) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
-	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w ward) {
+	{"programs", Critical, "data is of PostgreSQL 15, the programs are 17.1", func(w fixture) { w.host.installed = "17.1" }},
+	{"programs", Warning, "15.4 runs, and 15.5 is installed", func(w fixture) { w.host.installed = "15.5" }},
+	{"programs", Critical, "regent-keeper is neither", func(w fixture) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
+	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w fixture) { w.reports[1].ReplayPaused = true }},
+	{"health", Critical, "[commits-blocked]", func(w fixture) { w.reports[0].Needed = 1 }},
+	{"members", Critical, "nobody leads", func(w fixture) { w.view.Leader.Name = "" }},
+	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"members", Warning, "pg2 doesn't stream", func(w fixture) { w.members[1].ReplicationState = "" }},
+	{"members", Warning, "something else streams under the name of pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
+	{"members", Warning, "pg2 is 8 MB behind", func(w fixture) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
+	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
 	}},
-	{"poolers", Warning, "app:6432 may not follow a change of the primary: no console", func(w ward) {
+	{"poolers", Warning, "app:6432 may not follow a change of the primary: no console", func(w fixture) {
 		w.members[0].agent.Regent.Poolers = map[string]string{"app:6432": "no console", "web:6432": "ok"}
 	}},
-	{"poolers", Note, "not checked", func(w ward) { w.members[0].agentErr = errSilent }},
+	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errSilent }},
 	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
 	{"parameters", Critical, "fsync is off", set(0, "fsync", "off")},
 	{"parameters", Warning, "neither wal_log_hints nor checksums", set(0, "wal_log_hints", "off")},
@@ -186,48 +186,48 @@ var troubles = []struct {
 	{"parameters", Warning, "a failover changes it", set(2, "shared_preload_libraries", "pg_cron")},
 	{"parameters", Warning, "1h0m0s late", set(2, "recovery_min_apply_delay", "3600000")},
 	{"socket", Warning, "inside the data directory (.)", set(0, "unix_socket_directories", "/tmp, .")},
-	{"socket", Warning, "link/sockets", func(w ward) {
+	{"socket", Warning, "link/sockets", func(w fixture) {
 		w.must(os.Symlink("data", w.dir+"/link"))
 		w.postgres.Parameters["unix_socket_directories"] = w.dir + "/link/sockets"
 	}},
 	{"socket", OK, "none", set(0, "unix_socket_directories", "..,../data2,@abstract")},
-	{"slots", Warning, "pins 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
+	{"slots", Warning, "retains 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
 	{"slots", Critical, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 60 << 30})},
-	{"slots", Note, "spare slot", func(w ward) { w.members[1].server.Slots = []slot{{Name: "pg3", Kept: 2 << 30}} }},
-	{"slots", Critical, "cdc has missed changes", func(w ward) { w.view.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }},
-	{"slots", Note, "can be ahead", func(w ward) { w.members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}} }},
-	{"slots", Warning, "can be ahead", func(w ward) {
+	{"slots", Note, "spare slot", func(w fixture) { w.members[1].server.Slots = []slot{{Name: "pg3", Kept: 2 << 30}} }},
+	{"slots", Critical, "cdc has missed changes", func(w fixture) { w.view.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }},
+	{"slots", Note, "can be ahead", func(w fixture) { w.members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}} }},
+	{"slots", Warning, "can be ahead", func(w fixture) {
 		w.members[0].Slots, w.shared.HoldConsumers = []events.SlotReport{{Name: "cdc", Logical: true}}, true
 	}},
-	{"slots", Warning, "a failover to pg2 would lose the logical slot cdc", func(w ward) {
+	{"slots", Warning, "a failover to pg2 would lose the logical slot cdc", func(w fixture) {
 		w.view.Members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
 		w.view.Members[1].Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 	}},
-	{"slots", Warning, "pg2 is delayed and synchronizes slots", func(w ward) {
+	{"slots", Warning, "pg2 is delayed and synchronizes slots", func(w fixture) {
 		set(1, "sync_replication_slots", "on")(w)
 		set(1, "server_version_num", "170010")(w)
 		set(1, "recovery_min_apply_delay", "3600000")(w)
 	}},
-	{"slots", Warning, "can block the promotion of pg2", func(w ward) {
+	{"slots", Warning, "can block the promotion of pg2", func(w fixture) {
 		set(1, "sync_replication_slots", "on")(w)
 		set(1, "server_version_num", "180003")(w)
 	}},
-	{"slots", Warning, "the subscription orders doesn't wait", func(w ward) { w.server().Unwaited = []string{"orders"} }},
+	{"slots", Warning, "the subscription orders doesn't wait", func(w fixture) { w.server().Unwaited = []string{"orders"} }},
 	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
-	{"slots", Note, "not checked on pg1", func(w ward) { w.members[0].serverErr = errSilent }},
-	{"archiving", Critical, "fails on pg1", func(w ward) { w.server().Failing, w.server().Waiting = "0001", 3 }},
-	{"archiving", Warning, "for 1h0m0s", func(w ward) { w.server().Oldest = 3600 }},
-	{"archiving", Warning, "doesn't keep up on pg1", func(w ward) { w.server().Waiting, w.server().Oldest = 12, 24 }},
-	{"archiving", Critical, "gap", func(w ward) { w.members[0].Archive.Gap = "0001 to 0002" }},
-	{"archiving", Critical, "fails on pg2", func(w ward) { w.members[1].Archive = events.Archiving{Waiting: 2, Failing: "exit status 1"} }},
-	{"archiving", Warning, "on pg2 are not archived", func(w ward) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
+	{"slots", Note, "not checked on pg1", func(w fixture) { w.members[0].serverErr = errSilent }},
+	{"archiving", Critical, "fails on pg1", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 3 }},
+	{"archiving", Warning, "for 1h0m0s", func(w fixture) { w.server().Oldest = 3600 }},
+	{"archiving", Warning, "doesn't keep up on pg1", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
+	{"archiving", Critical, "gap", func(w fixture) { w.members[0].Archive.Gap = "0001 to 0002" }},
+	{"archiving", Critical, "fails on pg2", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Failing: "exit status 1"} }},
+	{"archiving", Warning, "on pg2 are not archived", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
 	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
 	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
-	{"store", Critical, "can't be read", func(w ward) { w.StoreErr = errSilent }},
-	{"store", Warning, "a read takes 1s", func(w ward) { w.latency = time.Second }},
-	{"store", Critical, "a read takes 4s", func(w ward) { w.latency = 4 * time.Second }},
-	{"store", Warning, "pg3 at 10.0.0.3:2222 doesn't work", func(w ward) { w.servers[2].Down = "silent" }},
+	{"store", Critical, "can't be read", func(w fixture) { w.StoreErr = errSilent }},
+	{"store", Warning, "a read takes 1s", func(w fixture) { w.latency = time.Second }},
+	{"store", Critical, "a read takes 4s", func(w fixture) { w.latency = 4 * time.Second }},
+	{"store", Warning, "pg3 at 10.0.0.3:2222 doesn't work", func(w fixture) { w.servers[2].Down = "silent" }},
 	{"clock", Warning, "ahead of", clockOff(time.Hour)},
 	{"clock", Warning, "behind", clockOff(-time.Hour)},
 	{"clock", OK, "within", clockOff(0)},
@@ -236,34 +236,34 @@ var troubles = []struct {
 	{"tls", Critical, "rest.crt ended at", validFor(-300*day, -day)},
 	{"tls", Critical, "not valid before", validFor(day, 300*day)},
 	{"tls", OK, "the first certificate ends", validFor(-day, day)},
-	{"tls", Critical, "agent of pg2 serves ended", func(w ward) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
-	{"watchdog", Note, "there is no", func(w ward) { w.Config.Watchdog.Device += "9" }},
-	{"watchdog", Critical, "this member can't lead", func(w ward) { w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0 }},
-	{"watchdog", Critical, "pg2 can't lead", func(w ward) { w.members[1].agent.WatchdogFailed = true }},
-	{"fencing", Critical, "off on pg2", func(w ward) { w.members[1].agent.Regent.Fencing = "off" }},
-	{"fencing", Warning, "runs Patroni", func(w ward) { w.members[1].agent.Regent.Fencing = "" }},
-	{"fencing", Warning, "maintenance", func(w ward) { w.shared.Pause = true }},
-	{"disks", Warning, "only 10.0 GB", func(w ward) { w.host.disks[0].free = 10 << 30 }},
-	{"disks", Critical, "only 1.0 GB", func(w ward) { w.host.disks[0].free = 1 << 30 }},
-	{"disks", Critical, "inodes", func(w ward) { w.host.disks[0].files = 1000 }},
-	{"disks", Note, "pg2 keeps data that is not in use: /d.kept-original", func(w ward) {
+	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
+	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
+	{"watchdog", Critical, "this member can't lead", func(w fixture) { w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0 }},
+	{"watchdog", Critical, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
+	{"fencing", Critical, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
+	{"fencing", Warning, "runs Patroni", func(w fixture) { w.members[1].agent.Regent.Fencing = "" }},
+	{"fencing", Warning, "maintenance", func(w fixture) { w.shared.Pause = true }},
+	{"disks", Warning, "only 10.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
+	{"disks", Critical, "only 1.0 GB", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
+	{"disks", Critical, "inodes", func(w fixture) { w.host.disks[0].files = 1000 }},
+	{"disks", Note, "pg2 keeps data that is not in use: /d.kept-original", func(w fixture) {
 		w.change.Reports = map[events.NodeName]cutover.Report{"pg2": {Kept: []string{"/d.kept-original"}}}
 	}},
-	{"layout", Note, "any one of 3 machines, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(ward) {}},
-	{"layout", Warning, "10.0.0.2 (pg2): the store is left with 1 of 3", func(w ward) { w.servers[2].Down = "silent" }},
-	{"layout", Warning, "(pg1): no member is left", func(w ward) {
+	{"layout", Note, "any one of 3 machines, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(fixture) {}},
+	{"layout", Warning, "10.0.0.2 (pg2): the store is left with 1 of 3", func(w fixture) { w.servers[2].Down = "silent" }},
+	{"layout", Warning, "(pg1): no member is left", func(w fixture) {
 		w.view.Members[1].Tags.NoFailover, w.view.Members[2].State = true, "stopped"
 	}},
-	{"layout", Warning, "(pg2): commits wait", func(w ward) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
-	{"layout", Note, "known to have every commit", func(w ward) { w.join(4); w.join(5) }},
-	{"layout", Warning, "(pg1): nobody is left", func(w ward) { w.members[1].agentErr = errSilent }},
-	{"layout", OK, "any two of 5", func(w ward) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
-	{"layout", Note, "any one of 4", func(w ward) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
-	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w ward) {
+	{"layout", Warning, "(pg2): commits wait", func(w fixture) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
+	{"layout", Note, "known to have every commit", func(w fixture) { w.join(4); w.join(5) }},
+	{"layout", Warning, "(pg1): nobody is left", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"layout", OK, "any two of 5", func(w fixture) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
+	{"layout", Note, "any one of 4", func(w fixture) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
+	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w fixture) {
 		w.onEtcd("e")
 		w.shared.FailsafeMode, w.addresses = true, map[string][]string{"e": {"10.0.0.3"}, "10.0.0.3": {"10.0.0.3"}}
 	}},
-	{"layout", Warning, "not checked", func(w ward) { w.StoreErr = errSilent }},
+	{"layout", Warning, "not checked", func(w fixture) { w.StoreErr = errSilent }},
 }
 
 func TestEveryCheckFindsItsTroubles(t *testing.T) {
@@ -274,7 +274,7 @@ func TestEveryCheckFindsItsTroubles(t *testing.T) {
 		t.Run(c.check, func(t *testing.T) {
 			w := newWard(t)
 			c.harm(w)
-			r := w.judge(others)
+			r := w.runChecks(others)
 			found := slices.ContainsFunc(r.Findings, func(f Finding) bool {
 				return f.Level == c.level && strings.Contains(f.Text, c.words) && (f.Advice == "") == (f.Level == OK)
 			})
@@ -289,13 +289,13 @@ func TestEveryCheckFindsItsTroubles(t *testing.T) {
 }
 
 func TestAHealthyClusterPasses(t *testing.T) {
-	if r := newWard(t).judge(nil); r.Status != OK || len(r.Findings) != len(checks) {
+	if r := newWard(t).runChecks(nil); r.Status != OK || len(r.Findings) != len(checks) {
 		t.Errorf("%s", r)
 	}
 }
 
 // Packages protect the configuration by its directory.
-func TestAClosedFolderHidesAReadableFile(t *testing.T) {
+func TestAClosedDirectoryHidesAReadableFile(t *testing.T) {
 	w := newWard(t)
 	if (account{id: w.host.user.id + 1}).may(w.write("closed/secret", "", 0o644), unix.R_OK) {
 		t.Error("a stranger may read it")

@@ -22,29 +22,29 @@ import (
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
-// timeout bounds each question.
+// timeout limits each request.
 const timeout = 5 * time.Second
 
-// Patient is what is examined, and the ways to it.
+// Patient is the host and cluster to examine, and the connections to them.
 type Patient struct {
 	// Config is that of a member, of a witness, or of the command line alone.
 	Config *config.Config
-	// Problems are those of its text.
+	// Problems are the problems of the configuration file.
 	Problems []config.Problem
 	// Store is nil if it could not be opened, for the reason StoreErr.
 	Store    dcs.Store
 	StoreErr error
 	// Client asks the members' REST APIs.
 	Client *http.Client
-	// Path is searched for programs; Executable is the agent's.
+	// Path is searched for binaries. Executable is the agent's binary.
 	Path, Executable string
 }
 
-// facts are all that takes asking.
+// facts holds everything that was gathered before the checks run.
 type facts struct {
 	Patient
 	now time.Time
-	// view and latency count if StoreErr is nil.
+	// view and latency are valid only if StoreErr is nil.
 	view       events.ClusterView
 	change     cutover.Change
 	latency    time.Duration
@@ -83,7 +83,7 @@ type agentReport struct {
 		Journal  string `json:"journal_degraded"`
 		Poolers  map[string]string
 	}
-	// skew is how far its clock is ahead of ours at least, or behind.
+	// skew is the minimum by which the member's clock is ahead of this host's. It is negative if the clock is behind.
 	skew         time.Duration
 	certificates []*x509.Certificate
 }
@@ -111,13 +111,14 @@ func gather(ctx context.Context, p Patient) *facts {
 		work.Go(func() { m.server, m.serverErr = f.askServer(ctx, m) })
 	}
 	work.Go(func() { f.reports = survey.AskWithAbsent(ctx, p.Client, f.view.Members) })
-	f.host = f.lookAtHost(ctx)
+	f.host = f.inspectHost(ctx)
 	work.Wait()
 	f.resolve(ctx)
 	return f
 }
 
-// readStore times reads that need a majority. The median leaves out the first one's connection, and a hiccup.
+// readStore times several linearizable reads. The median excludes the first read's connection setup, and a single
+// outlier.
 func (f *facts) readStore(ctx context.Context) error {
 	var took []time.Duration
 	for first := time.Now(); len(took) < 5 && time.Since(first) < timeout; {
@@ -129,7 +130,7 @@ func (f *facts) readStore(ctx context.Context) error {
 			return err
 		}
 		took, f.view = append(took, time.Since(began)), dcs.Decode(v)
-		record, _ := agents.Read(v) // of one that can't be read the agents tell
+		record, _ := agents.Read(v) // the agents report an unreadable record
 		f.change = record.Change
 	}
 	slices.Sort(took)
@@ -137,7 +138,7 @@ func (f *facts) readStore(ctx context.Context) error {
 	return nil
 }
 
-// derive works out the settings in effect, and whom to ask.
+// derive computes the effective settings, and the members to ask.
 func (f *facts) derive() {
 	c, raw := f.Config, f.view.Config.Raw
 	if len(raw) == 0 {
@@ -156,7 +157,7 @@ func (f *facts) derive() {
 	if f.postgres = c.Postgres; !f.isMember() {
 		return
 	}
-	settings, _ := config.Effective(c, f.shared, 0) // its problems are among those of the file and of the shared settings
+	settings, _ := config.Effective(c, f.shared, 0) // its problems are reported with the file's and the dynamic configuration's
 	f.postgres = settings.Postgres
 	if _, listed := f.view.Member(c.Name); !listed {
 		f.members = append(f.members, &member{Member: events.Member{Name: c.Name, APIURL: c.REST.URL()}, local: true})
@@ -186,7 +187,8 @@ func askAgent(ctx context.Context, client *http.Client, url string) (r agentRepo
 		return r, err
 	}
 	defer resp.Body.Close()
-	// The date was written between question and answer, and cut to whole seconds. Only what neither explains is skew.
+	// The Date header was written between the request and the response, and truncated to seconds. Only a difference beyond
+	// that is skew.
 	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		r.skew = max(time.Until(date), 0) + min(date.Add(time.Second).Sub(sent), 0)
 	}
@@ -199,14 +201,14 @@ func askAgent(ctx context.Context, client *http.Client, url string) (r agentRepo
 	return r, nil
 }
 
-// resolve lets a machine be recognized that members and store call differently.
+// resolve looks up host names, so that a host is recognized even if the members and the store name it differently.
 func (f *facts) resolve(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	f.addresses = map[string][]string{}
 	for _, p := range f.parts() {
 		if _, asked := f.addresses[p.host]; !asked {
-			f.addresses[p.host], _ = net.DefaultResolver.LookupHost(ctx, p.host) // without any, its name stands for it
+			f.addresses[p.host], _ = net.DefaultResolver.LookupHost(ctx, p.host) // on an error its name identifies it
 		}
 	}
 }

@@ -14,7 +14,7 @@ var ownChecks = []health.Code{
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending,
 }
 
-// health passes on the assessment that `regent list` and the page show.
+// health reports the assessment that `regent list` and the web page show.
 func (e *exam) health() string {
 	if !e.clusterKnown() {
 		return ""

@@ -22,17 +22,17 @@ import (
 type host struct {
 	user     account // the agent's
 	problems []config.Problem
-	// installed is the version of the program postgres, such as 15.18.
+	// installed is the version of the postgres binary, such as 15.18.
 	installed      string
 	installedErr   error
 	disks          []disk
 	unsynchronized bool
-	// watchdog is what the keeper has made of the device; nil: it hasn't tried.
+	// watchdog is the device's state according to the keeper, or nil if the keeper hasn't tried it.
 	watchdog *keeper.WatchdogState
 }
 
-func (f *facts) lookAtHost(ctx context.Context) host {
-	state, err := unix.Adjtimex(&unix.Timex{}) // which only reads
+func (f *facts) inspectHost(ctx context.Context) host {
+	state, err := unix.Adjtimex(&unix.Timex{}) // this only reads
 	h := host{unsynchronized: err == nil && state == unix.TIME_ERROR, disks: f.measureDisks()}
 	if !f.isMember() {
 		return h
@@ -43,12 +43,12 @@ func (f *facts) lookAtHost(ctx context.Context) host {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(f.postgres.BinDir, cmp.Or(f.postgres.BinName["postgres"], "postgres")), "--version")
 	cmd.Dir, cmd.WaitDelay = "/", time.Second
-	if os.Geteuid() == 0 { // the agent's user may be able to choose the program
+	if os.Geteuid() == 0 { // don't run as root what the agent's user may have chosen
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: h.user.id, Gid: h.user.groups[0], Groups: h.user.groups}}
 	}
 	out, err := cmd.Output()
 	h.installed, h.installedErr = versionIn(string(out)), err
-	if status, err := keeper.Peek(ctx, f.Config.Regent.RunDir); err == nil { // of a missing keeper the agent tells
+	if status, err := keeper.Peek(ctx, f.Config.Regent.RunDir); err == nil { // the agent reports a missing keeper
 		h.watchdog = status.Watchdog
 	}
 	return h
@@ -56,7 +56,7 @@ func (f *facts) lookAtHost(ctx context.Context) host {
 
 func versionIn(text string) string { return regexp.MustCompile(`\d+(\.\d+)?`).FindString(text) }
 
-// tell passes on those problems of file and host that are a check's.
+// tell reports the problems of the file and the host that belong to a check.
 func (e *exam) tell(check string) {
 	for _, p := range slices.Concat(e.Problems, e.host.problems) {
 		owner := "configuration"
@@ -89,13 +89,13 @@ func (e *exam) programs() string {
 	e.tell("programs")
 	installed, running := e.host.installed, versionIn(e.own().Settings["server_version"])
 	major, _, _ := strings.Cut(installed, ".")
-	text, _ := os.ReadFile(e.inData("PG_VERSION")) // there is no data yet, or the check of permissions tells
+	text, _ := os.ReadFile(e.inData("PG_VERSION")) // on an error there is no data yet, or the permissions check reports it
 	switch data := strings.TrimSpace(string(text)); {
 	case e.host.installedErr != nil:
-		e.say(Critical, "postgres doesn't run: %v",
+		e.say(Critical, "the postgres binary can't be run: %v",
 			e.host.installedErr).then("install PostgreSQL's server package, or correct postgresql.bin_dir")
 	case data != "" && data != major:
-		e.say(Critical, "the data is of PostgreSQL %s, the programs are %s", data, installed).then("set postgresql.bin_dir to the programs of %s",
+		e.say(Critical, "the data is of PostgreSQL %s, but the binaries are %s", data, installed).then("set postgresql.bin_dir to the binaries of %s",
 			data)
 	case running != "" && running != installed:
 		e.say(Warning, "PostgreSQL %s runs, and %s is installed", running, installed).then("regent restart %s %s", e.Config.Scope, e.Config.Name)
@@ -117,7 +117,7 @@ func (e *exam) programs() string {
 	return "PostgreSQL " + installed + " with its tools, and " + keeper.BinaryName
 }
 
-// watchdog never opens the device, which would start it.
+// watchdog checks the device without opening it, because opening would start it.
 func (e *exam) watchdog() string {
 	const advice = "load its driver (modprobe softdog), give the device to PostgreSQL's user, and fit watchdog.safety_margin to ttl"
 	const price = "nothing stops a primary here whose agent and keeper both hang"
@@ -142,7 +142,7 @@ func (e *exam) watchdog() string {
 	}
 	for _, m := range e.members {
 		if m.agent.WatchdogFailed && !(m.local && why != "") {
-			e.say(Critical, "%s can't lead, for its watchdog doesn't work: %s", m.Name, cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
+			e.say(Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name, cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
 		}
 	}
 	return w.Device + " can be used, with a timeout of " + device.Timeout.String()

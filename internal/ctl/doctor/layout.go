@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// part is a member, or a voter of the store, that works now.
+// part is a working member, or a working voter of the store.
 type part struct {
 	name, host string
 	member     *events.Member // nil: a voter
@@ -24,9 +24,9 @@ func (f *facts) parts() (out []part) {
 		}
 	}
 	for _, s := range f.servers {
-		host, _, _ := net.SplitHostPort(s.Addr) // without one, its name stands for it
+		host, _, _ := net.SplitHostPort(s.Addr) // without an address, its name identifies it
 		if m, ok := f.view.Member(events.NodeName(s.Name)); ok && f.Config.Store == "raft" {
-			at, _ := m.Upstream() // it is in that member's agent, on whichever network
+			at, _ := m.Upstream() // the voter runs in that member's agent, whatever its network
 			host = cmp.Or(at.Host, host)
 		}
 		if s.Voter && s.Down == "" {
@@ -36,7 +36,7 @@ func (f *facts) parts() (out []part) {
 	return out
 }
 
-// machine is parts that fail together.
+// machine is the parts on one host, which fail together.
 type machine []part
 
 func (m machine) String() string {
@@ -67,7 +67,7 @@ func (f *facts) sameHost(a, b string) bool {
 	})
 }
 
-// without says why writes would not go on by themselves after the loss of these machines at once; empty: they would.
+// without says why writes would not resume by themselves if these hosts were lost at once. why is empty if they would.
 func (f *facts) without(all []machine, lost ...int) (why, advice string) {
 	var left []events.Member
 	votes := 0
@@ -93,16 +93,16 @@ func (f *facts) without(all []machine, lost ...int) (why, advice string) {
 		return "no member is left that may take over", "have a streaming member without the tag nofailover on another host"
 	case votes <= f.voters()/2 && !(f.shared.FailsafeMode && len(left) == len(f.view.Members)):
 		return fmt.Sprintf("the store is left with %d of %d voters, and the primary stops", votes, f.voters()),
-			fmt.Sprintf("have %d working voters, each on a machine of its own (docs/stores.md)", 2*len(lost)+1)
+			fmt.Sprintf("have %d working voters, each on its own host (docs/stores.md)", 2*len(lost)+1)
 	case !stays && sync && (count(left, named) <= key.Quorum || count(left, func(m events.Member) bool { return able(m) && named(m) }) == 0):
-		return "nobody is left who is known to have every commit", "have more synchronous standbys on other machines: synchronous_node_count"
+		return "no remaining member is known to have every commit", "have more synchronous standbys on other hosts: synchronous_node_count"
 	case sync && f.shared.SynchronousModeStrict && !f.standbyLeft(left, stays):
 		return "commits wait for a standby, and none is left", "add a member, or turn synchronous_mode_strict off"
 	}
 	return "", ""
 }
 
-// standbyLeft: beside the leader, or its successor, there is a member that commits can wait for.
+// standbyLeft reports whether a member is left, besides the leader or its successor, that commits can wait for.
 func (f *facts) standbyLeft(left []events.Member, leaderStays bool) bool {
 	n := count(left, func(m events.Member) bool { return m.Name != f.view.Leader.Name && !m.Tags.NoSync })
 	return n > 1 || n == 1 && leaderStays
@@ -112,7 +112,8 @@ func (f *facts) synchronous() bool {
 	return f.shared.SynchronousMode != "off" && !events.SaysStandby(f.view.Config.Raw)
 }
 
-// layout plays the loss of each machine and of each two, as the cluster is now. Machines are told apart by their addresses.
+// layout simulates the loss of each host, and of each pair of hosts, in the cluster's current state. Hosts are told
+// apart by their addresses.
 func (e *exam) layout() string {
 	switch {
 	case !e.clusterKnown():
@@ -120,7 +121,7 @@ func (e *exam) layout() string {
 	case e.voters() == 0 || !slices.ContainsFunc(e.parts(), func(p part) bool {
 		return p.member != nil && p.member.Name == e.view.Leader.Name
 	}):
-		e.say(Warning, "not checked: it takes a leader that runs, and the store's voters").then("see the checks members and store")
+		e.say(Warning, "not checked: it needs a running leader, and the list of the store's voters").then("see the checks members and store")
 		return ""
 	case e.shared.Pause:
 		e.say(Warning, "in maintenance mode you don't survive the loss of the primary").then("regent resume")
@@ -145,7 +146,7 @@ func (e *exam) layout() string {
 	case !e.synchronous():
 		e.say(Note, "replication is asynchronous: the death of the primary's host may cost the last commits, and stops writes for up to %s",
 			e.timings.TTL).
-			then("if that is too much: regent edit-config -s synchronous_mode=on")
+			then("to avoid that: regent edit-config -s synchronous_mode=on")
 	case len(e.view.Sync.Standbys) == 0:
 		e.say(Warning, "synchronous mode is on, and no standby is synchronous").then("regent why --member %s", e.view.Leader.Name)
 	}
@@ -159,11 +160,11 @@ func (e *exam) pairs(all []machine) {
 	for i := range all {
 		for j := range i {
 			if why, advice := e.without(all, i, j); why != "" {
-				e.say(Note, "you survive the loss of any one of %d machines, not of %s and %s together: %s", len(all), all[j], all[i], why).
+				e.say(Note, "you survive the loss of any one of %d hosts, not of %s and %s together: %s", len(all), all[j], all[i], why).
 					then("if you have to: %s", advice)
 				return
 			}
 		}
 	}
-	e.say(OK, "you survive the loss of any two of %d machines", len(all))
+	e.say(OK, "you survive the loss of any two of %d hosts", len(all))
 }

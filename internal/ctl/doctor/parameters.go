@@ -22,7 +22,7 @@ func (e *exam) parameters() string {
 			e.say(Warning, "%s has changed parameters that wait for a restart", m.Name).then("%s", e.restartAdvice(all))
 		}
 		e.durability(m)
-		if e.StoreErr == nil { // the rest is held against the shared settings
+		if e.StoreErr == nil { // the remaining checks need the dynamic configuration
 			e.replication(m)
 		}
 		for _, primary := range all {
@@ -35,10 +35,10 @@ func (e *exam) parameters() string {
 		e.say(Warning, "a former primary may neither be rewound nor reinitialized: after a failover it waits for an operator").
 			then("regent edit-config -s postgresql.use_pg_rewind=true")
 	}
-	return "they fit each other and the cluster"
+	return "they are consistent with each other and with the cluster"
 }
 
-// restartAdvice names the command only if nothing speaks against it on any member that it would restart.
+// restartAdvice recommends the restart command only if it is safe on every member that it would restart.
 func (e *exam) restartAdvice(all []*member) string {
 	var libraries, where []string
 	for _, m := range all {
@@ -82,7 +82,7 @@ func (e *exam) durability(m *member) {
 		e.say(Critical, "fsync is off on %s: a power cut corrupts its data", m.Name).then("regent edit-config -p fsync=on")
 	}
 	if e.postgres.UsePgRewind && set["full_page_writes"] == "off" {
-		e.say(Warning, "use_pg_rewind is on, but full_page_writes is off on %s: nobody can be rewound from it", m.Name).
+		e.say(Warning, "use_pg_rewind is on, but full_page_writes is off on %s: no member can be rewound from it", m.Name).
 			then("regent edit-config -p full_page_writes=on")
 	}
 	if e.postgres.UsePgRewind && set["wal_log_hints"] == "off" && set["data_checksums"] == "off" {
@@ -107,7 +107,7 @@ func (e *exam) replication(m *member) {
 			then("regent edit-config -p max_replication_slots=%d, and restart", need+8)
 	}
 	if !e.shared.UseSlots && m.server.Standby && s.Settings["restore_command"] == "" {
-		e.say(Note, "use_slots is off, and %s has no restore_command: further behind than wal_keep_size it needs a new copy", m.Name).
+		e.say(Note, "use_slots is off, and %s has no restore_command: if it falls further behind than wal_keep_size, it must be reinitialized", m.Name).
 			then("regent edit-config -s postgresql.use_slots=true")
 	}
 	if delay := time.Duration(s.number("recovery_min_apply_delay")) * time.Millisecond; delay > 0 && s.Standby && !m.Tags.NoFailover {
@@ -119,7 +119,7 @@ func (r serverReport) commitsWait() bool {
 	return r.Settings["synchronous_commit"] != "off" && r.Settings["synchronous_commit"] != "local"
 }
 
-// alike finds what would change under the applications if that member took over.
+// alike reports the parameters that would change for applications if that member took over.
 func (e *exam) alike(m, leader *member) {
 	for _, name := range []string{"wal_level", "shared_preload_libraries", "max_connections", "max_prepared_transactions", "ssl"} {
 		mine, theirs := m.server.Settings[name], leader.server.Settings[name]
@@ -130,7 +130,7 @@ func (e *exam) alike(m, leader *member) {
 	}
 }
 
-// socket goes by the configuration and by the running server, since either may be the one that is wrong.
+// socket checks both the configuration and the running server, because either may be the one that is wrong.
 func (e *exam) socket() string {
 	const name = "unix_socket_directories"
 	for dir := range strings.SplitSeq(e.postgres.Parameters[name]+","+e.own().Settings[name], ",") {

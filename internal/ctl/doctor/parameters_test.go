@@ -23,7 +23,7 @@ func TestARestartThatMayFailIsNotAdvised(t *testing.T) {
 			m.PendingRestart, m.server.Settings["shared_preload_libraries"] = true, "pg_cron,auto_explain"
 		}
 		change(w.members[2])
-		r := w.judge(slices.DeleteFunc(Checks(), func(name string) bool { return name == "parameters" }))
+		r := w.runChecks(slices.DeleteFunc(Checks(), func(name string) bool { return name == "parameters" }))
 		var advice string
 		for _, f := range r.Findings {
 			advice += f.Advice + "\n"

@@ -11,15 +11,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// account is a user of this host; the first of its groups is its own.
+// account is a user of this host. The first of its groups is its primary group.
 type account struct {
 	name   string
 	id     uint32
 	groups []uint32
 }
 
-// agentUser is who owns the agent's directories, else whom packages make. Root, who often asks, never is.
-func agentUser(folders ...string) account {
+// agentUser returns the agent's user: the owner of the agent's directories, or else the user that the packages create.
+// It is never root, although root often runs this command.
+func agentUser(directories ...string) account {
 	id := os.Geteuid()
 	if id == 0 {
 		id = 65534 // nobody
@@ -27,7 +28,7 @@ func agentUser(folders ...string) account {
 			id, _ = strconv.Atoi(u.Uid) // a number on Linux
 		}
 	}
-	for _, dir := range slices.Backward(folders) {
+	for _, dir := range slices.Backward(directories) {
 		var st unix.Stat_t
 		if unix.Stat(dir, &st) == nil && st.Uid != 0 {
 			id = int(st.Uid)
@@ -38,7 +39,7 @@ func agentUser(folders ...string) account {
 		return account{strconv.Itoa(id), uint32(id), []uint32{uint32(id)}}
 	}
 	a := account{name: u.Username, id: uint32(id)}
-	more, _ := u.GroupIds() // its own will do
+	more, _ := u.GroupIds() // on an error the primary group is enough
 	for _, text := range append([]string{u.Gid}, more...) {
 		group, _ := strconv.Atoi(text) // a number on Linux
 		a.groups = append(a.groups, uint32(group))
@@ -46,7 +47,8 @@ func agentUser(folders ...string) account {
 	return a
 }
 
-// may reports whether the user has these rights, and the way there. For another than ourselves it goes by modes, without ACLs.
+// may reports whether the user has these permissions on a path, and can reach it. For a user other than the current
+// one, it checks the modes and ignores ACLs.
 func (a account) may(path string, rights uint32) bool {
 	if int(a.id) == os.Geteuid() {
 		return unix.Access(path, rights) == nil
@@ -75,14 +77,14 @@ func exists(path string) bool {
 func (e *exam) permissions() string {
 	e.tell("permissions")
 	c, agent, anybody := e.Config, e.host.user, account{id: math.MaxUint32}
-	for _, f := range append(e.folders(), folder{"PostgreSQL's configuration", e.postgres.ConfigDir}) {
+	for _, f := range append(e.directories(), directory{"PostgreSQL's configuration", e.postgres.ConfigDir}) {
 		if exists(f.path) && !agent.may(f.path, unix.R_OK|unix.W_OK|unix.X_OK) {
 			e.say(Critical, "%s may not write in %s", agent.name, f.path).
-				then("chown -R %[1]s %[2]s; chmod u+rwx %[2]s; and open the directories above",
+				then("chown -R %[1]s %[2]s; chmod u+rwx %[2]s; and make its parent directories accessible",
 					agent.name, f.path)
 		}
 	}
-	entries, _ := os.ReadDir(e.postgres.DataDir) // told above
+	entries, _ := os.ReadDir(e.postgres.DataDir) // an error was reported above
 	for _, entry := range entries {
 		if path := e.inData(entry.Name()); entry.Type().IsRegular() && !agent.may(path, unix.R_OK|unix.W_OK) && exists(path) {
 			e.say(Warning, "%s may not read and write %s: pg_rewind or a copy fails on it",

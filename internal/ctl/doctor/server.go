@@ -20,9 +20,10 @@ type serverReport struct {
 	// Refused are the lines of its files with which it would not start.
 	Refused []string
 	Slots   []slot
-	// Unwaited are the subscriptions whose commits wait for no standby.
+	// Unwaited lists the subscriptions whose commits don't wait for a synchronous standby.
 	Unwaited []string
-	// Failing is the WAL file that could not be archived, if none was since. Waiting files are there, one for Oldest seconds.
+	// Failing is the last WAL file that failed to archive, unless a file has been archived since. Waiting counts the
+	// unarchived files, and Oldest is the oldest one's age in seconds.
 	Failing         string
 	Waiting, Oldest int64
 }
@@ -30,7 +31,7 @@ type serverReport struct {
 type slot struct {
 	Name         string
 	Active, Lost bool
-	// Kept is the WAL that it pins in bytes, Age that of the oldest rows in transactions.
+	// Kept is the retained WAL in bytes. Age is the age of the oldest retained rows, in transactions.
 	Kept, Age int64
 }
 
@@ -86,7 +87,8 @@ func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err e
 	return r, err
 }
 
-// answering are the members whose PostgreSQL could be asked. The others are named, so that they don't pass for checked.
+// answering returns the members whose PostgreSQL answered. It adds a note for each of the others, so that they don't
+// appear to have been checked.
 func (e *exam) answering() (out []*member) {
 	for _, m := range e.members {
 		if m.serverErr == nil {
@@ -107,7 +109,7 @@ func (e *exam) slots() string {
 		e.consumersAhead(m)
 		e.slotSync(m)
 		e.subscriptions(m)
-		// Up to max_wal_size the disk has to hold anyway.
+		// The disk must hold up to max_wal_size anyway.
 		usual := m.server.number("max_wal_size") << 20
 		for _, s := range m.server.Slots {
 			level := Warning
@@ -119,47 +121,50 @@ func (e *exam) slots() string {
 				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
 					then("set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
 			case s.Kept > usual && s.Active:
-				e.say(level, "slot %s on %s pins %s of WAL: its reader doesn't keep up", s.Name, m.Name, size(s.Kept)).
+				e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, size(s.Kept)).
 					then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
 			case s.Kept > usual && m.server.Standby && slices.ContainsFunc(e.view.Members, func(x events.Member) bool {
 				return events.SlotName(x.Name) == s.Name
 			}):
-				e.say(Note, "spare slot %s on %s pins %s of WAL",
+				e.say(Note, "spare slot %s on %s retains %s of WAL",
 					s.Name, m.Name, size(s.Kept)).then("it follows that member within moments, unless that one is behind")
 			case s.Kept > usual:
-				e.say(level, "slot %s on %s pins %s of WAL, and nobody reads it", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+				e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
 			case s.Age > m.server.number("autovacuum_freeze_max_age"):
 				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
 			case !s.Active && !m.server.Standby && !e.change.Held() && !slices.Contains(e.view.Status.RetainSlots, s.Name):
-				e.say(Note, "nobody reads slot %s on %s, which pins %s of WAL so far", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+				e.say(Note, "nobody reads slot %s on %s, which retains %s of WAL so far", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
 			}
 		}
 	}
-	return "no slot pins more WAL than max_wal_size"
+	return "no slot retains more WAL than max_wal_size"
 }
 
-// release says how to get rid of a slot; the agent would make one of its own again that was only dropped.
+// release says how to get rid of a slot. Just dropping a slot that the agent manages is not enough, because the agent
+// would re-create it.
 func (e *exam) release(m *member, s slot) string {
 	var permanent map[string]json.RawMessage
-	_ = json.Unmarshal(e.shared.Slots, &permanent) // what can't be read names none
+	_ = json.Unmarshal(e.shared.Slots, &permanent) // an unreadable value names no slot
 	switch {
 	case permanent[s.Name] != nil:
-		return "start its reader, or give it up: regent edit-config -s slots." + s.Name + "=null"
+		return "start its reader, or drop it: regent edit-config -s slots." + s.Name + "=null"
 	case slices.Contains(e.view.Status.RetainSlots, s.Name):
 		return "bring that member back, or take it out: regent remove --member NAME"
 	}
-	return "start its reader, or give it up: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
+	return "start its reader, or drop it: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
 }
 
 const (
 	// archiveLate is how long a finished WAL file may wait for the archive.
 	archiveLate = 10 * time.Minute
-	// The archive doesn't keep up when backlogFiles wait. It may be a burst of writes until the oldest has waited for backlogAge.
+	// The archive doesn't keep up if backlogFiles are waiting. Until the oldest has waited for backlogAge, that may be
+	// just a burst of writes.
 	backlogFiles = 4
 	backlogAge   = 10 * time.Second
 )
 
-// backlogs goes by what the agents publish: a former primary's PostgreSQL knows nothing of its backlog, and may be down.
+// backlogs uses what the agents publish, because a former primary's PostgreSQL doesn't know its backlog, and may be
+// down.
 func (e *exam) backlogs() {
 	for _, m := range e.members {
 		a := m.Archive
@@ -167,7 +172,7 @@ func (e *exam) backlogs() {
 			e.say(Critical, "the archive may have a gap, at which a restore would stop: %s was promoted without the segments %s", m.Name, a.Gap).
 				then("start the former primary, which archives them; or take a new base backup, and remove DATA_DIR.unarchived/gap.json on %s", m.Name)
 		}
-		own := m.serverErr == nil && !m.server.Standby && int64(a.Waiting) <= m.server.Waiting // the server's own is checked with its settings
+		own := m.serverErr == nil && !m.server.Standby && int64(a.Waiting) <= m.server.Waiting // archiving checks that one
 		switch age := e.now.Sub(time.Unix(a.Since, 0)).Round(time.Second); {
 		case a.Waiting == 0 || own:
 		case a.Failing != "":
@@ -196,7 +201,7 @@ func (e *exam) archiving() string {
 		case set["archive_mode"] == "off":
 			e.say(Warning, "archive_mode is off on %s and not on others: the archive gets a gap while it leads", m.Name).
 				then("regent edit-config -p archive_mode=on, and restart %s", m.Name)
-		case e.change.Held(): // it is paused on purpose, which the check of the members says
+		case e.change.Held(): // archiving is paused on purpose; the members check reports that
 		case command+set["archive_library"] == "":
 			e.say(Warning, "archive_mode is on and archive_command is empty on %s: while it leads, WAL piles up", m.Name).
 				then("set archive_command, or archive_mode to off")

@@ -68,7 +68,8 @@ func supportBundleCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// bundle is files that have been cleaned. What can't be had is no error: it is made when things are broken.
+// bundle is a set of files with their secrets removed. A missing part is not an error, because a bundle is made when
+// things are broken.
 type bundle struct {
 	clean    scrub.Scrubber
 	names    []string
@@ -88,7 +89,8 @@ func (b *bundle) addClean(name string, content []byte, err error) {
 	b.names, b.contents = append(b.names, name), append(b.contents, content)
 }
 
-// collect begins with the settings: the secrets in them are looked for in all that follows.
+// collect gathers the files. It begins with the settings, so that their secrets are removed from everything that
+// follows.
 func (b *bundle) collect(ctx context.Context, w *sources, q inquiry, since time.Time) {
 	w.cfg.Teach(&b.clean)
 	b.clean.Study(w.view.Config.Raw)
@@ -121,7 +123,8 @@ func (b *bundle) collect(ctx context.Context, w *sources, q inquiry, since time.
 		w.app.Env.Version, runtime.Version(), runtime.GOARCH, runtime.NumCPU(), kernel, b.missing), nil)
 }
 
-// records are the journal's from the snapshot before a time on, one a line. Its files hold the dynamic configuration as it is.
+// records returns the journal's records, one per line, from the last snapshot before since. The journal's files are not
+// copied, because they contain the dynamic configuration with its secrets.
 func (b *bundle) records(dir string, since time.Time) (out []byte, err error) {
 	places, err := journal.Find(dir, since.UnixNano(), 0)
 	if err != nil || len(places) == 0 {
@@ -140,7 +143,7 @@ func (b *bundle) records(dir string, since time.Time) (out []byte, err error) {
 	return out, nil
 }
 
-// endOf is the whole lines in a file's last megabytes.
+// endOf returns the complete lines in a file's last few megabytes.
 func endOf(path string) ([]byte, error) {
 	const most = 2 << 20
 	f, err := os.Open(path)

@@ -86,7 +86,7 @@ func diagnose(ctx context.Context, a *session.App, skip []string) doctor.Report 
 	if _, err := a.StoreAddress(c, c.Scope); err != nil {
 		return doctor.Unreadable(err)
 	}
-	if c, err = agents.WithPrograms(ctx, c); err != nil && !errors.As(err, new(*os.PathError)) { // of directories the checks tell
+	if c, err = agents.WithPrograms(ctx, c); err != nil && !errors.As(err, new(*os.PathError)) { // the checks report directory errors
 		return doctor.Unreadable(err)
 	}
 	p := doctor.Patient{Config: c, Path: a.Variable("PATH")}

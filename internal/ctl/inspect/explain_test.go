@@ -111,7 +111,7 @@ func TestJournalCommands(t *testing.T) {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	out, errs, code := w.Run("journal", "replay")
-	if code != 0 || !strings.Contains(out, "from record 1 on, written by program test: not compared, it isn't this program (--any does)\n") ||
+	if code != 0 || !strings.Contains(out, "from record 1 on, written by program test: not compared, because it is another build (--any compares it)\n") ||
 		!strings.Contains(out, " decisions not compared (of another program") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
@@ -157,7 +157,7 @@ func TestVerifyFailsOnDamage(t *testing.T) {
 	}
 }
 
-func TestJournalCommandsSayWhichFolderIsMissing(t *testing.T) {
+func TestJournalCommandsSayWhichDirectoryIsMissing(t *testing.T) {
 	w := ctltest.New(t)
 	file := filepath.Join(w.Dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
-// inquiry is what is asked of a cluster's past.
+// inquiry holds the options that select a part of a cluster's history.
 type inquiry struct {
 	since, until string
 	dirs         []string
@@ -87,17 +87,17 @@ func printableLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// sources are those who can tell of a cluster, found with or without its store.
+// sources are the members and the journal that know a cluster's history. They are found with or without the store.
 type sources struct {
 	app     *session.App
 	cfg     *config.Config
 	scope   string
 	caller  session.Caller
 	members []events.Member
-	// journal is the directory of this host's member; empty: it has none of this cluster.
+	// journal is the journal directory of this host's member, or "" if this host has no member of this cluster.
 	journal string
 	view    events.ClusterView
-	// noView is why the store told nothing.
+	// noView is why the store could not be read.
 	noView error
 }
 
@@ -127,7 +127,7 @@ func findSources(ctx context.Context, a *session.App, scope string) (*sources, e
 	return w, nil
 }
 
-// get asks a member for a document; what it answers counts whatever the status.
+// get requests a document from a member, and returns the body whatever the status.
 func (w *sources) get(ctx context.Context, m events.Member, path, query string) ([]byte, error) {
 	target, err := session.Endpoint(m.APIURL, path)
 	if err != nil {
@@ -176,7 +176,7 @@ func (w *sources) report(ctx context.Context, q inquiry) (web.Report, error) {
 	}
 	h := chronicle.Merge(since, until, accounts)
 	if !slices.ContainsFunc(accounts, func(a chronicle.Account) bool { return a.Silent == "" }) {
-		return web.Report{}, cmp.Or(ctx.Err(), w.noView, session.Fail("No member of %s tells what happened. %s",
+		return web.Report{}, cmp.Or(ctx.Err(), w.noView, session.Fail("No member of %s can report what happened. %s",
 			w.scope, strings.Join(h.Doubts(), " ")))
 	}
 	report := web.ReportOf(w.scope, h)
@@ -190,16 +190,18 @@ func (w *sources) report(ctx context.Context, q inquiry) (web.Report, error) {
 	return report, ctx.Err()
 }
 
-// isGone: only this host's journal remembers the member. If it is still expected, the others say so.
+// isGone reports whether only this host's journal remembers the member. If the member were still expected, the others
+// would report it.
 func (w *sources) isGone(r health.Report) bool {
 	_, listed := w.view.Member(r.Member)
 	return r.Unreachable != "" && w.noView == nil && !listed
 }
 
-// tellAfter is how long a member is waited for without a word about it.
+// tellAfter is how long the command waits for a member before it prints a warning.
 const tellAfter = 3 * time.Second
 
-// ask gives members long to read their journals, but not those that could not even report.
+// ask collects the members' accounts. It gives them a long time to read their journals, except for members that didn't
+// even send a report.
 func (w *sources) ask(ctx context.Context, since, until time.Time, reports []health.Report) []chronicle.Account {
 	query := fmt.Sprintf("?since=%s&until=%s", since.UTC().Format(time.RFC3339Nano), until.UTC().Format(time.RFC3339Nano))
 	accounts := make([]chronicle.Account, len(w.members))

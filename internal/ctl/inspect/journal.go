@@ -32,7 +32,7 @@ func journalGroup(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// journalDirFlags adds --dir and -c, and returns what finds the journal's directory.
+// journalDirFlags adds --dir and -c, and returns a function that finds the journal's directory.
 func journalDirFlags(a *session.App, cmd *cobra.Command) func() (string, error) {
 	a.FileFlag(cmd)
 	return journalDirFlag(a, cmd)
@@ -59,13 +59,13 @@ func journalDirFlag(a *session.App, cmd *cobra.Command) func() (string, error) {
 		case err != nil:
 			return "", session.Fail("The journal's directory %s can't be read: %v", found, reasonOf(err))
 		case !info.IsDir():
-			return "", session.Fail("%s is no directory", found)
+			return "", session.Fail("%s is not a directory", found)
 		}
 		return found, nil
 	}
 }
 
-// reasonOf is the system's word for what went wrong, without the path told already.
+// reasonOf returns the system's error without the path, which the message already has.
 func reasonOf(err error) error {
 	var path *os.PathError
 	if errors.As(err, &path) {
@@ -131,7 +131,7 @@ func showJournal(ctx context.Context, a *session.App, dir string, o showOptions)
 	if o.steps {
 		return showSteps(a, dir, o, since, until)
 	}
-	// The last lines are looked for in ever more segments. The first that a part tells may lack what came before it.
+	// Read more and more segments until there are enough lines. The first line of a partial read may lack its context.
 	for older := 0; ; older = 4*older + 1 {
 		places, err := journal.Newest(dir, older)
 		zone := a.Env.Now().Location()
@@ -339,7 +339,7 @@ func journalReplayCommand(a *session.App) *cobra.Command {
 			also = append(also, fmt.Sprintf("%d quiet stretch%s put in place", r.Quiet, map[bool]string{true: "", false: "es"}[r.Quiet == 1]))
 		}
 		if r.Uncounted > 0 {
-			also = append(also, fmt.Sprintf("%d decisions not compared (of another program, under another table than %s, or after a hole)",
+			also = append(also, fmt.Sprintf("%d decisions not compared (of another build, under another table than %s, or after a gap)",
 				r.Uncounted, fsm.TableHash()))
 		}
 		if r.Gaps > 0 {
@@ -351,7 +351,7 @@ func journalReplayCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// printBinaries says who wrote the journal, unless it was one program, and this one.
+// printBinaries lists the binaries that wrote the journal, unless only this one did.
 func printBinaries(a *session.App, list []replay.Program, mine string) {
 	if len(list) == 1 && list[0].Compared {
 		return
@@ -361,10 +361,10 @@ func printBinaries(a *session.App, list []replay.Program, mine string) {
 		switch {
 		case p.Compared:
 		case mine != replay.AnyProgram && p.Binary != mine:
-			what = "not compared, it isn't this program (--any does)"
+			what = "not compared, because it is another build (--any compares it)"
 		default:
-			what = "not compared, its transition table was another"
+			what = "not compared, because it had another transition table"
 		}
-		a.Printf("from record %d on, written by program %s: %s\n", p.From, p.Binary, what)
+		a.Printf("from record %d on, written by build %s: %s\n", p.From, p.Binary, what)
 	}
 }

@@ -58,7 +58,7 @@ func replaySteps(a *session.App, dir, program string) error {
 		return fmt.Errorf("replay journal %s: %w", dir, err)
 	}
 	if compared+uncounted > 0 {
-		a.Printf("%d steps of upgrades and restores compared and equal; %d of another program not compared.\n", compared, uncounted)
+		a.Printf("%d steps of upgrades and restores compared and equal; %d of another build not compared.\n", compared, uncounted)
 	}
 	return nil
 }

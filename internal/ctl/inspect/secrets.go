@@ -5,7 +5,8 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// secretsOf knows those of the configuration file, which a journal of an earlier release may quote. With --dir no file is needed.
+// secretsOf returns a scrubber for the configuration file's secrets, which a journal of an earlier release may contain.
+// With --dir no file is needed.
 func secretsOf(a *session.App) *scrub.Scrubber {
 	s := new(scrub.Scrubber)
 	if c, err := a.Load(); err == nil {

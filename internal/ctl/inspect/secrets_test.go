@@ -26,7 +26,7 @@ func TestAnOldJournalIsShownWithoutItsSecrets(t *testing.T) {
 		}
 	}
 	for _, command := range []string{"why", "why --at 1m", "why --dir " + dir, "incident", "journal show --all", "journal show -f json"} {
-		out, errs, _ := asks(w, answering{}, strings.Fields(command)...) // no member answers, which some tell by their exit code
+		out, errs, _ := asks(w, answering{}, strings.Fields(command)...) // no member answers, so some commands fail
 		check(command, out+errs)
 	}
 	if out, errs, code := asks(w, answering{}, "support-bundle", "-o", bundle); code != 0 {

@@ -54,9 +54,9 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 	var o slots.Overview
 	switch r := s.Call(ctx, caller, leader, http.MethodGet, "slots", nil, session.ReplyTimeout); {
 	case r.Status != http.StatusOK:
-		return session.Fail("The leader %s doesn't tell its slots: %s", leader.Name, r.Text)
-	case json.Unmarshal([]byte(r.Text), &o) != nil || o.Member == "": // to those it is a health check
-		return session.Fail("The leader %s doesn't tell its slots: it runs Patroni, or an older release", leader.Name)
+		return session.Fail("The leader %s doesn't report its slots: %s", leader.Name, r.Text)
+	case json.Unmarshal([]byte(r.Text), &o) != nil || o.Member == "": // Patroni and older releases treat the path as a health check
+		return session.Fail("The leader %s doesn't report its slots: it runs Patroni, or an older release", leader.Name)
 	}
 	if format == "json" {
 		text, err := json.MarshalIndent(o, "", "  ")
@@ -117,7 +117,7 @@ func acknowledgeLoss(ctx context.Context, s *session.Session, slot string) error
 		case len(rest) == len(c.Status.SlotLosses):
 			return session.Fail("No loss is recorded for the slot %s", slot)
 		case !c.Leader.Locked() || c.Status.Version <= c.Leader.Version: // a write would make the former leader's positions look current
-			return session.Fail("The leader is changing. Try again when it has")
+			return session.Fail("The leader is changing. Try again afterwards")
 		}
 		old, _ := c.Stored.Get(dcs.KeyStatus)
 		within, cancel := context.WithTimeout(ctx, session.ViewTimeout)

@@ -65,7 +65,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 	}
 	if o.member != "" {
 		if o.given() {
-			return session.Fail("Either --member or --dir: a member is asked, a directory is read")
+			return session.Fail("Give either --member or --dir, not both")
 		}
 		return explainMember(ctx, a, o, when)
 	}
@@ -134,8 +134,8 @@ func explainMember(ctx context.Context, a *session.App, o whyOptions, when time.
 	return session.Fail("Member %s is not a member of cluster %s", o.member, s.Name)
 }
 
-// parseTime reads the forms in which people write times. Without a zone it is the
-// operator's; without a date the latest such time that is past.
+// parseTime parses the usual ways to write a time. The default zone is the operator's. Without a date, it means the
+// latest such time in the past.
 func parseTime(s string, now time.Time) (time.Time, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return now.Add(-d.Abs()), nil

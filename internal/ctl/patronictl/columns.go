@@ -94,7 +94,8 @@ func timelineCell(_ session.Cluster, m session.Member) pyjson.Value {
 	return pyjson.Uint(uint64(m.Timeline))
 }
 
-// The leader has no lag. Of whoever publishes no position it is unknown.
+// legacyLag is the lag column of 3.0.4. It is empty for the leader, and unknown for a member that publishes no
+// position.
 func legacyLag(c session.Cluster, m session.Member) pyjson.Value {
 	switch {
 	case m.Name == c.Leader.Name:

@@ -11,7 +11,7 @@ import (
 // diffContext is how many unchanged lines a difference shows around a change.
 const diffContext = 3
 
-// showDiff prints a difference: on a terminal in colours, and through a pager if somebody attends.
+// showDiff prints a diff. On a terminal it uses colours, and a pager if the command is interactive.
 func showDiff(ctx context.Context, a *session.App, diff string, attended bool) {
 	able := a.Env.Terminal && a.Variable("TERM") != "dumb"
 	if able && a.Variable("NO_COLOR") == "" {

@@ -104,11 +104,11 @@ func editConfig(ctx context.Context, s *session.Session, o editOptions) error {
 	return nil
 }
 
-// configReadable: the config key is there, and is a mapping.
+// configReadable reports whether the config key exists and is a mapping.
 func configReadable(c session.Cluster) bool { return c.Config.Version != 0 && c.Dynamic.IsObject() }
 
-// fits refuses to change a part of a configuration that is missing or can't be read: all other settings would silently get their
-// defaults. It can be replaced as a whole.
+// fits refuses a partial change of a configuration that is missing or unreadable, because all other settings would
+// silently get their defaults. Replacing it as a whole is allowed.
 func (o editOptions) fits(c session.Cluster) error {
 	switch {
 	case configReadable(c):
@@ -116,7 +116,7 @@ func (o editOptions) fits(c session.Cluster) error {
 	case c.Config.Stored() == 0 && (o.replace == "" || len(c.Members) == 0):
 		return session.Fail("The config key does not exist in the cluster %s", c.Name)
 	case o.replace == "":
-		return session.Fail("The config key of cluster %s is no JSON mapping. Replace it with --replace FILE. "+
+		return session.Fail("The config key of cluster %s is not a JSON mapping. Replace it with --replace FILE. "+
 			"The last valid configuration is in patroni.dynamic.json in each member's data directory", c.Name)
 	}
 	return nil
@@ -158,7 +158,7 @@ func edited(ctx context.Context, s *session.Session, c session.Cluster, o editOp
 	return next, "", nil
 }
 
-// writeConfig replaces the configuration, if nobody else did since it was read.
+// writeConfig replaces the configuration, unless it has changed since it was read.
 func writeConfig(ctx context.Context, s *session.Session, c session.Cluster, raw []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 	defer cancel()
@@ -215,8 +215,8 @@ func setPair(v pyjson.Value, pair string) (pyjson.Value, error) {
 	return setPath(v, strings.Split(strings.TrimSpace(path), "."), "", doc.Get("value")), nil
 }
 
-// setPath puts a value in a place below v, where at names v's own place. A parameter of
-// PostgreSQL is one key, dots and all. What becomes empty on the way is removed.
+// setPath sets a value at a path below v. at is v's own path. A PostgreSQL parameter is a single key, even if it has
+// dots. Mappings that become empty are removed.
 func setPath(v pyjson.Value, path []string, at string, item pyjson.Value) pyjson.Value {
 	if at == ".postgresql.parameters" {
 		path = []string{strings.Join(path, ".")}
@@ -250,7 +250,7 @@ func inEditor(ctx context.Context, s *session.Session, c session.Cluster) (next 
 	if err != nil {
 		return next, "", fmt.Errorf("make a file to edit: %w", err)
 	}
-	defer func() { _ = os.Remove(file.Name()) }() // what is worth keeping was kept
+	defer func() { _ = os.Remove(file.Name()) }() // keepEdit saves a copy if needed
 	_, err = file.WriteString(pyfmt.YAML(c.Dynamic))
 	if err = errors.Join(err, file.Close()); err != nil {
 		return next, "", fmt.Errorf("write the file to edit: %w", err)
@@ -286,7 +286,7 @@ func keepEdit(s *session.Session, text string, err error) error {
 	return session.Fail("%v\nWhat you wrote is kept in %s", err, file.Name())
 }
 
-// editors are the programs to try, the operator's own first.
+// editors returns the editors to try, the operator's own first.
 func editors(a *session.App) []string {
 	if e := a.Variable("EDITOR"); e != "" {
 		return []string{e}

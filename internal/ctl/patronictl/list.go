@@ -123,7 +123,7 @@ func showMembers(ctx context.Context, a *session.App, names []string, o listOpti
 	})
 }
 
-// pause is the time between two looks; 0 or less: there is only one.
+// pause returns the time between two refreshes. With 0 or less, the list is shown once.
 func (o listOptions) pause() time.Duration {
 	if o.every <= 0 && o.watch {
 		return 2 * time.Second
@@ -131,7 +131,8 @@ func (o listOptions) pause() time.Duration {
 	return time.Duration(o.every * float64(time.Second))
 }
 
-// repeat looks once, or until it is interrupted. Who watches may be waiting for the cluster to appear.
+// repeat shows the list once, or repeatedly until it is interrupted. A watch tolerates a missing cluster, because the
+// operator may be waiting for it to appear.
 func repeat(ctx context.Context, a *session.App, o listOptions, look func() error) error {
 	if o.pause() <= 0 {
 		return look()
@@ -288,17 +289,17 @@ func arrange(c session.Cluster, tree bool) []node {
 		if m.Name == c.Leader.Name {
 			walk(m, 0)
 		} else {
-			walk(m, 1) // the top is the leader's, also when there is none
+			walk(m, 1) // the top level is reserved for the leader, even if there is none
 		}
 	}
-	// Whoever replicates in a circle has no root; they are listed all the same.
+	// Members that replicate in a circle have no root. List them anyway.
 	for _, m := range c.All {
 		walk(m, 0)
 	}
 	return out
 }
 
-// parent is whom a member replicates from; "" for a root.
+// parent returns the member that m replicates from, or "" for a root.
 func parent(c session.Cluster, m session.Member) string {
 	if m.Name == c.Leader.Name {
 		return ""
@@ -312,7 +313,7 @@ func parent(c session.Cluster, m session.Member) string {
 	return ""
 }
 
-// duplicateHosts: two members share a host, so that only the port tells them apart.
+// duplicateHosts reports whether two members share a host, so that only the port tells them apart.
 func duplicateHosts(ms []session.Member) bool {
 	var hosts []string
 	for _, m := range ms {

@@ -8,11 +8,11 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// inFooters are the problems that footers has told of under the table.
+// inFooters are the problems that footers has already printed under the table.
 var inFooters = []health.Code{health.Suspended, health.FencingOff, health.SlotLostChanges}
 
-// tellHealth follows the table of members. It writes to stderr, because scripts read stdout as patronictl's, and of a healthy
-// cluster it tells only a person.
+// tellHealth prints the cluster's health after the table of members. It writes to stderr, because scripts parse stdout
+// as patronictl's. A healthy cluster is reported only on a terminal.
 func tellHealth(ctx context.Context, s *session.Session, c session.Cluster) {
 	a := s.App
 	if a.Env.Client == nil || a.AsPatronictl() && !a.Env.Terminal {
@@ -31,7 +31,8 @@ func tellHealthWithoutStore(ctx context.Context, a *session.App, scope string, o
 	if err != nil || o.format != "pretty" || a.Env.Client == nil || a.AsPatronictl() && !a.Env.Terminal || scope != "" && scope != c.Scope {
 		return
 	}
-	// A healthy verdict says nothing of why this command has failed, and the command may have been sent to another store.
+	// Don't print a healthy verdict. It doesn't explain why this command failed, and the command may have been pointed to
+	// another store.
 	if answer, ok := a.AskOwn(ctx, nil); ok && answer.Health != nil && answer.Health.Severity >= health.Warning {
 		a.Errorf(" As %s sees it:\n", c.Name)
 		printHealth(a, *answer.Health, nil)

@@ -84,7 +84,7 @@ func setMaintenance(ctx context.Context, s *session.Session, on, wait bool) erro
 	return session.Fail("Can not find accessible cluster member")
 }
 
-// awaitMaintenance waits until every member says of itself that it knows.
+// awaitMaintenance waits until every member has published the new mode.
 func awaitMaintenance(ctx context.Context, s *session.Session, before session.Cluster, on bool, word, done string) error {
 	s.App.Println("'" + word + "' request sent, waiting until it is recognized by all nodes")
 	timeout := before.LoopWait() + time.Second

@@ -106,7 +106,7 @@ func readSQL(a *session.App, file string) (string, error) {
 	return text, nil
 }
 
-// runQuery runs the SQL once. What goes wrong with it is a row, so that a watch outlives a failover.
+// runQuery runs the SQL once. An error is printed as a row, so that a watch survives a failover.
 func runQuery(ctx context.Context, s *session.Session, o queryOptions) error {
 	c, err := s.Look(ctx)
 	if err != nil {
@@ -146,7 +146,7 @@ func runSQL(ctx context.Context, s *session.Session, c session.Cluster, o queryO
 		return sqlrun.Result{}, err
 	}
 	defer conn.Close()
-	if !slices.Contains([]string{"", "any", "leader"}, o.role) { // the store's word may be a moment old
+	if !slices.Contains([]string{"", "any", "leader"}, o.role) { // the store's information may be slightly out of date
 		r, err := conn.Run(ctx, "SELECT 1 WHERE pg_catalog.pg_is_in_recovery()")
 		if err != nil {
 			return r, err
@@ -184,7 +184,7 @@ func loginParams(s *session.Session, m session.Member, o queryOptions) map[strin
 	return params
 }
 
-// queryFailed prints patronictl's row, which has only the code of an error; the server's words go to stderr.
+// queryFailed prints patronictl's row, which has only the error's code. The server's message goes to stderr.
 func queryFailed(a *session.App, o queryOptions, err error) {
 	a.NoteFailure()
 	words := session.Printable(strings.Join(strings.Fields(err.Error()), " "))

@@ -87,8 +87,8 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 	}
 }
 
-// awaitReinit waits until all members run on their copies. One that neither runs nor copies has failed, and tries again:
-// it is asked why.
+// awaitReinit waits until all members run on their new copies. A member that neither runs nor copies has failed and is
+// retrying; its reason is printed.
 func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller, open []session.Member) error {
 	shown, told, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
 	for len(open) > 0 {
@@ -131,7 +131,8 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 	return nil
 }
 
-// showProgress tells what a member's document says of it, on stderr: scripts read stdout. told is when that was last done.
+// showProgress prints the progress from a member's status on stderr, because scripts read stdout. told records when
+// that was last done.
 func showProgress(a *session.App, name events.NodeName, document string, told map[events.NodeName]time.Time) {
 	var doc struct {
 		Regent struct{ Progress pgmgr.Progress }

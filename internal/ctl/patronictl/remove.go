@@ -37,7 +37,7 @@ func removeCommand(a *session.App) *cobra.Command {
 		case name != "":
 			return session.AtMostOneArg(cmd, args)
 		case force:
-			return session.Usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is not removed unasked.")
+			return session.Usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is never removed without confirmation.")
 		case len(args) == 1 && strings.Trim(args[0], "/.") == "":
 			return session.Usage(cmd, "Invalid value for 'CLUSTER_NAME': '%s' names no cluster.", args[0])
 		}
@@ -54,7 +54,7 @@ func removeCommand(a *session.App) *cobra.Command {
 }
 
 func removeCluster(ctx context.Context, s *session.Session, format string) error {
-	s.NoFollow = true // who names a store that the cluster has left doesn't mean it in its new one
+	s.NoFollow = true // never follow a migration and delete the cluster in its new store
 	shown, err := s.View(ctx)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func removeCluster(ctx context.Context, s *session.Session, format string) error
 	if err := confirmRemoval(ctx, s, shown); err != nil {
 		return err
 	}
-	c, err := s.View(ctx) // questions may stand for long
+	c, err := s.View(ctx) // the prompts may have been open for long
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func removable(c session.Cluster) error {
 			c.Name, session.Printable(strings.Join(others, ", ")))
 	}
 	if c.Move.Is(events.MoveTarget) {
-		return session.Fail("Cluster %s has been moved to %s. What is left here keeps a member with an old file from leading, and stays",
+		return session.Fail("Cluster %s has been moved to %s. Its keys here must stay: they keep a member with an old file from becoming the leader",
 			c.Name, c.Move.To)
 	}
 	if c.Move.Is(events.MoveBoth) || c.Move.Is(events.MoveIncoming) {

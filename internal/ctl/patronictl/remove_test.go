@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/ctltest"
 )
 
-// removeAll answers as a script of patronictl may: without the last line's end.
+// removeAll answers the prompts without a final line break, as a script for patronictl may.
 func removeAll(w *ctltest.World, during ctltest.Meanwhile, code int, told, left string) {
 	w.T.Helper()
 	var out bytes.Buffer

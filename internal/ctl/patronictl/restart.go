@@ -106,7 +106,7 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.pending && at == "" && !s.Legacy { // at a later time each member looks for itself
+	if o.pending && at == "" && !s.Legacy { // for a scheduled restart, each member checks that itself
 		if ms = flagged(ms); len(ms) == 0 {
 			s.App.Println("No member waits for a restart")
 			return nil
@@ -117,7 +117,7 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 		return err
 	}
 	if o.any && len(ms) > 1 {
-		// The choice is nobody's business; the clock is as good as dice.
+		// Any member will do, and the clock is random enough.
 		i := int(uint64(s.App.Env.Now().UnixNano()) % uint64(len(ms)))
 		ms = ms[i : i+1]
 	}
@@ -135,7 +135,7 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 	return restartEach(ctx, s, caller, ms, body, waitLimit, at != "" && o.force)
 }
 
-// restartEach asks one after the other. again takes back what a member has scheduled before.
+// restartEach restarts the members one after another. With again, it first cancels a member's scheduled restart.
 func restartEach(
 	ctx context.Context, s *session.Session, caller session.Caller, ms []session.Member, body []byte, waitLimit time.Duration,
 	reschedule bool,

@@ -26,8 +26,8 @@ func atLeastCluster(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// chooseMembers names the members, after it has shown them. It asks for one only where doing it
-// to all would be dangerous.
+// chooseMembers shows the members, and returns the selected ones. It prompts for one only if acting on all would be
+// dangerous.
 func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, sel selection) ([]session.Member, error) {
 	var able []session.Member
 	for _, m := range c.All {
@@ -55,7 +55,7 @@ func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, s
 		}
 		names = []string{answer}
 	default:
-		return nil, session.Fail("Name the members to %s: with --force nobody is asked", sel.action)
+		return nil, session.Fail("Name the members to %s: --force doesn't prompt for them", sel.action)
 	}
 	var out []session.Member
 	for _, name := range names {

@@ -17,8 +17,8 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// turning is a cluster's demotion to a standby cluster, or its promotion.
-type turning struct {
+// conversion is a cluster's demotion to a standby cluster, or its promotion.
+type conversion struct {
 	verb, noun string
 	// body is the request's; for a demotion it is the section standby_cluster.
 	body  map[string]any
@@ -28,11 +28,11 @@ type turning struct {
 	seconds   int
 }
 
-func (t *turning) demotes() bool { return t.verb == "demote" }
+func (t *conversion) demotes() bool { return t.verb == "demote" }
 
 func demoteClusterCommand(a *session.App) *cobra.Command {
-	t := &turning{verb: "demote", noun: "demotion", body: map[string]any{}}
-	cmd := turnCommand(a, t, "Demote cluster to a standby cluster",
+	t := &conversion{verb: "demote", noun: "demotion", body: map[string]any{}}
+	cmd := conversionCommand(a, t, "Demote cluster to a standby cluster",
 		"Turn this cluster into a standby cluster. The primary shuts down cleanly, and restarts as the standby leader,\n"+
 			"which follows the remote primary.")
 	f := cmd.Flags()
@@ -55,24 +55,24 @@ func demoteClusterCommand(a *session.App) *cobra.Command {
 		if port, err := strconv.Atoi(*given["port"]); err == nil {
 			t.body["port"] = port
 		}
-		return runTurn(ctx, s, t)
+		return runConversion(ctx, s, t)
 	})
 	return cmd
 }
 
 func promoteClusterCommand(a *session.App) *cobra.Command {
-	t := &turning{verb: "promote", noun: "promotion"}
-	cmd := turnCommand(a, t, "Promote cluster, make it run standalone",
+	t := &conversion{verb: "promote", noun: "promotion"}
+	cmd := conversionCommand(a, t, "Promote cluster, make it run standalone",
 		"Promote the standby leader. It is refused while the remote answers as a primary, or has WAL that this cluster lacks.")
 	ignore := cmd.Flags().Bool("ignore-remote", false, "skip the checks of the remote; this can cause split brain and lose commits")
 	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
 		t.body = map[string]any{"ignore_remote": *ignore}
-		return runTurn(ctx, s, t)
+		return runConversion(ctx, s, t)
 	})
 	return cmd
 }
 
-func turnCommand(a *session.App, t *turning, short, long string) *cobra.Command {
+func conversionCommand(a *session.App, t *conversion, short, long string) *cobra.Command {
 	cmd := &cobra.Command{Use: t.verb + "-cluster [OPTIONS] [CLUSTER_NAME]", Short: short, Long: long, Args: session.AtMostOneArg}
 	cmd.Flags().BoolVar(&t.force, "force", false, "don't ask")
 	cmd.Flags().IntVar(&t.seconds, "timeout", 300, "how many `SECONDS` to wait for the leader's new role")
@@ -80,8 +80,8 @@ func turnCommand(a *session.App, t *turning, short, long string) *cobra.Command 
 	return cmd
 }
 
-// runTurn asks, requests, and waits until the leader runs in its new role.
-func runTurn(ctx context.Context, s *session.Session, t *turning) error {
+// runConversion asks for confirmation, sends the request, and waits until the leader runs in its new role.
+func runConversion(ctx context.Context, s *session.Session, t *conversion) error {
 	c, err := s.View(ctx)
 	if err != nil {
 		return err
@@ -105,14 +105,15 @@ func runTurn(ctx context.Context, s *session.Session, t *turning) error {
 			return session.Fail("Aborted cluster %s", t.noun)
 		}
 	}
-	if err := requestTurn(ctx, s, leader, t); err != nil {
+	if err := requestConversion(ctx, s, leader, t); err != nil {
 		return err
 	}
-	return awaitTurn(ctx, s, t)
+	return awaitConversion(ctx, s, t)
 }
 
-// requestTurn asks the leader. A Patroni knows no such request, and is given the change of the configuration.
-func requestTurn(ctx context.Context, s *session.Session, leader session.Member, t *turning) error {
+// requestConversion sends the request to the leader. Patroni has no such request, so it gets the equivalent change of
+// the configuration.
+func requestConversion(ctx context.Context, s *session.Session, leader session.Member, t *conversion) error {
 	caller, err := s.App.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
@@ -145,8 +146,8 @@ func requestTurn(ctx context.Context, s *session.Session, leader session.Member,
 	return nil
 }
 
-func awaitTurn(ctx context.Context, s *session.Session, t *turning) error {
-	const every = 50 * time.Millisecond // writers wait for the command that comes next
+func awaitConversion(ctx context.Context, s *session.Session, t *conversion) error {
+	const every = 50 * time.Millisecond // short, because writers are waiting for the operator's next command
 	said := ""
 	for waited := time.Duration(0); ; waited += every {
 		c, err := s.View(ctx)

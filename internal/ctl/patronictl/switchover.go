@@ -16,9 +16,9 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// move is an operator's request that another member becomes the primary: a switchover
-// while the primary lives, a failover whether it does or not.
-type move struct {
+// leaderChange is an operator's request for another primary. A switchover needs a running primary, and a failover
+// doesn't.
+type leaderChange struct {
 	action    string // switchover or failover
 	leader    string
 	candidate string
@@ -29,7 +29,7 @@ type move struct {
 }
 
 func switchoverCommand(a *session.App) *cobra.Command {
-	m := move{action: "switchover"}
+	m := leaderChange{action: "switchover"}
 	cmd := &cobra.Command{
 		Use:   "switchover [OPTIONS] [CLUSTER_NAME]",
 		Short: "Switchover to a replica",
@@ -40,7 +40,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 			if m.dryRun {
 				return dryRun(ctx, s, m)
 			}
-			return requestMove(ctx, s, m)
+			return requestLeaderChange(ctx, s, m)
 		}),
 	}
 	f := cmd.Flags()
@@ -50,26 +50,26 @@ func switchoverCommand(a *session.App) *cobra.Command {
 	f.StringVar(&m.scheduled, "scheduled", "", "`TIME` of the switchover (default: now)")
 	f.BoolVar(&m.dryRun, "dry-run", false, "say who would be chosen, why, and the outage to expect; change nothing")
 	f.BoolVar(&m.dropSlots, "drop-slots", false, "switch over even if the candidate lacks logical slots; their consumers then miss changes")
-	moveFlags(cmd, &m)
+	leaderChangeFlags(cmd, &m)
 	a.TargetFlags(cmd)
 	return cmd
 }
 
 func failoverCommand(a *session.App) *cobra.Command {
-	m := move{action: "failover"}
+	m := leaderChange{action: "failover"}
 	cmd := &cobra.Command{
 		Use:   "failover [OPTIONS] [CLUSTER_NAME]",
 		Short: "Failover to a replica",
 		Long: "Force the promotion of a standby, whether or not there is a primary. Transactions that the candidate has not\n" +
 			"received are lost. If the primary is running, use switchover instead.",
 		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error { return requestMove(ctx, s, m) }),
+		RunE: a.On(func(ctx context.Context, s *session.Session) error { return requestLeaderChange(ctx, s, m) }),
 	}
 	f := cmd.Flags()
 	f.StringVar(&m.leader, "leader", "", "the current leader's `NAME`; Patroni had it up to 3.x, and its scripts still give it")
 	f.StringVar(&m.leader, "primary", "", "the same as --leader")
 	f.StringVar(&m.leader, "master", "", "the same as --leader")
-	moveFlags(cmd, &m)
+	leaderChangeFlags(cmd, &m)
 	a.TargetFlags(cmd)
 	// Defined above, so that no error is possible.
 	_ = f.MarkHidden("leader")
@@ -77,21 +77,21 @@ func failoverCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-func moveFlags(cmd *cobra.Command, m *move) {
+func leaderChangeFlags(cmd *cobra.Command, m *leaderChange) {
 	cmd.Flags().StringVar(&m.candidate, "candidate", "", "the `NAME` of the member to promote")
 	cmd.Flags().BoolVar(&m.force, "force", false, "ask nothing")
 	_ = cmd.Flags().MarkHidden("master") // defined by the caller
 }
 
-// requestMove asks, requests, and shows the cluster before and after.
-func requestMove(ctx context.Context, s *session.Session, m move) error {
+// requestLeaderChange prompts, sends the request, and shows the cluster before and after.
+func requestLeaderChange(ctx context.Context, s *session.Session, m leaderChange) error {
 	c, err := s.View(ctx)
 	if err != nil {
 		return err
 	}
 	s.App.Println("Current cluster topology")
 	s.App.Printf("%s", memberTable(s, c, listOptions{}))
-	if err := completeMove(ctx, s, c, &m); err != nil {
+	if err := completeLeaderChange(ctx, s, c, &m); err != nil {
 		return err
 	}
 	if !m.force {
@@ -112,7 +112,7 @@ func requestMove(ctx context.Context, s *session.Session, m move) error {
 			return session.Failure(aborting)
 		}
 	}
-	done, err := sendMove(ctx, s, c, m)
+	done, err := sendLeaderChange(ctx, s, c, m)
 	if err != nil || !done {
 		s.App.NoteFailure()
 		return err
@@ -124,8 +124,8 @@ func requestMove(ctx context.Context, s *session.Session, m move) error {
 	return nil
 }
 
-// completeMove fills in what the options left open, and refuses what can't work.
-func completeMove(ctx context.Context, s *session.Session, c session.Cluster, m *move) error {
+// completeLeaderChange prompts for what the options left open, and refuses what can't work.
+func completeLeaderChange(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	if m.action == "switchover" || m.leader != "" {
 		if err := completeLeader(ctx, s, c, m); err != nil {
 			return err
@@ -152,7 +152,7 @@ func completeMove(ctx context.Context, s *session.Session, c session.Cluster, m 
 	return nil
 }
 
-func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, m *move) error {
+func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	if !c.Leader.Locked() {
 		return session.Fail("This cluster has no leader")
 	}
@@ -178,7 +178,7 @@ func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, 
 	return nil
 }
 
-func completeCandidate(ctx context.Context, s *session.Session, c session.Cluster, m *move) error {
+func completeCandidate(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	names := session.MemberNames(c.All, func(x session.Member) bool { return x.Name != c.Leader.Name && !x.Tags.NoFailover })
 	if len(names) == 0 {
 		return session.Fail("No candidates found to %s to", m.action)
@@ -207,8 +207,8 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 	return session.Fail("Member %s does not exist in cluster %s or is tagged as nofailover", m.candidate, s.Name)
 }
 
-// completeTime makes the time one that every member reads alike; empty for now.
-func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m *move) error {
+// completeTime converts the scheduled time to a form that every member reads the same way. It is empty for "now".
+func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	if m.scheduled == "" && !m.force {
 		example := s.App.Env.Now().Add(time.Hour).Format("2006-01-02T15:04")
 		answer, err := s.App.Ask(ctx, "When should the switchover take place (e.g. "+example+" ) ", "now")
@@ -246,7 +246,7 @@ func pythonList(names []events.NodeName) string {
 }
 
 // body is the request in the REST API's form.
-func (m move) body() []byte {
+func (m leaderChange) body() []byte {
 	v := pyjson.Object()
 	if m.leader != "" {
 		v.Set("leader", pyjson.String(m.leader))
@@ -264,11 +264,11 @@ func (m move) body() []byte {
 }
 
 // title is the action at the beginning of a sentence.
-func (m move) title() string { return strings.ToUpper(m.action[:1]) + m.action[1:] }
+func (m leaderChange) title() string { return strings.ToUpper(m.action[:1]) + m.action[1:] }
 
-// sendMove asks the leader, or the candidate of a cluster that has none, to carry the
-// move out. It reports whether there is a new state of the cluster to look at.
-func sendMove(ctx context.Context, s *session.Session, c session.Cluster, m move) (bool, error) {
+// sendLeaderChange sends the request to the leader, or to the candidate if there is no leader. It reports whether there
+// is a new state of the cluster to show.
+func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) (bool, error) {
 	to, ok := c.Find(c.Leader.Name)
 	if !ok {
 		to, _ = c.Find(events.NodeName(m.candidate))
@@ -289,8 +289,7 @@ func sendMove(ctx context.Context, s *session.Session, c session.Cluster, m move
 		}
 		return true, writeRequest(ctx, s, c, m)
 	case err != nil:
-		// The request left, and may be under way. Asking for it once more by the
-		// store's key could move the leadership a second time.
+		// The request was sent, and may be in progress. Repeating it through the store could change the leader a second time.
 		s.App.Printf("%s result unknown, details: %v\n", m.title(), err)
 		s.App.NoteFailure()
 		return true, nil
@@ -313,9 +312,9 @@ func whom(m session.Member) string {
 	return "member " + string(m.Name)
 }
 
-// writeRequest puts the request into the store, where whoever leads finds it. The key is
-// guarded by what was read, so that somebody else's request isn't overwritten unseen.
-func writeRequest(ctx context.Context, s *session.Session, c session.Cluster, m move) error {
+// writeRequest writes the request to the failover key, where the leader finds it. The write is conditional, so that
+// another client's request isn't overwritten unnoticed.
+func writeRequest(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) error {
 	s.App.Println(s.App.Timestamp() + " Could not " + m.action + " using Patroni api, falling back to DCS")
 	request := events.FailoverRequest{
 		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), ScheduledAt: m.scheduled, DropSlots: m.dropSlots,

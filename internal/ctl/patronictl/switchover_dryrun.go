@@ -9,7 +9,7 @@ import (
 )
 
 // dryRun says what a switchover would do, and changes nothing.
-func dryRun(ctx context.Context, s *session.Session, m move) error {
+func dryRun(ctx context.Context, s *session.Session, m leaderChange) error {
 	c, err := s.View(ctx)
 	if err != nil {
 		return err

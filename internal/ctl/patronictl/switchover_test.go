@@ -13,7 +13,7 @@ import (
 func TestTheRequestIsWrittenToTheStoreOnlyOverWhatWasRead(t *testing.T) {
 	for name, c := range map[string]struct {
 		before string // the request key when the cluster is read
-		during string // what somebody else writes while the member is being asked
+		during string // what another client writes during the request to the member
 		want   string // the key at the end
 		told   string
 	}{

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// ReplyTimeout is how long a member may take that only has to note a request.
+// ReplyTimeout is the timeout for a request that a member only has to accept.
 const ReplyTimeout = 15 * time.Second
 
 // Reply is what a member answered, or why there was no answer.
@@ -23,7 +23,7 @@ type Reply struct {
 	Text   string
 }
 
-// String is the answer in a sentence of the operator's.
+// String formats the reply for the operator.
 func (r Reply) String() string {
 	if r.Status == 0 {
 		return r.Text
@@ -39,8 +39,7 @@ func ReplyOf(status int, body []byte, err error) Reply {
 	return Reply{status, Printable(string(body))}
 }
 
-// Call asks one member. The operator is told of a member that doesn't answer as of one
-// that refuses, with the status code 0 that no server sends.
+// Call sends a request to one member. If the member doesn't answer, the reply looks like a refusal with status code 0.
 func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, path string, body []byte, waitLimit time.Duration) Reply {
 	target, err := Endpoint(m.APIURL, path)
 	if err != nil {
@@ -51,11 +50,11 @@ func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, pat
 	return ReplyOf(caller.Call(ctx, method, target, body))
 }
 
-// Report prints how a request to a member ended, and reports whether it was taken.
+// Report prints the result of a request to a member, and reports whether the request was accepted.
 func (s *Session) Report(r Reply, name events.NodeName, action string) bool {
 	if r.Status == 0 || r.Status >= http.StatusBadRequest {
 		s.App.Printf("Failed: %s for member %s, status code=%d, (%s)\n", action, name, r.Status, r.Text)
-		if !strings.Contains(r.Text, "conditions are not satisfied") { // which is what conditions are for
+		if !strings.Contains(r.Text, "conditions are not satisfied") { // an unmet condition is not a failure
 			s.App.NoteFailure()
 		}
 		return false
@@ -68,8 +67,8 @@ func (s *Session) Report(r Reply, name events.NodeName, action string) bool {
 const ProgressEvery = 5 * time.Second
 
 // PostAndWatch sends a request that is answered only when its work is done, which may take an hour. A Regent member
-// answers by itself when the work stands still, so it is waited for as long as it answers GET /patroni, and what it does is
-// shown. Any other member has the timeout.
+// answers by itself if the work makes no progress. The command therefore waits for as long as that member answers GET
+// /patroni, and shows what it is doing. For any other member the timeout applies.
 func (s *Session) PostAndWatch(
 	ctx context.Context, caller Caller, to Member, path string, body []byte, timeout time.Duration,
 ) (int, []byte, error) {
@@ -94,7 +93,7 @@ func (s *Session) PostAndWatch(
 	return caller.Call(ctx, http.MethodPost, target, body)
 }
 
-// doingOf is what a member's document says that it does; empty: it has not answered.
+// doingOf returns what a member's status says that it is doing, or "" if it has not answered.
 func doingOf(r Reply) string {
 	var doc struct {
 		Regent struct {

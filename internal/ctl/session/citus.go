@@ -32,7 +32,8 @@ func (g CitusGroup) below(scope string) string {
 	return scope + "/" + string(g)
 }
 
-// Nested names the clusters whose keys lie below those of the view: groups of Citus, or a namespace was taken for a scope.
+// Nested returns the clusters whose keys are under the view's prefix. They are Citus groups, or a namespace was
+// mistaken for a scope.
 func Nested(v dcs.View) (names []string) {
 	for _, kv := range v.KVs {
 		if name, ok := strings.CutSuffix(kv.Key, "/"+dcs.KeyInitialize); ok && !strings.HasPrefix(kv.Key, dcs.KeyMembers) {

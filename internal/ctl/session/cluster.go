@@ -38,9 +38,9 @@ func ReadCluster(name string, v dcs.View) Cluster {
 	if config, err := pyfmt.Parse(c.Config.Raw); err == nil {
 		c.Dynamic = config
 	}
-	c.Record, _ = agents.Read(v) // whoever would change it is told why not
+	c.Record, _ = agents.Read(v) // commands that change the record report this error
 	if r := c.Record; r.Change.Halts() && r.Generation.System.Valid() {
-		c.Initialize.SystemID = r.Generation.System // the key names nobody's meanwhile
+		c.Initialize.SystemID = r.Generation.System // the initialize key has no valid identifier meanwhile
 	}
 	for _, m := range c.Members {
 		out := Member{Member: m}
@@ -67,7 +67,7 @@ func (c Cluster) Find(name events.NodeName) (Member, bool) {
 	return Member{}, false
 }
 
-// StandbyCluster: the cluster follows another one.
+// StandbyCluster reports whether the cluster follows another one.
 func (c Cluster) StandbyCluster() bool {
 	s := c.Dynamic.Get("standby_cluster")
 	return s.Get("host").Truthy() || s.Get("port").Truthy() || s.Get("restore_command").Truthy()
@@ -76,7 +76,8 @@ func (c Cluster) StandbyCluster() bool {
 // Paused reports whether maintenance mode is on.
 func (c Cluster) Paused() bool { return IsOn(c.Dynamic.Get("pause")) }
 
-// PauseRemembered: the store has lost the configuration, and members go by what they know of it.
+// PauseRemembered reports whether the store has lost the configuration, and the members remember that maintenance mode
+// is on.
 func (c Cluster) PauseRemembered() bool {
 	return c.Config.Stored() == 0 && slices.ContainsFunc(c.All, func(m Member) bool { return m.Pause })
 }
@@ -99,7 +100,7 @@ func IsOn(v pyjson.Value) bool {
 	return false
 }
 
-// InSync: commits wait for the member. Names compare without case.
+// InSync reports whether commits wait for the member. Names are compared case-insensitively.
 func (c Cluster) InSync(name events.NodeName) bool {
 	for _, s := range c.Sync.Standbys {
 		if strings.EqualFold(string(s), string(name)) {
@@ -109,8 +110,7 @@ func (c Cluster) InSync(name events.NodeName) bool {
 	return false
 }
 
-// Role is the word in the table. It comes from the store's keys, not from what the
-// member says of itself.
+// Role returns the role for the table. It comes from the leader and sync keys, not from the member's own key.
 func (c Cluster) Role(m Member) string {
 	switch {
 	case m.Name == c.Leader.Name && c.StandbyCluster():
@@ -126,8 +126,7 @@ func (c Cluster) Role(m Member) string {
 	}
 }
 
-// State is the word in the table: what its replication does tells more about a replica
-// than that its server runs.
+// State returns the state for the table. For a replica, that is its replication state, which says more than "running".
 func (c Cluster) State(m Member) string {
 	if c.Role(m) != "Leader" && m.ReplicationState != "" {
 		return m.ReplicationState
@@ -135,7 +134,7 @@ func (c Cluster) State(m Member) string {
 	return m.State
 }
 
-// Orphan is a primary that others found running although nobody leads.
+// Orphan is a primary that other members have found running while there is no leader.
 type Orphan struct {
 	Name   string
 	SeenBy []string
@@ -144,7 +143,7 @@ type Orphan struct {
 // Orphans lists the primaries that run although nobody holds the leader lock.
 func (c Cluster) Orphans() []Orphan {
 	if c.Leader.Locked() {
-		return nil // what they found has passed
+		return nil // the members' reports are out of date
 	}
 	var out []Orphan
 	for _, m := range c.All {
@@ -262,7 +261,7 @@ func (c Cluster) LeaderLast(ms []Member) []Member {
 	return append(out, last...)
 }
 
-// LoopWait is the cluster's heartbeat.
+// LoopWait returns the cluster's loop_wait.
 func (c Cluster) LoopWait() time.Duration {
 	var seconds float64
 	if _, err := fmt.Sscan(c.Dynamic.Get("loop_wait").Text(), &seconds); err != nil || seconds <= 0 || seconds > 3600 {
@@ -271,8 +270,8 @@ func (c Cluster) LoopWait() time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// AnswerTimeout: without progress, members answer within twice loop_wait, or within 20 seconds when that
-// is longer; they get some seconds more.
+// AnswerTimeout returns how long to wait for a request that makes no progress. Members answer within twice loop_wait,
+// or 20 seconds if that is longer. The timeout adds a few seconds.
 func AnswerTimeout(c Cluster) time.Duration {
 	loop := 10 * time.Second
 	if n, ok := c.Dynamic.Get("loop_wait").Uint64(); ok {

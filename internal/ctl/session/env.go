@@ -12,8 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/config/stores"
 )
 
-// Env is the world as the commands see it. Every field must be set, but for those that
-// say otherwise.
+// Env is the commands' environment. Every field must be set unless its comment says otherwise.
 type Env struct {
 	// Program is the name in usage lines: regent, or patronictl when called so.
 	Program string
@@ -28,7 +27,7 @@ type Env struct {
 	Home string
 	// MemberFile is where packages have the configuration of this host's member; empty: nowhere.
 	MemberFile string
-	// Terminal: Out is a terminal, whose screen may be cleared.
+	// Terminal is set if Out is a terminal, whose screen may be cleared.
 	Terminal bool
 	// Now gives the time in the operator's zone.
 	Now func() time.Time
@@ -36,14 +35,14 @@ type Env struct {
 	Open stores.Connector
 	// Dial prepares calls to the members' REST API.
 	Dial func(c config.Ctl) (Caller, error)
-	// Client prepares the questions for the members' health, which need no password. nil: they are not asked.
+	// Client returns the client for the members' health reports, which need no password. If it is nil, they are not
+	// requested.
 	Client func(c config.Ctl) (*http.Client, error)
-	// Connect returns nil when somebody takes a connection to host:port. Nothing is sent.
+	// Connect returns nil if host:port accepts a connection. Nothing is sent.
 	Connect func(ctx context.Context, addr string) error
-	// Edit lets the operator edit a file with the first of the programs that can be
-	// started, and returns that program's exit code.
+	// Edit opens a file in the first editor that can be started, and returns that editor's exit code.
 	Edit func(ctx context.Context, programs []string, file string) (int, error)
-	// Page shows a text on the terminal through the first of the programs that is there. Only with Terminal it must be set.
+	// Page shows a text through the first pager that exists. It is required only if Terminal is set.
 	Page func(ctx context.Context, programs []string, text string) error
 	// Interrupts returns a context that ends when the operator interrupts the command.
 	Interrupts func(context.Context) (context.Context, context.CancelFunc)
@@ -73,7 +72,7 @@ func New(env Env) *App {
 	return a
 }
 
-// Printf writes to stdout. What can't be written there can't be told anywhere better.
+// Printf writes to stdout. It ignores errors, because there is nowhere to report them.
 func (a *App) Printf(format string, args ...any) {
 	_, _ = fmt.Fprintf(a.Env.Out, format, args...)
 }
@@ -81,7 +80,7 @@ func (a *App) Printf(format string, args ...any) {
 // Println writes a line to stdout.
 func (a *App) Println(text string) { a.Printf("%s\n", text) }
 
-// Variable reads the environment; of a name that stands twice the last counts.
+// Variable reads an environment variable. If a name is repeated, the last value counts.
 func (a *App) Variable(name string) string {
 	value := ""
 	for _, pair := range a.Env.Environ {
@@ -100,8 +99,10 @@ func (a *App) Errorf(format string, args ...any) {
 	_, _ = fmt.Fprintf(a.Env.Err, format, args...)
 }
 
-// AsPatronictl: the program was called by that name, by a script that counts on Patroni's exit codes.
+// AsPatronictl reports whether the binary was called by that name, probably by a script that relies on Patroni's exit
+// codes.
 func (a *App) AsPatronictl() bool { return a.Env.Program == "patronictl" }
 
-// NoteFailure records a failure that has been printed, and after which patronictl ends with 0. The command goes on; regent ends with 1.
+// NoteFailure records a failure that has already been printed. The command continues. regent then exits with 1, and
+// patronictl with 0.
 func (a *App) NoteFailure() { a.Failed = true }

@@ -14,8 +14,8 @@ const (
 	CodeUsage = 2
 )
 
-// ExitError ends the program with a code of the command's own choosing, as the agent
-// does. A nil Err has been told already, or there is nothing to tell.
+// ExitError ends the process with a specific exit code. Err is nil if the error has already been printed, or there is
+// nothing to print.
 type ExitError struct {
 	Code int
 	Err  error
@@ -41,7 +41,7 @@ func (f Failure) Error() string { return string(f) }
 // Fail formats a failure.
 func Fail(format string, args ...any) error { return Failure(fmt.Sprintf(format, args...)) }
 
-// ErrAborted: the operator interrupted a prompt, or ended the input.
+// ErrAborted means that the operator interrupted a prompt, or ended the input.
 var ErrAborted = errors.New("aborted")
 
 // UsageError is a wrong call of a command.

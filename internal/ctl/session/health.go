@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
-// Survey asks the members for their reports. Without a way to ask it returns none, and so nothing counts as well.
+// Survey asks the members for their reports. If it can't ask, it returns none, so no member counts as healthy.
 func (a *App) Survey(ctx context.Context, c *config.Config, members []events.Member) []health.Report {
 	if a.Env.Client == nil {
 		return nil
@@ -34,8 +34,8 @@ func (s *Session) Surveyed(ctx context.Context, c Cluster) health.Cluster {
 	return survey.Cluster(c.Name, c.ClusterView, s.App.Survey(ctx, s.Config, c.Members))
 }
 
-// AskOwn asks the agent of the configuration file, which knows what isn't in its journal
-// yet. An agent that doesn't run, or has no such API, is no error: its journal is there.
+// AskOwn asks the agent of the configuration file, which also knows what isn't in its journal yet. It returns false if
+// that agent isn't running or has no such API. The caller can then read the journal.
 func (a *App) AskOwn(ctx context.Context, at *time.Time) (story.Answer, bool) {
 	c, err := a.Load()
 	if err != nil || c.REST.ConnectAddress.String() == "" {
@@ -44,7 +44,7 @@ func (a *App) AskOwn(ctx context.Context, at *time.Time) (story.Answer, bool) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // it may wait for other members, and for a postmaster that hangs
 	defer cancel()
 	answer, err := a.AskMember(ctx, c, c.REST.URL(), at)
-	return answer, err == nil && answer.Member == c.Name // somebody else may have the address
+	return answer, err == nil && answer.Member == c.Name // another member may have the address
 }
 
 // AskMember asks one member's REST API to explain its decision at a time; nil means now.

@@ -15,7 +15,7 @@ import (
 // follows may be for the next command of a script.
 type lines struct {
 	from io.Reader
-	// unended: the last line counts without its end, as scripts of patronictl have it.
+	// unended accepts a last line without a line break, as patronictl does.
 	unended bool
 }
 
@@ -37,14 +37,14 @@ func (l *lines) next(ctx context.Context) (string, error) {
 		case errors.Is(err, io.EOF) && l.unended && len(line) > 0:
 			return string(line), nil
 		case err != nil:
-			// Half a line that nobody ended is no answer.
+			// An unterminated line is not an answer.
 			return "", ErrAborted
 		}
 	}
 }
 
-// wait waits until a file has something to read. Go can't interrupt a read from a
-// terminal, so it is not begun before there is something.
+// wait waits until a file has input. Go can't interrupt a read from a terminal, so the read starts only when there is
+// input.
 func (l *lines) wait(ctx context.Context) error {
 	f, ok := l.from.(*os.File)
 	for {
@@ -108,7 +108,7 @@ func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
 	}
 }
 
-// AskSecret prompts for a password, which the terminal doesn't show. Without a terminal there is nobody to ask.
+// AskSecret prompts for a password without echoing it. Without a terminal it doesn't ask.
 func (a *App) AskSecret(ctx context.Context, text string) (answer string, asked bool, err error) {
 	f, ok := a.Env.In.(*os.File)
 	if !ok {
@@ -127,7 +127,7 @@ func (a *App) AskSecret(ctx context.Context, text string) (answer string, asked 
 		err = errors.Join(err, unix.IoctlSetTermios(int(f.Fd()), unix.TCSETS, before))
 		a.Errorf("\n")
 	}()
-	a.Errorf("%s ", text) // what is printed may be the configuration
+	a.Errorf("%s ", text) // stdout may be the generated configuration
 	answer, err = a.in.next(ctx)
 	return answer, true, err
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/config/restclient"
 )
 
-// ErrUnreachable: the request never left, so nothing has happened.
+// ErrUnreachable means that the request was never sent, so nothing has happened.
 var ErrUnreachable = errors.New("member unreachable")
 
 // maxReply is the most bytes of a reply that are read.

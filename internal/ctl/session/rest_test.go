@@ -70,8 +70,7 @@ func TestCallerAuthenticatesAndVerifies(t *testing.T) {
 	}
 }
 
-// What matters is whether the member can have seen the request: only if it can't may the
-// tool ask for the same by other means.
+// The command may repeat a request by other means only if the member can't have received it.
 func TestCallerTellsWhatNeverLeftFromWhatMayHaveArrived(t *testing.T) {
 	hung := make(chan struct{})
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -25,8 +25,8 @@ type Session struct {
 	Config   *config.Config
 	Name     string // of the cluster
 	Store    dcs.Store
-	Legacy   bool // the words of 3.0.4 are asked for
-	NoFollow bool // also when the cluster was moved to another store
+	Legacy   bool // use the output format of Patroni 3.0.4
+	NoFollow bool // stay in this store even after a DCS migration
 }
 
 // Open loads the configuration and connects to the store of the named cluster; the
@@ -87,8 +87,7 @@ func (s *Session) View(ctx context.Context) (Cluster, error) {
 	return c, nil
 }
 
-// Look reads the cluster for somebody who only looks at it: when the store has lost its
-// quorum, an old view with a warning is better than none.
+// Look reads the cluster for display only. If the store has lost its quorum, it returns a stale view with a warning.
 func (s *Session) Look(ctx context.Context) (Cluster, error) {
 	c, err := s.View(ctx)
 	if err == nil || ctx.Err() != nil || !errors.Is(err, dcs.ErrUnavailable) {
@@ -108,8 +107,7 @@ func (s *Session) Look(ctx context.Context) (Cluster, error) {
 	return ReadCluster(s.Name, v), nil
 }
 
-// Follow goes on in the store that the cluster was moved to, if the file knows how to
-// reach it.
+// Follow switches to the store that the cluster has migrated to, if the file says how to reach it.
 func (s *Session) Follow(ctx context.Context, c *Cluster) bool {
 	to, ok := s.Config.Target()
 	if !ok || stores.Describe(to) != c.Move.To {
@@ -133,7 +131,7 @@ func (s *Session) Follow(ctx context.Context, c *Cluster) bool {
 	return true
 }
 
-// wasAborted turns the end of an interrupted command into the operator's word for it.
+// wasAborted turns the error of an interrupted command into ErrAborted.
 func wasAborted(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return ErrAborted
@@ -179,11 +177,11 @@ func Wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// DrawHex returns so many random bytes in hexadecimal.
+// DrawHex returns the given number of random bytes in hexadecimal.
 func DrawHex(bytes int) (string, error) {
 	b := make([]byte, bytes)
 	if _, err := rand.Read(b); err != nil {
-		return "", fmt.Errorf("draw a random number: %w", err)
+		return "", fmt.Errorf("generate a random number: %w", err)
 	}
 	return hex.EncodeToString(b), nil
 }

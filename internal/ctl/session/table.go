@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// Table prints rows in patronictl's layout. Cells may have several lines; then a rule
-// follows every row, or nobody could tell where one ends.
+// Table prints rows in patronictl's layout. If any cell has several lines, a rule follows every row, to show where it
+// ends.
 type Table struct {
 	// Title overlays the upper rule; empty: none.
 	Title  string
@@ -132,8 +132,8 @@ func runeColumns(r rune) int {
 	}
 }
 
-// Printable replaces control characters, but for line breaks: names and tags come from
-// the store, and must not move the cursor of whoever looks at them.
+// Printable replaces control characters other than line breaks. Names and tags come from the store, and must not be
+// able to control the terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && unicode.IsControl(r) {

@@ -20,9 +20,9 @@ type Target struct {
 	dcs      string
 	insecure bool
 	Group    CitusGroup
-	// OwnGroup: without --group the file's counts.
+	// OwnGroup makes the file's Citus group the default for --group.
 	OwnGroup bool
-	// MustExist: a cluster of which the store has no key is an error.
+	// MustExist makes it an error if the store has no key of the cluster.
 	MustExist bool
 }
 
@@ -92,7 +92,7 @@ func (a *App) Load() (*config.Config, error) {
 	return c, nil
 }
 
-// defaultFiles are looked for when none is named: patronictl's, then that of the member on this host, as packages lay it.
+// defaultFiles returns the files to try if none is named: patronictl's, then the packages' path for this host's member.
 func (a *App) defaultFiles() []string {
 	files := []string{a.Env.MemberFile}
 	if a.Env.Home != "" {

@@ -18,10 +18,10 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// timeout bounds a login, a cancellation and a farewell. Statements take as long as they do.
+// timeout limits logging in, cancelling and closing. Statements have no timeout.
 const timeout = 5 * time.Second
 
-// Conn is a session. Who opens it closes it.
+// Conn is a database session. The caller must close it.
 type Conn struct{ pg *pgconn.PgConn }
 
 // Open logs in by libpq's parameters; its variables and files fill in those that are empty or missing.

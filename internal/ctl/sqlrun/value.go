@@ -11,7 +11,8 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// value is what Python makes of a server's text. What has no form there, or would lose by it, stays as the server wrote it.
+// value converts a server's text as Python would. A value that has no Python form, or would lose information, stays as
+// the server wrote it.
 func value(types *pgtype.Map, oid uint32, text string) pyjson.Value {
 	literal := text
 	switch oid {
@@ -52,7 +53,7 @@ func value(types *pgtype.Map, oid uint32, text string) pyjson.Value {
 	return pyjson.String(text)
 }
 
-// moment has six decimals or none, and minutes in its zone.
+// moment formats a timestamp with six decimals or none, and with minutes in its zone.
 func moment(text string) string {
 	for read, written := range map[string]string{"": "", "-07": "-07:00", "-07:00": "-07:00"} {
 		if t, err := time.Parse(time.DateTime+read, text); err == nil {

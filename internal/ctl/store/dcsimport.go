@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// importing is what the operator asked for.
+// importing holds the options of dcs import.
 type importing struct {
 	from  string
 	force bool
@@ -43,7 +43,7 @@ func dcsImportCommand(a *session.App) *cobra.Command {
 		Args: session.AtMostOneArg,
 		RunE: a.Run(func(ctx context.Context, args []string) error {
 			if o.from == "" {
-				return session.Fail("Say by --from where the cluster is now")
+				return session.Fail("Give --from to say where the cluster is now")
 			}
 			return importCluster(ctx, a, strings.Join(args, ""), o)
 		}),
@@ -81,7 +81,7 @@ func importCluster(ctx context.Context, a *session.App, name string, o importing
 	}
 	_, problems := config.ParseDynamic(raw)
 	if err := config.Errors(problems); err != nil {
-		return session.Fail("No member would start with what the cluster shares; change it there first. Nothing was written: %v", err)
+		return session.Fail("No member would start with the cluster's dynamic configuration; change it there first. Nothing was written: %v", err)
 	}
 	former.Config = raw
 	s, err := a.Open(ctx, name)
@@ -92,7 +92,8 @@ func importCluster(ctx context.Context, a *session.App, name string, o importing
 	return takeFormer(ctx, s, former)
 }
 
-// explainNoRaft explains an embedded store that nobody runs: it begins with the first agents, and with bootstrap.dcs.
+// explainNoRaft explains what to do if the embedded store isn't running yet. It starts with the first agents, and takes
+// its content from bootstrap.dcs.
 func explainNoRaft(a *session.App, c *config.Config, shared pyjson.Value, err error) error {
 	if c.Store != "raft" {
 		return err
@@ -107,7 +108,7 @@ func explainNoRaft(a *session.App, c *config.Config, shared pyjson.Value, err er
 		"bootstrap.dcs: the store begins with them, in maintenance mode (%v)", err)
 }
 
-// takeFormer writes what came from the other store, if nobody is here.
+// takeFormer writes the imported data, unless the new store already has such a cluster.
 func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error {
 	c, err := s.View(ctx)
 	if err != nil {
@@ -143,9 +144,9 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	defer cancel()
 	switch _, err := s.Store.Commit(ctx, t); {
 	case errors.Is(err, dcs.ErrRefused):
-		return session.Fail("Somebody else has begun cluster %s in the new store meanwhile. Nothing was written", s.Name)
+		return session.Fail("Another client has created cluster %s in the new store meanwhile. Nothing was written", s.Name)
 	case errors.Is(err, dcs.ErrUnknown):
-		return session.Fail("It isn't known whether the new store took it (%v). Give the command again", err)
+		return session.Fail("It isn't known whether the new store took it (%v). Run the command again", err)
 	case err != nil:
 		return session.Fail("Could not write to the new store: %v", err)
 	}
@@ -154,7 +155,8 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	return nil
 }
 
-// readFormer reads what the cluster takes along. runs: from members, or a store, that are at work.
+// readFormer reads the data to import. runs reports whether it came from a running member or store, and not from a
+// file.
 func readFormer(ctx context.Context, a *session.App, from string, c *config.Config, name string) (f stores.Former, runs bool, err error) {
 	if strings.HasPrefix(from, "http://") || strings.HasPrefix(from, "https://") {
 		f, err = stores.ReadEtcd2(ctx, config.EtcdAt(from), dcs.BasePath(c.Namespace, name))

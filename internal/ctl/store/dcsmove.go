@@ -28,7 +28,7 @@ func dcsGroup(a *session.App) *cobra.Command {
 	return g
 }
 
-// moveToStore is what the operator asked for.
+// moveToStore holds the options of dcs move.
 type moveToStore struct {
 	to            string // a file with the target's section; empty: regent.dcs_target
 	abort, status bool
@@ -140,7 +140,7 @@ func moveTarget(s *session.Session, file string) (*config.Config, error) {
 func mayMove(ctx context.Context, s *session.Session, c session.Cluster, to *config.Config) error {
 	switch {
 	case c.Paused():
-		return session.Fail("A cluster in maintenance mode can't be moved: give the command resume first")
+		return session.Fail("A cluster in maintenance mode can't be moved: run `regent resume` first")
 	case c.Failover.Pending():
 		return session.Fail("A switchover or failover is asked for: wait for it, or flush it")
 	case !c.Leader.Locked():
@@ -186,8 +186,7 @@ func mayMove(ctx context.Context, s *session.Session, c session.Cluster, to *con
 	return targetTakes(ctx, s, to)
 }
 
-// targetTakes looks at the target itself: another cluster's is refused by the members too,
-// but later.
+// targetTakes checks that the target doesn't hold another cluster. The members would refuse that too, but later.
 func targetTakes(ctx context.Context, s *session.Session, to *config.Config) error {
 	from, err := s.Store.View(ctx, dcs.Linearizable)
 	if err != nil {
@@ -210,16 +209,16 @@ func targetTakes(ctx context.Context, s *session.Session, to *config.Config) err
 	return nil
 }
 
-// markMove changes what the config key says of a move.
+// markMove changes the migration marker in the config key.
 func markMove(ctx context.Context, s *session.Session, c session.Cluster, m *events.StoreMove) error {
 	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 	defer cancel()
 	_, err := s.Store.Commit(ctx, dcs.MarkMove(c.Config, m))
 	switch {
 	case errors.Is(err, dcs.ErrRefused):
-		return session.Fail("The configuration has changed meanwhile; nothing was written. Give the command again")
+		return session.Fail("The configuration has changed meanwhile; nothing was written. Run the command again")
 	case errors.Is(err, dcs.ErrUnknown):
-		return session.Fail("It isn't known whether the store took it (%v). Give the command again: it goes on where the move is", err)
+		return session.Fail("It isn't known whether the store took it (%v). Run the command again to continue the move", err)
 	case err != nil:
 		return session.Fail("Could not write to the store: %v", err)
 	}
@@ -258,7 +257,8 @@ func targetReports(ctx context.Context, s *session.Session, c session.Cluster, k
 		return nil, err
 	}
 	out := map[events.NodeName]targetReport{}
-	// All at once: the members may be each other's target, and none reaches it alone.
+	// Ask in parallel. The target may be an embedded store of the members, which has no quorum until several have opened
+	// it.
 	replies := make([]session.Reply, len(c.All))
 	var asked sync.WaitGroup
 	for i, m := range c.All {

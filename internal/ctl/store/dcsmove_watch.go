@@ -9,8 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// watchMove tells how far the members are until all have arrived. The members that the
-// command knew when it began are asked themselves: the store that is left may be gone by then.
+// watchMove prints the members' progress until all have migrated. It asks the members that it knew at the start
+// directly, because the old store may be gone by then.
 func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to string, timeout time.Duration) error {
 	said := map[events.NodeName]bool{}
 	for begun := s.App.Env.Now(); ; {
@@ -55,14 +55,14 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 		}
 		now, err := s.View(ctx)
 		switch {
-		case err != nil: // the store that is left may be gone
+		case err != nil: // the old store may be gone
 		case now.Move.Is(events.MoveIncoming), now.Move.Is(events.MoveSettled):
 			c = now
 		case now.Move == nil && len(said) == 0:
 			return session.Fail("The move was taken back, by --abort, or because the leader key had become free: the cluster is where it was")
 		}
 		if s.App.Env.Now().Sub(begun) >= timeout {
-			return session.Fail("The move goes on without this command. It waits for: %s\nGive the command again to watch it, or --abort",
+			return session.Fail("The move continues without this command. It waits for: %s\nRun the command again to watch it, or --abort",
 				strings.Join(waits, ", "))
 		}
 		if err := session.Wait(ctx, 200*time.Millisecond); err != nil {

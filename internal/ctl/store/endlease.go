@@ -51,18 +51,18 @@ func endLease(ctx context.Context, s *session.Session, name string, force bool) 
 	case name != "" && events.NodeName(name) != holder.Name:
 		return session.Fail("Member %s is not the leader of cluster %s", name, s.Name)
 	case holder.Lease == "":
-		return session.Fail("The leader key of %s hangs on no lease", holder.Name)
+		return session.Fail("The leader key of %s has no lease", holder.Name)
 	}
 	if err := mustBeUnreachable(ctx, s, c); err != nil {
 		return err
 	}
 	if !force {
 		sure, err := s.App.Confirm(ctx,
-			"Is the machine of "+string(holder.Name)+" off, and will it stay so? If it is only cut off, there will be two primaries")
+			"Is the host of "+string(holder.Name)+" off, and will it stay so? If it is only cut off, there will be two primaries")
 		if err != nil || !sure {
 			return err
 		}
-		if err := mustBeUnreachable(ctx, s, c); err != nil { // a question may stand for long
+		if err := mustBeUnreachable(ctx, s, c); err != nil { // the prompt may have been open for long
 			return err
 		}
 	}
@@ -79,7 +79,8 @@ func endLease(ctx context.Context, s *session.Session, name string, force bool) 
 	return nil
 }
 
-// mustBeUnreachable refuses while anything of the leader can be reached. That nothing can proves little.
+// mustBeUnreachable refuses if the leader's agent or PostgreSQL can be reached. Being unreachable doesn't prove that
+// they are dead.
 func mustBeUnreachable(ctx context.Context, s *session.Session, c session.Cluster) error {
 	m, _ := c.Find(c.Leader.Name)
 	what, err := reachable(ctx, s, m)

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/ctltest"
 )
 
-// TestTheLeaseOfADeadLeaderCanBeEnded, and that of a leader that can be reached can't.
+// The lease of a dead leader can be ended, but not that of a leader that can be reached.
 func TestTheLeaseOfADeadLeaderCanBeEnded(t *testing.T) {
 	w := ctltest.Empty(t)
 	w.Write("scope: demo\nname: pg00\nraft:\n  self_addr: 127.0.0.1:2222\n")

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// What is lost is decided by the WAL of the node that begins, so the question tells it.
+// The recovered node's WAL decides what is lost, so the prompt shows it.
 func TestRecoveryTellsHowMuchWALThereIs(t *testing.T) {
 	dir := t.TempDir()
 	c := &config.Config{Postgres: config.Postgres{DataDir: filepath.Join(dir, "data"), BinDir: filepath.Join(dir, "bin")}}

@@ -29,7 +29,7 @@ type raftMembers interface {
 	RemoveMember(ctx context.Context, which string, force bool) (embedded.Server, error)
 }
 
-// changeTimeout bounds a change of the store's members; a new one must catch up in it.
+// changeTimeout limits a change of the store's members. A new member must catch up within it.
 const changeTimeout = 30 * time.Second
 
 func raftGroup(a *session.App) *cobra.Command {
@@ -48,7 +48,7 @@ func raftGroup(a *session.App) *cobra.Command {
 	return raft
 }
 
-// onRaft is on for commands that need the embedded store's own client.
+// onRaft is like App.On, for commands that need the embedded store's own client.
 func onRaft(
 	a *session.App, work func(ctx context.Context, s *session.Session, m raftMembers, args []string) error,
 ) func(*cobra.Command, []string) error {
@@ -92,7 +92,7 @@ func raftListCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-// role is what a server is, as far as it is known from outside.
+// raftRole returns a server's role, as far as a client can tell.
 func raftRole(m embedded.Member) string {
 	switch {
 	case m.Status != nil && m.Status.Role == embedded.RoleLeader:
@@ -130,7 +130,7 @@ func raftTable(a *session.App, name string, members []embedded.Member) {
 				row[4] = "slow disk"
 			}
 			row[5], row[6] = strconv.FormatUint(m.Status.Term, 10), strconv.FormatUint(m.Status.Applied, 10)
-			if m.Status.Age >= 0 && m.Status.Role != embedded.RoleLeader { // a leader knows what there is
+			if m.Status.Age >= 0 && m.Status.Role != embedded.RoleLeader { // a leader's copy is always current
 				row[7] = m.Status.Age.Round(time.Millisecond).String()
 			}
 		}
@@ -140,7 +140,7 @@ func raftTable(a *session.App, name string, members []embedded.Member) {
 	needed := voters/2 + 1
 	verdict := "the store works"
 	if answering < needed {
-		verdict = "the store stands still"
+		verdict = "the store has no majority"
 	}
 	a.Printf(" %d of %d voters answer, %d are needed: %s\n", answering, voters, needed, verdict)
 	for _, m := range members {
@@ -228,7 +228,7 @@ func raftRemoveCommand(a *session.App) *cobra.Command {
 			if err != nil {
 				return raftFailure(err)
 			}
-			a.Printf("%s at %s is no member of the store any more (id %s)\n", gone.Name, gone.Addr, gone.ID)
+			a.Printf("%s at %s is no longer a member of the store (id %s)\n", gone.Name, gone.Addr, gone.ID)
 			return nil
 		}),
 	}
@@ -309,18 +309,18 @@ func recoverRaft(ctx context.Context, a *session.App, force bool) error {
 	return nil
 }
 
-// heldWAL says how much WAL this node's PostgreSQL has. Who begins leads, and the others give up what
-// they have beyond it: that, not the store's last entry, decides what is lost.
+// heldWAL says how much WAL this node's PostgreSQL has. The recovered node becomes the leader, and the others discard
+// any WAL beyond its own. So that decides what is lost, and not the store's last entry.
 func heldWAL(ctx context.Context, c *config.Config) string {
 	dir := c.Postgres.DataDir
 	if dir == "" {
 		return "none in this node's file: recover a node that has one, if any is left"
 	}
-	c, _ = agents.WithPrograms(ctx, c) // else the file's are tried
+	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are tried
 	h, err := pgmgr.ReadHeld(ctx, pgmgr.Config{BinDir: c.Postgres.BinDir, BinName: c.Postgres.BinName}, dir)
 	switch {
 	case err != nil && h.Sure == 0:
-		return fmt.Sprintf("nobody can tell how much WAL %s has: %v", dir, err)
+		return fmt.Sprintf("cannot find out how much WAL %s has: %v", dir, err)
 	case err != nil:
 		return fmt.Sprintf("timeline %d, has WAL up to %s for sure, perhaps more: %v", h.Timeline, h.Sure, err)
 	}

@@ -82,13 +82,13 @@ func TestTheStoresMembersAreListedAndChanged(t *testing.T) {
 		t.Errorf("exit %d:\n%s", code, got)
 	}
 	v.members[1].Status = nil // the command sorted them
-	if got, _ := runRaft(w, v, "", "member", "list"); !strings.Contains(got, "1 of 3 voters answer, 2 are needed: the store stands still") {
+	if got, _ := runRaft(w, v, "", "member", "list"); !strings.Contains(got, "1 of 3 voters answer, 2 are needed: the store has no majority") {
 		t.Errorf("with one voter:\n%s", got)
 	}
 	for _, c := range []struct{ args, asked, told string }{
 		{"add 10.0.0.3:2222", "add 10.0.0.3:2222 true", "witness at 10.0.0.3:2222 is a member of the store and has a vote (id witness-2)"},
 		{"add --non-voter 10.0.0.3:2222", "add 10.0.0.3:2222 false", "follows without a vote"},
-		{"remove pg03", "remove pg03 false", "pg03 at 10.0.0.3:2222 is no member of the store any more (id pg03-1)"},
+		{"remove pg03", "remove pg03 false", "pg03 at 10.0.0.3:2222 is no longer a member of the store (id pg03-1)"},
 		{"remove --force pg03", "remove pg03 true", "no member"},
 	} {
 		got, code := runRaft(w, v, "", append([]string{"member"}, strings.Fields(c.args)...)...)
@@ -109,8 +109,7 @@ func TestTheStoresMembersAreListedAndChanged(t *testing.T) {
 	}
 }
 
-// The way out of a lost quorum says what may be lost, and changes nothing without the
-// cluster's name.
+// Recovering from a lost quorum says what may be lost, and changes nothing until the cluster's name is typed.
 func TestRecoveryAsksForTheClustersName(t *testing.T) {
 	w := ctltest.New(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

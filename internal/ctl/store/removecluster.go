@@ -9,8 +9,9 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// DeleteKeys takes several transactions. The first makes the store one that has forgotten, under which members go by the
-// settings that they remember (S29); were the configuration missing alone, they would go by the defaults.
+// DeleteKeys deletes a cluster's keys, in several transactions. After the first, members see a store that has lost the
+// cluster, and use the settings that they remember (S29). If only the configuration were missing, they would use the
+// defaults.
 func DeleteKeys(ctx context.Context, s *session.Session, c session.Cluster) error {
 	holder, published := c.Find(c.Leader.Name)
 	believed := c.Leader.Lease != "" && (holder.Regent != "" || !published)
@@ -39,7 +40,7 @@ func DeleteKeys(ctx context.Context, s *session.Session, c session.Cluster) erro
 	return nil
 }
 
-// sameLeader holds while the leader key says what it said in that view.
+// sameLeader returns a guard that the leader key is unchanged since that view.
 func sameLeader(c session.Cluster) dcs.Guard {
 	kv, there := c.Stored.Get(dcs.KeyLeader)
 	return dcs.Guard{Key: dcs.KeyLeader, Absent: !there, Version: kv.Version}

@@ -14,12 +14,12 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// remains are what a cluster has of a member that is gone.
+// remains is what a cluster still has of a member that is gone.
 type remains struct {
 	name    events.NodeName
 	cluster session.Cluster
-	seat    *embedded.Server // in the embedded store; nil: none
-	// others are the members to tell, the leader first: standbys keep a slot for as long as it does.
+	seat    *embedded.Server // its entry in the embedded store, or nil
+	// others are the members to notify, the leader first, because standbys keep a slot for as long as the leader does.
 	others []session.Member
 }
 
@@ -49,7 +49,7 @@ func RemoveMember(ctx context.Context, s *session.Session, name events.NodeName,
 		if !sure {
 			return session.Fail("Aborted remove")
 		}
-		if r, err = remainsOf(ctx, s, caller, name); err != nil { // a question may stand for long
+		if r, err = remainsOf(ctx, s, caller, name); err != nil { // the prompt may have been open for long
 			return err
 		}
 	}
@@ -123,7 +123,8 @@ func seatOf(ctx context.Context, s *session.Session, name events.NodeName) (*emb
 	return &all[i].Server, nil
 }
 
-// knowsMember asks a member whether it has anything of the one that is gone, and would let go of it.
+// knowsMember asks a member whether it keeps anything for the removed member. It fails if that member would refuse the
+// removal.
 func knowsMember(ctx context.Context, s *session.Session, caller session.Caller, m session.Member, name events.NodeName) (bool, error) {
 	r := s.Call(ctx, caller, m, http.MethodGet, "patroni", nil, session.ReplyTimeout)
 	var doc struct {
@@ -138,7 +139,7 @@ func knowsMember(ctx context.Context, s *session.Session, caller session.Caller,
 	for _, standby := range doc.Replication {
 		if events.SlotName(standby.Name) == events.SlotName(name) {
 			return false, session.Fail("%s still streams from %s. Stop its PostgreSQL; "+
-				"the connection of a dead machine ends within wal_sender_timeout", name, m.Name)
+				"the connection of a dead host ends within wal_sender_timeout", name, m.Name)
 		}
 	}
 	r = askRemoval(ctx, s, caller, m, name, true)
@@ -157,7 +158,7 @@ func askRemoval(
 	return s.Call(ctx, caller, m, http.MethodPost, "remove-member", []byte(body.JSON()), 2*time.Minute)
 }
 
-// removeFromStore begins with the vote, which the store may refuse to do without.
+// removeFromStore removes the vote first, because the store may refuse that.
 func removeFromStore(ctx context.Context, s *session.Session, r remains) error {
 	if raft, ok := s.Store.(raftMembers); ok && r.seat != nil {
 		within, cancel := context.WithTimeout(ctx, changeTimeout)

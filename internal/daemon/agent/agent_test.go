@@ -116,8 +116,8 @@ func TestPrimaryHandsOverWhenItsAgentEnds(t *testing.T) {
 	w.allReplay()
 }
 
-// A server that archives switches its segment at shutdown, and lives until that is
-// archived. Nothing is committed meanwhile, so the leadership doesn't wait (S15).
+// A server that archives switches its segment at shutdown, and keeps running until that is archived. Nothing is
+// committed meanwhile, so the handover doesn't wait (S15).
 func TestTheLeadershipDoesNotWaitForTheArchiver(t *testing.T) {
 	needsPostgres(t)
 	w := newWorld(t)

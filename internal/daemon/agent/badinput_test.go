@@ -15,9 +15,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// TestBadInputIsRefusedWithWhatToDo: what a new user gets wrong. Each case ends the agent
-// before it has touched anything, and says what to change. The table in
-// docs/troubleshoot.md names these cases.
+// These are a new user's typical mistakes. Each ends the agent before it has changed anything, with a message that says
+// what to change. docs/troubleshoot.md lists them.
 func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 	needsPostgres(t)
 	listening := func(t *testing.T, port int) {
@@ -70,7 +69,7 @@ func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 		}, []string{"can't be made or filled", "make it for the agent's user"}},
 		"data directory with other files": {func(t *testing.T, p *process) {
 			must(t, os.WriteFile(filepath.Join(p.data, "photos.tar"), nil, 0o600))
-		}, []string{"holds files (photos.tar) but is no data directory", "the agent never empties a directory that it didn't fill"}},
+		}, []string{"holds files (photos.tar) but is not a data directory", "the agent never empties a directory that it didn't fill"}},
 		"data directory open to all": {func(t *testing.T, p *process) {
 			must(t, os.WriteFile(filepath.Join(p.data, "PG_VERSION"), []byte("15\n"), 0o600))
 			must(t, os.Chmod(p.data, 0o777))
@@ -121,8 +120,7 @@ func locked(p *process) string {
 	return dir
 }
 
-// TestUnresolvablePeersAreNamedAtStart: the agent waits for them, and says whose name is
-// wrong.
+// The agent waits for its peers, and says which name doesn't resolve.
 func TestUnresolvablePeersAreNamedAtStart(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -135,9 +133,8 @@ func TestUnresolvablePeersAreNamedAtStart(t *testing.T) {
 	end(t, p, syscall.SIGTERM)
 }
 
-// TestAgentTakesChargeOfARunningServerWhateverIsAmiss: what would refuse a start is no
-// reason to leave a running primary alone until its lease ends.
-func TestAgentTakesChargeOfARunningServerWhateverIsAmiss(t *testing.T) {
+// A problem that would prevent a start is no reason to leave a running primary unmanaged until its lease ends.
+func TestAgentManagesARunningServerWhateverIsWrong(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.steady()
@@ -158,8 +155,7 @@ func TestAgentTakesChargeOfARunningServerWhateverIsAmiss(t *testing.T) {
 	end(t, p, syscall.SIGTERM)
 }
 
-// TestAChangedPortCountsAfterTheRestart: until then the agent talks to the server where it
-// is, and tells others the same.
+// Until the restart, the agent connects to the old port, and publishes that one.
 func TestAChangedPortCountsAfterTheRestart(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -209,8 +205,8 @@ func TestAChangedPortCountsAfterTheRestart(t *testing.T) {
 	end(t, p, syscall.SIGTERM)
 }
 
-// TestAFullDiskDuringBootstrap: the agent ends with PostgreSQL's own words and leaves neither half a
-// data directory nor its claim behind, so that with space the next start makes the cluster.
+// The agent ends with PostgreSQL's own message. It leaves neither a partial data directory nor its bootstrap claim
+// behind, so the next start can create the cluster once there is space.
 func TestAFullDiskDuringBootstrap(t *testing.T) {
 	needsPostgres(t)
 	disk, _ := pgtest.SmallDisk(t) // smaller than a new cluster with segments of 16 MB
@@ -233,7 +229,7 @@ func TestAFullDiskDuringBootstrap(t *testing.T) {
 	end(t, p, syscall.SIGTERM)
 }
 
-// The log is written beside the check, which has to wait for it before it exits.
+// The log is written asynchronously, and the check must flush it before it exits.
 func TestCheckPrintsAllItsWarnings(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")

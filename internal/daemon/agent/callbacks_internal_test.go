@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// caller is an agent that does nothing but call scripts, which write down what they are told when they begin and end.
+// caller is an agent that only runs callbacks. The scripts record their arguments when they begin and end.
 type caller struct {
 	*testing.T
 	a   *Agent
@@ -116,7 +116,7 @@ func TestOneCallbackRunsAtATime(t *testing.T) {
 	}
 }
 
-// Scripts that were written for Patroni 3 know a primary by another word.
+// Scripts that were written for Patroni 3 expect "master" for a primary.
 func TestScriptsAreToldRolesInTheWordsOfTheirVersion(t *testing.T) {
 	for compat, want := range map[string]string{"": "primary", "4.1": "primary", "3.0.4": "master"} {
 		c := newCaller(t)
@@ -137,13 +137,13 @@ func TestTheNewPrimarysScriptWaitsForTheOldOnes(t *testing.T) {
 	former := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		n := asked.Add(1)
 		if n == 2 {
-			<-r.Context().Done() // who asks gives up
+			<-r.Context().Done() // the client times out
 			return
 		}
 		if c.told() != "" {
 			t.Errorf("the script began before the answer %d", n)
 		}
-		_, _ = fmt.Fprintf(rw, `{"regent": {"calling": %v}}`, n < 4) // who asks may be gone
+		_, _ = fmt.Fprintf(rw, `{"regent": {"calling": %v}}`, n < 4) // the client may be gone
 	}))
 	defer former.Close()
 	c.call(fsm.Call{On: fsm.OnRoleChange, Role: "primary", After: &fsm.PeerAddr{Name: "pg02", APIURL: former.URL}, Patience: 20 * time.Second})

@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// eventful is a journal with everything in it: a start, quiet stretches, edges, changes
-// of phase, an end. It returns the only segment.
+// eventful writes a journal with every kind of record: a start, quiet stretches, edge events, changes of phase and a
+// shutdown. It returns the only segment.
 func eventful(d *diary) []byte {
 	d.t.Helper()
 	d.states[0] = d.encoded(d.state)
@@ -44,7 +44,7 @@ type starts struct {
 	d    *diary
 	path string
 	dir  string
-	// last is what was resumed from so many records; it needs no second look.
+	// last caches the result for each number of records, so that it is checked only once.
 	last map[int]uint64
 }
 
@@ -53,8 +53,8 @@ func newStarts(d *diary) *starts {
 	return &starts{d: d, dir: dir, path: filepath.Join(dir, "0000000000000001.journal"), last: map[int]uint64{}}
 }
 
-// from starts with a segment, and returns up to which number it was resumed. What comes
-// out is a state that the machine has been in, or the empty one.
+// from starts with a segment, and returns the sequence number up to which it was resumed. The result must be a state
+// that the state machine has been in, or the empty one.
 func (s *starts) from(what string, segment []byte) uint64 {
 	t := s.d.t
 	t.Helper()
@@ -95,7 +95,7 @@ func (s *starts) from(what string, segment []byte) uint64 {
 	return state.Seq
 }
 
-// runOnce gives the directory of a journal back.
+// runOnce closes a journal, which releases its directory.
 func runOnce(t testing.TB, j *journal.Journal) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -131,7 +131,7 @@ func TestAJournalCutAtAnyByteIsALegalStart(t *testing.T) {
 	}
 }
 
-// Whatever bit of a record is wrong, nothing is made of that record or of those behind it.
+// After any flipped bit, that record and all later ones are ignored.
 func TestAJournalWithAnyBitFlippedIsALegalStart(t *testing.T) {
 	t.Parallel()
 	d := newDiary(t)

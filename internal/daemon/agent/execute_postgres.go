@@ -30,9 +30,9 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	}
 	r.Backlog, r.Stalled, r.Gone = errors.Is(err, pgmgr.ErrBacklog), errors.Is(err, pgmgr.ErrNoWAL), errors.Is(err, pgmgr.ErrWALGone)
 	if ctx.Err() == nil || err == nil {
-		look, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+		probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()
-		if p, obsErr := a.opt.Postgres.Observe(look); obsErr == nil {
+		if p, obsErr := a.opt.Postgres.Observe(probeCtx); obsErr == nil {
 			r.Postgres = &p
 			if g := p.Data.GivenUp; g != nil && (before == nil || *g != *before) {
 				r.GivenUp = g
@@ -119,9 +119,9 @@ func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) er
 	if act.Upstream == nil || act.Timeline == 0 {
 		return pg.Follow(ctx, act.Upstream)
 	}
-	look, cancel := context.WithTimeout(ctx, historyTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	if why, err := pg.Namesake(look, act.Timeline, *act.Upstream); err == nil && why != "" {
+	if why, err := pg.Namesake(probeCtx, act.Timeline, *act.Upstream); err == nil && why != "" {
 		r.Divergence = &events.Divergence{Why: why, LocalTimeline: act.Timeline}
 		return fmt.Errorf("follow %s: %w: %s", act.Upstream.Name, pgmgr.ErrRefused, why)
 	}

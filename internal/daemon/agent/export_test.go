@@ -1,4 +1,4 @@
 package agent
 
-// Ask is the question to a peer, for the tests that have real servers.
+// Ask exposes ask to the tests that have real servers.
 var Ask = (*Agent).ask

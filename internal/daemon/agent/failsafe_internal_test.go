@@ -18,8 +18,8 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// Nothing but 200 with exactly "Accepted" is a member's consent; who is silent costs the
-// deadline, and nobody waits for another.
+// Only 200 with exactly "Accepted" is a member's consent. An unreachable member costs the timeout, and doesn't delay
+// the others.
 func TestOnlyConsentIsConsent(t *testing.T) {
 	release := make(chan struct{})
 	replies := map[string]func(http.ResponseWriter, *http.Request){
@@ -77,8 +77,8 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 	}
 }
 
-// The failsafe key is written by the holder only, over what was read only, in Patroni's bytes; and
-// whoever takes the leader key has read it as it is (S12).
+// Only the leader writes the failsafe key, only if it is unchanged, and in Patroni's format. Taking the leader key
+// requires an unchanged failsafe key (S12).
 func TestTheFailsafeKeyGuardsTheLeaderKey(t *testing.T) {
 	now := events.Instant(time.Second)
 	c := mem.New(func() events.Instant { return now }).Client("pg01")
@@ -121,7 +121,7 @@ func TestTheFailsafeKeyGuardsTheLeaderKey(t *testing.T) {
 	commit("deleted", a.failsafeWrite(fsm.WriteFailsafe{Version: rev, Lease: "L1"}), events.Done)
 }
 
-// A promise that can't be written to disk isn't given, although the machine has given it.
+// A promise that can't be written to disk is not sent, even though the state machine has accepted it.
 func TestAPromiseThatIsNotOnDiskIsNone(t *testing.T) {
 	j, _, err := journal.Open(t.TempDir(), journal.Options{})
 	if err != nil {
@@ -134,7 +134,7 @@ func TestAPromiseThatIsNotOnDiskIsNone(t *testing.T) {
 		a.giveDurably(t.Context(), fsm.Respond{ID: "q", OK: true, Text: "Accepted", Durable: true})
 		return <-ch
 	}
-	// Nobody writes: the disk stands still.
+	// The journal's writer isn't running, as with a hanging disk.
 	if ans := give(); ans.OK || !strings.Contains(ans.Text, "can't be written to disk") {
 		t.Errorf("answered %+v", ans)
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestFilesAndRolesAsThePatroniFileSays: a configuration apart from the data, no superuser in the file, and what one
-// role has of its own, by SIGHUP and through /config on one running server.
+// On one running server, this tests a separate configuration directory, a file without a superuser, and role-specific
+// settings, changed by SIGHUP and through /config.
 func TestFilesAndRolesAsThePatroniFileSays(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")

@@ -16,13 +16,13 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// TestJournalComesBackWhenItCanBeWritten: the agent led all the time; afterwards the
-// journal says what it knows, from a fresh snapshot in a new epoch on, and replays.
+// The agent stays the leader throughout. Afterwards the journal continues with a fresh snapshot in a new epoch, and
+// replays.
 func TestJournalComesBackWhenItCanBeWritten(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
 	dir := filepath.Join(p.dir, "journal")
-	if err := os.WriteFile(dir, nil, 0o600); err != nil { // nobody can write in a file
+	if err := os.WriteFile(dir, nil, 0o600); err != nil { // a file in place of the directory makes every write fail
 		t.Fatal(err)
 	}
 	p.start()

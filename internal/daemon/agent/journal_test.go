@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
-// diary steps a machine and records it, as the loop does, in a time of its own.
+// diary runs a state machine and journals it as the loop does, on its own clock.
 type diary struct {
 	t       testing.TB
 	dir     string
@@ -143,7 +143,7 @@ func (d *diary) finish() {
 	d.t.Fatalf("there is always something in flight: %+v", d.state.Flight)
 }
 
-// idle is what nothing sounds like, for a while: timers, renewals, looks.
+// idle feeds routine events for a while: timers, renewals and probes.
 func (d *diary) idle(lasting time.Duration) (facts int) {
 	d.t.Helper()
 	first := d.r.next()
@@ -190,7 +190,7 @@ func (d *diary) size() int64 {
 func TestAnIdleMemberJournalsNextToNothing(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
-	d.idle(time.Minute) // what is new in the first cycle is told
+	d.idle(time.Minute) // the first cycle's events are new, and are journaled
 	sync := func() {
 		if err := d.j.Sync(t.Context()); err != nil {
 			t.Fatal(err)
@@ -207,7 +207,7 @@ func TestAnIdleMemberJournalsNextToNothing(t *testing.T) {
 	t.Logf("%d facts in 20 minutes, %d bytes a day", facts, perDay)
 }
 
-// The replay of a folded journal compares what was told, and leads to the same state.
+// The replay of a journal with quiet stretches compares the journaled decisions, and ends in the same state.
 func TestAFoldedJournalReplaysAndResumes(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
@@ -237,7 +237,7 @@ func TestAFoldedJournalReplaysAndResumes(t *testing.T) {
 	}
 }
 
-// What an agent that is killed has not journaled costs the stretch, nothing before it.
+// A killed agent loses the current quiet stretch, but nothing before it.
 func TestAKillInAQuietStretchCostsTheStretchOnly(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
@@ -259,8 +259,7 @@ func TestAKillInAQuietStretchCostsTheStretchOnly(t *testing.T) {
 	}
 }
 
-// A journal that loses records is given every fact, so that it finds out at once when
-// the disk takes writes again.
+// A journal that is losing records gets every event, so that it notices at once when the disk works again.
 func TestNothingIsFoldedWhileTheJournalWaitsForAFact(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
@@ -278,7 +277,7 @@ func TestNothingIsFoldedWhileTheJournalWaitsForAFact(t *testing.T) {
 	}
 }
 
-// The fact on which the machine panicked is what a reader of the journal wants most.
+// The event that made the state machine panic is the most useful one for a reader.
 func TestAPanicIsJournaledWithItsFact(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
@@ -299,7 +298,7 @@ func TestAPanicIsJournaledWithItsFact(t *testing.T) {
 	}
 }
 
-// A fact that can't be encoded keeps its number: no other action may be taken for its.
+// An event that can't be encoded keeps its number, so that its actions' ids are not reused.
 func TestAFactThatCantBeJournaledKeepsItsNumber(t *testing.T) {
 	d := newDiary(t)
 	d.begin()
@@ -318,8 +317,8 @@ func TestAFactThatCantBeJournaledKeepsItsNumber(t *testing.T) {
 	}
 }
 
-// BenchmarkQuietFact is what the journal costs for a fact that only confirms: eight of
-// them come in a second at a ttl of 2 s, and 0.1 % of a core is a millisecond.
+// BenchmarkQuietFact measures the journal's cost for a quiet event. At a ttl of 2 s there are eight a second, and 0.1 %
+// of a core is a millisecond.
 func BenchmarkQuietFact(b *testing.B) {
 	d := newDiary(b)
 	d.begin()

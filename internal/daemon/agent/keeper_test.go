@@ -31,7 +31,7 @@ func signal(t *testing.T, pid int, sig syscall.Signal) {
 	}
 }
 
-// primaries lists the members whose server takes writes, by their own word.
+// primaries lists the members whose server reports that it accepts writes.
 func primaries(nodes []*node) (names []string) {
 	for _, n := range nodes {
 		n.mu.Lock()
@@ -47,8 +47,7 @@ func primaries(nodes []*node) (names []string) {
 	return names
 }
 
-// TestKeeperKilledAtThePrimary: S4. The server goes down with its keeper; a new keeper
-// guards it when it is writable again, here or elsewhere.
+// The server goes down with its keeper (S4). A new keeper guards the next primary, on this member or another.
 func TestKeeperKilledAtThePrimary(t *testing.T) {
 	needsPostgres(t)
 	w, primary, replicas := three(t)
@@ -69,8 +68,7 @@ func TestKeeperKilledAtThePrimary(t *testing.T) {
 	w.allReplay()
 }
 
-// TestKeeperFrozenAtThePrimary: S4. A keeper that stands still would not fence. It is
-// killed well within the belief, and its server with it.
+// A frozen keeper would not fence. It is killed well before the local lease deadline, and its server with it (S4).
 func TestKeeperFrozenAtThePrimary(t *testing.T) {
 	needsPostgres(t)
 	w, primary, replicas := three(t)
@@ -87,8 +85,7 @@ func TestKeeperFrozenAtThePrimary(t *testing.T) {
 	w.allReplay()
 }
 
-// TestKeeperFrozenAndStoreCut is the worst of it: nobody but the agent can stop the
-// server in time, and it can't ask the keeper to.
+// This is the worst case: only the agent can stop the server in time, and it can't ask the keeper to do it.
 func TestKeeperFrozenAndStoreCut(t *testing.T) {
 	needsPostgres(t)
 	w, primary, replicas := three(t)
@@ -97,7 +94,7 @@ func TestKeeperFrozenAndStoreCut(t *testing.T) {
 	w.store.Cut(string(primary.name), true)
 	next := leaderOf(t, replicas)
 	led := next.agent.Snapshot().Holder.Since
-	// The server was gone before the other one got the key: /proc is the judge.
+	// Check in /proc that the server was gone before the other member got the key.
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", before.Postgres.State.PID)); err == nil {
 		t.Errorf("the former primary (pid %d) still lives; the new one leads since %s", before.Postgres.State.PID, mono.Now().Sub(led))
 	}
@@ -106,7 +103,7 @@ func TestKeeperFrozenAndStoreCut(t *testing.T) {
 	w.allReplay()
 }
 
-// TestAgentStartedBesideAFrozenKeeper: what a former run left behind counts as well.
+// A frozen keeper that an earlier run left behind is detected too.
 func TestAgentStartedBesideAFrozenKeeper(t *testing.T) {
 	needsPostgres(t)
 	w := newWorld(t)
@@ -123,8 +120,8 @@ func TestAgentStartedBesideAFrozenKeeper(t *testing.T) {
 	w.allReplay()
 }
 
-// TestServerOfADeadKeeperIsAdoptedOrGone: a server without keeper that runs on, because
-// it was started by hand, is taken in charge and stopped: it is no primary of ours (S5).
+// A server that was started by hand has no keeper. It is adopted and stopped, because this agent didn't make it a
+// primary (S5).
 func TestServerStartedByHandIsTakenInCharge(t *testing.T) {
 	needsPostgres(t)
 	w, _, replicas := three(t)
@@ -152,8 +149,8 @@ func (n *node) startByHand() {
 	}
 }
 
-// TestAPrimaryThatOutlivedItsStoreIsGuarded: S3. The store is re-created in maintenance mode, and its
-// revisions begin at 1 again. The agent's next run finds the same server, and neither of them knows why.
+// The store is re-created in maintenance mode, so its revisions begin at 1 again. The agent's next run finds the same
+// server, and must guard it although neither knows what happened (S3).
 func TestAPrimaryThatOutlivedItsStoreIsGuarded(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")

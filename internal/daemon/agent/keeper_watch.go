@@ -109,11 +109,11 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 // connectKeeper connects to the keeper, or starts one. It first kills a keeper that hangs: that one would never fence,
 // and it keeps any other keeper out of the run directory.
 func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
-	silent := func(ctx context.Context) bool {
+	timesOut := func(ctx context.Context) bool {
 		_, err := keeper.Peek(ctx, a.opt.Keeper.launch.RunDir)
 		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}
-	if a.unanswered(ctx, min(a.keeperTimeout(), keeperAtMost), silent) {
+	if a.unanswered(ctx, min(a.keeperTimeout(), keeperAtMost), timesOut) {
 		a.killHungKeeper(ctx)
 	}
 	if err := ctx.Err(); err != nil {
@@ -128,10 +128,10 @@ func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
 
 // unanswered reports whether two requests in a row time out. The first may time out only because the whole host was
 // suspended.
-func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, silent func(context.Context) bool) bool {
+func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, timesOut func(context.Context) bool) bool {
 	for _, d := range []time.Duration{timeout, timeout / 2} {
 		try, cancel := context.WithTimeout(ctx, d)
-		quiet := silent(try)
+		quiet := timesOut(try)
 		cancel()
 		if !quiet || ctx.Err() != nil {
 			return false
@@ -233,7 +233,7 @@ func keeperFound(st keeper.Status) events.KeeperFound {
 // renewals are not enough of a check, because they stop exactly when fencing is needed (S4). Each renewal does count as
 // a ping, so pings are only sent in the gaps.
 func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
-	silent := func(ctx context.Context) bool {
+	timesOut := func(ctx context.Context) bool {
 		_, err := c.Status(ctx)
 		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}
@@ -242,7 +242,7 @@ func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
 			a.waitForKeeper(ctx, left)
 			continue
 		}
-		if a.unanswered(ctx, a.keeperTimeout(), silent) {
+		if a.unanswered(ctx, a.keeperTimeout(), timesOut) {
 			a.killHungKeeper(ctx)
 			_ = c.Close() // serveKeeper sees the end of the events
 			return

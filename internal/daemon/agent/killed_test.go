@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// killedAt kills the agent, and nothing else, the moment it says that; then starts it
-// again. PostgreSQL, its keeper and running tools stay behind, as after any crash.
+// killedAt kills only the agent as soon as it logs the text, and then restarts it. PostgreSQL, its keeper and running
+// tools survive, as after any crash.
 func (p *process) killedAt(sign string) {
 	p.t.Helper()
 	deadline := time.Now().Add(timeout)
@@ -70,14 +70,14 @@ func (p *process) name() string {
 	return name
 }
 
-// TestKilledInTheMiddle: the agent is killed in the middle of all that takes time, and
-// started again. Nothing needs a hand, and no committed row is lost.
+// The agent is killed and restarted in the middle of each long operation. No operator is needed, and no committed row
+// is lost.
 func TestKilledInTheMiddle(t *testing.T) {
 	needsPostgres(t)
 	t.Parallel()
 	all := partners(t, "pg01", "pg02", "pg03")
 	for _, p := range all[1:] {
-		// Only the first may make the cluster, so that it is known whom to kill when.
+		// Only the first member may create the cluster, so that the test knows which one to kill when.
 		p.edit("bootstrap:\n  dcs: {ttl: 3, loop_wait: 1, retry_timeout: 1}\n  initdb: [encoding: UTF8, locale: C]\n", "")
 	}
 	all[0].edit("retry_timeout: 1}", "retry_timeout: 1, postgresql: {use_pg_rewind: true}}")
@@ -91,8 +91,8 @@ func TestKilledInTheMiddle(t *testing.T) {
 		t.Fatal(out)
 	}
 	rows, up, began := 0, all, time.Now()
-	// A row counts when its commit was acknowledged; an agent that was killed while it
-	// handed over may well go on with that.
+	// A row counts once its commit was acknowledged. An agent that was killed during a handover may continue it after its
+	// restart.
 	insert := func() {
 		t.Helper()
 		all[0].eventually("a write", func() string {
@@ -107,7 +107,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 	}
 	insert()
 
-	// The old primary in the middle of handing over, then the new one in that of taking.
+	// Kill the old primary during the handover, then the new one during its promotion.
 	for _, sign := range []string{"Demoting self", "promot"} {
 		victims := []*process{primary}
 		if sign == "promot" {
@@ -123,7 +123,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 		insert()
 	}
 
-	// A rewind: the old primary wrote alone what nobody else has.
+	// A rewind: the old primary has WAL that no other member has.
 	old := primary
 	up = others(all, old)
 	end(t, old, syscall.SIGTERM)
@@ -183,7 +183,7 @@ func writeAlone(t *testing.T, p *process) {
 	}
 }
 
-// TestDataThatBelongsElsewhere: another cluster's, and another version's.
+// The data directory belongs to another cluster, or to another major version.
 func TestDataThatBelongsElsewhere(t *testing.T) {
 	needsPostgres(t)
 	all := partners(t, "pg01", "pg02", "pg03")
@@ -217,7 +217,7 @@ func TestDataThatBelongsElsewhere(t *testing.T) {
 	}
 }
 
-// TestAnotherSecretIsNamed on both sides; the cluster goes on without the member.
+// Both sides log that the secret differs, and the cluster continues without the member.
 func TestAnotherSecretIsNamed(t *testing.T) {
 	needsPostgres(t)
 	all := partners(t, "pg01", "pg02", "pg03")

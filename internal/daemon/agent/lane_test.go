@@ -100,7 +100,7 @@ func TestLaneForgetsAWaitingOperationThatIsCancelled(t *testing.T) {
 	})
 }
 
-// TestLaneDoesNotLetAStopWaitBehindAConfiguration: what can be tried again yields.
+// An operation that can be retried yields to a stop.
 func TestLaneDoesNotLetAStopWaitBehindAConfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLaneWorld(t)

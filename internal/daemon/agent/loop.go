@@ -179,7 +179,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 		a.journal.record(before, next, entry, d)
 		a.state = next
 		a.publish()
-		a.tell(before, d)
+		a.logDecision(before, d)
 		a.noteShutdown(&before)
 		if a.state.Settings.ConfigVersion != 0 && before.RelaysFeedback() != a.state.RelaysFeedback() {
 			a.Reload()
@@ -200,7 +200,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 
 // logDecision logs a transition with its reason, and the status line when that changes. It uses the same text as the
 // journal.
-func (a *Agent) tell(before fsm.State, d fsm.Decision) {
+func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 	for _, v := range fsm.Violations(before, a.state, d) {
 		a.log.Error("invariant violated, please report", "seq", d.Seq, "err", v)
 	}

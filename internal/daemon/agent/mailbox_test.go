@@ -43,8 +43,7 @@ func TestMailboxKeepsTheLatestObservationAndEverythingElse(t *testing.T) {
 	}
 }
 
-// TestMailboxKeepsEveryRead: a linearizable read is proof that a pushed view, newer or
-// not, doesn't give.
+// A linearizable read proves something that a watched view doesn't, even a newer one.
 func TestMailboxKeepsEveryRead(t *testing.T) {
 	m := newMailbox()
 	m.put(events.ClusterObserved{View: events.ClusterView{Revision: 1}})

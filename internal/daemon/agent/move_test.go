@@ -57,7 +57,7 @@ func (w *twoStores) view(store int) events.ClusterView {
 	return dcs.Decode(v)
 }
 
-// agent is one whose machine has seen what is in the first store now.
+// agent returns an agent whose state machine has seen the first store's current content.
 func (w *twoStores) agent(name events.NodeName) *Agent {
 	a := &Agent{opt: Options{
 		Name: name, Store: w.store[0], Target: func(string) (dcs.Store, error) { return w.store[1], nil },
@@ -73,7 +73,7 @@ func (w *twoStores) begin() {
 	w.commit(0, dcs.MarkMove(w.view(0).Config, &events.StoreMove{Epoch: "e1", Phase: events.MoveBoth, To: "there"}))
 }
 
-// Whoever has not heard of the move can neither take the leader key nor give it to another.
+// A member that hasn't seen the migration marker can neither take the leader key nor hand it over.
 func TestWhoMissedTheTombstoneIsRefused(t *testing.T) {
 	w := newTwoStores(t)
 	a, before := w.agent("pg01"), w.view(0)
@@ -92,7 +92,7 @@ func TestWhoMissedTheTombstoneIsRefused(t *testing.T) {
 	}
 }
 
-// Each write of a move is refused when what it rests on has changed.
+// Each write of a migration is refused if its preconditions have changed.
 func TestTheSwitchIsTheHoldersAlone(t *testing.T) {
 	w := newTwoStores(t)
 	w.begin()
@@ -162,7 +162,7 @@ func TestTheCopyDoesNotDecide(t *testing.T) {
 	}
 }
 
-// Who may lead in synchronous mode comes along, and a change of that makes the copy void.
+// The sync key is copied too, and a change of it invalidates the copy.
 func TestTheSynchronousStandbyComesAlong(t *testing.T) {
 	w := newTwoStores(t)
 	w.commit(0, dcs.Txn{Writes: []dcs.Write{

@@ -60,7 +60,7 @@ func (o *observer) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-o.asked:
-			o.look(ctx)
+			o.probe(ctx)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func (o *observer) agentWasSuspended(st events.PostgresState, took time.Duration
 	return o.doubted
 }
 
-func (o *observer) look(ctx context.Context) {
+func (o *observer) probe(ctx context.Context) {
 	began := mono.Now()
 	ctx, cancel := context.WithTimeout(ctx, observeWithin)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A server that answered before this agent looked for the first time hasn't come up before its eyes.
+// A server that was already up at the agent's first probe causes no PostgresUp event.
 func TestUpIsToldOnceForEachServerThatWasStarted(t *testing.T) {
 	o := newObserver(nil, newMailbox(), nil, func() bool { return true }, nil)
 	up := events.PostgresUp{}.Kind()
@@ -34,7 +34,7 @@ func TestUpIsToldOnceForEachServerThatWasStarted(t *testing.T) {
 	}
 }
 
-func TestALookThatTheAgentSleptThroughIsMadeAgainOnce(t *testing.T) {
+func TestAProbeThatTheAgentSleptThroughIsRepeatedOnce(t *testing.T) {
 	o := newObserver(nil, newMailbox(), nil, nil, nil)
 	o.last = events.PostgresState{Running: true, Ready: true}
 	silent := events.PostgresState{Running: true}

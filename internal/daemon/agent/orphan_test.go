@@ -11,8 +11,8 @@ import (
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
 
-// An agent that has just been thawed, or is short of time, says that its server doesn't answer. Where maintenance mode
-// has left that server without a deadline, to believe it would make two primaries.
+// An agent that has just been thawed, or is overloaded, reports that its server doesn't answer. If maintenance mode has
+// left that server without a deadline, trusting the report would cause two primaries.
 func TestAPrimaryLivesThoughItsAgentDoesNotKnow(t *testing.T) {
 	n := newWorld(t).add("pg01")
 	n.await("lead", leading)

@@ -11,7 +11,7 @@ import (
 const (
 	// activeWindow tells whether clients were writing. They were if a commit happened at most this long before the primary
 	// was last known to be alive, or later.
-	writing = time.Second
+	activeWindow = time.Second
 	// firstWriteTimeout is how long to wait for the first write on the new primary.
 	firstWriteTimeout = 30 * time.Second
 )
@@ -95,7 +95,7 @@ func (a *Agent) measureOutage(ctx context.Context) {
 	a.work.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, firstWriteTimeout)
 		defer cancel()
-		since := time.Unix(0, o.Began).Add(-writing)
+		since := time.Unix(0, o.Began).Add(-activeWindow)
 		last, first, err := a.opt.Postgres.Writes(ctx, since)
 		if err != nil {
 			a.log.Debug("no first write was seen", "err", err)

@@ -10,7 +10,7 @@ import (
 )
 
 // Each word is a state of b, 10 later than the one before, from 110 on; the ttl is 30.
-func TestAnOutageBeginsWithTheLastSignOfLife(t *testing.T) {
+func TestAnOutageBeginsWhenThePrimaryWasLastAlive(t *testing.T) {
 	for story, want := range map[string]string{
 		"leads leads":                   "",
 		"follows expired expired leads": "a 90",
@@ -21,7 +21,7 @@ func TestAnOutageBeginsWithTheLastSignOfLife(t *testing.T) {
 		"leads crashed crashed leads":   "b 120",
 		"leads hangs expired leads":     "b 110",
 		"leads expired standby leads":   "",
-		// What the store shows after its silence, or this agent's, is old, until it has lasted.
+		// After the store or this agent was unavailable, the store's view counts as stale until it has lasted a while.
 		"follows blind blind follows follows told leads":                                   "a 120",
 		"follows frozen frozen follows follows expired leads":                              "a 110",
 		"follows frozen frozen blind follows expired leads":                                "a 110",

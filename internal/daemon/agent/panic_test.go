@@ -11,8 +11,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// TestPanicEndsTheAgentAndLeavesAGuardedServer: the process ends with an error, the
-// journal says why, the server stays armed, and the next run adopts it.
+// The process ends with an error, the journal says why, the keeper stays armed, and the next run adopts the server.
 func TestPanicEndsTheAgentAndLeavesAGuardedServer(t *testing.T) {
 	needsPostgres(t)
 	w := newWorld(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// asker is as much of an agent as asking peers takes.
+// asker returns an agent with just enough to query peers.
 func asker(t *testing.T) *Agent {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	t.Cleanup(client.CloseIdleConnections)
@@ -103,8 +103,7 @@ func TestAskOfNobodyAndOfNonsense(t *testing.T) {
 	}
 }
 
-// TestProbeWaitsForTheSilentNoLongerThanItMay: S16. One event for each peer comes
-// before the outcome, silent peers included.
+// Each peer gets one event before the outcome, including the unreachable ones (S16).
 func TestProbeWaitsForTheSilentNoLongerThanItMay(t *testing.T) {
 	release := make(chan struct{})
 	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
@@ -137,7 +136,7 @@ func TestProbeWaitsForTheSilentNoLongerThanItMay(t *testing.T) {
 	}
 }
 
-// TestAskPositionWaitsUntilTheCandidateHasEverything: S15.
+// This tests safety rule S15.
 func TestAskPositionWaitsUntilTheCandidateHasEverything(t *testing.T) {
 	var at atomic.Int64
 	at.Store(90)

@@ -16,11 +16,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// process is the real program with a patroni.yml of its own.
+// process is the real binary with its own patroni.yml.
 type process struct {
 	t              *testing.T
 	dir, file      string
-	program        string // empty: the one that all share
+	program        string // empty: the shared binary
 	data           string
 	env            []string
 	rest, raft, pg int
@@ -64,8 +64,8 @@ func (p *process) write(text string) {
 	}
 }
 
-// steady gives the cluster a longer ttl, for tests in which the primary must stay one: with 3 s its server
-// is fenced 1.8 s after a renewal that didn't come, which a machine that stands still takes.
+// steady gives the cluster a longer ttl, for tests in which the primary must not change. With 3 s it is fenced 1.8 s
+// after a missed renewal, and a busy host can stall for that long.
 func (p *process) steady() {
 	p.t.Helper()
 	p.edit("dcs: {ttl: 3,", "dcs: {ttl: 10,")
@@ -193,7 +193,7 @@ func (p *process) says(text string) {
 	})
 }
 
-// TestSecondAgents: two agents never share a data directory, a name, or a directory.
+// Two agents never share a data directory, a name, a port or a run directory.
 func TestSecondAgentsAreRefused(t *testing.T) {
 	needsPostgres(t)
 	first := member(t, "pg01")
@@ -241,7 +241,7 @@ func end(t *testing.T, p *process, sig syscall.Signal) {
 	if code := p.exit(); code != 0 {
 		t.Errorf("exit code %d after %s, want 0", code, sig)
 	}
-	// The keeper has said yes, and is on its way out.
+	// The keeper has acknowledged, and is exiting.
 	p.eventually("the run directory", func() string {
 		if left := pgtest.ProcessesIn(p.dir); len(left) > 0 {
 			return fmt.Sprintf("processes %v are left", left)
@@ -250,7 +250,7 @@ func end(t *testing.T, p *process, sig syscall.Signal) {
 	})
 }
 
-// TestReloadAndPatch: both ways to change settings, and SIGINT, on one running agent.
+// This tests both ways to change settings, and SIGINT, on one running agent.
 func TestReloadAndPatch(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -292,8 +292,8 @@ func TestReloadAndPatch(t *testing.T) {
 	end(t, p, syscall.SIGINT)
 }
 
-// TestAConfigurationMendsWhatTheLastOneBroke: the agent and everybody else are locked out, and /config puts it right.
-func TestAConfigurationMendsWhatTheLastOneBroke(t *testing.T) {
+// A bad configuration locks out the agent and all clients, and a change of /config fixes that.
+func TestAConfigurationFixesWhatTheLastOneBroke(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.start()
@@ -340,8 +340,7 @@ func (p *process) patch(body string) {
 	}
 }
 
-// TestSignalsDuringTheStart: whenever the agent is asked to end, it does, and leaves
-// neither process nor running server behind.
+// Whenever the agent is asked to end, it does, and leaves no process and no running server behind.
 func TestSignalsDuringTheStart(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -371,8 +370,8 @@ func TestSignalsDuringTheStart(t *testing.T) {
 	}
 }
 
-// TestAnAgentThatHasOnlyBegunEndsWithItsServer: one that was killed has left it running, and the next one
-// is asked to end while it still looks for others of its name. In maintenance mode it leaves it alone.
+// A killed agent has left PostgreSQL running. The next one is asked to end while it still checks for a duplicate of its
+// name. It stops the server, except in maintenance mode.
 func TestAnAgentThatHasOnlyBegunEndsWithItsServer(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -423,12 +422,11 @@ func (p *process) replacedAndAskedToEnd() {
 	signal(p.t, p.cmd.Process.Pid, syscall.SIGTERM)
 }
 
-// TestJournalThatCantBeWritten: the agent leads all the same, and says so where
-// monitoring looks.
+// The agent leads anyway, and reports the problem to monitoring.
 func TestJournalThatCantBeWritten(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
-	// A file where the directory should be is what nobody can write in, not even root.
+	// A file in place of the directory makes writes fail, even for root.
 	if err := os.WriteFile(filepath.Join(p.dir, "journal"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

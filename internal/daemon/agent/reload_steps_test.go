@@ -73,7 +73,7 @@ func (w *pair) script(name, text string) string {
 
 func (w *pair) told(texts ...string) string { return contains(filepath.Join(w.dir, "told"), texts...) }
 
-// machine is what decisions go by. Both members have it.
+// machine returns the steps for the state machine's settings, which both members have.
 func (w *pair) machine() []step {
 	go1 := func(want func(events.Settings) bool) func() string {
 		return func() string {
@@ -150,7 +150,7 @@ func rules(lines int) []any {
 	return out
 }
 
-// postgres plays what members may share, or have of their own. The round makes the values new.
+// postgres tests the settings that can be shared or local. round makes the values unique.
 func (w *pair) postgres(round int, to place) {
 	w.t.Helper()
 	w.play(to, w.server(round)...)
@@ -209,7 +209,7 @@ func (w *pair) server(round int) []step {
 	}
 }
 
-// change tries what is run when something becomes of PostgreSQL: a reload, a restart, a new copy, another leader.
+// change tests the scripts that run on a reload, a restart, a reinitialization and a change of the leader.
 func (w *pair) change(round int, to place) {
 	w.t.Helper()
 	tell := func(on string) string { return filepath.Join(w.dir, fmt.Sprintf("%s.%d", on, round)) }
@@ -375,7 +375,7 @@ func (w *pair) tags() []step {
 	}
 }
 
-// primarys is what only a primary shows, or only a file may have.
+// primarys returns the steps for settings that only a primary shows, or only a file may have.
 func (w *pair) primarys() []step {
 	p := w.primary
 	device := filepath.Join(w.dir, "watchdog")
@@ -413,7 +413,7 @@ func (w *pair) primarys() []step {
 	}
 }
 
-// replicas is how a replica reaches its primary, and with which programs.
+// replicas returns the steps for how a replica connects to its primary, and with which binaries.
 func (w *pair) replicas() []step {
 	q, bin := w.replica, filepath.Join(w.dir, "bin")
 	real := func(program string) string { return filepath.Join(pgtest.BinDir(w.t), program) }

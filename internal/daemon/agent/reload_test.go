@@ -30,8 +30,8 @@ type pair struct {
 	file, shared map[string]bool
 }
 
-// step changes settings, by their paths in the reference, and tells once they have an effect; until then shows says
-// what is amiss.
+// step changes settings, given by their paths in the reference. shows returns what is still wrong, and "" once they
+// have taken effect.
 type step struct {
 	set   map[string]any // nil removes one
 	shows func() string
@@ -122,7 +122,7 @@ func (w *pair) play(to place, steps ...step) {
 	}
 }
 
-// settings are those that a member's machine goes by.
+// settings returns the settings that a member's state machine uses.
 func (w *pair) settings(p *process) (in events.Settings) {
 	w.t.Helper()
 	for e, err := range journal.Read(filepath.Join(p.dir, "journal")) {
@@ -190,12 +190,12 @@ func contains(path string, texts ...string) string {
 	return ""
 }
 
-// both is true when nothing is amiss at any.
+// both joins the results of checks. It is empty if all passed.
 func both(checks ...string) string { return strings.Trim(strings.Join(checks, "\n"), "\n") }
 
-// TestEverySettingIsTakenUpByAReload: each key that the reference doesn't mark as needing a restart has an effect soon
-// after it was changed, in a member's file or in /config, while agents and PostgreSQL go on. Where it has one later only,
-// or elsewhere, untouched says where that is tried.
+// Each key that the reference doesn't mark as needing a restart takes effect soon after it is changed, in a member's
+// file or in /config, while the agents and PostgreSQL keep running. For a key that takes effect later or elsewhere,
+// untouched names the test that covers it.
 func TestEverySettingIsTakenUpByAReload(t *testing.T) {
 	needsPostgres(t)
 	t.Parallel()

@@ -86,7 +86,7 @@ func TestTheSampleFileRuns(t *testing.T) {
 	case <-time.After(timeout):
 		t.Error("the agent did not end on SIGTERM")
 	}
-	// It has no script for a stop: the end of a primary is told as a change of its role.
+	// The file has no on_stop, so on_role_change is called when the primary stops.
 	if told, err := os.ReadFile(filepath.Join(run, "told")); err != nil ||
 		string(told) != "on_start primary pgsql\non_role_change demoted pgsql\n" {
 		t.Errorf("the callbacks were told %q, %v", told, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// TestWhatAHumanMustDoIsAnError, and each rule that is named here is one that the machine has.
+// Decisions that need an operator are logged as errors. Each rule that severity.go names exists in the state machine.
 func TestWhatAHumanMustDoIsAnError(t *testing.T) {
 	var stories strings.Builder
 	files, err := filepath.Glob("../../../fsm/testdata/scripts/*")

@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// TestStoreHealthTellsEdgesOnly: a refusal is an answer, and each edge is told once.
+// A refusal counts as an answer, and each change is reported once.
 func TestStoreHealthTellsEdgesOnly(t *testing.T) {
 	m := newMailbox()
 	h := &storeHealth{mail: m, log: slog.New(slog.DiscardHandler)}
@@ -71,7 +71,7 @@ func TestHistoryKeepsWhatTheStoreKnows(t *testing.T) {
 	if got := mergeHistory(other, local, "pg01", now, 0); got[0].NewLeader != "" {
 		t.Errorf("took the leader of another history: %+v", got[0])
 	}
-	// A timeline that this history passes over was another member's.
+	// A timeline that this history skips was another member's.
 	passed := mergeHistory(known, withoutGaps(local[:1], 3), "pg01", now, 0)
 	if len(passed) != 2 || passed[0].NewLeader != "pg02" || passed[1].Timeline != 2 || passed[1].LSN != 100 || passed[1].NewLeader != "pg01" {
 		t.Errorf("with a gap: %+v", passed)
@@ -79,7 +79,7 @@ func TestHistoryKeepsWhatTheStoreKnows(t *testing.T) {
 	if got := mergeHistory(known, local, "pg01", now, 1); len(got) != 1 || got[0].Timeline != 2 {
 		t.Errorf("max_timelines_history 1 keeps %+v", got)
 	}
-	// What the store is too small for is cut, from the beginning.
+	// A history that is too large for the store loses its oldest lines.
 	long := make([]events.HistoryLine, 5000)
 	for i := range long {
 		long[i] = events.HistoryLine{Timeline: events.Timeline(i + 1), LSN: events.LSN(i), Reason: "no recovery target specified",
@@ -121,7 +121,7 @@ func TestTranslateReadsTheSample(t *testing.T) {
 	if strings.Contains(fmt.Sprintf("%+v", set), "123456") {
 		t.Error("a password got into the settings, and so into the journal")
 	}
-	// What is shared wins over the file's bootstrap section, which counts only once.
+	// The dynamic configuration wins over the file's bootstrap section, which applies only once.
 	set, pg, _, err = Translate(local, []byte(`{"ttl":40,"postgresql":{"parameters":{"max_connections":"77"}}}`), true)
 	if err != nil || set.TTL != 40*time.Second || pg.Parameters["max_connections"] != "77" {
 		t.Errorf("ttl %s, max_connections %s, %v", set.TTL, pg.Parameters["max_connections"], err)
@@ -142,7 +142,7 @@ func TestTranslateReadsTheSample(t *testing.T) {
 	}
 }
 
-// TestSlotsToKeepAreNeverGuessed: a list that can't be understood keeps them all.
+// An invalid ignore_slots keeps all slots.
 func TestSlotsToKeepAreNeverGuessed(t *testing.T) {
 	local, err := config.Parse("patroni.yml", []byte("scope: demo"))
 	if err != nil {
@@ -167,7 +167,7 @@ func TestSlotsToKeepAreNeverGuessed(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatIsAllowedRemovesData: a failure of pg_rewind is no reason where it isn't used.
+// The option for a failed rewind has no effect if pg_rewind isn't used.
 func TestOnlyWhatIsAllowedRemovesData(t *testing.T) {
 	local, err := config.Parse("patroni.yml", []byte("scope: demo"))
 	if err != nil {
@@ -185,7 +185,7 @@ func TestOnlyWhatIsAllowedRemovesData(t *testing.T) {
 	}
 }
 
-// TestActionsEndWithTheBelief: S3, S6.
+// This tests safety rules S3 and S6.
 func TestActionsEndWithTheBelief(t *testing.T) {
 	for _, tc := range []struct {
 		until events.Instant
@@ -218,7 +218,7 @@ func TestPanicOfAPartIsTheEndOfTheAgent(t *testing.T) {
 	}
 }
 
-// TestSilenceIsAskedTwice: an agent that stood still itself must not blame the keeper.
+// An agent that was itself suspended must not blame the keeper.
 func TestSilenceIsAskedTwice(t *testing.T) {
 	never := func(ctx context.Context) bool {
 		<-ctx.Done()
@@ -248,13 +248,13 @@ func TestSilenceIsAskedTwice(t *testing.T) {
 	})
 }
 
-// TestSilentKeeperIsFoundOutWithinTheBelief: S4, at every legal ttl.
+// This tests safety rule S4, at every valid ttl.
 func TestSilentKeeperIsFoundOutWithinTheBelief(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 5 * time.Second, 30 * time.Second, time.Minute} {
 		a := &Agent{}
 		a.published.Store(&fsm.State{Settings: events.Settings{TTL: ttl, LoopWait: 10 * time.Second}, Keeper: fsm.Keeper{Armed: true}})
 		p := a.keeperTimeout()
-		found := a.keeperPingInterval() + p + p/2 // a pause, and two questions
+		found := a.keeperPingInterval() + p + p/2 // one interval, and two requests
 		belief := events.Belief(ttl)
 		// The last renewal may have been confirmed a cadence ago, and nothing since.
 		if left := belief - min(10*time.Second, belief/4) - found; left < 100*time.Millisecond {
@@ -268,8 +268,7 @@ func TestSilentKeeperIsFoundOutWithinTheBelief(t *testing.T) {
 	}
 }
 
-// TestTheEndOfTheKeepersRestIsNotSleptThrough: what is waited for at rest is over when a deadline
-// comes into force, and not when anything else changes.
+// The wait ends when the keeper's deadline takes effect, and not on any other change.
 func TestTheEndOfTheKeepersRestIsNotSleptThrough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &Agent{}
@@ -310,7 +309,7 @@ func TestNewConfigurationIsNoticedOnce(t *testing.T) {
 		{view(1, "0.1.0"), true}, {view(1, "0.1.0"), false}, {view(2, "0.1.0"), true},
 		{view(2, ""), true}, {view(2, ""), false}, {view(2, "0.1.0"), true},
 	} {
-		if got := c.news(tc.v); got != tc.want {
+		if got := c.changed(tc.v); got != tc.want {
 			t.Errorf("view %d: news %t", i, got)
 		}
 	}

@@ -36,7 +36,7 @@ type stallWatch struct {
 	probe     func(pgmgr.Volume) error
 	completed func(pgmgr.Volume) string
 	// observe requests an observation of the server.
-	look func()
+	observe func()
 
 	pid int // the server that the login probes refer to
 
@@ -56,7 +56,7 @@ type stallWatch struct {
 
 // watchStalls tells the state machine when the server stalls, and when it recovers.
 func (a *Agent) watchStalls(ctx context.Context) {
-	w := &stallWatch{pg: a.opt.Postgres, probe: pgmgr.Volume.Probe, completed: pgmgr.Volume.CompletedWrites, look: a.observe.kick}
+	w := &stallWatch{pg: a.opt.Postgres, probe: pgmgr.Volume.Probe, completed: pgmgr.Volume.CompletedWrites, observe: a.observe.kick}
 	defer w.logins.Wait()
 	for ctx.Err() == nil {
 		s := a.Snapshot()
@@ -124,7 +124,7 @@ func (w *stallWatch) checkVolumes(pg events.PostgresState) {
 	sign := w.completed(*v)
 	if sign == "" && v.HoldsWAL {
 		sign = fmt.Sprint(pg.Position, pg.Received)
-		w.look()
+		w.observe()
 	}
 	if v != w.watched || sign != w.sign {
 		w.watched, w.sign, w.volumeTicks = v, sign, 0

@@ -70,7 +70,7 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				w := &stallWatch{
-					pg: troubled{pgmgr.Volume{Dir: "/data", HoldsWAL: tc.holdsWAL}, tc.login}, look: func() {},
+					pg: troubled{pgmgr.Volume{Dir: "/data", HoldsWAL: tc.holdsWAL}, tc.login}, observe: func() {},
 					probe:     func(pgmgr.Volume) error { time.Sleep(tc.probeTakes); return nil },
 					completed: func(pgmgr.Volume) string { return tc.completed() },
 				}

@@ -11,8 +11,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// The sync key is written by the holder only, over what was read only, and its bytes are
-// Patroni's (S14).
+// Only the leader writes the sync key, only if it is unchanged, and in Patroni's format (S14).
 func TestTheSyncKeyIsWrittenUnderTheLeaderKey(t *testing.T) {
 	now := events.Instant(time.Second)
 	c := mem.New(func() events.Instant { return now }).Client("pg01")

@@ -55,8 +55,8 @@ func (n *notified) await(prefix string) string {
 	}
 }
 
-// TestServiceManagerIsTold: ready only when PostgreSQL is up, alive for as long as the loop
-// is, the same after an upgrade, and stopping.
+// The service is ready only when PostgreSQL is up. It sends keepalives as long as the loop runs, also after an upgrade,
+// and reports when it stops.
 func TestServiceManagerIsTold(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")

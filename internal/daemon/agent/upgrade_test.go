@@ -38,7 +38,7 @@ func partners(t *testing.T, names ...string) []*process {
 	return all
 }
 
-// own gives the member a program of its own, which can be replaced.
+// own gives the member its own binary, which can be replaced.
 func (p *process) own() {
 	p.t.Helper()
 	p.program = filepath.Join(p.dir, "bin", "regent")
@@ -57,7 +57,7 @@ func (p *process) installKeeper() {
 	}
 }
 
-// install puts a copy of a program where the member's is, as a package manager does.
+// install replaces the member's binary with a copy of another, as a package manager does.
 func (p *process) install(from string) {
 	p.t.Helper()
 	b, err := os.ReadFile(from)
@@ -154,8 +154,7 @@ func (w *writer) end() {
 	w.done.Wait()
 }
 
-// TestUpgradeIsNotNoticedByClients: the primary's agent, then a replica's, then the
-// primary's again, under a writer that never has to reconnect.
+// The primary's agent is upgraded, then a replica's, then the primary's again. The writer never has to reconnect.
 func TestUpgradeIsNotNoticedByClients(t *testing.T) {
 	needsPostgres(t)
 	t.Parallel()
@@ -225,8 +224,7 @@ func TestUpgradeIsNotNoticedByClients(t *testing.T) {
 	}
 }
 
-// TestUpgradeToAProgramThatDoesNotStartIsGivenUp: the old agent says why, to whoever
-// asked and in its log, and goes on.
+// The old agent reports the reason to the requester and in its log, and keeps running.
 func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -274,7 +272,7 @@ func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestUpgradeWhoseProgramIsLostAtTheLastMoment: between the check and the exec.
+// The binary disappears between the check and the exec.
 func TestUpgradeWhoseProgramIsLostAtTheLastMoment(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -283,7 +281,7 @@ func TestUpgradeWhoseProgramIsLostAtTheLastMoment(t *testing.T) {
 	p.start()
 	p.leads()
 	started := p.sql("select pg_postmaster_start_time()")
-	// A program that passes the check, and is gone when it is to be executed.
+	// This binary passes the check, and deletes itself before it is executed.
 	p.installBytes([]byte("#!/bin/sh\n[ \"$1\" = version ] && { echo regent version 9; exit; }\nrm -f " + p.program + "\n"))
 	if out, err := p.upgrade(); err == nil || !strings.Contains(out, "goes on as it is: execute") {
 		t.Errorf("regent upgrade: %v: %s", err, out)

@@ -21,9 +21,8 @@ func (c clocks) set(name string, by time.Duration) { c[name].Store(int64(by)) }
 
 const year = 365 * 24 * time.Hour
 
-// TestAWrongClockDecidesNothing: one member's clock stands 25 years in the past, another's
-// ten in the future, a third's is set back by an hour while it leads. They join, lead, hand
-// over and fail over as ever, and each explains itself by its own clock.
+// One member's clock is 25 years behind, another's is ten years ahead, and a third's is set back by an hour while it
+// leads. They join, lead, switch over and fail over as usual, and each explains itself by its own clock.
 func TestAWrongClockDecidesNothing(t *testing.T) {
 	needsPostgres(t)
 	w := newWorld(t)
@@ -37,7 +36,7 @@ func TestAWrongClockDecidesNothing(t *testing.T) {
 	pg02.await("streaming", streaming)
 	pg03.await("streaming", streaming)
 
-	// The primary's clock is set back: nobody notices. Two heartbeats of it are enough to see.
+	// Setting the primary's clock back has no effect. Two ticks are enough to see that.
 	held := pg01.agent.Snapshot().Holder.Revision
 	seen := pg01.agent.Snapshot().NextTick
 	c.set("pg01", -time.Hour)

@@ -72,7 +72,7 @@ func (c *configWatch) keepStatus(b []byte) {
 
 // changed reports whether the view has a new configuration, or the first Patroni member has joined, or the last one has
 // left. Patroni members restrict the timings (S7).
-func (c *configWatch) news(v events.ClusterView) bool {
+func (c *configWatch) changed(v events.ClusterView) bool {
 	patroni := false
 	for _, m := range v.Members {
 		patroni = patroni || m.Regent == ""
@@ -86,7 +86,7 @@ func (c *configWatch) news(v events.ClusterView) bool {
 // applied after a newer one.
 func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 	switch raw := a.state.Recall(v); {
-	case raw == nil && v.Config.Stored() != 0 && a.config.news(v):
+	case raw == nil && v.Config.Stored() != 0 && a.config.changed(v):
 		a.config.recalled = nil
 		if err := config.KeptByAll(v.Config.Raw, v.Members, a.opt.Name); err != nil {
 			a.log.Error("acknowledged writes may be lost in a failover", "err", err)

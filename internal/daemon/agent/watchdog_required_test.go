@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestNoLeaderWithoutTheWatchdogThatIsRequired: the member says why it doesn't lead, where
-// people and other members look, and leads as soon as the device is there.
+// The member reports why it doesn't lead, to operators and to other members. It leads as soon as the device exists.
 func TestNoLeaderWithoutTheWatchdogThatIsRequired(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")

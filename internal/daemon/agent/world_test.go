@@ -53,7 +53,7 @@ type world struct {
 	nodes map[string]*node
 	// from names the members that replicas are to follow instead of the primary.
 	from map[events.NodeName]events.NodeName
-	// clock is a member's wall clock; nil: the machine's.
+	// clock returns a member's wall clock; nil means the host's.
 	clock func(name string) time.Time
 }
 
@@ -79,7 +79,7 @@ type node struct {
 	done   chan error
 	agent  *agent.Agent
 	closed func()
-	panics atomic.Bool // the settings do, when they are read next
+	panics atomic.Bool // makes the next read of the settings panic
 	// archive is the archive_command; empty: archiving is off.
 	archive string
 	mu      sync.Mutex
@@ -148,7 +148,7 @@ func (w *world) addArchiving(name, command string) *node {
 	return n
 }
 
-// serve is as much of the REST API as the machine's probes read.
+// serve implements the part of the REST API that other members' probes read.
 func (n *node) serve(rw http.ResponseWriter, r *http.Request) {
 	n.mu.Lock()
 	a := n.agent

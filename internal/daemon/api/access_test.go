@@ -64,7 +64,7 @@ func TestCredentialsProtectWhatChangesSomething(t *testing.T) {
 			t.Errorf("GET %s: %s", path, status)
 		}
 	}
-	// What doesn't exist is said before who asks.
+	// An unknown route is reported before authentication.
 	if status, _ := w.send("POST", "/nosuch", "{}"); status != "501 Unsupported method ('POST')" {
 		t.Errorf("POST /nosuch: %s", status)
 	}
@@ -107,8 +107,7 @@ func TestAllowlist(t *testing.T) {
 	}
 }
 
-// TestANameWithoutAddressLetsNobodyInAndStopsNothing: a name server that is down must not keep an
-// agent from starting.
+// A name server that is down must not keep an agent from starting.
 func TestANameWithoutAddressLetsNobodyInAndStopsNothing(t *testing.T) {
 	w := newWorld(t)
 	w.opt.Settings.Allowlist = []string{"no such host.invalid"}
@@ -246,8 +245,7 @@ func (r *recorder) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestTLSAnswersEndWithAWord: without Content-Length the end of the connection ends the
-// answer, and OpenSSL refuses one that comes without a closing alert.
+// Without Content-Length, the end of the connection ends the answer. OpenSSL rejects an end without close_notify.
 func TestTLSAnswersEndWithAWord(t *testing.T) {
 	a := tlstest.New(t)
 	a.Issue("server", time.Hour)
@@ -350,7 +348,7 @@ func TestBadTLSSettingsAreErrorsAtStart(t *testing.T) {
 	}
 }
 
-// TestSettingsOfTheFile: every key of the section arrives.
+// Every key of the section is passed on.
 func TestSettingsOfTheFile(t *testing.T) {
 	c, err := config.Parse("patroni.yml", []byte(`
 restapi:

@@ -30,7 +30,7 @@ func (s *Server) read(ctx context.Context) (dcs.View, *reply) {
 
 // migratedAway returns an error text if the cluster has migrated away from the store that v was read from, and ""
 // otherwise. A busy member switches later than the others, and whatever it wrote until then would be lost.
-func left(v events.ClusterView) string {
+func migratedAway(v events.ClusterView) string {
 	if !v.Move.Is(events.MoveTarget) {
 		return ""
 	}
@@ -222,7 +222,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 		return refusal
 	}
 	view := dcs.Decode(v)
-	if text := left(view); text != "" {
+	if text := migratedAway(view); text != "" {
 		return pageSaying(http.StatusServiceUnavailable, text)
 	}
 	current := view.Config
@@ -275,7 +275,7 @@ func (s *Server) putConfig(ctx context.Context, r *request) *reply {
 			return refusal
 		}
 		view := dcs.Decode(v)
-		if text := left(view); text != "" {
+		if text := migratedAway(view); text != "" {
 			return pageSaying(http.StatusServiceUnavailable, text)
 		}
 		current, ok := v.Get(dcs.KeyConfig)

@@ -122,7 +122,7 @@ func (s *Server) recall() (c condition) {
 	return c
 }
 
-// probe returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer within
+// look returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer within
 // probeTimeout, the condition lacks its details.
 func (s *Server) look(ctx context.Context) condition {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

@@ -212,7 +212,7 @@ func (f *follower) take(r journal.Record) error {
 }
 
 // eventData is the data field of a server-sent event.
-type told struct {
+type eventData struct {
 	Seq   uint64    `json:"seq"`
 	Time  time.Time `json:"time"`
 	Event string    `json:"event"`
@@ -224,7 +224,7 @@ type told struct {
 }
 
 func (f *follower) send(r journal.Record, decision *journal.Record) error {
-	t := told{Seq: r.Seq, Time: time.Unix(0, r.Wall).UTC(), Event: r.Kind}
+	t := eventData{Seq: r.Seq, Time: time.Unix(0, r.Wall).UTC(), Event: r.Kind}
 	if json.Valid(r.Payload) {
 		t.Content = r.Payload
 	}

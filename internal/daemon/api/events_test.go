@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// withJournal gives the member a journal of a machine that is stepped by diarist.step.
+// withJournal gives the member a journal, which diarist.step fills.
 func (w *world) withJournal() *diarist {
 	w.t.Helper()
 	d := w.withUnwrittenJournal()
@@ -27,7 +27,7 @@ func (w *world) withJournal() *diarist {
 	return d
 }
 
-// withUnwrittenJournal is the same before diarist.write: the disk takes its time.
+// withUnwrittenJournal is withJournal with a slow disk: nothing is written until diarist.write.
 func (w *world) withUnwrittenJournal() *diarist {
 	w.t.Helper()
 	d := &diarist{w: w, m: fsm.New()}
@@ -138,7 +138,7 @@ func (w *world) listen(path string, headers ...string) *listener {
 }
 
 // next is the next event: its id, its kind and its data.
-func (l *listener) next() (id, kind string, data told) {
+func (l *listener) next() (id, kind string, data eventData) {
 	l.t.Helper()
 	if err := l.conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		l.t.Fatal(err)
@@ -158,7 +158,7 @@ func (l *listener) next() (id, kind string, data told) {
 		}
 	}
 	l.t.Fatalf("the stream ended: %v", l.in.Err())
-	return "", "", told{}
+	return "", "", eventData{}
 }
 
 // begun returns when the stream is under way.
@@ -224,7 +224,7 @@ func TestAStreamGoesOnWhereItWasLeft(t *testing.T) {
 	}
 }
 
-// What is neither in memory nor on the disk yet isn't lost: the disk is only slow.
+// Records that have left the memory but are not on disk yet are not lost if the disk is only slow.
 func TestAStreamWaitsForASlowDisk(t *testing.T) {
 	w := newWorld(t)
 	d := w.withUnwrittenJournal()

@@ -62,7 +62,7 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 		return inText(http.StatusServiceUnavailable, "DCS is not accessible")
 	}
 	v := dcs.Decode(raw)
-	if text := left(v); text != "" {
+	if text := migratedAway(v); text != "" {
 		return inText(http.StatusServiceUnavailable, text)
 	}
 	s.log.Info("received a switchover or failover request", "action", w.action, "leader", string(w.leader),
@@ -364,7 +364,7 @@ func (s *Server) unschedule(ctx context.Context, _ *request) *reply {
 		return refusal
 	}
 	v := dcs.Decode(raw)
-	if text := left(v); text != "" {
+	if text := migratedAway(v); text != "" {
 		return pageSaying(http.StatusServiceUnavailable, text)
 	}
 	f := v.Failover

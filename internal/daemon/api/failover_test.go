@@ -66,7 +66,7 @@ func (w *world) do(ctx context.Context, method, path, body string) *reply {
 	return w.server.answer(ctx, w.server.serving.Load().access, r)
 }
 
-// writes plays the machine: it writes the request key, as the agent's executor does.
+// writes simulates the state machine: it writes the failover key, as the agent's executor does.
 func (w *world) writes(ctx context.Context, ev events.Event) (bool, string, error) {
 	var f events.FailoverRequest
 	switch ev := ev.(type) {
@@ -88,8 +88,8 @@ func wantReply(t *testing.T, out *reply, code int, text string) {
 	}
 }
 
-// TestWishIsFollowedToItsEnd plays what can become of a request after it was written.
-func TestWishIsFollowedToItsEnd(t *testing.T) {
+// This tests each possible outcome of a request after it was written.
+func TestRequestIsFollowedToItsEnd(t *testing.T) {
 	for name, c := range map[string]struct {
 		path, body string
 		then       []string // what happens in the store, step by step
@@ -151,7 +151,7 @@ func TestWishIsFollowedToItsEnd(t *testing.T) {
 	}
 }
 
-func TestWishWithoutEndIsUnknownInTime(t *testing.T) {
+func TestRequestWithoutEndIsUnknownInTime(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.ask = w.writes
 		began := time.Now()
@@ -178,8 +178,8 @@ func TestFailoverWithoutLeaderWaitsForOne(t *testing.T) {
 	})
 }
 
-// TestUnconfirmedWriteIsLookedFor: the machine says "not written" when the store did
-// not say, so the API looks before it repeats that.
+// The state machine answers "not written" if the store didn't confirm the write, so the API checks before it repeats
+// that.
 func TestUnconfirmedWriteIsLookedFor(t *testing.T) {
 	const body = `{"leader":"pg00","candidate":"pg02"}`
 	notWritten := func(context.Context, events.Event) (bool, string, error) {
@@ -202,7 +202,7 @@ func TestUnconfirmedWriteIsLookedFor(t *testing.T) {
 		w.put("leader pg02")
 		wantReply(w.t, <-answer, 200, `Successfully switched over to "pg02"`)
 	})
-	bubble(t, func(w *world) { // done already when we look
+	bubble(t, func(w *world) { // already done when the API checks
 		w.ask = func(ctx context.Context, ev events.Event) (bool, string, error) {
 			_, _, _ = w.writes(ctx, ev)
 			w.put("leader pg02", "failover {}")
@@ -217,14 +217,14 @@ func TestUnconfirmedWriteIsLookedFor(t *testing.T) {
 		}
 		wantReply(w.t, w.do(w.t.Context(), "POST", "/switchover", body), 503, "Switchover status unknown")
 	})
-	bubble(t, func(w *world) { // the machine hangs
+	bubble(t, func(w *world) { // the state machine hangs
 		w.ask = func(ctx context.Context, _ events.Event) (bool, string, error) {
 			<-ctx.Done()
 			return false, "", fmt.Errorf("wait for the answer: %w", ctx.Err())
 		}
 		wantReply(w.t, w.do(w.t.Context(), "POST", "/switchover", body), 503, "Switchover status unknown")
 	})
-	bubble(t, func(w *world) { // the machine takes no requests
+	bubble(t, func(w *world) { // the state machine accepts no requests
 		w.ask = func(context.Context, events.Event) (bool, string, error) {
 			return false, "", errors.New("100 requests are waiting already")
 		}
@@ -232,7 +232,7 @@ func TestUnconfirmedWriteIsLookedFor(t *testing.T) {
 	})
 }
 
-func TestWishesAreChecked(t *testing.T) {
+func TestRequestsAreChecked(t *testing.T) {
 	for _, c := range []struct {
 		name, path, body, config string
 		prepare                  func(w *world)
@@ -304,13 +304,13 @@ func TestWishesAreChecked(t *testing.T) {
 				if c.prepare != nil {
 					c.prepare(w)
 				}
-				var told []events.Event
-				w.server.opt.Tell = func(ev events.Event) { told = append(told, ev) }
+				var eventData []events.Event
+				w.server.opt.Tell = func(ev events.Event) { eventData = append(eventData, ev) }
 				out := w.do(w.t.Context(), "POST", c.path, c.body)
 				wantReply(w.t, out, c.code, c.text)
 				judged := c.code != 503 && c.text != "Bad Request"
-				if journaled := len(told) == 1 && told[0].(events.LeaderRequestRefused).Why == c.text; journaled != judged {
-					t.Errorf("the journal got %+v", told)
+				if journaled := len(eventData) == 1 && eventData[0].(events.LeaderRequestRefused).Why == c.text; journaled != judged {
+					t.Errorf("the journal got %+v", eventData)
 				}
 				w.store.Cut("api", false)
 				if got := w.stored("failover"); got != "(none)" {
@@ -337,7 +337,7 @@ func TestSwitchoverIsScheduled(t *testing.T) {
 	})
 }
 
-// TestOldWords: what 3.0.4 says and allows differently.
+// This tests where Patroni 3.0.4 answers differently, or allows more.
 func TestOldWords(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"candidate":"pg01","scheduled_at":"2030-01-01T10:00:00+00:00"}`: "Scheduled failover is possible only from a " +
@@ -354,8 +354,7 @@ func TestOldWords(t *testing.T) {
 	}
 }
 
-// TestOwnPositionIsNotAskedOverTheNetwork: a replica that gets the request for itself
-// looks at its own PostgreSQL.
+// A replica that gets the request for itself probes its own PostgreSQL.
 func TestOwnPositionIsNotAskedOverTheNetwork(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.put("leader pg01")
@@ -384,8 +383,8 @@ func TestUnscheduleLosesToAnotherWriter(t *testing.T) {
 	}
 }
 
-// TestConfigWritesTellWhatIsKnown: a lost race is a conflict, a lost answer is looked
-// for, and what may still be on its way is never called failed by a PATCH.
+// A lost race is a conflict. After a lost answer the key is read back. PATCH never reports a write as failed that may
+// still arrive.
 func TestConfigWritesTellWhatIsKnown(t *testing.T) {
 	for _, c := range []struct {
 		method string
@@ -436,7 +435,7 @@ func TestConcurrentPatchConflicts(t *testing.T) {
 	})
 }
 
-// TestMeaninglessConfigIsRefused with the reason, and nothing is written.
+// An invalid configuration is refused with the reason, and nothing is written.
 func TestMeaninglessConfigIsRefused(t *testing.T) {
 	bubble(t, func(w *world) {
 		const held = `{"ttl":30}`
@@ -480,7 +479,7 @@ func TestConfigIsCheckedBeforeItIsShared(t *testing.T) {
 			wantReply(w.t, out, 422, "standby_cluster is not implemented in this release")
 		}
 		wantReply(w.t, w.do(w.t.Context(), "PATCH", "/config", `{"ttl":20}`), 200, `{"ttl": 20}`)
-		// What somebody else wrote past the check holds nothing up.
+		// An invalid value that bypassed the check doesn't block other changes.
 		w.put(`config {"standby_cluster":{}}`)
 		wantReply(w.t, w.do(w.t.Context(), "PATCH", "/config", `{"pause":true}`), 200, `{"standby_cluster": {}, "pause": true}`)
 		wantReply(w.t, w.do(w.t.Context(), "PUT", "/config", `{"standby_cluster":{}}`), 200, `{"standby_cluster": {}}`)

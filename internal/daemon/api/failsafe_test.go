@@ -17,8 +17,8 @@ const (
 	byRegent  = `{"name":"pg01","conn_url":"","api_url":"","slots":{},"regent":{"scope":"demo","member":"pg00","ttl_ms":5000}}`
 )
 
-// A primary without the store is answered in Patroni's words, whichever of the two it is; and
-// nothing that isn't the machine's consent reads like it.
+// A failsafe request gets Patroni's answers, whether it comes from Patroni or Regent. Only the state machine's consent
+// looks like consent.
 func TestAPrimaryWithoutTheStoreIsAnswered(t *testing.T) {
 	for name, c := range map[string]struct {
 		body string
@@ -88,8 +88,8 @@ func TestTheFailsafeKeyIsShown(t *testing.T) {
 	})
 }
 
-// That failsafe mode is at work is shown where Patroni's users look: by the primary, and by
-// whoever has given it a promise.
+// Active failsafe mode is shown where Patroni's users expect it, on the primary and on each member that has given it a
+// promise.
 func TestFailsafeModeAtWorkIsShown(t *testing.T) {
 	for name, change := range map[string]func(*fsm.State){
 		"primary": func(s *fsm.State) {
@@ -120,9 +120,8 @@ func TestFailsafeModeAtWorkIsShown(t *testing.T) {
 	}
 }
 
-// Health checks go by the belief, whatever carries it: load balancers keep sending writes to a
-// primary that the members vouch for, and reads to those that vouch, although the store has been
-// silent for longer than ttl.
+// Health checks follow the local lease deadline, also when promises extend it. Load balancers keep sending writes to
+// the primary and reads to the other members, although the store has been unreachable for longer than ttl.
 func TestHealthChecksHoldInFailsafeMode(t *testing.T) {
 	server := events.PostgresState{Running: true, Ready: true, PID: 7, Timeline: 1, Data: events.DataDir{Content: events.DataCluster}}
 	standby := server

@@ -296,6 +296,6 @@ func (c *condition) readyToRead(r *request) bool {
 
 // notImplemented answers an unsupported request with the 501 page. Clients recognize it and fall back to another
 // method.
-func absent(r *request) *reply {
+func notImplemented(r *request) *reply {
 	return pageSaying(http.StatusNotImplemented, "Unsupported method ('"+r.method+"')")
 }

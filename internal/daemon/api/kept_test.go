@@ -93,7 +93,7 @@ func TestAnotherSitesPageChangesNothing(t *testing.T) {
 		"Host: db0:8008|Origin: http://db0:3000":                     403,
 		"Host: db0:8008|Origin: null":                                403,
 		"Host: db0:8008|Sec-Fetch-Site: cross-site":                  403,
-		"Host: other.example:8008|Origin: http://other.example:8008": 403, // a stranger's name that leads here
+		"Host: other.example:8008|Origin: http://other.example:8008": 403, // DNS rebinding
 	} {
 		if answer := w.caller()("POST /reload HTTP/1.1|" + headers); answer.StatusCode != want {
 			t.Errorf("%s: %s", headers, answer.Status)

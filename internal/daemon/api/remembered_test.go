@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// While the store has forgotten the configuration, members go by what they know of it. A change is made to that, and so
-// maintenance mode can be ended.
+// While the store has lost the configuration, members use the one that they remember. A change applies to that one, so
+// maintenance mode can still be ended.
 func TestAConfigurationThatTheStoreHasForgottenCanBeChanged(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.store.Forget()

@@ -100,8 +100,8 @@ func TestRestartIsChecked(t *testing.T) {
 	}
 }
 
-// TestRestartWaitsForPassingWork: a replica that compares its history with a leader that has just
-// restarted is asked to restart itself, and does; also if the comparison begins in that very moment.
+// A restart request is carried out while the replica compares its history with a leader that has just restarted. That
+// also holds if the comparison begins at the same moment.
 func TestRestartWaitsForPassingWork(t *testing.T) {
 	judging := func(s *fsm.State) { s.Phase, s.Op = fsm.Rejoining, &fsm.Flight{Kind: fsm.Judge{}.Kind()} }
 	calm := func(s *fsm.State) { s.Phase, s.Op = fsm.Following, nil }
@@ -128,7 +128,7 @@ func TestRestartWaitsForPassingWork(t *testing.T) {
 		}
 		w.agent.change(calm)
 		wantReply(w.t, <-answer, 200, "restarted successfully")
-		// Bounded: what doesn't pass is said.
+		// The wait is limited, and an operation that doesn't end is reported.
 		w.agent.change(judging)
 		began := time.Now()
 		wantReply(w.t, w.do(w.t.Context(), "POST", "/restart", ""), 503, "judge already in progress")
@@ -139,7 +139,7 @@ func TestRestartWaitsForPassingWork(t *testing.T) {
 }
 
 // A leader whose standbys have just been restarted names its synchronous one again, at any moment.
-func TestRestartWaitsForWorkThatBeginsDuringItsLook(t *testing.T) {
+func TestRestartWaitsForWorkThatBeginsDuringItsProbe(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.ask = func(context.Context, events.Event) (bool, string, error) { return true, "", nil }
 		release := w.agent.hang()
@@ -154,7 +154,7 @@ func TestRestartWaitsForWorkThatBeginsDuringItsLook(t *testing.T) {
 	})
 }
 
-// What a restart for later is to be judged by reaches the machine.
+// The conditions of a scheduled restart reach the state machine.
 func TestRestartIsScheduled(t *testing.T) {
 	bubble(t, func(w *world) {
 		var got events.RestartRequested
@@ -180,7 +180,7 @@ func TestRestartIsScheduled(t *testing.T) {
 	})
 }
 
-// What only asks the machine says what the machine says.
+// Requests that only go to the state machine return its answer.
 func TestTheMachineAnswers(t *testing.T) {
 	for _, c := range []struct {
 		method, path, body string

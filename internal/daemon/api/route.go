@@ -109,6 +109,6 @@ func (s *Server) route(ctx context.Context, a *access, name string, r *request) 
 	case r.method == http.MethodHead, r.method == http.MethodOptions:
 		return s.healthStatus(ctx, r)
 	default:
-		return absent(r)
+		return notImplemented(r)
 	}
 }

@@ -88,9 +88,9 @@ func (w *world) playMember(d *datadriven.TestData) string {
 			s.Lease.Sent = nowMono.Add(-30 * time.Second)
 		case "silent-store":
 			s.Store.DownSince, s.Store.At = nowMono.Add(-31*time.Second), nowMono.Add(-32*time.Second)
-		case "falling-silent": // the store, a moment after the last renewal, whose belief is over
+		case "falling-silent": // the store fails after the last renewal, which has expired
 			s.Lease.Sent, s.Store.DownSince = nowMono.Add(-30*time.Second), nowMono.Add(-25*time.Second)
-		case "overdue": // the heartbeat, by so long
+		case "overdue": // the tick is overdue by this long
 			late, err := time.ParseDuration(arg.Vals[0])
 			if err != nil {
 				w.t.Fatal(err)

@@ -19,8 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// TestConcurrentClientsShareObservations: everybody gets a whole answer, and
-// PostgreSQL is not asked by each of them.
+// Every client gets a complete answer, and they share the probes of PostgreSQL.
 func TestConcurrentClientsShareObservations(t *testing.T) {
 	w := newWorld(t)
 	w.run()
@@ -41,14 +40,13 @@ func TestConcurrentClientsShareObservations(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	// 34 clients ask for /patroni. At worst, on a slow machine, they come one after another.
+	// 34 clients ask for /patroni. At worst, on a slow host, they come one after another.
 	if n := w.agent.observed; n == 0 || n > 34 {
 		t.Errorf("%d observations for 34 questions", n)
 	}
 }
 
-// TestSilentClientsMakeRoom: those who connect and say nothing can't keep out those
-// who ask, even when they take all places.
+// Clients that connect and send nothing can't lock others out, even if they take all places.
 func TestSilentClientsMakeRoom(t *testing.T) {
 	w := newWorld(t)
 	w.opt.MaxConnections = 3
@@ -71,7 +69,7 @@ func TestSilentClientsMakeRoom(t *testing.T) {
 			t.Errorf("status %q", status)
 		}
 	}
-	// The first of them was let go without a word.
+	// The first of them was closed without an answer.
 	if err := silent[0].SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -80,8 +78,8 @@ func TestSilentClientsMakeRoom(t *testing.T) {
 	}
 }
 
-// TestSlowClientIsGivenUp: however steadily it drips.
-func TestSlowClientIsGivenUp(t *testing.T) {
+// A slow client times out even if it keeps sending.
+func TestSlowClientTimesOut(t *testing.T) {
 	bubble(t, func(w *world) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
@@ -105,8 +103,8 @@ func TestSlowClientIsGivenUp(t *testing.T) {
 	})
 }
 
-// TestSlowBodyIsGivenUp: a client that may change something, and never says what.
-func TestSlowBodyIsGivenUp(t *testing.T) {
+// An authorized client never sends the body.
+func TestSlowBodyTimesOut(t *testing.T) {
 	bubble(t, func(w *world) {
 		ours, theirs := net.Pipe()
 		c := w.server.conns.admit(w.t.Context(), ours)
@@ -125,8 +123,7 @@ func TestSlowBodyIsGivenUp(t *testing.T) {
 	})
 }
 
-// TestSlowBodiesMakeRoom: those who announce a body and don't send it keep nobody out for longer than
-// those who say nothing.
+// Clients that announce a body and don't send it are evicted like those that send nothing.
 func TestSlowBodiesMakeRoom(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.server.conns = newConnections(3)
@@ -156,8 +153,7 @@ func TestSlowBodiesMakeRoom(t *testing.T) {
 	})
 }
 
-// TestOrdinaryClientsUnderstand: the members ask each other with Go's client, and it
-// wants more than bytes that look right.
+// The members use Go's HTTP client, so the answers must be valid for it, and not only look right.
 func TestOrdinaryClientsUnderstand(t *testing.T) {
 	w := newWorld(t)
 	w.run()
@@ -206,7 +202,7 @@ func TestMalformedRequests(t *testing.T) {
 			t.Errorf("%.40q: %q, want %q", raw, status, want)
 		}
 	}
-	// Somebody who connects and goes away is answered with nothing.
+	// A client that connects and disconnects gets no answer.
 	conn, err := net.Dial("tcp", w.server.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -220,8 +216,7 @@ func TestMalformedRequests(t *testing.T) {
 	conn.Close()
 }
 
-// TestRefusedBodyDoesNotCostTheAnswer: closing with unread bytes would reset the
-// connection before the client has read why.
+// Closing with unread data would reset the connection before the client has read the refusal.
 func TestRefusedBodyDoesNotCostTheAnswer(t *testing.T) {
 	w := newWorld(t)
 	w.opt.Settings.Auth = basicAuth()
@@ -234,7 +229,7 @@ func TestRefusedBodyDoesNotCostTheAnswer(t *testing.T) {
 	}
 }
 
-// TestBrokenHandlerCostsItsClientOnly: a primary depends on the agent.
+// A panic in a handler must not end the agent, on which a primary depends.
 func TestBrokenHandlerCostsItsClientOnly(t *testing.T) {
 	w := newWorld(t)
 	w.opt.CheckConfig = func(_, _ []byte) error { panic("a defect") }
@@ -282,8 +277,7 @@ func TestStarListensEverywhere(t *testing.T) {
 	}
 }
 
-// TestReloadMovesTheListener: the new address answers, the old one doesn't; a bad one
-// changes nothing.
+// The new address answers, and the old one doesn't. A bad address changes nothing.
 func TestReloadMovesTheListener(t *testing.T) {
 	w := newWorld(t)
 	w.run()
@@ -333,8 +327,7 @@ func TestReloadRequestReachesTheAgent(t *testing.T) {
 	}
 }
 
-// TestStopAnswersWhoWaits: a request under way learns that its outcome isn't known,
-// silent clients are let go, and nobody is served after.
+// A running request learns that its outcome is unknown. Idle clients are closed, and no client is served afterwards.
 func TestStopAnswersWhoWaits(t *testing.T) {
 	w := newWorld(t)
 	written := make(chan struct{})
@@ -374,8 +367,8 @@ func TestStopAnswersWhoWaits(t *testing.T) {
 	}
 }
 
-// TestClientThatDoesNotReadIsGivenUp: its place is free again in time.
-func TestClientThatDoesNotReadIsGivenUp(t *testing.T) {
+// The client's place is freed in time.
+func TestClientThatDoesNotReadTimesOut(t *testing.T) {
 	bubble(t, func(w *world) {
 		ours, theirs := net.Pipe() // a pipe holds nothing, so a write waits for its reader
 		defer theirs.Close()
@@ -396,7 +389,7 @@ func TestClientThatDoesNotReadIsGivenUp(t *testing.T) {
 	})
 }
 
-// TestNobodyIsAdmittedWhenTheServerStops: also not who waited for a place.
+// That includes a client that was waiting for a place.
 func TestNobodyIsAdmittedWhenTheServerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cs := newConnections(1)
@@ -430,7 +423,7 @@ func TestNobodyIsAdmittedWhenTheServerStops(t *testing.T) {
 	})
 }
 
-// TestStringsAreASCII, and separators inside strings stay as they are.
+// Strings are escaped to ASCII, and separators inside them are unchanged.
 func TestStringsAreASCII(t *testing.T) {
 	for in, want := range map[string]string{
 		"plain": `"plain"`, "é€😀": `"\u00e9\u20ac\ud83d\ude00"`, "a\"b\\c\n\t\x01": `"a\"b\\c\n\t\u0001"`, "<&>": `"<&>"`, ", : ": `", : "`,
@@ -462,7 +455,7 @@ func TestStringsAreASCII(t *testing.T) {
 	}
 }
 
-// TestReloadWidensTheAddressOnItsOwnPort: the listener in place is no other program.
+// The agent's own listener doesn't count as another program on the port.
 func TestReloadWidensTheAddressOnItsOwnPort(t *testing.T) {
 	w := newWorld(t)
 	w.run()
@@ -477,7 +470,7 @@ func TestReloadWidensTheAddressOnItsOwnPort(t *testing.T) {
 			t.Errorf("on %s%s: %s at %s", host, port, status, w.server.Addr())
 		}
 	}
-	// On one that another program has, the old address is listened on again.
+	// If another program has the new address, the server listens on the old one again.
 	other, err := net.Listen("tcp", "127.0.0.2:"+port)
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func (s *Server) upgrade(ctx context.Context, r *request) *reply {
 	case slices.ContainsFunc(body, func(f field) bool { return f.key != "check" }):
 		return inText(http.StatusBadRequest, "the only key is check")
 	case s.opt.Upgrade == nil:
-		return absent(r)
+		return notImplemented(r)
 	}
 	found, err := s.opt.Upgrade(ctx, slices.ContainsFunc(body, func(f field) bool { return truthy(f.value) }))
 	switch {

@@ -33,7 +33,7 @@ type fakeAgent struct {
 	mu       sync.Mutex
 	state    fsm.State
 	changed  chan struct{}
-	server   events.PostgresState // what a look finds
+	server   events.PostgresState // what a probe returns
 	observe  func(context.Context) (events.PostgresState, error)
 	observed int
 }
@@ -66,8 +66,7 @@ func (a *fakeAgent) Observe(ctx context.Context) (events.PostgresState, error) {
 	return st, nil
 }
 
-// hang makes every look wait until the returned function is called, or for the end of
-// its context.
+// hang makes every probe block until the returned function is called, or its context ends.
 func (a *fakeAgent) hang() (release func()) {
 	released := make(chan struct{})
 	a.mu.Lock()
@@ -87,7 +86,7 @@ func (a *fakeAgent) hang() (release func()) {
 	}
 }
 
-// forget makes the machine's last look at PostgreSQL too old to answer by.
+// forget makes the state machine's last probe of PostgreSQL stale.
 func (a *fakeAgent) forget() {
 	a.change(func(s *fsm.State) { s.Postgres.At = nowMono.Add(-time.Minute) })
 }
@@ -108,7 +107,7 @@ type world struct {
 	store  *mem.Cluster
 	client *mem.Client
 	opt    Options
-	// ask plays the machine; nil refuses.
+	// ask simulates the state machine; nil refuses.
 	ask func(ctx context.Context, ev events.Event) (bool, string, error)
 	// peers are the other members' answers by host.
 	peers   map[string]string
@@ -193,7 +192,7 @@ func (w *world) run() (stop func() error) {
 	return stop
 }
 
-// put writes keys ("key value" each), and shows the machine the result.
+// put writes keys ("key value" each), and shows the state machine the result.
 func (w *world) put(lines ...string) {
 	w.t.Helper()
 	for _, line := range lines {
@@ -207,7 +206,7 @@ func (w *world) put(lines ...string) {
 	w.sync()
 }
 
-// sync gives the machine the store's view, as its watch would.
+// sync gives the state machine the store's view, as its watch would.
 func (w *world) sync() {
 	v, err := w.client.View(context.Background(), dcs.Local)
 	if err != nil {

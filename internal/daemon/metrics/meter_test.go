@@ -138,7 +138,7 @@ func TestOutageIsTheGapBetweenTwoPrimaries(t *testing.T) {
 	}
 }
 
-// TestCrashThatTheStreamDoesNotShow: the leader's own word counts.
+// The state that the leader publishes is used.
 func TestCrashThatTheStreamDoesNotShow(t *testing.T) {
 	var o outage
 	says := func(leader events.NodeName, state string, at time.Duration) *fsm.State {

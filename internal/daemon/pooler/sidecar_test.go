@@ -58,7 +58,7 @@ func (b *bench) must(err error) {
 
 func (b *bench) file() string { return filepath.Join(b.dir, "databases.ini") }
 
-// sidecar looks after the first of the consoles.
+// sidecar returns a sidecar for the first of the consoles.
 func (b *bench) sidecar(database string, consoles ...string) *sidecar {
 	o := Options{Log: slog.New(slog.NewTextHandler(&b.log, nil)), Guard: func() *exec.Cmd { return exec.Command("echo") }}
 	o.PgBouncer = config.PgBouncer{

@@ -112,7 +112,7 @@ func TestNobodyListeningIsNoErrorAndADeadSocketIsOne(t *testing.T) {
 	}
 }
 
-// TestFullSocketDoesNotHoldUpTheLoop: a service manager that reads nothing.
+// The service manager reads nothing.
 func TestFullSocketDoesNotHoldUpTheLoop(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "n")
 	listen(t, name)
@@ -181,7 +181,7 @@ func TestLifeOfAService(t *testing.T) {
 	s.Beat()
 	m.wants("WATCHDOG=1\n" + extend + "\n")
 
-	// Processes that can't be killed would hold up the machine's shutdown for ever.
+	// Processes that can't be killed would block the host's shutdown forever.
 	up.Phase, up.Demote.Stage, up.Op = fsm.Stopping, "stop", &fsm.Flight{Kind: fsm.Stop{}.Kind(), Since: up.Now}
 	up.Now = up.Now.Add(time.Minute)
 	s.Stepped(up)
@@ -189,8 +189,7 @@ func TestLifeOfAService(t *testing.T) {
 	m.wants("WATCHDOG=1\n")
 }
 
-// TestWaitingIsReady: the first member of three has nobody to agree with yet, and the
-// second is started only when the first is ready.
+// The first member of three has no majority yet, and the second is started only when the first is ready.
 func TestWaitingIsReady(t *testing.T) {
 	s, m := service(t)
 	s.Stepped(state(fsm.Init, "DCSUnavailable", ""))

@@ -134,7 +134,7 @@ func TestAnswersThatAreNoAccountsAndClocksThatDiffer(t *testing.T) {
 	}
 }
 
-// The key stands while the store is away, and the successor, which was away too, measures from its end.
+// The leader key remains while the store is down. The successor was down too, and measures only from the end of that.
 func TestAnOutageBeginsWhenThePrimaryStopsThoughItsKeyStands(t *testing.T) {
 	a := accountOf(t, "a", step{2, view(5, "a"), fsm.Leading}, step{4, events.PostgresDown{}, fsm.Leading}, // and started again by hand
 		step{9, events.Tick{}, fsm.Demoting}, step{10, events.PostgresDown{}, fsm.Following}, step{20, events.PostgresDown{}, fsm.Starting})

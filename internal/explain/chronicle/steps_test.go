@@ -26,7 +26,7 @@ func TestAHoldIsPartOfTheOutageOfARestore(t *testing.T) {
 			served(20, 10, open), served(42, 40, func(c *cutover.Change) { c.Back = true }),
 		},
 	} {
-		// Once nobody has seen the leader key free, and once somebody has, for a part of the time.
+		// In one case no member has seen the leader key free, and in the other one has, for a part of the time.
 		for _, seen := range [][]Sighting{{{at(1), "a", 1}}, {{at(1), "a", 1}, {at(12), "", 2}, {at(19), "a", 3}}} {
 			got := ""
 			for _, o := range Merge(at(0), at(100), []Account{{Member: "a", Entries: entries, Sightings: seen}}).Outages {

@@ -11,8 +11,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// TestFactThatPanicsMakesTheJournalUnusable: the agent that panicked on it has
-// journaled it before; the next one must not panic at every start.
+// The agent that panicked on the event has journaled it. The next agent must not panic at every start.
 func TestFactThatPanicsMakesTheJournalUnusable(t *testing.T) {
 	facts := []journal.Record{
 		{Seq: 3, Kind: string(events.KindTick), Payload: json.RawMessage("{}")},
@@ -39,7 +38,7 @@ func TestFactThatPanicsMakesTheJournalUnusable(t *testing.T) {
 	}
 }
 
-// TestPanicRecordsAreNoDecisions: a replay passes over them.
+// A replay skips them.
 func TestPanicRecordsAreNoDecisions(t *testing.T) {
 	c := checker{machine: fsm.New(), table: fsm.TableHash(), usable: true, compare: true, seq: 3}
 	if err := c.take(journal.Record{Seq: 4, Kind: KindPanic, Derived: true, Payload: json.RawMessage(`{"why":"it"}`)}); err != nil {

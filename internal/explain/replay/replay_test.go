@@ -46,7 +46,7 @@ func write(t *testing.T, dir string, tamper func(*fsm.Derived)) fsm.State {
 	return writeAs(t, dir, "test", tamper)
 }
 
-// writeAs is write, by a program of that hash, going on from what the journal remembers.
+// writeAs is write for a binary with the given hash. It continues from the journal's state.
 func writeAs(t *testing.T, dir, program string, tamper func(*fsm.Derived)) fsm.State {
 	t.Helper()
 	var state fsm.State
@@ -124,8 +124,7 @@ func TestCheckRecomputesEveryDecision(t *testing.T) {
 	}
 }
 
-// S20. An upgrade that changed rules and not the table: the old program's decisions aren't
-// this one's to judge, its successor's are.
+// An upgrade has changed the rules but not the table. The new binary compares only its own decisions (S20).
 func TestAnUpgradeBeginsANewComparison(t *testing.T) {
 	dir := t.TempDir()
 	other := func(d *fsm.Derived) { d.Text = "by other rules" }
@@ -146,7 +145,7 @@ func TestAnUpgradeBeginsANewComparison(t *testing.T) {
 	if !slices.Equal(rep.Programs, want) {
 		t.Errorf("programs %+v, want %+v", rep.Programs, want)
 	}
-	// The old program, and one that is asked to compare all, find the old one's.
+	// The old binary, and a check that compares all decisions, find the old one's difference.
 	if _, err := replay.Check(dir, "old"); !errors.Is(err, replay.ErrDiffers) {
 		t.Errorf("the old program's own replay: %v", err)
 	}
@@ -160,7 +159,7 @@ func TestAnUpgradeBeginsANewComparison(t *testing.T) {
 	}
 }
 
-// TestAMissingSegmentIsNoDifference: a running agent deletes the oldest, perhaps just before they are read.
+// A running agent deletes the oldest segments, perhaps just before they are read.
 func TestAMissingSegmentIsNoDifference(t *testing.T) {
 	dir := t.TempDir()
 	for range 4 {

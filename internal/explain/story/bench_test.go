@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// writeRestless journals n facts, each with its decision, of a replica whose stream
-// breaks again and again: nothing of that is quiet, so every fact is there by itself.
+// writeRestless journals n events and their decisions, for a replica whose stream keeps breaking. None of them is
+// quiet, so each has its own record.
 func writeRestless(tb testing.TB, dir string, n int) (from, to time.Time) {
 	tb.Helper()
 	var state fsm.State

@@ -29,8 +29,8 @@ func started() events.AgentStarted {
 	}}
 }
 
-// begin writes an agent that starts with an empty directory beside an empty store, which is
-// enough for the machine to leave its first phase.
+// begin journals an agent that starts with an empty directory and an empty store. That is enough for the state machine
+// to leave its first phase.
 func begin(w *storytest.Writer) {
 	w.Step(storytest.Fact{At: at(0), Event: started()})
 	w.Step(storytest.Fact{At: at(10), Event: events.KeeperFound{}})
@@ -144,7 +144,7 @@ func TestWhyNamesEveryRejectedAlternative(t *testing.T) {
 	}
 }
 
-// handmade is a journal of another program: its rules are none of ours.
+// handmade writes the journal of another binary, with different rules.
 func handmade(t *testing.T, dir string) *storytest.Writer {
 	w := storytest.Open(t, dir)
 	w.Fact(storytest.Fact{At: at(0), Event: events.Tick{}}, `{}`)

@@ -38,7 +38,7 @@ type Slot struct {
 	// Lag is the WAL that its consumer has not confirmed, Retained the WAL that it keeps, in bytes; nil: it has no position.
 	Lag      *uint64 `json:"lag"`
 	Retained *uint64 `json:"retained"`
-	// Permanent: it is in "slots". Only then are there Successors.
+	// Permanent is set if the slot is in the setting "slots". Only such a slot has Successors.
 	Permanent  bool        `json:"permanent"`
 	Successors []Successor `json:"successors,omitempty"`
 }
@@ -46,7 +46,8 @@ type Slot struct {
 // Successor is another member that may become the primary.
 type Successor struct {
 	Member events.NodeName `json:"member"`
-	// Keeps is whether the slot would survive that; nil: the member doesn't say. Why it would not.
+	// Keeps says whether the slot would survive a failover to the member, and is nil if the member doesn't report that.
+	// Why is the reason if it would not.
 	Keeps *bool  `json:"keeps"`
 	Why   string `json:"why,omitempty"`
 }

@@ -23,8 +23,9 @@ const (
 	maxReport = 1 << 20 // bytes
 )
 
-// AskWithAbsent is Ask for a caller that knows only the store's keys. It also asks the members that the others miss: one that is
-// cut off from the store can say so. Of those that don't answer it returns no report.
+// AskWithAbsent is Ask for a caller that knows only the store's keys. It also asks the members that the others report
+// as missing, because one that is cut off from the store can still say so. It returns no report for those that don't
+// answer.
 func AskWithAbsent(ctx context.Context, client *http.Client, members []events.Member) []health.Report {
 	reports := Ask(ctx, client, members)
 	known := slices.Clone(members)
@@ -59,9 +60,10 @@ func Ask(ctx context.Context, client *http.Client, members []events.Member) []he
 	return reports
 }
 
-// Cluster puts reports beside a view of the store. Its dynamic configuration has the rules, in case no member tells them.
+// Cluster combines reports with a view of the store. The view's dynamic configuration supplies the rules if no member
+// reports them.
 func Cluster(scope string, view events.ClusterView, reports []health.Report) health.Cluster {
-	shared, _ := config.ParseDynamic(view.Config.Raw) // what is wrong in it has its default
+	shared, _ := config.ParseDynamic(view.Config.Raw) // invalid values get their defaults
 	timings, _ := shared.Timings(config.TimingRule{Patroni: true})
 	standby := events.SaysStandby(view.Config.Raw)
 	return health.Cluster{Scope: scope, View: view, Reports: reports, Rules: health.Rules{

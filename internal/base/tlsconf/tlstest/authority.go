@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Authority has a directory, in which its own certificate is ca.pem, and the key to that ca.key.
+// Authority is a certificate authority. Its directory holds its certificate, ca.pem, and its key, ca.key.
 type Authority struct {
 	Certificate *x509.Certificate
 	Key         *ecdsa.PrivateKey
@@ -42,7 +42,8 @@ func New(tb testing.TB) *Authority {
 	return a
 }
 
-// Path is a file of the authority's directory, unless it has a directory of its own.
+// Path returns the path of a file in the authority's directory. A name that already has a directory is returned
+// unchanged.
 func (a *Authority) Path(name string) string {
 	if filepath.IsAbs(name) {
 		return name
@@ -70,7 +71,7 @@ func Trust(file string, all ...*Authority) {
 	all[0].write(file, blocks...)
 }
 
-// sign makes a certificate with a key of its own; an authority's first one is its own.
+// sign creates a certificate with a new key. An authority's first certificate is self-signed.
 func (a *Authority) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	a.tb.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -107,7 +108,7 @@ func block(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-// write replaces the file at one stroke: a handshake may read it at any time.
+// write replaces the file atomically, because a handshake may read it at any time.
 func (a *Authority) write(file string, blocks ...[]byte) {
 	a.tb.Helper()
 	path := a.Path(file)

@@ -231,12 +231,12 @@ func (c *cluster) write() *writer {
 	running.Go(func() { _ = w.Run(ctx) }) // it ends with ctx alone
 	w.stop = func() { cancel(); running.Wait() }
 	c.t.Cleanup(w.stop)
-	w.goesOn()
+	w.keepsWriting()
 	return w
 }
 
-// goesOn waits until rows are acknowledged that are sent from now on.
-func (w *writer) goesOn() {
+// keepsWriting waits until rows that are sent from now on are acknowledged.
+func (w *writer) keepsWriting() {
 	w.c.t.Helper()
 	w.c.must(w.Await(w.c.ctx, 5, time.Since(w.origin)))
 }
@@ -244,7 +244,7 @@ func (w *writer) goesOn() {
 // lostNothing ends the writer, and checks that a node has every acknowledged row.
 func (w *writer) lostNothing(n *sandbox.Node) {
 	w.c.t.Helper()
-	w.goesOn()
+	w.keepsWriting()
 	w.stop()
 	rows, err := workload.Rows(w.c.ctx, n.DSN(), workload.Table)
 	w.c.must(err)

@@ -67,7 +67,7 @@ func (c *cluster) consume(logical bool) {
 // startLogical starts a cluster of two whose primary publishes all tables.
 func startLogical(t *testing.T, parameters string) *cluster {
 	t.Helper()
-	c := start(t, sandbox.Options{Nodes: 2, Shared: impatient})
+	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait})
 	c.must(c.primary.PatchConfig(c.ctx, `{"postgresql": {"parameters": {"wal_level": "logical"`+parameters+`}}}`))
 	for _, n := range c.Nodes() {
 		c.await(n.Name()+" needs a restart", func() bool {
@@ -91,7 +91,7 @@ func TestAConsumerThatConfirmsNothingHoldsUpNoPlannedStop(t *testing.T) {
 			w := c.write()
 			ends := func(want string, args ...string) {
 				t.Helper()
-				w.goesOn()
+				w.keepsWriting()
 				began, done := time.Now(), make(chan string, 1)
 				wait := c.meanwhile(args...)
 				go func() { done <- wait() }()
@@ -110,7 +110,7 @@ func TestAConsumerThatConfirmsNothingHoldsUpNoPlannedStop(t *testing.T) {
 			ends("Successfully switched over", "switchover", "--force")
 
 			c.consume(true)
-			w.goesOn()
+			w.keepsWriting()
 			c.must(c.primary.StopAgent(c.ctx))
 			w.lostNothing(c.standbys()[0])
 			for _, n := range c.Nodes() {

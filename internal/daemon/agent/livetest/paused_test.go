@@ -10,10 +10,10 @@ import (
 // PostgreSQL 12 puts a promotion off for as long as replay is paused. Later versions end the pause.
 func TestAStandbyWithPausedReplayIsPromoted(t *testing.T) {
 	testset.OnlyAll(t)
-	c := start(t, sandbox.Options{Nodes: 2, Shared: impatient})
+	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait})
 	w, standby := c.write(), c.standbys()[0]
 	c.exec(standby, "SELECT pg_wal_replay_pause()")
-	w.goesOn()
+	w.keepsWriting()
 	c.regent("Successfully switched over", "switchover", "--force", "--candidate", standby.Name())
 	w.lostNothing(standby)
 }
@@ -27,7 +27,7 @@ func TestADelayedStandbyWithoutAStreamSaysWhy(t *testing.T) {
 		c.must(standby.AwaitSetting(c.ctx, "recovery_min_apply_delay", value))
 	}
 	delay("1h")
-	c.write().goesOn()
+	c.write().keepsWriting()
 	c.await("the standby has WAL that it may not replay yet", func() bool {
 		return c.holds(standby, "SELECT wait_event = 'RecoveryApplyDelay' FROM pg_stat_activity WHERE backend_type = 'startup'")
 	})

@@ -61,7 +61,7 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 			defer func() { _ = v.Thaw() }() // before the cluster is closed
 			c.await("/primary answers 503", func() bool { return c.health(old, "/primary") == http.StatusServiceUnavailable })
 			c.await("the standby is promoted", func() bool { return c.holds(standby, "SELECT NOT pg_is_in_recovery()") })
-			w.goesOn()
+			w.keepsWriting()
 			c.awaitWhy(old, "completes no write")
 			for _, command := range []string{"list", "doctor"} {
 				if out, _ := c.try(standby, command); !strings.Contains(out, "completes no write") && !strings.Contains(out, "n1 is stopping") {
@@ -90,7 +90,7 @@ func TestAPrimaryThatTakesNoSessionIsReplacedUnlessItIsFull(t *testing.T) {
 	}
 	c.awaitWhy(old, "max_connections is used up")
 	for until := time.Now().Add(7 * time.Second); time.Now().Before(until); { // longer than stall_timeout
-		w.goesOn()
+		w.keepsWriting()
 	}
 	if err := sessions[0].Ping(c.ctx); err != nil {
 		t.Fatalf("a full server was stopped: %v", err)

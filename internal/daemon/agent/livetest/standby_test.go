@@ -20,7 +20,7 @@ func (c *cluster) lag(n *sandbox.Node) {
 	c.awaitStandbys("flush_lsn")
 }
 
-// takesWritesNow is what a switchover's success promises.
+// takesWritesNow checks what a successful switchover guarantees: that the node accepts writes.
 func (c *cluster) takesWritesNow(n *sandbox.Node) {
 	c.t.Helper()
 	c.exec(n, "INSERT INTO filler VALUES ('first')")
@@ -40,7 +40,7 @@ func TestASwitchoverMindsReplayLag(t *testing.T) {
 	c.lag(behind)
 	switchover := c.meanwhile("switchover", "--force", "--candidate", behind.Name())
 	c.awaitWhy(current, "waiting for "+behind.Name()+" to replay")
-	w.goesOn()
+	w.keepsWriting()
 	c.slow(behind, slowdisk.Delays{})
 	if out := switchover(); !strings.Contains(out, `Successfully switched over to "`+behind.Name()+`"`) {
 		t.Fatalf("switchover:\n%s", out)
@@ -98,7 +98,7 @@ func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 		old := c.primary
 		old.PowerOff()
 		c.must(old.KillNode())
-		w.goesOn()
+		w.keepsWriting()
 		c.must(old.PowerOn())
 	}
 
@@ -130,7 +130,8 @@ func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 	w.lostNothing(c.primary)
 }
 
-// A checkpointer that is told to hurry reads no configuration, and commits wait for a standby only once it has.
+// A checkpointer doesn't reload the configuration during an immediate checkpoint, and commits wait for a standby only
+// once it has.
 func TestASynchronousStandbyIsNamedDuringTheFirstCheckpoint(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, sandbox.Options{Shared: "synchronous_mode: true"})
@@ -150,7 +151,7 @@ func TestASynchronousStandbyIsNamedDuringTheFirstCheckpoint(t *testing.T) {
 	var err error
 	c.primary, err = c.AwaitPrimary(c.ctx)
 	c.must(err)
-	w.goesOn()
+	w.keepsWriting()
 	c.await("a synchronous standby of the new primary", named)
 	if !c.holds(c.primary, "SELECT timeline_id = 1 FROM pg_control_checkpoint()") {
 		t.Error("commits were not protected until the first checkpoint had ended")

@@ -12,8 +12,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// impatient lets a step of a stop stand still for two seconds, so that a checkpoint of some more is a long one.
-const impatient = "regent: {stop_wait: 2}"
+// shortStopWait allows a step of a stop two seconds without progress, so that a checkpoint of a few more counts as
+// long.
+const shortStopWait = "regent: {stop_wait: 2}"
 
 // meanwhile runs a command beside the test, and returns what waits for its output.
 func (c *cluster) meanwhile(args ...string) (wait func() string) {
@@ -28,7 +29,7 @@ func (c *cluster) meanwhile(args ...string) (wait func() string) {
 // Each planned stop runs its long checkpoint while clients write, and shuts down cleanly: an unlogged table keeps its
 // rows. That table is written by the shutdown checkpoint alone, which therefore outlasts stop_wait as well.
 func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
-	c := start(t, sandbox.Options{Nodes: 2, Shared: impatient})
+	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait})
 	w := c.write()
 	dirty := func() {
 		c.slow(c.primary, slowdisk.Delays{})
@@ -39,7 +40,7 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 	}
 	servesDuringTheCheckpoint := func(n *sandbox.Node) {
 		c.awaitWhy(n, "running a checkpoint while PostgreSQL still serves", "(checkpoint: ", "B/s")
-		w.goesOn()
+		w.keepsWriting()
 		if code := c.health(n, "/primary"); code != http.StatusOK {
 			t.Errorf("/primary answers %d during the checkpoint", code)
 		}
@@ -85,13 +86,13 @@ func (c *cluster) stopSender(w *writer) {
 	var pid int
 	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_replication"))
 	c.must(syscall.Kill(pid, syscall.SIGSTOP))
-	w.goesOn()
+	w.keepsWriting()
 }
 
 // The standby gets no more WAL, and its walsender holds up the shutdown checkpoint. The switchover loses nothing,
 // whether the shutdown gets clean or primary_stop_timeout makes a crash of it, and however long the others wait.
 func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
-	c := start(t, sandbox.Options{Nodes: 2, Shared: impatient, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second})
+	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second})
 	c.must(c.primary.PatchConfig(c.ctx, `{"primary_start_timeout": 1}`))
 	w := c.write()
 
@@ -119,7 +120,7 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 		t.Error("primary_stop_timeout did not end the shutdown")
 	}
 	c.awaitWhy(standby, "stopped by plan", "waiting for "+old.Name())
-	// Every timeout that a race knows is over after ttl.
+	// All timeouts of the leader race have passed after ttl.
 	until := time.Now().Add(c.TTL() + 2*time.Second)
 	c.await("the time is over", func() bool {
 		if c.holds(standby, "SELECT NOT pg_is_in_recovery()") {
@@ -133,7 +134,7 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 	w.lostNothing(c.primary)
 }
 
-// A crash recovery that advances is shown as one, gets no clients, and isn't asked for connections meanwhile.
+// A crash recovery that makes progress is shown as such. It gets no clients, and no connection attempts from the agent.
 func TestCrashRecoveryIsShownAndLeftInPeace(t *testing.T) {
 	c := start(t, sandbox.Options{Nodes: 1})
 	n := c.primary

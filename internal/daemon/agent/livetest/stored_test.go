@@ -47,8 +47,8 @@ func (c *cluster) put(values map[string]string) {
 	}
 }
 
-// awaitAside waits until all agents run, and say that they can't apply the dynamic configuration.
-func (c *cluster) awaitAside() {
+// awaitInvalidConfig waits until all agents run, and report that they can't apply the dynamic configuration.
+func (c *cluster) awaitInvalidConfig() {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
 		c.await(n.Name()+" stands aside", func() bool {
@@ -92,7 +92,7 @@ func TestAgentsStartUnderAnInvalidConfigurationAndItIsRepaired(t *testing.T) {
 				return len(runs) > 2 && strings.Contains(runs[2], "can't be applied")
 			})
 			c.whole()
-			w.goesOn()
+			w.keepsWriting()
 			if c.primary != leader || !c.hasKey(dcs.KeySync) {
 				t.Errorf("%s leads, or the sync key is gone", c.primary.Name())
 			}
@@ -103,7 +103,7 @@ func TestAgentsStartUnderAnInvalidConfigurationAndItIsRepaired(t *testing.T) {
 			}
 			c.must(leader.PowerOn())
 			c.must(standby.PowerOn())
-			c.awaitAside()
+			c.awaitInvalidConfig()
 
 			if row.repair == nil {
 				if out, err := c.try(leader, "edit-config", "--force", "-s", "ttl=10"); err == nil || !strings.Contains(out, "--replace") {

@@ -1,5 +1,5 @@
-// Package discover takes the place of the module by which Consul finds its peers through the APIs of clouds. The tests' servers are told
-// addresses, and the clouds' libraries are a third of all that would be compiled.
+// Package discover replaces the module with which Consul finds its peers through cloud APIs. The tests give their
+// servers explicit addresses, and the cloud libraries would be a third of all the code to compile.
 package discover
 
 import (
@@ -22,7 +22,7 @@ func WithUserAgent(string) Option { return Option{} }
 // WithProviders is ignored.
 func WithProviders(map[string]Provider) Option { return Option{} }
 
-// Discover finds nobody.
+// Discover finds no peers.
 type Discover struct{}
 
 // New never fails.

@@ -1,4 +1,4 @@
-// Package k8s has the one provider that Consul names itself.
+// Package k8s stubs the one provider that Consul refers to directly.
 package k8s
 
 // Provider is never asked.

@@ -32,7 +32,7 @@ type prober struct {
 	asked   chan struct{} // holds one token while a request waits
 
 	mu   sync.Mutex
-	next *look // the next probe; nil while no request waits
+	next *probeResult // the next probe; nil while no request waits
 	// answered is when the server last answered, even with a refusal. hung is set if a health check has timed out since.
 	answered events.Instant
 	hung     bool
@@ -40,7 +40,7 @@ type prober struct {
 	answer chan struct{}
 }
 
-type look struct {
+type probeResult struct {
 	done  chan struct{}
 	began events.Instant
 	state events.PostgresState
@@ -113,10 +113,10 @@ func (l *prober) hangs(ctx context.Context, seen *fsm.Postgres) bool {
 }
 
 // ask returns the observation that begins next.
-func (l *prober) ask() *look {
+func (l *prober) ask() *probeResult {
 	l.mu.Lock()
 	if l.next == nil {
-		l.next = &look{done: make(chan struct{})}
+		l.next = &probeResult{done: make(chan struct{})}
 	}
 	mine := l.next
 	l.mu.Unlock()
@@ -129,7 +129,7 @@ func (l *prober) ask() *look {
 
 // fresh returns an observation that began after the call, or nil when there is none
 // before ctx ends.
-func (l *prober) fresh(ctx context.Context) *look {
+func (l *prober) fresh(ctx context.Context) *probeResult {
 	mine := l.ask()
 	select {
 	case <-mine.done:

@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// A new member joins no cluster in which another one breaks quorum mode. An invalid setting keeps nobody out.
+// A new member doesn't join a cluster in which another member breaks quorum mode. An invalid setting keeps no member
+// out.
 func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "patroni.yml")
 	if err := os.WriteFile(path, []byte(memberFile("/srv")), 0o600); err != nil {
@@ -46,7 +47,7 @@ func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 	}
 }
 
-// TestNamesThatPostgresCantTellApart are refused for a new member, and only told where one has been there.
+// Such names are refused for a new member, and only logged for an existing one.
 func TestNamesThatPostgresCantTellApart(t *testing.T) {
 	long := events.NodeName(strings.Repeat("x", 64))
 	others := func(names ...events.NodeName) (v events.ClusterView) {

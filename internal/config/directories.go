@@ -10,16 +10,15 @@ import (
 // maxSocketPath is what fits into a Unix socket address.
 const maxSocketPath = 107
 
-// longestSocket is the longest name of a socket that may lie in the run directory:
-// PostgreSQL's own. The keeper's is shorter.
+// longestSocket is the longest name of a socket in the run directory. That is PostgreSQL's; the keeper's is shorter.
 const longestSocket = ".s.PGSQL.65535"
 
-// volatile directories lie in memory. Service managers also delete what a service has there when it ends.
+// volatile lists directories that are in memory. Service managers also delete a service's files there when it stops.
 var volatile = []string{"/run", "/var/run", "/dev/shm"}
 
-// folders checks where things lie: base backup and rewind copy or delete what is in the
-// data directory, so nothing of the agent's may be there.
-func (v *validator) folders() {
+// directories checks where the agent's directories are. None may be inside the data directory, because base backups and
+// pg_rewind copy or delete everything there.
+func (v *validator) directories() {
 	data := v.c.Postgres.DataDir
 	if data == "" {
 		return
@@ -34,7 +33,7 @@ func (v *validator) folders() {
 		{"raft.data_dir", v.c.Raft.DataDir, "this member's copy of the embedded store"},
 	} {
 		if f.path != "regent.run_dir" && v.root.At(f.path) == nil {
-			continue // it follows the run directory
+			continue // it is derived from the run directory, which is checked too
 		}
 		if f.dir != "" && within(f.dir, data) && (f.path != "raft.data_dir" || v.c.Store == "raft") {
 			v.add(Error, f.path, "lies in the data directory, where base backup and pg_rewind copy or delete it",
@@ -44,7 +43,7 @@ func (v *validator) folders() {
 			v.add(Error, f.path, "contains the data directory", "choose a directory of its own")
 		}
 		if f.holds != "" && slices.ContainsFunc(volatile, func(dir string) bool { return f.dir != "" && within(f.dir, dir) }) {
-			v.add(Warning, f.path, "is emptied when the machine starts, which loses "+f.holds,
+			v.add(Warning, f.path, "is emptied when the host boots, which loses "+f.holds,
 				"choose a directory on a disk, for example "+data+".regent")
 		}
 	}
@@ -52,7 +51,7 @@ func (v *validator) folders() {
 		v.add(Error, "postgresql.config_dir", "isn't an absolute path", "for example /etc/postgresql/15/main")
 	}
 	if name := v.c.Postgres.ConfigBaseName; name != filepath.Base(name) || strings.HasSuffix(name, ".conf") {
-		v.add(Error, "postgresql.config_base_name", "is no file's name without .conf", "for example postgresql, for postgresql.conf")
+		v.add(Error, "postgresql.config_base_name", "is not a file name without .conf", "for example postgresql, for postgresql.conf")
 	}
 	if n := len(filepath.Join(v.c.Regent.RunDir, longestSocket)); n > maxSocketPath {
 		v.add(Error, "regent.run_dir",

@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Maintenance mode is taken up from a configuration that can't be kept otherwise.
-func TestAMemberAsideHeedsMaintenanceMode(t *testing.T) {
+// Maintenance mode is applied even if the rest of the configuration is invalid.
+func TestMaintenanceModeAppliesUnderAnInvalidConfiguration(t *testing.T) {
 	j, _, err := journal.Open(t.TempDir(), journal.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestAMemberAsideHeedsMaintenanceMode(t *testing.T) {
 	}
 }
 
-// Patroni before 2.1 has no status key; a version that isn't one is nobody's.
+// Patroni before 2.1 has no status key. An invalid version doesn't count as one of those.
 func TestOldPatronisReadOptime(t *testing.T) {
 	for version, want := range map[string]bool{
 		"1.6.5": true, "2.0.2": true, "2.1.0": false, "3.0.2": false, "4.1.4": false, "": false, "x": false,

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The binary goes on after its pages were given back, in less memory.
+// The binary keeps running in less memory after its pages were released.
 func TestThePagesOfTheStartAreGivenBack(t *testing.T) {
 	ofFiles := func() int {
 		t.Helper()

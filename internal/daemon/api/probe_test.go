@@ -12,8 +12,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 )
 
-// TestPositionIsNeverOlderThanTheQuestion: one observation serves those who asked
-// before it began; whoever asks while it runs gets the next one (S16).
+// One probe serves the requests that arrived before it began. A request that arrives during it gets the next one (S16).
 func TestPositionIsNeverOlderThanTheQuestion(t *testing.T) {
 	bubble(t, func(w *world) {
 		n := 0
@@ -46,8 +45,8 @@ func TestPositionIsNeverOlderThanTheQuestion(t *testing.T) {
 	})
 }
 
-// TestHungPostgresDelaysNobodyForLong: a quarter of a second, however many ask, and
-// what needs the lease only is answered at once.
+// A request waits a quarter of a second at most, however many there are. One that needs only the lease is answered at
+// once.
 func TestHungPostgresDelaysNobodyForLong(t *testing.T) {
 	bubble(t, func(w *world) {
 		defer w.agent.hang()()
@@ -80,7 +79,7 @@ func TestHungPostgresDelaysNobodyForLong(t *testing.T) {
 	})
 }
 
-// TestLeaseIsJudgedWhenTheAnswerIsWritten: not when the question came, a look before.
+// The lease is checked after the probe, not when the request arrived.
 func TestLeaseIsJudgedWhenTheAnswerIsWritten(t *testing.T) {
 	bubble(t, func(w *world) {
 		defer w.agent.hang()()
@@ -95,9 +94,8 @@ func TestLeaseIsJudgedWhenTheAnswerIsWritten(t *testing.T) {
 	})
 }
 
-// TestLookFromBeforeACrashIsNotBelieved: the machine learned of the server's end while
-// the look was on its way.
-func TestLookFromBeforeACrashIsNotBelieved(t *testing.T) {
+// The state machine learned that the server had stopped while the probe was running.
+func TestProbeFromBeforeACrashIsIgnored(t *testing.T) {
 	bubble(t, func(w *world) {
 		proceed := make(chan struct{})
 		w.agent.observe = func(context.Context) (events.PostgresState, error) {
@@ -120,9 +118,8 @@ func TestLookFromBeforeACrashIsNotBelieved(t *testing.T) {
 	})
 }
 
-// TestLookThatAnOperationEndedUnderIsRepeated: members that compare positions ask in the very
-// moment in which the one that they ask leaves its old upstream. It must not pass for silent.
-func TestLookThatAnOperationEndedUnderIsRepeated(t *testing.T) {
+// Members compare positions just when the member that they ask leaves its old upstream. It must not look unreachable.
+func TestProbeIsRepeatedIfAnOperationEndedDuringIt(t *testing.T) {
 	bubble(t, func(w *world) {
 		began, proceed := time.Now(), make(chan struct{})
 		w.server.mono = func() events.Instant { return nowMono.Add(time.Since(began)) }
@@ -184,8 +181,7 @@ func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
 	}
 }
 
-// TestOldPositionIsNoLag: the leader's position is newer than the last heartbeat's of the replica,
-// which has long got there.
+// The leader's position is newer than the replica's last probe, and the replica has long caught up.
 func TestOldPositionIsNoLag(t *testing.T) {
 	bubble(t, func(w *world) {
 		s := replicaState()
@@ -208,7 +204,7 @@ func TestOldPositionIsNoLag(t *testing.T) {
 	})
 }
 
-// TestServerThatStoppedAnsweringIsUnknown: it runs, and was ready a heartbeat ago.
+// The server is running, and was ready at the last probe.
 func TestServerThatStoppedAnsweringIsUnknown(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.agent.server.Ready, w.agent.server.Why = false, "no connection is left"

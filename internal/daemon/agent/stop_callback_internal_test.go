@@ -14,8 +14,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// An agent may die at any moment after a promotion, and its keeper must know by then what to run in its place.
-func TestTheKeeperKnowsTheFarewellWithTheFirstGrant(t *testing.T) {
+// An agent may die at any moment after a promotion, so its keeper must already know the stop callback.
+func TestTheKeeperKnowsTheStopCallbackWithTheFirstGrant(t *testing.T) {
 	grant := keeper.Grant{Revision: 1, Deadline: 1, Budget: 1}
 	for name, call := range map[string]func(context.Context, *Keeper) error{
 		"promote": func(ctx context.Context, k *Keeper) error { return k.Promote(ctx, grant) },
@@ -49,7 +49,7 @@ func TestTheKeeperKnowsTheFarewellWithTheFirstGrant(t *testing.T) {
 	}
 }
 
-// listenAsKeeper agrees to whatever one client asks for, and tells afterwards what that was.
+// listenAsKeeper accepts all requests of one client. The result returns them afterwards.
 func listenAsKeeper(t *testing.T, run string) func() []keeper.Op {
 	t.Helper()
 	path, err := keeper.SocketPath(run)
