@@ -87,7 +87,7 @@ func (f *facts) unwell(m events.Member) string {
 	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream && !m.AwaitsDelay: // older Patronis omit it
 		return "doesn't stream"
 	case behind > f.shared.MaximumLagOnFailover && !m.Tags.NoFailover:
-		return "is " + size(behind) + " behind, more than maximum_lag_on_failover"
+		return "is " + events.Size(behind) + " behind, more than maximum_lag_on_failover"
 	}
 	return ""
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
 )
 
 type directory struct{ what, path string }
@@ -17,7 +19,8 @@ type directory struct{ what, path string }
 func (f *facts) directories() (out []directory) {
 	c := f.Config
 	if f.isMember() {
-		out = []directory{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir}, {"journal", c.Regent.JournalDir}}
+		out = []directory{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir},
+			{"journal", c.Regent.JournalDir}}
 		spaces, _ := os.ReadDir(f.inData("pg_tblspc")) // on an error there is no data yet, or the permissions check reports it
 		for _, s := range spaces {
 			out = append(out, directory{"tablespace " + s.Name(), resolved(f.inData("pg_tblspc/" + s.Name()))})
@@ -91,17 +94,17 @@ func (e *exam) disks() string {
 		case d.readOnly:
 			e.say(Critical, "%s is mounted read-only", d).then("look for its errors in `dmesg`")
 		case d.free < d.total/20:
-			e.say(Critical, "%s has only %s of %s left", d, size(d.free), size(d.total)).then(room)
+			e.say(Critical, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
 		case d.freeFiles < d.files/20:
 			e.say(Critical, "%s has only %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
 		case d.free < d.total*15/100:
-			e.say(Warning, "%s has only %s of %s left", d, size(d.free), size(d.total)).then(room)
+			e.say(Warning, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
 		case slices.Contains(d.holds, "WAL") && d.total < wal:
-			e.say(Warning, "%s is smaller than max_wal_size, %s", d, size(wal)).then("lower max_wal_size, or enlarge it")
+			e.say(Warning, "%s is smaller than max_wal_size, %s", d, events.Size(wal)).then("lower max_wal_size, or enlarge it")
 		case d.volatile:
 			e.say(Warning, "%s is in memory, and is empty after a reboot", d).then("move that to a real disk")
 		default:
-			e.say(OK, "%s has %s of %s left", d, size(d.free), size(d.total))
+			e.say(OK, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total))
 		}
 	}
 	for _, m := range e.members {
@@ -111,8 +114,9 @@ func (e *exam) disks() string {
 	}
 	for _, m := range e.members {
 		if kept := e.change.Reports[m.Name].Kept; len(kept) > 0 && !e.change.Held() {
-			e.say(Note, "%s keeps data that is not in use: %s", m.Name, strings.Join(kept, ", ")).then("when you no longer need it: regent %s --finish",
-				e.change.Kind)
+			e.say(Note, "%s keeps data that is not in use: %s", m.Name, strings.Join(kept, ", ")).
+				then("when you no longer need it: regent %s --finish",
+					e.change.Kind)
 		}
 	}
 	return "the file names no directory on this host"

@@ -157,10 +157,3 @@ func (e *exam) say(l Level, format string, args ...any) *Finding {
 func (f *Finding) then(format string, args ...any) { f.Advice = oneLine(fmt.Sprintf(format, args...)) }
 
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
-
-func size(bytes int64) string {
-	if bytes < 1<<30 {
-		return fmt.Sprintf("%d MB", bytes>>20)
-	}
-	return fmt.Sprintf("%.1f GB", float64(bytes)/(1<<30))
-}

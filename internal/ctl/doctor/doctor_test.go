@@ -170,7 +170,7 @@ var troubles = []struct {
 	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
 	{"members", Warning, "pg2 doesn't stream", func(w fixture) { w.members[1].ReplicationState = "" }},
 	{"members", Warning, "something else streams under the name of pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
-	{"members", Warning, "pg2 is 8 MB behind", func(w fixture) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
+	{"members", Warning, "pg2 is 8.0 MB behind", func(w fixture) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
 	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
 	}},
@@ -238,7 +238,9 @@ var troubles = []struct {
 	{"tls", OK, "the first certificate ends", validFor(-day, day)},
 	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
 	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
-	{"watchdog", Critical, "this member can't lead", func(w fixture) { w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0 }},
+	{"watchdog", Critical, "this member can't lead", func(w fixture) {
+		w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0
+	}},
 	{"watchdog", Critical, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
 	{"fencing", Critical, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
 	{"fencing", Warning, "runs Patroni", func(w fixture) { w.members[1].agent.Regent.Fencing = "" }},

@@ -121,19 +121,20 @@ func (e *exam) slots() string {
 				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
 					then("set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
 			case s.Kept > usual && s.Active:
-				e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, size(s.Kept)).
+				e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, events.Size(s.Kept)).
 					then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
 			case s.Kept > usual && m.server.Standby && slices.ContainsFunc(e.view.Members, func(x events.Member) bool {
 				return events.SlotName(x.Name) == s.Name
 			}):
 				e.say(Note, "spare slot %s on %s retains %s of WAL",
-					s.Name, m.Name, size(s.Kept)).then("it follows that member within moments, unless that one is behind")
+					s.Name, m.Name, events.Size(s.Kept)).then("it follows that member within moments, unless that one is behind")
 			case s.Kept > usual:
-				e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+				e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, events.Size(s.Kept)).then("%s", e.release(m, s))
 			case s.Age > m.server.number("autovacuum_freeze_max_age"):
 				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
 			case !s.Active && !m.server.Standby && !e.change.Held() && !slices.Contains(e.view.Status.RetainSlots, s.Name):
-				e.say(Note, "nobody reads slot %s on %s, which retains %s of WAL so far", s.Name, m.Name, size(s.Kept)).then("%s", e.release(m, s))
+				e.say(Note, "nobody reads slot %s on %s, which retains %s of WAL so far", s.Name, m.Name, events.Size(s.Kept)).
+					then("%s", e.release(m, s))
 			}
 		}
 	}
