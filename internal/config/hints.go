@@ -73,7 +73,8 @@ func (c *checker) noteMisplaced(parent string, e *yamltree.Entry, section string
 		c.problems[c.lost[n-1].problem] = c.misplacedProblem(c.lost[n-1])
 		return
 	}
-	c.lost = append(c.lost, misplacedKeys{section: section, empty: empty, keys: []yamltree.Entry{*e}, parent: parent, problem: len(c.problems)})
+	c.lost = append(c.lost,
+		misplacedKeys{section: section, empty: empty, keys: []yamltree.Entry{*e}, parent: parent, problem: len(c.problems)})
 	c.problems = append(c.problems, c.misplacedProblem(c.lost[len(c.lost)-1]))
 }
 

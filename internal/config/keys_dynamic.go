@@ -10,7 +10,8 @@ func dynamicKeys() []key {
 			path: "ttl", typ: tSeconds, def: "30",
 			limits: atLeast(0.001), doc: "The length of the leader's lease. It is the longest time without a primary when the leader's host dies.",
 		},
-		{path: "loop_wait", typ: tSeconds, def: "10", limits: atLeast(0.001), doc: "The interval between the agent's regular checks of PostgreSQL and the DCS."},
+		{path: "loop_wait", typ: tSeconds, def: "10", limits: atLeast(0.001),
+			doc: "The interval between the agent's regular checks of PostgreSQL and the DCS."},
 		{
 			path: "retry_timeout", typ: tSeconds, def: "10",
 			limits: atLeast(0.001), doc: "How long calls to the DCS and to PostgreSQL are retried.",

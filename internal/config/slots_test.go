@@ -21,7 +21,7 @@ func TestPermanentSlots(t *testing.T) {
 		{shared: `"slots":{"a":{"typ":"logical"}}`, kept: "a", says: "slots.a.typ"},
 		{shared: `"postgresql":{"use_slots":false},"slots":{"a":{}}`, says: "use_slots", refused: true},
 		{shared: `"slots":{"A-1":{},"b":{}}`, kept: "b", says: "lower-case", unclear: 1, refused: true},
-		{shared: `"slots":{"a":"logical"}`, says: "no mapping", unclear: 1, refused: true},
+		{shared: `"slots":{"a":"logical"}`, says: "not a mapping", unclear: 1, refused: true},
 		{shared: `"slots":{"a":{"type":"logic"}}`, says: "slots.a.type", unclear: 1, refused: true},
 		{shared: `"slots":{"a":{"type":"logical","plugin":"p"}}`, says: "lacks database", unclear: 1, refused: true},
 		{shared: `"slots":{"a":{"database":["d"],"plugin":"p"}}`, says: "a list", unclear: 1, refused: true},

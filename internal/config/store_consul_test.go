@@ -47,9 +47,9 @@ func TestConsulSection(t *testing.T) {
 // Unusable settings are reported at once, without their secrets.
 func TestConsulSectionIsValidated(t *testing.T) {
 	for section, says := range map[string]string{
-		"{host: 'a b'}":                       "which is no address",
+		"{host: 'a b'}":                       "which is not an address",
 		"{url: 'ftp://me:word@c:1'}":          `"c:1", which is not an address`,
-		"{url: 'http://c:1/path'}":            "which is no address",
+		"{url: 'http://c:1/path'}":            "which is not an address",
 		"{scheme: ftp}":                       "neither http nor https",
 		"{consistency: strong}":               "none of default, consistent and stale",
 		"{port: 70000}":                       "is not a port",

@@ -56,7 +56,7 @@ func etcdOf(t *testing.T, section string) *Config {
 func TestEtcd3SectionIsValidated(t *testing.T) {
 	for section, says := range map[string]string{
 		"{username: u, password: p}":                           "etcd3 names no server",
-		"{host: 'a b'}":                                        "which is no address",
+		"{host: 'a b'}":                                        "which is not an address",
 		"{url: 'ftp://me:word@e:4'}":                           `"e:4", which is not an address`,
 		"{host: a, protocol: gopher}":                          "neither http nor https",
 		"{host: a, cacert: /ca.pem}":                           "certificates have no effect",

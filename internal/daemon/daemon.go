@@ -157,7 +157,8 @@ func (d *daemon) assemble(ctx context.Context) error {
 	d.peers = newPeers(c.Ctl, d.log)
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {
-		return withAdvice(err, "name a data directory (postgresql.data_dir) that the agent's user may reach, or fix the permissions of its parent directories")
+		return withAdvice(err,
+			"name a data directory (postgresql.data_dir) that the agent's user may reach, or fix the permissions of its parent directories")
 	}
 	if err := ownRunDir(ctx, c.Regent.RunDir, c.Postgres.DataDir); err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 func TestAPoolersFileIsUnderstoodOrRefused(t *testing.T) {
 	const good = "scope: shop\nregent:\n  pgbouncer:\n    file: /x/db.ini\n    members: [pg1]\n    databases: [app]\n    drain_timeout: 3\n"
 	for _, c := range []struct{ from, to, want string }{
-		{"", "", "asked at http://pg1:8008.\nPgBouncer is told at 127.0.0.1:6432, as pgbouncer.\n/x/db.ini gets a line for app."},
+		{"", "", "reached at http://pg1:8008.\nPgBouncer's admin console is at 127.0.0.1:6432, user pgbouncer.\n/x/db.ini gets a line for app."},
 		{"[pg1]", "https://pg1:8009/patroni, pg2:1", "at https://pg1:8009, http://pg2:1."},
-		{"[pg1]", `["http://me:secret@pg1"]`, "no REST API"},
+		{"[pg1]", `["http://me:secret@pg1"]`, "not the address of a REST API"},
 		{"[pg1]", "[]", "members is not defined"},
 		{"[app]", `["r = dbname=app connect_query='SELECT 1'"]`, "a line for r dbname=app connect_query='SELECT 1'."},
 		{"[app]", "[app = host=pg1]", "host and port are the primary's"},
@@ -23,7 +23,7 @@ func TestAPoolersFileIsUnderstoodOrRefused(t *testing.T) {
 		{"/x/db.ini", "db.ini", "not an absolute path"},
 		{": 3", ": 500ms", "get 500ms to end"},
 		{": 3", ": 40", "not above drain_timeout"},
-		{"drain_timeout: 3", "admin: /run/postgresql", "told at /run/postgresql:6432"},
+		{"drain_timeout: 3", "admin: /run/postgresql", "console is at /run/postgresql:6432"},
 		{"drain_timeout: 3", "admin: host=a password=secret", "is not an address"},
 		{"  pgbouncer:", "pgbouncer:", "no section `pgbouncer:` below `regent:`"},
 	} {

@@ -21,7 +21,8 @@ func openRaft(ctx context.Context, c *config.Config, log *slog.Logger) (*embedde
 			"or change raft.self_addr and raft.bind_addr: %w", c.Raft.BindAddr, err)
 	}
 	if err != nil {
-		return nil, withAdvice(fmt.Errorf("open the embedded store: %w", err), "give raft.data_dir to the agent's user, or name another directory")
+		return nil, withAdvice(fmt.Errorf("open the embedded store: %w", err),
+			"give raft.data_dir to the agent's user, or name another directory")
 	}
 	return store, nil
 }

@@ -34,7 +34,7 @@ func TestBootstrapDCSBindsNewClustersOnly(t *testing.T) {
 	if err != nil || string(c.Bootstrap.DCS) != "{}" || !c.Bootstrap.Present {
 		t.Errorf("a cluster that exists: %v, bootstrap.dcs is %s", err, c.Bootstrap.DCS)
 	}
-	if lines := strings.Join(config.StartLines(problems), "\n"); !strings.Contains(lines, "bootstrap.dcs counts for nothing") {
+	if lines := strings.Join(config.StartLines(problems), "\n"); !strings.Contains(lines, "bootstrap.dcs is ignored") {
 		t.Errorf("the agent says: %s", lines)
 	}
 	if _, _, err := validate(dead, silent); err == nil || !strings.Contains(err.Error(), "nobody answers") {

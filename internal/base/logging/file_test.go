@@ -155,7 +155,7 @@ func TestAReaderOfStderrThatHangsHoldsNobodyUp(t *testing.T) {
 		log.Info("later")
 	}
 	log.Close()
-	if got := reader.String(); !strings.Contains(got, "line\nline\n") || !strings.Contains(got, "lines of the log were lost") {
+	if got := reader.String(); !strings.Contains(got, "line\nline\n") || !strings.Contains(got, "log lines were lost") {
 		t.Errorf("%q", got)
 	}
 }

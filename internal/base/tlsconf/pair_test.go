@@ -59,7 +59,7 @@ func TestAnEncryptedKeyOpensWithItsPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 2000 { // some of them leave a valid padding
-		if _, err := tlsconf.Pair(f.Cert, path, strconv.Itoa(i)); err == nil || !strings.Contains(err.Error(), "the password doesn't open") {
+		if _, err := tlsconf.Pair(f.Cert, path, strconv.Itoa(i)); err == nil || !strings.Contains(err.Error(), "the password doesn't decrypt") {
 			t.Fatalf("password %d: %v", i, err)
 		}
 	}

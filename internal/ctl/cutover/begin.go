@@ -105,7 +105,8 @@ func mayHalt(c session.Cluster) error {
 		return session.Fail("Cluster %s is being moved to another store: let that end first", c.Name)
 	}
 	if found := c.Orphans(); len(found) > 0 {
-		return session.Fail("%s runs as a primary without its agent, and would keep running alongside the next primary: start the agent, or stop that PostgreSQL",
+		return session.Fail(
+			"%s runs as a primary without its agent, and would keep running alongside the next primary: start the agent, or stop that PostgreSQL",
 			session.Printable(found[0].Name))
 	}
 	for _, m := range c.All {

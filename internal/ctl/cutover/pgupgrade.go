@@ -77,7 +77,8 @@ func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error
 	}
 	for _, slot := range found.Slots {
 		if !slices.ContainsFunc(p.Members, func(n events.NodeName) bool { return events.SlotName(n) == slot }) {
-			s.App.Printf("  Note: the standby that uses the slot %s is not connected, and must be reinitialized; a member does that when it returns\n", slot)
+			s.App.Printf(
+				"  Note: the standby that uses the slot %s is not connected, and must be reinitialized; a member does that when it returns\n", slot)
 		}
 	}
 	s.App.Printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+

@@ -114,7 +114,8 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) {
 	planCopies(s, c, p)
 	p.Bytes = p.Reports[p.Primary].Findings.Bytes
 	if away := unguarded(c); len(away) > 0 {
-		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni or an older Regent either.\n",
+		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni or an older "+
+			"Regent either.\n",
 			session.Printable(strings.Join(away, ", ")))
 	}
 	s.App.Println("The cluster loses everything that was written later, and its logical slots. The current data is kept until --finish; " +

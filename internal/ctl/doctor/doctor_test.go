@@ -161,7 +161,7 @@ var troubles = []struct {
 	{"programs", Critical, "lacks postgres, initdb", func(w fixture) {
 		w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true})
 	}},
-	{"programs", Critical, "data is of PostgreSQL 15, the programs are 17.1", func(w fixture) { w.host.installed = "17.1" }},
+	{"programs", Critical, "data is of PostgreSQL 15, but the binaries are 17.1", func(w fixture) { w.host.installed = "17.1" }},
 	{"programs", Warning, "15.4 runs, and 15.5 is installed", func(w fixture) { w.host.installed = "15.5" }},
 	{"programs", Critical, "regent-keeper is neither", func(w fixture) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
 	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w fixture) { w.reports[1].ReplayPaused = true }},
@@ -169,7 +169,7 @@ var troubles = []struct {
 	{"members", Critical, "nobody leads", func(w fixture) { w.view.Leader.Name = "" }},
 	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
 	{"members", Warning, "pg2 doesn't stream", func(w fixture) { w.members[1].ReplicationState = "" }},
-	{"members", Warning, "something else streams under the name of pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
+	{"members", Warning, "another replication client uses the name pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
 	{"members", Warning, "pg2 is 8.0 MB behind", func(w fixture) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
 	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
@@ -251,14 +251,14 @@ var troubles = []struct {
 	{"disks", Note, "pg2 keeps data that is not in use: /d.kept-original", func(w fixture) {
 		w.change.Reports = map[events.NodeName]cutover.Report{"pg2": {Kept: []string{"/d.kept-original"}}}
 	}},
-	{"layout", Note, "any one of 3 machines, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(fixture) {}},
+	{"layout", Note, "any one of 3 hosts, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(fixture) {}},
 	{"layout", Warning, "10.0.0.2 (pg2): the store is left with 1 of 3", func(w fixture) { w.servers[2].Down = "silent" }},
 	{"layout", Warning, "(pg1): no member is left", func(w fixture) {
 		w.view.Members[1].Tags.NoFailover, w.view.Members[2].State = true, "stopped"
 	}},
 	{"layout", Warning, "(pg2): commits wait", func(w fixture) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
 	{"layout", Note, "known to have every commit", func(w fixture) { w.join(4); w.join(5) }},
-	{"layout", Warning, "(pg1): nobody is left", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"layout", Warning, "(pg1): no remaining member", func(w fixture) { w.members[1].agentErr = errSilent }},
 	{"layout", OK, "any two of 5", func(w fixture) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
 	{"layout", Note, "any one of 4", func(w fixture) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
 	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w fixture) {

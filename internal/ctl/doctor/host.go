@@ -95,8 +95,9 @@ func (e *exam) programs() string {
 		e.say(Critical, "the postgres binary can't be run: %v",
 			e.host.installedErr).then("install PostgreSQL's server package, or correct postgresql.bin_dir")
 	case data != "" && data != major:
-		e.say(Critical, "the data is of PostgreSQL %s, but the binaries are %s", data, installed).then("set postgresql.bin_dir to the binaries of %s",
-			data)
+		e.say(Critical, "the data is of PostgreSQL %s, but the binaries are %s", data, installed).
+			then("set postgresql.bin_dir to the binaries of %s",
+				data)
 	case running != "" && running != installed:
 		e.say(Warning, "PostgreSQL %s runs, and %s is installed", running, installed).then("regent restart %s %s", e.Config.Scope, e.Config.Name)
 	}
@@ -142,7 +143,8 @@ func (e *exam) watchdog() string {
 	}
 	for _, m := range e.members {
 		if m.agent.WatchdogFailed && !(m.local && why != "") {
-			e.say(Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name, cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
+			e.say(Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name,
+				cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
 		}
 	}
 	return w.Device + " can be used, with a timeout of " + device.Timeout.String()

@@ -107,7 +107,8 @@ func (e *exam) replication(m *member) {
 			then("regent edit-config -p max_replication_slots=%d, and restart", need+8)
 	}
 	if !e.shared.UseSlots && m.server.Standby && s.Settings["restore_command"] == "" {
-		e.say(Note, "use_slots is off, and %s has no restore_command: if it falls further behind than wal_keep_size, it must be reinitialized", m.Name).
+		e.say(Note, "use_slots is off, and %s has no restore_command: if it falls further behind than wal_keep_size, it must be reinitialized",
+			m.Name).
 			then("regent edit-config -s postgresql.use_slots=true")
 	}
 	if delay := time.Duration(s.number("recovery_min_apply_delay")) * time.Millisecond; delay > 0 && s.Standby && !m.Tags.NoFailover {

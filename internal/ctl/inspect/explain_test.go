@@ -111,8 +111,9 @@ func TestJournalCommands(t *testing.T) {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	out, errs, code := w.Run("journal", "replay")
-	if code != 0 || !strings.Contains(out, "from record 1 on, written by program test: not compared, because it is another build (--any compares it)\n") ||
-		!strings.Contains(out, " decisions not compared (of another program") {
+	if code != 0 ||
+		!strings.Contains(out, "from record 1 on, written by build test: not compared, because it is another build (--any compares it)\n") ||
+		!strings.Contains(out, " decisions not compared (of another build") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	out, errs, code = w.Run("journal", "replay", "--any")
@@ -166,9 +167,9 @@ func TestJournalCommandsSayWhichDirectoryIsMissing(t *testing.T) {
 	for want, args := range map[string][]string{
 		"Error: Which journal? Give its directory by --dir": {"journal", "show"},
 		"can't be read: no such file or directory":          {"why", "--dir", filepath.Join(w.Dir, "nowhere")},
-		"is no directory":                          {"journal", "verify", "--dir", file},
-		"Unable to parse the time \"yesterday\"":   {"journal", "show", "--dir", w.Dir, "--since", "yesterday"},
-		"Error: Got unexpected extra argument (x)": {"why", "x"},
+		"is not a directory":                                {"journal", "verify", "--dir", file},
+		"Unable to parse the time \"yesterday\"":            {"journal", "show", "--dir", w.Dir, "--since", "yesterday"},
+		"Error: Got unexpected extra argument (x)":          {"why", "x"},
 	} {
 		if out, errs, code := w.Run(args...); code == 0 || !strings.Contains(errs, want) {
 			t.Errorf("%v: exit %d: %s%s", args, code, out, errs)

@@ -78,7 +78,7 @@ func TestWhyAsksTheMemberThatIsNamed(t *testing.T) {
 	for want, args := range map[string][]string{
 		"it is a Patroni, or an older Regent":         {"why", "-m", "pg00"},
 		"Member pg09 is not a member of cluster demo": {"why", "-m", "pg09"},
-		"Either --member or --dir":                    {"why", "-m", "pg01", "--dir", w.Dir},
+		"Give either --member or --dir":               {"why", "-m", "pg01", "--dir", w.Dir},
 	} {
 		if out, errs, code := asks(w, members, args...); code != 1 || !strings.Contains(errs, want) {
 			t.Errorf("%v: exit %d:\n%s%s", args, code, out, errs)

@@ -85,7 +85,8 @@ func removable(c session.Cluster) error {
 			c.Name, session.Printable(strings.Join(others, ", ")))
 	}
 	if c.Move.Is(events.MoveTarget) {
-		return session.Fail("Cluster %s has been moved to %s. Its keys here must stay: they keep a member with an old file from becoming the leader",
+		return session.Fail(
+			"Cluster %s has been moved to %s. Its keys here must stay: they keep a member with an old file from becoming the leader",
 			c.Name, c.Move.To)
 	}
 	if c.Move.Is(events.MoveBoth) || c.Move.Is(events.MoveIncoming) {

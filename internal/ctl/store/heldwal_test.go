@@ -15,7 +15,7 @@ import (
 func TestRecoveryTellsHowMuchWALThereIs(t *testing.T) {
 	dir := t.TempDir()
 	c := &config.Config{Postgres: config.Postgres{DataDir: filepath.Join(dir, "data"), BinDir: filepath.Join(dir, "bin")}}
-	if got := heldWAL(t.Context(), c); !strings.Contains(got, "nobody can tell") || !strings.Contains(got, "no such file") {
+	if got := heldWAL(t.Context(), c); !strings.Contains(got, "cannot find out") || !strings.Contains(got, "no such file") {
 		t.Errorf("without a data directory: %s", got)
 	}
 	header := make([]byte, 16)

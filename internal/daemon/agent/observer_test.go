@@ -39,7 +39,8 @@ func TestAProbeThatTheAgentSleptThroughIsRepeatedOnce(t *testing.T) {
 	o.last = events.PostgresState{Running: true, Ready: true}
 	silent := events.PostgresState{Running: true}
 	got := []bool{
-		o.agentWasSuspended(silent, observeWithin), o.agentWasSuspended(o.last, 3*observeWithin), o.agentWasSuspended(events.PostgresState{}, 3*observeWithin),
+		o.agentWasSuspended(silent, observeWithin), o.agentWasSuspended(o.last, 3*observeWithin),
+		o.agentWasSuspended(events.PostgresState{}, 3*observeWithin),
 		o.agentWasSuspended(silent, 3*observeWithin), o.agentWasSuspended(silent, 3*observeWithin),
 	}
 	if want := []bool{false, false, false, true, false}; !slices.Equal(got, want) {

@@ -254,7 +254,7 @@ func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
 	} {
 		c.spoil()
 		out, err := p.upgrade()
-		if err == nil || !strings.Contains(out, "goes on as it is") || !strings.Contains(out, c.want) {
+		if err == nil || !strings.Contains(out, "keeps running the old binary") || !strings.Contains(out, c.want) {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
 		p.install(program)
@@ -283,7 +283,7 @@ func TestUpgradeWhoseProgramIsLostAtTheLastMoment(t *testing.T) {
 	started := p.sql("select pg_postmaster_start_time()")
 	// This binary passes the check, and deletes itself before it is executed.
 	p.installBytes([]byte("#!/bin/sh\n[ \"$1\" = version ] && { echo regent version 9; exit; }\nrm -f " + p.program + "\n"))
-	if out, err := p.upgrade(); err == nil || !strings.Contains(out, "goes on as it is: execute") {
+	if out, err := p.upgrade(); err == nil || !strings.Contains(out, "keeps running the old binary: execute") {
 		t.Errorf("regent upgrade: %v: %s", err, out)
 	}
 	p.says("cannot execute the new binary; the old one starts again")

@@ -8,7 +8,8 @@ func WriteHealth(p *Page, a health.Assessment) {
 		Whole(uint32(a.Severity)))
 	p.Add(Gauge, "regent_cluster_writable", "Value is 1 if clients are known to be able to write, 0 otherwise.",
 		Flag(a.Writable == health.Yes))
-	p.Add(Gauge, "regent_cluster_has_successor", "Value is 1 if a member is known to be ready to take over when the leader fails, 0 otherwise.",
+	p.Add(Gauge, "regent_cluster_has_successor",
+		"Value is 1 if a member is known to be ready to take over when the leader fails, 0 otherwise.",
 		Flag(a.Failover.Successor != ""))
 	const problem = "regent_cluster_problem"
 	p.Family(Gauge, problem, "Value is 1 for each problem of the cluster, by code, severity and member.")

@@ -107,7 +107,7 @@ func TestNobodyListeningIsNoErrorAndADeadSocketIsOne(t *testing.T) {
 	s := NewService(dead, slog.New(slog.NewTextHandler(&log, nil)))
 	s.Beat()
 	s.Beat()
-	if n := strings.Count(log.String(), "isn't told"); n != 1 {
+	if n := strings.Count(log.String(), "cannot send"); n != 1 {
 		t.Errorf("logged %d times:\n%s", n, log.String())
 	}
 }

@@ -75,13 +75,13 @@ func TestOutagesAndWhatTheyCost(t *testing.T) {
 		"b took over from a; 21s; a stopped leading, and can't be asked; not known yet": {nil, heir},
 		"b took over from a; 1s; a stopped leading; not known yet":                      {nil, heir[:3]},
 		"a has no successor yet; 1m12s; a stopped leading; not known yet":               {nil, heir[:2]},
-		"b took over from a; 21s; a went silent; nothing": {
+		"b took over from a; 21s; a became unreachable; nothing": {
 			back(events.Result{Divergence: &events.Divergence{Verdict: events.VerdictFollow}}), heir,
 		},
-		"b took over from a; 21s; a went silent; a had WAL": {
+		"b took over from a; 21s; a became unreachable; a had WAL": {
 			back(events.Result{Divergence: &events.Divergence{Verdict: events.VerdictRewind}}), heir,
 		},
-		"b took over from a; 21s; a went silent; 2.0 kB of WAL that only a had; no copy": {
+		"b took over from a; 21s; a became unreachable; 2.0 kB of WAL that only a had; no copy": {
 			back(events.Result{GivenUp: &events.GivenUp{End: 2048}}), heir,
 		},
 		"b took over from a; 21s; a: so it goes; not known yet": {[]step{{2, view(5, "a"), fsm.Leading},

@@ -196,7 +196,7 @@ func TestStoryOfAnotherProgramIsToldInItsOwnWords(t *testing.T) {
 			t.Errorf("%q is missing in:\n%s", s, a.Text(time.UTC))
 		}
 	}
-	if !strings.Contains(a.Text(time.UTC), "would decide otherwise") && !strings.Contains(a.Text(time.UTC), "can't be recomputed") {
+	if !strings.Contains(a.Text(time.UTC), "would decide differently") && !strings.Contains(a.Text(time.UTC), "can't be recomputed") {
 		t.Errorf("our own rejected alternatives are sold as its:\n%s", a.Text(time.UTC))
 	}
 }

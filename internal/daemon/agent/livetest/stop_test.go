@@ -142,7 +142,7 @@ func TestCrashRecoveryIsShownAndLeftInPeace(t *testing.T) {
 	c.fill(20)
 	c.slow(n, slowdisk.Delays{Replay: 20 * time.Millisecond})
 	c.must(n.KillPostmaster())
-	if out := c.awaitWhy(n, "(recovery: ", "Wait: it goes on by itself"); strings.Contains(out, "hangs") {
+	if out := c.awaitWhy(n, "(recovery: ", "Wait: it continues by itself"); strings.Contains(out, "hangs") {
 		t.Errorf("a recovery that advances is said to hang:\n%s", out)
 	}
 	c.await("/primary answers 503", func() bool { return c.health(n, "/primary") == http.StatusServiceUnavailable })
