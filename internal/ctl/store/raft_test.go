@@ -89,7 +89,7 @@ func TestTheStoresMembersAreListedAndChanged(t *testing.T) {
 		{"add 10.0.0.3:2222", "add 10.0.0.3:2222 true", "witness at 10.0.0.3:2222 is a member of the store and has a vote (id witness-2)"},
 		{"add --non-voter 10.0.0.3:2222", "add 10.0.0.3:2222 false", "follows without a vote"},
 		{"remove pg03", "remove pg03 false", "pg03 at 10.0.0.3:2222 is no longer a member of the store (id pg03-1)"},
-		{"remove --force pg03", "remove pg03 true", "no member"},
+		{"remove --force pg03", "remove pg03 true", "no longer a member"},
 	} {
 		got, code := runRaft(w, v, "", append([]string{"member"}, strings.Fields(c.args)...)...)
 		if code != 0 || v.asked != c.asked || !strings.Contains(got, c.told) {
