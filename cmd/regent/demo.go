@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/lab/demo"
@@ -18,7 +20,7 @@ func demoCommand() *cobra.Command {
 			"It needs PostgreSQL 12 or newer. If you start it as root, it runs as another user.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return demo.Main(cmd.Context(), flags)
+			return demo.Main(cmd.Context(), flags, os.Stdout, os.Exit)
 		},
 	}
 	cmd.Flags().BoolVar(&flags.Exit, "exit", false, "exit after the last step")

@@ -23,9 +23,9 @@ type Flags struct {
 	DCSProgram string // --dcs-program
 }
 
-// Main implements `regent demo`. If entering the sandbox runs the binary a second time, Main doesn't return: it exits
-// with that run's status.
-func Main(ctx context.Context, f Flags) error {
+// Main implements `regent demo`, and prints to out. If entering the sandbox runs the binary a second time, Main calls
+// exit with that run's status.
+func Main(ctx context.Context, f Flags, out *os.File, exit func(code int)) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find the running binary: %w", err)
@@ -45,15 +45,16 @@ func Main(ctx context.Context, f Flags) error {
 		}
 	}
 	base, code, err := sandbox.Enter(sandbox.BaseOptions{
-		Dir: f.Dir, Programs: filepath.Dir(self), Also: also, Keep: f.Keep, In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
+		Dir: f.Dir, Programs: filepath.Dir(self), Also: also, Keep: f.Keep, In: os.Stdin, Out: out, Err: os.Stderr,
 	})
 	if err != nil {
 		return err
 	}
 	if base == nil {
-		os.Exit(code) // the second run has already printed its output and errors
+		exit(code) // the second run has already printed its output and errors
+		return nil
 	}
-	o := Options{Exit: f.Exit, Keep: f.Keep, Out: os.Stdout, Color: supportsColor(os.Stdout), Store: store}
+	o := Options{Exit: f.Exit, Keep: f.Keep, Out: out, Color: supportsColor(out), Store: store}
 	if f.DCSProgram != "" {
 		o.StoreProgram = filepath.Base(f.DCSProgram)
 	}
