@@ -47,7 +47,7 @@ func TestAnEncryptedKeyOpensWithItsPassword(t *testing.T) {
 		if _, err := tlsconf.Pair(f.Cert, path, "geheim"); err != nil {
 			t.Errorf("%s: %v", form, err)
 		}
-		for password, want := range map[string]string{"": "no password is given", "falsch": "the password doesn't open the key"} {
+		for password, want := range map[string]string{"": "no password is given", "falsch": "the password doesn't decrypt the key"} {
 			if _, err := tlsconf.Pair(f.Cert, path,
 				password); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
 				t.Errorf("%s with password %q: %v, want %q", form, password, err, want)
@@ -59,7 +59,7 @@ func TestAnEncryptedKeyOpensWithItsPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 2000 { // some of them leave a valid padding
-		if _, err := tlsconf.Pair(f.Cert, path, strconv.Itoa(i)); err == nil || !strings.Contains(err.Error(), "the password doesn't open") {
+		if _, err := tlsconf.Pair(f.Cert, path, strconv.Itoa(i)); err == nil || !strings.Contains(err.Error(), "the password doesn't decrypt") {
 			t.Fatalf("password %d: %v", i, err)
 		}
 	}

@@ -111,8 +111,9 @@ func TestJournalCommands(t *testing.T) {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	out, errs, code := w.Run("journal", "replay")
-	if code != 0 || !strings.Contains(out, "from record 1 on, written by program test: not compared, it isn't this program (--any does)\n") ||
-		!strings.Contains(out, " decisions not compared (of another program") {
+	if code != 0 ||
+		!strings.Contains(out, "from record 1 on, written by build test: not compared, because it is another build (--any compares it)\n") ||
+		!strings.Contains(out, " decisions not compared (of another build") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	out, errs, code = w.Run("journal", "replay", "--any")
@@ -157,7 +158,7 @@ func TestVerifyFailsOnDamage(t *testing.T) {
 	}
 }
 
-func TestJournalCommandsSayWhichFolderIsMissing(t *testing.T) {
+func TestJournalCommandsSayWhichDirectoryIsMissing(t *testing.T) {
 	w := ctltest.New(t)
 	file := filepath.Join(w.Dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -166,9 +167,9 @@ func TestJournalCommandsSayWhichFolderIsMissing(t *testing.T) {
 	for want, args := range map[string][]string{
 		"Error: Which journal? Give its directory by --dir": {"journal", "show"},
 		"can't be read: no such file or directory":          {"why", "--dir", filepath.Join(w.Dir, "nowhere")},
-		"is no directory":                          {"journal", "verify", "--dir", file},
-		"Unable to parse the time \"yesterday\"":   {"journal", "show", "--dir", w.Dir, "--since", "yesterday"},
-		"Error: Got unexpected extra argument (x)": {"why", "x"},
+		"is not a directory":                                {"journal", "verify", "--dir", file},
+		"Unable to parse the time \"yesterday\"":            {"journal", "show", "--dir", w.Dir, "--since", "yesterday"},
+		"Error: Got unexpected extra argument (x)":          {"why", "x"},
 	} {
 		if out, errs, code := w.Run(args...); code == 0 || !strings.Contains(errs, want) {
 			t.Errorf("%v: exit %d: %s%s", args, code, out, errs)
@@ -182,7 +183,7 @@ func TestWhyExplainsNowAndThen(t *testing.T) {
 	writeJournal(t, dir)
 	for at, want := range map[string][]string{
 		"": {
-			"As of 2026-11-22 21:58:02.000 pg01 is stop", "\nlost     7032 bytes of WAL that nobody else has were given up", "the way there:",
+			"As of 2026-11-22 21:58:02.000 pg01 is stop", "\nlost     7032 bytes of WAL that nobody else has were given up", "what led to it:",
 			"init -> joining",
 		},
 		"2026-11-22 21:30":     {"At 2026-11-22 21:30:00.000 pg01 was joining, since 2026-11-22 21:08:03.000.", "#", "heartbeat", "rejected:"},

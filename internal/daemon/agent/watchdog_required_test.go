@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestNoLeaderWithoutTheWatchdogThatIsRequired: the member says why it doesn't lead, where
-// people and other members look, and leads as soon as the device is there.
+// The member reports why it doesn't lead, to operators and to other members. It leads as soon as the device exists.
 func TestNoLeaderWithoutTheWatchdogThatIsRequired(t *testing.T) {
 	needsPostgres(t)
 	p := member(t, "pg01")
@@ -46,7 +45,7 @@ func TestNoLeaderWithoutTheWatchdogThatIsRequired(t *testing.T) {
 	}
 	defer func() { _ = kernel.Close() }()
 	p.leads()
-	p.says("the watchdog is there: this member may become the primary")
+	p.says("the watchdog works again: this member may become the primary")
 	if _, body := p.get("/patroni"); strings.Contains(body, "watchdog_failed") {
 		t.Errorf("the watchdog works: %s", body)
 	}

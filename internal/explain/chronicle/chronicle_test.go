@@ -75,13 +75,13 @@ func TestOutagesAndWhatTheyCost(t *testing.T) {
 		"b took over from a; 21s; a stopped leading, and can't be asked; not known yet": {nil, heir},
 		"b took over from a; 1s; a stopped leading; not known yet":                      {nil, heir[:3]},
 		"a has no successor yet; 1m12s; a stopped leading; not known yet":               {nil, heir[:2]},
-		"b took over from a; 21s; a went silent; nothing": {
+		"b took over from a; 21s; a became unreachable; nothing": {
 			back(events.Result{Divergence: &events.Divergence{Verdict: events.VerdictFollow}}), heir,
 		},
-		"b took over from a; 21s; a went silent; a had WAL": {
+		"b took over from a; 21s; a became unreachable; a had WAL": {
 			back(events.Result{Divergence: &events.Divergence{Verdict: events.VerdictRewind}}), heir,
 		},
-		"b took over from a; 21s; a went silent; 2.0 kB of WAL that only a had; no copy": {
+		"b took over from a; 21s; a became unreachable; 2.0 kB of WAL that only a had; no copy": {
 			back(events.Result{GivenUp: &events.GivenUp{End: 2048}}), heir,
 		},
 		"b took over from a; 21s; a: so it goes; not known yet": {[]step{{2, view(5, "a"), fsm.Leading},
@@ -134,7 +134,7 @@ func TestAnswersThatAreNoAccountsAndClocksThatDiffer(t *testing.T) {
 	}
 }
 
-// The key stands while the store is away, and the successor, which was away too, measures from its end.
+// The leader key remains while the store is down. The successor was down too, and measures only from the end of that.
 func TestAnOutageBeginsWhenThePrimaryStopsThoughItsKeyStands(t *testing.T) {
 	a := accountOf(t, "a", step{2, view(5, "a"), fsm.Leading}, step{4, events.PostgresDown{}, fsm.Leading}, // and started again by hand
 		step{9, events.Tick{}, fsm.Demoting}, step{10, events.PostgresDown{}, fsm.Following}, step{20, events.PostgresDown{}, fsm.Starting})

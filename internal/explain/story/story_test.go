@@ -29,8 +29,8 @@ func started() events.AgentStarted {
 	}}
 }
 
-// begin writes an agent that starts with an empty directory beside an empty store, which is
-// enough for the machine to leave its first phase.
+// begin journals an agent that starts with an empty directory and an empty store. That is enough for the state machine
+// to leave its first phase.
 func begin(w *storytest.Writer) {
 	w.Step(storytest.Fact{At: at(0), Event: started()})
 	w.Step(storytest.Fact{At: at(10), Event: events.KeeperFound{}})
@@ -126,7 +126,7 @@ func TestWhyNamesEveryRejectedAlternative(t *testing.T) {
 	want := []string{
 		"At 2026-11-23 03:23:00.000 pg01 was " + string(d.To), "since 2026-11-23 03:22:35.030",
 		"because  " + d.Reason.Text, "rule     " + d.Reason.Rule, "fact     #", "again    #", "2026-11-23 03:22:55.000: heartbeat",
-		"asked before, and rejected:",
+		"rules that were checked first, and rejected:",
 	}
 	for _, r := range d.Reason.Rejected {
 		want = append(want, "  "+r.Rule+": "+r.Why)
@@ -144,7 +144,7 @@ func TestWhyNamesEveryRejectedAlternative(t *testing.T) {
 	}
 }
 
-// handmade is a journal of another program: its rules are none of ours.
+// handmade writes the journal of another binary, with different rules.
 func handmade(t *testing.T, dir string) *storytest.Writer {
 	w := storytest.Open(t, dir)
 	w.Fact(storytest.Fact{At: at(0), Event: events.Tick{}}, `{}`)
@@ -196,7 +196,7 @@ func TestStoryOfAnotherProgramIsToldInItsOwnWords(t *testing.T) {
 			t.Errorf("%q is missing in:\n%s", s, a.Text(time.UTC))
 		}
 	}
-	if !strings.Contains(a.Text(time.UTC), "would decide otherwise") && !strings.Contains(a.Text(time.UTC), "can't be recomputed") {
+	if !strings.Contains(a.Text(time.UTC), "would decide differently") && !strings.Contains(a.Text(time.UTC), "can't be recomputed") {
 		t.Errorf("our own rejected alternatives are sold as its:\n%s", a.Text(time.UTC))
 	}
 }
@@ -320,7 +320,7 @@ func TestWhyAnswersForAMomentInWhichNothingHappened(t *testing.T) {
 	for _, s := range []string{
 		"At 2026-11-23 03:55:55.000 pg01 was ", ", since 2026-11-23 03:22:35.030.",
 		"still    the same since 2026-11-23 03:22:45.000, last confirmed 2026-11-23 04:02:35.000, by 240 facts (240 heartbeats)",
-		"asked before, and rejected:",
+		"rules that were checked first, and rejected:",
 	} {
 		if !strings.Contains(text, s) {
 			t.Errorf("%q is missing in:\n%s", s, text)

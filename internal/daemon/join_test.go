@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// A new member joins no cluster in which another one breaks quorum mode. An invalid setting keeps nobody out.
+// A new member doesn't join a cluster in which another member breaks quorum mode. An invalid setting keeps no member
+// out.
 func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "patroni.yml")
 	if err := os.WriteFile(path, []byte(memberFile("/srv")), 0o600); err != nil {
@@ -35,18 +36,18 @@ func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
 		if shared != "" {
 			v.Config = events.DynamicConfig{Version: 3, Raw: json.RawMessage(shared)}
 		}
-		err := d.canKeep(v)
+		err := d.checkMayJoin(v)
 		if refused == "" && err != nil || refused != "" && (err == nil || !strings.Contains(err.Error(), refused)) {
 			t.Errorf("%s: %v", shared, err)
 		}
 		v.Members = append(v.Members, events.Member{Name: local.Name, State: "running"})
-		if err := d.canKeep(v); err != nil {
+		if err := d.checkMayJoin(v); err != nil {
 			t.Errorf("%s keeps out a member that was here before: %v", shared, err)
 		}
 	}
 }
 
-// TestNamesThatPostgresCantTellApart are refused for a new member, and only told where one has been there.
+// Such names are refused for a new member, and only logged for an existing one.
 func TestNamesThatPostgresCantTellApart(t *testing.T) {
 	long := events.NodeName(strings.Repeat("x", 64))
 	others := func(names ...events.NodeName) (v events.ClusterView) {
@@ -78,7 +79,7 @@ func TestNamesThatPostgresCantTellApart(t *testing.T) {
 		d, _, log := running(t)
 		d.local.Name, d.local.Postgres.DataDir = c.name, filepath.Join(t.TempDir(), "data")
 		log.Reset()
-		err := d.canKeep(c.v)
+		err := d.checkMayJoin(c.v)
 		if c.want == "" && (err != nil || log.Len() > 0) || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("a new %s: %v %s", c.name, err, log)
 		}
@@ -88,7 +89,7 @@ func TestNamesThatPostgresCantTellApart(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(d.local.Postgres.DataDir, "base"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		err = d.canKeep(c.v)
+		err = d.checkMayJoin(c.v)
 		if err = errors.Join(err, d.copyFits(others("PG01"))); err != nil ||
 			strings.Contains(log.String(), c.want) == (c.want == "") && c.want != "" {
 			t.Errorf("a former %s: %v %s", c.name, err, log)
@@ -117,7 +118,7 @@ func TestAnUnfitNameStaysWhileItsSlotIsKept(t *testing.T) {
 	d, _, log := running(t)
 	d.local.Name, d.local.Postgres.DataDir = "n2,dc1", filepath.Join(t.TempDir(), "data")
 	v := events.ClusterView{Status: events.Status{RetainSlots: []string{events.SlotName(d.local.Name)}}}
-	if err := d.canKeep(v); err != nil || !strings.Contains(log.String(), "contains a comma") {
+	if err := d.checkMayJoin(v); err != nil || !strings.Contains(log.String(), "contains a comma") {
 		t.Errorf("%v: %s", err, log)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The binary goes on after its pages were given back, in less memory.
+// The binary keeps running in less memory after its pages were released.
 func TestThePagesOfTheStartAreGivenBack(t *testing.T) {
 	ofFiles := func() int {
 		t.Helper()
@@ -26,7 +26,7 @@ func TestThePagesOfTheStartAreGivenBack(t *testing.T) {
 		return sum
 	}
 	before := ofFiles()
-	if err := forgetBinary(); err != nil {
+	if err := releaseBinaryPages(); err != nil {
 		t.Fatal(err)
 	}
 	if after := ofFiles(); after > before*3/4 {
