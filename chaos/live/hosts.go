@@ -31,8 +31,9 @@ func hostVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
 		{Kinds: on, Form: "cut NODE from STORE", Needs: Cables, do: cut,
-			Doc: "From now on nothing passes between them, in either direction. Open connections stay open, and silent."},
-		{Kinds: on, Form: "cut what NODE sends to NODE", Needs: Cables, Doc: "One way only: what the second sends to the first arrives.",
+			Doc: "Drops all packets between them, in both directions. Open connections stay open and receive nothing."},
+		{Kinds: on, Form: "cut what NODE sends to NODE", Needs: Cables,
+			Doc: "Drops packets in one direction only. Packets from the second member to the first still arrive.",
 			do: func(_ context.Context, r *run, a []string) error {
 				from, to, err := r.two(a[0], a[1])
 				if err != nil {
@@ -43,27 +44,27 @@ func hostVerbs() []Verb {
 				})
 			}},
 		{Kinds: on, Form: "slow NODE to the store by SPAN losing COUNT percent", Needs: Cables, do: slow,
-			Doc: "Every packet between them takes that much longer, and that many of a hundred are lost."},
-		{Kinds: on, Form: "heal NODE", Needs: Cables, do: heal, Doc: "Undoes what was done to the cables of that member."},
-		{Kinds: on, Form: "fill the disk under DISK of NODE", Needs: SmallDisks, Doc: "From now on there is no room for more.",
+			Doc: "Delays every packet between them by that time, and drops that percentage of the packets."},
+		{Kinds: on, Form: "heal NODE", Needs: Cables, do: heal, Doc: "Removes all network faults of that member."},
+		{Kinds: on, Form: "fill the disk under DISK of NODE", Needs: SmallDisks, Doc: "Uses up all free space on that disk.",
 			do: disk((*hosts.Site).Fill)},
 		{Kinds: on, Form: "free the disk under DISK of NODE", Needs: SmallDisks, Doc: "The opposite.", do: disk((*hosts.Site).Free)},
 		{Kinds: on, Form: "make the disk under DISK of NODE read-only", Needs: SmallDisks, do: disk((*hosts.Site).ReadOnly),
-			Doc: "From now on no file can be made, or opened for writing. Who had one open goes on writing to it."},
+			Doc: "Files can no longer be created or opened for writing. Files that are open stay writable."},
 		{Kinds: on, Form: "make the disk under DISK of NODE writable", Needs: SmallDisks, Doc: "The opposite.", do: disk((*hosts.Site).Writable)},
-		{Kinds: on, Form: "stop the store", Doc: "All servers of the store stand still; with the embedded store, the agents of so many " +
-			"standbys are killed that it has no majority.",
-			do: func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().stop(ctx) }},
+		{Kinds: on, Form: "stop the store",
+			Doc: "Freezes all servers of the store. With the embedded store, kills standbys' agents until the quorum is lost.",
+			do:  func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().stop(ctx) }},
 		{Kinds: on, Form: "start the store", Doc: "The opposite.",
 			do: func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().run(ctx) }},
 		{Kinds: on, Form: "move the leader of the store", Needs: Servers,
-			Doc: "Another of three servers leads, at once; with the embedded store, the agent that leads raft is killed, and started again.",
+			Doc: "Makes another of three servers the leader at once. With the embedded store, kills and restarts the Raft leader's agent.",
 			do:  func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().moveLeader(ctx) }},
 		{Kinds: on, Form: "lose a SHARE of the store", Needs: Servers,
-			Doc: "Kills one or two of three servers, those that the replicas' agents ask first; with the embedded store that share of the " +
-				"agents, but never the primary's.",
+			Doc: "Kills one or two of three servers, those that the replicas' agents contact first. With the embedded store, kills that share " +
+				"of the agents, but never the primary's.",
 			do: func(ctx context.Context, r *run, a []string) error { return r.storeFaults().lose(ctx, a[0]) }},
-		{Kinds: on, Form: "restore the store", Needs: Servers, Doc: "Starts them again.",
+		{Kinds: on, Form: "restore the store", Needs: Servers, Doc: "Starts the killed servers or agents again.",
 			do: func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().restore(ctx) }},
 	}
 }

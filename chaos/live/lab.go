@@ -37,8 +37,8 @@ type lab struct {
 	load  *arena.Load
 	links map[string][]*hosts.Link
 
-	lost      []int64 // rows that went missing in earlier scripts, sorted
-	witnesses []*witness
+	lost         []int64 // rows that went missing in earlier scripts, sorted
+	localWriters []*localWriter
 
 	stop    context.CancelFunc // ends the load
 	clients sync.WaitGroup
@@ -95,7 +95,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		return l, err
 	}
 	for _, n := range l.Cluster.Nodes() {
-		if err := l.fit(n); err != nil {
+		if err := l.installLauncher(n); err != nil {
 			return l, err
 		}
 	}
@@ -108,14 +108,14 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	}
 	l.load = arena.NewLoad(l.Cluster, writer)
 	if !o.OneWriter {
-		l.stand()
+		l.addLocalWriters()
 	}
 	if err := l.Cluster.PowerOn(); err != nil {
 		return l, err
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l.stop = stop
-	l.clients.Go(func() { l.loaded = l.load.Run(running, l.testify) })
+	l.clients.Go(func() { l.loaded = l.load.Run(running, l.runLocalWriters) })
 	if l.Profile == nil {
 		return l, nil
 	}
@@ -141,7 +141,7 @@ exec '%[2]s/postgres' "$@"
 `
 
 // fit gives the node its launcher and its fencing.
-func (l *lab) fit(n *sandbox.Node) error {
+func (l *lab) installLauncher(n *sandbox.Node) error {
 	if l.key.fencing != "keeper" {
 		if err := n.AmendConfig("regent:\n  run_dir:", "regent:\n  fencing: "+l.key.fencing+"\n  run_dir:"); err != nil {
 			return err

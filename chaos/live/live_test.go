@@ -93,7 +93,7 @@ func tails(t *testing.T, r Result) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var story []string
+	var merged []string
 	for _, file := range logs {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -103,11 +103,11 @@ func tails(t *testing.T, r Result) {
 		for line := range strings.Lines(string(text)) {
 			stamp := logTime.FindString(line)
 			when = cmp.Or(stamp, when)
-			story = append(story, fmt.Sprintf("%-*s%s %s", logTimeWidth, when, filepath.Base(filepath.Dir(file)), line[len(stamp):]))
+			merged = append(merged, fmt.Sprintf("%-*s%s %s", logTimeWidth, when, filepath.Base(filepath.Dir(file)), line[len(stamp):]))
 		}
 	}
-	slices.SortStableFunc(story, func(a, b string) int { return cmp.Compare(a[:logTimeWidth], b[:logTimeWidth]) })
-	t.Logf("the end of the agents' logs:\n%s", strings.Join(story[max(0, len(story)-120):], ""))
+	slices.SortStableFunc(merged, func(a, b string) int { return cmp.Compare(a[:logTimeWidth], b[:logTimeWidth]) })
+	t.Logf("the end of the agents' logs:\n%s", strings.Join(merged[max(0, len(merged)-120):], ""))
 }
 
 func scripts(t *testing.T) []*Script {
@@ -144,9 +144,9 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	if err := r.settle(ctx); err != nil {
 		t.Fatal(err)
 	}
-	story, over := context.WithCancel(ctx)
+	playing, over := context.WithCancel(ctx)
 	defer func() { over(); r.work.Wait() }()
-	r.over = story
+	r.over = playing
 	for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
 		want, words, _ := strings.Cut(line, " ")
 		s, err := Parse("x", header+words+"\ndo wait 0s\nexpect lost rows at most 0\n")

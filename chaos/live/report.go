@@ -92,7 +92,8 @@ func (r Report) Text(w io.Writer) {
 	for _, x := range r.Results {
 		counts[x.Outcome]++
 	}
-	chaos.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept], counts[Broken],
+	chaos.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
+		counts[Broken],
 		counts[NotRun])
 }
 

@@ -127,7 +127,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	result.Decisions = r.journals(&e)
 	for _, n := range r.lab.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = r.lab.unjournaled(n, r.began)
+			e.Takeovers = r.lab.loggedTakeovers(n, r.began)
 		}
 	}
 	result.Production = r.verify(ctx, &e)
@@ -137,14 +137,14 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 		return result
 	}
 	v := judge.Judge(e)
-	l.forget(v)
+	l.rememberLostRows(v)
 	result.take(v, e)
-	result.Slept, result.Pressed = r.slept, len(r.stale)
+	result.Slept, result.Pressed = r.frozenPrimaries, len(r.stale)
 	if v.Inconclusive() {
 		result.Outcome, result.Unwatched = NotRun, true
 	}
 	if v.OK() || v.Inconclusive() {
-		if err := r.takeBack(ctx); err != nil {
+		if err := r.resetSettings(ctx); err != nil {
 			result.Outcome, result.Unwatched, result.Why = Broken, false, []string{fmt.Sprintf("taking its settings back: %v", err)}
 		}
 	}
@@ -168,7 +168,7 @@ func (res *Result) take(v judge.Verdict, e judge.Evidence) {
 }
 
 // takeBack removes the settings that the script had.
-func (r *run) takeBack(ctx context.Context) error {
+func (r *run) resetSettings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepWithin)
 	defer cancel()
 	var errs []error
@@ -209,14 +209,14 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	} else {
 		e.Trouble, result.NotStreaming = "not all members stream", true
 	}
-	for _, m := range r.mutes {
+	for _, m := range r.serverFreezes {
 		e.Mute = append(e.Mute, *m)
 	}
 	timeline, err := r.lab.timeline(ctx)
 	if err == nil { // a cluster without a primary fails for that reason
 		result.Failovers = int(timeline - r.timeline)
 	}
-	if e.Others, err = r.lab.testimonies(ctx); err != nil {
+	if e.Others, err = r.lab.localWriterLogs(ctx); err != nil {
 		e.Broken = append(e.Broken, err.Error())
 	}
 	if r.lists != nil {
@@ -246,7 +246,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 		return 0 // it has none
 	}
 	for _, n := range r.lab.Cluster.Nodes() {
-		reigns := map[uint32]bool{}
+		timelines := map[uint32]bool{}
 		report, err := replay.CheckEach(n.JournalDir(), replay.AnyProgram, func(before, after fsm.State, d fsm.Decision) {
 			if after.Wall < r.began.UnixNano() {
 				return
@@ -256,7 +256,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}
 			if pg := after.Postgres; pg.Known && pg.State.Ready && !pg.State.InRecovery && pg.State.Timeline > 0 {
-				reigns[uint32(pg.State.Timeline)] = true
+				timelines[uint32(pg.State.Timeline)] = true
 			}
 		})
 		switch {
@@ -266,7 +266,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 			e.Broken = append(e.Broken, fmt.Sprintf("replay the journal of %s: it holds no decision to compare", n.Name()))
 		}
 		decisions += report.Compared
-		for timeline := range reigns {
+		for timeline := range timelines {
 			e.Reigns = append(e.Reigns, judge.Reign{Node: n.Name(), Timeline: timeline})
 		}
 		if at, was := r.downAt[n.Name()]; was {
@@ -279,7 +279,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 }
 
 // beforeTheEnd is how much sooner than the harness an agent may see the end of a server.
-const beforeTheEnd = time.Second
+const noticeTolerance = time.Second
 
 // firstDown is how long after a server's end its agent journaled that.
 func firstDown(dir string, end time.Time) (time.Duration, bool) {
@@ -287,7 +287,7 @@ func firstDown(dir string, end time.Time) (time.Duration, bool) {
 		if err != nil || entry.Kind != "PostgresDown" {
 			continue
 		}
-		if at := time.Unix(0, entry.Wall); at.After(end.Add(-beforeTheEnd)) {
+		if at := time.Unix(0, entry.Wall); at.After(end.Add(-noticeTolerance)) {
 			return max(0, at.Sub(end)), true
 		}
 	}

@@ -24,7 +24,7 @@ const (
 	// stepWithin bounds a step that names no deadline.
 	stepWithin = 45 * time.Second
 	// lookWithin bounds one look at a condition.
-	lookWithin = 3 * time.Second
+	probeTimeout = 3 * time.Second
 	// readWithin is how long the rows that are left may take to be read.
 	readWithin = 20 * time.Second
 )
@@ -33,7 +33,7 @@ const (
 type run struct {
 	lab    *lab
 	script *Script
-	story  string // unique among the runs of a lab
+	runID  string // unique among the runs of a lab
 	names  map[string]*sandbox.Node
 
 	began    time.Time
@@ -51,8 +51,8 @@ type run struct {
 	primaryEnded      bool // by a step, behind its agent's back
 	frozen            map[string]func()
 	freezes           []history.Freeze
-	mutes             []*history.Freeze // of PostgreSQL alone; their ends are known when work is done
-	slept             int               // whole primaries that were frozen
+	serverFreezes     []*history.Freeze // of PostgreSQL alone; their ends are known when work is done
+	frozenPrimaries   int               // whole primaries that were frozen
 	stale             []*workload.Stale // clients that stayed with them
 	downAt            map[string]time.Time
 	broken            []string
@@ -182,7 +182,7 @@ func (r *run) remember(ctx context.Context) (err error) {
 		r.logAt[n.Name()] = logSize(n)
 	}
 	r.began, r.from = time.Now(), r.now()
-	r.story = fmt.Sprint(r.script.Name, " ", r.from)
+	r.runID = fmt.Sprint(r.script.Name, " ", r.from)
 	r.unknown, r.acked = len(r.lab.load.Writer.Log().Unknown), r.lab.load.Writer.Acked()
 	return nil
 }
@@ -190,7 +190,7 @@ func (r *run) remember(ctx context.Context) (err error) {
 // await polls a condition until it holds.
 func (r *run) await(ctx context.Context, holds func(context.Context) error) error {
 	for {
-		look, cancel := context.WithTimeout(ctx, lookWithin)
+		look, cancel := context.WithTimeout(ctx, probeTimeout)
 		err := holds(look)
 		cancel()
 		if err == nil {
@@ -205,7 +205,7 @@ func (r *run) await(ctx context.Context, holds func(context.Context) error) erro
 // look asks once whether a condition holds. Who finds no primary because a member didn't say what it is asks again, for
 // as long as one look may take: a busy machine may stand still for as long as a member is asked.
 func (r *run) look(ctx context.Context, holds func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for {
 		err := holds(ctx)
@@ -217,8 +217,8 @@ func (r *run) look(ctx context.Context, holds func(context.Context) error) error
 
 // play goes through the steps until one doesn't come as it must. What it did is noted in r.
 func (r *run) play(ctx context.Context) {
-	story, end := context.WithCancel(ctx)
-	r.over = story
+	playing, end := context.WithCancel(ctx)
+	r.over = playing
 	defer func() {
 		end()
 		r.work.Wait()
@@ -240,7 +240,7 @@ func (r *run) play(ctx context.Context) {
 		}
 	}
 	if r.whole(ctx); len(r.broken) == 0 {
-		r.wellAgain(ctx)
+		r.checkNoFalseProblems(ctx)
 	}
 }
 
@@ -317,7 +317,7 @@ func (r *run) watchStreaming() {
 	r.streamed.Store(int64(r.from))
 	r.work.Go(func() {
 		for {
-			look, cancel := context.WithTimeout(context.WithoutCancel(r.over), lookWithin)
+			look, cancel := context.WithTimeout(context.WithoutCancel(r.over), probeTimeout)
 			err := r.lab.allStream(look)
 			cancel()
 			if err != nil {

@@ -74,7 +74,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 	if err := session.open(ctx, key); err != nil {
 		return result, err
 	}
-	o.lacking(session.lab)
+	o.printSkippedFaults(session.lab)
 	unwatched := 0
 	for n := max(o.Gust, 1); ; n++ {
 		if done := n - max(o.Gust, 1); o.Gusts > 0 && done >= o.Gusts || o.For > 0 && time.Since(result.Began) >= o.For {
@@ -83,7 +83,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		if err := session.open(ctx, key); err != nil {
 			return result, err
 		}
-		text := o.gust(n, session.lab.lacks)
+		text := o.randomScript(n, session.lab.lacks)
 		script, err := Parse(fmt.Sprintf("gust-%d", n), text)
 		if err != nil {
 			return result, fmt.Errorf("a gust is no script: %w", err)
@@ -126,7 +126,7 @@ func (o StormOptions) mode() string {
 }
 
 // lacking says which faults this storm is without.
-func (o StormOptions) lacking(l *lab) {
+func (o StormOptions) printSkippedFaults(l *lab) {
 	if err := l.lacks(Cables); err != nil {
 		chaos.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
 	}
@@ -165,9 +165,10 @@ func (r StormResult) Text(w io.Writer) {
 	if r.Sync {
 		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
 	}
-	chaos.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n", len(r.Results),
+	chaos.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n",
+		len(r.Results),
 		short(r.Took), r.Store,
-		r.Members, r.TTL, mode, r.Seed, len(kept), having(r.Results, NotRun), having(r.Results, Broken))
+		r.Members, r.TTL, mode, r.Seed, len(kept), countOutcome(r.Results, NotRun), countOutcome(r.Results, Broken))
 	chaos.Printf(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
 		"%d primaries were thawed under a client that had stayed, and went on beside another one for %s at most\n",
 		short(outages[len(outages)/2]), short(outages[len(outages)-1]), short(streaming), lost, thaws, short(window))
@@ -176,7 +177,7 @@ func (r StormResult) Text(w io.Writer) {
 	}
 }
 
-func having(results []Result, o Outcome) (n int) {
+func countOutcome(results []Result, o Outcome) (n int) {
 	for _, r := range results {
 		if r.Outcome == o {
 			n++

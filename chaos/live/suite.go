@@ -144,13 +144,13 @@ func (o Options) chosen(scripts []*Script) []pair {
 		}
 	}
 	if o.Rotate && o.Row == "" && len(o.Stores) == 0 {
-		touchAll(out)
+		coverAllStores(out)
 	}
 	return out
 }
 
 // touchAll gives a store whose turn fell on a row that isn't for it one of the embedded store's rows, which has most.
-func touchAll(pairs []pair) {
+func coverAllStores(pairs []pair) {
 	for _, k := range sandbox.StoreKinds() {
 		i := slices.IndexFunc(pairs, func(p pair) bool { return p.key.store == sandbox.RaftStore && slices.Contains(p.script.Stores, k) })
 		if i >= 0 && !slices.ContainsFunc(pairs, func(p pair) bool { return p.key.store == k }) {

@@ -72,7 +72,7 @@ func TestTheFixedSetHasTheTwelveRowsOnEveryStore(t *testing.T) {
 
 // unnoticeable are the rows in which nothing is wrong for long enough to be reported: planned changes, faults that Regent
 // repairs within a moment, and a slow link that costs nothing.
-var unnoticeable = []string{
+var withoutHealthReport = []string{
 	"01-replica-postgres-stopped", "05-replica-promoted", "06a-primary-crashed", "06a-stop-held-up", "06c-timeout-0", "12-reinit",
 	"12-restart",
 	"12-switchover", "26-killed-in-switchover", "30-store-slow", "37-logical-slot",
@@ -81,7 +81,7 @@ var unnoticeable = []string{
 func TestEveryRowChecksWhatTheOperatorIsTold(t *testing.T) {
 	for _, s := range scripts(t) {
 		checks := slices.ContainsFunc(s.Steps, func(step Step) bool { return strings.HasPrefix(step.verb.Form, "health reports") })
-		if checks == slices.Contains(unnoticeable, s.Name) {
+		if checks == slices.Contains(withoutHealthReport, s.Name) {
 			t.Errorf("%s has a line `health reports`: %t", s.Name, checks)
 		}
 	}

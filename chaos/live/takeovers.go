@@ -25,7 +25,7 @@ func (l *lab) takeovers(after fsm.State, d fsm.Decision) (out []judge.Takeover) 
 var loggedTakeover = regexp.MustCompile(`(?m)^(\S+ \S+) .* trigger=leader_dead reason="(?:no member has heard of )?(\w+)`)
 
 // unjournaled are the takeovers that a member has begun since then by its log, if its journal has lost records to a full disk.
-func (l *lab) unjournaled(n *sandbox.Node, since time.Time) (out []judge.Takeover) {
+func (l *lab) loggedTakeovers(n *sandbox.Node, since time.Time) (out []judge.Takeover) {
 	log, err := os.ReadFile(n.LogFile())
 	if err != nil || !strings.Contains(string(log), "journal degraded") {
 		return nil

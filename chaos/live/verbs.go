@@ -64,10 +64,10 @@ func Arguments() []Argument {
 		parts = append(parts, string(p))
 	}
 	return []Argument{
-		{"NODE", "`primary`, `replica` or `other`: what that member was when the story began, in synchronous mode with `replica` as the " +
-			"synchronous standby; `fourth` and `fifth` with five members; `leader`: whichever is primary at that moment",
+		{"NODE", "`primary`, `replica` or `other`: the member's role when the script began. In synchronous mode, `replica` is the " +
+			"synchronous standby. Five members add `fourth` and `fifth`. `leader` is the current primary",
 			oneOf(append(memberNames(maxMembers), "leader")...)},
-		{"PART", "`" + strings.Join(parts, "`, `") + "`; a node is all that runs on it", oneOf(parts...)},
+		{"PART", "`" + strings.Join(parts, "`, `") + "`; `node` means all processes of the member", oneOf(parts...)},
 		{"ROLE", "`primary`, `replica` or `down`, as PostgreSQL itself answers", oneOf("primary", "replica", "down")},
 		{"STORE", "`store`, `peers` (the other members' PostgreSQL, REST and raft), or `everything`", oneOf("store", "peers", "everything")},
 		{"DISK", "`data` (the data directory), `pg_wal`, `journal` (the agent's) or `raft` (the embedded store's directory)",
@@ -75,7 +75,7 @@ func Arguments() []Argument {
 		{"SHARE", "`minority` or `majority`", oneOf("minority", "majority")},
 		{"SPAN", "a length of time: `300ms`, `2s`, `ttl`, `2ttl+5s`", func(w string) error { _, err := parseSpan(w); return err }},
 		{"COUNT", "a whole number", isCount},
-		{"NAME=VALUE", "a dynamic setting; `NAME=null` takes it back", func(w string) error {
+		{"NAME=VALUE", "a setting of the dynamic configuration; `NAME=null` removes it", func(w string) error {
 			if name, value, ok := strings.Cut(w, "="); !ok || name == "" || value == "" {
 				return fmt.Errorf("%q isn't NAME=VALUE", w)
 			}
@@ -88,7 +88,7 @@ func Arguments() []Argument {
 			return nil
 		}},
 		{"CODE", "the code of a problem, as in [the manual](../health.md)", func(string) error { return nil }},
-		{"TEXT", "words between double quotes, unless it is one word", func(string) error { return nil }},
+		{"TEXT", "text in double quotes; a single word needs none", func(string) error { return nil }},
 	}
 }
 

@@ -28,33 +28,37 @@ type condition func(ctx context.Context, r *run, a []string) error
 func conditionVerbs() []Verb {
 	both := []Kind{WaitFor, Expect}
 	return []Verb{
-		{Kinds: both, Form: "NODE is ROLE", holds: isRole(true), Doc: "What the watcher sees, which looks every few milliseconds."},
+		{Kinds: both, Form: "NODE is ROLE", holds: isRole(true),
+			Doc: "The watcher, which polls every few milliseconds, sees the member in that role."},
 		{Kinds: both, Form: "NODE is not ROLE", holds: isRole(false), Doc: "The opposite."},
-		{Kinds: both, Form: "a member beside NODE is primary", holds: besides, Doc: "The watcher saw another one as primary last."},
+		{Kinds: both, Form: "a member beside NODE is primary", holds: anotherIsPrimary,
+			Doc: "In the watcher's latest poll, another member was primary."},
 		{Kinds: both, Form: "NODE was shut down cleanly", holds: shutDown,
-			Doc: "Its PostgreSQL is down, and its control file says that it was shut down, not cut off."},
+			Doc: "Its PostgreSQL is down, and the control file records a clean shutdown."},
 		{Kinds: both, Form: "NODE streams", holds: streams(true),
-			Doc: "It receives WAL from the primary and lacks less than 256 kB, as the primary says."},
+			Doc: "The primary reports that the member streams and lags by less than 256 kB."},
 		{Kinds: both, Form: "NODE doesn't stream", holds: streams(false),
-			Doc: "There is a primary, and it doesn't stream from it, or doesn't keep up."},
+			Doc: "There is a primary, and the member does not stream from it or lags by 256 kB or more."},
 		{Kinds: both, Form: "all members stream", holds: allStream, Doc: "One member is primary, and all the others stream from it and keep up."},
 		{Kinds: both, Form: "the cluster is whole", holds: func(ctx context.Context, r *run, _ []string) error { return r.lab.wholeNow(ctx) },
-			Doc: "All members stream, all agents say that PostgreSQL runs, writes are acknowledged, and in synchronous mode there is a standby."},
+			Doc: "All members stream and are listed in the store, all agents report `running` and no pause, and writes are acknowledged."},
 		{Kinds: both, Form: "writes are acknowledged", holds: acknowledged(true),
-			Doc: "An insert that was sent after the line began was acknowledged."},
-		{Kinds: []Kind{Expect}, Form: "no write is acknowledged", holds: acknowledged(false), Doc: "None that was sent after the line began."},
-		{Kinds: both, Form: "NODE serves reads", holds: servesReads, Doc: "It answers a query, over a connection of its own."},
+			Doc: "An insert sent after this step began was acknowledged."},
+		{Kinds: []Kind{Expect}, Form: "no write is acknowledged", holds: acknowledged(false),
+			Doc: "No insert sent after this step began was acknowledged."},
+		{Kinds: both, Form: "NODE serves reads", holds: servesReads, Doc: "The member answers a query on a new connection."},
 		{Kinds: both, Form: "PART of NODE runs", holds: runs(true), Doc: "There is such a process."},
-		{Kinds: both, Form: "PART of NODE is gone", holds: runs(false), Doc: "There is none."},
+		{Kinds: both, Form: "PART of NODE is gone", holds: runs(false), Doc: "There is no such process."},
 		{Kinds: both, Form: "server of NODE is the one it was", holds: sameServer(true),
-			Doc: "Its postmaster is the process that it was when the story began."},
-		{Kinds: both, Form: "server of NODE is another one", holds: sameServer(false), Doc: "It has a postmaster, and that is another process."},
+			Doc: "Its postmaster has the same PID as when the script began."},
+		{Kinds: both, Form: "server of NODE is another one", holds: sameServer(false),
+			Doc: "Its postmaster runs, with another PID than when the script began."},
 		{Kinds: both, Form: "timeline is the one it was", holds: sameTimeline(true),
-			Doc: "The primary writes the timeline that was written when the story began."},
-		{Kinds: both, Form: "timeline has grown", holds: sameTimeline(false), Doc: "The primary writes a later one."},
-		{Kinds: both, Form: "rows written at NODE are there", holds: storyRows(true),
-			Doc: "All that `write` put there can be read at the primary."},
-		{Kinds: both, Form: "rows written at NODE are gone", holds: storyRows(false), Doc: "None of them can be read at the primary."},
+			Doc: "The primary is on the same timeline as when the script began."},
+		{Kinds: both, Form: "timeline has grown", holds: sameTimeline(false), Doc: "The primary is on a later timeline."},
+		{Kinds: both, Form: "rows written at NODE are there", holds: scriptRows(true),
+			Doc: "The primary has rows that the script wrote at that member."},
+		{Kinds: both, Form: "rows written at NODE are gone", holds: scriptRows(false), Doc: "The primary has none of those rows."},
 	}
 }
 
@@ -63,16 +67,17 @@ func reportVerbs() []Verb {
 	both := []Kind{WaitFor, Expect}
 	return []Verb{
 		{Kinds: both, Form: "the store names NODE", holds: named(true), Doc: "Another member's agent reads its member key (`GET /cluster`)."},
-		{Kinds: both, Form: "the store doesn't name NODE", holds: named(false), Doc: "Another agent finds no member key of it."},
+		{Kinds: both, Form: "the store doesn't name NODE", holds: named(false), Doc: "Another member's agent finds no member key for it."},
 		{Kinds: both, Form: "NODE answers COUNT at PATH", Doc: "The agent's REST API answers GET with that status code.", holds: restAnswers},
 		{Kinds: both, Form: "NODE says TEXT at PATH", Doc: "The answer to GET contains the text.", holds: restSays},
 		{Kinds: both, Form: "regent of NODE says TEXT", Ours: true,
-			Doc: "What is Regent's own in the answer to `GET /patroni` contains the text.", holds: ownSays},
-		{Kinds: both, Form: "synchronous standby is NODE", Doc: "That member's agent says so.", holds: syncStandby},
-		{Kinds: both, Form: "there is a synchronous standby", Doc: "An agent says that its member is one.",
+			Doc: "The `regent` object in the answer to `GET /patroni` contains the text.", holds: regentStatusSays},
+		{Kinds: both, Form: "synchronous standby is NODE", Doc: "The member's agent reports it as a synchronous standby.", holds: syncStandby},
+		{Kinds: both, Form: "there is a synchronous standby", Doc: "At least one agent reports its member as a synchronous or quorum standby.",
 			holds: anySyncStandby},
-		{Kinds: both, Form: "there is no synchronous standby", Doc: "No agent that answers says that its member is one.", holds: noSyncStandby},
-		{Kinds: both, Form: "journal of NODE says TEXT", Ours: true, Doc: "A record since the story began contains the text.",
+		{Kinds: both, Form: "there is no synchronous standby",
+			Doc: "At least one agent answers, and none reports its member as a synchronous or quorum standby.", holds: noSyncStandby},
+		{Kinds: both, Form: "journal of NODE says TEXT", Ours: true, Doc: "A record written since the script began contains the text.",
 			holds: func(_ context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error {
 					for e, err := range journal.Read(n.JournalDir()) {
@@ -83,7 +88,7 @@ func reportVerbs() []Verb {
 					return fmt.Errorf("the journal of %s doesn't say %q", n.Name(), a[1])
 				})
 			}},
-		{Kinds: both, Form: "log of NODE says TEXT", Ours: true, Doc: "A line since the story began contains the text.",
+		{Kinds: both, Form: "log of NODE says TEXT", Ours: true, Doc: "A line logged since the script began contains the text.",
 			holds: func(_ context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error {
 					text, err := os.ReadFile(n.LogFile())
@@ -111,7 +116,7 @@ func isRole(want bool) condition {
 	}
 }
 
-func besides(_ context.Context, r *run, a []string) error {
+func anotherIsPrimary(_ context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
 		roles := r.lab.load.Watcher.Roles()
 		for member, role := range roles {
@@ -218,14 +223,14 @@ const (
 	diskFull       = "53100"
 )
 
-func storyRows(want bool) condition {
+func scriptRows(want bool) condition {
 	return func(ctx context.Context, r *run, a []string) error {
 		leader, err := r.lab.Cluster.Primary(ctx)
 		if err != nil {
 			return err
 		}
 		var n int
-		err = query(ctx, leader, `SELECT count(*) FROM regent_story WHERE story = $1 AND node = $2`, &n, r.story, a[0])
+		err = query(ctx, leader, `SELECT count(*) FROM regent_story WHERE story = $1 AND node = $2`, &n, r.runID, a[0])
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == undefinedTable {
 			n, err = 0, nil
 		}
@@ -294,7 +299,7 @@ func restSays(ctx context.Context, r *run, a []string) error {
 }
 
 // ownSays looks at the key that Patroni doesn't have.
-func ownSays(ctx context.Context, r *run, a []string) error {
+func regentStatusSays(ctx context.Context, r *run, a []string) error {
 	_, body, err := r.get(ctx, a[0], "/patroni")
 	if err != nil {
 		return err

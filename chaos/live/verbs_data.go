@@ -14,9 +14,11 @@ import (
 func dataVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
-		{Kinds: on, Form: "take a snapshot of NODE", do: takeSnapshot, Doc: "Copies its data directory, while its PostgreSQL stands still."},
-		{Kinds: on, Form: "put the snapshot of NODE back", do: putSnapshotBack, Doc: "It replaces the data directory. The node must be down."},
-		{Kinds: on, Form: "remove the data of NODE", Doc: "As on a new disk. The node must be down.",
+		{Kinds: on, Form: "take a snapshot of NODE", do: takeSnapshot,
+			Doc: "Freezes the member's PostgreSQL, copies the data directory, and thaws PostgreSQL."},
+		{Kinds: on, Form: "put the snapshot of NODE back", do: putSnapshotBack,
+			Doc: "Replaces the data directory with the copy. The node must be down."},
+		{Kinds: on, Form: "remove the data of NODE", Doc: "Deletes the data directory, as if the disk were new. The node must be down.",
 			do: func(_ context.Context, r *run, a []string) error { return r.at(a[0], removeData) }},
 	}
 }

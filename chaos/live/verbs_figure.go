@@ -14,13 +14,13 @@ import (
 func figureVerbs() []Verb {
 	docs := map[judge.Figure]string{
 		judge.Outage: "The longest time from one acknowledged insert to the next.",
-		judge.Lost:   "Acknowledged rows that are gone at the end. Without `allow lost rows` none may be.",
-		judge.Failed: "Inserts that were sent and not acknowledged; their connection broke, or they were refused.",
-		judge.Two: "For how long two members were out of recovery at once, seen by a watcher at 100 Hz or more. " +
-			"Without `allow two primaries` never.",
-		judge.Streaming: "From the first `do` until all members stream for good.",
-		judge.AsPrimary: "From that member's first sighting as a primary in the story to its last.",
-		judge.Noticed:   "From the end of that member's server until its agent had journaled it; after `stop postgres` or `crash postgres`.",
+		judge.Lost:   "Acknowledged rows that are missing at the end. Without `allow lost rows`, any loss fails the script.",
+		judge.Failed: "Inserts that were not acknowledged, because the connection broke or the server refused them.",
+		judge.Two: "How long two members were out of recovery at once, polled at 100 Hz or more. Without `allow two primaries`, any such " +
+			"time fails the script.",
+		judge.Streaming: "The time from the first `do` until all members stream and keep streaming.",
+		judge.AsPrimary: "The time from the first to the last poll that saw the member as primary.",
+		judge.Noticed:   "The time from `stop postgres` or `crash postgres` ending the server until its agent journals that.",
 	}
 	var out []Verb
 	for _, f := range judge.Figures() {
@@ -39,9 +39,9 @@ func figureVerbs() []Verb {
 	}
 	return append(out,
 		Verb{Kinds: []Kind{Allow}, Form: "lost rows", allow: func(r *run) { r.mayLose = true },
-			Doc: "Asynchronous replication promises nothing for this story. In synchronous mode it is no excuse."},
+			Doc: "Asynchronous replication may lose acknowledged rows in this scenario. Has no effect in synchronous mode."},
 		Verb{Kinds: []Kind{Allow}, Form: "two primaries", allow: func(r *run) { r.mayBeTwo = true },
-			Doc: "They belong to the story. For how long is measured, and may be bounded."},
+			Doc: "Two primaries are expected in this scenario. The duration is still measured, and `expect` can limit it."},
 	)
 }
 

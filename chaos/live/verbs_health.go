@@ -17,9 +17,9 @@ import (
 
 const (
 	// surfacesWithin bounds one look at all surfaces. It is longer than other looks, since each waits for members that don't answer.
-	surfacesWithin = 15 * time.Second
+	outputsTimeout = 15 * time.Second
 	// wellWithin is how long a whole cluster may go on reporting a problem.
-	wellWithin = 40 * time.Second
+	problemsClearWithin = 40 * time.Second
 )
 
 // healthVerbs check what an operator is told.
@@ -27,8 +27,8 @@ func healthVerbs() []Verb {
 	both := []Kind{WaitFor, Expect}
 	return []Verb{
 		{Kinds: both, Form: "health reports CODE", Ours: true,
-			Doc: "At one agent, the assessment, the metrics, the page, `list` and `why` all name the problem. " +
-				"No agent's assessment says that all is well.",
+			Doc: "On one agent, the assessment, the metrics, the web page, `list` and `why` all name the problem. Every agent's assessment is " +
+				"at least a warning.",
 			holds: func(_ context.Context, r *run, a []string) error { return r.reports(health.Code(a[0]), "") }},
 		{Kinds: both, Form: "health reports CODE on NODE", Ours: true, Doc: "The same, for a problem of that member.",
 			holds: func(_ context.Context, r *run, a []string) error {
@@ -63,7 +63,7 @@ func (r *run) assessments(ctx context.Context) (map[*sandbox.Node]health.Assessm
 }
 
 func (r *run) reports(code health.Code, member string) error {
-	ctx, cancel := context.WithTimeout(r.over, surfacesWithin)
+	ctx, cancel := context.WithTimeout(r.over, outputsTimeout)
 	defer cancel()
 	all, err := r.assessments(ctx)
 	if err != nil {
@@ -80,7 +80,7 @@ func (r *run) reports(code health.Code, member string) error {
 		if i := slices.IndexFunc(problems, func(p health.Problem) bool {
 			return p.Code == code && (member == "" || string(p.Member) == member)
 		}); i >= 0 {
-			return r.surfacesName(ctx, name, problems[i])
+			return r.outputsName(ctx, name, problems[i])
 		}
 	}
 	return fmt.Errorf("nobody reports it: %s", strings.Join(said, " "))
@@ -91,7 +91,7 @@ func told(n *sandbox.Node, a health.Assessment) string {
 }
 
 // surfacesName checks what one member shows to people and to Prometheus. Two members' pages may word a problem differently.
-func (r *run) surfacesName(ctx context.Context, name string, p health.Problem) error {
+func (r *run) outputsName(ctx context.Context, name string, p health.Problem) error {
 	served := func(path string) func() string {
 		return func() string {
 			_, body, err := r.get(ctx, name, path)
@@ -116,7 +116,7 @@ func (r *run) surfacesName(ctx context.Context, name string, p health.Problem) e
 	if footer, has := footers[p.Code]; has {
 		inList = footer
 	}
-	surfaces := []struct {
+	outputs := []struct {
 		name, want string
 		read       func() string
 	}{
@@ -125,9 +125,9 @@ func (r *run) surfacesName(ctx context.Context, name string, p health.Problem) e
 		{"list", inList, printed("list", scope)},
 		{"why", code, printed("why")},
 	}
-	errs := make([]error, len(surfaces))
+	errs := make([]error, len(outputs))
 	var reading sync.WaitGroup
-	for i, s := range surfaces {
+	for i, s := range outputs {
 		reading.Go(func() {
 			if text := s.read(); !strings.Contains(text, s.want) || strings.Contains(text, "all is well") ||
 				strings.Contains(text, "Do:   Nothing.") {
@@ -143,7 +143,7 @@ func (r *run) surfacesName(ctx context.Context, name string, p health.Problem) e
 var footers = map[health.Code]string{health.FencingOff: "Fencing off"}
 
 // wellAgain checks that a whole cluster reports no problem that it doesn't have.
-func (r *run) wellAgain(ctx context.Context) {
+func (r *run) checkNoFalseProblems(ctx context.Context) {
 	if r.lab.key.program == sandbox.Patroni {
 		return
 	}
@@ -154,7 +154,7 @@ func (r *run) wellAgain(ctx context.Context) {
 	if r.lab.Profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
 		genuine = append(genuine, health.ArchiveGap, health.SlotLostChanges)
 	}
-	limit := wellWithin + r.lab.slack()
+	limit := problemsClearWithin + r.lab.slack()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var last error

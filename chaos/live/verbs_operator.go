@@ -17,21 +17,21 @@ import (
 func operatorVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
-		{Kinds: on, Form: "switchover from NODE to NODE", Doc: "`regent switchover`; done when the command has ended well.",
+		{Kinds: on, Form: "switchover from NODE to NODE", Doc: "Runs `regent switchover`, which must succeed.",
 			do: func(ctx context.Context, r *run, a []string) error { return r.switchover(ctx, a[0], a[1]) }},
 		{Kinds: on, Form: "ask for a switchover from NODE to NODE",
-			Doc: "The same, whatever the command's end: it may be part of the story that it fails.",
+			Doc: "The same, but the command may fail.",
 			do: func(ctx context.Context, r *run, a []string) error {
 				return unlessRefused(r.switchover(ctx, a[0], a[1]))
 			}},
-		{Kinds: on, Form: "failover to NODE", Doc: "`regent failover`, for which the primary needn't live.",
+		{Kinds: on, Form: "failover to NODE", Doc: "Runs `regent failover`. The primary may be down.",
 			do: func(ctx context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error {
 					return r.regent(ctx, "failover", "--candidate", n.Name(), "--force", scope)
 				})
 			}},
 		{Kinds: []Kind{Expect}, Form: "switchover from NODE to NODE is refused",
-			Doc: "`regent switchover` ends with an error, and with a sentence.",
+			Doc: "`regent switchover` fails and prints a reason.",
 			holds: func(ctx context.Context, r *run, a []string) error {
 				err := r.switchover(ctx, a[0], a[1])
 				if refused, ok := errors.AsType[*refusal](err); ok && strings.TrimSpace(refused.said) != "" && !failedWith(err, "result unknown") {
@@ -39,35 +39,35 @@ func operatorVerbs() []Verb {
 				}
 				return fmt.Errorf("it wasn't refused: %w", errors.Join(errors.New("the command's end"), err))
 			}},
-		{Kinds: []Kind{WaitFor, Expect}, Form: "list says TEXT", Ours: true, Doc: "What `regent list` prints contains the text.",
+		{Kinds: []Kind{WaitFor, Expect}, Form: "list says TEXT", Ours: true, Doc: "The output of `regent list` contains the text.",
 			holds: func(ctx context.Context, r *run, a []string) error { return r.says(ctx, a[0], "list", scope) }},
 		{Kinds: []Kind{WaitFor, Expect}, Form: "why of NODE says TEXT", Ours: true,
-			Doc: "What `regent why` says of that member contains the text.",
+			Doc: "The output of `regent why` for that member contains the text.",
 			holds: func(ctx context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error { return r.says(ctx, a[1], "why", "-m", n.Name()) })
 			}},
-		{Kinds: on, Form: "restart postgres of NODE", Doc: "`regent restart` of that member.",
+		{Kinds: on, Form: "restart postgres of NODE", Doc: "Runs `regent restart` for that member.",
 			do: func(ctx context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error { return r.regent(ctx, "restart", "--force", scope, n.Name()) })
 			}},
-		{Kinds: on, Form: "reinit NODE", Doc: "`regent reinit` of that member, without waiting for the copy.",
+		{Kinds: on, Form: "reinit NODE", Doc: "Runs `regent reinit` for that member, without waiting for the copy.",
 			do: func(ctx context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error { return r.reinit(ctx, n) })
 			}},
-		{Kinds: on, Form: "pause the cluster", Doc: "`regent pause --wait`: maintenance mode, and all members know.",
+		{Kinds: on, Form: "pause the cluster", Doc: "Runs `regent pause --wait`. Ends when all running members are in maintenance mode.",
 			do: func(ctx context.Context, r *run, _ []string) error { return r.pause(ctx) }},
-		{Kinds: on, Form: "resume the cluster", Doc: "`regent resume`; with `--wait` only where all members live, so it doesn't wait.",
+		{Kinds: on, Form: "resume the cluster", Doc: "Runs `regent resume` without `--wait`, which would need all members to be up.",
 			do: func(ctx context.Context, r *run, _ []string) error { return r.regent(ctx, "resume", scope) }},
-		{Kinds: on, Form: "set NAME=VALUE", Doc: "`regent edit-config`: one dynamic setting.",
+		{Kinds: on, Form: "set NAME=VALUE", Doc: "Changes one setting with `regent edit-config`.",
 			do: func(ctx context.Context, r *run, a []string) error { return r.set(ctx, a[0]) }},
-		{Kinds: on, Form: "ask to set NAME=VALUE", Doc: "The same, whatever the command's end.",
+		{Kinds: on, Form: "ask to set NAME=VALUE", Doc: "The same, but the command may fail.",
 			do: func(ctx context.Context, r *run, a []string) error { return unlessRefused(r.set(ctx, a[0])) }},
 		{Kinds: on, Form: "set the parameter NAME=VALUE at NODE", do: setParameter,
-			Doc: "`PATCH /config` at that member, for a parameter of PostgreSQL; done when all servers show the value."},
+			Doc: "Sets a PostgreSQL parameter with `PATCH /config` at that member. Ends when all servers show the value."},
 		{Kinds: on, Form: "make the leader of raft primary", Ours: true, do: primaryLeadsRaft,
-			Doc: "Switches over to the member that leads the embedded store, which is called `primary` from then on. " +
-				"The store moves its leader away within seconds, so the fault must follow at once."},
-		{Kinds: on, Form: "tag NODE with TEXT", Doc: "Sets that tag to true in the member's file, and has its agent reload. One tag at a time.",
+			Doc: "Switches over to the Raft leader of the embedded store, which is called `primary` from then on. The store moves its leader " +
+				"away within seconds, so the fault must follow at once."},
+		{Kinds: on, Form: "tag NODE with TEXT", Doc: "Sets the tag to true in the member's file and reloads its agent. One tag at a time.",
 			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[0], untagged, tagged(a[1])) }},
 		{Kinds: on, Form: "take the tag TEXT from NODE", Doc: "The opposite.",
 			do: func(_ context.Context, r *run, a []string) error { return r.reload(a[1], tagged(a[0]), untagged) }},
@@ -156,11 +156,11 @@ func (r *run) reinit(ctx context.Context, n *sandbox.Node) error {
 }
 
 func (r *run) switchover(ctx context.Context, from, to string) error {
-	old, heir, err := r.two(from, to)
+	old, candidate, err := r.two(from, to)
 	if err != nil {
 		return err
 	}
-	return r.regent(ctx, "switchover", "--leader", old.Name(), "--candidate", heir.Name(), "--force", scope)
+	return r.regent(ctx, "switchover", "--leader", old.Name(), "--candidate", candidate.Name(), "--force", scope)
 }
 
 func (r *run) set(ctx context.Context, setting string) error {

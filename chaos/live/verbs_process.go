@@ -21,52 +21,52 @@ func processVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
 		{Kinds: on, Form: "kill PART of NODE", do: kill,
-			Doc: "SIGKILL. A killed agent isn't started again until `start agent`; a killed node is a power cut, and off until then."},
+			Doc: "Sends SIGKILL. Killing a node is like a power failure. A killed agent or node stays down until `start agent`."},
 		{Kinds: on, Form: "terminate PART of NODE", do: func(_ context.Context, r *run, a []string) error { return r.signal(a, unix.SIGTERM) },
-			Doc: "SIGTERM, without waiting for what comes of it."},
+			Doc: "Sends SIGTERM and does not wait."},
 		{Kinds: on, Form: "stop agent of NODE",
-			Doc: "SIGTERM to the agent, as an operator's stop; done when it has ended. It stays off until `start agent`.",
+			Doc: "Sends SIGTERM to the agent and waits for it to exit. It stays down until `start agent`.",
 			do: func(ctx context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error { return n.StopAgent(ctx) })
 			}},
 		{Kinds: on, Form: "start agent of NODE", do: startAgent,
-			Doc: "Starts the agent, and has it started again whenever it ends: the service is on."},
+			Doc: "Starts the agent, and restarts it whenever it exits, as a service manager would."},
 		{Kinds: on, Form: "stop postgres of NODE", do: stopPostgres,
-			Doc: "A fast stop of PostgreSQL behind the agent's back, as `pg_ctl stop` does it; done when the postmaster has ended."},
+			Doc: "A fast shutdown that bypasses the agent, like `pg_ctl stop`. Ends when the server has exited."},
 		{Kinds: on, Form: "crash postgres of NODE", do: crashPostgres,
-			Doc: "SIGKILL of the postmaster; done when the last process of that server has ended."},
+			Doc: "Sends SIGKILL to the postmaster. Ends when the server's last process has exited."},
 		{Kinds: on, Form: "freeze PART of NODE", do: freeze,
-			Doc: "SIGSTOP; done when it stands still. A client stays with a whole frozen primary, and writes on when that is thawed."},
+			Doc: "Sends SIGSTOP. If a primary's whole node is frozen, a client stays connected and writes again at the thaw."},
 		{Kinds: on, Form: "thaw PART of NODE", do: thaw,
-			Doc: "SIGCONT. A whole node runs on in the worst order: PostgreSQL first, the agent last."},
+			Doc: "Sends SIGCONT. A whole node resumes in the worst order: PostgreSQL first, the agent last."},
 		{Kinds: on, Form: "promote NODE behind the agent's back writing COUNT rows", do: promoteBehind,
-			Doc: "`pg_promote()`, and rows into the story's table as soon as they are taken; done when they are written, or the server has been " +
-				"stopped before that."},
+			Doc: "Calls `pg_promote()` and inserts rows as soon as the server accepts them. Ends when they are written, or when the server is " +
+				"stopped."},
 		{Kinds: on, Form: "write COUNT rows at NODE", do: writeAt,
-			Doc: "Inserts rows into a table of the story's own, over a connection to that member alone."},
+			Doc: "Inserts rows into the script's own table, over a direct connection to that member."},
 		{Kinds: on, Form: "write rows at NODE until its disk is full", do: writeUntilFull,
-			Doc: "Into the same table; done when PostgreSQL refuses them with the error that there is no space, and only with that."},
+			Doc: "Inserts into the same table until PostgreSQL reports a full disk. Any other error fails the step."},
 		{Kinds: on, Form: "write COUNT megabytes of WAL at NODE", do: writeWAL,
-			Doc: "As logical messages; done when they are written, or the server has failed at it, which belongs to the story."},
-		{Kinds: on, Form: "checkpoint NODE", Doc: "Done when the checkpoint is: WAL that nobody holds is removed then.",
+			Doc: "Writes logical messages. Ends when they are written or the server fails, which is not an error."},
+		{Kinds: on, Form: "checkpoint NODE", Doc: "Runs `CHECKPOINT`, which removes WAL that nothing retains.",
 			do: statement("CHECKPOINT")},
-		{Kinds: on, Form: "make a logical slot at NODE", Doc: "By hand, for a consumer that never comes.",
+		{Kinds: on, Form: "make a logical slot at NODE", Doc: "Creates a logical slot with SQL. No consumer ever reads it.",
 			do: statement("SELECT pg_create_logical_replication_slot('by_hand', 'pgoutput')")},
 		{Kinds: on, Form: "hide the archive", do: hideArchive,
-			Doc: "Until the story ends, the production profile's `restore_command` finds nothing. Without that profile there is no archive anyway."},
+			Doc: "Until the script ends, `restore_command` finds nothing. Only the production profile has an archive."},
 		{Kinds: on, Form: "make starts of NODE hang", Needs: Launcher, do: launch("hang"),
-			Doc: "From now on PostgreSQL never gets up on that node: the process that starts it waits for ever."},
+			Doc: "Every later start of PostgreSQL on that node hangs forever."},
 		{Kinds: on, Form: "make starts of NODE fail", Needs: Launcher, do: launch("fail"),
-			Doc: "From now on PostgreSQL ends at once on that node, with an error."},
+			Doc: "Every later start of PostgreSQL on that node fails at once."},
 		{Kinds: on, Form: "let NODE start again", Needs: Launcher, do: launch(""),
-			Doc: "Ends the two before. A start that hangs goes on hanging until somebody ends it."},
-		{Kinds: on, Form: "keep all cores busy", Doc: "A program for each, until the story ends.",
+			Doc: "Undoes the two steps above. A start that already hangs keeps hanging until it is killed."},
+		{Kinds: on, Form: "keep all cores busy", Doc: "Runs a busy process per core until the script ends.",
 			do: func(_ context.Context, r *run, _ []string) error {
 				end, err := sandbox.KeepBusy(r.over, r.lab.Cluster.Dir(), runtime.NumCPU())
 				r.undo = append(r.undo, func() error { end(); return nil })
 				return err
 			}},
-		{Kinds: on, Form: "wait SPAN", Doc: "Lets that time pass.", do: func(ctx context.Context, r *run, a []string) error {
+		{Kinds: on, Form: "wait SPAN", Doc: "Waits that long.", do: func(ctx context.Context, r *run, a []string) error {
 			span, _ := parseSpan(a[0]) // it was checked when it was read
 			return sandbox.Pause(ctx, span.Of(r.lab.Cluster.TTL()))
 		}},
@@ -153,7 +153,7 @@ func freeze(ctx context.Context, r *run, a []string) error {
 		}
 		pids := n.Find(part)
 		if part == sandbox.Server {
-			r.mute(n, pids)
+			r.recordServerFreeze(n, pids)
 		}
 		r.frozen[a[0]+" "+n.Name()] = func() {
 			for _, pid := range pids {
@@ -183,7 +183,7 @@ func promoteBehind(ctx context.Context, r *run, a []string) error {
 	if err != nil {
 		return err
 	}
-	if err := query(ctx, leader, createStory, nil); err != nil {
+	if err := query(ctx, leader, createScriptTable, nil); err != nil {
 		return err
 	}
 	conn, err := pgx.Connect(ctx, n.DSN())
@@ -195,7 +195,7 @@ func promoteBehind(ctx context.Context, r *run, a []string) error {
 		return fmt.Errorf("promote %s: %w", n.Name(), err)
 	}
 	for written := 0; written < count(a[1]) && !conn.IsClosed(); {
-		if _, err := conn.Exec(ctx, `INSERT INTO regent_story VALUES ($1, $2, $3)`, r.story, a[0], written); err == nil {
+		if _, err := conn.Exec(ctx, `INSERT INTO regent_story VALUES ($1, $2, $3)`, r.runID, a[0], written); err == nil {
 			written++
 		} else if stopped := sandbox.Pause(ctx, time.Millisecond); stopped != nil {
 			return fmt.Errorf("%s takes no write: %w", n.Name(), err)
@@ -204,7 +204,7 @@ func promoteBehind(ctx context.Context, r *run, a []string) error {
 	return nil
 }
 
-const createStory = `CREATE TABLE IF NOT EXISTS regent_story (story text, node text, n int)`
+const createScriptTable = `CREATE TABLE IF NOT EXISTS regent_story (story text, node text, n int)`
 
 // query asks one member one thing.
 func query(ctx context.Context, n *sandbox.Node, sql string, into any, args ...any) error {
@@ -226,10 +226,10 @@ func query(ctx context.Context, n *sandbox.Node, sql string, into any, args ...a
 
 func writeAt(ctx context.Context, r *run, a []string) error {
 	return r.at(a[1], func(n *sandbox.Node) error {
-		if err := query(ctx, n, createStory, nil); err != nil {
+		if err := query(ctx, n, createScriptTable, nil); err != nil {
 			return err
 		}
-		return query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, $3::int)`, nil, r.story, a[1], count(a[0]))
+		return query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, $3::int)`, nil, r.runID, a[1], count(a[0]))
 	})
 }
 
@@ -237,7 +237,7 @@ func writeAt(ctx context.Context, r *run, a []string) error {
 func writeUntilFull(ctx context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
 		for {
-			err := query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, 1000)`, nil, r.story, a[0])
+			err := query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, 1000)`, nil, r.runID, a[0])
 			if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == diskFull {
 				return nil
 			}

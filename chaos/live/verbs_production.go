@@ -13,7 +13,7 @@ import (
 func productionVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
-		{Kinds: on, Form: "kill all nodes", do: killAll, Doc: "A power failure: no member sees another one die."},
+		{Kinds: on, Form: "kill all nodes", do: killAll, Doc: "Simulates a power failure. No member sees another one die."},
 		{Kinds: on, Form: "start all agents", do: startAll, Doc: "Ends the power failure."},
 		{Kinds: on, Form: "block the replay of NODE", Needs: Profile, do: blockReplay,
 			Doc: "A query on that standby conflicts with recovery, until `unblock the replay` or `max_standby_streaming_delay`."},
@@ -27,7 +27,7 @@ func productionVerbs() []Verb {
 		{Kinds: on, Form: "take checkpoints during SPAN", Needs: Profile, do: takeCheckpoints,
 			Doc: "Changes every page and takes a checkpoint, again and again."},
 		{Kinds: on, Form: "hang the volume of NODE", Needs: Volumes, do: onVolume((*volume.Volume).Freeze),
-			Doc: "Every write to the data directory hangs, and the process cannot be killed."},
+			Doc: "Every write to the data directory hangs, and the writing process cannot be killed."},
 		{Kinds: on, Form: "release the volume of NODE", Needs: Volumes, do: onVolume((*volume.Volume).Thaw), Doc: "The writes complete."},
 	}
 }

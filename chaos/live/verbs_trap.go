@@ -17,10 +17,10 @@ func trapVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
 		{Kinds: on, Form: "set a trap when NODE logs TEXT kill PART of NODE", Ours: true, do: trapOnLog,
-			Doc: "From now on that agent's log is looked at every millisecond; the kill comes as soon as the words are in it."},
+			Doc: "Polls that agent's log every millisecond, and kills as soon as the text appears."},
 		{Kinds: on, Form: "set a trap when NODE runs PART kill PART of NODE", do: trapOnProcess,
 			Doc: "The same, as soon as such a process exists on that node."},
-		{Kinds: []Kind{WaitFor, Expect}, Form: "a trap has sprung", Doc: "One of the traps has struck, and hit.",
+		{Kinds: []Kind{WaitFor, Expect}, Form: "a trap has sprung", Doc: "One of the traps has fired, and its kill succeeded.",
 			holds: func(_ context.Context, r *run, _ []string) error { return r.trapState() }},
 	}
 }
@@ -55,7 +55,7 @@ func (r *run) trapState() error {
 }
 
 // setTrap looks for the moment until the story ends.
-func (r *run) setTrap(what string, now func() (bool, error), strike func() error) {
+func (r *run) setTrap(what string, now func() (bool, error), fire func() error) {
 	t := &trap{what: what, done: make(chan struct{})}
 	r.traps = append(r.traps, t)
 	r.work.Go(func() {
@@ -66,7 +66,7 @@ func (r *run) setTrap(what string, now func() (bool, error), strike func() error
 				t.err = err
 				return
 			case come:
-				t.err = strike()
+				t.err = fire()
 				return
 			}
 			if sandbox.Pause(r.over, trapEvery) != nil {
@@ -98,7 +98,7 @@ func trapOnLog(_ context.Context, r *run, a []string) error {
 		at += int64(n)
 		seen = append(seen, buf[:n]...)
 		return bytes.Contains(seen, []byte(a[1])), nil
-	}, strikeAt(hit, sandbox.Part(a[2])))
+	}, killer(hit, sandbox.Part(a[2])))
 	return nil
 }
 
@@ -108,11 +108,11 @@ func trapOnProcess(_ context.Context, r *run, a []string) error {
 		return err
 	}
 	r.setTrap(fmt.Sprintf("%s runs %s", a[0], a[1]),
-		func() (bool, error) { return len(watched.Find(sandbox.Part(a[1]))) > 0, nil }, strikeAt(hit, sandbox.Part(a[2])))
+		func() (bool, error) { return len(watched.Find(sandbox.Part(a[1]))) > 0, nil }, killer(hit, sandbox.Part(a[2])))
 	return nil
 }
 
-func strikeAt(n *sandbox.Node, part sandbox.Part) func() error {
+func killer(n *sandbox.Node, part sandbox.Part) func() error {
 	return func() error {
 		switch part {
 		case sandbox.Agent: // its supervisor starts it again, as after any crash

@@ -15,15 +15,15 @@ func Vocabulary(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	chaos.Printf(w, "%s", vocabularyHead)
+	chaos.Printf(w, "%s", strings.ReplaceAll(vocabularyHead, "´", "`"))
 	for _, part := range []struct {
 		kind  Kind
 		title string
 	}{
-		{Do, "do: what is done"},
-		{WaitFor, "wait for: what must come, within its deadline"},
-		{Expect, "expect: what must hold now, or for a time"},
-		{Allow, "allow: what belongs to the story"},
+		{Do, "do: actions"},
+		{WaitFor, "wait for: conditions that must become true before a deadline"},
+		{Expect, "expect: conditions that must hold now, or for some time"},
+		{Allow, "allow: exceptions to the default checks"},
 	} {
 		chaos.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
 		for _, v := range Verbs() {
@@ -37,7 +37,7 @@ func Vocabulary(w io.Writer) error {
 			chaos.Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
 		}
 	}
-	chaos.Printf(w, "\n## expect: figures, which the judge takes over the whole story\n\nTheir place in the script doesn't matter.\n"+
+	chaos.Printf(w, "\n## expect: limits on what is measured over the whole script\n\nTheir place in the script doesn't matter.\n"+
 		"\n| Form | Meaning |\n|---|---|\n")
 	for _, v := range Verbs() {
 		if v.bound != nil {
@@ -56,17 +56,15 @@ func Vocabulary(w io.Writer) error {
 	return nil
 }
 
-const vocabularyHead = `<!-- Generated from chaos/live by ` + "`make generate`" + `; do not edit. -->
+// vocabularyHead is the introduction of the page. A raw string cannot hold a backtick, so ´ stands for one.
+const vocabularyHead = `<!-- Generated from chaos/live by ´make generate´; do not edit. -->
 
 # Scenario scripts
 
-A row of the [failure table](../reference/failures.md) is a text file in ` + "`chaos/live/scenarios`" +
-	`: a header, then a line a step. It is
-replayed on three real members, with a writer that inserts a numbered row every 5 ms, two more writers on every
-member's host (one knows that member's PostgreSQL only, the other all members; they are cut off with the host), and a
-watcher that asks each member for its role more than a hundred times a second:
+Each row of the [failure table](../reference/failures.md) is a text file in ´chaos/live/scenarios´. The file has a header,
+followed by one step per line:
 
-` + "```" + `
+´´´
 row       3
 where     replica
 scenario  agent killed (SIGKILL)
@@ -79,23 +77,28 @@ do        start agent of replica
 wait for  the store names replica         within 15s
 expect    server of replica is the one it was
 expect    outage at most 1s
-` + "```" + `
+´´´
 
-` + "`regent-chaos row 3 --store etcd3 --keep`" + ` replays it and leaves the members' folders to look at; a broken row leaves them
-anyway. ` + "`regent-chaos row FILE.txt`" + ` replays a script of your own, or the ` + "`gust.txt`" +
-	` that a broken storm has left. One that
-is put into the directory belongs to the table as soon as ` + "`regent-chaos`" + ` is rebuilt.
+The script runs on a real cluster of three members, with these clients:
 
-* The header: ` + "`row`, `where`, `scenario`, `action`, `asserts`" + `, and where they apply the cells in Chinese ` +
-	"`故障位置`, `场景`, `动作`" + `;
-  ` + "`fencing off`" + `; ` + "`members 5`" + `; ` + "`settings NAME=VALUE…`" + `, which are in effect before the story begins; ` +
-	"`stores raft etcd3 consul`" + `, all when it isn't said.
-* A line: ` + "`[on STORE,STORE] do|wait for|expect|allow` words `[for SPAN] [within SPAN]`" + `. A ` + "`wait for`" + ` needs its ` +
-	"`within`" + `;
-  ` + "`for`" + ` says how long an expectation must hold. ` + "`#`" + ` begins a comment. What is wrong is named with its line.
-* After the last step the cluster must be whole again, by itself, within 40 s and two leases. Within 40 s more, no agent may
-  report a problem that the cluster doesn't have.
-* Without a word in the script: no acknowledged row may be lost, no two members may be out of recovery at once (except
-  for 50 ms after the thaw of a whole node), every journal must replay to the same decisions and break no invariant, and no
-  timeline may have two writers. A row with nobody watching closely enough is replayed, and fails in the end.
+* A writer inserts a numbered row every 5 ms.
+* Two more writers run on each member's host, so a network partition cuts them off together with the host. One connects
+  only to the local PostgreSQL. The other knows all members.
+* A watcher asks each member for its role more than a hundred times a second.
+
+´regent-chaos row 3 --store etcd3 --keep´ runs this script and keeps the members' directories. A failed row always keeps
+them. ´regent-chaos row FILE.txt´ runs your own script, or the ´gust.txt´ that a failed storm has saved. To add a row to the
+table, put its script into the directory and rebuild ´regent-chaos´.
+
+* The header needs ´row´, ´where´, ´scenario´, ´action´ and ´asserts´. It may have the Chinese cells ´故障位置´, ´场景´ and ´动作´,
+  ´fencing off´, ´members 5´, ´settings NAME=VALUE…´ (applied before the first step), and ´stores raft etcd3 consul´
+  (default: all).
+* A step is ´[on STORE,STORE] do|wait for|expect|allow´ words ´[for SPAN] [within SPAN]´. ´wait for´ requires ´within´.
+  ´for´ says how long an expectation must hold. ´#´ begins a comment. Syntax errors are reported with their line numbers.
+* After the last step, the cluster must recover by itself within 40 s plus twice the ´ttl´. Within another 40 s, every agent
+  must stop reporting problems that the cluster does not have.
+* By default, every script checks the following. No acknowledged row is lost. No two members are out of recovery at once,
+  except for 50 ms after a whole node is thawed. Every journal replays to the same decisions and breaks no invariant. No
+  timeline is written by two members.
+* If the host is too busy for the watcher to poll often enough, the row is run again. If that keeps happening, the row fails.
 `

@@ -14,15 +14,15 @@ import (
 
 const (
 	// lookEvery is the time between two looks at a member.
-	lookEvery = 100 * time.Millisecond
+	pollEvery = 100 * time.Millisecond
 	// lookWithin bounds one look.
-	lookWithin = 2 * time.Second
+	pollTimeout = 2 * time.Second
 )
 
 // observer looks at every member over a connection that it keeps: who is out of recovery, and how
 // far the standbys have flushed. workload.Watcher would not do: its writes change which member has the most WAL.
 type observer struct {
-	f *field
+	f *testbed
 
 	mu    sync.Mutex // guards what follows, and the ledger
 	track history.Track
@@ -49,7 +49,7 @@ func (o *observer) begin(l *ledger) {
 	o.ledger, o.began, o.track = l, time.Now(), history.Track{}
 	for who, role := range o.role {
 		if role == history.Primary {
-			l.reigns = append(l.reigns, reign{who: who, up: o.f.up(o.began)})
+			l.terms = append(l.terms, term{who: who, up: o.f.up(o.began)})
 		}
 	}
 }
@@ -76,8 +76,8 @@ func (o *observer) run(ctx context.Context) {
 	for _, m := range o.f.members {
 		all.Go(func() {
 			for connection := 1; ctx.Err() == nil; connection++ {
-				o.over(ctx, m, connection)
-				_ = sandbox.Pause(ctx, lookEvery) // the loop's condition tells
+				o.pollConnection(ctx, m, connection)
+				_ = sandbox.Pause(ctx, pollEvery) // the loop's condition tells
 			}
 		})
 	}
@@ -85,35 +85,35 @@ func (o *observer) run(ctx context.Context) {
 }
 
 // over looks at a member over one connection, until it breaks.
-func (o *observer) over(ctx context.Context, m *member, connection int) {
+func (o *observer) pollConnection(ctx context.Context, m *member, connection int) {
 	sent := time.Now()
-	conn, err := connect(ctx, m, lookWithin)
+	conn, err := connect(ctx, m, pollTimeout)
 	if err != nil {
 		o.see(ctx, m, history.Down, history.Refusing, sent)
 		return
 	}
-	defer hangUp(conn)
+	defer closeConn(conn)
 	for ctx.Err() == nil {
 		sent := time.Now()
-		if err := o.look(ctx, m, conn, connection); err != nil {
+		if err := o.poll(ctx, m, conn, connection); err != nil {
 			o.see(ctx, m, history.Down, history.Refusing, sent)
 			return
 		}
-		_ = sandbox.Pause(ctx, lookEvery) // the loop's condition tells
+		_ = sandbox.Pause(ctx, pollEvery) // the loop's condition tells
 	}
 }
 
 // standing is how far a standby has flushed.
-type standing struct {
+type standbyProgress struct {
 	Name    string
 	Streams bool
 	LSN     int64
 }
 
-const standings = `SELECT application_name, state = 'streaming', (flush_lsn - '0/0')::bigint FROM pg_stat_replication WHERE flush_lsn IS NOT NULL`
+const standbyProgressQuery = `SELECT application_name, state = 'streaming', (flush_lsn - '0/0')::bigint FROM pg_stat_replication WHERE flush_lsn IS NOT NULL`
 
-func (o *observer) look(ctx context.Context, m *member, conn *pgx.Conn, connection int) error {
-	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+func (o *observer) poll(ctx context.Context, m *member, conn *pgx.Conn, connection int) error {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	sent := time.Now()
 	var recovering bool
@@ -126,32 +126,32 @@ func (o *observer) look(ctx context.Context, m *member, conn *pgx.Conn, connecti
 	}
 	o.see(ctx, m, history.Primary, connection, sent)
 	o.mu.Lock()
-	reign := o.reigning(m)
+	term := o.currentTerm(m)
 	o.mu.Unlock()
-	rows, err := conn.Query(ctx, standings)
+	rows, err := conn.Query(ctx, standbyProgressQuery)
 	if err != nil {
 		return err
 	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[standing])
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[standbyProgress])
 	if err != nil {
 		return err
 	}
-	o.credit(reign, all)
+	o.recordFlushed(term, all)
 	return nil
 }
 
-func (o *observer) reigning(m *member) int {
+func (o *observer) currentTerm(m *member) int {
 	if o.ledger == nil {
 		return -1
 	}
-	return o.ledger.reigning(m.Name())
+	return o.ledger.currentTerm(m.Name())
 }
 
 // credit notes who has what.
-func (o *observer) credit(reign int, all []standing) {
+func (o *observer) recordFlushed(term int, all []standbyProgress) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.ledger == nil || reign < 0 {
+	if o.ledger == nil || term < 0 {
 		return
 	}
 	o.streamed = nil
@@ -159,7 +159,7 @@ func (o *observer) credit(reign int, all []standing) {
 		if o.f.cluster.Node(s.Name) == nil {
 			continue // a base backup
 		}
-		o.ledger.flushed(reign, s.Name, s.LSN)
+		o.ledger.flushed(term, s.Name, s.LSN)
 		if s.Streams {
 			o.streamed = append(o.streamed, s.Name)
 		}
@@ -191,10 +191,10 @@ func (o *observer) see(ctx context.Context, m *member, role history.Role, connec
 	}()
 	switch {
 	case role == history.Primary && before != history.Primary:
-		o.ledger.reigns = append(o.ledger.reigns, reign{
+		o.ledger.terms = append(o.ledger.terms, term{
 			who: m.Name(), at: o.now(), lag: time.Since(o.other[m.Name()]), free: o.lost, up: o.f.up(o.began),
-			followed: slices.Contains(o.streamed, m.Name()),
-			orderly:  o.last != nil && o.last != m && o.last.orderly(), asked: o.ledger.asked == m.Name(),
+			followed:  slices.Contains(o.streamed, m.Name()),
+			cleanStop: o.last != nil && o.last != m && o.last.cleanStop(), asked: o.ledger.asked == m.Name(),
 		})
 		o.ledger.asked = ""
 	case had && o.leads() == nil:
@@ -210,7 +210,7 @@ func (o *observer) named(m *member) {
 }
 
 // doubles are the proven times with two primaries.
-func (o *observer) doubles() []history.Overlap {
+func (o *observer) twoPrimaries() []history.Overlap {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var out []history.Overlap
@@ -230,7 +230,7 @@ func connect(ctx context.Context, m *member, within time.Duration) (*pgx.Conn, e
 }
 
 // hangUp closes a connection that may be broken.
-func hangUp(conn *pgx.Conn) {
+func closeConn(conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	_ = conn.Close(ctx) // it broke, or nobody needs it any more

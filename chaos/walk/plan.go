@@ -22,7 +22,7 @@ const stride = 12
 // Plan lists all sensible sequences on a store for clusters of two and three members, or of one size
 // only, always in the same order.
 func Plan(store sandbox.StoreKind, members int) ([]Stretch, error) {
-	texts := map[int][]string{2: ofTwo(store), 3: ofThree(store)}
+	texts := map[int][]string{2: forTwoMembers(store), 3: forThreeMembers(store)}
 	left := map[int][]Stretch{}
 	for size, all := range texts {
 		if members != 0 && members != size {
@@ -64,7 +64,7 @@ func Shuffle(plan []Stretch, seed uint64) {
 }
 
 // ofTwo are the sequences for two members.
-func ofTwo(store sandbox.StoreKind) []string {
+func forTwoMembers(store sandbox.StoreKind) []string {
 	var out []string
 	add := func(format string, args ...any) {
 		if text := fmt.Sprintf(format, args...); !slices.Contains(out, text) {
@@ -75,8 +75,8 @@ func ofTwo(store sandbox.StoreKind) []string {
 	// of ways to go.
 	for _, ways := range []string{"tt", "KK", "tK", "Kt", "kk"} {
 		for _, mode := range []string{"", "hasty "} {
-			for _, order := range turns([]string{"A", "B"}) {
-				add("%s%s", mode, worded(order, map[string]string{"A": ways[:1], "B": ways[1:]}))
+			for _, order := range downUpOrders([]string{"A", "B"}) {
+				add("%s%s", mode, formatOrder(order, map[string]string{"A": ways[:1], "B": ways[1:]}))
 			}
 		}
 	}
@@ -125,7 +125,7 @@ func losses(store sandbox.StoreKind) []string {
 }
 
 // ofThree are the sequences for three members.
-func ofThree(store sandbox.StoreKind) []string {
+func forThreeMembers(store sandbox.StoreKind) []string {
 	var out []string
 	all := []string{"A", "B", "C"}
 	// One after the other, in every order, in a hurry and not.
@@ -166,7 +166,7 @@ func ofThree(store sandbox.StoreKind) []string {
 
 // turns are all orders in which each member goes down and later comes up: a member's first mention
 // is the one, its second the other.
-func turns(members []string) [][]string {
+func downUpOrders(members []string) [][]string {
 	var out [][]string
 	var grow func(soFar []string)
 	grow = func(soFar []string) {
@@ -191,7 +191,7 @@ func turns(members []string) [][]string {
 }
 
 // worded writes such an order with each member's way to go down.
-func worded(order []string, ways map[string]string) string {
+func formatOrder(order []string, ways map[string]string) string {
 	var steps []string
 	down := map[string]bool{}
 	for _, m := range order {

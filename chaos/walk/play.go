@@ -18,7 +18,7 @@ import (
 
 // play is one sequence on one field.
 type play struct {
-	f     *field
+	f     *testbed
 	o     Options
 	ctx   context.Context
 	names map[string]*member
@@ -26,9 +26,9 @@ type play struct {
 	step          int
 	hasty, paused bool
 	// another: the store is another one now, or has other contents, which shows within a ttl.
-	another bool
+	storeReplaced bool
 	// forgot is since when it knows no leader of the cluster any more; zero: the members have settled on it.
-	forgot time.Time
+	storeWipedAt time.Time
 
 	mu    sync.Mutex // guards what follows
 	notes []string
@@ -82,8 +82,8 @@ func (p *play) run(s Sequence) Result {
 	}
 	r.Names = p.name(primary)
 	began := time.Now()
-	books := newLedger(p.o.timeout())
-	p.f.seen.begin(books)
+	ledger := newLedger(p.o.timeout())
+	p.f.seen.begin(ledger)
 	p.write()
 	for i, step := range s {
 		p.step = i + 1
@@ -103,10 +103,10 @@ func (p *play) run(s Sequence) Result {
 	p.step++
 	p.finish()
 	r.Production = p.verify()
-	for _, x := range p.f.seen.doubles() {
+	for _, x := range p.f.seen.twoPrimaries() {
 		p.fail("two primaries at once: %s", x)
 	}
-	lost, givenUp := books.judge()
+	lost, givenUp := ledger.classifyLosses()
 	r.Took, r.Notes, r.GivenUp, r.Bad = time.Since(began), p.notes, givenUp, append(lost, p.bad...)
 	return r
 }
@@ -168,15 +168,15 @@ func (p *play) who(names []string) []*member {
 }
 
 // hurry is how long a hasty operator waits for a leader.
-const hurry = 1500 * time.Millisecond
+const hastyTimeout = 1500 * time.Millisecond
 
 // settle waits after a step as an operator would: until all running members stream, or for a moment.
 // A leader that is due and doesn't come is a broken promise.
 func (p *play) settle() {
 	if p.hasty {
-		ctx, cancel := context.WithTimeout(p.ctx, hurry)
+		ctx, cancel := context.WithTimeout(p.ctx, hastyTimeout)
 		defer cancel()
-		for p.f.seen.primary() == nil && sandbox.Pause(ctx, lookEvery/4) == nil {
+		for p.f.seen.primary() == nil && sandbox.Pause(ctx, pollEvery/4) == nil {
 		}
 		return
 	}
@@ -184,19 +184,19 @@ func (p *play) settle() {
 	ctx, cancel := context.WithTimeout(p.ctx, p.o.settles())
 	defer cancel()
 	if _, err := p.f.awaitStreaming(ctx); err == nil {
-		if time.Since(p.forgot) > 2*p.o.TTL {
-			p.forgot = time.Time{}
+		if time.Since(p.storeWipedAt) > 2*p.o.TTL {
+			p.storeWipedAt = time.Time{}
 		}
 		return
 	}
 	ctx, cancel = context.WithTimeout(p.ctx, p.o.leads()-time.Since(began))
 	defer cancel()
 	for p.f.seen.primary() == nil {
-		who := p.due()
+		who := p.dueLeader()
 		if who == "" {
 			return
 		}
-		if sandbox.Pause(ctx, lookEvery) != nil {
+		if sandbox.Pause(ctx, pollEvery) != nil {
 			if p.ctx.Err() == nil {
 				p.fail("no leader %s after step %d, though %s runs and has every row%s", tenths(time.Since(began)), p.step, who, p.states())
 			}
@@ -207,12 +207,12 @@ func (p *play) settle() {
 
 // due is a member that could lead: it runs, has every row, and there is a store to agree in. If that has forgotten
 // the cluster, whoever is down is waited for, for as long as a start may take. Empty: nobody has to lead now.
-func (p *play) due() string {
+func (p *play) dueLeader() string {
 	running := p.f.running()
-	if !p.forgot.IsZero() && running < len(p.f.members) {
+	if !p.storeWipedAt.IsZero() && running < len(p.f.members) {
 		return ""
 	}
-	if p.f.store == nil && 2*(running+p.f.witnesses()) <= len(p.f.members)+p.f.witnesses() || !p.f.stored || p.paused {
+	if p.f.store == nil && 2*(running+p.f.witnesses()) <= len(p.f.members)+p.f.witnesses() || !p.f.storeRuns || p.paused {
 		return ""
 	}
 	o := p.f.seen
@@ -227,7 +227,7 @@ func (p *play) due() string {
 }
 
 // rowsAStep are written after a step.
-const rowsAStep = 3
+const rowsPerStep = 3
 
 // write inserts rows where the primary is, if there is one, and looks which of the earlier ones it has.
 func (p *play) write() {
@@ -235,25 +235,25 @@ func (p *play) write() {
 	if primary == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, 2*lookWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, 2*pollTimeout)
 	defer cancel()
-	conn, err := connect(ctx, primary, lookWithin)
+	conn, err := connect(ctx, primary, pollTimeout)
 	if err != nil {
 		return // it was on its way down, or out
 	}
-	defer hangUp(conn)
+	defer closeConn(conn)
 	o := p.f.seen
 	o.mu.Lock()
-	reign, books := o.reigning(primary), o.ledger
+	term, ledger := o.currentTerm(primary), o.ledger
 	o.mu.Unlock()
-	for range rowsAStep {
+	for range rowsPerStep {
 		id := p.f.next
 		p.f.next++
 		if _, err := conn.Exec(ctx, `INSERT INTO walked VALUES ($1, $2)`, id, primary.Name()); err != nil {
 			return // nobody was told that it is there
 		}
 		o.mu.Lock()
-		books.rows[id] = &row{by: primary.Name(), step: p.step, at: o.now(), holders: map[string]bool{primary.Name(): true}, reign: -1,
+		ledger.rows[id] = &row{by: primary.Name(), step: p.step, at: o.now(), storedOn: map[string]bool{primary.Name(): true}, term: -1,
 			lsn: math.MaxInt64}
 		o.mu.Unlock()
 	}
@@ -262,9 +262,9 @@ func (p *play) write() {
 		return
 	}
 	o.mu.Lock()
-	books.present(reign, ids, at)
+	ledger.present(term, ids, at)
 	o.mu.Unlock()
-	p.awaitStandbys(ctx, conn, reign, at)
+	p.awaitStandbys(ctx, conn, term, at)
 }
 
 // rowsAt reads the rows and a position of the WAL that all of them lie before.
@@ -281,7 +281,7 @@ func rowsAt(ctx context.Context, conn *pgx.Conn) (ids []int64, lsn int64, err er
 }
 
 // awaitStandbys gives those that stream a moment to flush, so that it is known who has the rows.
-func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, reign int, at int64) {
+func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, term int, at int64) {
 	timeout := 600 * time.Millisecond
 	if p.hasty {
 		timeout = 50 * time.Millisecond
@@ -289,17 +289,17 @@ func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, reign int, at 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		rows, err := conn.Query(ctx, standings)
+		rows, err := conn.Query(ctx, standbyProgressQuery)
 		if err != nil {
 			return
 		}
-		all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[standing])
+		all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[standbyProgress])
 		if err != nil {
 			return
 		}
-		p.f.seen.credit(reign, all)
-		lags := func(s standing) bool { return s.LSN < at }
-		if !slices.ContainsFunc(all, lags) && len(all) >= p.f.running()-1 || sandbox.Pause(ctx, lookEvery/5) != nil {
+		p.f.seen.recordFlushed(term, all)
+		lags := func(s standbyProgress) bool { return s.LSN < at }
+		if !slices.ContainsFunc(all, lags) && len(all) >= p.f.running()-1 || sandbox.Pause(ctx, pollEvery/5) != nil {
 			return
 		}
 	}
@@ -307,7 +307,7 @@ func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, reign int, at 
 
 // finish starts whatever is down, and then everybody must be back, with every row.
 func (p *play) finish() {
-	if !p.f.stored {
+	if !p.f.storeRuns {
 		if err := startStore(p, nil, ""); err != nil {
 			p.fail("the store didn't come back: %v", err)
 		}
@@ -315,16 +315,16 @@ func (p *play) finish() {
 	if err := startAgents(p, p.f.members, ""); err != nil {
 		p.fail("an agent can't be started: %v", err)
 	}
-	if p.another {
+	if p.storeReplaced {
 		_ = sandbox.Pause(p.ctx, p.o.TTL+time.Second) // the next call tells
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.o.whole())
 	defer cancel()
 	for p.paused {
-		m, _ := p.anyone()
+		m, _ := p.anyRunning()
 		if err := m.PatchConfig(ctx, `{"pause": null}`); err == nil {
 			p.paused = false
-		} else if sandbox.Pause(ctx, lookEvery) != nil {
+		} else if sandbox.Pause(ctx, pollEvery) != nil {
 			p.fail("maintenance mode can't be ended: %v", err)
 			return
 		}
@@ -348,7 +348,7 @@ func (p *play) finish() {
 func (p *play) states() string {
 	var text strings.Builder
 	for _, m := range p.f.members {
-		ctx, cancel := context.WithTimeout(p.ctx, lookWithin)
+		ctx, cancel := context.WithTimeout(p.ctx, pollTimeout)
 		s, err := m.Status(ctx)
 		cancel()
 		if err != nil {
@@ -361,18 +361,18 @@ func (p *play) states() string {
 }
 
 // sameWithin is how long a standby may take to show the latest rows.
-const sameWithin = 10 * time.Second
+const catchUpTimeout = 10 * time.Second
 
 // lacks waits until a member shows every row, and says what it lacks otherwise.
 func (p *play) lacks(m *member) string {
-	ctx, cancel := context.WithTimeout(p.ctx, sameWithin+p.o.slack())
+	ctx, cancel := context.WithTimeout(p.ctx, catchUpTimeout+p.o.slack())
 	defer cancel()
 	for {
 		missing, err := p.missing(ctx, m)
 		if err == nil && missing == 0 {
 			return ""
 		}
-		if sandbox.Pause(ctx, lookEvery) == nil {
+		if sandbox.Pause(ctx, pollEvery) == nil {
 			continue
 		}
 		if err != nil {
@@ -383,11 +383,11 @@ func (p *play) lacks(m *member) string {
 }
 
 func (p *play) missing(ctx context.Context, m *member) (int, error) {
-	conn, err := connect(ctx, m, lookWithin)
+	conn, err := connect(ctx, m, pollTimeout)
 	if err != nil {
 		return 0, err
 	}
-	defer hangUp(conn)
+	defer closeConn(conn)
 	rows, err := conn.Query(ctx, `SELECT id FROM walked`)
 	if err != nil {
 		return 0, err

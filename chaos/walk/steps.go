@@ -56,7 +56,7 @@ func servers() []sandbox.StoreKind {
 func Verbs() []Verb {
 	return []Verb{
 		{Word: "t", Takes: Members, Means: "stop the agent (SIGTERM) and wait for its end", do: stopAgents},
-		{Word: "T", Takes: Members, Means: "the same without waiting", quiet: true, do: tellAgents},
+		{Word: "T", Takes: Members, Means: "the same without waiting", quiet: true, do: signalAgents},
 		{Word: "s", Takes: Members, Means: "start the agent", do: startAgents},
 		{Word: "S", Takes: Members, Means: "start the agent and go on at once", quiet: true, do: startAgents},
 		{Word: "k", Takes: Members, Means: "kill the agent (SIGKILL); it stays down", do: killAgents},
@@ -69,14 +69,14 @@ func Verbs() []Verb {
 		{Word: "pause", Means: "maintenance mode on", do: pauseCluster},
 		{Word: "resume", Means: "maintenance mode off", do: resumeCluster},
 		{Word: "par", Means: "change max_connections for the cluster", do: changeParameter},
-		{Word: "big", Means: "write 20 MB", do: writeMuch},
+		{Word: "big", Means: "write 20 MB", do: writeBulk},
 		{Word: "ds", Means: "stop the store", Stores: servers(), do: stopStore},
 		{Word: "du", Means: "start the store", Stores: servers(), do: startStore},
 		{Word: "dx", Means: "delete every key of the store", Stores: servers(), do: emptyStore},
 		{Word: "dn", Means: "replace the store by a new, empty one", Stores: servers(), do: renewStore},
 		{Word: "do", Means: "replace the store by a copy from before the first step", Stores: servers(), do: restoreStore},
 		{Word: "w", Takes: Seconds, Means: "wait so many seconds", quiet: true, do: wait},
-		{Word: "hasty", Means: "from here on go on as soon as there is a leader, at the latest after 1.5 s", quiet: true, do: hasten},
+		{Word: "hasty", Means: "from here on go on as soon as there is a leader, at the latest after 1.5 s", quiet: true, do: setHasty},
 	}
 }
 

@@ -75,7 +75,7 @@ type walker struct {
 
 	mu     sync.Mutex // guards what follows, and Out
 	left   []Stretch
-	fields int
+	dirs   int
 	report Report
 }
 
@@ -112,7 +112,7 @@ func (w *walker) take(ctx context.Context) (Stretch, bool) {
 // walk plays sequences on one cluster after the other: a new one for another size, and after each that
 // went wrong.
 func (w *walker) walk(ctx context.Context) (err error) {
-	var f *field
+	var f *testbed
 	leave := func() error {
 		if f == nil {
 			return nil
@@ -133,7 +133,7 @@ func (w *walker) walk(ctx context.Context) (err error) {
 			}
 		}
 		if f == nil {
-			if f, err = newField(ctx, w.o, s.Members, w.folder("w")); ctx.Err() != nil {
+			if f, err = newTestbed(ctx, w.o, s.Members, w.newDir("w")); ctx.Err() != nil {
 				return nil
 			} else if err != nil {
 				return fmt.Errorf("make a cluster: %w", err)
@@ -146,25 +146,25 @@ func (w *walker) walk(ctx context.Context) (err error) {
 		}
 		r.Members = s.Members
 		if len(r.Bad) > 0 {
-			r.Folder = w.folder("bad")
+			r.Folder = w.newDir("bad")
 			if err := errors.Join(f.keep(r.Folder), leave()); err != nil {
 				return err
 			}
 		}
-		w.tell(r)
+		w.record(r)
 	}
 }
 
 // folder names one that isn't there yet.
-func (w *walker) folder(kind string) string {
+func (w *walker) newDir(kind string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.fields++
-	return filepath.Join(w.o.Dir, fmt.Sprintf("%s%d", kind, w.fields))
+	w.dirs++
+	return filepath.Join(w.o.Dir, fmt.Sprintf("%s%d", kind, w.dirs))
 }
 
 // tell prints a line about a sequence, and what went wrong below it.
-func (w *walker) tell(r Result) {
+func (w *walker) record(r Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.report.Results = append(w.report.Results, r)

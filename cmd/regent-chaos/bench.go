@@ -31,9 +31,9 @@ type benchFlags struct {
 func benchCommand() *cobra.Command {
 	var f benchFlags
 	cmd := &cobra.Command{
-		Use: "bench", Short: "Measure outage and loss of every kind of failover", Args: cobra.NoArgs,
-		Long: "Measure each line of the speed goals on clusters of their own and print p50 and max beside the goal.\n" +
-			"The exit code tells whether promises were kept, not whether goals were met: figures depend on the machine.",
+		Use: "bench", Short: "Measure the outage and data loss of every kind of failover", Args: cobra.NoArgs,
+		Long: "Measure each speed goal on its own cluster, and print the median and the maximum next to the goal.\n" +
+			"The exit code shows whether the guarantees held. It ignores the goals, because timings depend on the host.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
 				return err
@@ -50,8 +50,8 @@ func benchCommand() *cobra.Command {
 	}
 	f.speed.add(cmd)
 	flags(cmd, &f.timings, &f.place)
-	cmd.Flags().IntVar(&f.runs, "runs", 5, "trials a line")
-	cmd.Flags().StringVar(&f.only, "only", "", "measure only the lines whose name contains this")
+	cmd.Flags().IntVar(&f.runs, "runs", 5, "number of trials for each goal")
+	cmd.Flags().StringVar(&f.only, "only", "", "measure only the goals whose name contains this text")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the report as JSON on stdout, progress on stderr")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	return cmd

@@ -30,11 +30,11 @@ type compareFlags struct {
 func compareCommand() *cobra.Command {
 	var f compareFlags
 	cmd := &cobra.Command{
-		Use: "compare", Short: "Do the same to Patroni and to Regent, on the same store", Args: cobra.NoArgs,
-		Long: "Do the same faults to three members of Patroni and to three of Regent, on one server of etcd or Consul and under the\n" +
-			"same writer and judge, with the shortest timings that Patroni allows; and to Regent once more with the shortest\n" +
-			"of its own. Prints a table: outage p50 (max), the most rows lost, the longest time with two primaries, and how\n" +
-			"long until all streamed again.",
+		Use: "compare", Short: "Compare Patroni and Regent under the same faults, on the same store", Args: cobra.NoArgs,
+		Long: "Inject the same faults into three members of Patroni and three of Regent, on one etcd or Consul server, with the same\n" +
+			"writer and checks. Both use the shortest timings that Patroni allows. On etcd, Regent also runs with its own shortest.\n" +
+			"The table shows the median (and longest) outage, the most rows lost, the longest time with two primaries, and the\n" +
+			"time until all members streamed again.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
 				return err
@@ -59,15 +59,15 @@ func compareCommand() *cobra.Command {
 			return inBase(f.place, outputs, nil)
 		},
 	}
-	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
-	cmd.Flags().BoolVar(&f.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
+	cmd.Flags().StringVar(&f.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
+	cmd.Flags().BoolVar(&f.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
 	cmd.Flags().BoolVar(&f.takeover, "takeover", false,
-		"a dead, a frozen and a cut-off primary in synchronous mode, with ttl 30 and loop_wait 10, instead")
-	cmd.Flags().IntVar(&f.runs, "runs", 3, "trials a fault")
+		"instead compare a dead, a frozen and a partitioned primary in synchronous mode, with ttl 30 and loop_wait 10")
+	cmd.Flags().IntVar(&f.runs, "runs", 3, "number of trials for each fault")
 	cmd.Flags().StringVar(&f.only, "only", "", "only the faults whose name contains this")
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.Etcd3Store), "etcd3 or consul")
 	cmd.Flags().StringVar(&f.server, "server", "", "path of the store server's `binary` (default: etcd or consul in PATH)")
-	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `program`")
+	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `executable`")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	f.speed.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("profile", "takeover")

@@ -43,8 +43,8 @@ func liveCommand() *cobra.Command {
 	var f liveFlags
 	cmd := &cobra.Command{
 		Use: "live", Short: "Replay the failure table on all stores", Args: cobra.NoArgs,
-		Long: "Replay every row of the failure table on real clusters, on every store, and print what came of it. Rows are scripts\n" +
-			"(docs/dev/scenarios.md). A row that couldn't be run counts as broken: nothing is left out without a word.",
+		Long: "Run every row of the failure table on real clusters, on every store, and print the results. Each row is a script\n" +
+			"(docs/dev/scenarios.md). A row that could not be run counts as failed.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			whole := f.report != "" && newReport(f.report, "").section == "" // a section says itself what it holds
 			if whole && (f.ci || len(f.stores) > 0 || f.row != "") {
@@ -70,16 +70,16 @@ func liveCommand() *cobra.Command {
 	}
 	liveFlagsOf(cmd, &f)
 	cmd.Flags().StringSliceVar(&f.stores, "store", nil, "only on these: raft, etcd3, consul")
-	cmd.Flags().BoolVar(&f.ci, "ci", false, "every sixth row, each on one store, in a rotation that touches all of both")
+	cmd.Flags().BoolVar(&f.ci, "ci", false, "run every sixth row, each on one store; successive rotations cover all rows and stores")
 	cmd.Flags().StringVar(&f.row, "row", "", "only these rows, by number or script name, with commas between them")
 	cmd.Flags().BoolVar(&f.slow, "slow", false, "with ttl 30, loop_wait 10 and retry_timeout 10 on every store")
-	cmd.Flags().BoolVar(&f.modes, "modes", false, "the matrix of modes of replication and faults instead, with a ttl of 10 s at least")
+	cmd.Flags().BoolVar(&f.modes, "modes", false, "instead run each fault in each replication mode, with a ttl of at least 10 s")
 	cmd.Flags().StringVar(&f.again, "again", "",
-		"only the rows that failed in the run whose --json wrote this `file`; the others are taken over")
+		"rerun only the rows that failed in the run whose --json wrote this `file`; reuse the other results")
 	cmd.Flags().StringVar(&f.patroni, "beside", "",
-		"on etcd, by Regent and by Patroni, which is this `program`, with Patroni's shortest timings")
+		"run the rows on etcd with both Regent and this Patroni `executable`, with Patroni's shortest timings")
 	cmd.Flags().IntVar(&f.rotation, "rotation", 0, "which sixth --ci replays, and on which stores")
-	cmd.Flags().DurationVar(&f.budget, "budget", 0, "rows for which this leaves no time fail")
+	cmd.Flags().DurationVar(&f.budget, "budget", 0, "time limit; rows that have not begun by then fail")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage+". A whole file is written only for all rows, on an empty database")
 	return cmd
 }
@@ -89,8 +89,8 @@ func rowCommand() *cobra.Command {
 	var store string
 	cmd := &cobra.Command{
 		Use: "row ROW|FILE.txt", Short: "Replay one row of the failure table, or a script of your own", Args: cobra.ExactArgs(1),
-		Long: "Replay one row of the failure table, by its number (8) or its script's name (08-fencing-off), on one store; or a script\n" +
-			"(docs/dev/scenarios.md) from a file whose name ends in .txt. What a broken row left is kept; with --keep, whatever comes.",
+		Long: "Run one row of the failure table on one store. Name it by number (8) or by script (08-fencing-off). Or run your own\n" +
+			"script (docs/dev/scenarios.md) from a file whose name ends in .txt. The cluster's directory is kept if the row fails.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.row = args[0]
 			if filepath.Ext(f.row) == ".txt" {
@@ -107,7 +107,7 @@ func rowCommand() *cobra.Command {
 	}
 	liveFlagsOf(cmd, &f)
 	cmd.Flags().StringVar(&store, "store", string(sandbox.RaftStore), "raft, etcd3 or consul")
-	cmd.Flags().StringVar(&f.fencing, "fencing", "", "keeper or off: only the scripts with that")
+	cmd.Flags().StringVar(&f.fencing, "fencing", "", "only the scripts with this fencing: keeper or off")
 	return cmd
 }
 
@@ -128,8 +128,8 @@ func (f *liveFlags) readScript(path string) (err error) {
 
 func liveFlagsOf(cmd *cobra.Command, f *liveFlags) {
 	f.profile.add(cmd)
-	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
-	cmd.Flags().BoolVar(&f.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
+	cmd.Flags().StringVar(&f.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
+	cmd.Flags().BoolVar(&f.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
 	cmd.Flags().StringVar(&f.json, "json", "", "write all figures as JSON to this file")
 	cmd.Flags().StringArrayVar(&f.servers, "server", nil,
 		"a store's server, as `KIND=PROGRAM` (default: etcd or consul in PATH, or what scripts/KIND-server.sh has built)")

@@ -40,7 +40,7 @@ func (e exitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
 func run(ctx context.Context) int {
 	root := &cobra.Command{
-		Use: "regent-chaos", Short: "Break throwaway clusters on purpose, judge and measure",
+		Use: "regent-chaos", Short: "Inject faults into throwaway clusters, check the guarantees and measure outages",
 		Version: version, SilenceErrors: true, SilenceUsage: true,
 	}
 	root.AddCommand(soakCommand(), benchCommand(), compareCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
@@ -103,11 +103,11 @@ type timings struct{ ttl, loopWait, retryTimeout time.Duration }
 
 // flags that every command takes.
 func flags(cmd *cobra.Command, t *timings, p *place) {
-	cmd.Flags().StringVar(&p.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
-	cmd.Flags().BoolVar(&p.keep, "keep", false, "leave the clusters' folders in place, whatever comes")
+	cmd.Flags().StringVar(&p.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
+	cmd.Flags().BoolVar(&p.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
 	cmd.Flags().DurationVar(&t.ttl, "ttl", 2*time.Second, "the leader lease")
-	cmd.Flags().DurationVar(&t.loopWait, "loop-wait", time.Second, "the heartbeat")
-	cmd.Flags().DurationVar(&t.retryTimeout, "retry-timeout", time.Second, "how long calls are tried")
+	cmd.Flags().DurationVar(&t.loopWait, "loop-wait", time.Second, "the cluster's loop_wait")
+	cmd.Flags().DurationVar(&t.retryTimeout, "retry-timeout", time.Second, "the cluster's retry_timeout")
 }
 
 // options are those of clusters in the sandbox's base.

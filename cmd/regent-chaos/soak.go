@@ -31,13 +31,13 @@ type soakFlags struct {
 func soakCommand() *cobra.Command {
 	var f soakFlags
 	cmd := &cobra.Command{
-		Use: "soak", Short: "Random faults in a loop, under a writer and a judge", Args: cobra.NoArgs,
-		Long: "Kill and freeze agents, keepers, postmasters and whole nodes of a three-node cluster at random, stop, restart,\n" +
-			"switch over and reconfigure it, under a writer and a watcher of every member's role. After each strike the\n" +
-			"cluster must be whole again within 30 seconds (at a ttl of 2 s), with never two primaries (except for 50 ms\n" +
-			"after the thaw of a whole node), and with no acknowledged row lost except where a primary was cut off at once.\n" +
-			"What agents and keepers use is measured against a budget. The first violation ends the soak and keeps the\n" +
-			"cluster's directory. At the end every journal is replayed. An interrupt ends it with a report too.",
+		Use: "soak", Short: "Inject random faults one at a time, and check the guarantees after each", Args: cobra.NoArgs,
+		Long: "Inject random faults (strikes) into a three-node cluster: kill and freeze agents, keepers, postmasters and whole nodes;\n" +
+			"stop, restart, switch over and reconfigure. A client writes and a watcher polls every member's role. After each fault\n" +
+			"the cluster must recover by itself. There must never be two primaries, except for 50 ms after a whole node is thawed.\n" +
+			"No acknowledged row may be lost, unless a primary failed abruptly in asynchronous mode. The resource use of agents\n" +
+			"and keepers is checked against a budget, and the journals are replayed. The first violation ends the soak and keeps\n" +
+			"the cluster's directory. An interrupted soak also prints a report.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.findStore(cmd); err != nil {
 				return err
@@ -52,11 +52,11 @@ func soakCommand() *cobra.Command {
 		},
 	}
 	flags(cmd, &f.timings, &f.place)
-	cmd.Flags().IntVar(&f.strikes, "strikes", 0, "end after so many strikes")
-	cmd.Flags().Float64Var(&f.minutes, "minutes", 0, "end after so long (default, without --strikes: 10)")
-	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "which strikes (default: random, and printed)")
-	cmd.Flags().StringSliceVar(&f.only, "only", nil, "strike only in these ways, by parts of their names")
-	cmd.Flags().BoolVar(&f.sync, "sync", false, "in synchronous mode: no acknowledged row may be lost, whatever is struck")
+	cmd.Flags().IntVar(&f.strikes, "strikes", 0, "end after this many faults")
+	cmd.Flags().Float64Var(&f.minutes, "minutes", 0, "end after this many minutes (default, without --strikes: 10)")
+	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "seed of the random faults (default: random, and printed)")
+	cmd.Flags().StringSliceVar(&f.only, "only", nil, "inject only the faults whose name contains one of these")
+	cmd.Flags().BoolVar(&f.sync, "sync", false, "use synchronous mode, in which no fault may lose an acknowledged row")
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.RaftStore),
 		"raft, or etcd3 or consul on a server of its own (ttl 3 s and 20 s by default then)")
 	cmd.Flags().StringVar(&f.server, "server", "", "path of the store server's `binary` (default: etcd or consul in PATH)")

@@ -32,10 +32,10 @@ type stormFlags struct {
 func stormCommand() *cobra.Command {
 	var f stormFlags
 	cmd := &cobra.Command{
-		Use: "storm", Short: "Random faults that overlap, on one store, under the judge of the failure table", Args: cobra.NoArgs,
-		Long: "Play random scripts (gusts) of up to three faults that overlap, in the words of docs/dev/scenarios.md, on one\n" +
-			"cluster, until a promise is broken or the time is over. A seed gives the same gusts; what the cluster makes of them\n" +
-			"isn't repeatable. The script of a gust that broke a promise is printed, and kept with the cluster's directory.",
+		Use: "storm", Short: "Inject random overlapping faults, with the checks of the failure table", Args: cobra.NoArgs,
+		Long: "Run random scripts (gusts) on one cluster until a guarantee is broken or the time is up. Each script has up to three\n" +
+			"overlapping faults, in the language of docs/dev/scenarios.md. The same seed gives the same scripts, but the cluster may\n" +
+			"react differently. A script that broke a guarantee is printed, and saved in the cluster's directory.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.seed == 0 {
 				f.seed = rand.Uint64()
@@ -49,15 +49,15 @@ func stormCommand() *cobra.Command {
 	}
 	liveFlagsOf(cmd, &f.liveFlags)
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.RaftStore), "raft, etcd3 or consul")
-	cmd.Flags().BoolVar(&f.sync, "sync", false, "in synchronous mode: no acknowledged row may be lost, whatever comes")
+	cmd.Flags().BoolVar(&f.sync, "sync", false, "use synchronous mode, in which no fault may lose an acknowledged row")
 	cmd.Flags().BoolVar(&f.quorum, "quorum", false, "the same in quorum mode")
 	cmd.Flags().BoolVar(&f.modes, "long-lease", false,
-		"with a ttl of 10 s at least, so that silent primaries are taken over from before it ends")
+		"use a ttl of at least 10 s, so that an unreachable primary is replaced before its lease ends")
 	cmd.Flags().IntVar(&f.members, "members", 3, "the size of the cluster: 3 or 5")
-	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "which gusts (default: random, and printed)")
-	cmd.Flags().Uint64Var(&f.gust, "gust", 1, "the first gust's number")
-	cmd.Flags().Uint64Var(&f.gusts, "gusts", 0, "end after so many gusts")
-	cmd.Flags().Float64Var(&f.minutes, "minutes", 0, "end after so long (default, without --gusts: 10)")
+	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "seed of the random scripts (default: random, and printed)")
+	cmd.Flags().Uint64Var(&f.gust, "gust", 1, "the number of the first script")
+	cmd.Flags().Uint64Var(&f.gusts, "gusts", 0, "end after this many scripts")
+	cmd.Flags().Float64Var(&f.minutes, "minutes", 0, "end after this many minutes (default, without --gusts: 10)")
 	return cmd
 }
 

@@ -32,9 +32,10 @@ func walkCommand() *cobra.Command {
 	var f walkFlags
 	cmd := &cobra.Command{
 		Use: "walk [SEQUENCE…]", Short: "Play sequences of an operator's ordinary steps, and look for lost rows",
-		Long: "Play sequences of an operator's ordinary steps on real clusters, write three rows after each, and say which acknowledged\n" +
-			"rows are gone though a member had them, when no leader came, and who didn't come back. Without a SEQUENCE all sensible\n" +
-			"ones are played, about an hour for a store. The steps are explained in docs/dev/walk.md; --steps lists them.",
+		Long: "Run sequences of an operator's ordinary steps on real clusters, and write three rows after each step. Report\n" +
+			"acknowledged rows that were lost although a member had them, times without a leader, and members that did not rejoin.\n" +
+			"Without a SEQUENCE, run all sensible sequences, which takes about an hour per store. docs/dev/walk.md explains the\n" +
+			"steps, and --steps lists them.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.steps {
 				return printSteps(cmd.OutOrStdout())
@@ -52,19 +53,19 @@ func walkCommand() *cobra.Command {
 			return inBase(f.place, nil, nil)
 		},
 	}
-	cmd.Flags().StringVar(&f.programs, "programs", "", "folder of regent and regent-keeper (default: this program's)")
+	cmd.Flags().StringVar(&f.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.RaftStore), "raft, etcd3 or consul")
 	cmd.Flags().StringVar(&f.server, "server", "", "path of the store server's `binary` (default: etcd or consul in PATH)")
 	cmd.Flags().IntVar(&f.members, "members", 0, "how many members a cluster has: 2 or 3 (default: 2 for given sequences, else both)")
 	cmd.Flags().IntVar(&f.ttl, "ttl", 5, "the leader lease in seconds; 20 at least on Consul")
-	cmd.Flags().IntVar(&f.beside, "beside", 1, "how many clusters run beside each other")
-	cmd.Flags().IntVar(&f.busy, "busy", 0, "how many programs keep the machine's cores busy meanwhile")
+	cmd.Flags().IntVar(&f.beside, "beside", 1, "how many clusters run in parallel")
+	cmd.Flags().IntVar(&f.busy, "busy", 0, "how many busy processes load the host's cores meanwhile")
 	cmd.Flags().BoolVar(&f.hasty, "hasty", false, "begin each sequence with the step hasty")
-	cmd.Flags().BoolVar(&f.careful, "careful", false, "no member is reinitialized by itself")
+	cmd.Flags().BoolVar(&f.careful, "careful", false, "never let a member reinitialize itself automatically")
 	cmd.Flags().StringVar(&f.slice, "slice", "1/1", "play only part `K/N` of all sequences")
 	cmd.Flags().Uint64Var(&f.seed, "seed", 0, "play all sequences in another order, the same for the same seed")
-	cmd.Flags().BoolVar(&f.steps, "steps", false, "print the steps that there are, and end")
-	cmd.Flags().DurationVar(&f.length, "for", 0, "begin no sequence after so long")
+	cmd.Flags().BoolVar(&f.steps, "steps", false, "list the available steps and exit")
+	cmd.Flags().DurationVar(&f.length, "for", 0, "start no new sequence after this long")
 	f.profile.add(cmd)
 	return cmd
 }

@@ -51,7 +51,7 @@ func (m *member) down(told bool) bool {
 }
 
 // orderly reports that the member is down because it was told to.
-func (m *member) orderly() bool {
+func (m *member) cleanStop() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.wanted && m.told
@@ -66,16 +66,16 @@ func (m *member) runs() bool {
 
 // field is a cluster with its store and its observer, on which sequences are played one after the
 // other for as long as nothing goes wrong.
-type field struct {
-	dir     string
-	arena   *arena.Arena
-	cluster *sandbox.Cluster
-	members []*member
-	store   *sandbox.StoreServer // nil: the embedded one
-	stored  bool                 // the store is to run
-	profile *production.Profile  // nil: an empty database
-	seen    *observer
-	next    int64 // the next row's number
+type testbed struct {
+	dir       string
+	arena     *arena.Arena
+	cluster   *sandbox.Cluster
+	members   []*member
+	store     *sandbox.StoreServer // nil: the embedded one
+	storeRuns bool                 // the store is to run
+	profile   *production.Profile  // nil: an empty database
+	seen      *observer
+	next      int64 // the next row's number
 
 	stop context.CancelFunc // ends the observer
 	work sync.WaitGroup
@@ -85,8 +85,8 @@ type field struct {
 const settleWithin = 90 * time.Second
 
 // newField makes a cluster in a directory and waits until it is whole. Close ends it, also after an error.
-func newField(ctx context.Context, o Options, members int, dir string) (*field, error) {
-	f := &field{dir: dir, next: 1, stored: true}
+func newTestbed(ctx context.Context, o Options, members int, dir string) (*testbed, error) {
+	f := &testbed{dir: dir, next: 1, storeRuns: true}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: members, TTL: o.TTL, LoopWait: time.Second, RetryTimeout: time.Second}
 	switch o.Store {
 	case sandbox.RaftStore:
@@ -105,46 +105,46 @@ func newField(ctx context.Context, o Options, members int, dir string) (*field, 
 	for _, n := range f.cluster.Nodes() {
 		f.members = append(f.members, &member{Node: n, since: time.Now(), wanted: true})
 		if o.Careful {
-			err = errors.Join(err, careful(n))
+			err = errors.Join(err, disableAutoReinit(n))
 		}
 	}
 	if err = errors.Join(err, f.cluster.PowerOn()); err != nil {
 		return f, err
 	}
 	f.seen = &observer{f: f, role: map[string]history.Role{}, other: map[string]time.Time{}}
-	looking, stop := context.WithCancel(context.WithoutCancel(ctx))
+	observing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	f.stop = stop
-	f.work.Go(func() { f.seen.run(looking) })
-	if err := f.found(ctx); err != nil || f.profile == nil {
+	f.work.Go(func() { f.seen.run(observing) })
+	if err := f.initialize(ctx); err != nil || f.profile == nil {
 		return f, err
 	}
 	return f, f.profile.Start(ctx, production.Table{Name: "walked", Key: "id"})
 }
 
 // careful leaves out what lets a member be reinitialized by itself.
-func careful(n *sandbox.Node) error {
+func disableAutoReinit(n *sandbox.Node) error {
 	const failure, diverged = "remove_data_directory_on_rewind_failure: ", "remove_data_directory_on_diverged_timelines: "
 	return errors.Join(n.AmendConfig(failure+"true", failure+"false"), n.AmendConfig(diverged+"true", diverged+"false"))
 }
 
 // found waits for the new cluster, and makes the table.
-func (f *field) found(ctx context.Context) error {
+func (f *testbed) initialize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
 	primary, err := f.cluster.AwaitStreaming(ctx)
 	if err != nil {
 		return err
 	}
-	conn, err := connect(ctx, f.member(primary.Name()), lookWithin)
+	conn, err := connect(ctx, f.member(primary.Name()), pollTimeout)
 	if err != nil {
 		return err
 	}
-	defer hangUp(conn)
+	defer closeConn(conn)
 	_, err = conn.Exec(ctx, `CREATE TABLE walked (id bigint PRIMARY KEY, by text NOT NULL)`)
 	return err
 }
 
-func (f *field) member(name string) *member {
+func (f *testbed) member(name string) *member {
 	for _, m := range f.members {
 		if m.Name() == name {
 			return m
@@ -155,7 +155,7 @@ func (f *field) member(name string) *member {
 
 // up are the members whose agents run, also those that are being stopped, by since when on a clock that
 // began then.
-func (f *field) up(began time.Time) map[string]time.Duration {
+func (f *testbed) up(began time.Time) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for _, m := range f.members {
 		m.mu.Lock()
@@ -169,7 +169,7 @@ func (f *field) up(began time.Time) map[string]time.Duration {
 }
 
 // running is how many agents are to run.
-func (f *field) running() int {
+func (f *testbed) running() int {
 	count := 0
 	for _, m := range f.members {
 		if m.runs() {
@@ -181,8 +181,8 @@ func (f *field) running() int {
 
 // streaming returns the primary when as many members as are running have it, and all others of them
 // stream from it.
-func (f *field) streaming(ctx context.Context) (*member, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+func (f *testbed) streaming(ctx context.Context) (*member, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	primary, err := f.cluster.Primary(ctx)
 	if err != nil {
@@ -203,20 +203,20 @@ func (f *field) streaming(ctx context.Context) (*member, error) {
 }
 
 // awaitStreaming polls for that until ctx ends.
-func (f *field) awaitStreaming(ctx context.Context) (*member, error) {
+func (f *testbed) awaitStreaming(ctx context.Context) (*member, error) {
 	for {
 		m, err := f.streaming(ctx)
 		if err == nil {
 			return m, nil
 		}
-		if ended := sandbox.Pause(ctx, lookEvery); ended != nil {
+		if ended := sandbox.Pause(ctx, pollEvery); ended != nil {
 			return nil, err
 		}
 	}
 }
 
 // close ends everything and removes the directory.
-func (f *field) close() error {
+func (f *testbed) close() error {
 	if f.stop != nil {
 		f.stop()
 		f.work.Wait()
@@ -225,10 +225,10 @@ func (f *field) close() error {
 }
 
 // keep copies the journals and logs to another directory.
-func (f *field) keep(folder string) error {
+func (f *testbed) keep(dir string) error {
 	var errs []error
 	for _, m := range f.members {
-		to := filepath.Join(folder, m.Name())
+		to := filepath.Join(dir, m.Name())
 		errs = append(errs, os.MkdirAll(to, 0o755), os.CopyFS(filepath.Join(to, "journal"), os.DirFS(m.JournalDir())))
 		text, err := os.ReadFile(m.LogFile())
 		errs = append(errs, err, os.WriteFile(filepath.Join(to, "agent.log"), text, 0o644))
@@ -245,7 +245,7 @@ func (f *field) keep(folder string) error {
 }
 
 // backup is where a copy of the store lies.
-func (f *field) backup() string { return filepath.Join(f.dir, "backup") }
+func (f *testbed) backup() string { return filepath.Join(f.dir, "backup") }
 
 // witnesses are the voters without PostgreSQL.
-func (f *field) witnesses() int { return len(f.cluster.Witnesses()) }
+func (f *testbed) witnesses() int { return len(f.cluster.Witnesses()) }

@@ -8,14 +8,14 @@ import (
 )
 
 // Every gust is a script, the same one each time, and every strain occurs.
-func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
+func TestStormScriptsParseAndUseEveryFault(t *testing.T) {
 	all := func(Need) error { return nil }
 	for _, store := range sandbox.StoreKinds() {
 		var told strings.Builder
 		for n := range uint64(300) {
 			o := StormOptions{Seed: 7, Store: store, Sync: n%4 == 0, Quorum: n%4 == 2, Members: []int{3, 3, 5}[n%3]}
-			text := o.gust(n, all)
-			if again := o.gust(n, all); again != text {
+			text := o.randomScript(n, all)
+			if again := o.randomScript(n, all); again != text {
 				t.Fatalf("gust %d is another one the second time:\n%s\n%s", n, text, again)
 			}
 			if _, err := Parse("gust", text); err != nil {
@@ -35,7 +35,7 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 		if !strings.Contains(told.String(), "of fifth") {
 			t.Errorf("%s: no gust hits the fifth member", store)
 		}
-		for _, s := range strains() {
+		for _, s := range stormFaults() {
 			if s.store != "" && s.store != store {
 				continue
 			}
@@ -48,9 +48,9 @@ func TestGustsAreScriptsAndUseTheWholeVocabulary(t *testing.T) {
 	}
 }
 
-func TestAGustWithoutCablesCutsNone(t *testing.T) {
+func TestStormWithoutHostsHasNoNetworkFaults(t *testing.T) {
 	for n := range uint64(200) {
-		text := StormOptions{Seed: 7, Store: sandbox.Etcd3Store}.gust(n, func(need Need) error {
+		text := StormOptions{Seed: 7, Store: sandbox.Etcd3Store}.randomScript(n, func(need Need) error {
 			if need == Cables {
 				return errNoHosts
 			}

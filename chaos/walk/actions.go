@@ -34,7 +34,7 @@ func stopAgents(p *play, who []*member, _ string) error {
 	})
 }
 
-func tellAgents(_ *play, who []*member, _ string) error {
+func signalAgents(_ *play, who []*member, _ string) error {
 	return together(who, func(m *member) error {
 		if !m.down(true) {
 			return nil
@@ -85,12 +85,12 @@ func killPostmasters(_ *play, who []*member, _ string) error {
 }
 
 // orderWithin bounds an order through the REST API.
-const orderWithin = 60 * time.Second
+const requestTimeout = 60 * time.Second
 
 // ask gives an order through an agent. That it is refused is an answer like another, and told with
 // the sequence if that ends badly.
 func (p *play) ask(order func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(p.ctx, orderWithin+p.o.slack())
+	ctx, cancel := context.WithTimeout(p.ctx, requestTimeout+p.o.slack())
 	defer cancel()
 	if err := order(ctx); err != nil {
 		p.note("%v", err)
@@ -99,7 +99,7 @@ func (p *play) ask(order func(ctx context.Context) error) error {
 }
 
 // anyone is a member whose agent runs.
-func (p *play) anyone() (*member, bool) {
+func (p *play) anyRunning() (*member, bool) {
 	for _, m := range p.f.members {
 		if m.runs() {
 			return m, true
@@ -108,8 +108,8 @@ func (p *play) anyone() (*member, bool) {
 	return nil, false
 }
 
-func (p *play) askAnyone(order func(ctx context.Context, m *member) error) error {
-	m, any := p.anyone()
+func (p *play) askAnyAgent(order func(ctx context.Context, m *member) error) error {
+	m, any := p.anyRunning()
 	if !any {
 		p.note("no agent runs that could be asked")
 		return nil
@@ -130,7 +130,7 @@ func switchover(p *play, who []*member, _ string) error {
 	if leader == nil || leader == who[0] {
 		return nil
 	}
-	return p.askAnyone(func(ctx context.Context, m *member) error {
+	return p.askAnyAgent(func(ctx context.Context, m *member) error {
 		_, err := m.Switchover(ctx, leader.Name(), who[0].Name())
 		return err
 	})
@@ -141,18 +141,18 @@ func failover(p *play, who []*member, _ string) error {
 		return nil
 	}
 	p.f.seen.named(who[0])
-	return p.askAnyone(func(ctx context.Context, m *member) error { return m.Failover(ctx, who[0].Name()) })
+	return p.askAnyAgent(func(ctx context.Context, m *member) error { return m.Failover(ctx, who[0].Name()) })
 }
 
 func pauseCluster(p *play, _ []*member, _ string) error {
 	p.paused = true
-	return p.askAnyone(func(ctx context.Context, m *member) error {
+	return p.askAnyAgent(func(ctx context.Context, m *member) error {
 		return errors.Join(m.PatchConfig(ctx, `{"pause": true}`), m.AwaitPause(ctx, true))
 	})
 }
 
 func resumeCluster(p *play, _ []*member, _ string) error {
-	return p.askAnyone(func(ctx context.Context, m *member) error {
+	return p.askAnyAgent(func(ctx context.Context, m *member) error {
 		err := m.PatchConfig(ctx, `{"pause": null}`)
 		p.paused = err != nil // the end of the sequence asks again
 		return err
@@ -161,57 +161,57 @@ func resumeCluster(p *play, _ []*member, _ string) error {
 
 func changeParameter(p *play, _ []*member, _ string) error {
 	patch := fmt.Sprintf(`{"postgresql": {"parameters": {"max_connections": %d}}}`, 60+p.f.next%40)
-	return p.askAnyone(func(ctx context.Context, m *member) error { return m.PatchConfig(ctx, patch) })
+	return p.askAnyAgent(func(ctx context.Context, m *member) error { return m.PatchConfig(ctx, patch) })
 }
 
-const muchText = `CREATE TABLE IF NOT EXISTS filler (x text); INSERT INTO filler SELECT repeat(md5(i::text), 30) FROM generate_series(1, 20000) i`
+const bulkInsert = `CREATE TABLE IF NOT EXISTS filler (x text); INSERT INTO filler SELECT repeat(md5(i::text), 30) FROM generate_series(1, 20000) i`
 
-func writeMuch(p *play, _ []*member, _ string) error {
+func writeBulk(p *play, _ []*member, _ string) error {
 	leader := p.f.seen.primary()
 	if leader == nil {
 		return nil
 	}
 	return p.ask(func(ctx context.Context) error {
-		conn, err := connect(ctx, leader, lookWithin)
+		conn, err := connect(ctx, leader, pollTimeout)
 		if err != nil {
 			return err
 		}
-		defer hangUp(conn)
-		_, err = conn.Exec(ctx, muchText)
+		defer closeConn(conn)
+		_, err = conn.Exec(ctx, bulkInsert)
 		return err
 	})
 }
 
 func stopStore(p *play, _ []*member, _ string) error {
-	p.f.stored = false
+	p.f.storeRuns = false
 	return p.f.store.Kill()
 }
 
 func startStore(p *play, _ []*member, _ string) error {
-	p.f.stored = true
+	p.f.storeRuns = true
 	return p.f.runStore(p.ctx)
 }
 
 func emptyStore(p *play, _ []*member, _ string) error {
-	p.another = true
+	p.storeReplaced = true
 	if p.f.seen.primary() == nil {
-		p.forgot = time.Now() // else whoever leads goes on, and writes its keys again
+		p.storeWipedAt = time.Now() // else whoever leads goes on, and writes its keys again
 	}
 	return p.ask(p.f.store.DeleteAll)
 }
 
 func renewStore(p *play, _ []*member, _ string) error {
-	p.f.stored, p.another, p.forgot = true, true, time.Now()
+	p.f.storeRuns, p.storeReplaced, p.storeWipedAt = true, true, time.Now()
 	return errors.Join(p.f.store.Kill(), p.f.store.Restore(""), p.f.runStore(p.ctx))
 }
 
 func restoreStore(p *play, _ []*member, _ string) error {
-	p.f.stored, p.another, p.forgot = true, true, time.Now()
+	p.f.storeRuns, p.storeReplaced, p.storeWipedAt = true, true, time.Now()
 	return errors.Join(p.f.store.Kill(), p.f.store.Restore(p.f.backup()), p.f.runStore(p.ctx))
 }
 
 // runStore starts the store and waits for its answer.
-func (f *field) runStore(ctx context.Context) error {
+func (f *testbed) runStore(ctx context.Context) error {
 	if f.store == nil {
 		return nil
 	}
@@ -228,7 +228,7 @@ func wait(p *play, _ []*member, seconds string) error {
 	return sandbox.Pause(p.ctx, time.Duration(s*float64(time.Second)))
 }
 
-func hasten(p *play, _ []*member, _ string) error {
+func setHasty(p *play, _ []*member, _ string) error {
 	p.hasty = true
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // strain is one fault of a storm: how it begins and ends, in the words of the scripts, with X for
 // the member and Y for another one. What takes several steps has "; " between them.
-type strain struct {
+type stormFault struct {
 	begin, end string
 	// hard: a primary that it hits may lose what no standby had, in asynchronous mode.
 	hard bool
@@ -23,9 +23,9 @@ type strain struct {
 	// first: it needs a whole cluster to begin with. Others may follow, unless it is alone.
 	first, alone bool
 	// rogue: it makes a second primary for a moment, which may also take writes that no mode saves.
-	rogue bool
+	promotes bool
 	// standby: it is not for the primary. nobody: it hits neither a member nor the store.
-	standby, nobody bool
+	standby, noTarget bool
 	// sync: it is for synchronous mode only.
 	sync bool
 	// setting is one that it needs, store the only one that it is for.
@@ -34,11 +34,11 @@ type strain struct {
 }
 
 // maxRogue is how long a member that was promoted behind its agent's back may be a primary.
-const maxRogue = time.Second
+const maxTwoPrimaries = time.Second
 
 // strains are all of them. Each leaves the cluster able to heal by itself once it has ended.
-func strains() []strain {
-	return []strain{
+func stormFaults() []stormFault {
+	return []stormFault{
 		{begin: "kill agent of X", end: "start agent of X", hard: true},
 		{begin: "kill keeper of X", hard: true},
 		{begin: "crash postgres of X", hard: true},
@@ -62,7 +62,7 @@ func strains() []strain {
 		{begin: "make starts of X fail; crash postgres of X", end: "let X start again", hard: true},
 		{begin: "make starts of X hang; crash postgres of X", end: "let X start again", hard: true, only: []string{"primary"},
 			setting: "primary_start_timeout=3"},
-		{begin: "promote X behind the agent's back writing 3 rows", standby: true, first: true, alone: true, rogue: true},
+		{begin: "promote X behind the agent's back writing 3 rows", standby: true, first: true, alone: true, promotes: true},
 		{begin: "kill walreceiver of X", standby: true, first: true},
 		{begin: "freeze walreceiver of X", end: "thaw walreceiver of X", standby: true, first: true},
 		{begin: "kill backend of X", hard: true, first: true},
@@ -78,23 +78,23 @@ func strains() []strain {
 		{begin: "tag X with nosync", end: "take the tag nosync from X"},
 		{begin: "tag X with nofailover", end: "take the tag nofailover from X"},
 		// A gust takes the settings of its header back.
-		{begin: "ask to set synchronous_mode=quorum", nobody: true, sync: true},
-		{begin: "ask to set synchronous_mode=true", nobody: true, sync: true},
-		{begin: "ask to set synchronous_node_count=2", nobody: true, sync: true, setting: "synchronous_node_count=1"},
+		{begin: "ask to set synchronous_mode=quorum", noTarget: true, sync: true},
+		{begin: "ask to set synchronous_mode=true", noTarget: true, sync: true},
+		{begin: "ask to set synchronous_node_count=2", noTarget: true, sync: true, setting: "synchronous_node_count=1"},
 	}
 }
 
 // gust writes a script of up to three faults that overlap. The same seed and number write the
 // same, on clusters that have the same.
-func (o StormOptions) gust(number uint64, lacks func(Need) error) string {
+func (o StormOptions) randomScript(number uint64, lacks func(Need) error) string {
 	seed, store, mode, members := o.Seed, o.Store, o.mode(), memberNames(o.members())
 	rng, synchronous := rand.New(rand.NewPCG(seed, number)), mode != ""
-	g := &draft{rng: rng, members: members, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
+	g := &scriptBuilder{rng: rng, members: members, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
 	if synchronous {
 		g.settings = []string{"synchronous_mode=" + mode}
 	}
 	for range 1 + rng.IntN(3) {
-		g.blow(lacks)
+		g.addRandomFault(lacks)
 	}
 	var out strings.Builder
 	settings := ""
@@ -129,12 +129,12 @@ func (o StormOptions) gust(number uint64, lacks func(Need) error) string {
 }
 
 // draft collects the faults of a gust.
-type draft struct {
+type scriptBuilder struct {
 	rng         *rand.Rand
 	store       sandbox.StoreKind
 	members     []string
 	free        []string // whom nothing has hit yet
-	calm        bool     // the store was hit already
+	storeHit    bool     // the store was hit already
 	closed      bool     // nothing may follow
 	began, ends []string
 	settings    []string
@@ -145,36 +145,36 @@ type draft struct {
 }
 
 // do writes the steps of a strain's beginning or end.
-func (g *draft) do(out *strings.Builder, steps string) {
+func (g *scriptBuilder) do(out *strings.Builder, steps string) {
 	for s := range strings.SplitSeq(steps, "; ") {
 		fmt.Fprintf(out, "do        %s\n", s)
 	}
 }
 
 // fits reports that a strain can be the next, whomever it hits.
-func (g *draft) fits(s strain, lacks func(Need) error) bool {
+func (g *scriptBuilder) fits(s stormFault, lacks func(Need) error) bool {
 	return (s.needs == NoNeed || lacks(s.needs) == nil) && (s.store == "" || s.store == g.store) &&
-		!(s.first && len(g.began) > 0) && !(s.rogue && g.synchronous) && (!s.sync || g.synchronous) && !g.closed
+		!(s.first && len(g.began) > 0) && !(s.promotes && g.synchronous) && (!s.sync || g.synchronous) && !g.closed
 }
 
 // blow adds a fault, if one is found for whom is left.
-func (g *draft) blow(lacks func(Need) error) {
-	all := strains()
+func (g *scriptBuilder) addRandomFault(lacks func(Need) error) {
+	all := stormFaults()
 	for _, i := range g.rng.Perm(len(all)) {
 		s := all[i]
 		if !g.fits(s, lacks) {
 			continue
 		}
-		if s.nobody {
+		if s.noTarget {
 			g.add(s, "", "")
 			return
 		}
 		if len(s.only) == 1 && s.only[0] == "" { // the store
 			// The embedded store is in the agents.
-			if g.calm || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
+			if g.storeHit || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
 				continue
 			}
-			if g.calm = true; g.store == sandbox.RaftStore {
+			if g.storeHit = true; g.store == sandbox.RaftStore {
 				g.closed = true
 			}
 			g.add(s, "", "")
@@ -202,7 +202,7 @@ func (g *draft) blow(lacks func(Need) error) {
 	}
 }
 
-func (g *draft) add(s strain, x, y string) {
+func (g *scriptBuilder) add(s stormFault, x, y string) {
 	words := strings.NewReplacer("X", x, "Y", y)
 	g.began = append(g.began, words.Replace(s.begin))
 	if s.end != "" {
@@ -211,14 +211,14 @@ func (g *draft) add(s strain, x, y string) {
 	if s.setting != "" && !slices.Contains(g.settings, s.setting) {
 		g.settings = append(g.settings, s.setting)
 	}
-	if s.rogue {
-		g.mayBeTwo, g.mayLose, g.most = true, true, maxRogue.String()
+	if s.promotes {
+		g.mayBeTwo, g.mayLose, g.most = true, true, maxTwoPrimaries.String()
 	}
 	// With two faults at once, whoever is hit may be the primary by then.
 	g.mayLose = g.mayLose || s.hard && (x == "primary" || x == "") || len(g.began) > 1
 }
 
 // span draws a time between nothing and so many leases.
-func (g *draft) span(leases float64) string {
+func (g *scriptBuilder) span(leases float64) string {
 	return fmt.Sprintf("%.2fttl", 0.01+g.rng.Float64()*leases)
 }

@@ -12,7 +12,7 @@ import (
 
 // pressAfterThaw is for how long a client that stayed presses a thawed primary at most. One that
 // was replaced refuses it within the first hundredths of a second.
-const pressAfterThaw = 500 * time.Millisecond
+const writeAfterThaw = 500 * time.Millisecond
 
 // freezeNode suspends a whole member. A client that was connected when a primary fell asleep is
 // still there when it wakes up, and writes on at once: that measures for how long a primary that
@@ -20,7 +20,7 @@ const pressAfterThaw = 500 * time.Millisecond
 func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	var stale *workload.Stale
 	if r.lab.load.Watcher.Roles()[n.Name()] == history.Primary {
-		r.slept++
+		r.frozenPrimaries++
 		// One that takes no client now is frozen all the same; the figures say that nobody measured.
 		stale, _ = workload.OpenStale(ctx, r.lab.load.Origin, n.Name(), n.DSN())
 	}
@@ -31,21 +31,21 @@ func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 		}
 		return err
 	}
-	asleep := history.Freeze{Node: n.Name(), From: r.now()}
-	thawed := r.press(stale)
+	interval := history.Freeze{Node: n.Name(), From: r.now()}
+	thawed := r.writeUntilRefused(stale)
 	r.frozen[string(sandbox.Whole)+" "+n.Name()] = func() {
-		asleep.To = r.now()
+		interval.To = r.now()
 		f.Thaw()
-		r.freezes = append(r.freezes, asleep)
+		r.freezes = append(r.freezes, interval)
 		thawed()
 	}
 	return nil
 }
 
 // mute notes for how long all processes of a member's PostgreSQL stand still: until they are thawed, or killed.
-func (r *run) mute(n *sandbox.Node, pids []int) {
+func (r *run) recordServerFreeze(n *sandbox.Node, pids []int) {
 	m := &history.Freeze{Node: n.Name(), From: r.now()}
-	r.mutes = append(r.mutes, m)
+	r.serverFreezes = append(r.serverFreezes, m)
 	r.work.Go(func() {
 		for slices.ContainsFunc(pids, n.Stands) && sandbox.Pause(r.over, pollEvery) == nil {
 		}
@@ -55,7 +55,7 @@ func (r *run) mute(n *sandbox.Node, pids []int) {
 
 // press has the client write until it is refused. The function that it returns is to be called at
 // the thaw, from when on its time is short.
-func (r *run) press(stale *workload.Stale) (thawed func()) {
+func (r *run) writeUntilRefused(stale *workload.Stale) (thawed func()) {
 	if stale == nil {
 		return func() {}
 	}
@@ -69,7 +69,7 @@ func (r *run) press(stale *workload.Stale) (thawed func()) {
 	return func() {
 		r.work.Go(func() {
 			defer stop()
-			_ = sandbox.Pause(ctx, pressAfterThaw) // the story's end is as good
+			_ = sandbox.Pause(ctx, writeAfterThaw) // the story's end is as good
 		})
 	}
 }

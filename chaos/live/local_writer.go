@@ -14,7 +14,7 @@ import (
 
 // witness is a writer on a member's own host. It is cut off with the host, and goes on there: what
 // a primary acknowledges that nobody else can reach is seen by it alone.
-type witness struct {
+type localWriter struct {
 	who    string
 	table  string
 	writer *workload.Writer
@@ -31,30 +31,30 @@ const (
 
 // stand puts two writers on every member's host: one knows only the member's own PostgreSQL, the
 // other the DSN with all members.
-func (l *lab) stand() {
+func (l *lab) addLocalWriters() {
 	for _, n := range l.Cluster.Nodes() {
 		own := workload.WriterConfig{DSN: n.DSN(), Own: true, Every: ownEvery, Pause: anyPause}
 		all := workload.WriterConfig{DSN: l.Cluster.DSN(), Every: anyEvery, Pause: anyPause}
-		l.witness("own", n, own)
-		l.witness("any", n, all)
+		l.addLocalWriter("own", n, own)
+		l.addLocalWriter("any", n, all)
 	}
 }
 
-func (l *lab) witness(kind string, n *sandbox.Node, cfg workload.WriterConfig) {
+func (l *lab) addLocalWriter(kind string, n *sandbox.Node, cfg workload.WriterConfig) {
 	cfg.Table = fmt.Sprintf(tableName, n.Name(), kind)
 	cfg.Nodes, cfg.Origin = l.Cluster.PortNames(), l.load.Origin
 	if l.Site != nil {
 		cfg.Dial = l.Site.Host(n.Name()).DialContext
 	}
-	l.witnesses = append(l.witnesses, &witness{
+	l.localWriters = append(l.localWriters, &localWriter{
 		who: fmt.Sprintf("on the host of %s (%s)", n.Name(), kind), table: cfg.Table, writer: workload.NewWriter(cfg),
 	})
 }
 
 // testify runs the witnesses until ctx ends.
-func (l *lab) testify(ctx context.Context) error {
+func (l *lab) runLocalWriters(ctx context.Context) error {
 	var all sync.WaitGroup
-	for _, w := range l.witnesses {
+	for _, w := range l.localWriters {
 		all.Go(func() { _ = w.writer.Run(ctx) }) // it ends with ctx, and tells no error then
 	}
 	<-ctx.Done() // there may be none
@@ -63,8 +63,8 @@ func (l *lab) testify(ctx context.Context) error {
 }
 
 // testimonies are what the witnesses know, and what is left of their rows.
-func (l *lab) testimonies(ctx context.Context) (out []judge.Testimony, err error) {
-	for _, w := range l.witnesses {
+func (l *lab) localWriterLogs(ctx context.Context) (out []judge.Testimony, err error) {
+	for _, w := range l.localWriters {
 		t := judge.Testimony{Who: w.who, Writes: w.writer.Log(), Spans: w.writer.Spans(), LostBefore: w.lost}
 		if t.Present, err = workload.Rows(ctx, l.Cluster.DSN(), w.table); err != nil {
 			return nil, fmt.Errorf("the rows of the writer %s: %w", w.who, err)
@@ -76,7 +76,7 @@ func (l *lab) testimonies(ctx context.Context) (out []judge.Testimony, err error
 }
 
 // forget notes what a row lost, so that no later one is blamed for it.
-func (l *lab) forget(v judge.Verdict) {
+func (l *lab) rememberLostRows(v judge.Verdict) {
 	note := func(lost []int64, seq int64) []int64 {
 		lost = append(lost, seq)
 		slices.Sort(lost)
@@ -85,7 +85,7 @@ func (l *lab) forget(v judge.Verdict) {
 	for _, a := range v.Lost {
 		l.lost = note(l.lost, a.Seq)
 	}
-	for _, w := range l.witnesses {
+	for _, w := range l.localWriters {
 		for _, a := range v.LostOf[w.who] {
 			w.lost = note(w.lost, a.Seq)
 		}
