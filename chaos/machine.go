@@ -38,7 +38,8 @@ func LoadAverage() float64 {
 
 // ThisMachine describes this host. Call it before the run, so that the load is that of other work. What can't be read is left empty.
 func ThisMachine(postgres, regent string) Machine {
-	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version(), Postgres: postgres, Regent: regent, Date: time.Now().UTC().Format(time.DateOnly)}
+	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version(), Postgres: postgres, Regent: regent, Date: time.Now().UTC().
+		Format(time.DateOnly)}
 	m.CPU = procValue("/proc/cpuinfo", "model name")
 	if kb, err := strconv.Atoi(strings.TrimSuffix(procValue("/proc/meminfo", "MemTotal"), " kB")); err == nil {
 		m.MemoryMB = kb / 1024

@@ -166,8 +166,9 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		}
 		return nil
 	}
-	chaos.Printf(w, "| Production profile | Goal: writes stop for at most | Regent: median (max) | Met | Patroni: median (max) | Load average |\n"+
-		"|---|---|---|---|---|---|\n")
+	chaos.Printf(w,
+		"| Production profile | Goal: writes stop for at most | Regent: median (max) | Met | Patroni: median (max) | Load average |\n"+
+			"|---|---|---|---|---|---|\n")
 	for _, row := range speedRows(0) {
 		regent, patroni := find(row.name, sandbox.Regent), find(row.name, sandbox.Patroni)
 		if regent == nil {
@@ -179,7 +180,8 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		} else if patroni != nil {
 			other = patroni.cell()
 		}
-		chaos.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other, regent.Load)
+		chaos.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other,
+			regent.Load)
 	}
 	for _, r := range results {
 		if len(r.Violations) > 0 {

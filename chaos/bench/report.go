@@ -21,8 +21,9 @@ type Report struct {
 // Markdown writes the report as a table.
 func (r Report) Markdown(w io.Writer) {
 	chaos.Printf(w, "%s The `ttl` is %.0f s unless a line says otherwise.\n\n", r.Machine, r.TTL.Seconds())
-	chaos.Printf(w, "| What | Goal | Median | Max | Goal met | Bare PostgreSQL | Times that | Stricter goal | Met | Runs | Rows lost | Load |\n"+
-		"|---|---|---|---|---|---|---|---|---|---|---|---|\n")
+	chaos.Printf(w,
+		"| What | Goal | Median | Max | Goal met | Bare PostgreSQL | Times that | Stricter goal | Met | Runs | Rows lost | Load |\n"+
+			"|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	var notes []string
 	for _, l := range r.Lines {
 		floor, times, further := l.furtherColumns()
@@ -74,7 +75,8 @@ func (r Report) Text(w io.Writer) {
 		case !l.MetFurther():
 			mark = "  MISSED " + l.Further
 		}
-		chaos.Printf(w, "%-52s %-34s %14s %14s %10s %5s %5d %5d %5.1f%s\n", l.Name, l.Goal, chaos.Quantity(l.P50, l.Unit), chaos.Quantity(l.Max, l.Unit),
+		chaos.Printf(w, "%-52s %-34s %14s %14s %10s %5s %5d %5d %5.1f%s\n", l.Name, l.Goal, chaos.Quantity(l.P50, l.Unit),
+			chaos.Quantity(l.Max, l.Unit),
 			floor, times, len(l.Values), l.Lost, l.Load, mark)
 	}
 }

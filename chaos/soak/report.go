@@ -105,7 +105,8 @@ func (r Result) Markdown(w io.Writer, m chaos.Machine) {
 }
 
 func (r Result) faultTable(w io.Writer) {
-	chaos.Printf(w, "\n| Fault | Times | Failovers | Median outage | Longest | All stream after | Rows lost |\n|---|---|---|---|---|---|---|\n")
+	chaos.Printf(w,
+		"\n| Fault | Times | Failovers | Median outage | Longest | All stream after | Rows lost |\n|---|---|---|---|---|---|---|\n")
 	for i, first := range r.Results {
 		other := func(x live.Result) bool { return x.Script != first.Script }
 		if slices.ContainsFunc(r.Results[:i], func(x live.Result) bool { return !other(x) }) {

@@ -13,7 +13,7 @@ import (
 // pacing sends heartbeats only when there is no other traffic. Any AppendEntries request that a voter accepts serves as
 // a heartbeat, and raft counts it for its own lease. Yet raft sends heartbeats in addition, at random intervals that
 // average half of the maximum, and they are most of what an idle store costs. So a heartbeat waits here until the voter
-// has received nothing for a whole interval. The longest gap stays the same, with fewer than half as many requests.
+// has received nothing for a whole interval. The longest gap stays the same, with fewer requests.
 type pacing struct {
 	every time.Duration
 

@@ -321,8 +321,8 @@ func TestWhatWasWrongBeforeHoldsNoChangeUp(t *testing.T) {
 // it gets there by other means, it is left out.
 func TestNamesThatAreNoParametersAreRefusedWhereTheyAreWritten(t *testing.T) {
 	for name, why := range map[string]string{
-		"work mem": "can't be a parameter's name", "": "has no name", " ": "can't be", "a\nport": "can't be", "a.b.c": "can't be",
-		"1st": "can't be", "a-b.c": "can't be", "include": "custom_conf", "INCLUDE_DIR": "custom_conf", "work_mem=": "can't be",
+		"work mem": "is not a valid parameter name", "": "has no name", " ": "not a valid", "a\nport": "not a valid", "a.b.c": "not a valid",
+		"1st": "not a valid", "a-b.c": "not a valid", "include": "custom_conf", "INCLUDE_DIR": "custom_conf", "work_mem=": "not a valid",
 	} {
 		parameters, err := json.Marshal(map[string]any{
 			"postgresql": map[string]any{"parameters": map[string]string{name: "8MB", "jit": "off"}},

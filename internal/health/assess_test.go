@@ -197,7 +197,7 @@ func TestASwitchoverIsPlannedInTheLeadersOrder(t *testing.T) {
 		{"b", func(trio) {}, "a would hand over to b: it was asked for"},
 		{"", func(w trio) { lose(w.c) }, "to b: no other member can take over.\nNot possible: c doesn't answer"},
 		{"c", func(w trio) { find(w.c, PromotionBlocked) }, "refused: c can't run its pre_promote"},
-		{"c", func(w trio) { w.synchronous("b") }, "refused: the candidate is no synchronous standby"},
+		{"c", func(w trio) { w.synchronous("b") }, "refused: the candidate is not a synchronous standby"},
 		{"b", func(w trio) { w.b.Streaming = false }, "refused: b doesn't stream"},
 		{"x", func(trio) {}, "refused: there is no such member"},
 		{"", func(w trio) { lose(w.a) }, "refused: The leader a doesn't answer"},

@@ -47,7 +47,7 @@ func TestCascading(t *testing.T) {
 	feeds(top, leaf)
 	feeds(top, middle)
 	l.await("the ring is named", func() bool {
-		return strings.Contains(fmt.Sprint(own(l.member(leaf), "reason")), "the tags form a ring")
+		return strings.Contains(fmt.Sprint(own(l.member(leaf), "reason")), "the replicatefrom tags form a cycle")
 	})
 
 	l.regent("Successfully switched over", "switchover", "--leader", top.Name(), "--candidate", middle.Name(), "--force")

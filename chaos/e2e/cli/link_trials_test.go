@@ -90,7 +90,7 @@ func TestStandbysThatAreKilledWhileTheyReuseTheirFilesAreSound(t *testing.T) {
 		l.dialogue("", 0, "runs PostgreSQL 19", "pg-upgrade", "--resume")
 	})
 	for _, n := range l.replicas() {
-		if !fileHas(n.LogFile(), "made from this member's own files")() {
+		if !fileHas(n.LogFile(), "built from this member's own files")() {
 			t.Errorf("%s was copied", n.Name())
 		}
 	}

@@ -61,7 +61,7 @@ func (l *live) goesBackByItself(file, complaint string, args ...string) {
 	if rows := l.sql(former, "SELECT count(*) FROM scratch"); rows != "40" {
 		l.t.Errorf("the unlogged table has %s of its 40 rows", rows)
 	}
-	l.says(0, "One outage of…which failed and went back…"+complaint+"…Given up**: nothing", "incident")
+	l.says(0, "One outage of…which failed and went back…"+complaint+"…Lost**: nothing", "incident")
 }
 
 func TestUpgradedDataThatDoesNotStartCostsNothing(t *testing.T) {

@@ -174,7 +174,7 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	l.says(0, "PostgreSQL 17", "doctor", "--skip",
 		strings.Join(slices.DeleteFunc(doctor.Checks(), func(c string) bool { return c == "programs" }), ","))
 	l.dialogue("", 1, "A pg-upgrade has begun", "restore")
-	l.dialogue("n\n", 1, "This deletes for good:\nAborted", "pg-upgrade", "--finish")
+	l.dialogue("n\n", 1, "This permanently deletes:\nAborted", "pg-upgrade", "--finish")
 	l.keeps(3)
 	l.dialogue("y\n", 0, "Finished on n1, n2, n3", "pg-upgrade", "--finish")
 	l.keeps(0)
@@ -218,7 +218,7 @@ func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 	l.must(late.PowerOn())
 	l.allAnswer("SELECT sum(id) FROM t", "111")
 	l.dialogue("", 1, "would lose all that was written since the pg-upgrade", "pg-upgrade", "--revert", "--force")
-	l.dialogue("", 1, "--link has used up", "pg-upgrade", "--revert", "--discard-writes", "--member", old.Name())
+	l.dialogue("", 1, "is no longer usable", "pg-upgrade", "--revert", "--discard-writes", "--member", old.Name())
 	l.dialogue("y\n", 0, whole.Name()+" leads with a replica's data\nOutage:\nis back at its data", "pg-upgrade", "--revert",
 		"--discard-writes")
 	l.allAnswer("SELECT sum(id) FROM t", "11")
@@ -286,7 +286,7 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 		then("touch " + to + "/hangs; exec tail -f /dev/null")
 		l.abandoned(fileHas(to+"/hangs", ""), "pg-upgrade", "--to-bin", to, "--link", "--force")
 		l.dialogue("", 0, "Stopped by `regent pg-upgrade`", "list")
-		l.dialogue("", 1, "doesn't serve", "pg-upgrade", "--finish", "--force")
+		l.dialogue("", 1, "is not serving", "pg-upgrade", "--finish", "--force")
 		l.dialogue("y\n", 0, "It loses nothing.\nis back at its data", "pg-upgrade", "--revert")
 	})
 	l.allRun(15)

@@ -63,9 +63,9 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 	l.dialogue("", 1, "no method disk is configured", "restore", "--method", "disk")
 	inTheWay := l.replica().DataDir() + ".kept-original"
 	l.must(os.Mkdir(inTheWay, 0o700))
-	l.dialogue("", 1, inTheWay+", which is there already", "restore", "--force")
+	l.dialogue("", 1, inTheWay+", which already exists", "restore", "--force")
 	l.must(os.Remove(inTheWay))
-	l.dialogue("", 0, "up to the end of the archive\nNo check forbids it", "restore", "--check")
+	l.dialogue("", 0, "up to the end of the archive\nAll checks have passed", "restore", "--check")
 	l.dialogue("n\n", 1, "Aborted restore", "restore")
 	l.keeps(0)
 	l.dialogue("y\n", 0, `Restore of cluster demo up to time
@@ -80,7 +80,7 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 	for _, n := range l.c.Nodes() {
 		l.must(os.Rename(n.DataDir()+".kept-original", n.DataDir()+".elsewhere"))
 	}
-	l.dialogue("", 1, "No member is here", "restore", "--revert", "--discard-writes", "--force")
+	l.dialogue("", 1, "No running member may lead", "restore", "--revert", "--discard-writes", "--force")
 	l.dialogue("", 1, "no longer has the old data", "restore", "--revert", "--discard-writes", "--force", "--member", former.Name())
 	for _, n := range l.c.Nodes() {
 		l.must(os.Rename(n.DataDir()+".elsewhere", n.DataDir()+".kept-original"))
@@ -155,7 +155,7 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	l.must(late.StopAgent(l.ctx))
 	late.RunAs(sandbox.Patroni)
 	l.must(late.AmendConfig("recovery_conf:", "# recovery_conf:")) // the archive would tell its PostgreSQL of the new timeline
-	l.comesToSay("Away with today's data: "+late.Name(), "restore", "--check")
+	l.comesToSay("Down, and still with the current data: "+late.Name(), "restore", "--check")
 	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
 	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
 	l.must(late.PowerOn())

@@ -49,7 +49,7 @@ Plan: restart $A; restart $B; switch over from $L, which restarts it
 Restarting $A
 $A is healthy again after … s
 Restarting $B
-Stopped. To go on: regent restart demo --resume
+Stopped. To continue: regent restart demo --resume
 Error: $B did not confirm its restart (503, restart failed): see its log`)
 	l.must(os.WriteFile(broken, nil, 0o600))
 	l.reads("restart demo --resume --force", true, `
@@ -67,7 +67,7 @@ Success: rolling restart of cluster demo; … leads`)
 	l.regent("Configuration changed", "edit-config", "--force", "-p", "max_connections=90")
 	l.await("it is pending everywhere", func() bool { return strings.Count(l.regent("", "list"), "120->90") == 3 })
 	l.reads("restart demo --rolling --force", false,
-		"Error: No standby can run with a lower max_connections … restart $L without --rolling first, then the others")
+		"Error: A standby can't run with a lower max_connections … restart $L without --rolling first, then the others")
 }
 
 func TestRollingUpgradeLeavesPostgresAlone(t *testing.T) {
@@ -97,13 +97,13 @@ func TestRollingUpgradeLeavesPostgresAlone(t *testing.T) {
 	install("regent", true)
 	l.regentOn(l.replica(), "is now regent version", "upgrade") // as far as an earlier command came
 	l.reads("upgrade --rolling --force", true, `
-$A runs its installed program already, version …
+$A already runs its installed binary, version …
 Plan: upgrade $B from … to …; upgrade $L from … to …
 Upgrading $B
 $B is healthy again after … s
 Upgrading $L
 $L is healthy again after … s
-Success: all agents of cluster demo run their installed programs`)
+Success: all agents of cluster demo run their installed binaries`)
 	if out := l.regent("Success", "upgrade", "--rolling"); strings.Count(out, "already") != 3 {
 		t.Errorf("once more: %s", out)
 	}

@@ -172,7 +172,7 @@ func TestLifeOfAStandbyCluster(t *testing.T) {
 
 	second.PowerOff()
 	a.must(second.KillNode())
-	b.regent("make sure that what didn't answer takes no writes", "promote-cluster", "--force")
+	b.regent("make sure that the servers that did not answer accept no writes", "promote-cluster", "--force")
 	b.whole()
 	b.replays()
 }

@@ -238,6 +238,6 @@ func (s *site) journalsAreSound(command string) {
 	for _, n := range s.c.Nodes() {
 		s.regent(n, 0, command+" #…"+string(cutover.Stop)+"…"+string(cutover.Exchange)+"…"+string(cutover.Tidy), "journal", "show", "--steps")
 		s.regent(n, 0, "The journal is sound…Steps of upgrades and restores:…The journal is sound", "journal", "verify")
-		s.regent(n, 0, "steps of upgrades and restores compared and equal; 0 of another program", "journal", "replay")
+		s.regent(n, 0, "steps of upgrades and restores compared and equal; 0 of another build", "journal", "replay")
 	}
 }

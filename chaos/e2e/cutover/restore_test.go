@@ -38,7 +38,7 @@ func (s *site) revertsARestore(m mistake) {
 	s.expect(former, "SELECT to_regclass('"+m.table+"') IS NULL AND to_regclass('during_the_hold') IS NULL", "t")
 	s.verify()
 	s.archiveHasOneTimeline()
-	s.reportsOneOutage(former, since, held, "regent restore --hold, and then --revert\n* **Given up**: nothing")
+	s.reportsOneOutage(former, since, held, "regent restore --hold, and then --revert\n* **Lost**: nothing")
 	s.finish("restore")
 }
 
@@ -56,7 +56,7 @@ func (s *site) opensARestore(m mistake) {
 	s.profile.SlotsLost() // the subscriber has rows that the cluster has lost, which an alarm has to say
 	s.verify()
 	s.reportsOneOutage(s.primary, since, held,
-		"regent restore --hold\n* **Given up**: recovery ended…What was written later is only in the old data")
+		"regent restore --hold\n* **Lost**: recovery ended…What was written later is only in the old data")
 	s.finish("restore")
 }
 

@@ -37,7 +37,7 @@ func (s *site) revertsAnUpgrade(to string) {
 	s.expect(s.primary, majorVersion, strconv.Itoa(oldMajor))
 	s.expect(s.primary, "SELECT to_regclass('during_the_hold') IS NULL", "t")
 	s.verify()
-	s.reportsOneOutage(former, since, held, "regent pg-upgrade --hold, and then --revert…Given up**: only the rows of unlogged tables")
+	s.reportsOneOutage(former, since, held, "regent pg-upgrade --hold, and then --revert…Lost**: only the rows of unlogged tables")
 	s.finish("pg-upgrade")
 }
 
@@ -48,7 +48,7 @@ func (s *site) opensAnUpgrade(to string) {
 	held := time.Now()
 	s.open("pg-upgrade")
 	s.lostNothing()
-	s.reportsOneOutage(s.primary, since, held, "regent pg-upgrade --hold\n* **Given up**: nothing")
+	s.reportsOneOutage(s.primary, since, held, "regent pg-upgrade --hold\n* **Lost**: nothing")
 	s.must(s.profile.Upgraded(s.ctx, to))
 	for _, n := range s.standbys() {
 		s.isSound(n, to)

@@ -62,7 +62,7 @@ func TestFullDiskUnderThePrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"PostgreSQL is down (", "start 1 failed: ", "start 2 failed: ",
-		"start 3 failed as those before, and a replica can take over"} {
+		"3 starts in a row have failed, and a replica can take over"} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the log of %s lacks %q", old.Name(), want)
 		}

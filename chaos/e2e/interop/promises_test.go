@@ -20,7 +20,7 @@ func TestQuorumModeIsRefusedBesideAnOldPatroni(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	c, patroni, regent := duo(t, ctx)
-	const reason = "n1 is Patroni 3.0.2, which takes that for off"
+	const reason = "n1 is Patroni 3.0.2, which treats that as off"
 	if err := regent.PatchConfig(ctx, `{"synchronous_mode":"quorum"}`); err == nil || !strings.Contains(err.Error(), reason) {
 		t.Errorf("PATCH /config: %v", err)
 	}

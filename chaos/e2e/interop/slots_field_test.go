@@ -297,7 +297,7 @@ func TestACopyOutlastsTheIdleTimeout(t *testing.T) {
 			return w.isTrue(standby.DSN(), "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = '"+control+"'")
 		})
 	}
-	if w.said(standby, "has given up a slot") > 0 {
+	if w.said(standby, "has invalidated a slot") > 0 {
 		t.Error("a slot of Regent's has timed out")
 	}
 }

@@ -68,7 +68,7 @@ func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
 	if err := standby.PowerOn(); err != nil {
 		t.Fatal(err)
 	}
-	says("of a server that its files don't name")
+	says("a standby of an unknown server")
 	if _, err := load.End(ctx); err != nil {
 		t.Error(err)
 	}

@@ -195,7 +195,9 @@ var memberFields = []field{
 		"`total_bytes`, `percent`, `seconds_left`; `syncing` when all is copied and is being written to disk"},
 	{"regent.restart_due", "boolean", "this standby is about to be restarted for its copies of logical slots"},
 	{"regent.fencing", "string",
-		"`armed`: the keeper stops the primary in time; `adopted`: likewise, for a server that it didn't start; `off`"},
+		"`armed`: the keeper stops the primary in time; `adopted`: likewise, for a server that it didn't start; " +
+			"`ready`: there is no primary to fence; `stopping`: the keeper is stopping it; `lost`: there is no keeper; " +
+			"`paused`: maintenance mode; `off`"},
 	{"regent.poolers.*", "object", "each connected PgBouncer: `ok`, or its problem"},
 	{"regent.watchdog", "string", "why the required watchdog doesn't work"},
 	{"regent.journal_degraded", "string", "why the journal can't be written"},

@@ -242,7 +242,7 @@ func awayFrom(c *sandbox.Cluster, primary *sandbox.Node) (away, back func(contex
 				return err
 			}
 			// Once for each move: this one is the third. Its PostgreSQL is down then, and the ports are looked at.
-			if moves := strings.Split(string(log), "the agent goes on there"); len(moves) > 3 && strings.Contains(moves[3], "agent started") {
+			if moves := strings.Split(string(log), "the agent switches to it"); len(moves) > 3 && strings.Contains(moves[3], "agent started") {
 				if strings.Contains(moves[3], "configuration refused") {
 					return fmt.Errorf("%s ended on its way", n.Name())
 				}

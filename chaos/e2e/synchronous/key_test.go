@@ -57,7 +57,7 @@ func TestSomethingElseUnderAMembersNameIsReportedAndNotWaitedFor(t *testing.T) {
 	leader, named, third := c.roles()
 	c.impersonate(named)
 	c.awaitNamed(third)
-	const words = "streams under the name of"
+	const words = "replication client uses the name"
 	c.awaitWords(leader, words+" "+named.Name(), "list")
 	c.awaitWords(leader, words+" "+named.Name(), "doctor")
 	c.starve(named) // either of the two

@@ -62,14 +62,14 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	}
 	says(t, l.regent(old, "why"), "^What: The agent doesn't answer.*\nWhy: .*\nDo: +Start it")
 	says(t, l.regent(here, "incident"), change, old.Name()+" can't be asked: no agent listens")
-	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" went silent", old.Name()+` \| is creating the cluster`)
+	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" became unreachable", old.Name()+` \| is creating the cluster`)
 
 	// What the dead one alone has.
 	alone := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", old.DataDir(), "-c", "wal_keep_size=1GB", "postgres")
 	alone.Stdin = strings.NewReader("CREATE TABLE lost ()\n")
 	must(t, alone.Run())
 	l.rewindIsSeen(old, b)
-	b.shows("#now", "all is well.*WAL was given up")
+	b.shows("#now", "all is well.*WAL was discarded")
 	b.fits("healed")
 	says(t, l.regent(heir, "why"), "^What: "+heir.Name()+" is the primary.\nWhy: .+\nDo: +Nothing.\n\n")
 	l.reportIsTrue(here, b, change)
@@ -137,7 +137,7 @@ func (l *live) measures(n *sandbox.Node, saw time.Duration) {
 func (l *live) reportIsTrue(n *sandbox.Node, b *browser, change string) {
 	report := l.regent(n, "incident", "--since", "10m")
 	l.t.Log(report)
-	says(l.t, report, `\*\*One outage of .* WAL was given up`, change, `\| is becoming the primary \| \w`)
+	says(l.t, report, `\*\*One outage of .* WAL was discarded`, change, `\| is becoming the primary \| \w`)
 	advice := regexp.MustCompile("`pg_waldump (.*)`").FindStringSubmatch(report)
 	if advice == nil {
 		l.t.Fatal("the report doesn't say how to read what was given up")
@@ -227,5 +227,5 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	}
 	b.open(elsewhere.URL)
 	b.value("document.forms[0].submit()")
-	b.shows("body", "a page of another site may change nothing")
+	b.shows("body", "cross-site requests may not change anything")
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -30,24 +30,10 @@ func TestAgentsOnConsul(t *testing.T) {
 	defer cancel()
 	server := consultest.Start(t, "c0", nil)
 	agent := consultest.StartClient(t, "c1", server, nil)
-	cluster, err := sandbox.New(sandbox.Options{
-		Dir: filepath.Join(pgtest.SocketDir(t), "c"), Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t),
+	cluster := testcluster.New(t, sandbox.Options{
 		Store: fmt.Sprintf("consul:\n  host: %s\n  register_service: true\n", agent.HTTP),
 		TTL:   20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if t.Failed() {
-			for _, n := range cluster.Nodes() {
-				t.Logf("%s said:\n%s", n.Name(), n.Tail(40))
-			}
-		}
-		if err := cluster.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
 	began := time.Now()
 	if err := cluster.PowerOn(); err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,6 +17,7 @@ import (
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -68,21 +68,7 @@ func TestAgentsOnEtcd(t *testing.T) {
 func powerOn(t *testing.T, ctx context.Context, o sandbox.Options) *trial {
 	t.Helper()
 	w := &trial{T: t, ctx: ctx, began: time.Now()}
-	o.Dir, o.Bin, o.PGBin = filepath.Join(pgtest.SocketDir(t), "c"), filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
-	var err error
-	if w.cluster, err = sandbox.New(o); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			for _, n := range w.cluster.Nodes() {
-				t.Logf("%s said:\n%s", n.Name(), n.Tail(80))
-			}
-		}
-		if err := w.cluster.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	w.cluster = testcluster.New(t, o)
 	if err := w.cluster.PowerOn(); err != nil {
 		t.Fatal(err)
 	}

@@ -14,8 +14,8 @@ import (
 // A prompt may stay open for hours, and the action that it confirms can't be undone.
 func TestAChangeIsEndedOnlyIfThatIsStillRightAfterTheAnswer(t *testing.T) {
 	for _, c := range []struct{ option, phase, happens, told string }{
-		{"--finish", "serving", "-leader", "doesn't serve"},
-		{"--finish", "serving", `members/pg01 {"state":"stopped","regent":"1"}`, "don't follow: pg01"},
+		{"--finish", "serving", "-leader", "is not serving"},
+		{"--finish", "serving", `members/pg01 {"state":"stopped","regent":"1"}`, "follow the leader: pg01"},
 		{"--revert", "building", `config {"pause":true}`, "maintenance mode"},
 	} {
 		w := ctltest.New(t)

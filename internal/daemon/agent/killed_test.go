@@ -199,7 +199,7 @@ func TestDataThatBelongsElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.start()
-	p.says("it is of PostgreSQL 11, the installed binaries are 15: set postgresql.bin_dir to those of 11")
+	p.says("the data is from PostgreSQL 11, but the installed binaries are 15: set postgresql.bin_dir to those of 11")
 	if err := os.WriteFile(version, []byte("15\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

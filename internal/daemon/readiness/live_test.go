@@ -3,7 +3,6 @@ package readiness
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -29,12 +29,9 @@ func TestAgentsFindNothingUntilAStandbyLocksTheOthersOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, err := sandbox.New(sandbox.Options{
-		Dir: filepath.Join(pgtest.SocketDir(t), "c"), Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t),
+	c := testcluster.New(t, sandbox.Options{
 		Nodes: 3, Sync: true, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	})
-	must(err)
-	defer func() { must(c.Close()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	count := func(n *sandbox.Node, text string) int {

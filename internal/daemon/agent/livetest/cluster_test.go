@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/chaos/slowdisk"
 	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -47,30 +48,17 @@ func start(t *testing.T, o sandbox.Options, prepare ...func(*cluster)) *cluster 
 	t.Helper()
 	needClusters(t)
 	dir := pgtest.SocketDir(t)
-	o.Dir, o.Bin, o.PGBin = filepath.Join(dir, "c"), filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
+	o.Dir = filepath.Join(dir, "c")
 	if o.TTL == 0 {
 		o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	}
 	if o.Nodes == 2 {
 		o.Witnesses = 1
 	}
-	nodes, err := sandbox.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodes := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodes, t: t, ctx: ctx, disks: map[*sandbox.Node]*slowdisk.Disk{}}
-	t.Cleanup(func() {
-		cancel()
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("%s:\n%s", n.Name(), n.Tail(40))
-			}
-		}
-		if err := c.Close(); err != nil {
-			t.Errorf("close the cluster: %v", err)
-		}
-	})
 	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
 	c.must(err)
 	for _, n := range c.Nodes() {

@@ -119,7 +119,7 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 	if !strings.Contains(c.serverLog(old), "immediate shutdown") {
 		t.Error("primary_stop_timeout did not end the shutdown")
 	}
-	c.awaitWhy(standby, "stopped by plan", "waiting for "+old.Name())
+	c.awaitWhy(standby, "had a planned shutdown", "waiting for "+old.Name())
 	// All timeouts of the leader race have passed after ttl.
 	until := time.Now().Add(c.TTL() + 2*time.Second)
 	c.await("the time is over", func() bool {

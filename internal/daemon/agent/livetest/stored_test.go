@@ -53,7 +53,7 @@ func (c *cluster) awaitInvalidConfig() {
 	for _, n := range c.Nodes() {
 		c.await(n.Name()+" stands aside", func() bool {
 			out, _ := c.try(n, "why", "--details")
-			return strings.Contains(out, "it can't keep the cluster's configuration")
+			return strings.Contains(out, "it can't apply the dynamic configuration")
 		})
 	}
 }
