@@ -1,12 +1,15 @@
-// Package live replays the failure table on real clusters, from scripts that a DBA can read.
+// Package live runs the failure table on real clusters, from scripts that a DBA can read.
 //
 //	scenarios/*.txt ──Parse──▶ Script ──┐
 //	                                    ▼
-//	lab: cluster + store + load ──▶ Row: settle ─▶ steps ─▶ whole again ─▶ journals ─▶ judge ─▶ Result
-//	                                    │
-//	Suite: rows × stores, all of them or one store a row ─▶ report (text, Markdown, JSON)
+//	lab: cluster + store + load ──▶ row: settle ─▶ steps ─▶ recovered ─▶ journals ─▶ judge ─▶ Result
 //
-// A script's vocabulary is the table in Verbs, from which its document is written. Members are
-// hosts with cables of their own where this user may have namespaces; a row that needs them
-// elsewhere fails with that sentence. No row is ever left out without a word.
+// Run plays rows on stores and returns a Report. Storm plays random scripts of overlapping faults. A Session plays the
+// scripts that its caller supplies, as packages soak and bench do.
+//
+// Verbs defines the scripts' language, and docs/dev/scenarios.md is generated from it. A cluster is called whole when
+// all members stream and writes are acknowledged.
+//
+// If this user may create namespaces, each member runs on a simulated host with its own network link. Otherwise a row
+// that needs such hosts fails and says why. No row is skipped silently.
 package live

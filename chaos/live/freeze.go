@@ -10,18 +10,18 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// pressAfterThaw is for how long a client that stayed presses a thawed primary at most. One that
-// was replaced refuses it within the first hundredths of a second.
+// writeAfterThaw limits how long a client that stayed connected writes to a thawed primary. A primary that was replaced
+// rejects the client within a few hundredths of a second.
 const writeAfterThaw = 500 * time.Millisecond
 
-// freezeNode suspends a whole member. A client that was connected when a primary fell asleep is
-// still there when it wakes up, and writes on at once: that measures for how long a primary that
-// was replaced in its sleep takes writes. The writers of the load have deadlines, and are gone.
+// freezeNode suspends all processes of a member. If the member is a primary, a client stays connected and writes as
+// soon as it is thawed. That measures how long a replaced primary still accepts writes. The regular writers cannot
+// measure it, because they time out and disconnect.
 func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	var stale *workload.Stale
 	if r.lab.load.Watcher.Roles()[n.Name()] == history.Primary {
 		r.frozenPrimaries++
-		// One that takes no client now is frozen all the same; the figures say that nobody measured.
+		// If the connection fails, freeze anyway. The result then shows that this thaw was not measured.
 		stale, _ = workload.OpenStale(ctx, r.lab.load.Origin, n.Name(), n.DSN())
 	}
 	f, err := n.Freeze(sandbox.Whole)
@@ -42,7 +42,8 @@ func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	return nil
 }
 
-// mute notes for how long all processes of a member's PostgreSQL stand still: until they are thawed, or killed.
+// recordServerFreeze records how long the processes of a member's PostgreSQL stay stopped, until they are thawed or
+// killed.
 func (r *run) recordServerFreeze(n *sandbox.Node, pids []int) {
 	m := &history.Freeze{Node: n.Name(), From: r.now()}
 	r.serverFreezes = append(r.serverFreezes, m)
@@ -53,8 +54,8 @@ func (r *run) recordServerFreeze(n *sandbox.Node, pids []int) {
 	})
 }
 
-// press has the client write until it is refused. The function that it returns is to be called at
-// the thaw, from when on its time is short.
+// writeUntilRefused makes the client write until the server refuses. Call the returned function at the thaw. The client
+// then has writeAfterThaw left.
 func (r *run) writeUntilRefused(stale *workload.Stale) (thawed func()) {
 	if stale == nil {
 		return func() {}
@@ -69,7 +70,7 @@ func (r *run) writeUntilRefused(stale *workload.Stale) (thawed func()) {
 	return func() {
 		r.work.Go(func() {
 			defer stop()
-			_ = sandbox.Pause(ctx, writeAfterThaw) // the story's end is as good
+			_ = sandbox.Pause(ctx, writeAfterThaw) // also ends with the script
 		})
 	}
 }

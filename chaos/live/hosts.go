@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// lacks is why a row that needs something can't be replayed here.
+// lacks returns why this lab cannot meet the need, or nil if it can.
 func (l *lab) lacks(n Need) error {
 	switch {
 	case n == Cables && l.Site == nil:
@@ -23,10 +23,10 @@ func (l *lab) lacks(n Need) error {
 	return nil
 }
 
-// errNoHosts is why there are none.
+// errNoHosts explains why there are no simulated hosts.
 var errNoHosts = errors.New("this user may not have namespaces here")
 
-// hostVerbs are done to hosts, to their cables and disks, and to the store's servers.
+// hostVerbs returns the faults of networks, disks and the store's servers.
 func hostVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
@@ -69,7 +69,7 @@ func hostVerbs() []Verb {
 	}
 }
 
-// link changes a cable, and remembers whose it is.
+// link injects a network fault and records it under the member's name, for heal.
 func (r *run) link(n *sandbox.Node, change func(*hosts.Site) (*hosts.Link, error)) error {
 	if r.lab.Site == nil {
 		return errNoHosts
@@ -118,11 +118,11 @@ func heal(_ context.Context, r *run, a []string) error {
 	})
 }
 
-// disks are which directories of a cluster's nodes lie on small disks of their own; zero: none.
+// disks selects which directories of each node are on small disks of their own. Zero means none.
 type disks int
 
 const (
-	// agentDisks: those to which only the agent writes. They never fill up by themselves.
+	// agentDisks are the disks that only the agent writes to. They never fill up by themselves.
 	agentDisks disks = iota + 1
 	allDisks
 )
@@ -134,7 +134,7 @@ func (d disks) list() []sandbox.Disk {
 	}[d]
 }
 
-// disks are those that the script does something to.
+// disks returns the small disks that the script needs.
 func (s *Script) disks() (d disks) {
 	for _, st := range s.Steps {
 		switch {
@@ -148,7 +148,7 @@ func (s *Script) disks() (d disks) {
 	return d
 }
 
-// diskNamed is what a DISK stands for.
+// diskNamed converts a DISK argument.
 func diskNamed(word string) sandbox.Disk {
 	if word == "pg_wal" {
 		return sandbox.WALDisk

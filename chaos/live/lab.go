@@ -18,12 +18,12 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// labKey tells clusters apart that can't take each other's rows.
+// labKey describes a kind of cluster. Only scripts with the same key can share a cluster.
 type labKey struct {
 	store   sandbox.StoreKind
 	fencing string
 	members int
-	servers int // of the store; 0: the embedded one
+	servers int // how many servers the store has; 0 for the embedded store
 	disks   disks
 	volumes bool
 	program sandbox.Program
@@ -42,25 +42,25 @@ type lab struct {
 
 	stop    context.CancelFunc // ends the load
 	clients sync.WaitGroup
-	loaded  error // how the load ended
+	loaded  error // the error that the load ended with
 }
 
-// Pace is which timings the clusters have.
+// Pace selects the clusters' timings.
 type Pace string
 
 // The paces.
 const (
-	// Fast: the shortest that the store allows, but for etcd, which gets a ttl of 5 s.
+	// Fast uses the shortest timings that the store allows, except that etcd gets a ttl of 5 s.
 	Fast Pace = ""
-	// Slow: Patroni's defaults.
+	// Slow uses Patroni's defaults.
 	Slow Pace = "slow"
-	// Modes: a lease that outlasts the wait for a takeover. The rows are those of the matrix of modes and faults.
+	// Modes uses a lease that is longer than the wait for an early takeover. It also selects the scripts of Matrix.
 	Modes Pace = "modes"
-	// Beside: the shortest that Patroni takes.
+	// Beside uses the shortest timings that Patroni accepts, for a comparison with Patroni.
 	Beside Pace = "beside Patroni"
 )
 
-// Timings of the suite on a store.
+// Timings returns the timings of this pace on a store.
 func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Duration) {
 	switch p {
 	case Slow:
@@ -122,11 +122,11 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	return l, l.Profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"})
 }
 
-// launchFile is in a node's run directory; the launcher does what it says.
+// launchFile is a file in the node's run directory. Its content tells the launcher to hang or to fail.
 const launchFile = "launch"
 
-// launcher stands where PostgreSQL's program would, and becomes it. Who only asks for the version
-// or a setting is always answered.
+// launcher is a shell script that replaces the postgres binary and normally executes it. Queries for the version or for
+// a setting always go through.
 const launcher = `#!/bin/sh
 case " $* " in
 *" --version "*|*" -V "*|*" -C "*) ;;
@@ -140,7 +140,7 @@ esac
 exec '%[2]s/postgres' "$@"
 `
 
-// fit gives the node its launcher and its fencing.
+// installLauncher configures the node to start PostgreSQL through the launcher, and sets its fencing.
 func (l *lab) installLauncher(n *sandbox.Node) error {
 	if l.key.fencing != "keeper" {
 		if err := n.AmendConfig("regent:\n  run_dir:", "regent:\n  fencing: "+l.key.fencing+"\n  run_dir:"); err != nil {
@@ -169,7 +169,7 @@ func (l *lab) installLauncher(n *sandbox.Node) error {
 	return n.AmendConfig("  bin_dir: "+l.o.PGBin+"\n", "  bin_dir: "+bin+"\n")
 }
 
-// close ends everything. The directory stays when it is to be kept.
+// close stops the load and the cluster. It leaves the directory if keep is set.
 func (l *lab) close(keep bool) error {
 	if l.stop != nil {
 		l.stop()
@@ -178,8 +178,8 @@ func (l *lab) close(keep bool) error {
 	return errors.Join(l.loaded, l.Close(keep))
 }
 
-// maxBehind is how much WAL a member that streams may lack: what is under way. One whose cable was
-// cut is called streaming by the primary until a connection breaks, however much it lacks.
+// maxBehind is how many bytes a member may lag and still count as streaming. The state alone is not enough: the primary
+// shows a partitioned standby as streaming until the connection breaks.
 const maxBehind = 256 << 10
 
 // streaming returns the primary and the members that stream from it and keep up.
@@ -195,7 +195,7 @@ func (l *lab) streaming(ctx context.Context) (*sandbox.Node, []string, error) {
 	return primary, names, err
 }
 
-// allStream returns why not all members stream.
+// allStream returns an error unless all members stream.
 func (l *lab) allStream(ctx context.Context) error {
 	primary, names, err := l.streaming(ctx)
 	if err == nil && len(names) != len(l.Cluster.Nodes())-1 {
@@ -204,7 +204,8 @@ func (l *lab) allStream(ctx context.Context) error {
 	return err
 }
 
-// wholeNow returns why the cluster isn't whole.
+// wholeNow returns an error unless the cluster is whole: all members stream, run and are listed in the store, the
+// cluster is not paused, and writes are acknowledged.
 func (l *lab) wholeNow(ctx context.Context) error {
 	if err := l.allStream(ctx); err != nil {
 		return err
@@ -222,7 +223,7 @@ func (l *lab) wholeNow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(members) != len(l.Cluster.Nodes()) { // a store that was down has ended sessions, and keys with them
+	if len(members) != len(l.Cluster.Nodes()) { // an outage of the store expires sessions and their keys
 		return fmt.Errorf("the store has the members %v", members)
 	}
 	if last := l.load.Writer.Last(); l.load.Now()-last.Acked > time.Second {
@@ -231,7 +232,7 @@ func (l *lab) wholeNow(ctx context.Context) error {
 	return nil
 }
 
-// timeline is the one that the primary writes.
+// timeline returns the primary's current timeline.
 func (l *lab) timeline(ctx context.Context) (uint64, error) {
 	primary, err := l.Cluster.Primary(ctx)
 	if err != nil {
@@ -244,7 +245,7 @@ func (l *lab) timeline(ctx context.Context) (uint64, error) {
 	return strconv.ParseUint(hex, 16, 32)
 }
 
-// pollEvery is the time between two looks at a condition, trapEvery at a trap's.
+// pollEvery is the polling interval for conditions, and trapEvery for traps.
 const (
 	pollEvery = 50 * time.Millisecond
 	trapEvery = time.Millisecond

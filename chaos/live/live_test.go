@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// testOptions are those of a suite that works in the test's directory.
+// testOptions returns options for running scripts in the test's directory.
 func testOptions(t *testing.T) Options {
 	t.Helper()
 	if testing.Short() {
@@ -42,7 +42,7 @@ func testOptions(t *testing.T) Options {
 	return o
 }
 
-// lines is a test's log as a writer.
+// lines is an io.Writer for the test's log.
 type lines struct{ t *testing.T }
 
 func (l lines) Write(p []byte) (int, error) {
@@ -85,8 +85,8 @@ const logTimeWidth = len("2006-01-02 15:04:05,000 ")
 
 var logTime = regexp.MustCompile(`^[\d-]{10} [\d:,]{12} `)
 
-// tails logs the ends of the logs that a broken row left, which go with the test's directory: as one story, by time, so that
-// its end shows all members.
+// tails logs the end of the agents' logs of a failed row, because the files are removed with the test's directory. It
+// merges the logs by time, so that the end shows all members.
 func tails(t *testing.T, r Result) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(r.Folder, "c", "*", "agent.log"))
@@ -119,8 +119,8 @@ func scripts(t *testing.T) []*Script {
 	return all
 }
 
-// TestAConditionHoldsOrItDoesNot: each condition that a script can name is asked of a healthy
-// cluster, once so that it holds and once so that it doesn't. One that can't fail proves nothing.
+// TestAConditionHoldsOrItDoesNot evaluates every condition of the language on a healthy cluster, once true and once
+// false. A condition that cannot fail proves nothing.
 func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	o := testOptions(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -182,8 +182,8 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	}
 }
 
-// TestAWrongVerdictIsCaught replays the row with two primaries without the lines that allow
-// them: its verdict must be that two promises are broken.
+// TestAWrongVerdictIsCaught runs the row with two primaries without its allow lines. The verdict must name both broken
+// guarantees.
 func TestAWrongVerdictIsCaught(t *testing.T) {
 	o := testOptions(t)
 	text, err := files.ReadFile("scenarios/08-fencing-off.txt")

@@ -12,16 +12,16 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// witness is a writer on a member's own host. It is cut off with the host, and goes on there: what
-// a primary acknowledges that nobody else can reach is seen by it alone.
+// localWriter is a writer on a member's own host. A partition cuts it off together with the host, so it is the only
+// client that sees what an isolated primary acknowledges.
 type localWriter struct {
 	who    string
 	table  string
 	writer *workload.Writer
-	lost   []int64 // rows that went missing in earlier rows, sorted
+	lost   []int64 // rows that earlier scripts lost, sorted
 }
 
-// How often a witness writes. Together they are a part of the load, and not most of it.
+// The local writers write slowly, so that together they are the smaller part of the load.
 const (
 	ownEvery  = 20 * time.Millisecond
 	anyEvery  = 50 * time.Millisecond
@@ -29,8 +29,8 @@ const (
 	tableName = workload.Table + "_%s_%s"
 )
 
-// stand puts two writers on every member's host: one knows only the member's own PostgreSQL, the
-// other the DSN with all members.
+// addLocalWriters puts two writers on every member's host. One connects only to that member's PostgreSQL. The other
+// uses the DSN with all members.
 func (l *lab) addLocalWriters() {
 	for _, n := range l.Cluster.Nodes() {
 		own := workload.WriterConfig{DSN: n.DSN(), Own: true, Every: ownEvery, Pause: anyPause}
@@ -51,31 +51,31 @@ func (l *lab) addLocalWriter(kind string, n *sandbox.Node, cfg workload.WriterCo
 	})
 }
 
-// testify runs the witnesses until ctx ends.
+// runLocalWriters runs the local writers until ctx ends.
 func (l *lab) runLocalWriters(ctx context.Context) error {
 	var all sync.WaitGroup
 	for _, w := range l.localWriters {
-		all.Go(func() { _ = w.writer.Run(ctx) }) // it ends with ctx, and tells no error then
+		all.Go(func() { _ = w.writer.Run(ctx) }) // returns nil when ctx ends
 	}
-	<-ctx.Done() // there may be none
+	<-ctx.Done() // block even if there are no local writers
 	all.Wait()
 	return nil
 }
 
-// testimonies are what the witnesses know, and what is left of their rows.
+// localWriterLogs returns what each local writer wrote, and which of its rows still exist.
 func (l *lab) localWriterLogs(ctx context.Context) (out []judge.Testimony, err error) {
 	for _, w := range l.localWriters {
 		t := judge.Testimony{Who: w.who, Writes: w.writer.Log(), Spans: w.writer.Spans(), LostBefore: w.lost}
 		if t.Present, err = workload.Rows(ctx, l.Cluster.DSN(), w.table); err != nil {
 			return nil, fmt.Errorf("the rows of the writer %s: %w", w.who, err)
 		}
-		t.Writes.Next = w.writer.Log().Next // what was written meanwhile is no row from nowhere
+		t.Writes.Next = w.writer.Log().Next // rows written since the first read are not foreign
 		out = append(out, t)
 	}
 	return out, nil
 }
 
-// forget notes what a row lost, so that no later one is blamed for it.
+// rememberLostRows records the rows that a script lost, so that later scripts are not blamed for them.
 func (l *lab) rememberLostRows(v judge.Verdict) {
 	note := func(lost []int64, seq int64) []int64 {
 		lost = append(lost, seq)

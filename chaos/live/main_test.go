@@ -9,7 +9,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// PostgreSQL's user may not look into the home where stores were built, so that they are copied too.
+// The stores' binaries are copied too, because PostgreSQL's user may not read the home directory in which they were
+// built.
 func TestMain(m *testing.M) {
 	build := []string{"./cmd/regent", "./cmd/regent-keeper"}
 	if path, err := consultest.Find(); err == nil {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// matrixModes are the ways to replicate, with their settings.
+// matrixModes lists the replication modes with their settings.
 var matrixModes = [][2]string{
 	{"async", ""},
 	{"one", "synchronous_mode=true"},
@@ -15,7 +15,8 @@ var matrixModes = [][2]string{
 	{"strict", "synchronous_mode=true synchronous_mode_strict=true"},
 }
 
-// matrixFault is done in each mode. Steps are separated by semicolons; one that begins with modes and a colon is for those only.
+// matrixFault is a fault that is injected in each mode. Semicolons separate its steps. A step that begins with mode
+// names and a colon applies to those modes only.
 type matrixFault struct{ name, scenario, steps string }
 
 const (
@@ -51,7 +52,8 @@ var matrixFaults = []matrixFault{
 		"do move the leader of the store; expect primary is primary for 4s; " + stays},
 }
 
-// Matrix returns a script for each fault in each mode. Its row is the fault's name, and its own is FAULT-MODE.
+// Matrix returns a script for each fault in each mode. The script's Row is the fault's name, and its Name is
+// FAULT-MODE.
 func Matrix() (out []*Script, err error) {
 	for _, f := range matrixFaults {
 		for _, mode := range matrixModes {
@@ -74,7 +76,7 @@ func Matrix() (out []*Script, err error) {
 	return out, nil
 }
 
-// scripts are the rows of a run at this pace.
+// scripts returns the scripts that run at this pace.
 func (p Pace) scripts() ([]*Script, error) {
 	if p == Modes {
 		return Matrix()

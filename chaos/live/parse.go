@@ -46,7 +46,7 @@ func newParser(name string) *parser {
 type parser struct {
 	s    *Script
 	line int
-	seen map[string]int // header lines
+	seen map[string]int // the line number of each header keyword
 	errs []error
 }
 
@@ -73,7 +73,7 @@ func (p *parser) take(line string) {
 	p.step(line)
 }
 
-// header returns what a line of the header sets; nil: it is a step.
+// header returns the setter for a header keyword, or nil if the word is not one.
 func (p *parser) header(word string) func(string) {
 	text := func(to *string) func(string) { return func(v string) { *to = v } }
 	switch word {
@@ -141,7 +141,7 @@ func (p *parser) stores(words []string) []sandbox.StoreKind {
 	return out
 }
 
-// step reads: [on STORE[,STORE]] KIND words… [for SPAN] [within SPAN].
+// step parses a line of the form [on STORE[,STORE]] KIND words… [for SPAN] [within SPAN].
 func (p *parser) step(line string) {
 	words, err := split(line)
 	if err != nil {
@@ -186,7 +186,7 @@ func (p *parser) step(line string) {
 	p.s.Steps = append(p.s.Steps, s)
 }
 
-// limits refuses a deadline where there is none to keep, and its lack where one is needed.
+// limits checks that "within" and "for" appear only where they apply, and that every wait has a deadline.
 func (p *parser) limits(s Step) {
 	none := Span{}
 	figure := s.verb.bound != nil
@@ -200,7 +200,7 @@ func (p *parser) limits(s Step) {
 	}
 }
 
-// finish checks the whole.
+// finish checks that the script is complete.
 func (p *parser) finish() {
 	p.line++
 	for _, must := range []string{"row", "where", "scenario", "action", "asserts"} {
@@ -222,7 +222,7 @@ func (p *parser) finish() {
 	}
 }
 
-// split cuts a line at spaces; what is between double quotes is one word.
+// split splits a line at spaces. Text in double quotes is one word.
 func split(line string) ([]string, error) {
 	var words []string
 	for i, part := range strings.Split(line, `"`) {

@@ -45,7 +45,7 @@ allow     lost rows
 	}
 }
 
-// TestWhatIsWrongIsNamedWithItsLine: the text is part of the contract, a DBA reads it.
+// DBAs read these error messages, so their text is part of the contract.
 func TestWhatIsWrongIsNamedWithItsLine(t *testing.T) {
 	const good = "do kill agent of primary\nexpect lost rows at most 0\n"
 	for _, c := range []struct{ text, want string }{
@@ -156,7 +156,7 @@ func TestEveryVerbCanBeWrittenAndDoesOneThing(t *testing.T) {
 	}
 }
 
-// TestTheCoreRowsAreThere: each of them, also in Chinese, on every store.
+// Every core row must exist on every store, and all but row 12 also in Chinese.
 func TestTheCoreRowsAreThere(t *testing.T) {
 	scripts, err := Scripts()
 	if err != nil {
@@ -186,7 +186,7 @@ func TestTheCoreRowsAreThere(t *testing.T) {
 	}
 }
 
-// TestARotationTouchesEveryRowAndEveryStore: every sixth row, the others in the next five, and all pairs in time.
+// A rotation runs every sixth row, six rotations run all rows, and eventually every row runs on every store.
 func TestARotationTouchesEveryRowAndEveryStore(t *testing.T) {
 	scripts, err := Scripts()
 	if err != nil {

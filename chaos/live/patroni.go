@@ -10,14 +10,14 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// The shortest timings that Patroni takes. Beside it Regent gets them too.
+// These are the shortest timings that Patroni accepts. In a comparison, Regent uses them too.
 const (
 	besideTTL, besideLoopWait, besideRetryTimeout = 20 * time.Second, time.Second, 3 * time.Second
-	// besideStore is the one that both know.
+	// besideStore is the store that comparisons use.
 	besideStore = sandbox.Etcd3Store
 )
 
-// both lists the rows that Patroni can be put through too, for one program and then the other.
+// both lists the rows that Patroni can run too, first for Regent and then for Patroni.
 func (o Options) both(scripts []*Script) []pair {
 	var out []pair
 	for _, program := range []sandbox.Program{sandbox.Regent, sandbox.Patroni} {
@@ -31,20 +31,20 @@ func (o Options) both(scripts []*Script) []pair {
 	return out
 }
 
-// common reports that nothing in the script is of Regent alone, but for lines about it that can be
-// left out: a strike in the middle of something that only Regent logs can't.
+// common reports whether Patroni can run the script. Checks that are specific to Regent can be skipped. Actions cannot,
+// such as a kill that a line in Regent's log triggers.
 func (s *Script) common() bool {
 	return s.Fencing == "keeper" &&
 		!slices.ContainsFunc(s.Settings, func(set string) bool { return strings.HasPrefix(set, "regent.") }) &&
 		!slices.ContainsFunc(s.Steps, func(step Step) bool { return step.Kind == Do && step.verb.Ours })
 }
 
-// leftOut reports that a step is about what the program of the cluster doesn't have.
+// leftOut reports whether a step is skipped, because it is for another store or Patroni lacks the feature.
 func (r *run) leftOut(s Step) bool {
 	return len(s.On) > 0 && !slices.Contains(s.On, r.lab.key.store) || r.lab.key.program == sandbox.Patroni && s.verb.Ours
 }
 
-// Beside writes the table of both programs.
+// Beside writes the Markdown table that compares Regent with Patroni.
 func (r Report) Beside(w io.Writer, patroni string) error {
 	scripts, err := Scripts()
 	if err != nil {

@@ -9,8 +9,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// TestBesidePatroni: both programs get the same rows, on the same store, and none that only one can
-// be put through.
+// Regent and Patroni get the same rows on the same store, and no row that only Regent can run.
 func TestBesidePatroni(t *testing.T) {
 	all := scripts(t)
 	o := Options{Pace: Beside, Stores: []sandbox.StoreKind{sandbox.Etcd3Store}}
@@ -38,7 +37,7 @@ func TestBesidePatroni(t *testing.T) {
 	}
 }
 
-// TestLinesAboutRegentAreLeftOutForPatroni, and no other line.
+// For Patroni, exactly the steps that are specific to Regent are skipped.
 func TestLinesAboutRegentAreLeftOutForPatroni(t *testing.T) {
 	s, err := Parse("x", header+`
 do        kill agent of replica
@@ -85,7 +84,7 @@ func TestTheTableOfBothSaysWhatWasNotKept(t *testing.T) {
 	}
 }
 
-// TestWhatAnEarlierRunKeptIsTakenOver, and what it didn't is replayed.
+// The result of a row that passed in an earlier run is reused. Every other row runs again.
 func TestWhatAnEarlierRunKeptIsTakenOver(t *testing.T) {
 	all := scripts(t)
 	p := Options{Row: "03-replica-agent-killed", Stores: []sandbox.StoreKind{sandbox.RaftStore}}.plan(all)[0]

@@ -14,7 +14,8 @@ import (
 // profileTTL is the shortest lease on the production profile, whose own work keeps the cores busy for seconds.
 const profileTTL = 5 * time.Second
 
-// timings are those of the pace, and of the profile.
+// timings returns the explicit timings if TTL is set. Otherwise it returns those of the pace, with at least profileTTL
+// on the production profile.
 func (o Options) timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Duration) {
 	if o.TTL > 0 {
 		return o.TTL, o.LoopWait, o.RetryTimeout
@@ -26,7 +27,8 @@ func (o Options) timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.
 	return ttl, loopWait, retryTimeout
 }
 
-// slack is added to every deadline for something to happen. Bounds on what clients see get none.
+// slack returns the time that is added to every deadline on the production profile. Limits on what clients see get no
+// slack.
 func (l *lab) slack() time.Duration {
 	if l.Profile == nil {
 		return 0
@@ -34,7 +36,7 @@ func (l *lab) slack() time.Duration {
 	return l.Profile.Sizes.Slack()
 }
 
-// plannedForms are the steps that are no fault: PostgreSQL must survive them without crash recovery.
+// plannedForms lists the steps that are not faults. PostgreSQL must get through them without crash recovery.
 func plannedForms() []string {
 	return []string{
 		"stop agent of NODE", "start agent of NODE", "stop postgres of NODE", "restart postgres of NODE",
@@ -45,7 +47,7 @@ func plannedForms() []string {
 	}
 }
 
-// excuse tells the profile of a fault before it is done.
+// excuse tells the profile that the step is a fault and may cause an unclean shutdown. Call it before the step.
 func (r *run) excuse(s Step) {
 	p := r.lab.Profile
 	if p == nil || s.Kind != Do {
@@ -65,7 +67,7 @@ func (r *run) excuse(s Step) {
 	}
 }
 
-// agents counts those that run.
+// agents counts the running agents.
 func (r *run) agents() (count int) {
 	for _, n := range r.lab.Cluster.Nodes() {
 		if _, runs := n.AgentPID(); runs {
@@ -75,14 +77,15 @@ func (r *run) agents() (count int) {
 	return count
 }
 
-// verify adds the profile's checks to the evidence. A cluster that hasn't healed is not looked at: its row has failed anyway.
+// verify adds the profile's checks to the evidence. It skips a cluster that has not recovered, because the row has
+// failed anyway.
 func (r *run) verify(ctx context.Context, e *judge.Evidence) *production.Report {
 	p := r.lab.Profile
 	if p == nil || r.wholeSince == 0 {
 		return nil
 	}
-	// A primary that was ended behind its agent's back, and started again in place, had to write or replay all that was dirty.
-	// No agent can spare clients that time.
+	// If a step stopped or crashed the primary and it restarted in place, it had to write or replay all dirty pages. No
+	// agent can avoid that, so the outage limits grow by that time.
 	if timeline, err := r.lab.timeline(ctx); r.primaryEnded && err == nil && timeline == r.timeline {
 		for i, b := range e.Bounds {
 			if b.Figure == judge.Outage && !b.AtLeast {

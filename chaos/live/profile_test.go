@@ -18,7 +18,7 @@ func TestTheShortProductionProfileOnEtcd(t *testing.T) {
 	replayOnProfile(t, production.Short(), sandbox.Etcd3Store, "07-primary-agent-stopped", "12-switchover", "22-node-killed-sync")
 }
 
-// A checkpoint of 35 s outlasts every timeout that the short form stays below.
+// The full profile has a checkpoint of 35 s, which exceeds timeouts that the short profile never reaches.
 func TestTheFullProductionProfile(t *testing.T) {
 	testset.OnlyAll(t)
 	replayOnProfile(t, production.Full(), sandbox.Etcd3Store, "12-restart", "12-switchover")

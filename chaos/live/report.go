@@ -44,7 +44,7 @@ func (r Result) line(w io.Writer) {
 	}
 }
 
-// where it was replayed.
+// where returns "patroni" for a result of Patroni, and the store otherwise.
 func (r Result) where() string {
 	if r.Program == sandbox.Patroni {
 		return string(r.Program)
@@ -86,7 +86,7 @@ func (r Report) JSON(w io.Writer) error {
 	return nil
 }
 
-// Text prints the sum.
+// Text prints the totals.
 func (r Report) Text(w io.Writer) {
 	counts := map[Outcome]int{}
 	for _, x := range r.Results {

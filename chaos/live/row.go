@@ -19,14 +19,14 @@ import (
 // Outcome is how a row ended.
 type Outcome string
 
-// The outcomes. All but the first are failures.
+// The outcomes. Kept means that the row passed. The others are failures.
 const (
 	Kept   Outcome = "kept"
 	Broken Outcome = "broken"
 	NotRun Outcome = "not run"
 )
 
-// Result is what came of a row on a store. Times are in nanoseconds in JSON.
+// Result is the result of one row on one store. In JSON, times are in nanoseconds.
 type Result struct {
 	Row     string            `json:"row"`
 	Script  string            `json:"script"`
@@ -35,15 +35,16 @@ type Result struct {
 	Fencing string            `json:"fencing"`
 	TTL     time.Duration     `json:"ttl"`
 	Outcome Outcome           `json:"outcome"`
-	// Why are the violations, or why it couldn't run.
+	// Why lists the violations, or the reason why the row could not run.
 	Why []string `json:"why,omitempty"`
-	// Unwatched means that nothing went wrong, but the host was too busy to watch closely. It counts as not run, and has figures.
+	// Unwatched means that nothing went wrong, but the host was too busy for the watcher to poll often enough. The row
+	// counts as not run, although it has figures.
 	Unwatched bool `json:"unwatched,omitempty"`
 	// NotStreaming means that some member did not stream at the end.
 	NotStreaming bool `json:"not_streaming,omitempty"`
 
-	// Outage is from the last acknowledged insert to the next, Two the time with two primaries,
-	// Streaming the time until all members streamed for good. They are valid unless it wasn't run.
+	// Outage is the longest time between two acknowledged inserts. Two is the time with two primaries. Streaming is the
+	// time until all members streamed and kept streaming. They are valid only if the row ran.
 	Outage    time.Duration `json:"outage"`
 	Lost      int           `json:"lost"`
 	Failed    int           `json:"failed_writes"`
@@ -61,26 +62,28 @@ type Result struct {
 	// StaleAcked counts the rows that frozen primaries acknowledged to clients that stayed connected, StaleLost those that are gone.
 	StaleAcked int `json:"stale_acknowledged,omitempty"`
 	StaleLost  int `json:"stale_lost,omitempty"`
-	// Window is for how long a thawed primary went on, at most. Of Slept whole primaries that were
-	// frozen, Pressed had a client that stayed with them: without one nobody has measured.
+	// Window is the longest time that a replaced primary stayed primary after a thaw. Slept counts the primaries whose
+	// whole node was frozen. Pressed counts those with a connected client, without which the window is not measured.
 	Window  time.Duration `json:"thaw_window,omitempty"`
 	Slept   int           `json:"frozen_primaries,omitempty"`
 	Pressed int           `json:"measured_thaws,omitempty"`
-	// Takeovers were sent before the end of a lease; Deposed is for how long a primary ran on after one, acknowledging nothing.
+	// Takeovers counts the takeovers that began before the leader's lease ended. Deposed is how long the old primary kept
+	// running after one, without acknowledging writes.
 	Takeovers int           `json:"takeovers,omitempty"`
 	Deposed   time.Duration `json:"deposed,omitempty"`
-	// Lists were judged, by so many questions; only in synchronous mode.
+	// Lists and Questions count the lists and the operations that were checked for linearizability, in synchronous mode
+	// only.
 	Lists     int `json:"lists,omitempty"`
 	Questions int `json:"questions,omitempty"`
 	// Production is what the checks of the production profile found.
 	Production *production.Report `json:"production,omitempty"`
-	// Rate is how often per second each member was looked at, at least.
+	// Rate is the lowest number of polls per second of any member.
 	Rate float64 `json:"looks_per_second"`
-	// Decisions are how many were recomputed from the journals.
+	// Decisions counts the decisions that were recomputed from the journals.
 	Decisions int           `json:"decisions_replayed"`
 	Tries     int           `json:"tries"`
 	Took      time.Duration `json:"took"`
-	Folder    string        `json:"folder,omitempty"` // what was kept
+	Folder    string        `json:"folder,omitempty"` // the cluster's directory, if it was kept
 }
 
 func (l *lab) result(s *Script) Result {
@@ -88,11 +91,11 @@ func (l *lab) result(s *Script) Result {
 	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: ttl, Outcome: NotRun}
 }
 
-// A row that this host was too busy to watch is replayed that often, and for that long: three tries of a short one fit into a
-// single burst of other work.
+// A row that the host was too busy to watch is retried at least this often and this long. Three tries of a short row
+// alone could all fall into one burst of other work.
 const leastTries, leastTrying = 3, 2 * time.Minute
 
-// row replays a script until somebody can vouch for what came of it.
+// row plays a script, and repeats it while the result is inconclusive, within the limits above.
 func (l *lab) row(ctx context.Context, s *Script) Result {
 	began := time.Now()
 	for try := 1; ; try++ {
@@ -104,7 +107,7 @@ func (l *lab) row(ctx context.Context, s *Script) Result {
 	}
 }
 
-// try plays it once.
+// try plays a script once.
 func (l *lab) try(ctx context.Context, s *Script) Result {
 	result := l.result(s)
 	for _, need := range s.needs() {
@@ -167,7 +170,7 @@ func (res *Result) take(v judge.Verdict, e judge.Evidence) {
 	}
 }
 
-// takeBack removes the settings that the script had.
+// resetSettings removes the settings of the script's header, except those that the production profile needs.
 func (r *run) resetSettings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepWithin)
 	defer cancel()
@@ -238,12 +241,12 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	return e
 }
 
-// journals replays what the members wrote down, checks what must hold at each of their steps
-// since the story began, and takes from them who reigned and when an end was noticed. It returns
-// how many decisions were recomputed.
+// journals replays the members' journals and checks the invariants at each step since the script began. It adds to the
+// evidence the takeovers, the timelines on which each member was primary, and when agents noticed that their server was
+// down. It returns how many decisions were recomputed.
 func (r *run) journals(e *judge.Evidence) (decisions int) {
 	if r.lab.key.program == sandbox.Patroni {
-		return 0 // it has none
+		return 0 // Patroni has no journal
 	}
 	for _, n := range r.lab.Cluster.Nodes() {
 		timelines := map[uint32]bool{}
@@ -278,10 +281,10 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 	return decisions
 }
 
-// beforeTheEnd is how much sooner than the harness an agent may see the end of a server.
+// noticeTolerance is how much earlier than the test an agent may see that its server has exited.
 const noticeTolerance = time.Second
 
-// firstDown is how long after a server's end its agent journaled that.
+// firstDown returns how long after a server exited its agent journaled PostgresDown.
 func firstDown(dir string, end time.Time) (time.Duration, bool) {
 	for entry, err := range journal.Read(dir) {
 		if err != nil || entry.Kind != "PostgresDown" {

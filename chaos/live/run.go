@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// settleWithin bounds the wait for a cluster that is new, or that a row has just left.
+	// settleWithin limits the wait for a cluster to be ready before a script.
 	settleWithin = 90 * time.Second
-	// wholeWithin is how long a cluster may take after the last step, beside two leases.
+	// wholeWithin, plus twice the ttl, is how long a cluster may take to recover after the last step.
 	wholeWithin = 40 * time.Second
 	// stepWithin bounds a step that names no deadline.
 	stepWithin = 45 * time.Second
-	// lookWithin bounds one look at a condition.
+	// probeTimeout limits one evaluation of a condition.
 	probeTimeout = 3 * time.Second
-	// readWithin is how long the rows that are left may take to be read.
+	// readWithin limits reading the surviving rows at the end.
 	readWithin = 20 * time.Second
 )
 
@@ -37,23 +37,23 @@ type run struct {
 	names  map[string]*sandbox.Node
 
 	began    time.Time
-	from     time.Duration // the first do, on the history's clock
+	from     time.Duration // when the first step began, on the history's clock
 	stepAt   time.Duration // when the present step began
 	servers  map[string]int
 	logAt    map[string]int
 	timeline uint64
-	unknown  int   // inserts without an answer before
-	acked    int   // and those with one
-	redo     int64 // bytes of WAL that a crash would have replayed then
+	unknown  int   // unanswered inserts before the script
+	acked    int   // acknowledged inserts before the script
+	redo     int64 // bytes of WAL since the last checkpoint, when the script began
 
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
-	primaryEnded      bool // by a step, behind its agent's back
+	primaryEnded      bool // a step stopped or crashed the primary's PostgreSQL
 	frozen            map[string]func()
 	freezes           []history.Freeze
-	serverFreezes     []*history.Freeze // of PostgreSQL alone; their ends are known when work is done
-	frozenPrimaries   int               // whole primaries that were frozen
-	stale             []*workload.Stale // clients that stayed with them
+	serverFreezes     []*history.Freeze // of PostgreSQL alone; complete once work is done
+	frozenPrimaries   int               // primaries whose whole node was frozen
+	stale             []*workload.Stale // clients that stayed connected to them
 	downAt            map[string]time.Time
 	broken            []string
 	lostServers       []*sandbox.StoreServer
@@ -61,15 +61,15 @@ type run struct {
 	poweredOn         time.Duration // the end of a power failure
 	crashedCopy       bool          // the profile has a copy of the primary's data from that failure
 
-	over  context.Context // ends with the story
+	over  context.Context // ends with the script
 	work  sync.WaitGroup
 	traps []*trap
 	undo  []func() error
 	lists *workload.Lists // nil: not in synchronous mode
-	// streamed is since when all members stream, on the history's clock; zero while they don't.
+	// streamed is the time since which all members stream, on the history's clock. It is zero while they don't.
 	streamed atomic.Int64
-	// wholeSince is what streamed said when the cluster was found whole in the end. A replica that falls behind for a
-	// moment after that, on a busy machine, is none of the story's.
+	// wholeSince is the value of streamed when the cluster was found whole at the end. If a replica briefly lags later on
+	// a busy host, that does not count against the script.
 	wholeSince time.Duration
 }
 
@@ -82,7 +82,7 @@ func newRun(l *lab, s *Script) *run {
 
 func (r *run) now() time.Duration { return r.lab.load.Now() }
 
-// node resolves a name of the vocabulary.
+// node resolves a NODE argument.
 func (r *run) node(name string) (*sandbox.Node, error) {
 	if name == "leader" {
 		for member, role := range r.lab.load.Watcher.Roles() {
@@ -165,7 +165,7 @@ func (r *run) settle(ctx context.Context) error {
 	return r.remember(ctx)
 }
 
-// remember notes how everything was before.
+// remember records the state before the first step, for later comparison.
 func (r *run) remember(ctx context.Context) (err error) {
 	err = r.look(ctx, func(ctx context.Context) (err error) {
 		if r.timeline, err = r.lab.timeline(ctx); err != nil {
@@ -202,8 +202,8 @@ func (r *run) await(ctx context.Context, holds func(context.Context) error) erro
 	}
 }
 
-// look asks once whether a condition holds. Who finds no primary because a member didn't say what it is asks again, for
-// as long as one look may take: a busy machine may stand still for as long as a member is asked.
+// look evaluates a condition once. If no primary was found because a member's answer timed out, it retries for up to
+// probeTimeout. A busy host can stall for longer than the timeout of a single query.
 func (r *run) look(ctx context.Context, holds func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -215,7 +215,7 @@ func (r *run) look(ctx context.Context, holds func(context.Context) error) error
 	}
 }
 
-// play goes through the steps until one doesn't come as it must. What it did is noted in r.
+// play runs the steps until one fails, and records the results in r.
 func (r *run) play(ctx context.Context) {
 	playing, end := context.WithCancel(ctx)
 	r.over = playing
@@ -244,13 +244,13 @@ func (r *run) play(ctx context.Context) {
 	}
 }
 
-// startLists has clients append to lists and read them until the story ends: where nothing that was
-// acknowledged may be lost, all answers must be explained by one order of the questions.
+// startLists starts clients that append to lists and read them until the script ends. In synchronous mode, their
+// history must be linearizable.
 func (r *run) startLists() {
 	c, a := r.lab.Cluster, r.lab.load
 	r.lists = workload.NewLists(workload.ListsConfig{DSN: c.DSN(), Nodes: c.PortNames(), Members: c.Targets(), Origin: a.Origin})
-	_ = r.look(r.over, r.lists.Prepare)           // else Run goes on trying
-	r.work.Go(func() { _ = r.lists.Run(r.over) }) // it ends with the story, and has no other error
+	_ = r.look(r.over, r.lists.Prepare)           // on failure, Run retries
+	r.work.Go(func() { _ = r.lists.Run(r.over) }) // returns nil when the script ends
 }
 
 func (r *run) step(ctx context.Context, s Step) error {
@@ -293,7 +293,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	}
 }
 
-// whole waits until the cluster is, after the last step.
+// whole waits for the cluster to recover after the last step.
 func (r *run) whole(ctx context.Context) {
 	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.lab.links) > 0 {
 		r.broken = append(r.broken, "the script leaves something frozen, lost or cut")
@@ -304,15 +304,15 @@ func (r *run) whole(ctx context.Context) {
 	if err := r.await(ctx, r.lab.wholeNow); err != nil {
 		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit, err))
 	}
-	for r.wholeSince == 0 && sandbox.Pause(ctx, pollEvery) == nil { // the watch sees it on its next look
+	for r.wholeSince == 0 && sandbox.Pause(ctx, pollEvery) == nil { // watchStreaming sees it at its next poll
 		r.wholeSince = time.Duration(r.streamed.Load())
 	}
 }
 
-// streamEvery is the time between two looks at who streams.
+// streamEvery is the polling interval of watchStreaming.
 const streamEvery = 100 * time.Millisecond
 
-// watchStreaming notes since when all members stream, until the story ends.
+// watchStreaming keeps r.streamed up to date until the script ends.
 func (r *run) watchStreaming() {
 	r.streamed.Store(int64(r.from))
 	r.work.Go(func() {

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Kind is how a line of a script begins: what is to be made of it.
+// Kind is the keyword that begins a step.
 type Kind string
 
 // The kinds.
@@ -24,7 +24,7 @@ const (
 	Allow   Kind = "allow"
 )
 
-// Kinds lists them.
+// Kinds lists all kinds.
 func Kinds() []Kind { return []Kind{Do, WaitFor, Expect, Allow} }
 
 // Text is the three cells of a row of the failure table.
@@ -32,21 +32,21 @@ type Text struct{ Where, Scenario, Action string }
 
 // Script is one scenario.
 type Script struct {
-	// Name is the file's, without its ending.
+	// Name is the file name without its extension.
 	Name string
-	// Row is the number of a core row, or a word for a further one.
+	// Row is the number of a core row, or a word for an additional row.
 	Row string
 	// English and Chinese are the row in both languages. Only core rows have the Chinese text.
 	English, Chinese Text
-	// Asserts says in a sentence what must come of it.
+	// Asserts describes the expected result in one sentence.
 	Asserts string
 	// Fencing is keeper or off.
 	Fencing string
 	// Members is the size of the cluster.
 	Members int
-	// Stores are those that it is for.
+	// Stores lists the stores that the script applies to.
 	Stores []sandbox.StoreKind
-	// Settings are the dynamic settings that it needs, as NAME=VALUE.
+	// Settings is the dynamic configuration that the script needs, as NAME=VALUE.
 	Settings []string
 	Steps    []Step
 }
@@ -57,7 +57,7 @@ type Step struct {
 	Kind Kind
 	// Text is the line as it was written.
 	Text string
-	// On are the stores on which it is done; none: all.
+	// On lists the stores on which the step runs. Empty means all.
 	On []sandbox.StoreKind
 	// Within is the deadline, For how long a condition must hold.
 	Within, For Span
@@ -66,18 +66,18 @@ type Step struct {
 	args []string
 }
 
-// Synchronous reports that it wants synchronous mode.
+// Synchronous reports whether the script turns synchronous mode on.
 func (s *Script) Synchronous() bool { return s.standbys() > 0 }
 
 // The sizes that a cluster can have.
 const usualMembers, maxMembers = 3, 5
 
-// memberNames are what scripts call the members of a cluster of that size.
+// memberNames returns the names that scripts use for the members of a cluster of that size.
 func memberNames(size int) []string {
 	return []string{"primary", "replica", "other", "fourth", "fifth"}[:size]
 }
 
-// standbys is how many the sync key is to name.
+// standbys returns how many standbys the sync key must name.
 func (s *Script) standbys() int {
 	switch has := func(setting string) bool { return slices.Contains(s.Settings, setting) }; {
 	case has("synchronous_mode=quorum"):
@@ -91,13 +91,13 @@ func (s *Script) standbys() int {
 	}
 }
 
-// Span is a length of time that may depend on the lease: so many ttl, and so much more.
+// Span is a duration that may depend on the lease: a multiple of the ttl plus a fixed time.
 type Span struct {
 	TTLs  float64
 	Fixed time.Duration
 }
 
-// Of is the span under a lease of that length.
+// Of returns the duration for the given ttl.
 func (s Span) Of(ttl time.Duration) time.Duration {
 	return time.Duration(s.TTLs*float64(ttl)) + s.Fixed
 }

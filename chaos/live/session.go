@@ -19,7 +19,7 @@ type Session struct {
 // NewSession returns a session without a cluster. The options that choose rows are ignored.
 func NewSession(o Options) *Session { return &Session{o: o} }
 
-// Play plays a script on a cluster whose members run that program on that store.
+// Play plays a script on a cluster of Regent or Patroni, on the given store.
 func (s *Session) Play(ctx context.Context, script *Script, store sandbox.StoreKind, program sandbox.Program) Result {
 	key := script.labOn(store)
 	key.program = program

@@ -9,19 +9,19 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// storeFaults is what can be done to a store's servers, or to the voters of the embedded one.
+// storeFaults injects faults into a store's servers, or into the voters of the embedded store.
 type storeFaults interface {
-	// stop has all servers stand still, run lets them run on.
+	// stop makes the store unavailable, and run undoes that.
 	stop(ctx context.Context) error
 	run(ctx context.Context) error
-	// moveLeader has another server lead.
+	// moveLeader makes another server the store's leader.
 	moveLeader(ctx context.Context) error
 	// lose kills a minority or a majority of the servers, restore starts them again.
 	lose(ctx context.Context, share string) error
 	restore(ctx context.Context) error
 }
 
-// storeFaults is what can be done to the store of this run.
+// storeFaults returns the implementation for this run's store.
 func (r *run) storeFaults() storeFaults {
 	if r.lab.Stores != nil {
 		return servers{r}
@@ -29,7 +29,7 @@ func (r *run) storeFaults() storeFaults {
 	return voters{r}
 }
 
-// servers are those of etcd or Consul.
+// servers implements storeFaults for etcd and Consul.
 type servers struct{ r *run }
 
 func (s servers) each(do func(*sandbox.StoreServer) error) error {
@@ -48,7 +48,7 @@ func (s servers) moveLeader(ctx context.Context) error {
 	return err
 }
 
-// lose spares the server that the primary's agent would ask first: with Consul, each member asks one server alone.
+// lose spares the server that the primary's agent contacts first, because with Consul each member uses only one server.
 func (s servers) lose(_ context.Context, share string) error {
 	all := s.r.lab.Stores.Members
 	serverOf := func(name string) *sandbox.StoreServer {
@@ -95,10 +95,10 @@ func (s servers) restore(ctx context.Context) error {
 	return s.r.lab.Stores.Await(ctx)
 }
 
-// voters are the agents of the embedded store.
+// voters implements storeFaults for the embedded store, whose voters are the agents.
 type voters struct{ r *run }
 
-// stop leaves the primary's agent alone, without a majority.
+// stop kills enough standbys' agents that the primary's agent has no quorum.
 func (v voters) stop(ctx context.Context) error { return v.lose(ctx, "majority") }
 func (v voters) run(ctx context.Context) error  { return v.restore(ctx) }
 
@@ -118,7 +118,7 @@ func (v voters) restore(ctx context.Context) error {
 	return err
 }
 
-// moveLeader kills the agent that leads raft, which is started again; the others elect.
+// moveLeader kills the agent that is the Raft leader. The agent is restarted, and the others elect a new leader.
 func (v voters) moveLeader(ctx context.Context) error {
 	n, err := v.r.raftLeader(ctx)
 	if err != nil {
@@ -127,7 +127,7 @@ func (v voters) moveLeader(ctx context.Context) error {
 	return n.KillAgent()
 }
 
-// raftLeader waits for the end of an election.
+// raftLeader returns the Raft leader, waiting for an election to end if necessary.
 func (r *run) raftLeader(ctx context.Context) (*sandbox.Node, error) {
 	for {
 		n, err := r.lab.Cluster.RaftLeader(ctx)

@@ -16,23 +16,24 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// StormOptions say how long a storm goes on, and where. The first limit that is reached ends it.
+// StormOptions configure a storm, which is a series of random scripts. One such script is called a gust. The first
+// limit that is reached ends the storm.
 type StormOptions struct {
-	// Options name programs and directories; what chooses rows isn't looked at.
+	// Options names the binaries and directories. The fields that choose rows are ignored.
 	Options
 	Store sandbox.StoreKind
-	// Sync: synchronous mode, in which nothing acknowledged may be lost, whatever comes. Quorum: the same by a quorum.
+	// Sync turns on synchronous mode and Quorum quorum mode. In both, no fault may lose an acknowledged row.
 	Sync, Quorum bool
 	// Members is the size of the cluster, 3 or 5; zero: 3.
 	Members int
-	// Seed decides the faults. Gust is the first one's number, Gusts how many there are, For how
-	// long they may begin; zero: no limit.
+	// Seed determines the faults. Gust is the number of the first script, and Gusts is how many to play. No script begins
+	// after For. Zero means no limit.
 	Seed        uint64
 	Gust, Gusts uint64
 	For         time.Duration
 }
 
-// StormResult is what came of a storm, gust by gust.
+// StormResult is the result of a storm, with one Result for each script.
 type StormResult struct {
 	Seed    uint64            `json:"seed"`
 	Store   sandbox.StoreKind `json:"store"`
@@ -43,16 +44,15 @@ type StormResult struct {
 	Began   time.Time         `json:"began"`
 	Took    time.Duration     `json:"took"`
 	Results []Result          `json:"gusts"`
-	// Script is that of the gust that broke a promise; empty: none did.
+	// Script is the text of the script that broke a guarantee, if any.
 	Script string `json:"script,omitempty"`
 }
 
-// maxUnwatched is how many gusts may go uncounted because the machine was too busy to watch them.
+// maxUnwatched is how many scripts may be inconclusive because the host was too busy to watch them.
 const maxUnwatched = 5
 
-// Storm plays random scripts of the same vocabulary, one after the other on one cluster, until
-// its limits or the first broken promise. The result is valid whatever the error is, and the
-// error is not about broken promises: they are in the result.
+// Storm plays random scripts one after the other on one cluster, until it reaches a limit or a guarantee is broken. The
+// result is valid even with an error. Broken guarantees are reported in the result, not in the error.
 func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) {
 	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.mode() != "", Quorum: o.Quorum, Members: o.members(), Began: time.Now()}
 	if o.members() != usualMembers && o.members() != maxMembers {
@@ -113,7 +113,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 
 func (o StormOptions) members() int { return cmp.Or(o.Members, usualMembers) }
 
-// mode is synchronous_mode; empty: off.
+// mode returns the value of synchronous_mode, or "" if it is off.
 func (o StormOptions) mode() string {
 	switch {
 	case o.Quorum:
@@ -125,14 +125,14 @@ func (o StormOptions) mode() string {
 	}
 }
 
-// lacking says which faults this storm is without.
+// printSkippedFaults says so if this lab cannot inject network faults.
 func (o StormOptions) printSkippedFaults(l *lab) {
 	if err := l.lacks(Cables); err != nil {
 		chaos.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
 	}
 }
 
-// GustFile is where the script of a broken gust is kept, in the directory of its cluster.
+// GustFile is the file in the cluster's directory in which a storm saves the script that failed.
 const GustFile = "gust.txt"
 
 func keepScript(dir, text string) error {
@@ -145,7 +145,7 @@ func keepScript(dir, text string) error {
 	return nil
 }
 
-// Text is the summary.
+// Text prints the summary.
 func (r StormResult) Text(w io.Writer) {
 	kept := slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.Outcome != Kept })
 	if len(kept) == 0 {

@@ -10,33 +10,34 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// strain is one fault of a storm: how it begins and ends, in the words of the scripts, with X for
-// the member and Y for another one. What takes several steps has "; " between them.
+// stormFault is one fault of a storm. begin and end are steps of a script, separated by "; ". X stands for the target
+// member and Y for another one.
 type stormFault struct {
 	begin, end string
-	// hard: a primary that it hits may lose what no standby had, in asynchronous mode.
+	// hard means that in asynchronous mode the fault may lose rows if it hits the primary.
 	hard bool
-	// only are the members that it makes sense for; none: any; "": the store.
+	// only lists the possible targets. Empty means any member, and "" means the store.
 	only []string
 	// needs is what the cluster must have.
 	needs Need
-	// first: it needs a whole cluster to begin with. Others may follow, unless it is alone.
+	// first means that the fault needs a whole cluster, so it must come first. alone means that no fault may follow it.
 	first, alone bool
-	// rogue: it makes a second primary for a moment, which may also take writes that no mode saves.
+	// promotes means that the fault briefly creates a second primary. No replication mode protects the writes to that one.
 	promotes bool
-	// standby: it is not for the primary. nobody: it hits neither a member nor the store.
+	// standby means that the target must not be the primary. noTarget means that the fault hits neither a member nor the
+	// store.
 	standby, noTarget bool
-	// sync: it is for synchronous mode only.
+	// sync restricts the fault to synchronous mode.
 	sync bool
-	// setting is one that it needs, store the only one that it is for.
+	// setting is a setting that the fault needs. store, if set, restricts the fault to that store.
 	setting string
 	store   sandbox.StoreKind
 }
 
-// maxRogue is how long a member that was promoted behind its agent's back may be a primary.
+// maxTwoPrimaries is how long a member that was promoted behind its agent's back may stay primary.
 const maxTwoPrimaries = time.Second
 
-// strains are all of them. Each leaves the cluster able to heal by itself once it has ended.
+// stormFaults lists all faults. After each has ended, the cluster must be able to recover by itself.
 func stormFaults() []stormFault {
 	return []stormFault{
 		{begin: "kill agent of X", end: "start agent of X", hard: true},
@@ -73,19 +74,19 @@ func stormFaults() []stormFault {
 		{begin: "fill the disk under raft of X", end: "free the disk under raft of X", hard: true, needs: SmallDisks, store: sandbox.RaftStore},
 		// Data is replaced only while the cluster is whole: later the member may have the last copy.
 		{begin: "kill node of X; remove the data of X", end: "start agent of X", hard: true, first: true},
-		// A snapshot of the last loop_wait can't be told from the data (docs/guarantees.md).
+		// A snapshot taken within the last loop_wait cannot be told from current data (docs/guarantees.md), hence the wait.
 		{begin: "take a snapshot of X; wait 3s; kill node of X; put the snapshot of X back", end: "start agent of X", hard: true, first: true},
 		{begin: "tag X with nosync", end: "take the tag nosync from X"},
 		{begin: "tag X with nofailover", end: "take the tag nofailover from X"},
-		// A gust takes the settings of its header back.
+		// These changes are undone after the script, because its header names the same settings.
 		{begin: "ask to set synchronous_mode=quorum", noTarget: true, sync: true},
 		{begin: "ask to set synchronous_mode=true", noTarget: true, sync: true},
 		{begin: "ask to set synchronous_node_count=2", noTarget: true, sync: true, setting: "synchronous_node_count=1"},
 	}
 }
 
-// gust writes a script of up to three faults that overlap. The same seed and number write the
-// same, on clusters that have the same.
+// randomScript returns a script of up to three overlapping faults. The same seed and number give the same script, on
+// clusters with the same capabilities.
 func (o StormOptions) randomScript(number uint64, lacks func(Need) error) string {
 	seed, store, mode, members := o.Seed, o.Store, o.mode(), memberNames(o.members())
 	rng, synchronous := rand.New(rand.NewPCG(seed, number)), mode != ""
@@ -119,7 +120,7 @@ func (o StormOptions) randomScript(number uint64, lacks func(Need) error) string
 	for i, s := range g.ends {
 		limit := 0.6
 		if i == 0 {
-			limit = 2.5 // so that the lease ends, often
+			limit = 2.5 // so that the lease often expires
 		}
 		fmt.Fprintf(&out, "do        wait %s\n", g.span(limit))
 		g.do(&out, s)
@@ -128,36 +129,36 @@ func (o StormOptions) randomScript(number uint64, lacks func(Need) error) string
 	return out.String()
 }
 
-// draft collects the faults of a gust.
+// scriptBuilder collects the faults of one random script.
 type scriptBuilder struct {
 	rng         *rand.Rand
 	store       sandbox.StoreKind
 	members     []string
-	free        []string // whom nothing has hit yet
+	free        []string // members that no fault has hit yet
 	storeHit    bool     // the store was hit already
 	closed      bool     // nothing may follow
 	began, ends []string
 	settings    []string
-	most        string // time with two primaries
+	most        string // the longest allowed time with two primaries
 	synchronous bool
 
 	mayLose, mayBeTwo bool
 }
 
-// do writes the steps of a strain's beginning or end.
+// do writes the steps that begin or end a fault.
 func (g *scriptBuilder) do(out *strings.Builder, steps string) {
 	for s := range strings.SplitSeq(steps, "; ") {
 		fmt.Fprintf(out, "do        %s\n", s)
 	}
 }
 
-// fits reports that a strain can be the next, whomever it hits.
+// fits reports whether the fault may come next, regardless of its target.
 func (g *scriptBuilder) fits(s stormFault, lacks func(Need) error) bool {
 	return (s.needs == NoNeed || lacks(s.needs) == nil) && (s.store == "" || s.store == g.store) &&
 		!(s.first && len(g.began) > 0) && !(s.promotes && g.synchronous) && (!s.sync || g.synchronous) && !g.closed
 }
 
-// blow adds a fault, if one is found for whom is left.
+// addRandomFault adds a fault, if one fits the remaining targets.
 func (g *scriptBuilder) addRandomFault(lacks func(Need) error) {
 	all := stormFaults()
 	for _, i := range g.rng.Perm(len(all)) {
@@ -170,7 +171,7 @@ func (g *scriptBuilder) addRandomFault(lacks func(Need) error) {
 			return
 		}
 		if len(s.only) == 1 && s.only[0] == "" { // the store
-			// The embedded store is in the agents.
+			// The embedded store runs in the agents, so it cannot be hit together with a member.
 			if g.storeHit || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
 				continue
 			}
@@ -193,7 +194,7 @@ func (g *scriptBuilder) addRandomFault(lacks func(Need) error) {
 		others := slices.DeleteFunc(slices.Clone(g.members), func(m string) bool { return m == x })
 		g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == x })
 		if strings.HasPrefix(s.begin, "ask for a switchover") {
-			// Who was primary isn't any more, perhaps: nothing else is to hit it under that name.
+			// The primary may change, so no later fault may target a member by that name.
 			g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == "primary" })
 		}
 		g.closed = s.alone
@@ -214,11 +215,11 @@ func (g *scriptBuilder) add(s stormFault, x, y string) {
 	if s.promotes {
 		g.mayBeTwo, g.mayLose, g.most = true, true, maxTwoPrimaries.String()
 	}
-	// With two faults at once, whoever is hit may be the primary by then.
+	// With two faults at once, any target may have become the primary.
 	g.mayLose = g.mayLose || s.hard && (x == "primary" || x == "") || len(g.began) > 1
 }
 
-// span draws a time between nothing and so many leases.
+// span returns a random SPAN of up to about that many ttls.
 func (g *scriptBuilder) span(leases float64) string {
 	return fmt.Sprintf("%.2fttl", 0.01+g.rng.Float64()*leases)
 }

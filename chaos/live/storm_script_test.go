@@ -7,7 +7,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Every gust is a script, the same one each time, and every strain occurs.
+// Every random script parses and is reproducible, and every fault occurs.
 func TestStormScriptsParseAndUseEveryFault(t *testing.T) {
 	all := func(Need) error { return nil }
 	for _, store := range sandbox.StoreKinds() {
@@ -26,7 +26,7 @@ func TestStormScriptsParseAndUseEveryFault(t *testing.T) {
 				(strings.Contains(text, "synchronous_mode") || strings.Count(text, "\ndo ") != 1) {
 				t.Errorf("a second primary beside another fault, or where nothing may be lost:\n%s", text)
 			}
-			// The agents are the embedded store: nothing else happens then.
+			// The agents are the embedded store, so stopping it excludes other faults.
 			faults := strings.Count(text, "\ndo ") - strings.Count(text, "\ndo        wait ")
 			if store == sandbox.RaftStore && strings.Contains(text, "stop the store") && faults != 2 {
 				t.Errorf("the embedded store is stopped, and something else is done:\n%s", text)

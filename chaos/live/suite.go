@@ -16,25 +16,25 @@ import (
 
 // Options say which rows are replayed, and where.
 type Options struct {
-	// Dir is the directory in which clusters get theirs; its path must be short.
+	// Dir is the parent of the clusters' directories. Its path must be short.
 	Dir string
-	// Bin holds regent and regent-keeper, PGBin PostgreSQL's programs.
+	// Bin is the directory of regent and regent-keeper, and PGBin that of PostgreSQL's binaries.
 	Bin, PGBin string
-	// Programs are the stores' servers, by kind.
+	// Programs maps each kind of store to its server binary.
 	Programs map[sandbox.StoreKind]string
-	// Row, Fencing and Stores choose; empty: all. Row may name several, with commas between them.
+	// Row, Fencing and Stores filter the scripts. Empty means all. Row may be a comma-separated list.
 	Row, Fencing string
 	Stores       []sandbox.StoreKind
-	// Only chooses further among the rows on their stores; nil: all.
+	// Only, if set, is a further filter on scripts and stores.
 	Only func(*Script, sandbox.StoreKind) bool
 	// Script is replayed instead of those of the suite.
 	Script *Script
-	// Rotate replays every sixth row, on one store each, chosen by Rotation and the row's place. All stores
-	// are touched, and the next rotations touch the other rows, and then other pairs.
+	// Rotate plays every sixth row, each on one store. Rotation and the row's index choose the rows and stores. Each
+	// rotation uses all stores. Later rotations cover the other rows, and then the other stores of each row.
 	Rotate   bool
 	Rotation int
-	// Pace is which timings the clusters have. Beside Patroni each row is replayed on etcd by Regent
-	// and by Patroni, whose program that is.
+	// Pace selects the timings. With Beside, both Regent and Patroni play each row on etcd. Patroni is the path of its
+	// executable.
 	Pace    Pace
 	Patroni string
 	// TTL, if set, replaces the timings of the pace, together with LoopWait and RetryTimeout.
@@ -50,31 +50,31 @@ type Options struct {
 	CleanPages bool
 	// Profile, when set, puts every cluster on the production profile with these sizes.
 	Profile *production.Sizes
-	// Earlier is a report whose kept rows are taken over: only the others are replayed.
+	// Earlier is the report of an earlier run. Its passed rows are reused, and only the others are played.
 	Earlier *Report
-	// Budget is for all of it; rows that it leaves no time for fail. Zero: no limit.
+	// Budget limits the whole run. Rows that have not begun by then fail. Zero means no limit.
 	Budget time.Duration
-	// Keep leaves the directory of every cluster; otherwise only that of one with a broken row.
+	// Keep keeps every cluster's directory. By default only those with a failed row are kept.
 	Keep bool
 	// Out receives a line for each row.
 	Out io.Writer
 }
 
-// Report is what came of all rows.
+// Report holds the results of all rows.
 type Report struct {
 	Began   time.Time     `json:"began"`
 	Took    time.Duration `json:"took"`
 	Machine chaos.Machine `json:"machine"`
 	Rotated bool          `json:"one_store_a_row"`
 	Pace    Pace          `json:"pace,omitempty"`
-	// Profile are the sizes of the production profile; nil: an empty database.
+	// Profile holds the sizes of the production profile, or nil for an empty database.
 	Profile *production.Sizes `json:"profile,omitempty"`
-	// Again are how many of the rows were replayed after an earlier run in which they failed.
+	// Again counts the rows that were played because an earlier run had no passing result for them.
 	Again   int      `json:"again,omitempty"`
 	Results []Result `json:"results"`
 }
 
-// Failed are the results that aren't kept.
+// Failed returns the results of the rows that did not pass.
 func (r Report) Failed() []Result {
 	return slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.Outcome == Kept })
 }
@@ -85,20 +85,19 @@ type pair struct {
 	key    labKey
 }
 
-// share is how often a store's turn comes when each row has one store: the slower the leases, the
-// seldomer.
+// share is the order in which the stores take turns in rotations. Stores with longer leases get fewer turns.
 var share = []sandbox.StoreKind{
 	sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore,
 	sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.ConsulStore,
 }
 
-// plan lists the pairs, those that can share a cluster beside each other.
+// plan lists the pairs to play, ordered so that those that can share a cluster are adjacent.
 func (o Options) plan(scripts []*Script) []pair {
 	out := o.chosen(scripts)
 	if o.Pace == Beside {
 		out = o.both(scripts)
 	}
-	order := func(p pair) int { // the cluster that most rows can have comes first
+	order := func(p pair) int { // the most common kind of cluster comes first
 		at := 16 * slices.Index(sandbox.StoreKinds(), p.key.store)
 		if p.key.program == sandbox.Patroni {
 			at += 16 * len(sandbox.StoreKinds())
@@ -149,7 +148,7 @@ func (o Options) chosen(scripts []*Script) []pair {
 	return out
 }
 
-// touchAll gives a store whose turn fell on a row that isn't for it one of the embedded store's rows, which has most.
+// coverAllStores gives each store that has no row in this rotation one row of the embedded store, which has the most.
 func coverAllStores(pairs []pair) {
 	for _, k := range sandbox.StoreKinds() {
 		i := slices.IndexFunc(pairs, func(p pair) bool { return p.key.store == sandbox.RaftStore && slices.Contains(p.script.Stores, k) })
@@ -159,8 +158,8 @@ func coverAllStores(pairs []pair) {
 	}
 }
 
-// Run replays the rows. The report holds one result for every row that was chosen, whatever came;
-// the error is about the judge, the scripts and the choice, not about the rows.
+// Run plays the chosen rows. The report has one result for each of them. Failed rows are not an error. The error
+// reports a failed self-test of the judge, an invalid script, an empty selection or a failed cleanup.
 func Run(ctx context.Context, o Options) (Report, error) {
 	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace, Profile: o.Profile}
 	if err := judge.SelfTest(); err != nil {
@@ -198,7 +197,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	return report, err
 }
 
-// kept is what an earlier run kept of a row.
+// kept returns the earlier run's result for a row, if the row passed.
 func (o Options) kept(p pair) (Result, bool) {
 	if o.Earlier == nil {
 		return Result{}, false

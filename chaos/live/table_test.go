@@ -17,7 +17,7 @@ var onEveryStore = []string{
 	"08-primary-agent-killed", "09-primary-without-store", "10-store-down", "11-no-sync-standby", "12-failover", "12-switchover",
 }
 
-// variants are the scripts that only `make test-all` replays, because a neighbour inflicts the same kind of fault.
+// variants are the scripts that only `make test-all` runs, because another script injects the same kind of fault.
 var variants = []string{
 	"21-node-frozen", "27-partition-one-way", "29-data-disk-full", "29-data-read-only", "29-journal-full", "29-raft-full",
 	"31-store-minority-lost", "32-store-majority-lost",
@@ -36,7 +36,7 @@ func TestTheFailureTableOnRaft(t *testing.T)   { replayOn(t, sandbox.RaftStore) 
 func TestTheFailureTableOnEtcd(t *testing.T)   { replayOn(t, sandbox.Etcd3Store) }
 func TestTheFailureTableOnConsul(t *testing.T) { replayOn(t, sandbox.ConsulStore) }
 
-// replayOn replays a store's rows. A row that couldn't run fails like a broken one.
+// replayOn runs a store's rows. A row that could not run fails the test too.
 func replayOn(t *testing.T, k sandbox.StoreKind) {
 	t.Helper()
 	o := testOptions(t)
@@ -70,8 +70,8 @@ func TestTheFixedSetHasTheTwelveRowsOnEveryStore(t *testing.T) {
 	}
 }
 
-// unnoticeable are the rows in which nothing is wrong for long enough to be reported: planned changes, faults that Regent
-// repairs within a moment, and a slow link that costs nothing.
+// withoutHealthReport lists the rows in which no problem lasts long enough to be reported: planned changes, faults that
+// Regent repairs at once, and a slow link without consequences.
 var withoutHealthReport = []string{
 	"01-replica-postgres-stopped", "05-replica-promoted", "06a-primary-crashed", "06a-stop-held-up", "06c-timeout-0", "12-reinit",
 	"12-restart",

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// takeovers are those that a decision starts.
+// takeovers returns the early takeovers that a decision starts.
 func (l *lab) takeovers(after fsm.State, d fsm.Decision) (out []judge.Takeover) {
 	for _, o := range d.Actions {
 		if seize, ok := o.Action.(fsm.SeizeLeader); ok {
@@ -24,7 +24,8 @@ func (l *lab) takeovers(after fsm.State, d fsm.Decision) (out []judge.Takeover) 
 
 var loggedTakeover = regexp.MustCompile(`(?m)^(\S+ \S+) .* trigger=leader_dead reason="(?:no member has heard of )?(\w+)`)
 
-// unjournaled are the takeovers that a member has begun since then by its log, if its journal has lost records to a full disk.
+// loggedTakeovers reads from a member's log the takeovers that it began after since. It does so only if the journal has
+// lost records, as on a full disk.
 func (l *lab) loggedTakeovers(n *sandbox.Node, since time.Time) (out []judge.Takeover) {
 	log, err := os.ReadFile(n.LogFile())
 	if err != nil || !strings.Contains(string(log), "journal degraded") {

@@ -11,20 +11,20 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Verb is one form that a line may have. The table of them is the language.
+// Verb is one form of step. Together the verbs define the scripts' language.
 type Verb struct {
-	// Kinds are the beginnings that it goes with.
+	// Kinds lists the keywords that may precede the form.
 	Kinds []Kind
-	// Form is its words; those in capitals are arguments (see Arguments).
+	// Form is the step's words. Words in capitals are arguments (see Arguments).
 	Form string
-	// Doc is its contract, a sentence.
+	// Doc describes the step in docs/dev/scenarios.md.
 	Doc string
-	// Needs is what a cluster must have been made with.
+	// Needs is the capability that the cluster must have.
 	Needs Need
-	// Ours: it is about something that only Regent has. Where Patroni runs the line is left out.
+	// Ours marks a step that is specific to Regent. It is skipped for Patroni.
 	Ours bool
 
-	// One of them. holds returns nil when the condition holds, and else says what is instead.
+	// Exactly one of these is set. holds returns nil if the condition is true, and otherwise describes the actual state.
 	do    func(ctx context.Context, r *run, args []string) error
 	holds func(ctx context.Context, r *run, args []string) error
 	bound func(args []string) (judge.Bound, error)
@@ -37,17 +37,18 @@ type Need string
 // The needs.
 const (
 	NoNeed Need = ""
-	// Launcher: PostgreSQL is started through a program that can be told to hang or to fail.
+	// Launcher means that PostgreSQL is started through a script that can be told to hang or to fail.
 	Launcher Need = "launcher"
-	// Cables: every node is a host with a cable of its own.
+	// Cables means that every node is a simulated host with its own network link.
 	Cables Need = "cables"
-	// Servers: the store's servers are several, and can be told apart.
+	// Servers means that the store has several servers that can fail separately.
 	Servers Need = "servers"
-	// SmallDisks: folders of each node lie on small disks of their own.
+	// SmallDisks means that some directories of each node are on small disks of their own.
 	SmallDisks Need = "disks"
-	// Volumes: each data directory lies on a file system that can hang. That takes root, and no hosts.
+	// Volumes means that each data directory is on a file system that can hang. That needs root and excludes simulated
+	// hosts.
 	Volumes Need = "volumes"
-	// Profile: the cluster is on the production profile.
+	// Profile means that the cluster is on the production profile.
 	Profile Need = "the production profile"
 )
 
@@ -57,7 +58,7 @@ type Argument struct {
 	check     func(word string) error
 }
 
-// Arguments lists them.
+// Arguments lists all kinds of argument.
 func Arguments() []Argument {
 	parts := make([]string, 0, len(sandbox.Parts()))
 	for _, p := range sandbox.Parts() {
@@ -108,7 +109,7 @@ func isCount(w string) error {
 	return nil
 }
 
-// argument returns what a word of a form stands for; nil: itself.
+// argument returns the argument that a word of a form names, or nil if the word is a literal.
 func argument(word string) *Argument {
 	for _, a := range Arguments() {
 		if a.Name == word {
@@ -118,7 +119,7 @@ func argument(word string) *Argument {
 	return nil
 }
 
-// Verbs is the language.
+// Verbs lists all verbs of the language.
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
 		productionVerbs(), healthVerbs(), figureVerbs())
@@ -148,7 +149,7 @@ func match(k Kind, words []string) (*Verb, []string, error) {
 	return nil, nil, fmt.Errorf("\"%s %s\" is no step", k, strings.Join(words, " "))
 }
 
-// take compares words with the form and returns how many fit.
+// take matches words against the form. It returns the arguments and how many words matched.
 func (v Verb) take(words []string) (args []string, fits int, err error) {
 	form := strings.Fields(v.Form)
 	for i, w := range words {

@@ -24,7 +24,7 @@ import (
 
 type condition func(ctx context.Context, r *run, a []string) error
 
-// conditionVerbs are what a member is, as it shows itself.
+// conditionVerbs returns the conditions on members' roles, processes and data.
 func conditionVerbs() []Verb {
 	both := []Kind{WaitFor, Expect}
 	return []Verb{
@@ -62,7 +62,7 @@ func conditionVerbs() []Verb {
 	}
 }
 
-// reportVerbs are what agents say.
+// reportVerbs returns the conditions on what agents report.
 func reportVerbs() []Verb {
 	both := []Kind{WaitFor, Expect}
 	return []Verb{
@@ -217,7 +217,7 @@ func sameTimeline(want bool) condition {
 	}
 }
 
-// PostgreSQL's codes.
+// SQLSTATE codes.
 const (
 	undefinedTable = "42P01"
 	diskFull       = "53100"
@@ -298,7 +298,7 @@ func restSays(ctx context.Context, r *run, a []string) error {
 	return err
 }
 
-// ownSays looks at the key that Patroni doesn't have.
+// regentStatusSays searches the "regent" object of GET /patroni.
 func regentStatusSays(ctx context.Context, r *run, a []string) error {
 	_, body, err := r.get(ctx, a[0], "/patroni")
 	if err != nil {
@@ -326,7 +326,8 @@ func syncStandby(ctx context.Context, r *run, a []string) error {
 	})
 }
 
-// standbys are the members that their agents call synchronous; asked is how many agents answered.
+// standbys returns the members whose agents report them as synchronous or quorum standbys, and how many agents
+// answered.
 func standbys(ctx context.Context, r *run) (names []string, asked int) {
 	for _, n := range r.lab.Cluster.Nodes() {
 		s, err := n.Status(ctx)

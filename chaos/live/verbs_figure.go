@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// figureVerbs bound what the judge measures over the whole story, whatever their place in it.
+// figureVerbs returns the limits on what the judge measures over the whole script. Their position in the script does
+// not matter.
 func figureVerbs() []Verb {
 	docs := map[judge.Figure]string{
 		judge.Outage: "The longest time from one acknowledged insert to the next.",
@@ -52,7 +53,8 @@ func figureForm(f judge.Figure) string {
 	return string(f)
 }
 
-// boundOf leaves a span in TTLs open: the bound that it returns is resolved where the lease is known.
+// boundOf returns the parser of a limit. It leaves a duration unset, because that may depend on the ttl. resolve fills
+// it in.
 func boundOf(f judge.Figure, atLeast bool) func(args []string) (judge.Bound, error) {
 	return func(args []string) (judge.Bound, error) {
 		b := judge.Bound{Figure: f, AtLeast: atLeast}
@@ -69,7 +71,7 @@ func boundOf(f judge.Figure, atLeast bool) func(args []string) (judge.Bound, err
 	}
 }
 
-// resolve makes the bound of a step one of this run.
+// resolve returns a step's limit, with this run's member names and ttl.
 func (r *run) resolve(s Step) (judge.Bound, error) {
 	b, err := s.verb.bound(s.args)
 	if err != nil {
@@ -92,7 +94,7 @@ func (r *run) resolve(s Step) (judge.Bound, error) {
 	return b, nil
 }
 
-// count reads what was checked when it was parsed.
+// count converts a COUNT argument, which the parser has already validated.
 func count(word string) int {
 	n, err := strconv.Atoi(word)
 	if err != nil {
@@ -101,7 +103,7 @@ func count(word string) int {
 	return n
 }
 
-// needs are what its verbs need.
+// needs returns the capabilities that the script's steps need.
 func (s *Script) needs() []Need {
 	var out []Need
 	for _, st := range s.Steps {
@@ -112,7 +114,7 @@ func (s *Script) needs() []Need {
 	return out
 }
 
-// labOn is the cluster that it is replayed on.
+// labOn returns the kind of cluster that the script needs on that store.
 func (s *Script) labOn(k sandbox.StoreKind) labKey {
 	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks()}
 	key.volumes = slices.Contains(s.needs(), Volumes)

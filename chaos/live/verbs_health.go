@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// surfacesWithin bounds one look at all surfaces. It is longer than other looks, since each waits for members that don't answer.
+	// outputsTimeout limits one check of all outputs. It is longer than probeTimeout, because each output waits for
+	// unreachable members.
 	outputsTimeout = 15 * time.Second
-	// wellWithin is how long a whole cluster may go on reporting a problem.
+	// problemsClearWithin is how long a recovered cluster may still report a problem.
 	problemsClearWithin = 40 * time.Second
 )
 
@@ -37,7 +38,7 @@ func healthVerbs() []Verb {
 	}
 }
 
-// assessments are those of all agents that run.
+// assessments fetches the assessment of every agent that runs and is not frozen.
 func (r *run) assessments(ctx context.Context) (map[*sandbox.Node]health.Assessment, error) {
 	found := map[*sandbox.Node]health.Assessment{}
 	var failed error
@@ -90,7 +91,8 @@ func told(n *sandbox.Node, a health.Assessment) string {
 	return n.Name() + " says: " + strings.Join(a.Lines(func(health.Problem) bool { return true }), " ")
 }
 
-// surfacesName checks what one member shows to people and to Prometheus. Two members' pages may word a problem differently.
+// outputsName checks that one member's metrics, web page, list and why all name the problem. Two members may word a
+// problem differently.
 func (r *run) outputsName(ctx context.Context, name string, p health.Problem) error {
 	served := func(path string) func() string {
 		return func() string {
@@ -106,7 +108,7 @@ func (r *run) outputsName(ctx context.Context, name string, p health.Problem) er
 			cmd.Stdout, cmd.Stderr = &out, &out
 			err := n.Machine().Start(cmd) // in a partition, what can be seen depends on the host
 			if err == nil {
-				err = cmd.Wait() // with the store down, list tells what it can and fails
+				err = cmd.Wait() // with the store down, list prints what it can and fails
 			}
 			return fmt.Sprint(&out, err)
 		}
@@ -139,10 +141,10 @@ func (r *run) outputsName(ctx context.Context, name string, p health.Problem) er
 	return errors.Join(errs...)
 }
 
-// footers are how list tells of some problems.
+// footers holds the text that list prints for some problems instead of their code.
 var footers = map[health.Code]string{health.FencingOff: "Fencing off"}
 
-// wellAgain checks that a whole cluster reports no problem that it doesn't have.
+// checkNoFalseProblems checks that a recovered cluster reports no problem that it does not have.
 func (r *run) checkNoFalseProblems(ctx context.Context) {
 	if r.lab.key.program == sandbox.Patroni {
 		return

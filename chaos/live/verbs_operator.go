@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// operatorVerbs are what an operator types.
+// operatorVerbs returns the steps that run an operator's commands.
 func operatorVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
@@ -107,12 +107,12 @@ func unlessRefused(err error) error {
 	return err
 }
 
-// untagged is how a member's file begins without a tag, tagged with one.
+// untagged is the beginning of a member's file without a tag. tagged returns the same with a tag.
 const untagged = "scope: " + scope + "\n"
 
 func tagged(tag string) string { return untagged + "tags: {" + tag + ": true}\n" }
 
-// reload changes a member's file. An agent that doesn't run reads it when it starts.
+// reload edits a member's file and sends SIGHUP to its agent. A stopped agent reads the file when it starts.
 func (r *run) reload(name, old, new string) error {
 	return r.at(name, func(n *sandbox.Node) error {
 		if err := n.AmendConfig(old, new); err != nil {
@@ -125,13 +125,14 @@ func (r *run) reload(name, old, new string) error {
 	})
 }
 
-// failedWith reports whether a command has ended with an error, and said these words.
+// failedWith reports whether a command failed and printed these words.
 func failedWith(err error, words string) bool {
 	refused, ok := errors.AsType[*refusal](err)
 	return ok && strings.Contains(refused.said, words)
 }
 
-// pause gives the members the last word: the command waits for loop_wait and a second, in which a busy machine may stand still.
+// pause runs `regent pause --wait`. The command waits only loop_wait plus a second, which a busy host can exceed. If it
+// times out, pause asks the members directly.
 func (r *run) pause(ctx context.Context) error {
 	if err := r.regent(ctx, "pause", "--wait", scope); !failedWith(err, "didn't recognized") {
 		return err
@@ -146,7 +147,8 @@ func (r *run) pause(ctx context.Context) error {
 	return nil
 }
 
-// reinit does without the member's answer where a trap may have struck first; the script asks whether it has.
+// reinit runs `regent reinit`. If a trap is set, it tolerates a missing answer, because the trap may have killed the
+// member first. The script checks whether the trap fired.
 func (r *run) reinit(ctx context.Context, n *sandbox.Node) error {
 	err := r.regent(ctx, "reinit", "--force", scope, n.Name())
 	if len(r.traps) > 0 && failedWith(err, "status code=0,") {
@@ -167,7 +169,7 @@ func (r *run) set(ctx context.Context, setting string) error {
 	return r.regent(ctx, "edit-config", "--force", "-s", setting, scope)
 }
 
-// regent runs the command line with the file of a node whose agent runs.
+// regent runs a regent command with the configuration file of a node whose agent runs.
 func (r *run) regent(ctx context.Context, args ...string) error {
 	_, err := r.printed(ctx, args...)
 	return err
@@ -202,7 +204,7 @@ func (l *lab) regent(ctx context.Context, n *sandbox.Node, args ...string) (stri
 	return string(out), nil
 }
 
-// command is a command of regent with a node's configuration file.
+// command builds a regent command that uses a node's configuration file.
 func (l *lab) command(ctx context.Context, n *sandbox.Node, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(l.o.Bin, "regent"), append([]string{args[0], "-c", n.ConfigFile()}, args[1:]...)...)
 	cmd.Dir = l.Cluster.Dir()

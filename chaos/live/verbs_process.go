@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// processVerbs are what is done to processes.
+// processVerbs returns the steps that act on processes and run SQL.
 func processVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
@@ -67,7 +67,7 @@ func processVerbs() []Verb {
 				return err
 			}},
 		{Kinds: on, Form: "wait SPAN", Doc: "Waits that long.", do: func(ctx context.Context, r *run, a []string) error {
-			span, _ := parseSpan(a[0]) // it was checked when it was read
+			span, _ := parseSpan(a[0]) // the parser has checked it
 			return sandbox.Pause(ctx, span.Of(r.lab.Cluster.TTL()))
 		}},
 	}
@@ -91,7 +91,7 @@ func (r *run) signal(a []string, sig unix.Signal) error {
 	return r.at(a[1], func(n *sandbox.Node) error { return n.Signal(sandbox.Part(a[0]), sig) })
 }
 
-// startAgent waits for the end of the agent that was killed or stopped before.
+// startAgent retries until the previous agent, which was killed or stopped, has exited.
 func startAgent(ctx context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
 		for {
@@ -121,8 +121,8 @@ func crashPostgres(ctx context.Context, r *run, a []string) error {
 	})
 }
 
-// awaitDown returns when the server that runs now has ended, and notes when that was: its agent
-// is to notice from then on.
+// awaitDown waits until the current server's processes have exited. It records that time, to measure how long the agent
+// takes to notice.
 func (r *run) awaitDown(ctx context.Context, n *sandbox.Node) error {
 	before := n.Servers()
 	for {
@@ -177,7 +177,8 @@ func thaw(_ context.Context, r *run, a []string) error {
 	})
 }
 
-// promoteBehind has the table made at the primary, so that the rogue needn't.
+// promoteBehind promotes a standby without its agent and writes to it. It creates the table on the real primary first,
+// so that only inserts remain to be done.
 func promoteBehind(ctx context.Context, r *run, a []string) error {
 	leader, n, err := r.two("leader", a[0])
 	if err != nil {
@@ -206,13 +207,13 @@ func promoteBehind(ctx context.Context, r *run, a []string) error {
 
 const createScriptTable = `CREATE TABLE IF NOT EXISTS regent_story (story text, node text, n int)`
 
-// query asks one member one thing.
+// query runs one statement on a member over a new connection.
 func query(ctx context.Context, n *sandbox.Node, sql string, into any, args ...any) error {
 	conn, err := pgx.Connect(ctx, n.DSN())
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", n.Name(), err)
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // what was answered is known
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // the result has been read
 	if into == nil {
 		_, err = conn.Exec(ctx, sql, args...)
 	} else {
@@ -233,7 +234,7 @@ func writeAt(ctx context.Context, r *run, a []string) error {
 	})
 }
 
-// writeUntilFull: the error must be the server's answer, and not its end.
+// writeUntilFull inserts rows until the server reports a full disk. A server that exits instead fails the step.
 func writeUntilFull(ctx context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
 		for {
@@ -284,7 +285,7 @@ func statement(sql string) func(context.Context, *run, []string) error {
 	}
 }
 
-// launch leaves the word by which the launcher is told what to do.
+// launch returns a step that tells the launcher to hang, to fail or to start normally.
 func launch(word string) func(context.Context, *run, []string) error {
 	return func(_ context.Context, r *run, a []string) error {
 		return r.at(a[0], func(n *sandbox.Node) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// trapVerbs strike in the middle of something, for which no script is quick enough.
+// trapVerbs returns the steps that kill a process in the middle of an operation, which ordinary steps are too slow for.
 func trapVerbs() []Verb {
 	on := []Kind{Do}
 	return []Verb{
@@ -25,11 +25,11 @@ func trapVerbs() []Verb {
 	}
 }
 
-// trap waits for its moment.
+// trap is a kill that waits for a condition.
 type trap struct {
 	what string
-	done chan struct{} // closed when it has struck or was taken away
-	err  error         // why it hasn't hit; valid when done
+	done chan struct{} // closed when the trap has fired or the script has ended
+	err  error         // nil if the kill succeeded; valid once done is closed
 }
 
 var errNotSprung = errors.New("the moment hasn't come")
@@ -54,7 +54,7 @@ func (r *run) trapState() error {
 	return errors.Join(errs...)
 }
 
-// setTrap looks for the moment until the story ends.
+// setTrap polls now until it returns true or the script ends, and calls fire in the first case.
 func (r *run) setTrap(what string, now func() (bool, error), fire func() error) {
 	t := &trap{what: what, done: make(chan struct{})}
 	r.traps = append(r.traps, t)
@@ -94,7 +94,7 @@ func trapOnLog(_ context.Context, r *run, a []string) error {
 	var seen []byte
 	buf := make([]byte, 64<<10)
 	r.setTrap(fmt.Sprintf("%s logs %q", a[0], a[1]), func() (bool, error) {
-		n, _ := file.ReadAt(buf, at) // the end of the file is no trouble
+		n, _ := file.ReadAt(buf, at) // EOF is expected
 		at += int64(n)
 		seen = append(seen, buf[:n]...)
 		return bytes.Contains(seen, []byte(a[1])), nil

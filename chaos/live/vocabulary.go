@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/chaos"
 )
 
-// Vocabulary writes the reference of the scripts' language, from the table of verbs.
+// Vocabulary writes docs/dev/scenarios.md, the reference of the scripts' language.
 func Vocabulary(w io.Writer) error {
 	scripts, err := Scripts()
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// stopWithin is how long an agent may take to end after SIGTERM.
+// stopWithin is how long an agent may take to exit after SIGTERM.
 const stopWithin = 60 * time.Second
 
-// together does the same to several members at once.
+// together calls do for several members concurrently.
 func together(who []*member, do func(*member) error) error {
 	errs := make([]error, len(who))
 	var all sync.WaitGroup
@@ -84,11 +84,10 @@ func killPostmasters(_ *play, who []*member, _ string) error {
 	})
 }
 
-// orderWithin bounds an order through the REST API.
+// requestTimeout limits a request to the REST API.
 const requestTimeout = 60 * time.Second
 
-// ask gives an order through an agent. That it is refused is an answer like another, and told with
-// the sequence if that ends badly.
+// ask sends a request to an agent. A refusal is not a failure. It is noted, and printed if the sequence fails.
 func (p *play) ask(order func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(p.ctx, requestTimeout+p.o.slack())
 	defer cancel()
@@ -98,7 +97,7 @@ func (p *play) ask(order func(ctx context.Context) error) error {
 	return nil
 }
 
-// anyone is a member whose agent runs.
+// anyRunning returns a member whose agent runs.
 func (p *play) anyRunning() (*member, bool) {
 	for _, m := range p.f.members {
 		if m.runs() {
@@ -154,7 +153,7 @@ func pauseCluster(p *play, _ []*member, _ string) error {
 func resumeCluster(p *play, _ []*member, _ string) error {
 	return p.askAnyAgent(func(ctx context.Context, m *member) error {
 		err := m.PatchConfig(ctx, `{"pause": null}`)
-		p.paused = err != nil // the end of the sequence asks again
+		p.paused = err != nil // if so, finish tries again
 		return err
 	})
 }
@@ -195,7 +194,7 @@ func startStore(p *play, _ []*member, _ string) error {
 func emptyStore(p *play, _ []*member, _ string) error {
 	p.storeReplaced = true
 	if p.f.seen.primary() == nil {
-		p.storeWipedAt = time.Now() // else whoever leads goes on, and writes its keys again
+		p.storeWipedAt = time.Now() // a running leader would just write its keys again
 	}
 	return p.ask(p.f.store.DeleteAll)
 }

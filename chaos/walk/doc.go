@@ -1,12 +1,12 @@
-// Package walk plays sequences of an operator's ordinary steps on real clusters, and judges.
+// Package walk plays sequences of an operator's ordinary steps on real clusters, and checks for lost rows.
 //
-//	text ──Parse──▶ Sequence ──┐
-//	plan (all sensible ones) ──┤
-//	                           ▼
-//	field: cluster + store ──▶ play: step ─▶ settle ─▶ three rows ─▶ … ─▶ all started ─▶ whole?
-//	   └─ observer: who leads, who has flushed what ──▶ ledger: which rows are gone, and whether they had to be
+//	text ──Parse──▶ Sequence ────┐
+//	Plan (all sensible ones) ────┤
+//	                             ▼
+//	testbed: cluster + store ──▶ play: step ─▶ settle ─▶ three rows ─▶ … ─▶ start all ─▶ recovered?
+//	   └─ observer: who is primary, who has flushed what ──▶ ledger: which rows are lost, and was it avoidable
 //
-// Rows are lost avoidably when a member that had them was up before another was promoted without
-// them, or came up while that one had to wait. Rows whose holders were all down for so long are
-// given up: asynchronous replication allows it, and the walk tells it without calling it wrong.
+// A loss is avoidable if a member that had the rows was up before another member was promoted without them, or came up
+// while that member was still required to wait. If all members with the rows were down for that long, the loss is
+// unavoidable. Asynchronous replication allows such a loss, so the walk reports it as "given up" and does not fail.
 package walk

@@ -9,72 +9,72 @@ import (
 	"time"
 )
 
-// ledger remembers every acknowledged row, who has it, and who was promoted when. It knows no
-// cluster, so that its judgement can be tested. Times count from the sequence's beginning.
+// ledger records every acknowledged row, which members have it, and every promotion. It does not access a cluster, so
+// its logic can be unit-tested. Times count from the start of the sequence.
 type ledger struct {
-	// timeout is for how long a member that comes up without a leader waits for those that may have more.
+	// timeout is how long a member that starts without a leader waits for members that may have more WAL.
 	timeout time.Duration
 	rows    map[int64]*row
 	terms   []term
 	starts  []start
 	losses  []loss
-	// asked is whom an operator failed over to last, which ends every wait of that member.
+	// asked is the target of the operator's latest failover. That member waits for no other.
 	asked string
 }
 
-// row is an acknowledged one.
+// row is an acknowledged row.
 type row struct {
 	by   string
 	step int
 	at   time.Duration
-	// holders are the members that have it flushed, as far as it was seen.
+	// storedOn holds the members that were seen to have flushed the row.
 	storedOn map[string]bool
-	// The row is in the WAL of that reign before that position.
+	// The row is in the WAL of this term, before lsn.
 	term int
 	lsn  int64
 }
 
-// reign begins when a member is seen out of recovery that wasn't before.
+// term is one member's time as primary. It begins when the member is first seen out of recovery.
 type term struct {
 	who string
 	at  time.Duration
-	// lag is how long before that it was last seen in recovery, or down: it was promoted in between.
+	// lag is how long before at the member was last seen in recovery or down. The promotion happened in between.
 	lag time.Duration
-	// free is since when there was no primary.
+	// free is the time since which there had been no primary.
 	free time.Duration
-	// up are the members whose agents ran, by since when.
+	// up maps the members whose agents were running to the time of their start.
 	up map[string]time.Duration
-	// followed: it streamed from the last primary until that one's end.
+	// followed means that the member streamed from the previous primary until that one went down.
 	followed bool
-	// orderly: the last primary was told to end, so that it could leave word of what it had.
+	// cleanStop means that the previous primary was shut down cleanly, so it could publish its final LSN.
 	cleanStop bool
-	// asked: an operator failed over to it by name.
+	// asked means that an operator named this member in a failover.
 	asked bool
 }
 
-// start is one of an agent.
+// start is the start of an agent.
 type start struct {
 	who string
 	at  time.Duration
 }
 
-// loss are rows that a primary turned out not to have, alike in what matters.
+// loss is a group of lost rows with the same writer, the same copies and the same promotion that lost them.
 type loss struct {
 	rows     int
 	by       string
-	steps    []string // after which they were written
+	steps    []string // the steps after which the rows were written
 	storedOn []string
 	term     term
 }
 
-// startTimeout is primary_start_timeout: for so long whoever is known to have more is waited for.
+// startTimeout is primary_start_timeout. A candidate waits this long for a member that is known to have more WAL.
 const startTimeout = 5 * time.Minute
 
 func newLedger(timeout time.Duration) *ledger {
 	return &ledger{timeout: timeout, rows: map[int64]*row{}}
 }
 
-// reigning is the number of a member's present reign; -1: it wasn't seen as a primary.
+// currentTerm returns the index of a member's latest term, or -1 if it was never seen as primary.
 func (l *ledger) currentTerm(who string) int {
 	for i, r := range slices.Backward(l.terms) {
 		if r.who == who {
@@ -84,7 +84,7 @@ func (l *ledger) currentTerm(who string) int {
 	return -1
 }
 
-// flushed notes that a standby has the WAL of a reign up to a position.
+// flushed records that a standby has the WAL of a term up to lsn.
 func (l *ledger) flushed(term int, standby string, lsn int64) {
 	for _, r := range l.rows {
 		if r.term == term && r.lsn <= lsn {
@@ -93,7 +93,7 @@ func (l *ledger) flushed(term int, standby string, lsn int64) {
 	}
 }
 
-// present notes what a primary has at a position of its WAL. What it lacks is lost.
+// present records the rows that a primary has at lsn. Every other acknowledged row is lost.
 func (l *ledger) present(term int, ids []int64, lsn int64) {
 	there := make(map[int64]bool, len(ids))
 	for _, id := range ids {
@@ -128,7 +128,7 @@ func (l *ledger) present(term int, ids []int64, lsn int64) {
 	}
 }
 
-// culprit is the reign that began without the row: the first one after it of a member that hadn't it.
+// firstTermWithout returns the term that lost the row: the first one after the write whose primary did not have it.
 func (l *ledger) firstTermWithout(r *row, last int) int {
 	for i, g := range l.terms[:last+1] {
 		if g.at > r.at && !r.storedOn[g.who] {
@@ -138,21 +138,21 @@ func (l *ledger) firstTermWithout(r *row, last int) int {
 	return last
 }
 
-// avoidable returns why the rows needn't have been lost; empty: they were given up, since everybody
-// who had them was down for as long as a member without them waits.
+// avoidable returns why the loss could have been avoided. It returns "" if every member with the rows was down for as
+// long as a candidate has to wait.
 func (l *ledger) avoidable(x loss) string {
 	g := x.term
 	since, timeout := max(g.up[g.who], g.free), l.timeout
 	switch {
 	case g.followed || g.asked:
-		// Whoever streamed until the primary's end replaces it without waiting for the silent, and so does whom an
-		// operator named.
+		// A member that streamed until the primary went down does not wait for unreachable members. Neither does a member
+		// that an operator named.
 		timeout = 0
 	case g.cleanStop:
 		timeout = max(timeout, startTimeout)
 	}
 	for _, h := range x.storedOn {
-		// One that is started when the wait is over can't answer any more before the promotion.
+		// A member that starts after the wait has ended cannot answer before the promotion.
 		if up, ok := g.up[h]; ok && h != g.who && up <= g.at-g.lag && up < since+timeout {
 			return h + " had them and was up"
 		}
@@ -166,7 +166,7 @@ func (l *ledger) avoidable(x loss) string {
 	return ""
 }
 
-// judge puts the losses into words: failures, and what was given up.
+// classifyLosses describes the losses, split into avoidable (bad) and unavoidable (givenUp) ones.
 func (l *ledger) classifyLosses() (bad, givenUp []string) {
 	for _, x := range l.losses {
 		text := fmt.Sprintf("%d rows lost that %s acknowledged after step %s and %s had; %s was promoted without them at %s",
@@ -182,7 +182,7 @@ func (l *ledger) classifyLosses() (bad, givenUp []string) {
 
 func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
-// complete reports that a member has every row.
+// complete reports whether a member has every row.
 func (l *ledger) complete(who string) bool {
 	for _, r := range l.rows {
 		if !r.storedOn[who] {
@@ -192,7 +192,7 @@ func (l *ledger) complete(who string) bool {
 	return true
 }
 
-// without is how many rows aren't among those.
+// without counts the acknowledged rows that are not in ids.
 func (l *ledger) without(ids []int64) int {
 	there := make(map[int64]bool, len(ids))
 	for _, id := range ids {

@@ -8,8 +8,8 @@ import (
 
 const second = time.Second
 
-// book has three rows that A acknowledged after step 1, of which the holders are known, and A's reign
-// from the beginning.
+// threeRows returns a ledger in which A has been primary from the start and acknowledged three rows after step 1. The
+// given members have the rows.
 func threeRows(storedOn ...string) *ledger {
 	l := newLedger(5 * second)
 	l.terms = []term{{who: "A"}}
@@ -25,10 +25,10 @@ func threeRows(storedOn ...string) *ledger {
 func TestLossesAreToldFromWhatIsGivenUp(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// next replaces A after it; starts are those of agents.
+		// next is the term after A's, and starts are the agents' starts.
 		next   term
 		starts []start
-		bad    string // empty: it is given up
+		bad    string // empty if the loss is unavoidable
 	}{
 		{
 			name: "the holder was up",
@@ -122,7 +122,7 @@ func TestWhatStandbysFlushedIsTheirs(t *testing.T) {
 	}
 }
 
-// The member that leads now may have taken over from the one that gave the rows up.
+// The current primary may be the successor of the one whose promotion lost the rows.
 func TestTheFirstOneWithoutTheRowsGaveThemUp(t *testing.T) {
 	l := threeRows("A")
 	up := map[string]time.Duration{"A": 0, "B": 0, "C": 0}

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks at a member.
+	// pollEvery is the polling interval for each member.
 	pollEvery = 100 * time.Millisecond
-	// lookWithin bounds one look.
+	// pollTimeout limits one poll.
 	pollTimeout = 2 * time.Second
 )
 
-// observer looks at every member over a connection that it keeps: who is out of recovery, and how
-// far the standbys have flushed. workload.Watcher would not do: its writes change which member has the most WAL.
+// observer polls every member over a persistent connection, to see which is out of recovery and how far the standbys
+// have flushed. workload.Watcher is not suitable, because its writes change which member has the most WAL.
 type observer struct {
 	f *testbed
 
 	mu    sync.Mutex // guards what follows, and the ledger
 	track history.Track
 	role  map[string]history.Role
-	// other is when the look was sent that last found a member not to be a primary.
+	// other holds, for each member, the start of the latest poll that found it not to be a primary.
 	other map[string]time.Time
-	// lost is since when there is no primary, on the sequence's clock.
+	// lost is the time since which there has been no primary, on the sequence's clock.
 	lost time.Duration
 	// last is the latest primary.
 	last *member
-	// streamed are the standbys that streamed when a primary was looked at last.
+	// streamed lists the standbys that were streaming at the latest poll of a primary.
 	streamed []string
 	ledger   *ledger
 	began    time.Time
@@ -42,7 +42,7 @@ type observer struct {
 // now is the sequence's clock.
 func (o *observer) now() time.Duration { return time.Since(o.began) }
 
-// begin starts the books of a sequence again.
+// begin starts a new sequence with a new ledger.
 func (o *observer) begin(l *ledger) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,7 +54,7 @@ func (o *observer) begin(l *ledger) {
 	}
 }
 
-// primary is the member that was seen out of recovery last; nil: none is.
+// primary returns the member whose latest poll found it out of recovery, or nil.
 func (o *observer) primary() *member {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -70,21 +70,21 @@ func (o *observer) leads() *member {
 	return nil
 }
 
-// run looks until ctx ends.
+// run polls all members until ctx ends.
 func (o *observer) run(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, m := range o.f.members {
 		all.Go(func() {
 			for connection := 1; ctx.Err() == nil; connection++ {
 				o.pollConnection(ctx, m, connection)
-				_ = sandbox.Pause(ctx, pollEvery) // the loop's condition tells
+				_ = sandbox.Pause(ctx, pollEvery) // the loop checks ctx
 			}
 		})
 	}
 	all.Wait()
 }
 
-// over looks at a member over one connection, until it breaks.
+// pollConnection polls a member over one connection, until that breaks.
 func (o *observer) pollConnection(ctx context.Context, m *member, connection int) {
 	sent := time.Now()
 	conn, err := connect(ctx, m, pollTimeout)
@@ -99,11 +99,11 @@ func (o *observer) pollConnection(ctx context.Context, m *member, connection int
 			o.see(ctx, m, history.Down, history.Refusing, sent)
 			return
 		}
-		_ = sandbox.Pause(ctx, pollEvery) // the loop's condition tells
+		_ = sandbox.Pause(ctx, pollEvery) // the loop checks ctx
 	}
 }
 
-// standing is how far a standby has flushed.
+// standbyProgress is how far a standby has flushed.
 type standbyProgress struct {
 	Name    string
 	Streams bool
@@ -147,7 +147,7 @@ func (o *observer) currentTerm(m *member) int {
 	return o.ledger.currentTerm(m.Name())
 }
 
-// credit notes who has what.
+// recordFlushed enters the standbys' progress in the ledger.
 func (o *observer) recordFlushed(term int, all []standbyProgress) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -166,10 +166,10 @@ func (o *observer) recordFlushed(term int, all []standbyProgress) {
 	}
 }
 
-// see notes what a member was at a moment after sent.
+// see records the role that a member had at some moment after sent.
 func (o *observer) see(ctx context.Context, m *member, role history.Role, connection int, sent time.Time) {
 	if ctx.Err() != nil && role == history.Down {
-		return // the observer ends, not the member
+		return // the observer is stopping; the member is not down
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -202,14 +202,14 @@ func (o *observer) see(ctx context.Context, m *member, role history.Role, connec
 	}
 }
 
-// named notes that an operator fails over to the member.
+// named records that an operator fails over to the member.
 func (o *observer) named(m *member) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.ledger.asked = m.Name()
 }
 
-// doubles are the proven times with two primaries.
+// twoPrimaries returns the intervals in which there provably were two primaries.
 func (o *observer) twoPrimaries() []history.Overlap {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -222,16 +222,16 @@ func (o *observer) twoPrimaries() []history.Overlap {
 	return out
 }
 
-// connect reaches a member's PostgreSQL, and nobody else's.
+// connect connects to this member's PostgreSQL only.
 func connect(ctx context.Context, m *member, within time.Duration) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	return pgx.Connect(ctx, m.DSN())
 }
 
-// hangUp closes a connection that may be broken.
+// closeConn closes a connection that may be broken.
 func closeConn(conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_ = conn.Close(ctx) // it broke, or nobody needs it any more
+	_ = conn.Close(ctx) // it is broken or no longer needed
 }

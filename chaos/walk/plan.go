@@ -9,14 +9,14 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Stretch is a sequence on a cluster of so many members.
+// Stretch is a sequence together with the size of its cluster.
 type Stretch struct {
 	Members  int
 	Sequence Sequence
 }
 
-// stride is how many stretches of one size come after each other in a plan: each change of the size
-// costs another cluster.
+// stride is how many consecutive sequences of a plan have the same cluster size. Each change of size needs a new
+// cluster.
 const stride = 12
 
 // Plan lists all sensible sequences on a store for clusters of two and three members, or of one size
@@ -47,7 +47,8 @@ func Plan(store sandbox.StoreKind, members int) ([]Stretch, error) {
 	return out, nil
 }
 
-// Slice is part k of n of a plan, k from 1: every nth stretch, so that each part has some of every kind.
+// Slice returns part k of n of a plan, counting from 1. It takes every nth sequence, so that each part has some of
+// every kind.
 func Slice(plan []Stretch, k, n int) []Stretch {
 	var out []Stretch
 	for i, s := range plan {
@@ -63,7 +64,7 @@ func Shuffle(plan []Stretch, seed uint64) {
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(plan), func(i, j int) { plan[i], plan[j] = plan[j], plan[i] })
 }
 
-// ofTwo are the sequences for two members.
+// forTwoMembers returns the sequences for two members.
 func forTwoMembers(store sandbox.StoreKind) []string {
 	var out []string
 	add := func(format string, args ...any) {
@@ -71,8 +72,8 @@ func forTwoMembers(store sandbox.StoreKind) []string {
 			out = append(out, text)
 		}
 	}
-	// Everybody goes down once and comes up again, in every order, in a hurry and not, by every pair
-	// of ways to go.
+	// Each member goes down once and comes up again: in every order, with and without hasty, and for several pairs of ways
+	// to go down.
 	for _, ways := range []string{"tt", "KK", "tK", "Kt", "kk"} {
 		for _, mode := range []string{"", "hasty "} {
 			for _, order := range downUpOrders([]string{"A", "B"}) {
@@ -85,7 +86,7 @@ func forTwoMembers(store sandbox.StoreKind) []string {
 			add("%s:A+B %s", way, back)
 		}
 	}
-	// Something happens while the replica is away, and then the leader goes.
+	// Something happens while the replica is down, and then the leader stops.
 	for _, way := range []string{"t", "K"} {
 		for _, thing := range append([]string{"big", "par", "re:A", "p:A"}, losses(store)...) {
 			for _, rest := range []string{"s:B t:A s:A", "hasty s:B t:A s:A", "t:A s:B s:A"} {
@@ -93,7 +94,7 @@ func forTwoMembers(store sandbox.StoreKind) []string {
 			}
 		}
 	}
-	for _, way := range []string{"t", "K"} { // the operator gives up what the other has
+	for _, way := range []string{"t", "K"} { // the operator forces a failover that loses the other member's rows
 		add("%s:A %s:B s:A fo:A s:B", way, way)
 		add("%s:B %s:A s:B fo:B s:A", way, way)
 	}
@@ -116,7 +117,7 @@ func forTwoMembers(store sandbox.StoreKind) []string {
 	return out
 }
 
-// losses are what can happen to a store's contents.
+// losses returns the steps that lose a store's contents.
 func losses(store sandbox.StoreKind) []string {
 	if store == sandbox.RaftStore {
 		return nil
@@ -124,11 +125,11 @@ func losses(store sandbox.StoreKind) []string {
 	return []string{"dx", "dn", "do"}
 }
 
-// ofThree are the sequences for three members.
+// forThreeMembers returns the sequences for three members.
 func forThreeMembers(store sandbox.StoreKind) []string {
 	var out []string
 	all := []string{"A", "B", "C"}
-	// One after the other, in every order, in a hurry and not.
+	// Rolling restarts in every order, with and without hasty.
 	for _, order := range orders(all) {
 		for _, mode := range []string{"", "hasty "} {
 			var steps []string
@@ -144,7 +145,7 @@ func forThreeMembers(store sandbox.StoreKind) []string {
 			out = append(out, fmt.Sprintf("t:%s t:%s t:%s s:%s s:%s s:%s", down[0], down[1], down[2], up[0], up[1], up[2]))
 		}
 	}
-	// One is away, and then the two others go at once.
+	// One member is down, and then the other two go down at once.
 	for _, way := range []string{"t:%s t:%s", "t:%s K:%s", "K:%s K:%s"} {
 		for i, away := range all {
 			others := slices.Delete(slices.Clone(all), i, i+1)
@@ -158,14 +159,14 @@ func forThreeMembers(store sandbox.StoreKind) []string {
 	for _, thing := range []string{"sw:R", "par re:L", "big", "ri:R"} {
 		out = append(out, "t:C "+thing+" t:L s:C s:A+B", "K:L "+thing+" s:A+B+C")
 	}
-	for _, thing := range losses(store) { // after which all agents are to be restarted
+	for _, thing := range losses(store) { // afterwards, all agents are restarted
 		out = append(out, "t:C "+thing+" s:C t:A+B s:A+B", "t:A+B+C "+thing+" s:C s:A+B", thing+" t:A s:A t:B+C s:B+C")
 	}
 	return out
 }
 
-// turns are all orders in which each member goes down and later comes up: a member's first mention
-// is the one, its second the other.
+// downUpOrders returns all orders in which each member goes down and later comes up. A member's first mention means
+// down, and its second means up.
 func downUpOrders(members []string) [][]string {
 	var out [][]string
 	var grow func(soFar []string)
@@ -190,7 +191,7 @@ func downUpOrders(members []string) [][]string {
 	return out
 }
 
-// worded writes such an order with each member's way to go down.
+// formatOrder writes such an order as a sequence. ways holds the step that takes each member down.
 func formatOrder(order []string, ways map[string]string) string {
 	var steps []string
 	down := map[string]bool{}
@@ -205,7 +206,7 @@ func formatOrder(order []string, ways map[string]string) string {
 	return strings.Join(steps, " ")
 }
 
-// orders are all permutations.
+// orders returns all permutations.
 func orders(members []string) [][]string {
 	if len(members) == 0 {
 		return [][]string{nil}

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// play is one sequence on one field.
+// play is one run of a sequence on a testbed.
 type play struct {
 	f     *testbed
 	o     Options
@@ -25,9 +25,9 @@ type play struct {
 
 	step          int
 	hasty, paused bool
-	// another: the store is another one now, or has other contents, which shows within a ttl.
+	// storeReplaced means that the store or its contents were replaced. The effects show within a ttl.
 	storeReplaced bool
-	// forgot is since when it knows no leader of the cluster any more; zero: the members have settled on it.
+	// storeWipedAt is when the store lost its record of the leader. It is zero once the members have settled again.
 	storeWipedAt time.Time
 
 	mu    sync.Mutex // guards what follows
@@ -35,20 +35,20 @@ type play struct {
 	bad   []string
 }
 
-// Result is what came of a sequence.
+// Result is the result of a sequence.
 type Result struct {
 	Sequence Sequence
 	Members  int
 	Took     time.Duration
-	// Names are who was who, as in "A=n2 B=n1".
+	// Names maps the letters to members, as in "A=n2 B=n1".
 	Names string
-	// Bad are broken promises, GivenUp rows that were lost while nobody who had them was up.
+	// Bad lists the broken guarantees. GivenUp lists the rows that were lost while no member that had them was up.
 	Bad, GivenUp []string
-	// Notes are orders that were refused, and the like.
+	// Notes lists refused requests and similar remarks.
 	Notes []string
 	// Production is what the checks of the production profile found.
 	Production *production.Report
-	// Folder holds the journals and logs of one that is bad.
+	// Folder is the directory with the journals and logs of a failed sequence.
 	Folder string
 }
 
@@ -64,7 +64,7 @@ func (p *play) fail(format string, args ...any) {
 	p.bad = append(p.bad, fmt.Sprintf(format, args...))
 }
 
-// started tells the ledger that an agent is started.
+// started records the start of an agent in the ledger.
 func (p *play) started(m *member) {
 	o := p.f.seen
 	o.mu.Lock()
@@ -72,7 +72,7 @@ func (p *play) started(m *member) {
 	o.ledger.starts = append(o.ledger.starts, start{m.Name(), o.now()})
 }
 
-// run plays a sequence. The result says nothing when ctx ended meanwhile.
+// run plays a sequence. The result is meaningless if ctx ended meanwhile.
 func (p *play) run(s Sequence) Result {
 	r := Result{Sequence: s}
 	primary, err := p.ready(s)
@@ -126,7 +126,7 @@ func (p *play) ready(s Sequence) (*member, error) {
 	return p.f.awaitStreaming(ctx)
 }
 
-// name says who is who.
+// name assigns the letters to the members, with A for the primary, and returns the assignment as text.
 func (p *play) name(primary *member) string {
 	p.names = map[string]*member{"A": primary}
 	text, next := "A="+primary.Name(), 'B'
@@ -140,7 +140,7 @@ func (p *play) name(primary *member) string {
 	return text
 }
 
-// who resolves names: L leads now, R is the first running member that doesn't.
+// who resolves members' letters. L is the current leader, and R is the first other running member.
 func (p *play) who(names []string) []*member {
 	leader := p.f.seen.primary()
 	if leader == nil {
@@ -167,11 +167,11 @@ func (p *play) who(names []string) []*member {
 	return out
 }
 
-// hurry is how long a hasty operator waits for a leader.
+// hastyTimeout is how long a hasty operator waits for a leader.
 const hastyTimeout = 1500 * time.Millisecond
 
-// settle waits after a step as an operator would: until all running members stream, or for a moment.
-// A leader that is due and doesn't come is a broken promise.
+// settle waits after a step as an operator would: until all running members stream, or only briefly if hasty. The
+// sequence fails if there should be a leader and none appears.
 func (p *play) settle() {
 	if p.hasty {
 		ctx, cancel := context.WithTimeout(p.ctx, hastyTimeout)
@@ -205,8 +205,9 @@ func (p *play) settle() {
 	}
 }
 
-// due is a member that could lead: it runs, has every row, and there is a store to agree in. If that has forgotten
-// the cluster, whoever is down is waited for, for as long as a start may take. Empty: nobody has to lead now.
+// dueLeader returns a member that should be able to lead: it runs, it has every row, and the store is available. It
+// returns "" if no leader is required now. That includes a wiped store while a member is down, because the others then
+// wait for that member for as long as a start may take.
 func (p *play) dueLeader() string {
 	running := p.f.running()
 	if !p.storeWipedAt.IsZero() && running < len(p.f.members) {
@@ -226,10 +227,10 @@ func (p *play) dueLeader() string {
 	return ""
 }
 
-// rowsAStep are written after a step.
+// rowsPerStep is how many rows are written after each step.
 const rowsPerStep = 3
 
-// write inserts rows where the primary is, if there is one, and looks which of the earlier ones it has.
+// write inserts rows on the primary, if there is one, and checks which of the earlier rows it has.
 func (p *play) write() {
 	primary := p.f.seen.primary()
 	if primary == nil {
@@ -239,7 +240,7 @@ func (p *play) write() {
 	defer cancel()
 	conn, err := connect(ctx, primary, pollTimeout)
 	if err != nil {
-		return // it was on its way down, or out
+		return // the primary is shutting down or being demoted
 	}
 	defer closeConn(conn)
 	o := p.f.seen
@@ -250,7 +251,7 @@ func (p *play) write() {
 		id := p.f.next
 		p.f.next++
 		if _, err := conn.Exec(ctx, `INSERT INTO walked VALUES ($1, $2)`, id, primary.Name()); err != nil {
-			return // nobody was told that it is there
+			return // the row was not acknowledged
 		}
 		o.mu.Lock()
 		ledger.rows[id] = &row{by: primary.Name(), step: p.step, at: o.now(), storedOn: map[string]bool{primary.Name(): true}, term: -1,
@@ -267,7 +268,7 @@ func (p *play) write() {
 	p.awaitStandbys(ctx, conn, term, at)
 }
 
-// rowsAt reads the rows and a position of the WAL that all of them lie before.
+// rowsAt returns the rows, and an LSN that is after all of them.
 func rowsAt(ctx context.Context, conn *pgx.Conn) (ids []int64, lsn int64, err error) {
 	rows, err := conn.Query(ctx, `SELECT id FROM walked`)
 	if err != nil {
@@ -280,7 +281,7 @@ func rowsAt(ctx context.Context, conn *pgx.Conn) (ids []int64, lsn int64, err er
 	return ids, lsn, err
 }
 
-// awaitStandbys gives those that stream a moment to flush, so that it is known who has the rows.
+// awaitStandbys briefly waits for the standbys to flush, so that the ledger knows which of them have the rows.
 func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, term int, at int64) {
 	timeout := 600 * time.Millisecond
 	if p.hasty {
@@ -305,7 +306,7 @@ func (p *play) awaitStandbys(ctx context.Context, conn *pgx.Conn, term int, at i
 	}
 }
 
-// finish starts whatever is down, and then everybody must be back, with every row.
+// finish starts everything that is down, and checks that all members rejoin with every row.
 func (p *play) finish() {
 	if !p.f.storeRuns {
 		if err := startStore(p, nil, ""); err != nil {
@@ -316,7 +317,7 @@ func (p *play) finish() {
 		p.fail("an agent can't be started: %v", err)
 	}
 	if p.storeReplaced {
-		_ = sandbox.Pause(p.ctx, p.o.TTL+time.Second) // the next call tells
+		_ = sandbox.Pause(p.ctx, p.o.TTL+time.Second) // the next call checks ctx
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.o.whole())
 	defer cancel()
@@ -333,7 +334,7 @@ func (p *play) finish() {
 		if p.ctx.Err() == nil {
 			p.fail("not whole %s after all agents were started: %v%s", p.o.whole(), err, p.states())
 		}
-		p.write() // which tells whether rows are gone, too
+		p.write() // also detects lost rows
 		return
 	}
 	p.write()
@@ -344,7 +345,7 @@ func (p *play) finish() {
 	}
 }
 
-// states is what the agents say.
+// states describes each agent's state, for a failure message.
 func (p *play) states() string {
 	var text strings.Builder
 	for _, m := range p.f.members {
@@ -360,10 +361,10 @@ func (p *play) states() string {
 	return text.String()
 }
 
-// sameWithin is how long a standby may take to show the latest rows.
+// catchUpTimeout is how long a standby may take to show the latest rows.
 const catchUpTimeout = 10 * time.Second
 
-// lacks waits until a member shows every row, and says what it lacks otherwise.
+// lacks waits until a member has every row. On timeout it describes what is missing.
 func (p *play) lacks(m *member) string {
 	ctx, cancel := context.WithTimeout(p.ctx, catchUpTimeout+p.o.slack())
 	defer cancel()

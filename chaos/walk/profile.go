@@ -26,7 +26,7 @@ func (p *play) beginProfile(ctx context.Context) error {
 	return p.f.profile.Begin(ctx)
 }
 
-// excuse tells the profile of a step after which PostgreSQL need not be shut down cleanly, before the step is done.
+// excuse tells the profile that a step may cause an unclean shutdown. Call it before the step.
 func (p *play) excuse(v Verb, who []*member) {
 	profile := p.f.profile
 	if profile == nil {

@@ -14,22 +14,22 @@ import (
 // Verb is a kind of step.
 type Verb struct {
 	Word string
-	// Takes says what stands behind the colon; see the constants.
+	// Takes is the kind of argument after the colon.
 	Takes Argument
 	Means string
-	// Stores are those on which it can be done; nil: all.
+	// Stores lists the stores that support the step. Nil means all.
 	Stores []sandbox.StoreKind
-	// quiet steps are over at once: nobody waits for the cluster and no row is written after them.
+	// quiet means that the walk neither waits for the cluster nor writes rows after the step.
 	quiet bool
 	do    func(p *play, who []*member, argument string) error
 }
 
-// Form is the verb as it stands in a sequence.
+// Form returns the verb's syntax.
 func (v Verb) Form() string {
 	return v.Word + map[Argument]string{Members: ":X", Seconds: ":N"}[v.Takes]
 }
 
-// Explained is what it means, and where it can't be used.
+// Explained returns the verb's meaning, with the stores that it is limited to.
 func (v Verb) Explained() string {
 	if v.Stores != nil {
 		return v.Means + " (etcd3, consul)"
@@ -47,12 +47,12 @@ const (
 	Seconds
 )
 
-// servers are the stores that are programs of their own.
+// servers returns the stores that run as separate servers.
 func servers() []sandbox.StoreKind {
 	return []sandbox.StoreKind{sandbox.Etcd3Store, sandbox.ConsulStore}
 }
 
-// Verbs are all steps that there are, in the order of their document.
+// Verbs lists all steps, in the order of docs/dev/walk.md.
 func Verbs() []Verb {
 	return []Verb{
 		{Word: "t", Takes: Members, Means: "stop the agent (SIGTERM) and wait for its end", do: stopAgents},
@@ -80,15 +80,15 @@ func Verbs() []Verb {
 	}
 }
 
-// Step is one of a sequence.
+// Step is one step of a sequence.
 type Step struct {
 	verb Verb
-	// names are the members': A to E as they were in the beginning, L and R as they are.
+	// names holds the members' letters. A to E are fixed at the start. L and R depend on the current roles.
 	names    []string
 	argument string
 }
 
-// String writes the step as it is read.
+// String formats the step as Parse reads it.
 func (s Step) String() string {
 	if s.verb.Takes == Nothing {
 		return s.verb.Word
@@ -108,17 +108,17 @@ func (s Sequence) String() string {
 	return strings.Join(words, " ")
 }
 
-// has reports that a step of that word is in it.
+// has reports whether the sequence has a step with that word.
 func (s Sequence) has(word string) bool {
 	return slices.ContainsFunc(s, func(step Step) bool { return step.verb.Word == word })
 }
 
 var errNoSteps = errors.New("it has no steps")
 
-// longestWait is what w: takes at most.
+// longestWait is the largest argument of w:.
 const longestWait = 10 * time.Minute
 
-// Parse reads a sequence for a cluster of so many members on a store.
+// Parse reads a sequence for a cluster of the given size and store.
 func Parse(text string, members int, store sandbox.StoreKind) (Sequence, error) {
 	var out Sequence
 	for word := range strings.FieldsSeq(text) {

@@ -15,19 +15,19 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// member is one of the cluster's, with what an operator did to it last.
+// member is a node, together with what the operator last did to it.
 type member struct {
 	*sandbox.Node
 
 	mu sync.Mutex // guards what follows
-	// since is when its agent was started; wanted: it isn't to be down.
+	// since is when the agent was started. wanted means that the agent should be running.
 	since  time.Time
 	wanted bool
-	// told: it was asked to end, not killed, the last time that it went down.
+	// told means that the agent last went down by SIGTERM and was not killed.
 	told bool
 }
 
-// start has the agent run from now on; one that is still ending is waited for.
+// start starts the agent and keeps it running. It first waits for a previous agent to exit.
 func (m *member) start(ctx context.Context) error {
 	if m.runs() {
 		return nil
@@ -41,7 +41,7 @@ func (m *member) start(ctx context.Context) error {
 	return m.PowerOn()
 }
 
-// down notes that the agent is ended, and whether it is told or killed; it returns whether it was to run.
+// down records that the agent is being stopped (told) or killed. It returns whether the agent was meant to be running.
 func (m *member) down(told bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -50,29 +50,28 @@ func (m *member) down(told bool) bool {
 	return ran
 }
 
-// orderly reports that the member is down because it was told to.
+// cleanStop reports whether the member is down after SIGTERM.
 func (m *member) cleanStop() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.wanted && m.told
 }
 
-// runs reports that the agent is to run.
+// runs reports whether the agent should be running.
 func (m *member) runs() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.wanted
 }
 
-// field is a cluster with its store and its observer, on which sequences are played one after the
-// other for as long as nothing goes wrong.
+// testbed is a cluster with its store and its observer. Sequences are played on it one after the other until one fails.
 type testbed struct {
 	dir       string
 	arena     *arena.Arena
 	cluster   *sandbox.Cluster
 	members   []*member
 	store     *sandbox.StoreServer // nil: the embedded one
-	storeRuns bool                 // the store is to run
+	storeRuns bool                 // the store should be running
 	profile   *production.Profile  // nil: an empty database
 	seen      *observer
 	next      int64 // the next row's number
@@ -84,13 +83,13 @@ type testbed struct {
 // settleWithin is how long a new cluster may take until all its members stream.
 const settleWithin = 90 * time.Second
 
-// newField makes a cluster in a directory and waits until it is whole. Close ends it, also after an error.
+// newTestbed creates a cluster in dir and waits until all members stream. Call close also after an error.
 func newTestbed(ctx context.Context, o Options, members int, dir string) (*testbed, error) {
 	f := &testbed{dir: dir, next: 1, storeRuns: true}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: members, TTL: o.TTL, LoopWait: time.Second, RetryTimeout: time.Second}
 	switch o.Store {
 	case sandbox.RaftStore:
-		set.Witnesses = 1 - members%2 // one of two may stop, as with a store outside
+		set.Witnesses = 1 - members%2 // so that one of two members may stop, as with an external store
 	case sandbox.ConsulStore:
 		set.RetryTimeout = 3 * time.Second
 	case sandbox.Etcd3Store:
@@ -121,13 +120,13 @@ func newTestbed(ctx context.Context, o Options, members int, dir string) (*testb
 	return f, f.profile.Start(ctx, production.Table{Name: "walked", Key: "id"})
 }
 
-// careful leaves out what lets a member be reinitialized by itself.
+// disableAutoReinit turns off the settings that let a member reinitialize itself.
 func disableAutoReinit(n *sandbox.Node) error {
 	const failure, diverged = "remove_data_directory_on_rewind_failure: ", "remove_data_directory_on_diverged_timelines: "
 	return errors.Join(n.AmendConfig(failure+"true", failure+"false"), n.AmendConfig(diverged+"true", diverged+"false"))
 }
 
-// found waits for the new cluster, and makes the table.
+// initialize waits for the new cluster and creates the table.
 func (f *testbed) initialize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
@@ -153,8 +152,7 @@ func (f *testbed) member(name string) *member {
 	return nil
 }
 
-// up are the members whose agents run, also those that are being stopped, by since when on a clock that
-// began then.
+// up maps the members whose agents run, or are still stopping, to their start time relative to began.
 func (f *testbed) up(began time.Time) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for _, m := range f.members {
@@ -168,7 +166,7 @@ func (f *testbed) up(began time.Time) map[string]time.Duration {
 	return out
 }
 
-// running is how many agents are to run.
+// running counts the agents that should be running.
 func (f *testbed) running() int {
 	count := 0
 	for _, m := range f.members {
@@ -179,8 +177,7 @@ func (f *testbed) running() int {
 	return count
 }
 
-// streaming returns the primary when as many members as are running have it, and all others of them
-// stream from it.
+// streaming returns the primary if all other running members stream from it.
 func (f *testbed) streaming(ctx context.Context) (*member, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -188,7 +185,8 @@ func (f *testbed) streaming(ctx context.Context) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Rows are written where the observer sees the primary, and a reign without any would make its predecessor pass for complete.
+	// Rows are written where the observer sees the primary. After a term without rows, the previous primary would wrongly
+	// count as having everything.
 	if f.seen.primary() != f.member(primary.Name()) {
 		return nil, fmt.Errorf("%s is primary, and hasn't been seen as that yet", primary.Name())
 	}
@@ -202,7 +200,7 @@ func (f *testbed) streaming(ctx context.Context) (*member, error) {
 	return f.member(primary.Name()), nil
 }
 
-// awaitStreaming polls for that until ctx ends.
+// awaitStreaming polls streaming until it succeeds or ctx ends.
 func (f *testbed) awaitStreaming(ctx context.Context) (*member, error) {
 	for {
 		m, err := f.streaming(ctx)
@@ -244,8 +242,8 @@ func (f *testbed) keep(dir string) error {
 	return nil
 }
 
-// backup is where a copy of the store lies.
+// backup returns the directory for a copy of the store.
 func (f *testbed) backup() string { return filepath.Join(f.dir, "backup") }
 
-// witnesses are the voters without PostgreSQL.
+// witnesses counts the voters without PostgreSQL.
 func (f *testbed) witnesses() int { return len(f.cluster.Witnesses()) }

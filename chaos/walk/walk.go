@@ -16,21 +16,22 @@ import (
 
 // Options say what is played, and where.
 type Options struct {
-	// Dir is the directory in which clusters get theirs; its path must be short.
+	// Dir is the parent of the clusters' directories. Its path must be short.
 	Dir string
-	// Bin holds regent and regent-keeper, PGBin PostgreSQL's programs, Server is the store's.
+	// Bin is the directory of regent and regent-keeper, and PGBin that of PostgreSQL's binaries. Server is the store's
+	// binary.
 	Bin, PGBin, Server string
 	Store              sandbox.StoreKind
 	TTL                time.Duration
-	// Careful: no member may be reinitialized by itself.
+	// Careful prevents members from reinitializing themselves.
 	Careful bool
 	// Profile, when set, puts every cluster on the production profile with these sizes.
 	Profile *production.Sizes
-	// Beside is how many clusters run beside each other; 1 by default.
+	// Beside is how many clusters run in parallel. The default is 1.
 	Beside int
-	// Busy is how many programs keep the machine's cores busy meanwhile.
+	// Busy is how many busy processes load the host's cores meanwhile.
 	Busy int
-	// For ends the walk before its next sequence; zero: it goes to its end.
+	// For is the time after which no new sequence begins. Zero means no limit.
 	For time.Duration
 	// Again is the command that plays one of the sequences again, without the size and the sequence.
 	Again string
@@ -38,27 +39,27 @@ type Options struct {
 	Out io.Writer
 }
 
-// timeout is how long a member that comes up without a leader waits for those that may have more.
+// timeout is how long a member that starts without a leader waits for members that may have more WAL.
 func (o Options) timeout() time.Duration { return max(o.TTL, 5*time.Second) }
 
-// settles is how long an operator looks after a step whether all running members stream.
+// settles is how long the walk waits after a step for all running members to stream.
 func (o Options) settles() time.Duration { return o.TTL + 3*time.Second }
 
-// leads is how long a leader that is due may take: a lost lease is noticed after one ttl, after two
-// on Consul, and then somebody may be waited for.
+// leads is how long a required leader may take to appear. A lease expires after one ttl, or two on Consul, and the
+// candidate may then wait for another member.
 func (o Options) leads() time.Duration { return 2*o.TTL + o.timeout() + 10*time.Second + o.slack() }
 
-// whole is how long the cluster may take in the end.
+// whole is how long the cluster may take to recover at the end.
 func (o Options) whole() time.Duration { return o.leads() + 40*time.Second }
 
-// Report is what came of a walk.
+// Report holds the results of a walk.
 type Report struct {
 	Results []Result
-	// Left are the sequences for which there was no time.
+	// Left counts the sequences for which there was no time.
 	Left int
 }
 
-// Bad are the results with a broken promise.
+// Bad returns the results with a broken guarantee.
 func (r Report) Bad() (bad []Result) {
 	for _, x := range r.Results {
 		if len(x.Bad) > 0 {
@@ -68,7 +69,7 @@ func (r Report) Bad() (bad []Result) {
 	return bad
 }
 
-// walker hands out the sequences to the clusters and collects what comes of them.
+// walker distributes the sequences to the clusters and collects the results.
 type walker struct {
 	o     Options
 	began time.Time
@@ -97,7 +98,7 @@ func Run(ctx context.Context, o Options, plan []Stretch) (Report, error) {
 	return w.report, errors.Join(errs...)
 }
 
-// take is the next sequence; false: there is none, or no time.
+// take returns the next sequence, or false if none is left or the time is up.
 func (w *walker) take(ctx context.Context) (Stretch, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -109,8 +110,7 @@ func (w *walker) take(ctx context.Context) (Stretch, bool) {
 	return next, true
 }
 
-// walk plays sequences on one cluster after the other: a new one for another size, and after each that
-// went wrong.
+// walk plays sequences until none is left. It creates a new cluster when the size changes and after each failure.
 func (w *walker) walk(ctx context.Context) (err error) {
 	var f *testbed
 	leave := func() error {
@@ -142,7 +142,7 @@ func (w *walker) walk(ctx context.Context) (err error) {
 		p := &play{f: f, o: w.o, ctx: ctx}
 		r := p.run(s.Sequence)
 		if ctx.Err() != nil {
-			return nil // what an interrupted sequence left says nothing
+			return nil // an interrupted sequence has no result
 		}
 		r.Members = s.Members
 		if len(r.Bad) > 0 {
@@ -155,7 +155,7 @@ func (w *walker) walk(ctx context.Context) (err error) {
 	}
 }
 
-// folder names one that isn't there yet.
+// newDir returns an unused directory name.
 func (w *walker) newDir(kind string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,7 +163,7 @@ func (w *walker) newDir(kind string) string {
 	return filepath.Join(w.o.Dir, fmt.Sprintf("%s%d", kind, w.dirs))
 }
 
-// tell prints a line about a sequence, and what went wrong below it.
+// record adds a result to the report and prints it, with any failures below it.
 func (w *walker) record(r Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -172,7 +172,7 @@ func (w *walker) record(r Result) {
 	if len(r.Bad) > 0 {
 		word = "BAD "
 	}
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w.o.Out, format, args...) } // nobody may be there any more
+	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w.o.Out, format, args...) } // the reader may be gone
 	say("%s %d members %4.0fs  %s\n", word, r.Members, r.Took.Seconds(), r.Sequence)
 	if r.Production != nil {
 		say("      %s\n", r.Production)

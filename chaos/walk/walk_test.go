@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { storetest.Main(m) }
 
-// testOptions are those of a walk in the test's directory.
+// testOptions returns options for a walk in the test's directory.
 func testOptions(t *testing.T, store sandbox.StoreKind) Options {
 	t.Helper()
 	if testing.Short() {
@@ -35,7 +35,7 @@ func testOptions(t *testing.T, store sandbox.StoreKind) Options {
 	return o
 }
 
-// selected are the sequences that every change has to stand; make walk plays all.
+// selected returns the sequences that every change must pass. `make walk` plays all of them.
 func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 	t.Helper()
 	var out []Stretch
@@ -47,7 +47,7 @@ func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 		{2, "t:A t:B s:A s:B"},       // all down, and the older copy comes up first
 		{2, "sw:B re:L t:L"},
 		{2, "t:B p:A t:A s:B s:A"},   // the leader stops while its server recovers from a crash
-		{3, "t:C K:A+B w:6 s:A+B+C"}, // two nodes lose power while the third is away
+		{3, "t:C K:A+B w:6 s:A+B+C"}, // two nodes lose power while the third is down
 		{3, "t:A t:B t:C s:B s:A s:C"},
 	} {
 		s, err := Parse(x.text, x.members, store)

@@ -88,7 +88,7 @@ func (f *benchFlags) bench(ctx context.Context, b *sandbox.Base) error {
 	return os.WriteFile(filepath.Join(b.Dir, reportFile), table.Bytes(), 0o644)
 }
 
-// programVersion is what a program says of itself.
+// programVersion returns the output of a binary's --version.
 func programVersion(ctx context.Context, path string) string {
 	out, err := exec.CommandContext(ctx, path, "--version").Output()
 	if err != nil {

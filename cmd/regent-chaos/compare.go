@@ -104,7 +104,8 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) error {
 	return os.WriteFile(filepath.Join(b.Dir, reportFile), table.Bytes(), 0o644)
 }
 
-// contestants have the shortest timings that Patroni allows; Regent also the shortest of its own. Takeovers are compared at the defaults.
+// contestants returns Regent and Patroni with the shortest timings that Patroni allows. On etcd it adds Regent with its
+// own shortest timings. Takeovers are compared at the default timings.
 func (f *compareFlags) contestants(kind sandbox.StoreKind, patroni string) []bench.Contestant {
 	if f.takeover {
 		const ttl, rest = 30 * time.Second, 10 * time.Second
@@ -118,7 +119,7 @@ func (f *compareFlags) contestants(kind sandbox.StoreKind, patroni string) []ben
 		{Name: "Regent, ttl 20", Program: sandbox.Regent, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout},
 		{Name: patroni + ", ttl 20", Program: sandbox.Patroni, TTL: ttl, LoopWait: loopWait, RetryTimeout: retryTimeout},
 	}
-	if kind == sandbox.Etcd3Store { // which grants 2 s at least
+	if kind == sandbox.Etcd3Store { // etcd's shortest lease is 2 s
 		out = append(out, bench.Contestant{
 			Name: "Regent, ttl 2", Program: sandbox.Regent, TTL: 2 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second,
 		})

@@ -36,8 +36,8 @@ func newReport(flag, title string) report {
 	return report{file, section, title}
 }
 
-// outputs has the first run of the sandbox write the report. A section that is missing is an error now, not after an hour
-// of measuring.
+// outputs returns the handlers with which the sandbox's first run writes the report. It checks now that the section
+// exists, so that this does not fail after an hour of measuring.
 func (r report) outputs() (map[string]func([]byte) error, error) {
 	if r.file == "" || sandbox.Entered() {
 		return map[string]func([]byte) error{}, nil

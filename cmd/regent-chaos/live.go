@@ -46,7 +46,7 @@ func liveCommand() *cobra.Command {
 		Long: "Run every row of the failure table on real clusters, on every store, and print the results. Each row is a script\n" +
 			"(docs/dev/scenarios.md). A row that could not be run counts as failed.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			whole := f.report != "" && newReport(f.report, "").section == "" // a section says itself what it holds
+			whole := f.report != "" && newReport(f.report, "").section == "" // a section may hold a subset of the rows
 			if whole && (f.ci || len(f.stores) > 0 || f.row != "") {
 				if !sandbox.Entered() {
 					_, _ = fmt.Fprintln(os.Stderr, "The report is about all rows on all stores: it isn't written.")
@@ -111,8 +111,8 @@ func rowCommand() *cobra.Command {
 	return cmd
 }
 
-// readScript takes a script from a file. The second run can't reach that, and has a copy beside its
-// program.
+// readScript reads a script from a file. The sandbox's second run cannot reach that file, so it reads a copy next to
+// its binary.
 func (f *liveFlags) readScript(path string) (err error) {
 	if sandbox.Entered() {
 		self, err := os.Executable()
@@ -138,7 +138,7 @@ func liveFlagsOf(cmd *cobra.Command, f *liveFlags) {
 // enter replays the failure table.
 func (f *liveFlags) enter(ctx context.Context) error { return f.enterWith(ctx, f.live) }
 
-// enterWith runs in the second run what the first has prepared.
+// enterWith prepares the sandbox in the first run, and calls body in the second.
 func (f *liveFlags) enterWith(ctx context.Context,
 	body func(context.Context, *sandbox.Base, []sandbox.StoreKind, map[string]string) error,
 ) error {
@@ -177,8 +177,8 @@ func (f *liveFlags) enterWith(ctx context.Context,
 	return inBase(f.place, outputs, nil)
 }
 
-// onHosts goes on in namespaces, and without them where there can be none: then the rows that need
-// them say so.
+// onHosts continues inside namespaces if possible. Otherwise it continues without them, and the rows that need them say
+// so.
 func onHosts() (inside bool, code int, err error) {
 	inside, code, err = hosts.Enter()
 	if errors.Is(err, hosts.ErrUnavailable) {
@@ -216,7 +216,7 @@ func (f *liveFlags) pace() live.Pace {
 	}
 }
 
-// options are what clusters are made of.
+// options converts the flags to live.Options.
 func (f *liveFlags) options(b *sandbox.Base, kinds []sandbox.StoreKind, named map[string]string) live.Options {
 	o := live.Options{
 		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Programs: map[sandbox.StoreKind]string{}, Row: f.row, Fencing: f.fencing, Script: f.script,
@@ -255,7 +255,7 @@ func (f *liveFlags) live(ctx context.Context, b *sandbox.Base, kinds []sandbox.S
 	}
 	report.Text(os.Stdout)
 	err = errors.Join(err, f.write(ctx, b, report))
-	failed := slices.DeleteFunc(report.Failed(), func(x live.Result) bool { return x.Program == sandbox.Patroni }) // its own affair
+	failed := slices.DeleteFunc(report.Failed(), func(x live.Result) bool { return x.Program == sandbox.Patroni }) // not Regent's failure
 	if len(failed) > 0 && err == nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("interrupted: %w", context.Cause(ctx))

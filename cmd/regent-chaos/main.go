@@ -1,5 +1,5 @@
-// Command regent-chaos breaks sandbox clusters on purpose, judges what comes of it, and
-// measures how long it takes. It is never linked into the agent.
+// Command regent-chaos injects faults into sandbox clusters, checks the guarantees and measures the outages. It is
+// never linked into the agent.
 package main
 
 import (
@@ -33,7 +33,7 @@ func main() {
 // interrupted is the exit code after a signal, as shells have it for Ctrl-C.
 const interrupted = 130
 
-// exitError carries the exit code of a run that has already said what there is to say.
+// exitError carries the exit code of a run that has already printed its error.
 type exitError int
 
 func (e exitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
@@ -59,8 +59,8 @@ func run(ctx context.Context) int {
 	return 0
 }
 
-// inBase runs body in the program's second run, which has the Base, and in the first run waits
-// for that and sweeps.
+// inBase runs body in a sandbox. The binary runs twice (see sandbox.Enter). The second run has the Base and calls body.
+// The first run waits for it and cleans up.
 func inBase(p place, outputs map[string]func([]byte) error, body func(*sandbox.Base) error) error {
 	if p.programs == "" {
 		self, err := os.Executable()
@@ -89,10 +89,10 @@ func inBase(p place, outputs map[string]func([]byte) error, body func(*sandbox.B
 	}
 }
 
-// place is where clusters run, and what of.
+// place says which binaries the sandbox uses and how it is set up.
 type place struct {
 	programs string
-	also     []string // further programs that are needed there
+	also     []string // further files to copy into the sandbox
 	keep     bool
 	inside   func() (inside bool, code int, err error) // see sandbox.BaseOptions
 	beside   func(base string, user procs.Account) (stop func(), err error)
@@ -101,7 +101,7 @@ type place struct {
 // timings are the cluster's.
 type timings struct{ ttl, loopWait, retryTimeout time.Duration }
 
-// flags that every command takes.
+// flags adds the flags for binaries and timings.
 func flags(cmd *cobra.Command, t *timings, p *place) {
 	cmd.Flags().StringVar(&p.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
 	cmd.Flags().BoolVar(&p.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
@@ -110,7 +110,7 @@ func flags(cmd *cobra.Command, t *timings, p *place) {
 	cmd.Flags().DurationVar(&t.retryTimeout, "retry-timeout", time.Second, "the cluster's retry_timeout")
 }
 
-// options are those of clusters in the sandbox's base.
+// options returns the options for clusters in the sandbox's base.
 func options(b *sandbox.Base, t timings, p place) live.Options {
 	return live.Options{
 		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Keep: p.keep, TTL: t.ttl, LoopWait: t.loopWait, RetryTimeout: t.retryTimeout, Out: os.Stdout,

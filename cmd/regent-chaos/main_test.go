@@ -69,9 +69,8 @@ func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {
 	}
 }
 
-// untilCounted collects output and announces that a strike has counted, which shows when the next is told. It is
-// written by one goroutine, and read
-// after that has ended.
+// untilCounted collects the output, and closes seen once a fault has been counted. That is certain when the next fault
+// is printed. One goroutine writes to it, and it is read only after that goroutine has ended.
 type untilCounted struct {
 	seen chan struct{}
 	all  []byte

@@ -23,7 +23,7 @@ func (f *profileFlag) Set(text string) (err error) {
 	return err
 }
 
-// words repeat the flag in a command line.
+// words returns the flag as command-line arguments.
 func (f *profileFlag) words() []string {
 	if f.sizes == nil {
 		return nil

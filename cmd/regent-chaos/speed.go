@@ -27,7 +27,7 @@ type speedFlags struct {
 	rows    []string
 }
 
-// The timings on the production profile are the shortest that Patroni takes.
+// The timings on the production profile are the shortest that Patroni accepts.
 const speedTTL, speedLoopWait, speedRetryTimeout = 20 * time.Second, time.Second, 3 * time.Second
 
 func (f *speedFlags) add(cmd *cobra.Command) {

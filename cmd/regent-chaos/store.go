@@ -11,7 +11,7 @@ import (
 // storeChoice is where a command's agents keep their state: --store and --server.
 type storeChoice struct{ store, server string }
 
-// kind is the store's, or an error that names those that there are.
+// kind returns the chosen store, or an error that lists the valid ones.
 func (c storeChoice) kind() (sandbox.StoreKind, error) {
 	kind := sandbox.StoreKind(c.store)
 	if !slices.Contains(sandbox.StoreKinds(), kind) {
@@ -20,7 +20,7 @@ func (c storeChoice) kind() (sandbox.StoreKind, error) {
 	return kind, nil
 }
 
-// find looks for the server's program, before the sandbox is entered; none for the embedded store.
+// find locates the server's binary. Call it before entering the sandbox. The embedded store has none.
 func (c storeChoice) find() (programs []string, err error) {
 	kind, err := c.kind()
 	if err != nil {
@@ -36,12 +36,12 @@ func (c storeChoice) find() (programs []string, err error) {
 	return programs, nil
 }
 
-// binaries are for live.Options.
+// binaries returns the value for live.Options.Programs.
 func (c storeChoice) binaries(b *sandbox.Base) map[sandbox.StoreKind]string {
 	return map[sandbox.StoreKind]string{sandbox.StoreKind(c.store): c.program(b)}
 }
 
-// program is the server's copy in the sandbox.
+// program returns the path of the server's binary inside the sandbox.
 func (c storeChoice) program(b *sandbox.Base) string {
 	if c.server != "" {
 		return filepath.Join(b.Bin, filepath.Base(c.server))

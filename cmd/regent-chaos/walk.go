@@ -70,7 +70,7 @@ func walkCommand() *cobra.Command {
 	return cmd
 }
 
-// plan is what is to be played: the given sequences, or all sensible ones.
+// plan returns the given sequences, or all sensible ones if none are given.
 func (f *walkFlags) plan(texts []string) ([]walk.Stretch, error) {
 	store, err := f.kind()
 	if err != nil {
@@ -104,7 +104,7 @@ func (f *walkFlags) plan(texts []string) ([]walk.Stretch, error) {
 	return out, nil
 }
 
-// chosen is the part of the whole plan that was asked for.
+// chosen returns the requested part of the full plan.
 func (f *walkFlags) chosen(store sandbox.StoreKind) ([]walk.Stretch, error) {
 	if f.hasty {
 		return nil, errors.New("--hasty is for given sequences: the plan has its own")

@@ -1,6 +1,6 @@
-// Package freeport finds TCP ports for servers of tests and sandboxes, several programs of which
-// may run at once. A port is reserved by a socket in Linux's abstract namespace, which goes away with
-// the process that holds it, so that they don't meet even while none of their servers listens.
+// Package freeport finds TCP ports for the servers of tests and sandboxes, several of which may run at once. A port is
+// reserved by binding a socket in Linux's abstract namespace, which disappears with its process. So two processes never
+// pick the same port, even while no server listens on it.
 package freeport
 
 import (
@@ -19,24 +19,24 @@ type Port struct {
 	fd     int
 }
 
-// Take reserves a port between two, on which nobody listens on 127.0.0.1. It is held until it is
-// released, or for as long as the process lives.
+// Take reserves a port between low and high on which nothing listens on 127.0.0.1. The reservation lasts until Release
+// or the end of the process.
 func Take(low, high int) (Port, error) {
 	for range tries {
 		p := Port{Number: low + rand.IntN(high-low+1)}
 		if !p.reserve() {
-			continue // somebody else has it
+			continue // another process has reserved it
 		}
 		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p.Number)); err == nil && l.Close() == nil {
 			return p, nil
 		}
-		_ = p.Release() // nobody connects to it
+		_ = p.Release() // the reservation has no connections
 	}
 	return Port{}, fmt.Errorf("reserve a port: none of %d to %d is free in %d tries", low, high, tries)
 }
 
-// reserve binds the name. The bare descriptor, unlike a net.Listener, stays open when nobody
-// remembers it.
+// reserve binds the abstract socket. It uses a raw descriptor, because the garbage collector would close a
+// net.Listener.
 func (p *Port) reserve() bool {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

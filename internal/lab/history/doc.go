@@ -1,12 +1,12 @@
-// Package history holds what a workload and a role watcher saw of a cluster, and the
-// arithmetic on it: the longest outage, the lost rows, the moments with two primaries.
+// Package history holds what the writers and the role watcher saw of a cluster. It computes the longest outage, the
+// lost rows and the times with two primaries.
 //
 //	writer ──▶ Ack ────┐                  ┌──▶ LongestGap, Missing
 //	                   ├──▶ one time line ┤
 //	watcher ─▶ Span ───┘                  └──▶ Overlaps
 //
-// It is pure: times are durations since one origin on one monotonic clock, and nothing
-// here reads a clock, a network or a file. Every observation has two times, since what it
-// shows was true at some unknown moment between question and answer; the arithmetic keeps
-// that uncertainty and calls proven only what holds whatever the moment was.
+// The package is pure: it reads no clock, network or file. Times are durations since one origin on one monotonic clock.
+// Every observation has two times, because its result was true at some unknown moment between the request and the
+// response. The computations keep that uncertainty. They call something proven only if it holds for every possible
+// moment.
 package history

@@ -2,16 +2,15 @@ package history
 
 import "time"
 
-// Freeze is a time in which all processes of a member stood still for certain.
+// Freeze is an interval in which all processes of a member were certainly stopped.
 type Freeze struct {
 	Node     string
 	From, To time.Duration
 }
 
-// Cut takes the time of a freeze out of the spans in which its member was primary. A frozen
-// server is out of recovery and writes nothing; what a span says of that time is only that it
-// was primary before and after. A question that was asked during the freeze and answered after
-// it was answered at some moment after it. Spans of other members and roles stay as they are.
+// Cut removes the freeze from the spans in which its member was primary. A frozen server writes nothing, and a span
+// across the freeze only shows that it was primary before and after. A query sent during the freeze and answered after
+// it was executed after the freeze. Spans of other members and roles are unchanged.
 func (f Freeze) Cut(spans []Span) []Span {
 	var out []Span
 	for _, s := range spans {
@@ -24,11 +23,11 @@ func (f Freeze) Cut(spans []Span) []Span {
 			before.LastSent, before.LastAnswered = min(s.LastSent, f.From), min(s.LastAnswered, f.From)
 			out = append(out, before)
 		}
-		// An answer after the freeze to a question from before it may have been given before.
+		// A query sent before the freeze may have been executed before it, even if the answer arrived later.
 		if s.LastAnswered >= f.To && s.LastSent > f.From {
 			after := s
 			after.FirstSent, after.FirstAnswered = max(s.FirstSent, f.To), max(s.FirstAnswered, f.To)
-			if s.LastSent < f.To { // a single look
+			if s.LastSent < f.To { // a single poll
 				after.FirstAnswered = s.LastAnswered
 			}
 			after.LastSent = max(s.LastSent, f.To)

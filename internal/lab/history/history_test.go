@@ -174,7 +174,7 @@ func TestCutTakesAFreezeOutOfAPrimarysTime(t *testing.T) {
 	}
 }
 
-// A server that turns everybody away can't take a write right after a look.
+// A server that refuses all connections cannot accept a write right after a poll.
 func TestRefusalsVouchForAWhile(t *testing.T) {
 	refused := Span{Node: "a", Role: Down, Conn: Refusing, FirstSent: 0, LastSent: time.Second, Sightings: 50, MaxGap: 40 * ms}
 	for _, c := range []struct {

@@ -2,18 +2,18 @@ package history
 
 import "time"
 
-// ListOp is one question about a list of the database and its answer: an append, which returns
-// the list, or a read.
+// ListOp is one operation on a list in the database, with its result. It is a read, or an append that returns the list.
 type ListOp struct {
-	// Client asks one question at a time.
+	// Client identifies the client, which runs one operation at a time.
 	Client int
-	// Key names the list, Append the value that was to be appended; 0: it was only read.
+	// Key names the list. Append is the value to append, or 0 for a read.
 	Key, Append int64
-	// Unknown: nobody knows what came of it, and Values say nothing.
+	// Unknown means that the outcome is unknown and Values is meaningless.
 	Unknown bool
-	// Values are the list as the answer showed it.
+	// Values is the list that the operation returned.
 	Values []int64
-	// Node answered, over the client's connection of that number; Replica: in recovery.
+	// Node is the member that answered, and Conn the number of the client's connection. Replica means that the member was
+	// in recovery.
 	Node    string
 	Conn    int
 	Replica bool

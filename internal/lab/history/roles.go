@@ -8,41 +8,40 @@ import (
 // Role is what a member's PostgreSQL was seen as.
 type Role string
 
-// The roles. A member that answers nothing is down as far as anybody can tell.
+// The roles. A member that does not answer counts as down.
 const (
 	Down    Role = "down"
 	Replica Role = "replica"
-	// Primary: out of recovery. A server in that state that runs clients' statements
-	// accepts their writes, and Span.Writes counts the proofs.
+	// Primary means out of recovery. Such a server accepts clients' writes, and Span.Writes counts the writes that prove
+	// it.
 	Primary Role = "primary"
 )
 
-// Refusing is the connection of looks at a server that isn't there or turns everybody away, because it
-// starts or stops. The latter cost it a process each, so there are fewer of them on a slow machine.
+// Refusing is the connection number for polls of a server that is down, or that refuses all connections while it starts
+// or stops. Each refusal costs the server a process, so a slow host manages fewer such polls.
 const Refusing = -3
 
 const (
-	// again is less than any server takes from refusing everybody to having accepted a write and
-	// refusing everybody again: for so long after it a look vouches for that.
+	// anew is less than any server needs to go from refusing connections to accepting a write and back. So a refusal
+	// proves for this long that the server accepted no write.
 	anew = 50 * time.Millisecond
-	// asGoodAs is the time between looks for which that time counts.
+	// asGoodAs is the polling interval that such a covered time is counted as.
 	asGoodAs = 5 * time.Millisecond
 )
 
-// Span is a stretch of time in which a member was seen in one role over one connection,
-// without a break. The role is certain between FirstAnswered and LastSent, if that isn't
-// empty, and at some moment in each of the two pairs.
+// Span is an uninterrupted interval in which a member was seen in one role over one connection. The role is certain
+// from FirstAnswered to LastSent, if that interval is not empty. It also held at some moment during the first poll and
+// during the last.
 type Span struct {
 	Node string
 	Role Role
-	// Conn tells the connections of a member apart. Two observations over one connection
-	// come from one server process, so that what held at both held in between.
+	// Conn identifies the connection. Two observations over one connection come from one server process, so a role seen in
+	// both also held in between.
 	Conn int
 	// The first and the last observation.
 	FirstSent, FirstAnswered time.Duration
 	LastSent, LastAnswered   time.Duration
-	// Sightings counts the observations, MaxGap is the longest time from one question to
-	// the next.
+	// Sightings counts the observations. MaxGap is the longest time between two consecutive polls.
 	Sightings int
 	MaxGap    time.Duration
 	// Writes counts the acknowledged writes among them.
@@ -61,7 +60,7 @@ type Sighting struct {
 	Role           Role
 	Conn           int
 	Sent, Answered time.Duration
-	// Wrote: it was a write, and it was acknowledged.
+	// Wrote means that the observation was an acknowledged write.
 	Wrote bool
 }
 
@@ -106,14 +105,14 @@ func (t *Track) Spans() []Span { return append([]Span(nil), t.spans...) }
 // Overlap is a time in which two members were primaries at once.
 type Overlap struct {
 	A, B Span
-	// From and To bound it from inside when it is proven, from outside otherwise.
+	// From and To are inner bounds if the overlap is proven, and outer bounds otherwise.
 	From, To time.Duration
-	// Proven: it happened whatever the moments were at which the questions were answered.
-	// Otherwise the two were so close that the observations can't tell.
+	// Proven means that the overlap happened, whenever exactly the polls were executed. Otherwise the two spans were too
+	// close to tell.
 	Proven bool
 }
 
-// Length is the time that is proven, or the uncertainty.
+// Length returns the proven duration, or the uncertainty if the overlap is not proven.
 func (o Overlap) Length() time.Duration { return o.To - o.From }
 
 // String is for reports.
@@ -153,8 +152,8 @@ func overlap(a, b Span) (Overlap, bool) {
 		o.Proven = true
 		return o, true
 	}
-	// A single short look lies somewhere between its question and its answer: within the
-	// certain time of the other it is proof as well.
+	// A single short poll was executed between its request and its response. If both fall within the other span's certain
+	// interval, that is proof too.
 	for _, p := range [][2]Span{{a, b}, {b, a}} {
 		sure, look := p[0], p[1]
 		for _, m := range [][2]time.Duration{{look.FirstSent, look.FirstAnswered}, {look.LastSent, look.LastAnswered}} {
@@ -168,9 +167,8 @@ func overlap(a, b Span) (Overlap, bool) {
 	return o, o.From < o.To
 }
 
-// Rate returns how often per second a member was looked at between from and to, and the
-// longest time without a look, from the spans of that member. Observations of spans that
-// lie across a border are counted in proportion.
+// Rate returns how many times per second a member was polled between from and to, and the longest time without a poll.
+// A span that crosses from or to is counted proportionally.
 func Rate(spans []Span, node string, from, to time.Duration) (perSecond float64, blind time.Duration) {
 	if to <= from {
 		return 0, 0

@@ -7,20 +7,20 @@ import (
 
 // Ack is one acknowledged insert.
 type Ack struct {
-	// Seq is the row's number. Numbers are used once, in order, whatever comes of them.
+	// Seq is the row's number. Numbers are assigned in order, and an insert that may have succeeded never shares its
+	// number.
 	Seq int64
 	// Node is the member that acknowledged it.
 	Node string
-	// Sent is before the insert left the client, Acked after its answer came.
+	// Sent is a time before the insert left the client, and Acked a time after the answer arrived.
 	Sent, Acked time.Duration
 }
 
-// Writes is what a writer knows at its end.
+// Writes is a writer's record of its inserts.
 type Writes struct {
 	// Acks in the order in which they came.
 	Acks []Ack
-	// Unknown are the numbers of inserts that were sent and not answered, sorted. Their
-	// rows may be there or not; either is right.
+	// Unknown lists the numbers of unanswered inserts, sorted. Their rows may or may not exist.
 	Unknown []int64
 	// Next is the number that has not been used yet; the first one is 1.
 	Next int64
@@ -28,8 +28,8 @@ type Writes struct {
 
 // Gap is the time between two consecutive acknowledgements.
 type Gap struct {
-	// Before and After are the inserts around it. After.Seq is zero when none followed
-	// within the interval, and the gap is then as long as it was watched.
+	// Before and After are the inserts around the gap. If no insert followed, After.Seq is zero and the gap lasts until
+	// the end of the interval.
 	Before, After Ack
 	From, To      time.Duration
 }
@@ -77,8 +77,7 @@ func (w Writes) Missing(present []int64) []Ack {
 	return lost
 }
 
-// Foreign returns the rows of present that the writer never sent: a table that isn't
-// its own, or damage.
+// Foreign returns the rows of present that the writer never sent. They indicate the wrong table, or corruption.
 func (w Writes) Foreign(present []int64) []int64 {
 	var foreign []int64
 	for _, seq := range present {

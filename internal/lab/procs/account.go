@@ -8,14 +8,14 @@ import (
 	"strconv"
 )
 
-// Account is whom PostgreSQL runs as.
+// Account is the operating system user that PostgreSQL runs as.
 type Account struct {
 	Name     string
 	UID, GID uint32
-	Switched bool // it isn't the caller
+	Switched bool // the user differs from the caller
 }
 
-// Pick picks the caller, unless that is root, whom PostgreSQL refuses.
+// Pick returns the caller's account, or another one if the caller is root, as which PostgreSQL refuses to run.
 func Pick() (Account, error) {
 	if uid := os.Getuid(); uid != 0 {
 		a := Account{Name: strconv.Itoa(uid), UID: uint32(uid), GID: uint32(os.Getgid())}
@@ -40,7 +40,7 @@ func Pick() (Account, error) {
 		"run this as another user")
 }
 
-// Own gives the directory to the account.
+// Own makes the account the owner of the directory.
 func (a Account) Own(dir string) error {
 	if !a.Switched {
 		return nil

@@ -1,3 +1,3 @@
-// Package procs is the ground floor of test kits and sandboxes: whom PostgreSQL may run as, servers that run beside this
-// program, and the end of everything that works in a directory.
+// Package procs has the process helpers of tests and sandboxes. It picks the user for PostgreSQL, runs background
+// servers, and kills all processes that work in a directory.
 package procs

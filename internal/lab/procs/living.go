@@ -50,11 +50,11 @@ func In(dir string) []int {
 	return found
 }
 
-// End ends the processes that list names, again and again, since one of them may fork before it is hit, and returns when
-// none is left. All are stopped before the first is killed: none of them shall see another one die and say so to anybody.
+// End kills the processes that list returns, and repeats until none is left, because one may fork before it is killed.
+// It stops all of them before it kills the first, so that none can see another one die and report it.
 func End(ctx context.Context, list func() []int) error {
 	for _, pid := range list() {
-		_ = unix.Kill(pid, unix.SIGSTOP) // gone already is what we want
+		_ = unix.Kill(pid, unix.SIGSTOP) // it may have exited already
 	}
 	for {
 		left := list()
@@ -70,7 +70,7 @@ func End(ctx context.Context, list func() []int) error {
 	}
 }
 
-// Pause waits for d; it returns why ctx ended if that was first.
+// Pause waits for d. If ctx ends first, it returns the cause.
 func Pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(max(d, 0))
 	defer t.Stop()

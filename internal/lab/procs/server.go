@@ -10,10 +10,10 @@ import (
 	"syscall"
 )
 
-// Server is a program that runs beside this one, can be killed, frozen and started again, and dies with it. Its methods
-// may be called from several goroutines.
+// Server is a background process that can be killed, frozen and restarted. It dies with this process. Its methods are
+// safe for concurrent use.
 type Server struct {
-	// Log gets what it says, run after run.
+	// Log is the file that receives the output of all runs.
 	Log string
 
 	mu   sync.Mutex // guards what follows
@@ -21,7 +21,8 @@ type Server struct {
 	gone chan struct{} // closed when the process has ended
 }
 
-// Start starts it, unless it runs. start does that somewhere else than here, in namespaces for example; nil: here.
+// Start starts the server unless it is running. If start is not nil, it is used to launch cmd, for example in other
+// namespaces.
 func (s *Server) Start(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +35,8 @@ func (s *Server) Start(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
 	}
 	defer func() { _ = log.Close() }() // the server has its own copy
 	cmd.Stdout, cmd.Stderr = log, log
-	// A session is a share of the processors, which a server doesn't split with who tests it.
+	// The kernel shares CPU time between sessions. With its own session, the server does not compete with its test for one
+	// share.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
 	if start == nil {
 		start = (*exec.Cmd).Start
@@ -51,7 +53,7 @@ func (s *Server) Start(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
 	return nil
 }
 
-// runs reports that the process hasn't ended. The caller holds mu.
+// runs reports whether the process is still running. The caller holds mu.
 func (s *Server) runs() bool {
 	if s.gone == nil {
 		return false
@@ -64,14 +66,14 @@ func (s *Server) runs() bool {
 	}
 }
 
-// Gone is closed when the process that was started last has ended; nil: none was.
+// Gone returns a channel that is closed when the latest process has exited, or nil if none was started.
 func (s *Server) Gone() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.gone
 }
 
-// PID is the process's, 0 while none runs.
+// PID returns the process ID, or 0 if the server is not running.
 func (s *Server) PID() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +93,7 @@ func (s *Server) Signal(sig syscall.Signal) error {
 	return s.cmd.Process.Signal(sig)
 }
 
-// Kill ends it at once, and waits for its end. One that is down is what is wanted.
+// Kill kills the server and waits for it to exit. A server that is already down is not an error.
 func (s *Server) Kill() error {
 	err := s.Signal(syscall.SIGKILL)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {

@@ -1,5 +1,5 @@
-// Package programs finds PostgreSQL's programs for whoever starts servers without a configuration
-// that names them: tests, the demo and what breaks things on purpose. Agents don't use it.
+// Package programs finds PostgreSQL's binaries for code that starts servers without a configuration file: tests, the
+// demo and the chaos tools. Agents don't use it.
 package programs
 
 import (
@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Chosen is the environment variable that names the directory of the programs to take.
-// scripts/postgres-server.sh prints one for each version.
+// Chosen is the environment variable that names the directory of the binaries. scripts/postgres-server.sh prints such a
+// directory for each version.
 const Chosen = "REGENT_POSTGRES"
 
 // oldest is the oldest version that is supported; preferred is the one that is taken when there
@@ -24,8 +24,8 @@ const (
 	preferred = 15
 )
 
-// Find returns the directory of PostgreSQL's programs: the chosen one, else where Debian's packages and
-// PGDG's put servers, which is in no user's PATH, then PATH.
+// Find returns the directory of PostgreSQL's binaries. It tries Chosen, then the directories of the Debian and PGDG
+// packages, which are not in PATH, and then PATH.
 func Find() (string, error) {
 	if dir := os.Getenv(Chosen); dir != "" {
 		if !hasServer(dir) {
@@ -45,7 +45,7 @@ func Find() (string, error) {
 		"install it, on Debian with: apt-get install postgresql-%d", oldest, preferred)
 }
 
-// installed is the preferred version's directory among those that match, else the newest's.
+// installed returns the matching directory of the preferred version, or else of the newest.
 func installed(patterns ...string) string {
 	best, bestMajor := "", 0
 	for _, pattern := range patterns {

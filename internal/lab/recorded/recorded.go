@@ -1,4 +1,4 @@
-// Package recorded unpacks what former releases have stored, for tests that open it with this one.
+// Package recorded unpacks data that earlier releases have stored, for tests that open it with the current code.
 package recorded
 
 import (
@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Unpack returns a fresh directory with what is in an archive (.tar.gz).
+// Unpack extracts a .tar.gz archive into a new directory and returns that.
 func Unpack(tb testing.TB, archive string) string {
 	tb.Helper()
 	dir := tb.TempDir()

@@ -18,10 +18,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// Bare are two PostgreSQL servers, a primary and its standby, with no agent at all: what is done to
-// them is done at once, by somebody who knows beforehand what is going to happen and whom to
-// promote. No agent can be faster, so this is the floor to compare one with. Its methods belong to
-// one goroutine.
+// Bare is a primary and its standby without any agent. Its methods react to a fault at once, because they know the
+// fault and the successor in advance. No agent can be faster, so Bare is the baseline for benchmarks. It is not safe
+// for concurrent use.
 type Bare struct {
 	opt     Options
 	ports   ports
@@ -53,7 +52,7 @@ func (b *Bare) make(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.opt.Dir = real // as the kernel names working directories
+	b.opt.Dir = real // /proc shows working directories with symlinks resolved
 	for i := range b.servers {
 		s := &bareServer{name: fmt.Sprintf("bare%d", i+1)}
 		s.dir = filepath.Join(b.opt.Dir, s.name)
@@ -72,8 +71,8 @@ func (b *Bare) make(ctx context.Context) error {
 		"--data-checksums"); err != nil {
 		return err
 	}
-	// What a sandbox's nodes have. The short retry keeps a promotion from waiting for the next try to
-	// reach the old primary, 5 s by default.
+	// These match the settings of a sandbox's nodes. The short retry interval keeps a promotion from waiting for the next
+	// attempt to reach the old primary, 5 s by default.
 	if err := appendTo(filepath.Join(first.data, "postgresql.conf"), `
 listen_addresses = '127.0.0.1'
 unix_socket_directories = ''
@@ -97,7 +96,7 @@ wal_log_hints = on
 	return b.follow(ctx, second, first)
 }
 
-// tool runs one of PostgreSQL's programs.
+// tool runs one of PostgreSQL's binaries.
 func (b *Bare) tool(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(b.opt.PGBin, name), args...)
 	cmd.Dir, cmd.Env = b.opt.Dir, agentEnvironment()
@@ -194,12 +193,12 @@ func (b *Bare) PortNames() map[int]string {
 	return map[int]string{b.servers[0].port: b.servers[0].name, b.servers[1].port: b.servers[1].name}
 }
 
-// Targets are the servers as a watcher wants them.
+// Targets returns the servers for a workload.Watcher.
 func (b *Bare) Targets() []workload.Target {
 	return []workload.Target{{Name: b.servers[0].name, DSN: b.servers[0].dsn()}, {Name: b.servers[1].name, DSN: b.servers[1].dsn()}}
 }
 
-// Checkpoint has the primary write one.
+// Checkpoint runs a checkpoint on the primary.
 func (b *Bare) Checkpoint(ctx context.Context) error {
 	conn, err := pgx.Connect(ctx, b.servers[b.primary].dsn())
 	if err != nil {
@@ -212,8 +211,8 @@ func (b *Bare) Checkpoint(ctx context.Context) error {
 	return nil
 }
 
-// StopAndPromote stops the primary fast, which waits until the standby has all of its WAL, and
-// promotes the standby the moment that it has ended. It returns when that was ordered.
+// StopAndPromote does a fast shutdown of the primary, which waits until the standby has all WAL. It promotes the
+// standby as soon as the primary has exited, and returns without waiting for the promotion.
 func (b *Bare) StopAndPromote(context.Context) error {
 	old, heir := b.servers[b.primary], b.servers[1-b.primary]
 	if err := old.cmd.Process.Signal(unix.SIGINT); err != nil {
@@ -241,14 +240,14 @@ func (b *Bare) Rejoin(ctx context.Context) error {
 	return b.follow(ctx, b.servers[1-b.primary], heir)
 }
 
-// Crash kills the primary's postmaster and starts it again the moment that no process of it is left
-// (safety rule S1). It returns when it was started.
+// Crash kills the primary's postmaster, and restarts it as soon as all its processes have exited (safety rule S1). It
+// does not wait for recovery.
 func (b *Bare) Crash(ctx context.Context) error {
 	s := b.servers[b.primary]
 	if err := s.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill %s: %w", s.name, err)
 	}
-	_ = s.cmd.Wait() // it was killed, and says so
+	_ = s.cmd.Wait() // it was killed, so the error is expected
 	limit, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	for len(processesOf(s.data, nil)) > 0 {

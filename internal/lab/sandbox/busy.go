@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// longestBusy bounds the processor time of a program that keeps a core busy, should nobody end it.
+// longestBusy limits the CPU time of a busy process, in case nothing kills it.
 const longestBusy = 2 * time.Hour
 
-// KeepBusy runs so many programs that do nothing but keep the cores busy, until ctx ends. They work
-// in that directory, whose sweeper would find them too.
+// KeepBusy runs that many processes that only burn CPU, until ctx ends. They work in dir, so the cleanup of that
+// directory finds them too.
 func KeepBusy(ctx context.Context, dir string, programs int) (end func(), err error) {
 	ctx, stop := context.WithCancel(ctx)
 	var all sync.WaitGroup

@@ -16,50 +16,48 @@ import (
 
 // Options of a cluster. Zero values mean the defaults.
 type Options struct {
-	// Dir is the cluster's directory, which is made. Its path must be short: sockets lie in it.
+	// Dir is the cluster's directory, which New creates. Its path must be short, because it holds Unix sockets.
 	Dir string
-	// Bin holds regent and regent-keeper, PGBin PostgreSQL's programs. Both are needed.
+	// Bin is the directory of regent and regent-keeper, and PGBin that of PostgreSQL's binaries. Both are required.
 	Bin, PGBin string
 	// Former holds regent and regent-keeper of the release before this one, for nodes that run it.
 	Former string
-	// Patroni is the path of Patroni's program, for nodes that run it (Node.RunAs). The
-	// configurations then also say what Patronis of one host would otherwise share.
+	// Patroni is the path of Patroni's executable, for nodes that run it (Node.RunAs). If it is set, each configuration
+	// also names the files that several Patronis on one host would otherwise share.
 	Patroni string
 	// Scope is the cluster's name; "demo" by default.
 	Scope string
 	// Nodes is how many; 3 by default.
 	Nodes int
-	// Witnesses are how many voters without PostgreSQL the embedded store has beside the nodes.
+	// Witnesses is how many voters without PostgreSQL the embedded store has, in addition to the nodes.
 	Witnesses int
-	// Store is the section of the configurations that names a store outside of the agents, as
-	// YAML; empty: the embedded one.
+	// Store is the YAML section that names an external store. Empty means the embedded store.
 	Store string
 	// StoreOf, when set, is Store for each node, by its number from 0.
 	StoreOf func(node int) string
-	// Hosts, when set, gives the machine that a node or a witness runs on, by its name; otherwise all run here.
+	// Hosts, if set, returns the host of a node or witness by its name. Otherwise all run on this host.
 	Hosts func(name string) (Machine, error)
-	// Disks, when set, gives the directory in which a node keeps what belongs on a disk of its own, by
-	// the node's name; empty: where it lies otherwise.
+	// Disks, if set, returns the directory of a node's separate disk, or "" for the default location.
 	Disks func(name string, d Disk) string
-	// Postgres is more of the section postgresql in each node's file, as YAML: callbacks for example.
+	// Postgres is additional YAML for the postgresql section of each node's file, such as callbacks.
 	Postgres string
-	// Parameters are more of PostgreSQL's in the dynamic configuration, each a line of YAML.
+	// Parameters are additional PostgreSQL parameters for the dynamic configuration, one line of YAML each.
 	Parameters []string
 	// SharedBuffers is shared_buffers in MB; 32 by default.
 	SharedBuffers int
-	// SmallSegments: WAL segments have 1 MB.
+	// SmallSegments sets the WAL segment size to 1 MB.
 	SmallSegments bool
 	// Env are more environment variables, as NAME=value, for every node's agent; see also Node.SetEnv.
 	Env []string
 	// TTL, LoopWait and RetryTimeout: 2 s, 1 s and 1 s by default.
 	TTL, LoopWait, RetryTimeout time.Duration
-	// Sync: synchronous mode is on from the start.
+	// Sync turns synchronous mode on from the start.
 	Sync bool
 	// Twin, when set, is a cluster whose passwords this one has too, so that one can follow the other.
 	Twin *Cluster
 	// Shared is one more line of bootstrap.dcs.
 	Shared string
-	// RestartAfter is how long after its end an agent is started again; 1 s by default.
+	// RestartAfter is the delay before an agent that exited is restarted. The default is 1 s.
 	RestartAfter time.Duration
 	// Keep leaves the directory in place at the end.
 	Keep bool
@@ -81,8 +79,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Cluster is one throwaway cluster. New makes its directories, Node.PowerOn starts what runs in
-// them, Close ends it all. Its methods may be called from several goroutines, Close once.
+// Cluster is a throwaway cluster. New creates its directories, Node.PowerOn starts a node, and Close stops everything.
+// Its methods are safe for concurrent use. Call Close only once.
 type Cluster struct {
 	opt    Options
 	secret string
@@ -91,7 +89,7 @@ type Cluster struct {
 
 	witnesses []*Witness
 
-	// closing ends the nodes' supervision; work counts it.
+	// closing stops the goroutines that supervise the nodes, and work waits for them.
 	closing context.Context
 	close   context.CancelFunc
 	work    sync.WaitGroup
@@ -107,7 +105,7 @@ func New(o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make the cluster's directory: %w", err)
 	}
-	o.Dir = real // as the kernel names working directories
+	o.Dir = real // /proc shows working directories with symlinks resolved
 	c := &Cluster{opt: o, secret: strings.ToLower(rand.Text())}
 	if o.Twin != nil {
 		c.secret = o.Twin.secret
@@ -119,7 +117,7 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// lay makes the nodes, then their configurations, which name each other's ports.
+// lay creates the nodes first and their configurations second, because these name each other's ports.
 func (c *Cluster) lay() error {
 	for i := range c.opt.Nodes {
 		n := &Node{c: c, name: fmt.Sprintf("n%d", i+1), program: Regent}
@@ -168,7 +166,7 @@ func (c *Cluster) lay() error {
 // Nodes returns the nodes in the order of their names.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// Witnesses returns them in the order of their names.
+// Witnesses returns the witnesses in the order of their names.
 func (c *Cluster) Witnesses() []*Witness { return c.witnesses }
 
 // Node returns the node of that name, nil if there is none.
@@ -190,7 +188,7 @@ func (c *Cluster) TTL() time.Duration { return c.opt.TTL }
 // Synchronous reports whether synchronous mode is on from the start.
 func (c *Cluster) Synchronous() bool { return c.opt.Sync }
 
-// DSN names all members and finds the one that takes writes, with libpq and with pgx.
+// DSN returns a connection string for libpq and pgx that lists all members and selects the writable one.
 func (c *Cluster) DSN() string {
 	hosts := make([]string, len(c.nodes))
 	for i, n := range c.nodes {
@@ -202,7 +200,7 @@ func (c *Cluster) DSN() string {
 // Password is that of the superuser, postgres.
 func (c *Cluster) Password() string { return c.secret }
 
-// DSNAt leads to whatever listens at an address, host:port, in front of the members.
+// DSNAt returns a connection string for a proxy at addr (host:port) in front of the members.
 func (c *Cluster) DSNAt(addr string) string { return c.dsn(addr) }
 
 func (c *Cluster) dsn(hosts string) string {
@@ -230,9 +228,8 @@ func (c *Cluster) PowerOn() error {
 	return errors.Join(errs...)
 }
 
-// StopAll ends all agents as an operator would, one after the other with the primary last,
-// so that each has written its journal to the end. Nodes whose agents don't end until ctx
-// does are left to Close.
+// StopAll stops all agents cleanly, one by one and the primary last, so that all journals are complete. Close deals
+// with agents that have not exited when ctx ends.
 func (c *Cluster) StopAll(ctx context.Context) error {
 	var errs []error
 	primary, _ := c.Primary(ctx) // no primary: any order will do
@@ -250,8 +247,7 @@ func (c *Cluster) StopAll(ctx context.Context) error {
 // endTimeout bounds how long killed processes may take to disappear.
 const endTimeout = 15 * time.Second
 
-// Close ends everything that runs in the cluster's directory, at once and without asking, and
-// removes the directory unless it is to be kept.
+// Close kills every process that runs in the cluster's directory. It removes the directory unless that is to be kept.
 func (c *Cluster) Close() error {
 	c.close()
 	for _, n := range c.nodes {
@@ -272,8 +268,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// KeepFolder makes Close leave the directory in place, for somebody to look at.
+// KeepFolder makes Close leave the directory in place for inspection.
 func (c *Cluster) KeepFolder() { c.opt.Keep = true }
 
-// programs are the directories of what runs in a cluster.
+// programs returns the directories of the cluster's binaries.
 func (c *Cluster) programs() []string { return []string{c.opt.Bin, c.opt.PGBin, c.opt.Former} }

@@ -76,7 +76,7 @@ regent:
 		cmp.Or(o.SharedBuffers, 32), o.parameters())
 }
 
-// syncSetting is said only where it is wanted.
+// syncSetting returns the setting for synchronous mode, or nothing if that is off.
 func (o Options) syncSetting() string {
 	if !o.Sync {
 		return ""
@@ -98,8 +98,8 @@ func (o Options) postgresSettings() string {
 	return "  " + strings.ReplaceAll(strings.TrimSpace(o.Postgres), "\n", "\n  ") + "\n"
 }
 
-// walSetting has initdb put the WAL on a disk of its own, in segments small enough for it;
-// copySetting has a base backup do the same.
+// walSetting returns the initdb options that put the WAL on its own disk, with segments small enough for it.
+// copySetting does the same for a base backup.
 func (n *Node) walSetting() string {
 	switch {
 	case n.walDir != "":
@@ -118,8 +118,8 @@ func (n *Node) copySetting() string {
 	return "  basebackup:\n  - waldir: " + n.walDir + "\n"
 }
 
-// NameStores writes the node's file again, with these sections for the store and for the one
-// that the cluster is to be moved to; an empty one is the embedded store, or no target.
+// NameStores rewrites the node's file with these sections for the store and for the target of a DCS migration. An empty
+// store means the embedded one, and an empty target means none.
 func (n *Node) NameStores(store, target string) error {
 	if err := os.WriteFile(n.ConfigFile(), []byte(n.configuration(store, target)), 0o600); err != nil {
 		return fmt.Errorf("write the file of %s: %w", n.name, err)
@@ -127,7 +127,7 @@ func (n *Node) NameStores(store, target string) error {
 	return nil
 }
 
-// RaftSection makes nodes and witnesses the embedded store of each other.
+// RaftSection returns the section that makes all nodes and witnesses voters of one embedded store.
 func (n *Node) RaftSection() string {
 	var partners []string
 	for _, other := range n.c.nodes {

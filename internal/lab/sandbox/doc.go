@@ -1,27 +1,26 @@
-// Package sandbox runs throwaway clusters: real agents, keepers and PostgreSQL servers, each
-// node with a directory and ports of its own, all on this host.
+// Package sandbox runs throwaway clusters of real agents, keepers and PostgreSQL servers on this host. Each node has
+// its own directory and ports.
 //
-//	program ──▶ Supervise ── as root: another user ─▶ the program again, inside a Base
-//	  sweeps when it ends, however it ends               │
-//	                                                     └─▶ Cluster
-//	                                                          ├─ Node n1: agent, keeper, PostgreSQL
-//	                                                          ├─ Node n2
-//	                                                          └─ Node n3
+//	first run ──▶ Enter ── as another user if root ─▶ second run, inside a Base
+//	  cleans up however the second run ends             │
+//	                                                    └─▶ Cluster
+//	                                                         ├─ Node n1: agent, keeper, PostgreSQL
+//	                                                         ├─ Node n2
+//	                                                         └─ Node n3
 //
 // Guarantees:
-//   - Nothing stays behind: Close ends every process of its cluster, orphans included, frees
-//     shared memory and removes the directory; the supervisor does the same after a panic, a
-//     signal or SIGKILL of the program.
-//   - Only processes are ended that were started here. They are known by their pid or by
-//     working in the cluster's directory, never by their name.
-//   - Two sandboxes never meet: their ports are reserved as long as they live.
+//   - Nothing is left behind. Close kills every process of its cluster, including orphans, frees
+//     shared memory and removes the directory. The first run (the supervisor) does the same after
+//     a panic, a signal or SIGKILL of the second.
+//   - Only processes that were started here are killed. They are identified by PID or by their
+//     working directory, never by name.
+//   - Two sandboxes never conflict, because their ports stay reserved for as long as they exist.
 //
-// Everything runs on the loopback interface unless Options.Hosts gives each node a Machine of its
-// own; package hosts has some, whose cables can be cut.
+// Everything runs on the loopback interface, unless Options.Hosts gives each node its own Machine. Package hosts
+// provides machines whose network can be partitioned.
 //
-// Bare are two servers without any agent, for whoever wants to know what an agent costs.
+// Bare is a pair of servers without any agent, as a baseline for benchmarks.
 //
-// A node is treated as a machine would be: its agent is restarted when it ends, as by an init
-// system, until its power is off. The package breaks things when it is told to; what to break
-// when, and what to think of the result, is not decided here.
+// A node behaves like a host with an init system: its agent is restarted whenever it exits, until the node is powered
+// off. The package injects faults on request. Its callers decide which faults to inject and check the results.
 package sandbox

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Part of a node, for what is done to less than all of it.
+// Part selects the processes of a node that a fault applies to.
 type Part string
 
 // The parts.
@@ -23,21 +23,22 @@ const (
 	Whole      Part = "node"
 )
 
-// Frozen are processes that stand still.
+// Frozen is a set of stopped processes.
 type Frozen struct {
 	node *Node
 	part Part
 	pids []int
 }
 
-// freezeTimeout bounds how long stopped processes may take to stand still.
+// freezeTimeout limits how long processes may take to stop after SIGSTOP.
 const freezeTimeout = 5 * time.Second
 
-// Freeze stops a part of the node by SIGSTOP and returns when all of it stands still. A whole
-// frozen node is a suspended machine, except that the kernel still accepts connections for it.
-// It is never the cgroup freezer, also where there is one: that needs a delegated cgroup, which
-// tests seldom have, and thaws all at once, where Thaw chooses the worst order.
-// Whoever doesn't Thaw leaves it frozen; Close ends frozen processes too.
+// Freeze sends SIGSTOP to a part of the node and returns when all its processes have stopped. A wholly frozen node is
+// like a suspended host, except that the kernel still accepts connections for it. The processes stay frozen until Thaw,
+// and Close kills frozen processes too.
+//
+// Freeze never uses the cgroup freezer. That needs a delegated cgroup, which tests seldom have. It also thaws all
+// processes at once, whereas Thaw chooses the worst order.
 func (n *Node) Freeze(part Part) (*Frozen, error) {
 	f := &Frozen{node: n, part: part}
 	ctx, cancel := context.WithTimeout(context.Background(), freezeTimeout)
@@ -48,8 +49,7 @@ func (n *Node) Freeze(part Part) (*Frozen, error) {
 		if err != nil {
 			return nil, err
 		}
-		// PostgreSQL may start a backend just before its turn comes, so everything is stopped
-		// until nothing moves.
+		// PostgreSQL may fork a backend just before it is stopped, so repeat until no process runs.
 		for _, pid := range pids {
 			if standsStill(pid) {
 				continue
@@ -70,8 +70,8 @@ func (n *Node) Freeze(part Part) (*Frozen, error) {
 	}
 }
 
-// order sorts them as they will run on: those of PostgreSQL come first and the agent last, which
-// is the worst order for whoever wants no write to be taken by a primary that slept past its lease.
+// order sorts the processes for Thaw: PostgreSQL first and the agent last. That gives a primary whose lease has expired
+// the best chance to accept a write.
 func (f *Frozen) order() {
 	rank := map[int]int{}
 	for _, pid := range f.pids {
@@ -86,7 +86,7 @@ func (f *Frozen) order() {
 	slices.SortStableFunc(f.pids, func(a, b int) int { return rank[a] - rank[b] })
 }
 
-// Thaw lets them run on, all at once as far as that goes.
+// Thaw resumes the processes in quick succession.
 func (f *Frozen) Thaw() {
 	for _, pid := range f.pids {
 		_ = unix.Kill(pid, unix.SIGCONT) // it may have been killed meanwhile
@@ -101,7 +101,7 @@ func (n *Node) pidsOf(part Part) ([]int, error) {
 	return pids, nil
 }
 
-// standsStill reports that a process was stopped, or is gone.
+// standsStill reports whether a process is stopped or gone.
 func standsStill(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

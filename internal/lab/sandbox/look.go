@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// line is a connection that is kept between looks, each of which would else cost the server a process.
+// line is a connection that is reused between polls, so that the server need not fork for each.
 type line struct {
 	conn       *pgx.Conn
 	postmaster int
@@ -15,12 +15,13 @@ type line struct {
 
 func (l *line) close() {
 	if l != nil {
-		_ = l.conn.PgConn().Conn().Close() // without a word, which a cut cable would hold up
+		_ = l.conn.PgConn().Conn().Close() // skip the Terminate message, which could block in a partition
 	}
 }
 
-// Look asks the node's PostgreSQL for one value by a statement that changes nothing. It answers as a new connection would: one
-// that was kept serves only while its postmaster runs, and its failure is no answer.
+// Look reads one value from the node's PostgreSQL with a read-only statement. It reuses a connection, but behaves as a
+// new one would. A kept connection is used only while its postmaster runs, and its failure is not reported as the
+// result.
 func (n *Node) Look(ctx context.Context, into any, sql string, args ...any) error {
 	postmaster, runs := n.PostmasterPID()
 	if kept := n.line.Swap(nil); kept != nil {

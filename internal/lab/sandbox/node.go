@@ -22,22 +22,21 @@ type Node struct {
 	name, dir                string
 	port, restPort, raftPort int
 	machine                  Machine
-	// store is the section of its file that names the store outside; empty: the embedded one.
+	// store is the YAML section that names an external store. Empty means the embedded store.
 	store string
-	// The directories of what may lie on disks of their own; walDir is empty where it doesn't.
+	// These directories may be on separate disks. walDir is empty if the WAL is not.
 	dataDir, walDir, journalDir, raftDir string
-	// line is free for the next Look; nil when there is none, or it is in use.
+	// line is the idle connection for the next Look. It is nil if there is none or it is in use.
 	line atomic.Pointer[line]
 
 	mu sync.Mutex // guards what follows
-	// program is what the agent is from its next start on.
+	// program is what the next start of the agent runs.
 	program Program
 	// env are the variables of SetEnv.
 	env []string
-	// on: the agent is to run, and is started again when it ends.
+	// on means that the agent should run, and is restarted when it exits.
 	on bool
-	// agent is the running agent, nil when none runs; ended is closed when its present run
-	// was waited for.
+	// agent is the running agent, or nil. ended is closed when that process has been reaped.
 	agent *os.Process
 	ended chan struct{}
 	// runs counts the agent's starts, exits describes how the latest run ended.
@@ -45,7 +44,7 @@ type Node struct {
 	exit string
 }
 
-// settle says where node number i runs and keeps its files.
+// settle chooses the host and the directories of node number i.
 func (n *Node) settle(i int) error {
 	o := n.c.opt
 	n.machine, n.store = here{}, o.Store
@@ -82,7 +81,7 @@ func (n *Node) ConfigFile() string { return filepath.Join(n.dir, "patroni.yml") 
 // LogFile is where the agent logs to, over all its runs.
 func (n *Node) LogFile() string { return filepath.Join(n.dir, "agent.log") }
 
-// DataDir is PostgreSQL's.
+// DataDir returns PostgreSQL's data directory.
 func (n *Node) DataDir() string { return n.dataDir }
 
 // RunDir holds the keeper's socket.
@@ -91,10 +90,10 @@ func (n *Node) RunDir() string { return filepath.Join(n.dir, "run") }
 // JournalDir holds the agent's journal.
 func (n *Node) JournalDir() string { return n.journalDir }
 
-// RaftDir holds what the agent's store keeps.
+// RaftDir returns the directory of the embedded store's data.
 func (n *Node) RaftDir() string { return n.raftDir }
 
-// DSN leads to this member's PostgreSQL alone, whatever it is.
+// DSN returns a connection string for this member only, in any role.
 func (n *Node) DSN() string { return n.c.dsn(at(n.machine, n.port)) }
 
 // RESTURL is the base address of the agent's REST API.
@@ -133,8 +132,7 @@ func (n *Node) start() error {
 	cmd.Dir = n.dir
 	cmd.Env = slices.Concat(agentEnvironment(), n.c.opt.Env, n.env)
 	cmd.Stdout, cmd.Stderr = log, log
-	// A session of its own: a Ctrl-C at the terminal is for the program that runs the
-	// sandbox, not for its agents.
+	// The agent gets its own session, so that Ctrl-C at the terminal reaches only the process that runs the sandbox.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := n.machine.Start(cmd); err != nil {
 		return fmt.Errorf("start the agent of %s: %w", n.name, err)
@@ -152,7 +150,7 @@ func (n *Node) SetEnv(env ...string) {
 	n.env = slices.Clone(env)
 }
 
-// agentEnvironment is the caller's without what would configure the agent or PostgreSQL.
+// agentEnvironment returns the caller's environment without the variables that configure the agent or PostgreSQL.
 func agentEnvironment() []string {
 	var env []string
 	for _, kv := range os.Environ() {
@@ -184,7 +182,7 @@ func (n *Node) supervise() {
 	}
 }
 
-// again starts the agent once more; false when it isn't to run.
+// again restarts the agent. It returns false if the agent should not run.
 func (n *Node) again() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -198,7 +196,7 @@ func (n *Node) again() bool {
 	return true
 }
 
-// PowerOff ends the supervision: an agent that ends isn't started again. What runs, runs on.
+// PowerOff stops restarting the agent. It does not stop any running process.
 func (n *Node) PowerOff() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -237,7 +235,7 @@ func (n *Node) awaitEnd(ctx context.Context, ended <-chan struct{}) error {
 	}
 }
 
-// KillAgent ends the agent by SIGKILL. It is started again after the usual time.
+// KillAgent sends SIGKILL to the agent. It is restarted after Options.RestartAfter.
 func (n *Node) KillAgent() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -275,8 +273,8 @@ func (n *Node) KillPostmaster() error {
 	return nil
 }
 
-// KillNode is a power cut, except that the kernel still closes connections: agent, keeper and
-// all of PostgreSQL end at once, and stay down until PowerOn.
+// KillNode simulates a power failure, except that the kernel still closes the connections. The agent, the keeper and
+// PostgreSQL die at once, and stay down until PowerOn.
 func (n *Node) KillNode() error {
 	n.PowerOff()
 	n.mu.Lock()
@@ -295,7 +293,7 @@ func (n *Node) KillNode() error {
 
 func (n *Node) processes() []process { return processesOf(n.dir, n.c.programs()) }
 
-// AgentPID returns the running agent's.
+// AgentPID returns the PID of the running agent.
 func (n *Node) AgentPID() (int, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -305,7 +303,7 @@ func (n *Node) AgentPID() (int, bool) {
 	return n.agent.Pid, true
 }
 
-// KeeperPID returns the running keeper's, from the lock it holds.
+// KeeperPID returns the PID of the running keeper, which it finds by the keeper's lock.
 func (n *Node) KeeperPID() (int, bool) {
 	content, err := os.ReadFile(filepath.Join(n.RunDir(), "keeper.lock"))
 	if err != nil {
@@ -320,7 +318,7 @@ func (n *Node) KeeperPID() (int, bool) {
 	return pid, ok && (p.exe == filepath.Join(n.c.opt.Bin, "regent-keeper") || p.exe == filepath.Join(n.c.opt.Former, "regent-keeper"))
 }
 
-// PostmasterPID returns the running postmaster's.
+// PostmasterPID returns the PID of the running postmaster.
 func (n *Node) PostmasterPID() (int, bool) {
 	content, err := os.ReadFile(filepath.Join(n.DataDir(), "postmaster.pid"))
 	if err != nil {

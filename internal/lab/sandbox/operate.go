@@ -120,12 +120,12 @@ func (n *Node) Metrics(ctx context.Context) ([]Sample, error) {
 	return out, nil
 }
 
-// Reinitialize asks the node's agent to make its data directory again, and returns when it has begun.
+// Reinitialize asks the agent to re-create its data directory, and returns when that has begun.
 func (n *Node) Reinitialize(ctx context.Context) error {
 	return n.order(ctx, http.MethodPost, "/reinitialize", `{"force": true}`)
 }
 
-// Failover asks the node's agent for another leader, whatever that one lacks.
+// Failover asks the node's agent to promote the member to, even if that member lacks WAL.
 func (n *Node) Failover(ctx context.Context, to string) error {
 	return n.order(ctx, http.MethodPost, "/failover", fmt.Sprintf(`{"candidate": %q}`, to))
 }

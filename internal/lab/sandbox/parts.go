@@ -14,7 +14,7 @@ import (
 
 // The parts of a node that come and go while it runs.
 const (
-	// Server are all processes of PostgreSQL.
+	// Server is all processes of PostgreSQL.
 	Server Part = "postgres"
 	// Backend is one server process that serves a client.
 	Backend     Part = "backend"
@@ -23,12 +23,12 @@ const (
 	BaseBackup  Part = "pg_basebackup"
 )
 
-// Parts lists all of them.
+// Parts lists all parts.
 func Parts() []Part {
 	return []Part{Agent, Keeper, Server, Postmaster, Backend, WalReceiver, Rewind, BaseBackup, Whole}
 }
 
-// Find returns the processes that are a part of the node now: one backend, all of a whole node.
+// Find returns the PIDs of a part of the node. For Backend it returns only one.
 func (n *Node) Find(part Part) []int {
 	one := map[Part]func() (int, bool){Agent: n.AgentPID, Keeper: n.KeeperPID, Postmaster: n.PostmasterPID}[part]
 	if part == Server {
@@ -52,10 +52,10 @@ func (n *Node) Find(part Part) []int {
 	return pids
 }
 
-// ofAClient is how PostgreSQL calls the process that serves the superuser.
+// ofAClient matches the process title of a backend of the superuser.
 var ofAClient = regexp.MustCompile(` postgres postgres [0-9a-f.:]+\([0-9]+\)`)
 
-// is tells by the title that PostgreSQL gives its processes, or by the program.
+// is reports whether the process is that part, by its title or its binary.
 func (p process) is(part Part) bool {
 	title := strings.Join(p.args, " ")
 	switch part {
@@ -68,8 +68,8 @@ func (p process) is(part Part) bool {
 	}
 }
 
-// Signal sends a signal to a part of the node, which must be there. A signal that stops it has
-// been obeyed when Signal returns.
+// Signal sends a signal to a part of the node, which must exist. For SIGSTOP it returns when the processes have
+// stopped.
 func (n *Node) Signal(part Part, sig unix.Signal) error {
 	pids := n.Find(part)
 	if len(pids) == 0 {
@@ -111,7 +111,7 @@ func (n *Node) AmendConfig(old, new string) error {
 	return nil
 }
 
-// Servers are the processes of the node's PostgreSQL.
+// Servers returns the PIDs of the node's PostgreSQL processes.
 func (n *Node) Servers() []int {
 	var pids []int
 	for _, p := range n.processes() {
@@ -122,11 +122,11 @@ func (n *Node) Servers() []int {
 	return pids
 }
 
-// Serves reports that such a process still lives.
+// Serves reports whether that PostgreSQL process still exists.
 func (n *Node) Serves(pid int) bool {
 	p, ok := readProcess(pid)
 	return ok && p.cwd == n.DataDir()
 }
 
-// Stands reports that such a process lives and is stopped by a signal.
+// Stands reports whether that PostgreSQL process exists and is stopped by a signal.
 func (n *Node) Stands(pid int) bool { return n.Serves(pid) && standsStill(pid) }

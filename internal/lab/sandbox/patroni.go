@@ -17,7 +17,7 @@ const (
 	Former Program = "former"
 )
 
-// RunAs says what the node's agent is from its next start on.
+// RunAs selects the program for the next start of the node's agent.
 func (n *Node) RunAs(p Program) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -31,7 +31,7 @@ func (n *Node) Program() Program {
 	return n.program
 }
 
-// command is the agent's. The caller holds mu.
+// command builds the agent's command. The caller holds mu.
 func (n *Node) command() *exec.Cmd {
 	switch n.program {
 	case Patroni:
@@ -43,8 +43,8 @@ func (n *Node) command() *exec.Cmd {
 	}
 }
 
-// patroniSettings are the lines below postgresql: without which Patronis of one host share a
-// file: their password file is in the home by default.
+// patroniSettings returns lines for the postgresql section that give each Patroni its own password file. By default all
+// would share one in the home directory.
 func (n *Node) patroniSettings() string {
 	if n.c.opt.Patroni == "" {
 		return ""

@@ -45,8 +45,8 @@ func readProcess(pid int) (process, bool) {
 	return p, true
 }
 
-// belongs reports whether the process works for the given directory: in it, from it, or as one
-// of the known programs that was given a path in it.
+// belongs reports whether the process belongs to the directory. It does if it works there, runs a binary from there, or
+// is one of the known binaries with an argument that points there.
 func (p process) belongs(folder string, programs []string) bool {
 	if under(p.cwd, folder) || under(p.exe, folder) {
 		return true
@@ -57,7 +57,7 @@ func (p process) belongs(folder string, programs []string) bool {
 
 func under(path, folder string) bool { return path == folder || strings.HasPrefix(path, folder+"/") }
 
-// processesOf lists the processes that belong to directory, this one excluded.
+// processesOf lists the processes that belong to the directory, except this process.
 func processesOf(folder string, programs []string) []process {
 	var found []process
 	for _, pid := range procs.All() {
@@ -79,7 +79,7 @@ func killAll(ctx context.Context, list func() []process) error {
 	})
 }
 
-// Pause waits for d; it returns why ctx ended if that was first.
+// Pause waits for d. If ctx ends first, it returns the cause.
 func Pause(ctx context.Context, d time.Duration) error { return procs.Pause(ctx, d) }
 
 func pause(ctx context.Context, d time.Duration) bool { return Pause(ctx, d) == nil }

@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 )
 
-// RaftStatus is what each node that answers says of raft.
+// RaftStatus returns the Raft status of each node that answers.
 func (c *Cluster) RaftStatus(ctx context.Context) ([]embedded.Status, error) {
 	var addrs []string
 	for _, n := range c.nodes {

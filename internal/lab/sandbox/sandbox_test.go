@@ -30,7 +30,7 @@ func newCluster(t *testing.T) *Cluster {
 	return c
 }
 
-// deadline has room for what takes a real cluster half a minute, on a machine that is much slower.
+// deadline allows for a very slow host. A real cluster normally needs half a minute.
 func deadline(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -86,7 +86,7 @@ func TestClusterIsKilledInPartsHealsAndLeavesNothing(t *testing.T) {
 	}
 }
 
-// killAndAwait cuts a primary's power and waits until the cluster is whole again.
+// killAndAwait kills the primary's node and waits until the cluster has recovered.
 func killAndAwait(ctx context.Context, t *testing.T, c *Cluster, primary *Node) {
 	t.Helper()
 	agent, _ := primary.AgentPID()
@@ -126,7 +126,8 @@ func killAndAwait(ctx context.Context, t *testing.T, c *Cluster, primary *Node) 
 	}
 }
 
-// looksAsANewcomer: looks share a backend, but neither its end nor its life says anything about the server.
+// looksAsANewcomer checks that Look reuses a backend, and that its result does not depend on whether that backend
+// lives.
 func looksAsANewcomer(ctx context.Context, t *testing.T, n *Node) {
 	t.Helper()
 	backend := func() (pid int) {
@@ -201,7 +202,7 @@ func TestProcessesBelongByWhereTheyWork(t *testing.T) {
 	}
 }
 
-// A program in a sandbox ends in every way there is; what it started must end with it.
+// However the process in a sandbox ends, everything that it started must end with it.
 func TestSupervisorSweepsHoweverTheProgramEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute: real clusters are left out of -short")
@@ -245,7 +246,7 @@ func startDemo(t *testing.T, dir string) (int, <-chan struct{}) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, _ = p.Wait() // how it ended is what the test does
+		_, _ = p.Wait() // the test itself causes the exit
 	}()
 	t.Cleanup(func() {
 		_ = p.Kill() // it has ended, or the test has failed
@@ -286,8 +287,8 @@ func signalTo(t *testing.T, pid int, s unix.Signal) {
 	}
 }
 
-// awaitGone waits until neither processes nor the directory are left: when the supervisor itself
-// was killed, nobody else is there to wait for.
+// awaitGone polls until the processes and the directory are gone. If the supervisor was killed, there is no process to
+// wait for.
 func awaitGone(t *testing.T, dir string) {
 	t.Helper()
 	ctx := deadline(t)

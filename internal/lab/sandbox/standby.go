@@ -18,7 +18,7 @@ func (o Options) sharedSetting() string {
 	return "    " + o.Shared + "\n"
 }
 
-// AsRemote is host and port of the section standby_cluster in a cluster that follows this one.
+// AsRemote returns host and port for the standby_cluster section of a cluster that follows this one.
 func (c *Cluster) AsRemote() (host, port string) {
 	var hosts, ports []string
 	for _, n := range c.nodes {
@@ -28,7 +28,8 @@ func (c *Cluster) AsRemote() (host, port string) {
 	return strings.Join(hosts, ","), strings.Join(ports, ",")
 }
 
-// Ask runs statements on the node's PostgreSQL, and returns the first value of the last one; empty: it has none.
+// Ask runs statements on the node's PostgreSQL. It returns the first value of the last statement, or "" if there is
+// none.
 func (n *Node) Ask(ctx context.Context, sql string) (string, error) {
 	conn, err := pgx.Connect(ctx, n.DSN())
 	if err != nil {
@@ -45,7 +46,7 @@ func (n *Node) Ask(ctx context.Context, sql string) (string, error) {
 	return string(results[len(results)-1].Rows[0][0]), nil
 }
 
-// AwaitAnswer asks until the answer is the wanted one.
+// AwaitAnswer repeats Ask until it returns want.
 func (n *Node) AwaitAnswer(ctx context.Context, sql, want string) error {
 	return insist(ctx, func() error {
 		got, err := n.Ask(ctx, sql)
@@ -56,7 +57,8 @@ func (n *Node) AwaitAnswer(ctx context.Context, sql, want string) error {
 	})
 }
 
-// AwaitStandbyLeader returns the one of the nodes that leads a standby cluster, when it streams, and the others from it.
+// AwaitStandbyLeader waits until one of the nodes is a streaming standby leader and the others stream from it, and
+// returns that node.
 func AwaitStandbyLeader(ctx context.Context, nodes ...*Node) (leader *Node, err error) {
 	const streams = `SELECT (SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^n[0-9]+$')
 		FROM pg_stat_wal_receiver WHERE status = 'streaming'`

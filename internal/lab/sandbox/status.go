@@ -14,13 +14,13 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// Status is what an agent says of its member at GET /patroni, as far as it is used here.
+// Status holds the fields of GET /patroni that tests use.
 type Status struct {
 	State    string `json:"state"`
 	Role     string `json:"role"`
 	Timeline int    `json:"timeline"`
 	Pause    bool   `json:"pause"`
-	// SyncStandby: commits wait for it. QuorumStandby: for it or others.
+	// QuorumStandby means that commits wait for this member or others. SyncStandby means that they wait for this member.
 	QuorumStandby bool `json:"quorum_standby"`
 	SyncStandby   bool `json:"sync_standby"`
 }
@@ -38,8 +38,8 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// Published is what the store says of each member's state, by name, as the node's agent reads
-// it at GET /cluster. Agents publish it with some delay.
+// Published returns each member's state in the store, as the node's agent reports it at GET /cluster. Agents publish
+// their state with some delay.
 func (n *Node) Published(ctx context.Context) (map[string]string, error) {
 	_, body, err := n.request(ctx, http.MethodGet, "/cluster", "")
 	if err != nil {
@@ -58,9 +58,8 @@ func (n *Node) Published(ctx context.Context) (map[string]string, error) {
 	return states, nil
 }
 
-// Switchover asks the node's agent to hand the leadership from one member to another, any
-// other when to is empty, and returns the agent's sentence. An answer other than 200 is an
-// error with that sentence.
+// Switchover asks the node's agent for a switchover and returns the response text. If to is empty, the agent chooses
+// the candidate. A status other than 200 is an error that contains the text.
 func (n *Node) Switchover(ctx context.Context, from, to string) (string, error) {
 	order := map[string]string{"leader": from}
 	if to != "" {
@@ -97,15 +96,15 @@ func (n *Node) request(ctx context.Context, method, path, payload string) (code 
 	return resp.StatusCode, body, nil
 }
 
-// ErrNoPrimary: no member is out of recovery. It comes with context.DeadlineExceeded when one of them
-// was asked for as long as one may be, and didn't say.
+// ErrNoPrimary means that no member was found out of recovery. It is joined with context.DeadlineExceeded if a member
+// did not answer in time.
 var ErrNoPrimary = errors.New("no primary")
 
-// lookTimeout bounds how long one member is asked; a frozen one answers nothing.
+// lookTimeout limits the query to one member, because a frozen member never answers.
 const lookTimeout = time.Second
 
-// Primary returns the member whose PostgreSQL is out of recovery, as PostgreSQL says itself.
-// It is the first one found: whether there are two is for a watcher to see.
+// Primary returns the first member whose PostgreSQL reports that it is out of recovery. It does not detect a second
+// primary; a workload.Watcher does.
 func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 	err := ErrNoPrimary
 	for _, n := range c.nodes {
@@ -128,10 +127,11 @@ func (n *Node) recovering(ctx context.Context) (bool, error) {
 	return recovering, err
 }
 
-// pollEvery is the time between two looks at a condition that nobody announces.
+// pollEvery is the polling interval for conditions.
 const pollEvery = 100 * time.Millisecond
 
-// insist tries until it works or ctx ends. Where a try takes long the machine is busy, and what is waited for needs it more.
+// insist retries until try succeeds or ctx ends. A slow try indicates a busy host, so insist then leaves more time to
+// what it waits for.
 func insist(ctx context.Context, try func() error) error {
 	for {
 		began := time.Now()
@@ -186,7 +186,8 @@ func (c *Cluster) StreamingNow(ctx context.Context) (*Node, error) {
 	return n, nil
 }
 
-// SolePrimary reports whether all other members are in recovery. One that was cut off and deposed still lists its standbys for a while.
+// SolePrimary reports whether all other members are in recovery. A primary that was cut off and replaced still lists
+// its standbys for a while.
 func (c *Cluster) SolePrimary(ctx context.Context, primary *Node) bool {
 	for _, n := range c.nodes {
 		if recovering, err := n.recovering(ctx); err != nil || recovering == (n == primary) {
@@ -235,7 +236,7 @@ func (n *Node) Streaming(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// Targets are the members as a watcher wants them.
+// Targets returns the members for a workload.Watcher.
 func (c *Cluster) Targets() []workload.Target {
 	var out []workload.Target
 	for _, n := range c.nodes {

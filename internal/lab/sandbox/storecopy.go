@@ -11,7 +11,7 @@ import (
 
 // DeleteAll deletes every key that the store holds. Sessions and leases stay.
 func (s *StoreServer) DeleteAll(ctx context.Context) error {
-	if s.kind == Etcd3Store { // from the first key on, and both ends are the byte 0
+	if s.kind == Etcd3Store { // a key and a range end of one zero byte select all keys
 		if _, err := s.post(ctx, "/v3/kv/deleterange", `{"key": "AA==", "range_end": "AA=="}`); err != nil {
 			return fmt.Errorf("delete all keys: %w", err)
 		}
@@ -43,8 +43,8 @@ func (s *StoreServer) Save(folder string) error {
 	return nil
 }
 
-// Restore puts the server's data back from such a directory, or has it begin with none when that is
-// empty. The server must be down.
+// Restore replaces the server's data with a copy made by Save. If folder is "", the server starts empty. The server
+// must be down.
 func (s *StoreServer) Restore(folder string) error {
 	data := filepath.Join(s.dir, "data")
 	err := os.RemoveAll(data)

@@ -18,11 +18,11 @@ import (
 // StoreOptions say what store servers to run. Zero values mean the defaults.
 type StoreOptions struct {
 	Kind StoreKind
-	// Program is the server's, Dir the directory to make.
+	// Program is the server's binary, and Dir the directory to create.
 	Program, Dir string
 	// Members is how many servers; 1 by default.
 	Members int
-	// Hosts, when set, gives the machine that a server runs on, by its name; otherwise all run here.
+	// Hosts, if set, returns the host of a server by its name. Otherwise all run on this host.
 	Hosts func(name string) (Machine, error)
 }
 
@@ -76,8 +76,8 @@ func (s *Stores) Await(ctx context.Context) error {
 	return nil
 }
 
-// SectionOf is the section of node number i's configuration. With etcd it names all servers. With
-// Consul, where an agent knows one server only, it is one for each node in turn.
+// SectionOf returns the store's section for the configuration of node number i. With etcd it names all servers. With
+// Consul an agent uses only one server, so the nodes are assigned round-robin.
 func (s *Stores) SectionOf(i int) string {
 	if s.Members[0].kind == ConsulStore || len(s.Members) == 1 {
 		return s.Members[i%len(s.Members)].Section()
@@ -104,7 +104,7 @@ var (
 	errOneServer     = errors.New("there is one server only")
 )
 
-// Leader returns the server that leads, as the first one sees it that knows.
+// Leader returns the store's leader, according to the first server that knows one.
 func (s *Stores) Leader(ctx context.Context) (*StoreServer, error) {
 	var last error
 	for _, m := range s.Members {
@@ -117,7 +117,7 @@ func (s *Stores) Leader(ctx context.Context) (*StoreServer, error) {
 	return nil, fmt.Errorf("find the store's leader: %w: %w", errNoStoreLeader, last)
 }
 
-// leader is who leads, as this server says.
+// leader returns the store's leader according to this server.
 func (s *StoreServer) leader(ctx context.Context) (*StoreServer, error) {
 	if s.kind == ConsulStore {
 		said, err := s.get(ctx, "/v1/status/leader")
@@ -143,7 +143,7 @@ func (s *StoreServer) leader(ctx context.Context) (*StoreServer, error) {
 	return nil, errNoStoreLeader
 }
 
-// etcdStatus returns the ids of a server and of whom it follows.
+// etcdStatus returns the IDs of this server and of its leader.
 func (s *StoreServer) etcdStatus(ctx context.Context) (id, leader string, err error) {
 	said, err := s.post(ctx, "/v3/maintenance/status", "{}")
 	if err != nil {
@@ -161,8 +161,8 @@ func (s *StoreServer) etcdStatus(ctx context.Context) (id, leader string, err er
 	return status.Header.MemberID, status.Leader, nil
 }
 
-// MoveLeader has the leader hand over to another server, and returns both when that leads. On a
-// busy machine the old leader may win the election after all, and is asked again.
+// MoveLeader transfers the store's leadership to another server, and returns the old and the new leader. On a busy host
+// the old leader may win the election again, and the transfer is then repeated.
 func (s *Stores) MoveLeader(ctx context.Context) (from, to *StoreServer, err error) {
 	if len(s.Members) < 2 {
 		return nil, nil, fmt.Errorf("move the store's leader: %w", errOneServer)
@@ -180,7 +180,7 @@ func (s *Stores) MoveLeader(ctx context.Context) (from, to *StoreServer, err err
 	}
 }
 
-// handOverTimeout is when the leader is asked again.
+// handOverTimeout is the time after which a transfer is repeated.
 const handOverTimeout = 3 * time.Second
 
 // handOver asks once, and waits for another leader.
@@ -253,10 +253,10 @@ func (s *Stores) Close() error {
 	return errors.Join(errs...)
 }
 
-// Name is the server's, and its host's.
+// Name returns the name of the server, which is also that of its host.
 func (s *StoreServer) Name() string { return s.name }
 
-// Machine is what the server runs on.
+// Machine returns the host that the server runs on.
 func (s *StoreServer) Machine() Machine { return s.machine }
 
 // Kill ends the server by SIGKILL, also a frozen one, and waits for its end. Start starts it again.
@@ -267,7 +267,7 @@ func (s *StoreServer) Kill() error {
 	return nil
 }
 
-// Freeze has the server stand still; Thaw lets it run on.
+// Freeze stops the server with SIGSTOP until Thaw.
 func (s *StoreServer) Freeze() error { return s.signal(unix.SIGSTOP) }
 
 // Thaw undoes Freeze.

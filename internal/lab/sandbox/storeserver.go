@@ -29,7 +29,7 @@ const (
 // StoreKinds lists them, the default first.
 func StoreKinds() []StoreKind { return []StoreKind{RaftStore, Etcd3Store, ConsulStore} }
 
-// Program is the name of the kind's server; empty: there is none.
+// Program returns the name of the store's server binary, or "" for the embedded store.
 func (k StoreKind) Program() string {
 	switch k {
 	case Etcd3Store:
@@ -41,21 +41,20 @@ func (k StoreKind) Program() string {
 	}
 }
 
-// Timings are the shortest ttl, loop_wait and retry_timeout that agents on one host may
-// reasonably have on the kind.
+// Timings returns the shortest ttl, loop_wait and retry_timeout that work on this store for agents on one host.
 func (k StoreKind) Timings() (ttl, loopWait, retryTimeout time.Duration) {
 	switch k {
 	case Etcd3Store:
 		return 3 * time.Second, time.Second, time.Second
-	case ConsulStore: // which ends no session before 20 s
+	case ConsulStore: // Consul expires no session in less than 20 s
 		return 20 * time.Second, time.Second, 3 * time.Second
 	default:
 		return 2 * time.Second, time.Second, time.Second
 	}
 }
 
-// FindStore returns the path of the kind's server: named, or the one in PATH, or the newest that
-// scripts/etcd-server.sh or scripts/consul-server.sh has built. Empty for a kind that has none.
+// FindStore returns the path of the store's server binary. It tries named, then PATH, then the newest build of
+// scripts/etcd-server.sh or scripts/consul-server.sh. It returns "" for the embedded store.
 func FindStore(k StoreKind, named string) (string, error) {
 	program := k.Program()
 	if program == "" {
@@ -76,7 +75,7 @@ func FindStore(k StoreKind, named string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// builtStore returns the server that the clone's script built last, empty if there is none.
+// builtStore returns the binary that the script in scripts/ built last, or "".
 func builtStore(program string) (newest string) {
 	cache, err := os.UserCacheDir() // as the scripts have it
 	if err != nil {
@@ -109,8 +108,8 @@ type StoreServer struct {
 // storeTimeout bounds the wait for a server's first answer.
 const storeTimeout = 20 * time.Second
 
-// StartStore runs a server, alone in its cluster, in a directory, which is made, and returns when it
-// answers. Close ends it; it dies with the program, too.
+// StartStore creates dir, runs a single-server store in it, and returns when the server answers. Close stops the
+// server. It also dies with this process.
 func StartStore(ctx context.Context, k StoreKind, program, dir string) (*StoreServer, error) {
 	s := &StoreServer{kind: k, name: "store", dir: dir, program: program, machine: here{}}
 	s.all = []*StoreServer{s}
@@ -144,8 +143,7 @@ func (s *StoreServer) lay() error {
 	return nil
 }
 
-// Start starts the server, on what it wrote when it ran before. It returns when the process runs;
-// Await waits for its answer.
+// Start starts the server with the data of its previous run. It does not wait for the server to answer; Await does.
 func (s *StoreServer) Start() error {
 	cmd := exec.Command(s.program, s.arguments()...)
 	cmd.Dir = s.dir
@@ -209,12 +207,12 @@ func (s *StoreServer) Await(ctx context.Context) error {
 	}
 }
 
-// quote adds what the server said last.
+// quote adds the end of the server's log to an error.
 func (s *StoreServer) quote(err error) error {
 	return fmt.Errorf("wait for server %s: %w\n%s", s.name, err, s.process.Tail(20))
 }
 
-// get asks the server, with little patience: a frozen one never answers.
+// get sends a GET request with a short timeout, because a frozen server never answers.
 func (s *StoreServer) get(ctx context.Context, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()

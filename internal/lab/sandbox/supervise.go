@@ -19,32 +19,29 @@ import (
 	"github.com/pgregent/regent/internal/lab/programs"
 )
 
-// baseEnv tells the program's second run where its base is, and that it is the second.
+// baseEnv passes the base directory to the second run. Its presence marks that run.
 const baseEnv = "REGENT_SANDBOX_BASE"
 
 // BaseOptions say how a program wants to be supervised.
 type BaseOptions struct {
 	// Dir is the directory to make; empty: a new one in the temporary directory.
 	Dir string
-	// Programs are the directory with regent and regent-keeper.
+	// Programs is the directory of regent and regent-keeper.
 	Programs string
-	// Also are further programs that are needed inside, by their paths; copies of them lie beside
-	// regent's, for the user inside may not reach the originals.
+	// Also lists further binaries that the second run needs. They are copied next to regent, because the second run's user
+	// may be unable to reach the originals.
 	Also []string
 	// Keep leaves the directory in place at the end.
 	Keep bool
-	// Inside, when set, runs the program once more inside the sandbox, where it says so: see
-	// hosts.Enter.
+	// Inside, if set, may execute the binary a third time, inside the sandbox. See hosts.Enter.
 	Inside func() (inside bool, code int, err error)
-	// Beside, when set, is started in the first run, with its rights, before the second run. It gets the base and the
-	// user of the second run, and is stopped before the sweep.
+	// Beside, if set, is called in the first run, with that run's privileges, before the second run starts. It gets the
+	// base and the second run's user. Its stop function is called before the cleanup.
 	Beside func(base string, user procs.Account) (stop func(), err error)
-	// Outputs are files that the program leaves in its base, by their names there. Each is
-	// handed over at the end, by the first run, since the user that the second one runs as may not
-	// write here. One that the program didn't write is left out.
+	// Outputs maps the names of files that the second run writes in its base to handlers. The first run calls each handler
+	// at the end, because the second run's user may be unable to write to the destination. Missing files are skipped.
 	Outputs map[string]func(content []byte) error
-	// In, Out and Err are the program's own, and become its second run's. Err also receives
-	// sentences about the sandbox itself.
+	// In, Out and Err are passed on to the second run. Err also receives messages about the sandbox itself.
 	In, Out, Err *os.File
 }
 
@@ -52,14 +49,14 @@ type BaseOptions struct {
 // runs PostgreSQL, and gone when the program has ended.
 type Base struct {
 	Dir string
-	// Bin holds copies of regent and regent-keeper, PGBin PostgreSQL's programs.
+	// Bin holds copies of regent and regent-keeper. PGBin is the directory of PostgreSQL's binaries.
 	Bin, PGBin string
 
 	supervisor int // its pid
 }
 
-// Leave must be called when the program ends. It does nothing as long as there is a supervisor
-// to sweep; without one it removes the directory, unless it is to be kept.
+// Leave must be called when the second run ends. Normally it does nothing, because the supervisor cleans up. If the
+// supervisor is gone, Leave removes the directory unless that is to be kept.
 func (b *Base) Leave() error {
 	if os.Getppid() == b.supervisor {
 		return nil
@@ -84,14 +81,14 @@ func (b *Base) KeepFolder() error {
 // keepMark is the file that KeepFolder leaves for the supervisor.
 const keepMark = "keep"
 
-// Enter gives the running program a Base. It runs the program a second time, with the same
-// arguments, as its child: as a user that PostgreSQL accepts when the caller is root, and with
-// every orphan of the sandbox becoming the first run's child. In the second run Enter returns
-// the Base. In the first one it returns a nil Base when the second has ended and everything was
-// swept, with the second's exit code, with which the caller must end.
+// Enter gives the running process a Base. It runs the same binary a second time as its child, with the same arguments.
+// If the caller is root, the second run uses a user that PostgreSQL accepts. The first run, the supervisor, adopts
+// every orphan of the sandbox.
 //
-// When the supervisor itself is killed, the program is told by SIGTERM, and must Close its
-// clusters and Leave then as it does at every other end.
+// In the second run, Enter returns the Base. In the first run, it waits for the second run, cleans up, and returns a
+// nil Base and the second run's exit code. The caller must exit with that code.
+//
+// If the supervisor is killed, the second run gets SIGTERM. It must then Close its clusters and call Leave as usual.
 func Enter(o BaseOptions) (*Base, int, error) {
 	pgBin, err := programs.Find()
 	if err != nil {
@@ -118,8 +115,8 @@ func Enter(o BaseOptions) (*Base, int, error) {
 	return nil, code, nil
 }
 
-// enterFurther is Enter in the second run. A run further inside sees nothing of the supervisor, so
-// the second one leaves for it.
+// enterFurther is Enter in the second run. A third run cannot see the supervisor, so the second run calls Leave on its
+// behalf.
 func enterFurther(o BaseOptions, b *Base) (*Base, int, error) {
 	if o.Inside == nil {
 		return b, 0, nil
@@ -131,8 +128,8 @@ func enterFurther(o BaseOptions, b *Base) (*Base, int, error) {
 	return nil, code, errors.Join(err, b.Leave())
 }
 
-// Entered reports that this is the second run. It works elsewhere and as somebody else: paths and
-// files of the caller's are the first run's business.
+// Entered reports whether this is the second run. That run has another working directory and possibly another user, so
+// only the first run may use the caller's paths.
 func Entered() bool { return os.Getenv(baseEnv) != "" }
 
 type supervisor struct {
@@ -142,7 +139,7 @@ type supervisor struct {
 	self string
 }
 
-// prepare makes the directory with the programs in it.
+// prepare creates the directory and copies the binaries into it.
 func (s *supervisor) prepare() error {
 	dir, err := s.makeFolder()
 	if err != nil {
@@ -174,7 +171,7 @@ func (s *supervisor) prepare() error {
 	return nil
 }
 
-// longestBase leaves room for a node's socket below the directory.
+// longestBase limits the length of the base's path, to leave room for the Unix sockets below it.
 const longestBase = 60
 
 func (s *supervisor) makeFolder() (string, error) {
@@ -206,11 +203,11 @@ func copyProgram(from, to string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	// Whatever the umask left away, the other user must be able to run it.
+	// The other user must be able to execute it, whatever the umask.
 	return errors.Join(err, out.Chmod(0o755), out.Close())
 }
 
-// run runs the program inside and returns its exit code.
+// run executes the second run and returns its exit code.
 func (s *supervisor) run() (int, error) {
 	if s.opt.Beside != nil {
 		stop, err := s.opt.Beside(s.dir, s.user)
@@ -227,14 +224,14 @@ func (s *supervisor) run() (int, error) {
 	if s.user.Switched {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: s.user.UID, Gid: s.user.GID}
 	}
-	// Keepers and postmasters whose parents were killed come here, so that their zombies
-	// are reaped: to PostgreSQL a zombie postmaster still looks alive.
+	// Adopt and reap keepers and postmasters whose parents were killed. PostgreSQL takes a zombie postmaster for a live
+	// one.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return 1, fmt.Errorf("become the sandbox's subreaper: %w", err)
 	}
-	// The System V segment of a killed server would outlive it; a namespace of their own takes
-	// all of them with it. This thread's children are in it. Only root may have one: for others
-	// procs.FreeSharedMemory finds those whose data directory is still there.
+	// A killed server leaks its System V segment. A separate IPC namespace, which this thread's children inherit, frees
+	// all segments when it ends. Only root may create one. For other users, procs.FreeSharedMemory finds the segments
+	// whose data directory still exists.
 	_ = unix.Unshare(unix.CLONE_NEWIPC)
 	return child.Run(cmd, "the program in its sandbox")
 }
@@ -271,7 +268,7 @@ func (s *supervisor) bringOutputs() error {
 	return errors.Join(errs...)
 }
 
-// sweep ends what is left of the sandbox, and removes the directory unless it is to be kept.
+// sweep kills the sandbox's remaining processes, and removes the directory unless it is to be kept.
 func (s *supervisor) sweep() error {
 	if s.dir == "" {
 		return nil

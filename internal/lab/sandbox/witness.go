@@ -24,7 +24,7 @@ func (w *Witness) Name() string { return w.name }
 
 func (w *Witness) addr() string { return at(w.machine, w.port) }
 
-// configuration needs the ports of all.
+// configuration returns the witness's file. The ports of all voters must be known by then.
 func (w *Witness) configuration() string {
 	var partners []string
 	for _, n := range w.c.nodes {
@@ -72,7 +72,7 @@ func (w *Witness) powerOn() error {
 	return nil
 }
 
-// PID is the running witness's.
+// PID returns the PID of the running witness.
 func (w *Witness) PID() int { return w.process.Pid }
 
 // Signal sends it a signal.

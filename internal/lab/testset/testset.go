@@ -21,8 +21,8 @@ func OnlyAll(tb testing.TB) {
 	}
 }
 
-// Extra reports whether a part of a test that only `make test-all` runs is to run. If it isn't, the part is reported as a
-// skipped subtest of that name. A part that is a subtest already calls OnlyAll instead.
+// Extra reports whether to run a part of a test that only `make test-all` runs. If not, it reports the part as a
+// skipped subtest of that name. A part that is already a subtest calls OnlyAll instead.
 func Extra(t *testing.T, name string) bool {
 	t.Helper()
 	if !All() {

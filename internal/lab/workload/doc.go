@@ -1,8 +1,7 @@
-// Package workload is what a sandbox's cluster is put under: a Writer that inserts a row
-// every few milliseconds and remembers which ones were acknowledged, and a Watcher that
-// asks every member what it is, at least a hundred times a second. What they saw is a
-// history (package history); what it means is the judge's business.
+// Package workload has the clients that load a sandbox's cluster. A Writer inserts a row every few milliseconds and
+// records which rows were acknowledged. A Watcher polls every member's role at least a hundred times a second. Package
+// history holds their observations, and package judge checks them.
 //
-// Both are clients like any other: they know connection strings and nothing of agents,
-// stores or files, so that they can't be told what to see.
+// Both are ordinary clients. They know only connection strings and nothing about agents, stores or files, so the
+// product cannot influence what they see.
 package workload

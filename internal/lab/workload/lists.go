@@ -21,25 +21,24 @@ type ListsConfig struct {
 	DSN string
 	// Nodes maps a member's PostgreSQL port to its name.
 	Nodes map[int]string
-	// Members are read one by one, whatever they are.
+	// Members are each read directly, in any role.
 	Members []Target
 	// Origin is the moment that the history's times count from.
 	Origin time.Time
 }
 
-// Lists is a workload whose answers show more than whether a row is there: clients append to a
-// few lists and are told what is in them, others read the lists at every member. Lists are used
-// for a short time each, so that the history of each is short enough to be judged. Run does the
-// work; Closed may be called at any time.
+// Lists is a workload for checking linearizability. Some clients append to a few lists and get their contents back.
+// Others read the lists at every member. Each list is used only briefly, so that its history is short enough to check.
+// Run does the work. Closed may be called at any time.
 type Lists struct {
 	cfg ListsConfig
-	// base is the first list's key: workloads that follow each other on one table have others.
+	// base is the first list's key. Successive workloads on one table use different keys.
 	base  int64
 	began time.Duration // when base was used first
 
 	mu   sync.Mutex // guards what follows
 	ops  []history.ListOp
-	next int64 // value
+	next int64 // the next value to append
 	conn int   // number of the newest connection
 	from int64 // the first list that Closed hasn't taken yet
 }
@@ -47,9 +46,9 @@ type Lists struct {
 const (
 	listWriters = 3
 	listsAtOnce = 4
-	// listEpoch is for how long a list is used.
+	// listEpoch is how long a list is used.
 	listEpoch = 2 * time.Second
-	// listPause is between two questions of a client.
+	// listPause is the pause between two operations of a client.
 	listPause = 20 * time.Millisecond
 )
 
@@ -60,7 +59,7 @@ func NewLists(cfg ListsConfig) *Lists {
 	return &Lists{cfg: cfg, base: base, from: base, began: began, next: 1}
 }
 
-// keyAt is the first of the lists that are used at a moment.
+// keyAt returns the key of the first list that is in use at that time.
 func (l *Lists) keyAt(at time.Duration) int64 {
 	return l.base + int64(max(0, at-l.began)/listEpoch)*listsAtOnce
 }
@@ -81,10 +80,10 @@ func (l *Lists) Run(ctx context.Context) error {
 	return nil
 }
 
-// ask is one question over a connection; an error ends the connection.
+// ask runs one operation. After an error the connection is closed.
 type ask func(ctx context.Context, conn *pgx.Conn, op history.ListOp) error
 
-// client asks question after question, over one connection after the other.
+// client runs operations in a loop and reconnects after errors.
 func (l *Lists) client(ctx context.Context, id int, dsn string, ask ask) {
 	for ctx.Err() == nil {
 		conn, err := l.connect(ctx, dsn)
@@ -98,7 +97,7 @@ func (l *Lists) client(ctx context.Context, id int, dsn string, ask ask) {
 		l.mu.Unlock()
 		for err == nil && pause(ctx, listPause) {
 			op.Key = l.keyAt(time.Since(l.cfg.Origin)) + rand.Int64N(listsAtOnce)
-			// A question isn't cut short when the run ends, so that little remains unknown.
+			// The end of the run does not cancel an operation, so that few outcomes are unknown.
 			limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), insertTimeout)
 			err = ask(limit, conn, op)
 			cancel()
@@ -143,7 +142,7 @@ func (l *Lists) append(ctx context.Context, conn *pgx.Conn, op history.ListOp) e
 	return err
 }
 
-// read asks whoever is at the other end; a list that isn't there yet is empty.
+// read reads a list, in any role of the server. A list that does not exist yet is empty.
 func (l *Lists) read(ctx context.Context, conn *pgx.Conn, op history.ListOp) error {
 	op.Sent = time.Since(l.cfg.Origin)
 	err := conn.QueryRow(ctx, `SELECT coalesce((SELECT items FROM regent_lists WHERE key = $1), '{}'), pg_is_in_recovery()`,
@@ -161,14 +160,14 @@ func (l *Lists) note(op history.ListOp) {
 	l.ops = append(l.ops, op)
 }
 
-// Closed takes the history of all lists that nobody uses any more, and reads each of them once
-// more at the primary. The history ends with these reads.
+// Closed removes and returns the history of all lists that are no longer in use. It reads each of them once more at the
+// primary, and the history ends with these reads.
 func (l *Lists) Closed(ctx context.Context) ([]history.ListOp, error) {
-	// Questions take insertTimeout at most; a list's epoch must be over for longer.
+	// An operation takes at most insertTimeout, so a list's epoch must have been over for longer than that.
 	return l.before(ctx, l.keyAt(time.Since(l.cfg.Origin)-insertTimeout-listEpoch/2))
 }
 
-// All is Closed for all lists, when Run has ended.
+// All is like Closed, for all lists. Call it after Run has ended.
 func (l *Lists) All(ctx context.Context) ([]history.ListOp, error) {
 	return l.before(ctx, math.MaxInt64)
 }
@@ -198,7 +197,7 @@ func (l *Lists) before(ctx context.Context, open int64) ([]history.ListOp, error
 	return l.take(open, op, found), nil
 }
 
-// take removes the history of lists before a key, and adds what was found in them at last.
+// take removes and returns the history of the lists below the key open, followed by their final reads.
 func (l *Lists) take(open int64, last history.ListOp, found map[int64][]int64) []history.ListOp {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -233,8 +232,7 @@ func nodeAt(conn *pgx.Conn, nodes map[int]string) string {
 	return remote.String()
 }
 
-// hangUp closes a connection that may be broken or frozen. What was asked over it is known, or
-// unknown for good.
+// hangUp closes a connection that may be broken or frozen. Closing it cannot change the outcome of any operation.
 func hangUp(conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()

@@ -11,8 +11,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// closedUntil takes what is closed until n appends were acknowledged to clients that began after
-// a moment.
+// closedUntil collects closed lists until they hold n acknowledged appends that began after the given time.
 func closedUntil(t *testing.T, l *Lists, after time.Duration, n int) (ops []history.ListOp) {
 	t.Helper()
 	ctx := limited(t)

@@ -13,10 +13,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// Stale is a client that stays with one member and never looks for another one, as an
-// application with a connection pool and no deadlines does. It is there for what a primary
-// acknowledges when it wakes up after it was replaced: such rows are gone when it has rejoined.
-// It belongs to one goroutine.
+// Stale is a client that stays connected to one member, like an application with a connection pool and no timeouts. It
+// detects writes that a frozen primary acknowledges after it was replaced. Such rows are lost when that member rejoins.
+// Stale is not safe for concurrent use.
 type Stale struct {
 	node   string
 	origin time.Time
@@ -46,8 +45,8 @@ func OpenStale(ctx context.Context, origin time.Time, node, dsn string) (*Stale,
 	return s, nil
 }
 
-// Press inserts row after row until the member refuses, or ctx ends. Frozen servers make it
-// wait: it has no deadline of its own.
+// Press inserts rows until the member refuses or ctx ends. It has no timeout of its own, so it blocks while the server
+// is frozen.
 func (s *Stale) Press(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.next++
@@ -69,10 +68,10 @@ func (s *Stale) Close() { hangUp(s.conn) }
 // Spans are the acknowledged inserts as times in which the member was a primary.
 func (s *Stale) Spans() []history.Span { return s.track.Spans() }
 
-// Acked is how many inserts were acknowledged, and Lost how many of these aren't at dsn.
+// Acked returns how many inserts were acknowledged.
 func (s *Stale) Acked() int { return len(s.acked) }
 
-// undefinedTable: the table itself was lost.
+// undefinedTable is the SQLSTATE when the table itself was lost.
 const undefinedTable = "42P01"
 
 // Lost reads how many acknowledged rows are gone.

@@ -13,17 +13,16 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// Target is a member to watch, by a connection string that leads to it alone.
+// Target is a member to watch, with a connection string for that member only.
 type Target struct{ Name, DSN string }
 
-// Watcher asks every member what it is, over a connection it keeps. A member that is out
-// of recovery is also asked to commit a write: a hundred times a second when it matters, which
-// is for some seconds after another member was out of recovery or it came to be, and now and
-// then otherwise. The write is a transactional logical message: it needs a transaction id and a
-// flushed commit record like every other write, and no table.
+// Watcher polls every member's role over a persistent connection. It also commits a write on a member that is out of
+// recovery. For some seconds after a change of primaries it writes a hundred times a second, and otherwise only
+// occasionally. The write is a transactional logical message. Like any write it needs a transaction ID and a flushed
+// commit record, but it needs no table.
 //
-// It can't see a second primary that lives for less than Every; what it sees is exact to
-// the time of a round trip, and that uncertainty is part of the history.
+// The watcher cannot see a second primary that exists for less than Every. Its observations are exact to one round
+// trip, and the history records that uncertainty.
 type Watcher struct {
 	targets []Target
 	origin  time.Time
@@ -31,26 +30,26 @@ type Watcher struct {
 	mu    sync.Mutex // guards what follows
 	track history.Track
 	now   map[string]history.Role
-	asked map[string]time.Duration // when the look began that found it so, on the history's clock
-	// out is when a member was last seen out of recovery, since when it has been so, both
-	// on the history's clock.
+	asked map[string]time.Duration // the start of the poll that saw this role, on the history's clock
+	// out is when a member was last seen out of recovery, and since is when that state began. Both are on the history's
+	// clock.
 	out, since map[string]time.Duration
 }
 
 const (
-	// Every is the time between two looks at a member, if an answer takes no longer.
+	// Every is the polling interval for a member that answers quickly enough.
 	Every = 4 * time.Millisecond
-	// sparing is the time between two looks at a server that starts or stops. Each costs it a
-	// process, which it would rather spend on starting or stopping.
+	// sparing is the polling interval for a server that is starting or stopping. Each poll costs it a process and slows it
+	// down.
 	sparing = 8 * time.Millisecond
 	// cannotConnectNow is what such a server answers.
 	cannotConnectNow = "57P03"
-	// silentConn tells a member that answers nothing from one that refuses: the first is looked at
-	// once in lookTimeout, the second all the time, and one span of both would claim neither rate.
+	// silentConn is the connection number for a member that does not answer at all. Such a member is polled once per
+	// lookTimeout, whereas one that refuses is polled constantly. A span that mixed both would have a meaningless rate.
 	silentConn = -2
-	// lookTimeout is when a member that answers nothing counts as down.
+	// lookTimeout is the time after which a member that does not answer counts as down.
 	lookTimeout = time.Second
-	// matters is how long after a change of primaries it is written often.
+	// matters is how long the watcher writes at the high rate after a change of primaries.
 	matters = 5 * time.Second
 	// often and seldom are the times between two writes to a primary.
 	often  = 10 * time.Millisecond
@@ -76,7 +75,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// watch looks at one member, connecting again whenever the connection breaks.
+// watch polls one member, and reconnects whenever the connection breaks.
 func (w *Watcher) watch(ctx context.Context, t Target) {
 	for conn := 1; ctx.Err() == nil; conn++ {
 		began, every := time.Now(), Every
@@ -87,8 +86,8 @@ func (w *Watcher) watch(ctx context.Context, t Target) {
 	}
 }
 
-// look watches a member over one connection until it breaks, or finds that there is none to be
-// had: busy says that the server lives and refuses everybody, as it starts or stops.
+// look polls a member over one connection until that breaks or cannot be opened. busy means that the server runs but
+// refuses connections, because it is starting or stopping.
 func (w *Watcher) look(ctx context.Context, t Target, number int) (busy bool) {
 	sent := time.Since(w.origin)
 	limit, cancel := context.WithTimeout(ctx, lookTimeout)
@@ -110,7 +109,7 @@ func (w *Watcher) look(ctx context.Context, t Target, number int) (busy bool) {
 	defer func() {
 		limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), 50*time.Millisecond)
 		defer cancel()
-		_ = conn.Close(limit) // it broke, or nobody needs it any more
+		_ = conn.Close(limit) // it is broken or no longer needed
 	}()
 	var wrote time.Duration
 	for ctx.Err() == nil {
@@ -123,8 +122,8 @@ func (w *Watcher) look(ctx context.Context, t Target, number int) (busy bool) {
 	return false
 }
 
-// connectLocal connects to a member for writes that wait for no standby: in synchronous mode a
-// primary without one would have the watcher wait, and see nothing meanwhile.
+// connectLocal opens a connection whose commits wait for no standby. Otherwise a synchronous primary without a standby
+// would block the watcher.
 func connectLocal(ctx context.Context, dsn string) (*pgx.Conn, error) {
 	set, err := pgx.ParseConfig(dsn)
 	if err != nil {
@@ -134,7 +133,7 @@ func connectLocal(ctx context.Context, dsn string) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, set)
 }
 
-// ask looks once; false when the connection is of no more use.
+// ask polls once. It returns false if the connection is no longer usable.
 func (w *Watcher) ask(ctx context.Context, conn *pgx.Conn, node string, number int, wrote *time.Duration) bool {
 	limit, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -156,14 +155,14 @@ func (w *Watcher) ask(ctx context.Context, conn *pgx.Conn, node string, number i
 	_, err = conn.Exec(limit, `SELECT pg_logical_emit_message(true, 'regent.watch', '')`)
 	s.Answered = time.Since(w.origin)
 	if err != nil {
-		return !conn.IsClosed() // it was asked while it ended, or it turned read-only
+		return !conn.IsClosed() // the server was shutting down, or became read-only
 	}
 	*wrote, s.Wrote = s.Answered, true
 	w.see(s)
 	return true
 }
 
-// worthWriting decides whether this look at a primary shall be a write.
+// worthWriting reports whether this poll of a primary should be a write.
 func (w *Watcher) worthWriting(node string, last time.Duration) bool {
 	now := time.Since(w.origin)
 	w.mu.Lock()
@@ -206,8 +205,8 @@ func (w *Watcher) Roles() map[string]history.Role {
 	return out
 }
 
-// Role returns what a member is, by a look that began after a moment on the history's clock. It
-// waits for one if need be, at most until ctx ends.
+// Role returns a member's role from a poll that began after the given time on the history's clock. It waits for such a
+// poll until ctx ends.
 func (w *Watcher) Role(ctx context.Context, name string, after time.Duration) (history.Role, error) {
 	for {
 		w.mu.Lock()

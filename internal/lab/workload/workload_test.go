@@ -38,7 +38,7 @@ func (s *server) dsn() string {
 	return fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", s.port)
 }
 
-// start runs the server, as a standby of nobody when standby is set.
+// start runs the server. If standby is set, it runs as a standby without an upstream.
 func (s *server) start(standby bool) *exec.Cmd {
 	s.t.Helper()
 	if standby {
@@ -98,8 +98,7 @@ func await(t *testing.T, v *Watcher, name string, want history.Role) {
 	}
 }
 
-// A writer that knows one member only waits for that to take writes, and what it was refused till
-// then counts for nothing.
+// A writer that knows only one member waits until that member accepts writes. Refusals until then are not failures.
 func TestAWriterOfItsOwnMemberWaitsForItToBePrimary(t *testing.T) {
 	s := newServer(t)
 	s.start(true)
@@ -140,7 +139,7 @@ func TestWhatWasAcknowledgedSurvivesACrashAndIsCounted(t *testing.T) {
 	}
 	await(t, v, "a", history.Primary)
 	killed := time.Since(origin)
-	// The whole server at once: a postmaster alone leaves backends that go on for a while.
+	// Kill the whole server at once. Backends would outlive the postmaster for a while.
 	if err := postmaster.Process.Signal(unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

@@ -27,21 +27,21 @@ type WriterConfig struct {
 	Every time.Duration
 	// Dial, when set, makes the connections: a writer that is on another host has its own.
 	Dial pgconn.DialFunc
-	// Table is where the rows go; Table when empty. Every writer needs one of its own.
+	// Table is the table to write to. The default is the constant Table. Every writer needs its own.
 	Table string
-	// Own: the DSN leads to one member, which may be a standby. What a standby says is no failure,
-	// and no reason to connect again.
+	// Own means that the DSN names one member, which may be a standby. A read-only error is then neither a failure nor a
+	// reason to reconnect.
 	Own bool
-	// Pause is between two rounds without success; 15 ms when zero.
+	// Pause is the pause between two failed rounds of connecting. The default is 15 ms.
 	Pause time.Duration
-	// Patience is how long an insert may take before the writer takes the server for dead and its
-	// outcome for unknown; 1 s when zero.
+	// Patience is the timeout of an insert. After it, the writer treats the server as dead and the outcome as unknown. The
+	// default is 1 s.
 	Patience time.Duration
 	// PerHost is how long a connection to one member may take before the next is tried; what the DSN says when zero.
 	PerHost time.Duration
 }
 
-// Table is a writer's, unless it has another.
+// Table is the default table of a writer.
 const Table = "regent_writes"
 
 // Writer inserts numbered rows, one at a time, and remembers which were acknowledged.
@@ -62,7 +62,7 @@ type Writer struct {
 }
 
 const (
-	// insertTimeout is the usual patience with a server. A frozen one answers nothing and closes nothing.
+	// insertTimeout is the default timeout of an insert. A frozen server neither answers nor closes the connection.
 	insertTimeout = time.Second
 	// connectTimeout bounds one round over all members.
 	connectTimeout = 3 * time.Second
@@ -162,7 +162,7 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 	seq := w.log.Next
 	w.log.Next++
 	w.mu.Unlock()
-	// An insert isn't cut short when the run ends, so that little remains unknown.
+	// The end of the run does not cancel an insert, so that few outcomes are unknown.
 	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cfg.Patience)
 	defer cancel()
 	sent := time.Since(w.cfg.Origin)
@@ -171,7 +171,7 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if code := sqlState(err); w.cfg.Own && (code == readOnly || code == undefinedTable) {
-		w.log.Next-- // it is surely not there
+		w.log.Next-- // the row was certainly not written
 		return fmt.Errorf("insert row %d at %s: %w", seq, node, err)
 	}
 	if err != nil {
@@ -186,7 +186,7 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 	return nil
 }
 
-// sqlState is the code of what a server answered, empty if it didn't.
+// sqlState returns the SQLSTATE of a server's error, or "" for any other error.
 func sqlState(err error) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code
@@ -231,11 +231,11 @@ func (w *Writer) Spans() []history.Span {
 	return w.spans.Spans()
 }
 
-// ErrSilent: no acknowledgement came in time.
+// ErrSilent means that no insert was acknowledged in time.
 var ErrSilent = errors.New("no acknowledged insert")
 
-// Await returns when n inserts have been acknowledged that were sent after the given
-// time of the history, or wraps ErrSilent and the writer's last trouble when ctx ends.
+// Await waits until n inserts that were sent after the given time have been acknowledged. If ctx ends first, the error
+// wraps ErrSilent and names the writer's last error.
 func (w *Writer) Await(ctx context.Context, n int, after time.Duration) error {
 	for {
 		w.mu.Lock()
@@ -271,8 +271,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Rows reads the numbers of the rows that are in a writer's table, sorted. It tries until ctx ends: what is
-// asked is which rows are there, and not whether a connection can be had at once.
+// Rows returns the sorted numbers of the rows in a writer's table. It retries until ctx ends, because a failed
+// connection says nothing about the rows.
 func Rows(ctx context.Context, dsn, table string) ([]int64, error) {
 	const again = 100 * time.Millisecond
 	for {
