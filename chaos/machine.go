@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Machine is where something was measured.
+// Machine describes the host on which something was measured.
 type Machine struct {
 	CPU      string `json:"cpu"`
 	Cores    int    `json:"cores"`
@@ -30,7 +30,7 @@ func (m Machine) String() string {
 		"The load average before the run was %s.", m.Date, m.Regent, version, m.CPU, m.Cores, float64(m.MemoryMB)/1024, load)
 }
 
-// LoadAverage is this host's, over the last minute; zero if it can't be read.
+// LoadAverage returns this host's one-minute load average, or zero if it can't be read.
 func LoadAverage() float64 {
 	load, _ := strconv.ParseFloat(firstFields("/proc/loadavg", 1), 64)
 	return load

@@ -11,8 +11,8 @@ import (
 // clockTick is the unit of processor times in /proc, which Linux fixes for user space.
 const clockTick = 10 * time.Millisecond
 
-// ProcessUsage reads resident memory in MB (1024 · 1024 bytes), the anonymous part of it, which
-// leaves out pages of files that the kernel may drop at any time, and processor time.
+// ProcessUsage returns a process's resident memory in MiB, the anonymous part of it, and its CPU time. The anonymous
+// part excludes file pages, which the kernel may drop at any time.
 func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds another project's program in the least time: it is never debugged and has little to do, so it gets
-# neither symbols nor inlining. The standard library is compiled as for Regent, and so only once.
+# Builds another project's binary as fast as possible. It is never debugged and does little work, so it gets neither
+# symbols nor inlining. The standard library is compiled with Regent's flags, so that it is compiled only once.
 #
 # usage: scripts/build-foreign.sh MODULE-FOLDER ARGUMENTS-OF-GO-BUILD…
 set -euo pipefail

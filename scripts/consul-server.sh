@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Prints the path of the Consul server that the tests use, and builds it first where it isn't
-# there yet: about three minutes on two cores, once, into a directory outside the clone.
-# Whatever it has to say besides goes to standard error.
+# Prints the path of the Consul server that the tests use. If it is missing, builds it once into a directory outside
+# the clone, which takes about three minutes on two cores. All other output goes to standard error.
 #
 #	consul=$(scripts/consul-server.sh)
 #
-# The module below internal/tools/consul pins what is built. A server of one's own: CONSUL_BIN.
+# The module in internal/tools/consul pins the version. Set CONSUL_BIN to use your own server.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

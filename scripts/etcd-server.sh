@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Prints the path of the etcd 3.6 server that the tests use, and builds it first where it isn't
-# there yet: about a minute on two cores, once, into a directory outside the clone. Whatever it has
-# to say besides goes to standard error. The module below internal/tools/etcd pins what is built.
+# Prints the path of the etcd 3.6 server that the tests use. If it is missing, builds it once into a directory outside
+# the clone, which takes about a minute on two cores. All other output goes to standard error. The module in
+# internal/tools/etcd pins the version.
 #
 #	etcd=$(scripts/etcd-server.sh)
 #
-# A server of one's own: REGENT_ETCD_36. (3.4 is Debian's etcd-server, or REGENT_ETCD_34.)
+# Set REGENT_ETCD_36 to use your own server. (3.4 is Debian's etcd-server, or REGENT_ETCD_34.)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

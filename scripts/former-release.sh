@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Prints the directory with regent and regent-keeper of the release before this one, which the tests run
-# in one cluster with today's, and builds them first where they aren't there yet: a minute on two
-# cores, once, into a directory outside the clone. They come from git's history; a shallow clone asks its origin for that commit.
+# Prints the directory with regent and regent-keeper of the previous release, which tests run in one cluster with the
+# current code. If they are missing, builds them once from git's history into a directory outside the clone, which
+# takes a minute on two cores. A shallow clone fetches that commit from its origin.
 #
 #	folder=$(scripts/former-release.sh)
 set -euo pipefail

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds a deb and an rpm: the two programs, their units, the manual page, completions and
-# examples. packaging/nfpm.yaml lists it all.
+# Builds a deb and an rpm with the two binaries, their units, the manual page, completions and examples.
+# packaging/nfpm.yaml lists the contents.
 #
 # usage: [GOARCH=arm64] scripts/packages.sh VERSION FOLDER
 set -euo pipefail
@@ -24,7 +24,8 @@ if [[ $ARCH != "$GOARCH" ]]; then
 	make GOARCH="$GOARCH" BIN="$SHARE/tools" VERSION="$VERSION" "$native"
 fi
 
-# In the package the changelog lies beside the manual. A link to what only the source has becomes its path there.
+# In the package, the changelog is next to the manual. A link to a file that only the source tree has is replaced by
+# its path.
 mkdir "$SHARE/manual"
 cp -r docs/*.md docs/reference "$SHARE/manual/"
 sed 's|](docs/|](|g' CHANGELOG.md >"$SHARE/manual/CHANGELOG.md"

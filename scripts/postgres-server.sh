@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
-# Prints the directory of PostgreSQL's programs of one major version, and gets them first where they
-# aren't here yet: half a minute, once, into a directory outside the clone. Nothing is installed.
-# Whatever it has to say besides goes to standard error.
+# Prints the directory of PostgreSQL's binaries for one major version. If they are missing, downloads them once into a
+# directory outside the clone, which takes half a minute. Nothing is installed. All other output goes to standard
+# error.
 #
 #	REGENT_POSTGRES=$(scripts/postgres-server.sh 12) make demo
 #
-# It takes an installed server, else Debian's packages from the suite that has the version, else
-# conda-forge's by micromamba if that is in PATH. Without any of them it ends with 1.
+# It prefers an installed server, then Debian's packages from the suite that has the version, then conda-forge's if
+# micromamba is in PATH. If none is available, it exits with 1.
 #
-# Anybody may run it. PostgreSQL refuses root, and nobody else can look into root's home:
-# what root gets is for all, in /var/cache/regent. Others get it for themselves, in
-# $XDG_CACHE_HOME/regent or ~/.cache/regent.
+# Any user may run it. Root downloads to /var/cache/regent, because PostgreSQL runs as another user, who can't read
+# root's home. Other users download to $XDG_CACHE_HOME/regent or ~/.cache/regent.
 set -euo pipefail
 
 readonly oldest=12
@@ -22,7 +21,7 @@ fi
 
 say() { printf 'postgres-server: %s\n' "$*" >&2; }
 
-# is_it tells whether a directory has all programs that we use, of that version.
+# is_it tests whether a directory has all the required binaries, in that version.
 is_it() {
 	local program
 	for program in initdb postgres pg_ctl psql pg_basebackup pg_rewind pg_controldata pg_waldump; do
@@ -47,7 +46,7 @@ fi
 readonly root=$cache/postgres-$version
 readonly finished=$root/finished # says where the programs are, once they run
 
-# found prints what an earlier run got.
+# found prints the directory that an earlier run has downloaded.
 found() { [[ -s "$finished" ]] && is_it "$(<"$finished")" && cat "$finished"; }
 if found; then exit; fi
 mkdir -p "$cache"
@@ -71,8 +70,8 @@ suites() {
 	esac
 }
 
-# apt runs one of apt's programs on lists and a cache of our own, which needs no rights, and for
-# which nothing is installed yet.
+# apt runs one of apt's tools with private lists and a private cache. That needs no privileges, and apt sees no
+# package as installed.
 apt() {
 	local program=$1
 	shift
@@ -88,8 +87,8 @@ needed() {
 		grep -xE "(postgresql-(client-)?$version|patchelf|lib[a-z0-9+.-]+)" | grep -vE 'llvm|perl|python' | sort -u
 }
 
-# from_debian unpacks Debian's packages. They may want newer libraries than this host has, the C
-# library among them, so the programs are made to use those that come with them.
+# from_debian unpacks Debian's packages. They may need newer libraries than this host has, including the C library, so
+# the binaries are patched to use the unpacked libraries.
 from_debian() {
 	local mirror suite loader program libraries
 	local -a from packages

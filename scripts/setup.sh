@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Makes sure that what the tests and the demo need is on this host.
+# Makes sure that this host has what the tests and the demo need.
 #
-# With apt-get and root it installs what is missing, without starting any service and
-# without letting Debian create a PostgreSQL cluster of its own. Otherwise it prints
-# exactly what to install and ends with 1. With everything there it says so and is quick.
+# As root with apt-get, it installs what is missing. It starts no service, and keeps Debian from creating a PostgreSQL
+# cluster. Otherwise it prints what to install and exits with 1. If nothing is missing, it says so quickly.
 #
 # usage: scripts/setup.sh [servers]    with the stores' servers, which only the tests need; some
 #                                      are built, which takes minutes, once
@@ -30,8 +29,8 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# postgres_folder prints a directory that holds all of PostgreSQL's programs that we use: the chosen
-# one, the preferred version's, the newest one, whatever is in PATH.
+# postgres_folder prints a directory with all the required PostgreSQL binaries. It tries the chosen directory, the
+# preferred version, the newest version, and then PATH.
 postgres_folder() {
 	local dir tool major
 	local -a candidates=("/usr/lib/postgresql/$pg_tested/bin" "/usr/pgsql-$pg_tested/bin")
@@ -55,8 +54,7 @@ postgres_folder() {
 
 has_locale() { grep -qiE "^$1\.utf-?8\$" <<<"$(locale -a 2>/dev/null)"; }
 
-# missing prints one line per thing that isn't there: the Debian packages that bring it,
-# a tab, and what it is for.
+# missing prints a line for each missing requirement: the Debian packages that provide it, a tab, and its purpose.
 missing() {
 	command -v go >/dev/null ||
 		printf '%s\t%s\n' - "the Go toolchain of go.mod's version or newer (https://go.dev/dl/)"
@@ -101,8 +99,8 @@ install_packages() {
 	run_logged apt-get "${options[@]}" --no-install-recommends install "$@"
 }
 
-# document_locale generates the locale of a configuration that the tests load. It is a
-# courtesy where this script may install things; elsewhere the tests replace the locale.
+# document_locale generates the locale that a configuration in the tests uses. This is optional: where the script
+# can't install it, the tests substitute another locale.
 document_locale() {
 	if has_locale zh_CN; then return; fi
 	if ! command -v localedef >/dev/null || ! [[ -e /usr/share/i18n/locales/zh_CN ]]; then
@@ -114,8 +112,8 @@ document_locale() {
 # In a pipe with `grep -q`, which ends at the first match, etcd would sometimes fail at its next line.
 has_etcd34() { [[ "$("${REGENT_ETCD_34:-etcd}" --version 2>/dev/null)" == 'etcd Version: 3.4.'* ]]; }
 
-# The peer of mixed clusters, with its clients of etcd and Consul. Without its Recommends and
-# with hold_services, no service of it is started.
+# Patroni for mixed clusters, with its etcd and Consul clients. It is installed without its Recommends and under
+# hold_services, so no service starts.
 readonly patroni_packages=(patroni python3-etcd python3-consul)
 
 # has_patroni asks the interpreter that Patroni itself runs on whether it has the clients.
@@ -131,7 +129,7 @@ has_haproxy() { command -v haproxy >/dev/null; }
 
 has_pgbouncer() { command -v pgbouncer >/dev/null; }
 
-# has_system: what machines of their own are booted with and asked by.
+# has_system tests for the tools that boot and query the simulated hosts.
 has_system() { [[ -x /lib/systemd/systemd ]] && command -v curl >/dev/null && command -v nsenter >/dev/null && [[ -x /bin/kill ]]; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null; }
@@ -142,12 +140,12 @@ has_prometheus() { command -v prometheus >/dev/null && command -v promtool >/dev
 
 has_rpm() { command -v rpm >/dev/null && command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 
-# has_address_tools: ip and arping, by which docs/examples/vip.sh moves an address.
+# has_address_tools tests for ip and arping, with which docs/examples/vip.sh moves a virtual IP.
 has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; }
 
 has_shells() { command -v tmux >/dev/null && command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
 
-# What only the tests need: how to see that it is here, Debian 12's packages, and what it is.
+# Requirements of the tests only. Each has a check, Debian 12's packages, and a description.
 readonly servers=(
 	'has_etcd34|etcd-server|etcd 3.4 (another one: REGENT_ETCD_34)'
 	"has_patroni|${patroni_packages[*]}|Patroni for mixed clusters"
@@ -163,7 +161,7 @@ readonly servers=(
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )
 
-# lacking calls a function with the packages and the words of each of these that isn't here.
+# lacking calls a function with the packages and the description of each missing requirement.
 lacking() {
 	local line check names what PATH=$PATH:/usr/sbin:/sbin # where servers lie, also for who isn't root
 	for line in "${servers[@]}"; do
@@ -172,7 +170,7 @@ lacking() {
 	done
 }
 
-# built_servers compiles what Debian hasn't, which keeps the processors busy for minutes, once.
+# built_servers compiles the servers that Debian doesn't package. That takes minutes, once.
 built_servers() {
 	local script code=0
 	for script in scripts/etcd-server.sh scripts/consul-server.sh; do
@@ -185,8 +183,8 @@ built_servers() {
 	return "$code"
 }
 
-# store_servers gets them, and downloads while it compiles. What can't be had is a failure in CI only: elsewhere the tests that
-# need it say so and are skipped.
+# store_servers gets the stores' servers, downloading while it compiles. A missing server is a failure only in CI.
+# Elsewhere the tests that need it are skipped with a reason.
 store_servers() {
 	local version code=0
 	local -a packages=()
@@ -215,7 +213,7 @@ store_servers() {
 	if ((code == 0)); then echo "setup: what only the tests need is here"; fi
 }
 
-# report prints what is missing, as lines of missing, for a person who will install it.
+# report formats the output of missing for a person who will install the packages.
 report() {
 	local names what
 	echo 'setup: this machine lacks:'

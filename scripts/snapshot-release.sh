@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Records what a released commit offers, from git's history, into chaos/e2e/surface/testdata. The tests there then
-# hold every later commit to it. Run it once for each release.
+# Records the public surface of a released commit, from git's history, in chaos/e2e/surface/testdata. The tests there
+# check every later commit against it. Run it once for each release.
 #
 # usage: scripts/snapshot-release.sh COMMIT
 set -euo pipefail

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints what tests left in a directory: below conformance the store's contract on every backend,
-# below interop what was done in clusters shared with Patroni. What no test left isn't printed.
+# Prints the result tables that tests have written to a directory. "conformance" has the store's contract on every
+# backend, and "interop" has the mixed clusters with Patroni. Missing tables are skipped.
 #
 # usage: scripts/tables.sh FOLDER
 set -euo pipefail

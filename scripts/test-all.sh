@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs every test, in parts. A part that has passed on this tree is not run again, so a run that was
-# interrupted or that failed goes on where it ended. The tree is the commit together with what is not committed.
-# A skipped test fails its part, as in CI. Each part's log is in bin/test-all/TREE.
+# Runs every test, in parts. A part that has passed on this tree is not run again, so an interrupted or failed run
+# resumes where it ended. The tree is the commit plus the uncommitted changes. A skipped test fails its part, as in
+# CI. Each part's log is in bin/test-all/TREE.
 #
 # A NAME chooses the part of that name and those below it: chaos/e2e/interop, chaos/e2e/interop/TestMigration, versions.
 #

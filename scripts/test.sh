@@ -1,37 +1,40 @@
 #!/usr/bin/env bash
-# All that CI runs. Every section is printed with its time; a failing one
-# doesn't keep the later ones from running (except for setup and build), and the end says
-# which failed. With CI set, a skipped test counts as a failure, unless only `make test-all` runs it.
+# Runs everything that CI runs, and prints each section with its duration. Later sections still run after a failure,
+# except after setup and build. The summary names the failed sections. With CI set, a skipped test counts as a
+# failure, unless only `make test-all` runs it.
 #
-# Tests get a temporary directory of their own. What they leave in it, and processes that still
-# work in it, count as failures too, and are removed.
+# Tests get their own temporary directory. Files and processes that they leave in it count as failures, and are
+# removed.
 #
-# The section lint only computes, and the section race waits much: where it follows race, it is begun with it and gets what is left.
+# The section lint is CPU-bound and the section race mostly waits. If lint follows race, both start together, and lint
+# gets the spare CPU time.
 #
-# Whoever sees only the end of the output sees why it failed: the complaints of failed tests, or
-# the last lines of a section without tests, are printed again there, the failed sections last.
+# The end of the output repeats why the run failed: the messages of failed tests, or the last lines of a section
+# without tests. The list of failed sections comes last.
 #
 # usage: scripts/test.sh [SECTION…]    (default: all)
 #        scripts/test.sh --live-packages    (prints the packages of the section live)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Everything is compiled as the programs are, so once and not twice, and Go's cache serves a clone in any directory.
+# Everything is compiled with the same flags as the binaries, so it is compiled only once, and Go's cache works for a
+# clone in any directory.
 GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
 export GOFLAGS CGO_ENABLED=0
-# The compiler is faster with fewer collections. Tests of agents and servers run without it: see tests.
+# The compiler is faster with fewer garbage collections. Tests of agents and servers run without this setting: see
+# tests.
 export GOGC=400
 
 readonly P=${P:-2}
-# Tests of real clusters wait most of the time, for a lease to end or a server to start, and watch the clock.
+# Tests of real clusters mostly wait, for a lease to end or a server to start, and they are sensitive to timing.
 readonly LIVE=${LIVE:-3}
-# The section unit has nothing that the others haven't.
+# The section unit has no test that the other sections lack.
 readonly all_sections=(setup build architecture generated race lint mutants live versions)
 started=$SECONDS
 failed=()
 
-# roomy prints where the tests work: in memory if there is room and programs may run from
-# it, because making and removing data directories on a disk takes most of their time.
+# roomy prints the directory in which the tests work. It prefers memory if that has room and allows executables,
+# because on a disk, creating and removing data directories takes most of the tests' time.
 roomy() {
 	local free
 	free=$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print $4 }')
@@ -50,9 +53,8 @@ export TMPDIR
 NOTES=$(TMPDIR=/tmp mktemp -d)
 readonly NOTES REASONS=$NOTES/reasons OUTPUT=$NOTES/output LEFT=$NOTES/left
 
-# segments prints the shared memory of PostgreSQL servers that are dead, one a line. A server that
-# is killed leaves a segment in /dev/shm behind, which nobody ever frees, unless it was told to
-# keep it in its data directory (dynamic_shared_memory_type = mmap).
+# segments prints the shared memory segments of dead PostgreSQL servers, one per line. A killed server leaks a segment
+# in /dev/shm, unless it keeps it in its data directory (dynamic_shared_memory_type = mmap).
 segments() {
 	local path
 	for path in /dev/shm/PostgreSQL.*; do
@@ -62,11 +64,10 @@ segments() {
 }
 old_segments=$(segments)
 
-# free_segments frees those that came since the beginning. One or two are no failure: initdb runs a
-# server before there is a configuration that could say where to keep it, and tests kill that one
-# too. More are. The small
-# System V segments, which every server has, it frees without a word: tests that run as root have
-# a namespace of their own for them, others can't help it.
+# free_segments frees the segments that appeared during this run. More than two are a failure. One or two can come
+# from initdb, whose server runs before any configuration exists and which tests also kill. The small System V segment
+# that every server has is freed silently: tests that run as root have their own IPC namespace, and other users can't
+# avoid the leak.
 free_segments() {
 	local left=0 path id
 	while read -r path; do
@@ -95,7 +96,7 @@ ours() {
 	done
 }
 
-# sweep ends those processes, empties the directory, and fails if there was anything.
+# sweep kills those processes, empties the directory, and fails if anything was left.
 sweep() {
 	local left=0 pid line entry
 	while read -r pid line; do
@@ -113,8 +114,8 @@ sweep() {
 	return "$left"
 }
 
-# The tables of results to which tests add their parts, also those that run as another user; outside
-# of TMPDIR, where nothing may be left.
+# Tests add their parts of the result tables here, including tests that run as another user. It is outside TMPDIR,
+# where nothing may be left.
 TABLES=$(TMPDIR=/tmp mktemp -d)
 readonly TABLES
 chmod 755 "$TABLES"
@@ -140,7 +141,7 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	go test -json -vet=off -p "$P" -exec 'env -u GOGC' "$@" | "$NOTES/testreport" -skips "$skips" -failures "$REASONS"
 }
 
-# concurrent prints the packages in which something runs at the same time as something else.
+# concurrent prints the packages that have concurrent code.
 concurrent() {
 	grep -rlE --include='*.go' --exclude-dir=testdata --exclude-dir=bin \
 		'^[[:space:]]*(go (func|[a-zA-Z_.]+\()|(import )?"(sync|sync/atomic|testing/synctest)"$)' . |
@@ -162,18 +163,18 @@ begin_lint() {
 	set +m
 }
 section_architecture() { tests fail -count=1 ./chaos/archtest/; }
-# What a test generates, the same test compares in a later section.
+# Files that a test generates are checked by that test in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
 section_mutants() { go run ./scripts/mutants -sample; }
 section_unit() { tests hide -short -timeout 20m ./...; }
-# What runs beside what in these shows only in their long tests, which all run under the detector
+# Only the long tests of these packages exercise their concurrency. So all their tests run under the race detector,
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/daemon/agent)
-# These only compute. They get what the long tests of the section race leave of the processors, where live leaves nothing.
+# These packages are CPU-bound. They run with the section race, which has CPU time to spare, unlike the section live.
 readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree)
-# What one package may take. It only ends a test that hangs, so it is several times what the longest needs.
+# The timeout of one package. It is only for tests that hang, so it is several times what the slowest package needs.
 if [[ -n "${REGENT_TEST_ALL:-}" ]]; then readonly TIMEOUT=4h; else readonly TIMEOUT=90m; fi
-# skips says what a skipped test is.
+# skips says how a skipped test is treated.
 skips() { if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi; }
 
 section_race() {
@@ -189,15 +190,15 @@ section_race() {
 	wait "$long" || code=1
 	return "$code"
 }
-# Those that take longest begin first, so that none is left alone at the end. Beside the failure table, whose judge needs a
-# processor, come those that wait most.
+# The slowest packages start first, so that none runs alone at the end. The failure table's watcher needs a core, so
+# it runs together with the packages that wait most.
 readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/daemon/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/config/stores ./chaos/e2e/manual ./pgmgr ./chaos/hosts ./chaos/soak ./chaos/e2e/stores ./internal/lab/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
 live_packages() {
 	go list "${LONG[@]}"
 	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest)"
 }
-# These bound the outage of a loaded database, whose promotion starts pgBackRest several times. Beside other
-# clusters they would measure those, so they run when the others have ended.
+# These packages limit the outage of a loaded database, whose promotion starts pgBackRest several times. Other
+# clusters would distort that, so they run after the others have ended.
 readonly ALONE='TestTheShortProductionProfile.*'
 # scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.
 section_live() {
@@ -205,8 +206,8 @@ section_live() {
 	mapfile -t packages < <(if [[ -n "${REGENT_TEST_PACKAGE:-}" ]]; then echo "$REGENT_TEST_PACKAGE"; else live_packages; fi)
 	local code=0 later=$ALONE
 	if [[ -n "${REGENT_TEST_NAME:-}" ]] || ! grep -q '/chaos/live$' < <(printf '%s\n' "${packages[@]}"); then later=''; fi
-	# Linux shares processors out by session. Each package gets its own, and not a part of the compiler's, unless that would keep
-	# a terminal's Ctrl-C from it.
+	# Linux shares CPU time between sessions. Each package gets its own session, so that it does not share the compiler's,
+	# unless that would keep a terminal's Ctrl-C from reaching it.
 	local -a apart=(-exec 'env -u GOGC setsid --wait')
 	if (: </dev/tty) 2>/dev/null; then apart=(); fi
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Shows on which versions of PostgreSQL Regent works: plays an operator's story on real servers of
-# each (TestEveryVersion), then the demo, and prints a table; that of all versions is also written to the
-# manual. With "short" it plays only the story, on the oldest and the newest version.
+# Shows on which versions of PostgreSQL Regent works. It runs TestEveryVersion and then the demo on real servers of
+# each version, and prints a table. The table of all versions is also written to the manual. With "short" it runs only
+# the test, on the oldest and the newest version.
 #
-# Servers come from scripts/postgres-server.sh. A version that can't be had is named in the table,
-# and fails where CI is set.
+# Servers come from scripts/postgres-server.sh. An unavailable version is named in the table, and is a failure if CI
+# is set.
 #
 # usage: scripts/versions.sh [short | VERSION…]    (default: all versions)
 set -euo pipefail

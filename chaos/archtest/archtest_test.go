@@ -65,7 +65,7 @@ func TestRulesBite(t *testing.T) {
 	}
 }
 
-// What the tree must not contain, and how test data writes it.
+// These are words that the tree must not contain, with the placeholders that test data uses for them.
 var (
 	placeholders = strings.NewReplacer("TO"+"DO", "@later@", "/home/"+"somebody", "@home@")
 	words        = strings.NewReplacer("@later@", "TO"+"DO", "@home@", "/home/"+"somebody")

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// codeRules hold habits of the code outside tests.
+// codeRules returns the conventions for non-test code.
 func codeRules() []Rule {
 	return []Rule{
 		{
@@ -60,8 +60,8 @@ func initFunctions(t *Tree) []Finding {
 	return out
 }
 
-// assignedPackageVariables finds assignments to variables of the package. A function that
-// declares the same name itself is passed over: without types the two can't be told apart.
+// assignedPackageVariables finds assignments to package-level variables. It skips a function that declares the same
+// name locally, because the two can't be told apart without type information.
 func assignedPackageVariables(t *Tree) []Finding {
 	variables := map[string]map[string]bool{} // by directory
 	for _, f := range t.code() {
@@ -134,7 +134,7 @@ func localNames(fn *ast.FuncDecl) map[string]bool {
 	return names
 }
 
-// assigned are the variables at the root of what is assigned to: x in x.f[i] = 1.
+// assigned returns the root variable of each assignment: x in x.f[i] = 1.
 func assigned(body ast.Node) []*ast.Ident {
 	var out []*ast.Ident
 	add := func(e ast.Expr) {

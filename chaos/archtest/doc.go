@@ -1,12 +1,10 @@
-// Package archtest holds the rules of the architecture that a machine can check: who may
-// import whom, what the pure packages must not touch, how large things may grow, and what
-// must be written down. Its test runs them over the whole tree.
+// Package archtest holds the architecture rules that can be checked automatically: which package may import which, what
+// the pure packages must not use, size limits, and what must be documented. Its test runs them over the whole tree.
 //
-// A rule is worth having when it is cheap, when it is true, and when the sentence it prints
-// tells a newcomer what to do instead. Each is proven by a planted violation in testdata: a
-// check that can't fail is a defect. Exceptions are listed in exceptions.go, each with its
-// reason, and one that is no longer needed is itself an error.
+// A rule should be cheap and accurate, and its message should tell a newcomer what to do instead. Each rule has a
+// planted violation in testdata, which proves that it can fail. exceptions.go lists the exceptions with their reasons.
+// An exception that is no longer needed is an error.
 //
-// Only syntax is read (no type checking, no go command), so the whole run takes well under a
-// second. Build constraints are ignored: what is true must be true on every platform.
+// The rules read only syntax, without type checking or the go command, so they are fast. They ignore build constraints,
+// because they apply on every platform.
 package archtest

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// docRules hold what must be written down.
+// docRules returns the rules on what must be documented.
 func docRules() []Rule {
 	return []Rule{
 		{
@@ -34,8 +34,8 @@ func docRules() []Rule {
 	}
 }
 
-// undocumented finds exported names without a comment. Methods that only fulfil a well-known
-// interface are passed over: their contract is the interface's.
+// undocumented finds exported names without a comment. It skips methods that implement a well-known interface, which
+// already documents them.
 func undocumented(t *Tree) []Finding {
 	var out []Finding
 	for _, f := range t.code() {

@@ -5,10 +5,9 @@ import (
 	"go/token"
 )
 
-// unwaitedGoroutines finds goroutines that nobody waits for, as far as syntax shows it. Somebody
-// waits when the starting function itself calls a Wait or receives from a channel, or when the
-// goroutine ends by wg.Done() or close(done), and its package somewhere calls wg.Wait() or
-// receives from done.
+// unwaitedGoroutines finds goroutines that nothing waits for, as far as the syntax shows. A goroutine counts as awaited
+// if the function that starts it calls a Wait or receives from a channel. It also counts if it ends with wg.Done() or
+// close(done), and its package calls wg.Wait() or receives from done somewhere.
 func unwaitedGoroutines(t *Tree) []Finding {
 	awaited := map[string]map[string]bool{} // by directory, the names of what is waited for
 	for _, f := range t.code() {
@@ -68,8 +67,8 @@ func starts(body ast.Node) []ast.Node {
 	return out
 }
 
-// waits calls found with the name of each thing that is waited for in body: X in X.Wait() and
-// in <-X. What runs in goroutines counts only if inside.
+// waits calls found with the name of everything that body waits for: X in X.Wait() and in <-X. It looks into goroutines
+// only if inside is set.
 func waits(body ast.Node, inside bool, found func(name string)) {
 	ast.Inspect(body, func(n ast.Node) bool {
 		switch x := n.(type) {

@@ -10,7 +10,7 @@ import (
 // "std" (the standard library), "std:net/http" (one package of it, "std:os/..." with what
 // is below), "foreign" (anybody's module) or a foreign import path.
 
-// arrow says what packages may import. The reason is printed with a violation.
+// arrow is a rule on what some packages may import. Its reason is printed with a violation.
 type arrow struct {
 	who []string
 	// except takes packages out of who.
@@ -19,12 +19,12 @@ type arrow struct {
 	may []string
 	// never lists what who must not import.
 	never []string
-	// linked extends the arrow to everything of this module that who imports, however far.
+	// linked applies the rule to all of this module's packages that who imports, directly or indirectly.
 	linked bool
 	reason string
 }
 
-// pure are the packages that read nothing of the world.
+// pure lists the packages that do no I/O and read no clock.
 var pure = []string{
 	"events", "fsm", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
 	"internal/health", "internal/base/pyjson",
@@ -36,7 +36,7 @@ var testMachinery = []string{
 	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest",
 }
 
-// arrows returns the arrows of docs/dev/ARCHITECTURE.md, section 2.
+// arrows returns the import rules of docs/dev/ARCHITECTURE.md, section 2.
 func arrows() []arrow {
 	return []arrow{
 		{
@@ -197,8 +197,8 @@ func importRules() []Rule {
 	}}
 }
 
-// check follows the imports of the packages that the arrow is about. Tests may import what
-// they like: they are not linked into anything.
+// check applies the rule to the imports of its packages. Tests may import anything, because they are not linked into a
+// binary.
 func (a arrow) check(t *Tree) []Finding {
 	var out []Finding
 	for _, pkg := range t.packages() {
@@ -286,13 +286,13 @@ func canonical(importPath string) string {
 	return "std:" + importPath
 }
 
-// foreign tells an import path of another module: its first element is a host name.
+// foreign reports whether an import path belongs to another module, that is, begins with a host name.
 func foreign(importPath string) bool {
 	first, _, _ := strings.Cut(importPath, "/")
 	return strings.Contains(first, ".")
 }
 
-// match holds a pattern against a canonical name.
+// match reports whether a pattern matches a canonical name.
 func match(pattern, name string) bool {
 	std := strings.HasPrefix(name, "std:")
 	switch pattern {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// pureRules hold what an import list can't show about the pure packages.
+// pureRules returns the rules for the pure packages that imports alone can't check.
 func pureRules() []Rule {
 	return []Rule{
 		{
@@ -21,7 +21,7 @@ func pureRules() []Rule {
 	}
 }
 
-// pureTime finds readings of the clock. Durations and instants as values are welcome.
+// pureTime finds calls that read the clock. Durations and times as values are allowed.
 func pureTime(t *Tree) []Finding {
 	clock := []string{
 		"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker",

@@ -20,7 +20,7 @@ type Rule struct {
 type Finding struct {
 	Path   string
 	Line   int    // 0 when the whole file or directory is meant
-	Symbol string // the declared name, where an exception may be for one only
+	Symbol string // the declared name, for exceptions that apply to one name only
 	What   string
 	// Reason replaces the rule's when the rule is a table with a reason per row.
 	Reason string

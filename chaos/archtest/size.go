@@ -14,7 +14,7 @@ const (
 	maxInternal      = 10
 )
 
-// sizeRules bound what has to be read at once.
+// sizeRules returns the size limits.
 func sizeRules() []Rule {
 	return []Rule{
 		{
@@ -40,7 +40,7 @@ func sizeRules() []Rule {
 	}
 }
 
-// longLines passes over lines with a raw string, which can't be broken without changing it.
+// longLines skips lines with a raw string, which can't be wrapped without changing it.
 func longLines(t *Tree) []Finding {
 	var out []Finding
 	for _, f := range t.Files {
@@ -88,8 +88,8 @@ func longFiles(t *Tree) []Finding {
 	return out
 }
 
-// longFunctions passes over tests, whose length is mostly cases, and over tables; a function
-// literal inside a table is judged by itself.
+// longFunctions skips tests, which consist mostly of cases, and tables. A function literal inside a table is checked
+// separately.
 func longFunctions(t *Tree) []Finding {
 	return t.each(t.code(), func(_ *File, n ast.Node) string {
 		name := "a function literal"
@@ -110,8 +110,8 @@ func longFunctions(t *Tree) []Finding {
 	})
 }
 
-// isTable tells a function that only puts literals together and returns them: at most three
-// statements, none of which branches. A table is read by line.
+// isTable reports whether a function only assembles and returns literals: at most three statements, none of which
+// branches. Such a function is read row by row, so its length does not matter.
 func isTable(fn *ast.FuncDecl) bool {
 	if fn.Body == nil || len(fn.Body.List) == 0 || len(fn.Body.List) > 3 {
 		return false

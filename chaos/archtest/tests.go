@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// testRules hold habits of tests.
+// testRules returns the conventions for tests.
 func testRules() []Rule {
 	return []Rule{
 		{
@@ -22,7 +22,7 @@ func testRules() []Rule {
 	}
 }
 
-// sleepInTests passes over files that use synctest, where a sleep only moves the bubble's clock.
+// sleepInTests skips files that use synctest, where a sleep only advances the fake clock.
 func sleepInTests(t *Tree) []Finding {
 	tests := slices.DeleteFunc(slices.Clone(t.Files), func(f *File) bool {
 		_, bubble := f.Imports["synctest"]

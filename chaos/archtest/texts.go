@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// textRules hold for every file that people read.
+// textRules returns the rules for all human-readable files.
 func textRules() []Rule {
 	later := "TO" + "DO|FIX" + "ME|X" + "XX|HA" + "CK"
 	return []Rule{

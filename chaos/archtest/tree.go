@@ -36,8 +36,7 @@ type File struct {
 	Imports map[string]string
 }
 
-// Load parses the tree in fsys. A file that doesn't parse is an error: nothing can be said
-// about a tree that isn't Go.
+// Load parses the tree in fsys. A Go file that doesn't parse is an error.
 func Load(fsys fs.FS) (*Tree, error) {
 	t := &Tree{Fset: token.NewFileSet(), Texts: map[string]string{}}
 	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
@@ -112,8 +111,7 @@ func (t *Tree) add(fsys fs.FS, name string) error {
 	return nil
 }
 
-// importName is the name under which a package is used: as given, or else guessed from its
-// path the way packages are named by habit.
+// importName returns the name under which a package is used. Without an explicit name, it guesses from the import path.
 func importName(spec *ast.ImportSpec, importPath string) string {
 	if spec.Name != nil && spec.Name.Name != "_" && spec.Name.Name != "." {
 		return spec.Name.Name
@@ -128,7 +126,7 @@ func importName(spec *ast.ImportSpec, importPath string) string {
 	return base
 }
 
-// isText tells by name whether people read the file.
+// isText reports, by the file's name, whether it is human-readable text.
 func isText(name string) bool {
 	texts := []string{".go", ".md", ".sh", ".awk", ".yml", ".yaml", ".txt", ".toml", ".mod", ".conf", ".json", ".service"}
 	script := path.Ext(name) == "" && strings.Contains(name, "/testdata/") // datadriven's, and such
@@ -146,7 +144,7 @@ func (t *Tree) code() []*File {
 	})
 }
 
-// isMain tells whether the file belongs to a program.
+// isMain reports whether the file belongs to a main package.
 func (f *File) isMain() bool { return f.AST.Name.Name == "main" }
 
 // callee returns import path and name when the expression is PACKAGE.NAME.

@@ -1,4 +1,4 @@
-// Package arena makes the clusters that chaos breaks, and has the clients that write to them and watch them.
+// Package arena creates the clusters that chaos tests run on, with the clients that write to them and watch them.
 package arena
 
 import (
@@ -18,7 +18,7 @@ import (
 type Options struct {
 	// Dir is created for the arena. The production profile gets a directory beside it, whose name ends in "p".
 	Dir string
-	// Cluster are the cluster's options, without its directory, store, hosts and disks.
+	// Cluster holds the cluster's options, except its directory, store, hosts and disks.
 	Cluster sandbox.Options
 	// Program is what the members run; Regent by default.
 	Program sandbox.Program

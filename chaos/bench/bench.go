@@ -22,7 +22,7 @@ import (
 type Options struct {
 	// Options name the binaries, the directory and the timings. Out receives progress.
 	live.Options
-	// Runs is how many trials each line gets; lines that take long get fewer.
+	// Runs is the number of trials for each line. Slow lines get fewer.
 	Runs int
 	// Only measures the lines whose names contain it; empty: all.
 	Only string
@@ -31,7 +31,7 @@ type Options struct {
 // Line is one goal and what was measured.
 type Line struct {
 	Name string `json:"name"`
-	// Goal is the goal in words, Limit in milliseconds (or MB, or percent: see Unit); zero: none.
+	// Goal describes the goal. Limit is its value in Unit, or zero if there is none.
 	Goal  string  `json:"goal"`
 	Limit float64 `json:"limit,omitempty"`
 	Unit  string  `json:"unit"`
@@ -39,40 +39,39 @@ type Line struct {
 	Values []float64 `json:"values"`
 	P50    float64   `json:"p50"`
 	Max    float64   `json:"max"`
-	// Lost counts lost acknowledged rows of all runs; Notes say what else there is to know.
+	// Lost counts the lost acknowledged rows of all runs. Notes holds further remarks.
 	Lost  int      `json:"lost_rows"`
 	Notes []string `json:"notes,omitempty"`
 	// Broken are the judge's violations.
 	Broken []string `json:"violations,omitempty"`
 
-	// FloorLine names the line with what bare PostgreSQL takes for the same, Floor is its median.
+	// FloorLine names the line that measures the same operation on PostgreSQL without an agent. Floor is its median.
 	FloorLine string  `json:"floor_line,omitempty"`
 	Floor     float64 `json:"floor_p50,omitempty"`
-	// Further is a sharper goal in words, FurtherLimit in the line's unit. With a FloorLine it is
-	// twice the floor.
+	// Further describes a stricter goal, and FurtherLimit is its value in the line's unit. With a FloorLine, it is twice
+	// the floor.
 	Further      string  `json:"further_goal,omitempty"`
 	FurtherLimit float64 `json:"further_limit,omitempty"`
-	// Load is the machine's load average over a minute, the higher one of when the line began and
-	// when it ended. Beyond the number of cores the figures say more about the machine than about
-	// anything else.
+	// Load is the host's one-minute load average, at the start or at the end of the line, whichever is higher. If it
+	// exceeds the number of cores, the figures mostly reflect the host.
 	Load float64 `json:"load_average"`
 }
 
-// busy notes the load, at the begin and at the end of a line.
+// busy records the load average. It is called at the start and at the end of a line.
 func (l *Line) busy() {
 	l.Load = max(l.Load, chaos.LoadAverage())
 }
 
-// MetFurther reports that the median is within the further goal: on a machine whose floor is above
-// the first goal, that can be so without it.
+// MetFurther reports whether the median meets the further goal. On a host whose floor is above the first goal, it can
+// meet the further goal and miss the first.
 func (l Line) MetFurther() bool {
 	return len(l.Broken) == 0 && len(l.Values) > 0 && (l.FurtherLimit == 0 || l.P50 <= l.FurtherLimit)
 }
 
-// timesFloor is how many floors the further goals allow.
+// timesFloor is the multiple of the floor that the further goals allow.
 const timesFloor = 2
 
-// compare looks the floors up.
+// compare fills in each line's floor.
 func compare(lines []Line) {
 	for i := range lines {
 		l := &lines[i]
@@ -87,7 +86,7 @@ func compare(lines []Line) {
 	}
 }
 
-// Met reports that the median is within the goal and no promise was broken.
+// Met reports whether the median meets the goal and no guarantee was broken.
 func (l Line) Met() bool {
 	return len(l.Broken) == 0 && len(l.Values) > 0 && (l.Limit == 0 || l.P50 <= l.Limit)
 }
@@ -95,7 +94,7 @@ func (l Line) Met() bool {
 func (l *Line) add(value float64) {
 	l.Values = append(l.Values, value)
 	sorted := slices.Sorted(slices.Values(l.Values))
-	// The upper middle: with an even number of runs the worse of the two is told.
+	// With an even number of runs, report the worse of the two middle values.
 	l.P50, l.Max = sorted[len(sorted)/2], sorted[len(sorted)-1]
 }
 
@@ -165,27 +164,28 @@ func Run(ctx context.Context, o Options) ([]Line, error) {
 	return out, nil
 }
 
-// say tells of one run, and how busy the machine is.
+// say prints the result of one run, with the host's load.
 func (o Options) say(name string, run int, format string, args ...any) {
 	chaos.Printf(o.Out, "%-52s run %d: %s; load %.2f\n", name, run, fmt.Sprintf(format, args...), chaos.LoadAverage())
 }
 
 func (o Options) wanted(name string) bool { return strings.Contains(name, o.Only) }
 
-// options are those of a cluster in a directory of its own.
+// options returns the options for a cluster in its own directory.
 func (o Options) options(dir string) sandbox.Options {
 	return sandbox.Options{
 		Dir: filepath.Join(o.Dir, dir), Bin: o.Bin, PGBin: o.PGBin, Keep: o.Keep, TTL: o.TTL, LoopWait: o.LoopWait, RetryTimeout: o.RetryTimeout,
 	}
 }
 
-// newSession plays scripts under the load that the floor has too. A trial on a busy host is reported and not repeated.
+// newSession returns a session with the same load as the floor measurement. A trial on a busy host is reported and not
+// repeated.
 func newSession(o live.Options) *live.Session {
 	o.OneWriter, o.Once = true, true
 	return live.NewSession(o)
 }
 
-// trial plays a fault once. The error says that there are no figures.
+// trial plays a fault once. An error means that there are no figures.
 func trial(ctx context.Context, s *live.Session, name, steps string, k sandbox.StoreKind, p sandbox.Program) (live.Result, error) {
 	script, err := live.Compose(name, steps)
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Contestant is a program with its timings.
+// Contestant is Regent or Patroni with a set of timings.
 type Contestant struct {
 	Name                        string          `json:"name"`
 	Program                     sandbox.Program `json:"program"`
 	TTL, LoopWait, RetryTimeout time.Duration
 }
 
-// fastRuns is how many trials those faults get at least that are over in fractions of a second: one
-// alone says little of them.
+// fastRuns is the minimum number of trials for faults whose outage is a fraction of a second. A single trial of those
+// is too noisy.
 const fastRuns = 3
 
 // TakeoverTimeout is how long the writer tries each member when takeovers are measured. With the usual timeout, an outage
@@ -43,12 +43,12 @@ type CompareOptions struct {
 // Cell is what one contestant did under one fault.
 type Cell struct {
 	Outage []time.Duration `json:"outage_ns"`
-	// Lost counts acknowledged rows that are gone, Two is for how long two members were primaries, Whole
-	// how long it took until all streamed again: the most of all runs.
+	// Lost counts the lost acknowledged rows. Two is the time with two primaries. Whole is the time until all members
+	// streamed again. Each is the maximum over all runs.
 	Lost  int           `json:"lost_rows"`
 	Two   time.Duration `json:"two_primaries_ns"`
 	Whole time.Duration `json:"whole_ns"`
-	// Deposed is how long a primary ran on after a takeover, acknowledging nothing.
+	// Deposed is how long the old primary kept running after a takeover, without acknowledging writes.
 	Deposed time.Duration `json:"deposed_ns"`
 	// Trouble says what else went wrong in some trial.
 	Trouble string `json:"trouble,omitempty"`
@@ -57,17 +57,18 @@ type Cell struct {
 // Comparison is a fault and what each contestant did, in their order.
 type Comparison struct {
 	Fault string `json:"fault"`
-	// Goal is Regent's, in words; empty: none.
+	// Goal describes Regent's goal, if there is one.
 	Goal string `json:"goal,omitempty"`
-	// Floor is what bare PostgreSQL takes for the same on this host, the median; zero: not measured.
+	// Floor is the median for PostgreSQL without an agent on this host, or zero if it was not measured.
 	Floor time.Duration `json:"floor_ns,omitempty"`
 	Cells []Cell        `json:"cells"`
 }
 
-// Traffic is what each contestant asked of the store while nothing happened, by kind, a second.
+// Traffic holds each contestant's requests per second to the store while the cluster is idle, by kind of request.
 type Traffic map[string][]float64
 
-// faults are done to every contestant. Lost rows and two primaries are counted here; they don't end the comparison.
+// faults returns the faults for every contestant. Lost rows and two primaries are counted and do not end the
+// comparison.
 func (o CompareOptions) faults() []outageLine {
 	const inSync, counted = "settings synchronous_mode=true; ", "allow lost rows; allow two primaries; "
 	if o.Takeover {
@@ -217,7 +218,7 @@ func (c *Cell) add(r live.Result) {
 	}
 }
 
-// lines are the median outage, then whatever else there is to say.
+// lines returns the median outage, followed by any remarks.
 func (c Cell) lines() []string {
 	if len(c.Outage) == 0 {
 		return nil

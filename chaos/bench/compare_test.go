@@ -28,7 +28,7 @@ func TestComparisonTable(t *testing.T) {
 	}
 }
 
-// Each fault is known by its name, which --only takes. Patroni's losses are counted, and end nothing.
+// Each fault has a name for --only. Patroni's lost rows are counted and do not end the comparison.
 func TestComparedFaultsAreNamed(t *testing.T) {
 	for _, takeover := range []bool{false, true} {
 		seen := map[string]bool{}

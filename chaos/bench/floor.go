@@ -19,9 +19,8 @@ const (
 	floorCrash      = "floor: postmaster SIGKILL of bare PostgreSQL"
 )
 
-// benchFloor measures what PostgreSQL itself takes for what agents do with it: two bare servers under
-// the same writer and watcher, driven by somebody who needs neither to detect nor to agree nor to
-// fence.
+// benchFloor measures how long PostgreSQL itself needs for each operation. It uses two servers without agents, under
+// the same writer and watcher. No time is spent on detection, consensus or fencing.
 func (o Options) benchFloor(ctx context.Context) (lines []Line, err error) {
 	names := slices.DeleteFunc([]string{floorSwitchover, floorStop, floorCrash}, func(name string) bool { return !o.wanted(name) })
 	if len(names) == 0 {
@@ -60,7 +59,7 @@ type floor struct {
 	load *arena.Load
 }
 
-// deed returns what is done to the servers, and what makes them whole again.
+// deed returns the operation on the servers, and the function that restores them afterwards.
 func (f *floor) deed(name string) (do, heal func(context.Context) error) {
 	switch name {
 	case floorCrash:
@@ -68,7 +67,7 @@ func (f *floor) deed(name string) (do, heal func(context.Context) error) {
 	case floorStop:
 		return f.bare.StopAndPromote, f.bare.Rejoin
 	default:
-		// The checkpoint comes while it still serves, so that the one of the stop is short.
+		// Checkpoint while the server still serves clients, so that the shutdown checkpoint is short.
 		return func(ctx context.Context) error {
 			return errors.Join(f.bare.Checkpoint(ctx), f.bare.StopAndPromote(ctx))
 		}, f.bare.Rejoin

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// benchStart measures the way from empty directories.
+// benchStart measures how long a new cluster takes to start from empty directories.
 func (o Options) benchStart(ctx context.Context) ([]Line, error) {
 	first := Line{Name: "empty directories → primary takes writes", Goal: "≤ 4 s", Limit: 4000, Unit: "ms"}
 	all := Line{Name: "empty directories → three members stream", Goal: "≤ 10 s", Limit: 10000, Unit: "ms"}
@@ -58,13 +58,13 @@ func (o Options) oneStart(ctx context.Context, folder string) (primary, streamin
 // settleTimeout is how long a new cluster may take until all members stream.
 const settleTimeout = time.Minute
 
-// calmAfter is how long a new cluster goes on publishing its start and tidying up.
+// calmAfter is how long a new cluster takes to become idle.
 const calmAfter = 10 * time.Second
 
 // idleFor is how long the idle cluster is measured.
 const idleFor = 30 * time.Second
 
-// idleSample is what one node had used and asked when it was looked at.
+// idleSample is one node's resource use and request counts at one moment.
 type idleSample struct {
 	usage
 	reads, renewals, commits float64 // round trips to the store so far
@@ -89,7 +89,7 @@ func idleLines() []struct {
 			func(a, b idleSample) float64 {
 				return round2(100 * float64(b.agentCPU-a.agentCPU+b.keeperCPU-a.keeperCPU) / float64(idleFor))
 			}},
-		// Half of what one request in the whole time would be: none is allowed.
+		// The limit is half a request over the whole time, so any request exceeds it.
 		{Line{Name: "store polling when idle", Goal: "0", Limit: 0.5 / idleFor.Seconds(), Unit: "reads/s"},
 			func(a, b idleSample) float64 { return perSecond(b.reads - a.reads) }},
 		{Line{Name: "store writes when idle, beside renewals", Goal: "(what changed)", Unit: "writes/s"},
@@ -99,7 +99,7 @@ func idleLines() []struct {
 	}
 }
 
-// raftGrowth is what the log of raft grows by beyond the requests of the agents.
+// raftGrowth names the line for growth of the Raft log that the agents' requests do not explain.
 const raftGrowth = "raft log growth when idle, beside requests"
 
 // streaming starts a cluster and returns it when all its members stream. The caller closes it.
@@ -125,7 +125,7 @@ func powerOn(ctx context.Context, c *sandbox.Cluster) error {
 	return err
 }
 
-// benchIdle measures what agents and keepers use, and ask of the store, when nothing happens.
+// benchIdle measures the resource use of agents and keepers, and their requests to the store, in an idle cluster.
 func (o Options) benchIdle(ctx context.Context) (lines []Line, err error) {
 	measures := idleLines()
 	wanted := o.wanted(raftGrowth)
@@ -175,7 +175,7 @@ func (o Options) benchIdle(ctx context.Context) (lines []Line, err error) {
 	return append(lines, raft), nil
 }
 
-// benchWitness measures the memory of a witness that beside two members stores their renewals.
+// benchWitness measures the memory of a witness in a cluster of two members.
 func (o Options) benchWitness(ctx context.Context) (lines []Line, err error) {
 	l := Line{Name: "witness, RSS", Goal: "≤ 25 MB", Limit: 25, Unit: "MB"}
 	if !o.wanted(l.Name) {
@@ -203,7 +203,7 @@ func (o Options) benchWitness(ctx context.Context) (lines []Line, err error) {
 	return []Line{l}, nil
 }
 
-// idleSamples looks at all nodes in their order, and at how many entries raft has applied.
+// idleSamples samples all nodes in order, and returns how many entries Raft has applied.
 func idleSamples(ctx context.Context, c *sandbox.Cluster) (out []idleSample, entries float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -253,7 +253,7 @@ type usage struct {
 	agentCPU, keeperCPU time.Duration
 }
 
-// usageOf looks at all nodes, in their order.
+// usageOf samples all nodes in order.
 func usageOf(c *sandbox.Cluster) ([]usage, error) {
 	var out []usage
 	for _, n := range c.Nodes() {

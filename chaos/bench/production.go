@@ -28,7 +28,7 @@ type SpeedOptions struct {
 	Busy time.Duration
 }
 
-// SpeedResult is one row, as one program did it.
+// SpeedResult is the result of one row for Regent or for Patroni.
 type SpeedResult struct {
 	Row     string          `json:"row"`
 	Program sandbox.Program `json:"program"`
@@ -38,7 +38,7 @@ type SpeedResult struct {
 	Recovery []time.Duration `json:"crash_recovery_ns,omitempty"`
 	// Failovers counts new timelines in the row "busy".
 	Failovers int `json:"failovers"`
-	// Violations are the judge's and the profile's, and why a trial could not be made.
+	// Violations lists those of the judge and of the profile, and the reasons why trials could not run.
 	Violations []string `json:"violations,omitempty"`
 	// Load is the highest load average at the end of a trial.
 	Load float64 `json:"load_average"`
@@ -115,7 +115,7 @@ func median(values []time.Duration) time.Duration {
 	return slices.Sorted(slices.Values(values))[len(values)/2]
 }
 
-// cell is the median (the maximum), and what else the goal asks about.
+// cell formats the median, the maximum in parentheses, and any other figure that the goal refers to.
 func (r SpeedResult) cell() string {
 	if len(r.Stopped) == 0 {
 		return "not measured"

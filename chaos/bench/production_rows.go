@@ -8,17 +8,18 @@ import (
 // speedRow is one speed goal on the production profile.
 type speedRow struct {
 	name, what, goal string
-	// limit is for the slowest trial, or byMedian for the median; crash recovery doesn't count where it is measured.
+	// limit applies to the slowest trial, or with byMedian to the median. Crash recovery is subtracted where it is
+	// measured.
 	limit                  time.Duration
 	byMedian, beatsPatroni bool
-	// dirty: a checkpoint would have to write all pages.
+	// dirty means that all pages are dirty when the row begins.
 	dirty bool
 	// notPatroni is why the row doesn't apply to Patroni.
 	notPatroni string
 	steps      string // see live.Compose
 }
 
-// The rows that need something of the caller.
+// These rows need something from the caller.
 const (
 	// BusyRow runs only when it is named.
 	BusyRow = "busy"

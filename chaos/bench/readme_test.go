@@ -37,7 +37,7 @@ func table(t *testing.T, file, mark string) (rows [][]string) {
 	return nil
 }
 
-// headline is how the README words a cell of the comparison. It may leave out no lost row and no second primary.
+// headline converts a cell of the comparison to the README's wording. It must not omit lost rows or a second primary.
 func headline(cell string) string {
 	text, _, _ := strings.Cut(cell, "<br>")
 	var harm []string

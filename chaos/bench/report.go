@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/chaos"
 )
 
-// Report is a bench as it is written down.
+// Report is the result of a benchmark.
 type Report struct {
 	Machine chaos.Machine `json:"machine"`
 	Runs    int           `json:"runs"`
@@ -51,7 +51,7 @@ func (l Line) mark() string {
 	}
 }
 
-// furtherColumns are the floor, how often it fits in, and whether the further goal was met.
+// furtherColumns returns the floor, the median as a multiple of it, and whether the further goal was met.
 func (l Line) furtherColumns() (floor, times, further string) {
 	if l.Floor > 0 {
 		floor, times = chaos.Quantity(l.Floor, l.Unit), fmt.Sprintf("%.1f", l.P50/l.Floor)

@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// diskBytes are the sizes of small disks: a cluster fits, and what is written in a minute or two;
-// on the agent's disks all that it ever keeps. A disk takes only as much memory as is written to it.
+// diskBytes holds the sizes of the small disks. A disk fits a cluster and a minute or two of writes. The agent's disks
+// fit all that it ever stores. A disk uses only as much memory as is written to it.
 var diskBytes = map[sandbox.Disk]int64{
 	sandbox.DataDisk: 512 << 20, sandbox.WALDisk: 64 << 20, sandbox.JournalDisk: 96 << 20, sandbox.RaftDisk: 64 << 20,
 }
@@ -84,7 +84,7 @@ func (s *Site) Free(node string, which sandbox.Disk) error {
 	return nil
 }
 
-// fill makes the disk as small as what is on it. Somebody may write meanwhile.
+// fill shrinks the disk to the size of its contents. Processes may write to it meanwhile.
 func (d *disk) fill() error {
 	for tries := 0; ; tries++ {
 		var st unix.Statfs_t
@@ -102,10 +102,9 @@ func (d *disk) resize(bytes int64) error {
 	return unix.Mount("", d.dir, "", unix.MS_REMOUNT|diskFlags, fmt.Sprintf("size=%d", bytes))
 }
 
-// ReadOnly makes a node's disk refuse whoever opens a file for writing, or makes, renames or
-// removes one. Who had a file open for writing before goes on writing to it: with that the kernel
-// refuses to make a file system read-only, except when the device fails. So PostgreSQL notices at
-// the next file, at the latest at its next start. Writable undoes it.
+// ReadOnly makes a node's disk refuse to open files for writing, and to create, rename or remove files. Files that are
+// already open stay writable, because the kernel makes a file system with such files read-only only when the device
+// fails. So PostgreSQL notices when it opens its next file, at the latest at its next start. Writable undoes it.
 func (s *Site) ReadOnly(node string, which sandbox.Disk) error {
 	d, err := s.disk(node, which)
 	if err != nil {
@@ -129,8 +128,8 @@ func (s *Site) Writable(node string, which sandbox.Disk) error {
 	return nil
 }
 
-// cover puts read-only mounts of themselves on the disk's directories: on those in its one directory
-// first, for PostgreSQL works in that and asks for files by paths relative to it.
+// cover puts read-only bind mounts over the disk's directories. It covers the subdirectories first, because PostgreSQL
+// works in the top directory and opens files by relative paths.
 func (d *disk) cover() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
-// TestSmallDisks has a real cluster on small disks, one of which turns read-only under a
-// replica: it can't start until that is over. What a full disk refuses is looked at file by file.
+// TestSmallDisks runs a real cluster on small disks. A replica's disk becomes read-only, and the replica can't start
+// until it is writable again. A full disk is checked with single files.
 func TestSmallDisks(t *testing.T) {
 	all := []sandbox.Disk{sandbox.DataDisk, sandbox.WALDisk, sandbox.JournalDisk, sandbox.RaftDisk}
 	w, primary := raise(t,
@@ -73,7 +73,7 @@ func full(t *testing.T, w *world, replica *sandbox.Node) {
 	}
 }
 
-// fromInside has a writer on a host, which is cut off with it.
+// fromInside checks that a writer on a host is cut off together with that host.
 func fromInside(t *testing.T, w *world, replica *sandbox.Node) {
 	t.Helper()
 	inner := workload.NewWriter(workload.WriterConfig{

@@ -15,25 +15,25 @@ import (
 	"github.com/pgregent/regent/internal/base/child"
 )
 
-// stageEnv tells the program's later runs which they are.
+// stageEnv tells each re-execution of the binary which stage it is.
 const (
 	stageEnv    = "REGENT_HOSTS"
 	stageInit   = "init"
 	stageInside = "inside"
 )
 
-// caps are what the program may do in its namespaces.
+// caps lists the capabilities that the process has in its namespaces.
 var caps = []uintptr{unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SYS_ADMIN}
 
-// ErrUnavailable: the system doesn't let this user have namespaces.
+// ErrUnavailable means that the system doesn't let this user create namespaces.
 var ErrUnavailable = errors.New("no namespaces for hosts of their own")
 
-// Inside reports that this run of the program is the one in the namespaces.
+// Inside reports whether this process runs in the namespaces.
 func Inside() bool { return os.Getenv(stageEnv) == stageInside }
 
-// Enter runs the program again, with the same arguments, in namespaces of its own. There it
-// returns inside = true at once. In the first run it returns when that has ended, with its exit
-// code, with which the caller must end. An error that is ErrUnavailable says that nothing was run.
+// Enter executes the binary again, with the same arguments, in new namespaces. In that process it returns inside = true
+// at once. In the first process it waits for the other and returns its exit code, with which the caller must exit.
+// ErrUnavailable means that nothing was run.
 func Enter() (inside bool, code int, err error) {
 	switch os.Getenv(stageEnv) {
 	case stageInside:
@@ -81,7 +81,7 @@ func Enter() (inside bool, code int, err error) {
 	}
 }
 
-// exitCode is the code that a process ended with, as an error if it is due to a signal.
+// exitCode returns a process's exit code, or an error if a signal ended it.
 func exitCode(err error) (int, error) {
 	exit, ended := errors.AsType[*exec.ExitError](err)
 	switch {
@@ -94,7 +94,7 @@ func exitCode(err error) (int, error) {
 	}
 }
 
-// asInit is process 1 of the namespaces: all else in them ends with it.
+// asInit runs as PID 1 of the namespaces. When it exits, all other processes in them die.
 func asInit() (int, error) {
 	unix.CloseOnExec(troubleFD)
 	trouble := os.NewFile(troubleFD, "trouble")
@@ -121,10 +121,10 @@ func asInit() (int, error) {
 	return child.Reap(cmd.Process.Pid, "the program in its namespaces")
 }
 
-// troubleFD is where the init tells that it couldn't prepare.
+// troubleFD is the descriptor on which the init reports that the setup failed.
 const troubleFD = 3
 
-// prepare makes the namespaces a place to live in: /proc shows them, and packets are passed on.
+// prepare sets up the namespaces: it mounts /proc and enables packet forwarding.
 func prepare() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwarder is a bad wire: what the router sends into its one end is read at the other, held
-// back or lost, and sent back through the same pair of devices, as if it came from elsewhere.
+// forwarder simulates a bad link with a pair of devices. It reads the packets that the router sends into one end,
+// delays or drops them, and sends them back as if they came from elsewhere.
 type forwarder struct {
 	quality Quality
 	out     string   // the router's end
@@ -35,9 +35,9 @@ type frame struct {
 }
 
 const (
-	// longestQueue is how many packets are on their way at most; more are lost.
+	// longestQueue limits the packets in flight. Further packets are dropped.
 	longestQueue = 8192
-	// longestFrame is more than the device's.
+	// longestFrame is larger than any frame of the device.
 	longestFrame = 2048
 )
 
@@ -68,7 +68,7 @@ func (f *forwarder) open(end string, table int) error {
 	if err != nil {
 		return err
 	}
-	// Nobody answers at the other end, and what is read there must be whole packets.
+	// Nothing answers ARP at the other end, and the packets read there must be complete.
 	if err := errors.Join(netlink.LinkSetARPOff(out), asOnAWire(f.out), netlink.LinkSetUp(out), netlink.LinkSetUp(other)); err != nil {
 		return fmt.Errorf("set up the devices: %w", err)
 	}
@@ -89,7 +89,7 @@ func (f *forwarder) open(end string, table int) error {
 	return nil
 }
 
-// read takes what the router sends, and puts down when each packet is due.
+// read queues the router's packets with the time at which each is due.
 func (f *forwarder) read() {
 	defer close(f.queue)
 	buffer := make([]byte, longestFrame)
@@ -160,11 +160,11 @@ func tap(device int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Its own frames aren't for it.
+	// Ignore the frames that this socket sends.
 	err = unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1)
 	if err == nil {
 		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20)
-		if err != nil { // only who owns the machine may; the usual buffer holds 200 KB
+		if err != nil { // only the real root may force it; the default buffer holds 200 KB
 			err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, 8<<20)
 		}
 	}

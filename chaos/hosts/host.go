@@ -12,27 +12,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Host is a machine of a Net: a network namespace with an address. It is a sandbox.Machine. Its
-// methods may be called from several goroutines.
+// Host is a simulated host on a Net: a network namespace with an address. It implements sandbox.Machine. Its methods
+// are safe for concurrent use.
 type Host struct {
 	name string
 	net  *Net
 	addr netip.Addr
 	ns   int // the namespace's descriptor
 
-	// orders are carried out by a thread that lives on the host and has no rights to give away.
-	// It lives as long as the host does: what it starts may die with its parent thread.
+	// orders are run by a thread in the host's namespace, whose children inherit no capabilities. The thread lives as long
+	// as the host, because a child may die with its parent thread.
 	orders chan func()
 	done   chan struct{}
 }
 
-// Name is the host's.
+// Name returns the host's name.
 func (h *Host) Name() string { return h.name }
 
 // Addr is the host's address.
 func (h *Host) Addr() string { return h.addr.String() }
 
-// Clients is the network that all hosts and this program are in.
+// Clients returns the network that contains all hosts and this process.
 func (h *Host) Clients() string { return h.net.clients() }
 
 // open makes the namespace and the thread on it.
@@ -55,9 +55,9 @@ func (h *Host) open() error {
 	return <-ready
 }
 
-// onThread is the last thing that a goroutine does: it runs f on a thread that ends with it. The
-// process's first thread never ends, and would stay wherever f has put it; it is held until another
-// thread has done it.
+// onThread runs f on a thread that is destroyed afterwards, so it must be the goroutine's last call. The main thread is
+// never destroyed, and would stay in whatever namespace f entered. So onThread blocks the main thread while another
+// thread runs f.
 func onThread(f func()) {
 	runtime.LockOSThread()
 	if unix.Gettid() != unix.Getpid() {
@@ -70,7 +70,7 @@ func onThread(f func()) {
 	runtime.UnlockOSThread()
 }
 
-// arrive puts the calling thread onto the new host.
+// arrive moves the calling thread into the new host's namespace.
 func (h *Host) arrive() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("make a network namespace: %w", err)
@@ -102,8 +102,8 @@ func (h *Host) Start(cmd *exec.Cmd) error {
 	}
 }
 
-// Bind makes the directory from appear at the directory to, for what is started on this host from now on. So hosts can have
-// different files at one path. They no longer see what this program mounts later.
+// Bind mounts the directory from at the path to, for processes that start on this host from now on. That lets hosts
+// have different files at one path. Those processes do not see mounts that this process makes later.
 func (h *Host) Bind(from, to string) error {
 	bound := make(chan error, 1)
 	bind := func() {
@@ -125,15 +125,15 @@ func (h *Host) Bind(from, to string) error {
 	return nil
 }
 
-// DialContext connects from the host: for writers that run on it. addr must be an address, not a
-// name. pgx takes it as its DialFunc, net/http as DialContext.
+// DialContext connects from this host. addr must be an IP address, not a name. It fits pgx's DialFunc and net/http's
+// DialContext.
 func (h *Host) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	if _, err := netip.ParseAddrPort(addr); err != nil {
 		return nil, fmt.Errorf("dial from %s: %w", h.name, err)
 	}
 	var conn net.Conn
 	var err error
-	// A thread of its own, as long as the call takes; a socket belongs to where it was made.
+	// A socket belongs to the namespace in which it was created, so use a dedicated thread for the call.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -23,11 +23,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// childEnv tells the test binary to be the program that TestNothingIsLeft starts, in that directory.
+// childEnv makes the test binary act as the child of TestNothingIsLeft, in the given directory.
 const childEnv = "REGENT_CHILD_DIR"
 
-// asChild is a program as cmd/regent-chaos is one: it runs a cluster on hosts, says "ready" when
-// there is a primary, and ends at SIGTERM.
+// asChild behaves like cmd/regent-chaos. It runs a cluster on hosts, prints "ready" when there is a primary, and exits
+// on SIGTERM.
 func asChild(dir string) int {
 	base, code, err := sandbox.Enter(sandbox.BaseOptions{
 		Dir: dir, Programs: os.Getenv(childEnv + "_BIN"), Inside: Enter, In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
@@ -65,8 +65,8 @@ func runChild(base *sandbox.Base) (err error) {
 	return base.Leave()
 }
 
-// TestNothingIsLeft ends a program that runs a cluster on hosts, in every way, and finds no
-// process, no namespace and no directory of it afterwards.
+// TestNothingIsLeft ends a process that runs a cluster on hosts, in every possible way. No process, namespace or
+// directory may remain.
 func TestNothingIsLeft(t *testing.T) {
 	need(t)
 	for name, end := range map[string]func(t *testing.T, supervisor int, dir string){
@@ -147,7 +147,7 @@ func running(dir string) (pids []int) {
 	return pids
 }
 
-// stage returns the program's run that is at a stage.
+// stage returns the PID of the child's process for that stage.
 func stage(t *testing.T, dir, stage string) int {
 	t.Helper()
 	for _, pid := range running(dir) {

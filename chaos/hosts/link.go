@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Flow names packets: those that one host sends to another. With a port, only TCP ones of
-// connections to that port; where the port is, at From or at To, tells which side listens.
+// Flow selects the packets that one host sends to another. With a port, it selects only TCP packets of connections to
+// that port. The side that has the port is the one that listens.
 type Flow struct {
 	From, To         string
 	FromPort, ToPort int
@@ -19,24 +19,24 @@ type Flow struct {
 
 // Quality is how bad a link is. The zero Quality drops everything.
 type Quality struct {
-	// Delay is how long each packet takes more, and Jitter by how much that varies. Packets keep their order.
+	// Delay is added to each packet, and varies by Jitter. Packets keep their order.
 	Delay, Jitter time.Duration
-	// Loss is the part of the packets that is lost, 0 to 1.
+	// Loss is the fraction of packets that is lost, from 0 to 1.
 	Loss float64
-	// Rand decides which, and by how much they vary; a seeded one repeats itself.
+	// Rand decides the losses and the jitter. A fixed seed makes them repeatable.
 	Rand *rand.Rand
 }
 
-// Link is a change to some flows, until it is healed.
+// Link is a network fault on some flows, which lasts until Heal.
 type Link struct {
 	net   *Net
 	rules []*netlink.Rule
 	slow  *forwarder // nil: they are cut
 }
 
-// Preferences of the router's rules: what is cut is cut, also on its way out of a slow link.
+// These are the priorities of the router's rules. A cut also drops packets that leave a slow link.
 const (
-	preferCut  = 1000 // and up: each cut has its own, by which it is healed
+	preferCut  = 1000 // and up: each cut has its own priority, by which Heal finds it
 	preferOut  = 2000
 	preferSlow = 3000
 	firstTable = 10000
@@ -55,7 +55,7 @@ func (n *Net) Cut(flows ...Flow) (*Link, error) {
 	return l, nil
 }
 
-// Slow delays and loses packets of the flows. A flow that is slow twice has what comes first.
+// Slow delays and drops packets of the flows. If a flow is slowed twice, the first matching rule applies.
 func (n *Net) Slow(q Quality, flows ...Flow) (*Link, error) {
 	n.mu.Lock()
 	n.next++

@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// PostgreSQL's user may not look into the home where Consul was built, so that is copied too.
+// Consul's binary is copied too, because PostgreSQL's user may not read the home directory in which it was built.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(childEnv); dir != "" {
 		os.Exit(asChild(dir))
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	pgtest.MainIn(m, Run, build...)
 }
 
-// need skips a test for which there are no namespaces; in CI it fails.
+// need skips the test if namespaces are unavailable. In CI it fails instead.
 func need(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Net is a network of hosts around this program, which is their router. Its methods may be called
-// from several goroutines, Close once.
+// Net is a network of hosts, with this process as their router. Its methods are safe for concurrent use. Call Close
+// only once.
 type Net struct {
 	number  int
 	gateway netip.Addr
@@ -23,7 +23,7 @@ type Net struct {
 
 	mu    sync.Mutex // guards what follows
 	hosts []*Host
-	links map[*Link]bool // those that are changed now
+	links map[*Link]bool // the active faults
 	// next numbers rules, tables and devices of this network.
 	next int
 	cuts int // how many there were
@@ -32,7 +32,7 @@ type Net struct {
 // networks counts the networks of this program: each has addresses of its own.
 var networks atomic.Int64
 
-// longest bounds the numbers of networks and hosts, which are bytes of addresses.
+// longest limits the numbers of networks and hosts, each of which is one byte of an address.
 const longest = 250
 
 // NewNet returns a network without hosts. The program must be Inside.
@@ -53,7 +53,7 @@ func (n *Net) address(host int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 77, byte(n.number), byte(host)})
 }
 
-// clients is the network as pg_hba.conf takes it: on a common segment clients come from there as well.
+// clients returns the network in the syntax of pg_hba.conf. It includes the common segment, if there is one.
 func (n *Net) clients() string {
 	if n.segment != "" {
 		return "all"
@@ -91,8 +91,8 @@ func (n *Net) find(name string) *Host {
 	return n.hosts[i]
 }
 
-// connect joins the host and the router by a pair of devices. There is no common wire: each
-// host has a wire of its own to the router, and reaches all others through that.
+// connect joins the host to the router with a veth pair. Each host has its own link, and reaches all others through the
+// router.
 func (n *Net) connect(h *Host, device string) error {
 	pair := &netlink.Veth{LinkAttrs: netlink.NewLinkAttrs(), PeerName: "eth0", PeerNamespace: netlink.NsFd(h.ns)}
 	pair.Name = device
@@ -149,8 +149,8 @@ func only(a netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: net.IP(a.AsSlice()), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
 }
 
-// Close heals all links and removes the hosts. What still runs on one keeps its namespace, without
-// a wire.
+// Close heals all links and removes the hosts. A process that still runs on a host keeps its namespace, without a
+// network.
 func (n *Net) Close() error {
 	errs := []error{n.HealAll()}
 	n.mu.Lock()

@@ -63,7 +63,7 @@ func echo(t *testing.T, h *Host) (addr string) {
 	return l.Addr().String()
 }
 
-// listen is for tests: what runs on a host in earnest is another program.
+// listen opens a listener on the host. Only tests need it, because real servers are separate processes.
 func (h *Host) listen() (l net.Listener, err error) {
 	done := make(chan struct{})
 	h.orders <- func() {
@@ -111,7 +111,7 @@ func hostsOf(t *testing.T, n *Net, names ...string) (out []*Host) {
 	return out
 }
 
-// timeout is longer than an answer takes, and than TCP takes to repeat what was lost.
+// timeout is longer than an answer takes, including TCP retransmissions.
 const timeout = 10 * time.Second
 
 func heard(t *testing.T, what string, c net.Conn) {
@@ -121,7 +121,7 @@ func heard(t *testing.T, what string, c net.Conn) {
 	}
 }
 
-// unheard also means that nothing else came: no reset, no error of the network.
+// unheard checks that nothing comes back: no answer, no reset and no network error.
 func unheard(t *testing.T, what string, c net.Conn) {
 	t.Helper()
 	if _, err := ask(c, 300*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -216,8 +216,8 @@ func TestACutOfOnePortLeavesTheOthers(t *testing.T) {
 	}
 }
 
-// The kernel takes away the first rule that has what is asked for, whatever else that has: healing the
-// wider cut took the narrower one, and stayed.
+// The kernel deletes the first rule that matches the given attributes, even if it has more. So healing the wider cut
+// must not delete the narrower one instead.
 func TestCutsThatOverlapAreHealedEachByItself(t *testing.T) {
 	n := newNet(t, "a", "b")
 	h := hostsOf(t, n, "a", "b")

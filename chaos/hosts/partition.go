@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Traffic says what of what hosts send to each other is meant.
+// Traffic selects a kind of traffic between hosts.
 type Traffic string
 
 // The kinds of traffic.
@@ -23,7 +23,7 @@ const (
 	Members Traffic = "members"
 )
 
-// Way says who is not heard.
+// Way is the direction in which packets are dropped.
 type Way string
 
 // The ways. With Out, what the partition's Hosts send is dropped, and what is sent to them arrives.
@@ -73,7 +73,7 @@ func (s *Site) Slow(p Partition, q Quality) (*Link, error) {
 // Heal undoes all cuts and slow links.
 func (s *Site) Heal() error { return s.Net.HealAll() }
 
-// Flows are the packets that the partition is about.
+// Flows returns the flows that the partition affects.
 func (s *Site) Flows(p Partition) ([]Flow, error) {
 	if p.Traffic == "" {
 		p.Traffic = All

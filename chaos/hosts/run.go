@@ -9,8 +9,8 @@ import (
 // refusedEnv tells the tests why they run outside of any namespaces.
 const refusedEnv = "REGENT_HOSTS_REFUSED"
 
-// Run runs the tests in namespaces, and returns their exit code; pgtest.MainIn takes it. Where
-// there are none to be had they run without, and those that need some say so by Need.
+// Run runs the tests in namespaces and returns their exit code. Pass it to pgtest.MainIn. If namespaces are
+// unavailable, the tests run without them, and Refused returns the reason.
 func Run(tests func() int) int {
 	inside, code, err := Enter()
 	switch {
@@ -29,7 +29,7 @@ func Run(tests func() int) int {
 	}
 }
 
-// Refused is why there are no namespaces here, nil where there are: for pgtest.Need.
+// Refused returns why namespaces are unavailable, or nil. Tests pass the reason to pgtest.Need.
 func Refused() error {
 	if why := os.Getenv(refusedEnv); why != "" {
 		return errors.New(why)

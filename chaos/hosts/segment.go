@@ -12,13 +12,13 @@ import (
 const (
 	// SegmentDevice is each host's interface on the common segment.
 	SegmentDevice = "eth1"
-	// FreeAddr is an address on the segment that no host has by itself.
+	// FreeAddr is an unassigned address on the segment, for use as a virtual IP.
 	FreeAddr = "10.78.0.250"
 )
 
-// Segment joins all hosts, and this program, by a common wire as well, on which an address can move from one to another:
-// their processes keep the right to do that. It comes before the first host, and to one network at a time. Cuts don't
-// concern it.
+// Segment also connects all hosts and this process to a shared segment, on which a virtual IP can move between hosts.
+// The hosts' processes keep the capabilities for that. Call it before the first host is created, and for only one
+// network at a time. Cuts do not affect the segment.
 func (n *Net) Segment() error {
 	const name = "segment"
 	bridge := &netlink.Bridge{LinkAttrs: netlink.NewLinkAttrs()}

@@ -15,10 +15,10 @@ import (
 type Options struct {
 	// Dir is the site's directory, which is made. Its path must be short: sockets lie in it.
 	Dir string
-	// Cluster are the cluster's options. Dir, Store, StoreOf, Hosts and Disks are the site's business.
+	// Cluster holds the cluster's options. The site sets Dir, Store, StoreOf, Hosts and Disks.
 	Cluster sandbox.Options
-	// Store is where the agents keep their state; in themselves by default. Program is the path of
-	// its server, Members how many of them run, each on a host; 1 by default.
+	// Store is the DCS, by default the embedded one. Program is the path of its server binary. Members is the number of
+	// servers, each on its own host, by default 1.
 	Store   sandbox.StoreKind
 	Program string
 	Members int
@@ -26,7 +26,7 @@ type Options struct {
 	Disks []sandbox.Disk
 	// Room is added to the size of each of them, in bytes.
 	Room int64
-	// Segment: see Net.Segment.
+	// Segment adds a shared segment; see Net.Segment.
 	Segment bool
 }
 
@@ -122,8 +122,7 @@ func (s *Site) Names() []string {
 	return names
 }
 
-// KeepFolder makes Close leave the directory in place, for somebody to look at. What lies on small
-// disks goes with them.
+// KeepFolder makes Close leave the directory in place for inspection. The contents of small disks are lost anyway.
 func (s *Site) KeepFolder() {
 	s.keep = true
 	s.Cluster.KeepFolder()
@@ -135,7 +134,7 @@ func (s *Site) Close() error {
 	var errs []error
 	if s.Cluster != nil {
 		for _, n := range s.Cluster.Nodes() {
-			errs = append(errs, n.KillNode()) // disks can be removed only when nobody works on them
+			errs = append(errs, n.KillNode()) // a disk can be unmounted only when no process uses it
 		}
 	}
 	for _, d := range s.disks {

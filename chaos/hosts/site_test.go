@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// world is a site under watch and a test.
+// world is a test's site, with a watcher.
 type world struct {
 	*testing.T
 	*Site
@@ -44,7 +44,7 @@ func raise(t *testing.T, o Options) (w *world, primary *sandbox.Node) {
 	w = &world{T: t, Site: s, ctx: ctx, origin: time.Now()}
 	w.watcher = workload.NewWatcher(w.origin, s.Cluster.Targets())
 	t.Cleanup(w.close)
-	if o.Segment { // the address that moves leads to PostgreSQL as well
+	if o.Segment { // PostgreSQL must also listen on the virtual IP
 		for _, n := range s.Cluster.Nodes() {
 			port, _, _ := n.Ports()
 			must(t, n.AmendConfig(fmt.Sprintf("  listen: %s:%d\n", n.Machine().Addr(), port), fmt.Sprintf("  listen: 0.0.0.0:%d\n", port)))
@@ -122,15 +122,15 @@ func (w *world) whole() *sandbox.Node {
 		w.Fatal(err)
 	}
 	for _, o := range history.Overlaps(w.watcher.Spans()) {
-		if o.Proven { // else the looks were too far apart to tell
+		if o.Proven { // otherwise the polls were too far apart to tell
 			w.Errorf("two primaries: %s", o)
 		}
 	}
 	return n
 }
 
-// isolate pulls the cable of the primary: it can't know that anybody took over, and stops before
-// somebody does. Plugged in again it follows.
+// isolate cuts the primary off. It can't learn of a takeover, so it must stop before one happens. After the partition
+// it follows the new primary.
 func (w *world) isolate(old *sandbox.Node) (now *sandbox.Node) {
 	w.Helper()
 	began := time.Now()
@@ -166,8 +166,7 @@ func (w *world) fenced(n *sandbox.Node) {
 	}
 }
 
-// mute lets the primary hear everybody while nobody hears it: it must not stay primary because
-// messages arrive.
+// mute drops only the primary's outgoing packets. It must not stay primary just because messages still arrive.
 func (w *world) mute(old *sandbox.Node) {
 	w.Helper()
 	began := time.Now()
@@ -187,7 +186,7 @@ func TestAPrimaryCutOffFromEtcd(t *testing.T) {
 		Cluster: sandbox.Options{TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second},
 	})
 	now := w.isolate(old)
-	// From the store alone: it could go on streaming to the others, and must not.
+	// Cut it off from the store only. It could still stream to the others, but must not stay primary.
 	began := time.Now()
 	l := w.cut(Partition{Hosts: []string{now.Name()}, Traffic: Store})
 	next := w.other(now)

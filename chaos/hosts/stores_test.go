@@ -21,8 +21,8 @@ func TestThreeConsulServers(t *testing.T) {
 	threeServers(t, sandbox.ConsulStore, consulProgram(t))
 }
 
-// threeServers does to three servers what a store can suffer: its leader moves, is cut off,
-// killed and frozen, and the majority is lost.
+// threeServers injects faults into a store of three servers. The leader is moved, cut off, killed and frozen, and the
+// quorum is lost.
 func threeServers(t *testing.T, kind sandbox.StoreKind, program string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
@@ -74,7 +74,7 @@ func threeServers(t *testing.T, kind sandbox.StoreKind, program string) {
 		t.Error("a killed server was thawed")
 	}
 	for _, m := range s.Members {
-		for m != next && m != third { // it may believe in its leader for a second
+		for m != next && m != third { // it may report the old leader for another second
 			if _, err := s.Leader(ctx); err != nil {
 				t.Logf("two are dead: %v", err)
 				break

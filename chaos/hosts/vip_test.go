@@ -19,15 +19,15 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// tooLate is less than regent.stop_wait, for which a new primary's script waits when it doesn't hear that the former one's has
-// ended.
+// tooLate is less than regent.stop_wait. A new primary's callback waits that long if it doesn't learn that the old
+// primary's callback has finished.
 const tooLate = 5 * time.Second
 
-// address is one that moves with the primary: who has it, and whose PostgreSQL answers there.
+// address tracks a virtual IP: which host has it, and which PostgreSQL answers there.
 type address struct {
 	w      *world
 	addr   string
-	frozen *sandbox.Frozen // what is to run on after a move
+	frozen *sandbox.Frozen // processes to thaw after the address has moved
 
 	mu       sync.Mutex // guards what follows
 	left     map[string]time.Time
@@ -35,7 +35,7 @@ type address struct {
 	twice    map[string]bool      // pairs of hosts that had it at once
 }
 
-// An address that docs/examples/vip.sh moves follows the primary at once, whatever becomes of the former one, and is never
+// The virtual IP of docs/examples/vip.sh follows the primary at once, whatever happens to the old primary. It is never
 // on two hosts.
 func TestAnAddressMovesWithThePrimary(t *testing.T) {
 	t.Run("all callbacks", func(t *testing.T) { moves(t, "on_start", "on_stop", "on_restart", "on_role_change") })
@@ -158,7 +158,7 @@ func (a *address) await(n *sandbox.Node) time.Time {
 	}
 }
 
-// watch looks who has the address, all the time.
+// watch continuously polls which hosts have the address.
 func (a *address) watch(ctx context.Context) {
 	var before []string
 	for ctx.Err() == nil {
@@ -176,7 +176,7 @@ func (a *address) watch(ctx context.Context) {
 				a.mu.Unlock()
 			}
 		}
-		// One look at all hosts takes time, in which it may move; two that say the same leave no doubt.
+		// The address may move while the hosts are polled one by one. Two equal polls in a row rule that out.
 		if pair := strings.Join(now, " and "); len(now) > 1 && pair == strings.Join(before, " and ") {
 			a.mu.Lock()
 			a.twice[pair] = true
@@ -187,7 +187,7 @@ func (a *address) watch(ctx context.Context) {
 	}
 }
 
-// knock connects to the address, all the time. No two members have a port in common.
+// knock continuously connects to the address. The port identifies the member, because no two share one.
 func (a *address) knock(ctx context.Context) {
 	d := net.Dialer{Timeout: 50 * time.Millisecond}
 	for ctx.Err() == nil {

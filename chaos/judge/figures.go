@@ -8,10 +8,10 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// Figure is something that is measured in a fault and may be bounded.
+// Figure is a quantity that is measured during a fault and can be given a limit.
 type Figure string
 
-// The figures. Counts are counts, the others are times.
+// The figures. Lost and Failed are counts, and the others are durations.
 const (
 	// Outage is the longest time without an acknowledged insert.
 	Outage Figure = "outage"
@@ -32,15 +32,15 @@ const (
 // Figures lists them all.
 func Figures() []Figure { return []Figure{Outage, Lost, Failed, Two, Streaming, AsPrimary, Noticed} }
 
-// Count reports that a figure is a number of things.
+// Count reports whether the figure is a count.
 func (f Figure) Count() bool { return f == Lost || f == Failed }
 
-// Bound is what is demanded of a figure. Value is a number of things or of nanoseconds.
+// Bound is a limit on a figure. Value is a count or nanoseconds.
 type Bound struct {
 	Figure Figure
-	// Node is whose figure it is, for AsPrimary and Noticed.
+	// Node is the member that the figure refers to, for AsPrimary and Noticed.
 	Node string
-	// AtLeast turns the bound around.
+	// AtLeast makes the limit a minimum instead of a maximum.
 	AtLeast bool
 	Value   int64
 }
@@ -65,24 +65,24 @@ func (f Figure) Text(value int64) string {
 	return ms(time.Duration(value))
 }
 
-// Reign is what a member's journal says of its server: it was out of recovery on a timeline.
+// Reign records that, according to its journal, a member was primary on a timeline.
 type Reign struct {
 	Node     string
 	Timeline uint32
 }
 
-// OutOfBounds: a figure isn't what was demanded of it.
+// OutOfBounds means that a figure violates its Bound.
 const OutOfBounds Kind = "out of bounds"
 
-// TwoOnATimeline: two members wrote the same timeline. Where acknowledged rows may be lost that can
-// come of a member that is promoted without ever having heard of the newest timeline: PostgreSQL
-// gives it the same number, and the other one's data is reinitialized.
+// TwoOnATimeline means that two members wrote the same timeline. Where rows may be lost, that can happen legitimately.
+// A member that is promoted without knowing the newest timeline gets the same number, and the other member is
+// reinitialized.
 const TwoOnATimeline Kind = "two on a timeline"
 
-// Broken: a step of the story didn't come as it must, or a journal breaks an invariant.
+// Broken means that a step of the script failed, or a journal breaks an invariant.
 const Broken Kind = "promise"
 
-// value measures a figure; false: there is nothing to measure, and no bound is kept by that.
+// value measures a figure. It returns false if there is nothing to measure, which violates any bound.
 func (v *Verdict) value(e Evidence, b Bound) (int64, bool) {
 	switch b.Figure {
 	case Outage:
@@ -131,7 +131,8 @@ func (v *Verdict) judgeBounds(e Evidence) {
 	}
 }
 
-// asPrimary is from the first sighting to the last, whatever was between: too long if it errs.
+// asPrimary returns the time from a member's first to its last sighting as primary. It ignores gaps, so it can only
+// overestimate.
 func (e Evidence) asPrimary(node string) time.Duration {
 	from, to, seen := time.Duration(0), time.Duration(0), false
 	for _, s := range slices.Concat(e.WatcherSpans, e.WriterSpans) {

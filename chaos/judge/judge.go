@@ -1,7 +1,6 @@
-// Package judge decides whether a cluster kept its promises during a fault, from what a
-// writer and a watcher saw of it and from the rows that are left. It is pure, knows nothing
-// of how the fault was made, and tests itself with planted violations: a judge that acquits
-// those must not be believed.
+// Package judge decides whether a cluster kept its guarantees during a fault. It uses the observations of the writers
+// and the watcher, and the rows that remain. It is pure, and knows nothing about how the fault was injected. SelfTest
+// checks that it detects planted violations.
 package judge
 
 import (
@@ -14,11 +13,11 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// Evidence is what was seen during one fault, and what was promised for it.
+// Evidence holds the observations of one fault, and the guarantees that apply to it.
 type Evidence struct {
-	// Fault names it, for the texts.
+	// Fault names the fault in messages.
 	Fault string
-	// From is when the fault began, To when the cluster counted as whole again.
+	// From is when the fault began, and To when the cluster had recovered.
 	From, To time.Duration
 	// Members are all that were watched.
 	Members []string
@@ -28,51 +27,47 @@ type Evidence struct {
 	WriterSpans, WatcherSpans []history.Span
 	// Present are the rows that are in the table at To, sorted.
 	Present []int64
-	// Others are writers beside the one whose outage is measured.
+	// Others are the additional writers, whose outage is not measured.
 	Others []Testimony
-	// Lists are questions about lists and their answers, in a mode in which nothing acknowledged
-	// may be lost; nil: there were none.
+	// Lists is the history of list operations, if any. It is recorded only in modes that must lose no acknowledged write.
 	Lists []history.ListOp
 	// LostBefore are rows that an earlier fault's verdict reported lost, sorted.
 	LostBefore []int64
-	// MayLose: acknowledged rows may be lost in this fault (asynchronous replication, and
-	// the node that had them is gone).
+	// MayLose allows the loss of acknowledged rows, as when an asynchronous primary dies.
 	MayLose bool
-	// Freezes are the times in which whole members stood still.
+	// Freezes are the intervals in which whole nodes were frozen.
 	Freezes []history.Freeze
-	// Mute are the times in which a member's PostgreSQL alone stood still, all of it: nobody could
-	// look at it, and it took no writes.
+	// Mute holds the intervals in which only a member's PostgreSQL was frozen. It could not be polled then, and accepted
+	// no writes.
 	Mute []history.Freeze
-	// Takeovers are those of synchronous mode, before the end of a lease.
+	// Takeovers are the early takeovers of synchronous mode, before the leader's lease has ended.
 	Takeovers []Takeover
 	// MaxOutage is the longest outage that is allowed; zero: any.
 	MaxOutage time.Duration
-	// MinRate is how often per second each member must have been looked at for the verdict
-	// to be worth something; zero: any.
+	// MinRate is how many polls per second of each member the verdict needs to be conclusive. Zero means any.
 	MinRate float64
-	// Unread: the rows that are left couldn't be read. That is a violation of its own, and no
-	// reason to call all of them lost.
+	// Unread means that the remaining rows couldn't be read. That is a violation of its own, and the rows do not count as
+	// lost.
 	Unread bool
-	// Trouble is why the cluster isn't whole at To; empty when it is.
+	// Trouble is why the cluster has not recovered at To. It is empty if it has.
 	Trouble string
 
-	// MayBeTwo: two primaries are part of the story; how long is measured and may be bounded.
+	// MayBeTwo allows two primaries. Their duration is still measured, and Bounds can limit it.
 	MayBeTwo bool
-	// Bounds are demanded of what is measured.
+	// Bounds are the limits on the figures.
 	Bounds []Bound
 	// FailedWrites, Streaming and Noticed are figures that were taken elsewhere.
 	FailedWrites int
 	Streaming    time.Duration
 	Noticed      map[string]time.Duration
-	// Reigns are what the members' journals say, Broken what else was found, as sentences.
+	// Reigns come from the members' journals. Broken describes violations that the caller has found.
 	Reigns []Reign
 	Broken []string
 }
 
-// Testimony is of a writer that stood somewhere: on a member's own host, where it goes on when the
-// host is cut off.
+// Testimony is the record of one writer. A writer on a member's own host keeps writing there when the host is cut off.
 type Testimony struct {
-	// Who tells the writer from others, for the texts.
+	// Who names the writer in messages.
 	Who    string
 	Writes history.Writes
 	Spans  []history.Span
@@ -81,16 +76,15 @@ type Testimony struct {
 	Present, LostBefore []int64
 }
 
-// MaxThaw is how long a whole member that was frozen past its lease may go on as a primary beside
-// the one that replaced it: until its keeper, thawed with it, has fenced it. The promise names
-// this window, so it is measured, and a violation only beyond that length.
+// MaxThaw is how long a node that was frozen past its lease may remain primary after the thaw, until its keeper fences
+// it. The documented guarantee allows this window, so only a longer one is a violation.
 const MaxThaw = 50 * time.Millisecond
 
-// Window is the time for which a thawed member went on as a primary beside another one.
+// Window is the time in which a thawed member was still primary although it had been replaced.
 type Window struct {
 	Node string
-	// At is the thaw. Length is the time from it to the last answer as a primary: the longest
-	// that fits what was seen.
+	// At is the time of the thaw. Length is the time until the member's last answer as primary, which is the upper bound
+	// that the observations allow.
 	At, Length time.Duration
 }
 
@@ -104,21 +98,21 @@ type Kind string
 
 // The violations.
 const (
-	// TwoPrimaries: two members were out of recovery at once.
+	// TwoPrimaries means that two members were out of recovery at once.
 	TwoPrimaries Kind = "two primaries"
-	// LostRows: acknowledged rows are gone that no exception covers.
+	// LostRows means that acknowledged rows are missing although no loss was allowed.
 	LostRows Kind = "lost rows"
-	// ForeignRows: rows are there that the writer never sent.
+	// ForeignRows means that rows exist that the writer never sent.
 	ForeignRows Kind = "foreign rows"
-	// LongOutage: nothing was acknowledged for too long.
+	// LongOutage means that no insert was acknowledged for too long.
 	LongOutage Kind = "long outage"
-	// NotWhole: the cluster did not come back.
+	// NotWhole means that the cluster did not recover.
 	NotWhole Kind = "not whole again"
-	// Blind: the watcher looked too seldom to vouch for anything.
+	// Blind means that the watcher polled too seldom for a conclusive verdict.
 	Blind Kind = "blind watcher"
 )
 
-// Violation is one broken promise.
+// Violation is one broken guarantee.
 type Violation struct {
 	Kind Kind
 	Text string
@@ -127,37 +121,36 @@ type Violation struct {
 // String is for reports.
 func (v Violation) String() string { return string(v.Kind) + ": " + v.Text }
 
-// Verdict on the evidence.
+// Verdict is the result of checking the evidence.
 type Verdict struct {
 	// Outage is the longest time without an acknowledged insert.
 	Outage history.Gap
 	// Lost are the acknowledged rows that went missing in this fault, allowed or not.
 	Lost []history.Ack
-	// LostOf are the same of the other writers, by Who.
+	// LostOf holds the lost rows of the other writers, by Testimony.Who.
 	LostOf map[string][]history.Ack
 	// Overlaps are proven times with two primaries; Doubts are pairs of observations too
 	// close to each other to tell.
 	Overlaps, Doubts []history.Overlap
-	// Two is for how long there certainly were two, or more.
+	// Two is how long there provably were two or more primaries.
 	Two time.Duration
-	// Deposed is for how long a primary that was taken over from ran on beside its successor, acknowledging nothing.
+	// Deposed is how long the old primary kept running after a takeover, without acknowledging writes.
 	Deposed time.Duration
 	// Windows are overlaps right after a thaw that are within MaxThaw.
 	Windows []Window
-	// Lists and Questions are how many lists were judged, by how many questions.
+	// Lists and Questions count the lists and the operations that were checked.
 	Lists, Questions int
-	// Rate is the least looks per second at any member, Blind the longest time without one.
+	// Rate is the lowest number of polls per second of any member. Blind is the longest time without a poll.
 	Rate  float64
 	Blind time.Duration
 
 	Violations []Violation
 }
 
-// OK reports that no promise was broken.
+// OK reports whether there is no violation.
 func (v Verdict) OK() bool { return len(v.Violations) == 0 }
 
-// Inconclusive reports that nothing was found, by a watcher who looked too seldom to vouch for
-// it: the trial doesn't count.
+// Inconclusive reports whether the only violation is that the watcher polled too seldom. Such a trial doesn't count.
 func (v Verdict) Inconclusive() bool {
 	return !v.OK() && !slices.ContainsFunc(v.Violations, func(x Violation) bool { return x.Kind != Blind })
 }
@@ -179,7 +172,7 @@ func (v Verdict) String() string {
 	return strings.Join(lines, "\n")
 }
 
-// Judge gives the verdict.
+// Judge checks the evidence.
 func Judge(e Evidence) Verdict {
 	v := Verdict{Outage: e.Writes.LongestGap(e.From, e.To)}
 	v.judgeRoles(e)
@@ -234,8 +227,8 @@ func (v *Verdict) judgeRoles(e Evidence) {
 	v.Two = together(v.Overlaps)
 }
 
-// window tells whether an overlap is the end of a thawed primary. Only a question that was asked
-// after MaxThaw proves that it was one for longer: the moment of an answer is unknown.
+// window reports whether an overlap lies within MaxThaw after a thaw. Only a poll that was sent after MaxThaw proves a
+// longer overlap, because the moment at which a poll was executed is unknown.
 func (e Evidence) window(o history.Overlap) (Window, bool) {
 	for _, f := range e.Freezes {
 		for _, p := range [][2]history.Span{{o.A, o.B}, {o.B, o.A}} {
@@ -261,13 +254,12 @@ func (v *Verdict) judgeRows(e Evidence) {
 		if v.LostOf == nil {
 			v.LostOf = map[string][]history.Ack{}
 		}
-		// Who stands beside a member that isn't to be a primary may write there while it is one.
+		// A writer on the host of a second primary may write there, and those rows are lost.
 		v.LostOf[o.Who] = v.judgeWriter(e, o, e.MayLose || e.MayBeTwo)
 	}
 }
 
-// judgeWriter compares what was acknowledged to a writer with what is left of it, and returns what
-// this fault lost.
+// judgeWriter compares a writer's acknowledged rows with those that remain, and returns the rows that this fault lost.
 func (v *Verdict) judgeWriter(e Evidence, t Testimony, mayLose bool) (lost []history.Ack) {
 	for _, a := range t.Writes.Missing(t.Present) {
 		if _, known := slices.BinarySearch(t.LostBefore, a.Seq); !known && a.Acked <= e.To {
@@ -289,7 +281,7 @@ func (v *Verdict) judgeWriter(e Evidence, t Testimony, mayLose bool) (lost []his
 	return lost
 }
 
-// judgeWatch makes sure that somebody was looking.
+// judgeWatch checks that the watcher polled often enough.
 func (v *Verdict) judgeWatch(e Evidence) {
 	for i, m := range e.Members {
 		rate, blind := e.watched(m)
@@ -303,7 +295,7 @@ func (v *Verdict) judgeWatch(e Evidence) {
 	}
 }
 
-// watched is how often a member was looked at while it could answer.
+// watched returns how often a member was polled while it was able to answer.
 func (e Evidence) watched(member string) (rate float64, blind time.Duration) {
 	from, awake, looks := e.From, time.Duration(0), 0.0
 	piece := func(to time.Duration) {
@@ -323,7 +315,7 @@ func (e Evidence) watched(member string) (rate float64, blind time.Duration) {
 	}
 	piece(e.To)
 	if awake <= 0 {
-		return e.MinRate, blind // there was nothing to look at
+		return e.MinRate, blind // the member could never answer
 	}
 	return looks / awake.Seconds(), blind
 }

@@ -61,8 +61,8 @@ func TestVerdictMeasuresTheStory(t *testing.T) {
 
 func TestObservationsTooCloseToTellAreDoubtsNotConvictions(t *testing.T) {
 	e := story()
-	// a's last answer comes after b's first question, but before b's answer to it: whether
-	// a ended before b began, nobody can tell.
+	// a's last answer comes after b's first poll was sent, but before b answered it. So it is unknown whether a ended
+	// before b began.
 	e.WatcherSpans[0].LastSent = 2990 * time.Millisecond
 	e.WatcherSpans[0].LastAnswered = 3000*time.Millisecond + 500*time.Microsecond
 	v := Judge(e)
@@ -79,7 +79,7 @@ func TestObservationsTooCloseToTellAreDoubtsNotConvictions(t *testing.T) {
 
 func TestWatcherAndWriterTogetherProveTwoPrimaries(t *testing.T) {
 	e := story()
-	// The watcher saw nothing of a's write, the writer nothing of b: only both do.
+	// The watcher did not see a's write, and the writer did not see b. Only both together show the overlap.
 	e.WriterSpans = append(e.WriterSpans, history.Span{
 		Node: "a", Role: history.Primary, Conn: 3, Sightings: 2, Writes: 2,
 		FirstSent: 4 * time.Second, FirstAnswered: 4100 * time.Millisecond,
@@ -100,11 +100,11 @@ func TestWindowOfAThawedPrimaryIsMeasured(t *testing.T) {
 	if w := v.Windows[0]; w.Node != "a" || w.At != 4*time.Second || w.Length != 41*time.Millisecond {
 		t.Errorf("measured: %s", w)
 	}
-	// What the watcher can't see of a member that stands still is not held against it.
+	// The missing polls of a frozen member do not count against the watcher.
 	if v.Rate < 100 {
 		t.Errorf("looked at %.0f times a second", v.Rate)
 	}
-	// Asked while it was frozen and answered after it, long after: it may have been at once.
+	// A poll sent during the freeze and answered long after it may have been executed right at the thaw.
 	e = story()
 	thawed(&e, 0)
 	e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3*time.Second, 4200*time.Millisecond

@@ -12,24 +12,25 @@ import (
 )
 
 const (
-	// NotLinear: what primaries answered about a list fits no order of the questions in time.
+	// NotLinear means that no order of the operations on a list explains the primaries' answers.
 	NotLinear Kind = "not linearizable"
-	// StrangeRead: an answer shows what nobody ever appended, something twice, or, at a replica,
-	// what isn't a former state of the list.
+	// StrangeRead means that an answer has a value that was never appended, or has a value twice. At a replica it also
+	// means an answer that is not an earlier state of the list.
 	StrangeRead Kind = "strange read"
 )
 
-// orderTimeout is how long the order of one list's questions is looked for.
+// orderTimeout limits the search for a valid order of one list's operations.
 const orderTimeout = 20 * time.Second
 
-// judgeLists looks for an order of all questions about each list that explains all answers
-// (linearizability; Herlihy and Wing 1990), in a mode that loses nothing acknowledged.
+// judgeLists checks that the operations on each list are linearizable (Herlihy and Wing 1990). It applies in modes that
+// lose no acknowledged write.
 //
-// An append whose outcome is unknown is taken out of every answer. PostgreSQL lets others see a
-// transaction whose wait for a standby was cut short, and a failover may undo it; its client
-// was never told that it happened. Replicas may answer with the past, each connection never
-// going back in it. A primary that was frozen past its lease may answer from the past for MaxThaw,
-// one that was taken over from until its lease would have ended.
+// An append with an unknown outcome is removed from every answer. PostgreSQL makes a transaction visible when its wait
+// for a standby is interrupted, and a failover may then undo it. Its client never got an acknowledgement.
+//
+// Replicas may return stale data, but never older data than before on the same connection. A primary that was frozen
+// past its lease may return stale data for MaxThaw. A primary that was replaced by an early takeover may do so until
+// its lease would have ended.
 func (v *Verdict) judgeLists(e Evidence) {
 	byKey := map[int64][]history.ListOp{}
 	for _, op := range e.Lists {
@@ -49,7 +50,7 @@ type list struct {
 	key       int64
 	freezes   []history.Freeze
 	takeovers []Takeover
-	// attempted are all values that somebody tried to append; true: acknowledged.
+	// attempted holds every value that a client tried to append. True means acknowledged.
 	attempted map[int64]bool
 }
 
@@ -90,7 +91,7 @@ func (l *list) judge(ops []history.ListOp) (found []Violation) {
 	return found
 }
 
-// strange says what is impossible about an answer, whatever else was asked.
+// strange describes what makes an answer impossible, regardless of the other operations.
 func (l *list) strange(op history.ListOp) string {
 	seen := map[int64]bool{}
 	for _, value := range op.Values {
@@ -109,15 +110,15 @@ func (l *list) acknowledged(values []int64) []int64 {
 	return slices.DeleteFunc(slices.Clone(values), func(value int64) bool { return !l.attempted[value] })
 }
 
-// thawing: the answer of a member in or right after a freeze.
+// thawing reports whether the member answered during or right after a freeze.
 func (l *list) thawing(op history.ListOp) bool {
 	return slices.ContainsFunc(l.freezes, func(f history.Freeze) bool {
 		return f.Node == op.Node && op.Answered >= f.From && op.Sent <= f.To+MaxThaw
 	})
 }
 
-// backwards says which replica's answer is no former state of the list, or an older one than
-// the same connection showed before.
+// backwards describes a replica's answer that is not an earlier state of the list, or is older than a previous answer
+// on the same connection.
 func (l *list) backwards(replicas []history.ListOp, longest []int64) string {
 	seen := map[int]int{}
 	for _, op := range replicas {
@@ -135,7 +136,7 @@ func (l *list) backwards(replicas []history.ListOp, longest []int64) string {
 	return ""
 }
 
-// disorder says that no order explains the answers.
+// disorder returns a message if no order of the operations explains the answers.
 func (l *list) disorder(primaries []history.ListOp) string {
 	clients := map[int]int{} // porcupine wants them to count from 0
 	var ops []porcupine.Operation
@@ -157,7 +158,7 @@ func (l *list) disorder(primaries []history.ListOp) string {
 	}
 }
 
-// listModel is a list. Its state is what is in it; input is the value appended, 0 for a read.
+// listModel models a list. The state is its contents. The input is the value to append, or 0 for a read.
 func listModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return []int64(nil) },

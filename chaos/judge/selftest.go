@@ -12,12 +12,12 @@ import (
 type Planted struct {
 	Name     string
 	Evidence Evidence
-	// Want are the kinds that must be found, and no others.
+	// Want lists exactly the kinds of violation that must be found.
 	Want []Kind
 }
 
-// SelfTest judges the planted evidence and returns an error if a violation is acquitted, or
-// innocence convicted. Whoever relies on a verdict calls it first.
+// SelfTest checks the planted evidence. It returns an error if the judge misses a violation or reports a false one.
+// Call it before relying on a verdict.
 func SelfTest() error {
 	for _, p := range PlantedEvidence() {
 		v := Judge(p.Evidence)
@@ -35,8 +35,7 @@ func SelfTest() error {
 	return nil
 }
 
-// PlantedEvidence returns one innocent story of a failover, and the same story with each
-// violation planted in it.
+// PlantedEvidence returns the evidence of a correct failover, and variants of it with each violation planted.
 func PlantedEvidence() []Planted {
 	plant := func(name string, change func(e *Evidence), want ...Kind) Planted {
 		e := story()
@@ -91,7 +90,7 @@ func PlantedEvidence() []Planted {
 	})
 }
 
-// plantedWriters are about a writer that stands on the host of the former primary.
+// plantedWriters returns the cases with a writer on the old primary's host.
 func plantedWriters(plant func(string, func(*Evidence), ...Kind) Planted) []Planted {
 	stands := func(e *Evidence, change func(*Testimony)) {
 		t := Testimony{Who: "at a", Writes: e.Writes, Spans: e.WriterSpans, Present: slices.Clone(e.Present)}
@@ -123,7 +122,7 @@ func plantedWriters(plant func(string, func(*Evidence), ...Kind) Planted) []Plan
 	}
 }
 
-// plantedFigures have a bound that is kept, and the same bound by a hair not kept.
+// plantedFigures returns cases in which a bound just holds, and cases in which it just fails.
 func plantedFigures(plant func(string, func(*Evidence), ...Kind) Planted) []Planted {
 	var out []Planted
 	pair := func(name string, b Bound, kept, broken int64, more func(*Evidence)) {
@@ -143,7 +142,7 @@ func plantedFigures(plant func(string, func(*Evidence), ...Kind) Planted) []Plan
 		e.Present = slices.DeleteFunc(e.Present, func(seq int64) bool { return seq == 77 || seq == 78 })
 	})
 	pair("three failed writes", Bound{Figure: Failed}, 3, 2, func(e *Evidence) { e.FailedWrites = 3 })
-	two := func(e *Evidence) { // a and c beside b, from 3.001 s to 3.5 s, and c alone until 4 s
+	two := func(e *Evidence) { // a and c are primaries with b from 3.001 s to 3.5 s, and only c until 4 s
 		e.MayBeTwo = true
 		e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3500*time.Millisecond, 3501*time.Millisecond
 		e.WatcherSpans = append(e.WatcherSpans, history.Span{
@@ -176,8 +175,8 @@ func plantedFigures(plant func(string, func(*Evidence), ...Kind) Planted) []Plan
 	)
 }
 
-// thawed lets a stand still when it dies, and go on for some time when it is thawed at 4 s, over
-// the connections it had before: what a watcher sees of a suspended machine.
+// thawed changes the evidence so that a is frozen instead of dying. After its thaw at 4 s, it answers as primary on its
+// old connections for goesOn. That is how a suspended host looks to a watcher.
 func thawed(e *Evidence, goesOn time.Duration) {
 	const dies, thaws = 2 * time.Second, 4 * time.Second
 	e.Freezes = []history.Freeze{{Node: "a", From: dies, To: thaws}}
@@ -187,7 +186,7 @@ func thawed(e *Evidence, goesOn time.Duration) {
 	e.WatcherSpans[1].FirstSent, e.WatcherSpans[1].FirstAnswered = thaws+goesOn+2*time.Millisecond, thaws+goesOn+3*time.Millisecond
 }
 
-// hangs has nobody look at a from 2 s to 5 s, in which all of that member's PostgreSQL stands still.
+// hangs removes the polls of a from 2 s to 5 s, and records the given member's PostgreSQL as frozen for that time.
 func hangs(e *Evidence, member string) {
 	const since, until = 2 * time.Second, 5 * time.Second
 	e.Mute = []history.Freeze{{Node: member, From: since, To: until}}
@@ -196,8 +195,8 @@ func hangs(e *Evidence, member string) {
 	down.Sightings = int((e.To - until) / (5 * time.Millisecond))
 }
 
-// story is a failover from a to b: a dies at 2 s, b is primary from 3 s on; an insert every
-// 10 ms, a look every 5 ms.
+// story returns the evidence of a failover from a to b. a dies at 2 s, and b is primary from 3 s. There is an insert
+// every 10 ms and a poll every 5 ms.
 func story() Evidence {
 	const dies, takesOver, ends = 2 * time.Second, 3 * time.Second, 6 * time.Second
 	span := func(node string, role history.Role, conn int, from, to time.Duration) history.Span {

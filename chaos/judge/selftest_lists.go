@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// plantedLists are answers about a list around the failover of story, innocent ones and others.
+// plantedLists returns valid and invalid list histories around the failover of story.
 func plantedLists(plant func(name string, change func(e *Evidence), want ...Kind) Planted) []Planted {
 	with := func(name string, change func(l *lists), want ...Kind) Planted {
 		return plant(name, func(e *Evidence) {
@@ -51,10 +51,10 @@ func plantedLists(plant func(name string, change func(e *Evidence), want ...Kind
 
 const milli = time.Millisecond
 
-// lists is a history that is being told.
+// lists builds a history of list operations.
 type lists struct{ ops []history.ListOp }
 
-// add tells of an append by a client of its own, acknowledged a millisecond later.
+// add records an append by a new client, acknowledged a millisecond later.
 func (l *lists) add(at int, value int64, unknown bool, values ...int64) *history.ListOp {
 	l.ops = append(l.ops, history.ListOp{
 		Client: int(value), Key: 1, Append: value, Unknown: unknown, Values: values, Node: "a",

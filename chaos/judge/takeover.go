@@ -7,14 +7,14 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 )
 
-// Takeover is the leader key being taken From a member At a time. That may stay out of recovery Until its lease
-// would have ended, but nothing that it is sent once another is a primary may be acknowledged.
+// Takeover records that the leader key was taken From a member At some time. That member may stay out of recovery Until
+// its lease would have ended. But it must acknowledge no write that is sent after another member has become primary.
 type Takeover struct {
 	From      string
 	At, Until time.Duration
 }
 
-// deposed tells whether an overlap is such a time.
+// deposed reports whether an overlap falls within a takeover.
 func (e Evidence) deposed(o history.Overlap) bool {
 	for _, t := range e.Takeovers {
 		if o.From < t.At || o.To > t.Until || o.A.Node != t.From && o.B.Node != t.From {
@@ -27,12 +27,12 @@ func (e Evidence) deposed(o history.Overlap) bool {
 	return false
 }
 
-// deposed: the answer of a member in such a time.
+// deposed reports whether the old primary gave this answer during a takeover.
 func (l *list) deposed(op history.ListOp) bool {
 	return slices.ContainsFunc(l.takeovers, func(t Takeover) bool { return t.From == op.Node && op.Answered >= t.At && op.Sent <= t.Until })
 }
 
-// plantedTakeovers let a be seen as a primary for a second beside b.
+// plantedTakeovers returns cases in which a is seen as primary together with b for a second.
 func plantedTakeovers(plant func(string, func(*Evidence), ...Kind) Planted) []Planted {
 	runsOn := func(e *Evidence, from string, until time.Duration) {
 		e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 4*time.Second, 4001*time.Millisecond

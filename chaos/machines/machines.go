@@ -1,9 +1,9 @@
-// Package machines gives tests whole machines: each has systemd as its first process, an address, and a file system in
-// which it sees what is installed here and keeps its changes to itself. So packages can be installed on them, and a
-// manual be followed line by line.
+// Package machines gives tests complete simulated hosts. Each has systemd as PID 1, an address, and an overlay file
+// system that shows this host's files and keeps changes private. Tests can install packages on them and follow the
+// manual line by line.
 //
-// It takes root, systemd and the kernel's overlay file system; Refused says what is missing. Nothing stays behind: a
-// machine ends with the program that started it, and its files are in the directory that New was given.
+// It needs root, systemd and overlayfs. Refused reports what is missing. Nothing is left behind: a machine ends with
+// the process that started it, and its files are in the directory given to New.
 package machines
 
 import (
@@ -25,8 +25,8 @@ import (
 //go:embed boot.sh
 var boot string
 
-// Site is a network with machines on it. Its methods are for one goroutine, but those of its machines may be called
-// at the same time.
+// Site is a network of machines. Its methods are not safe for concurrent use, but different machines may be used
+// concurrently.
 type Site struct {
 	dir    string
 	system string
@@ -39,12 +39,12 @@ type Site struct {
 // Machine is a machine that has booted.
 type Machine struct {
 	Name, Address string
-	first         int // its systemd, as this host numbers it
+	first         int // the PID of its systemd, as seen from this host
 	cable, group  string
 	held          *process
 }
 
-// Refused says why there can't be machines here; nil: there can.
+// Refused returns why machines cannot run here, or nil.
 func Refused() error {
 	if os.Geteuid() != 0 {
 		return errors.New("machines of their own take root")
@@ -58,7 +58,7 @@ func Refused() error {
 	return err
 }
 
-// unified is where the machine's cgroups of the second kind are, which systemd needs.
+// unified returns the mount point of cgroup v2, which systemd needs.
 func unified() (string, error) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -72,8 +72,9 @@ func unified() (string, error) {
 	return "", errors.New("machines of their own: no cgroup2 is mounted here")
 }
 
-// New makes a network in which dir, an empty directory, is where machines keep their changes. They boot what is installed below
-// system, which is / for this host's own, and don't see what is below the hidden directories. The caller closes it.
+// New creates a network. The machines keep their changes in dir, which must be empty. They boot the installation below
+// system, which is / for this host's own, and don't see the contents of the hidden directories. The caller must close
+// the site.
 func New(ctx context.Context, dir, system string, hidden ...string) (*Site, error) {
 	if err := Refused(); err != nil {
 		return nil, err
@@ -103,7 +104,7 @@ func New(ctx context.Context, dir, system string, hidden ...string) (*Site, erro
 
 // Add boots a machine with an address of 10.0.0.0/24, and waits until its services are up.
 func (s *Site) Add(ctx context.Context, name, address string) (*Machine, error) {
-	id := strconv.Itoa(len(s.own)) // of several machines of one name each starts over
+	id := strconv.Itoa(len(s.own)) // a new machine with an old name starts with fresh files
 	m := &Machine{Name: name, Address: address, cable: "to" + id, group: filepath.Join(s.groups, "regent-"+strconv.Itoa(os.Getpid())+"-"+id)}
 	script := filepath.Join(s.dir, "boot.sh")
 	folder := filepath.Join(s.dir, id)
@@ -156,7 +157,7 @@ func (s *Site) plug(ctx context.Context, m *Machine) error {
 	return nil
 }
 
-// findFirst finds the machine's first process: the child of unshare, once it is systemd.
+// findFirst finds the machine's PID 1: the child of unshare, once it has become systemd.
 func (m *Machine) findFirst() error {
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", m.held.pid(), m.held.pid()))
 	if err != nil {
@@ -173,7 +174,7 @@ func (m *Machine) findFirst() error {
 	return nil
 }
 
-// Run has root's shell run a script on the machine, in its home, and returns what that said.
+// Run runs a shell script as root on the machine, in root's home directory, and returns its output.
 func (m *Machine) Run(ctx context.Context, script string) (string, error) {
 	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
 		//nolint:gosec // a test's own words
@@ -181,13 +182,13 @@ func (m *Machine) Run(ctx context.Context, script string) (string, error) {
 		"bash", "-c", "cd ~ && eval \"$0\"", "set -e\n"+script)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
-	if err != nil && !errors.Is(err, exec.ErrWaitDelay) { // what it left in the background may still hold its output
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) { // a background process may still hold the output open
 		return string(out), fmt.Errorf("%s: %w", m.Name, err)
 	}
 	return string(out), nil
 }
 
-// Copy brings a file of this host there.
+// Copy copies a file from this host to the machine.
 func (m *Machine) Copy(ctx context.Context, from, to string) error {
 	text, err := os.ReadFile(from) //nolint:gosec // a test's own file
 	if err != nil {
@@ -209,13 +210,13 @@ func (m *Machine) Unplug() error {
 	return wait(context.Background(), 10*time.Second, func() error { return removeGroup(m.group) })
 }
 
-// removeOld removes the empty cgroups of programs that were killed before they could.
+// removeOld removes the empty cgroups that killed test processes left behind.
 func removeOld(groups string) {
 	old, _ := filepath.Glob(filepath.Join(groups, "regent-*-*")) // the pattern is right
 	for _, dir := range old {
 		pid, err := strconv.Atoi(strings.Split(filepath.Base(dir), "-")[1])
 		if err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			_ = removeGroup(dir) // what still runs there keeps it
+			_ = removeGroup(dir) // fails if the cgroup still has processes
 		}
 	}
 }
@@ -249,7 +250,7 @@ func (s *Site) Close() error {
 	return errors.Join(errs...)
 }
 
-// process is a command that ends with this program, however that ends.
+// process is a command that dies with this process, however that ends.
 type process struct {
 	cmd  *exec.Cmd
 	out  *os.File
@@ -268,7 +269,7 @@ func hold(cmd *exec.Cmd) (*process, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started := make(chan error)
 	go func() {
-		// The signal comes when the thread ends that has started the command.
+		// The parent-death signal is sent when the thread that started the command exits.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		defer close(p.done)
@@ -308,7 +309,7 @@ func (p *process) kill() {
 	_ = p.out.Close()
 }
 
-// wait asks until there is no error any more, and returns the last one when the time is over.
+// wait calls ask until it succeeds. On timeout it returns the last error.
 func wait(ctx context.Context, within time.Duration, ask func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()

@@ -22,7 +22,7 @@ type archive struct {
 	dir, program string
 	// from is where the latest backup begins. pgBackRest expires what is older.
 	from segment
-	// timeout is how long a missing file is waited for while no other missing one arrives.
+	// timeout is how long await waits without any missing file arriving.
 	timeout time.Duration
 }
 

@@ -26,7 +26,7 @@ func (p *Profile) checkSubscriber(ctx context.Context, e ending, r *Report) erro
 	lacks, extra := without(now.lacks, p.differs.lacks), max(now.extra-p.differs.extra, 0)
 	p.differs, r.SubscriberLacks, r.SubscriberExtra = now, len(now.lacks), now.extra
 	if e.primary.Program() != sandbox.Regent {
-		return nil // no other program promises it
+		return nil // only Regent guarantees this
 	}
 	if err := p.steps(ctx, step{"acknowledge the alarm", func(ctx context.Context) error { return p.acknowledge(ctx, r) }}); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (p *Profile) checkSubscriber(ctx context.Context, e ending, r *Report) erro
 	return nil
 }
 
-// compareSubscriber waits until the subscriber has confirmed all that the ending has.
+// compareSubscriber waits until the subscriber has confirmed all WAL up to the ending, and compares the rows.
 func (p *Profile) compareSubscriber(ctx context.Context, e ending) (d difference, err error) {
 	if err := execute(ctx, p.subscriber.dsn()); err != nil {
 		return d, fmt.Errorf("the subscriber can't be read: %w", err)

@@ -30,7 +30,8 @@ func (p *Profile) Archived() ([]string, error) {
 	return slices.Sorted(maps.Keys(files)), err
 }
 
-// SlotsLost says that the operator has given up the logical slots in this row: the subscriber may differ, if an alarm says so.
+// SlotsLost records that the operator has dropped the logical slots in this row. The subscriber may then differ, if an
+// alarm says so.
 func (p *Profile) SlotsLost() { p.row.faulted = true }
 
 // Upgraded does what an operator does after a major upgrade to the binaries in pgBin: stanza-upgrade, and a new backup.

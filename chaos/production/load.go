@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// repeat is a client that reconnects until ctx ends. Its failures are part of every row.
+// repeat runs a client again and again until ctx ends. Its failures are expected during faults.
 func repeat(ctx context.Context, client func(context.Context) error) {
 	for {
 		_ = client(ctx)

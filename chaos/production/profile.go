@@ -20,7 +20,7 @@ import (
 // that tells them apart. Rows are only ever inserted.
 type Table struct{ Name, Key string }
 
-// Profile is all that is attached to one cluster. Its methods belong to one goroutine.
+// Profile is the load, the archive and the subscriber of one cluster. It is not safe for concurrent use.
 type Profile struct {
 	Sizes Sizes
 	// Tablespace, if set before Start, is where pgbench's tables lie. Role, if set, is the one that pgbench and the
@@ -42,12 +42,12 @@ type Profile struct {
 	load sync.WaitGroup
 }
 
-// row is how things were at Begin.
+// row is the state at Begin.
 type row struct {
 	primary  *sandbox.Node
 	timeline uint32
 	backlog  int
-	faulted  bool // it isn't all planned changes
+	faulted  bool // the row has had a fault, not only planned changes
 	logs     map[*sandbox.Node]*logPart
 }
 
@@ -86,7 +86,7 @@ func (p *Profile) Attach(c *sandbox.Cluster) {
 	}
 }
 
-// Needs reports that a key of the dynamic configuration must stay as the profile has set it.
+// Needs reports whether a key of the dynamic configuration must keep the value that the profile has set.
 func Needs(key string) bool { return key == "postgresql.parameters.wal_level" }
 
 // Start loads the data into a cluster that is powered on, attaches the subscriber, takes the first
@@ -155,7 +155,7 @@ func (p *Profile) Churn(ctx context.Context) error {
 	return nil
 }
 
-// Timeline is the one that the primary writes.
+// Timeline returns the primary's current timeline.
 func (p *Profile) Timeline(ctx context.Context) (timeline uint32, err error) {
 	err = p.steps(ctx, step{"read the timeline", func(ctx context.Context) (err error) {
 		_, timeline, err = p.primary(ctx)
@@ -292,8 +292,8 @@ func backlog(n *sandbox.Node) int {
 	return len(slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), ".ready") }))
 }
 
-// Close ends the load and the subscriber, and removes the profile's directory unless it is to be
-// kept. Close the cluster first: its members use the directory. A nil profile is closed already.
+// Close stops the load and the subscriber, and removes the profile's directory unless keep is set. Close the cluster
+// first, because its members use that directory. Close does nothing on a nil profile.
 func (p *Profile) Close(keep bool) error {
 	if p == nil || p.dir == "" {
 		return nil

@@ -35,7 +35,8 @@ func (s *server) data() string { return filepath.Join(s.dir, "data") }
 func (s *server) hba() string  { return filepath.Join(s.dir, "hba.conf") }
 func (s *server) dsn() string  { return "user=postgres dbname=postgres port=5432 host=" + s.dir }
 
-// startServer overrides whatever a member's configuration files in the data directory say about its place and its standbys.
+// startServer starts the server. It overrides the paths and the standbys that the member's configuration files in the
+// data directory name.
 func (p *Profile) startServer(ctx context.Context, s *server, settings ...string) error {
 	args := []string{"-D", s.data()}
 	for _, set := range append(settings, "data_directory="+s.data(), "listen_addresses=", "port=5432", "unix_socket_directories="+s.dir,
@@ -45,8 +46,8 @@ func (p *Profile) startServer(ctx context.Context, s *server, settings ...string
 		args = append(args, "-c", set)
 	}
 	return s.process.Start(p.command(context.WithoutCancel(ctx), "postgres", args...), func(cmd *exec.Cmd) error {
-		// That signal comes when the starting thread ends, as threads do that have visited a host. The sandbox's
-		// supervisor ends the server if this program dies.
+		// The parent-death signal is sent when the starting thread exits, as threads do that have entered a host's namespace.
+		// The sandbox's supervisor stops the server if this process dies.
 		cmd.SysProcAttr.Pdeathsig = 0
 		return cmd.Start()
 	})

@@ -83,7 +83,7 @@ func Parse(text string) (*Sizes, error) {
 const (
 	pageBytes        = 8192
 	accountsPerScale = 100_000
-	// accountBytes is what a row of pgbench_accounts takes of a page.
+	// accountBytes is the space that a row of pgbench_accounts takes in a page.
 	accountBytes = 132
 )
 

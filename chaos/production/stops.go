@@ -101,7 +101,7 @@ func readStops(log string) (clean int, unclean []string) {
 	return clean, unclean
 }
 
-// stop is what one postmaster has logged of its end.
+// stop is what one postmaster has logged about its shutdown.
 type stop struct {
 	checkpointing, checkpointed, ended bool
 	cutShort                           string

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// step is work that can be repeated until it succeeds: on a busy machine the primary may change under it.
+// step is an operation that is retried until it succeeds, because on a busy host the primary may change meanwhile.
 type step struct {
 	what string
 	do   func(context.Context) error
@@ -79,7 +79,7 @@ func execute(ctx context.Context, dsn string, statements ...string) error {
 	})
 }
 
-// statement is a step's work on the primary.
+// statement returns a step's function that runs SQL on the primary.
 func (p *Profile) statement(sql string) func(context.Context) error {
 	return func(ctx context.Context) error { return execute(ctx, p.cluster.DSN(), sql) }
 }
@@ -89,7 +89,7 @@ func value[T any](ctx context.Context, dsn, sql string, args ...any) (v T, err e
 	return v, err
 }
 
-// holds returns an error with the text otherwise unless the query answers true.
+// holds runs a boolean query. If the result is false, it returns an error with the text otherwise.
 func holds(ctx context.Context, dsn, otherwise, sql string, args ...any) error {
 	yes, err := value[bool](ctx, dsn, sql, args...)
 	if err == nil && !yes {
@@ -111,13 +111,13 @@ func without(keys, others []int64) []int64 {
 	})
 }
 
-// command is one of PostgreSQL's programs.
+// command builds a command for one of PostgreSQL's binaries.
 func (p *Profile) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return commandIn(ctx, p.dir, filepath.Join(*p.pgBin.Load(), program), args...)
 }
 
-// commandIn works in dir, where the sandbox's supervisor would find it, and without the caller's settings for
-// PostgreSQL and pgBackRest.
+// commandIn builds a command that works in dir, where the sandbox's supervisor can find it. It omits the caller's
+// environment variables for PostgreSQL and pgBackRest.
 func commandIn(ctx context.Context, dir, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.WaitDelay = dir, 5*time.Second

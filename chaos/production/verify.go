@@ -21,7 +21,7 @@ type Report struct {
 	// Backlog is how many files waited for the archiver when the row began; Files is how many the archive had to have.
 	Backlog int `json:"archive_backlog"`
 	Files   int `json:"archive_files"`
-	// Rows are the caller's on the primary; Restored is how many of them the restored backup has.
+	// Rows counts the caller's rows on the primary. Restored is how many of them the restored backup has.
 	Rows     int `json:"rows"`
 	Restored int `json:"restored_rows"`
 	// CleanStops counts the planned stops that were clean.
@@ -73,7 +73,7 @@ func (p *Profile) Verify(ctx context.Context) Report {
 	return r
 }
 
-// ending is what the primary has after a row. All of it lies in the WAL up to lsn, in the segments up to last.
+// ending is the primary's state after a row. All of it is in the WAL up to lsn, in the segments up to last.
 type ending struct {
 	primary  *sandbox.Node
 	keys     []int64
@@ -127,7 +127,8 @@ func (p *Profile) checkStops(n *sandbox.Node, r *Report) error {
 	return nil
 }
 
-// checkUnlogged applies where no promotion and no fault has emptied the table, as they do by design.
+// checkUnlogged checks that the unlogged table kept its rows. It is skipped after a promotion or a fault, which empty
+// the table by design.
 func (p *Profile) checkUnlogged(e ending) error {
 	if e.primary != p.row.primary || e.last.timeline != p.row.timeline || p.row.logs[p.row.primary].excused || e.unlogged == unloggedRows {
 		return nil

@@ -59,7 +59,7 @@ func (r *rig) sql(statements ...string) {
 
 const tenRows = `INSERT INTO acked SELECT FROM generate_series(1, 10)`
 
-// row plays one, and demands that exactly these checks fail.
+// row plays a row, and requires that exactly these checks fail.
 func (r *rig) row(name string, do func(primary *sandbox.Node), failing ...string) Report {
 	r.Helper()
 	r.must(r.p.Prepare(r.ctx, false))

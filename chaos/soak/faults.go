@@ -19,7 +19,7 @@ type kind struct {
 // raftLeadersAgent is a fault only on the embedded store.
 const raftLeadersAgent = "SIGKILL of the raft leader's agent"
 
-// kinds are those that the options choose.
+// kinds returns the kinds of fault that the options select.
 func (o Options) kinds() []kind {
 	freeze := func(part string, loses bool) kind {
 		return kind{"freeze of the " + part, fmt.Sprintf("freeze %[1]s of X; wait DOWN; thaw %[1]s of X", part), loses}

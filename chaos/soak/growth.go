@@ -17,15 +17,14 @@ import (
 // budget is how much of something a node may use.
 type budget struct {
 	name, unit string
-	// most is the most at any time, growth the most between the first and the last quarter of a
-	// soak, compared by their medians: an agent that was just started uses less than one that
-	// has settled, and faults start them all the time.
+	// most is the limit at any time. growth limits the increase from the median of the soak's first quarter to that of its
+	// last. Medians are used because faults restart agents all the time, and a new agent uses less than a settled one.
 	most, growth float64
 }
 
-// budgets of one node under load. The agent's RSS counts pages of raft's log, which is mapped, so that
-// its anonymous memory is what a leak would show in. Folders have bounds of their own, which are above the growth
-// that is allowed here: a soak writes less than they hold.
+// budgets returns the limits for one node under load. The agent's RSS includes the mapped pages of the Raft log, so a
+// leak shows in its anonymous memory. The directories have their own size limits, which are above the growth allowed
+// here, because a soak writes less than they can hold.
 func budgets() []budget {
 	return []budget{
 		{"agent, RSS", "MB", 64, 16},
@@ -44,16 +43,15 @@ func budgets() []budget {
 // sampleEvery is the least time between two samples.
 const sampleEvery = 10 * time.Second
 
-// growth is what the nodes used, over a soak. The value at a time is that of the node that used
-// most.
+// growth holds the samples of a soak. Each sample is the maximum over all nodes.
 type growth struct {
 	last   time.Time
 	series map[string][]float64
-	// trouble is why the latest look failed.
+	// trouble is why the latest sample failed.
 	trouble error
 }
 
-// sample looks, unless it did so a moment ago. Agents that are just being restarted are missed.
+// sample takes a sample, unless the last one is too recent. It misses agents that are restarting.
 func (g *growth) sample(ctx context.Context, c *sandbox.Cluster) {
 	if time.Since(g.last) < sampleEvery {
 		return
@@ -87,13 +85,13 @@ type Usage struct {
 	Exceeded, Grown bool
 }
 
-// OK reports that the budget was kept. One that was never measured wasn't.
+// OK reports whether the budget was measured and not exceeded.
 func (u Usage) OK() bool { return u.Samples > 0 && !u.Exceeded && !u.Grown }
 
-// fewestSamples is how many samples growth is judged from at least: each quarter needs some.
+// fewestSamples is the minimum for checking growth, so that each quarter has some samples.
 const fewestSamples = 16
 
-// usages judges the samples.
+// usages compares the samples with the budgets.
 func (g *growth) usages() []Usage {
 	var out []Usage
 	for _, b := range budgets() {

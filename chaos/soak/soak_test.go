@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// options are those of a cluster in the test's directory.
+// options returns the options for a cluster in the test's directory.
 func options(t *testing.T) live.Options {
 	t.Helper()
 	return live.Options{
@@ -24,7 +24,7 @@ func options(t *testing.T) live.Options {
 	}
 }
 
-// shortKinds are struck once each: together they take about a minute. `make soak` has the others too.
+// shortKinds returns the faults that this test injects once each, in about a minute. `make soak` has all of them.
 func shortKinds() []string {
 	return []string{
 		"SIGKILL of the agent", "SIGKILL of the keeper", "SIGKILL of the postmaster", "SIGKILL of the node", "raft leader",
@@ -102,9 +102,9 @@ func TestEveryFaultIsAScript(t *testing.T) {
 	}
 }
 
-// A watcher that sees nothing wrong without fencing would see nothing wrong at all: with its
-// keeper frozen and its agent dead a primary goes on past its lease, so there are two, and the
-// whole chain of writer, watcher and judge has to say so. The cluster must heal afterwards.
+// This proves that the checks can detect split brain. With its keeper frozen and its agent dead, a primary outlives its
+// lease, so there are two primaries. The writer, the watcher and the judge must report that. The cluster must recover
+// afterwards.
 func TestTwoRealPrimariesAreSeenAndHealed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute: real clusters are left out of -short")

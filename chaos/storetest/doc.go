@@ -1,7 +1,6 @@
-// Package storetest runs tests that start servers of etcd and Consul beside real clusters.
-// PostgreSQL refuses root, so such tests run as another user (see pgtest.Main), who may not look
-// into the home where the servers were built: they are copied to where the tests are run from, and
-// found there by etcdtest and consultest.
+// Package storetest runs tests that need etcd and Consul servers together with real clusters. PostgreSQL refuses to run
+// as root, so such tests run as another user (see pgtest.Main). That user may not read the home directory in which the
+// servers were built. So the servers are copied next to the test binary, where etcdtest and consultest find them.
 package storetest
 
 import (
@@ -12,9 +11,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// Main runs a package's tests with the agent's and the keeper's program, what else is to be
-// built, and the servers that this host has. One that it lacks is reported by the test that
-// needs it.
+// Main runs a package's tests with regent, regent-keeper, the further packages in build, and the store servers that
+// this host has. A missing server is reported by the test that needs it.
 func Main(m *testing.M, build ...string) {
 	build = append([]string{"./cmd/regent", "./cmd/regent-keeper"}, build...)
 	if path, err := etcdtest.Find(etcdtest.V36); err == nil {

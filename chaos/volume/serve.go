@@ -66,7 +66,7 @@ type mount struct {
 }
 
 func (m *mount) serve(conn net.Conn) {
-	defer func() { _ = m.unmount() }() // nobody is left to be told
+	defer func() { _ = m.unmount() }() // the client is gone, so there is nowhere to report an error
 	for requests := bufio.NewScanner(conn); requests.Scan(); {
 		answer := done
 		if err := m.do(requests.Text()); err != nil {

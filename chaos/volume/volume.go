@@ -1,8 +1,8 @@
 // Package volume gives a sandbox file systems that can hang: ext4 on a loop device, frozen as by fsfreeze.
 //
-// That takes root, which PostgreSQL refuses. So the sandbox's supervisor runs Serve, and the program
-// inside asks it over a socket in the base. A volume lives as long as its connection: when the
-// program ends, however it ends, its volumes are thawed and unmounted.
+// That needs root, but PostgreSQL refuses to run as root. So the sandbox's supervisor runs Serve, and the process
+// inside sends it requests over a socket in the base directory. A volume lives as long as its connection. However that
+// process ends, its volumes are thawed and unmounted.
 package volume
 
 import (
@@ -20,7 +20,7 @@ const (
 	done       = "done"
 )
 
-// Volume is a mounted file system. Its methods belong to one goroutine.
+// Volume is a mounted file system. It is not safe for concurrent use.
 type Volume struct {
 	conn    net.Conn
 	answers *bufio.Reader

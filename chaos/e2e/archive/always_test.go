@@ -7,7 +7,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// All members archive into one directory, with a command that refuses the second copy. No archiver may stay behind it.
+// All members archive into one directory, with a command that refuses a second copy of a file. That must not block any
+// archiver.
 func TestWithArchiveModeAlwaysNoMemberIsBlockedByAnothersCopy(t *testing.T) {
 	testset.OnlyAll(t)
 	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1})

@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// One cluster goes through all changes of the primary while its archive is away, and is restored in the end.
+// One cluster goes through every kind of primary change while its archive is unavailable, and is restored at the end.
 func TestNoChangeOfThePrimaryLeavesAGap(t *testing.T) {
 	for _, with := range []tool{plainCopy, backRest} {
 		t.Run(string(with), func(t *testing.T) {
@@ -19,7 +19,7 @@ func TestNoChangeOfThePrimaryLeavesAGap(t *testing.T) {
 			a.switchoverWithBacklog()
 			a.crashWithUnsentWAL()
 			a.primaryIsLost()
-			a.close(a.primary) // what the server hasn't archived when it is stopped belongs to the restore too
+			a.close(a.primary) // WAL that is unarchived at the shutdown must be in the restore too
 			a.write(3)
 			a.touch("closed.servers")
 			a.open(a.primary)
@@ -108,7 +108,7 @@ func TestALonePrimaryArchivesAllThatItHas(t *testing.T) {
 	a.open(p)
 	a.gets(names...)
 
-	// Another file of that name is no evidence, and is not touched.
+	// A different file of the same name does not count as archived, and is not overwritten.
 	a.close(p)
 	name := a.write(1)[0]
 	a.must(os.WriteFile(a.dir+"/wal/"+name, []byte("another"), 0o600))
@@ -153,7 +153,7 @@ func TestAHangingArchiveKeepsNoMemberOut(t *testing.T) {
 	a.settles()
 }
 
-// Nobody hears of the second timeline's history file but the standby that ends it.
+// Only the standby that ends the second timeline ever gets its history file.
 func TestTheHistoryOfAShortTimelineIsArchived(t *testing.T) {
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 2, Witnesses: 1})
 	a.start()
@@ -168,7 +168,7 @@ func TestTheHistoryOfAShortTimelineIsArchived(t *testing.T) {
 	a.gets(append(a.write(1), "00000002.history", "00000003.history")...)
 }
 
-// Standbys keep nothing here, so the new primary lacks what the lost one didn't archive.
+// Standbys retain no WAL here, so the new primary lacks what the lost primary didn't archive.
 func TestAGapIsReportedUntilItIsClosed(t *testing.T) {
 	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1, Shared: "regent: {archive_keep_size: 0}"})
 	a.start()

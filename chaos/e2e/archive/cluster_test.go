@@ -28,7 +28,7 @@ type cluster struct {
 	rows    int
 }
 
-// prepare lays out a cluster, of which nothing runs yet. Each member's programs find its name in $MEMBER.
+// prepare creates a cluster without starting it. Each member's commands find its name in $MEMBER.
 func prepare(t *testing.T, o sandbox.Options, parameters ...string) *cluster {
 	t.Helper()
 	o.TTL, o.LoopWait, o.RetryTimeout = 8*time.Second, time.Second, 3*time.Second
@@ -182,7 +182,7 @@ func (c *cluster) mustRegent(args ...string) {
 func (c *cluster) doctorSays(pattern string) {
 	c.t.Helper()
 	c.await("doctor says "+pattern, func() error {
-		out, _ := c.regent("doctor") // its words tell
+		out, _ := c.regent("doctor") // only the output matters
 		return holds(regexp.MustCompile(pattern).MatchString(out), out)
 	})
 }

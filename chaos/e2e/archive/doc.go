@@ -1,3 +1,3 @@
-// Package archive has only tests: real clusters with a WAL archive that lags, fails or hangs, and members that
-// rejoin against odds.
+// Package archive has only tests. They run real clusters whose WAL archive lags, fails or hangs, and members that
+// rejoin under difficult conditions.
 package archive

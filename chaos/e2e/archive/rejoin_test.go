@@ -16,7 +16,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// holdSenders stops the primary's walsenders, so that what it writes from now on reaches nobody. Killing it ends them.
+// holdSenders freezes the primary's walsenders, so that its new WAL reaches no standby. They die when the primary is
+// killed.
 func (c *cluster) holdSenders() {
 	c.t.Helper()
 	for pid := range strings.FieldsSeq(c.sql(c.primary, "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication")) {
@@ -25,7 +26,7 @@ func (c *cluster) holdSenders() {
 	}
 }
 
-// removes has checkpoints made until a member no longer has the segment.
+// removes runs checkpoints until a member no longer has the segment.
 func (c *cluster) removes(n *sandbox.Node, segment string) {
 	c.t.Helper()
 	c.await(n.Name()+" removes "+segment, func() error {
@@ -83,7 +84,7 @@ func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 	c.must(former.KillNode())
 	c.failsOver()
 
-	// What a leader's agent does when primary_start_timeout is over, without a race against the recovery.
+	// Do what a leader's agent does after primary_start_timeout. The slow replay avoids a race with the recovery.
 	c.must(disk.Set(slowdisk.Delays{Replay: 50 * time.Millisecond}))
 	c.interruptRecovery(former, disk)
 	c.must(disk.Set(slowdisk.Delays{}))

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// tool is what archives.
+// tool is a way to archive WAL.
 type tool string
 
 const (
@@ -24,14 +24,15 @@ const (
 	library tool = "archive_library"
 )
 
-// archive is a WAL archive that can be closed to each member.
+// archive is a WAL archive that can be made unavailable to individual members.
 type archive struct {
 	*cluster
 	tool tool
 	dir  string
 }
 
-// gate comes before archive_command. It also fails for the server's own archiver alone, which works in the data directory.
+// gate is a script that runs before archive_command. It can also fail only for the server's own archiver, which it
+// recognizes by its working directory.
 const gate = `#!/bin/sh
 cd_was=$PWD; cd "$(dirname "$0")"
 while [ -e "hangs.$MEMBER" ]; do touch "hung.$MEMBER"; sleep 0.2; done
@@ -79,7 +80,7 @@ func (a *archive) restoreCommand() string {
 	return "cp " + a.dir + "/wal/%f %p"
 }
 
-// start returns when a base backup is made, and everybody knows that the archive is complete.
+// start returns when a base backup exists and all members know that the archive is complete.
 func (a *archive) start() {
 	a.t.Helper()
 	a.close(a.Nodes()...)
@@ -147,7 +148,7 @@ func (a *archive) lacksAll(names ...string) {
 	}
 }
 
-// settles opens the archive to all, and waits until no member has anything left for it.
+// settles makes the archive available to all members, and waits until none has WAL left to archive.
 func (a *archive) settles() {
 	a.t.Helper()
 	a.open(a.Nodes()...)

@@ -9,9 +9,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// bootstrap.dcs may ask for maintenance mode. As with Patroni the cluster is created, and its replicas are copied when the
-// mode ends. The lease is long, and still the last agent ends soon, although the others, without which the store decides
-// nothing, have ended before it.
+// bootstrap.dcs may turn maintenance mode on. As with Patroni, the cluster is created, and its replicas are cloned when
+// the mode ends. The last agent must also exit promptly, although the lease is long and the store has lost its quorum
+// by then.
 func TestAClusterThatBeginsInMaintenanceMode(t *testing.T) {
 	l := prepare(t, sandbox.Options{TTL: 10 * time.Minute, LoopWait: time.Second, RetryTimeout: time.Second})
 	for _, n := range l.c.Nodes() {

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// longLease are timings under which a busy machine brings no failover about.
+// longLease has timings under which a busy host causes no failover.
 var longLease = sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 5 * time.Second}
 
 // bouncer is a PgBouncer in front of the cluster.
@@ -34,7 +34,8 @@ func (l *live) newBouncer() *bouncer {
 	l.must(err)
 	b := &bouncer{live: l, dir: pgtest.SocketDir(l.t), port: pgtest.FreePort(l.t), password: cfg.Password}
 	b.write("databases.ini", "")
-	// As in the manual. Of a plain password PgBouncer derives the keys at each login to a server, and serves nobody meanwhile.
+	// Use the SCRAM secret, as the manual does. With a plain password, PgBouncer derives the keys at each server login and
+	// blocks all clients meanwhile.
 	secret, err := l.primary.Ask(l.ctx, "SELECT rolpassword FROM pg_authid WHERE rolname = 'postgres'")
 	l.must(err)
 	b.write("users", fmt.Sprintf("%q %q\n", "postgres", secret))
@@ -53,7 +54,7 @@ log_connections = 0
 log_disconnections = 0
 `, b.dir, b.port))
 	l.t.Cleanup(func() {
-		pgtest.KillIn(l.t, b.dir) // guards
+		pgtest.KillIn(l.t, b.dir) // the sidecars' watchdog processes
 		if log, err := os.ReadFile(filepath.Join(b.dir, "log")); err == nil && l.t.Failed() {
 			l.t.Logf("PgBouncer and its steward:\n%s", log[max(0, len(log)-6000):])
 		}
@@ -77,7 +78,7 @@ func (b *bouncer) spawn(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// slay ends a process that may have ended.
+// slay kills a process that may already have exited.
 func slay(cmd *exec.Cmd) {
 	_ = cmd.Process.Signal(syscall.SIGKILL)
 	_ = cmd.Wait()
@@ -87,12 +88,12 @@ func (b *bouncer) start() {
 	b.process = b.spawn(pgtest.Tool(b.t, "pgbouncer", "/usr/sbin/pgbouncer"), "pgbouncer.ini")
 }
 
-// section begins the section regent of a file.
+// section returns the start of a file's regent section.
 func (b *bouncer) section(more string) string {
 	return fmt.Sprintf("regent:\n  pgbouncer: {file: %s/databases.ini, %s}\n", b.dir, more)
 }
 
-// attend runs `regent pgbouncer`, which is told of one member.
+// attend runs `regent pgbouncer` with the address of one member.
 func (b *bouncer) attend(timeouts string) {
 	b.write("regent.yml", "scope: demo\n"+b.section(fmt.Sprintf(
 		`admin: "%s:%d", databases: [postgres, other-one = dbname=postgres], members: ["%s"], %s`, b.dir, b.port, b.replica().
@@ -100,7 +101,7 @@ func (b *bouncer) attend(timeouts string) {
 	b.sidecar = b.spawn(pgtest.Binary(b.t, "regent"), "pgbouncer", "regent.yml")
 }
 
-// known waits until the primary says this of the pooler.
+// known waits until the primary reports the pooler in that state.
 func (b *bouncer) known(as string) {
 	b.t.Helper()
 	b.await("the primary knows the pooler as "+as, func() bool {
@@ -172,7 +173,7 @@ func (b *bouncer) linger() *pgconn.PgConn {
 	return conn
 }
 
-// crowd are clients that write in transactions of three round trips, and never try one again.
+// crowd is a set of clients that write in transactions of three round trips and never retry.
 type crowd struct {
 	running sync.WaitGroup
 	leave   chan struct{}
@@ -227,7 +228,7 @@ func (c *crowd) note(took time.Duration, err error) {
 	}
 }
 
-// goesOn waits for more transactions, and returns the longest since it was last called.
+// goesOn waits for more transactions, and returns the longest transaction time since the previous call.
 func (c *crowd) goesOn(l *live) (longest time.Duration) {
 	l.t.Helper()
 	from := -1

@@ -18,7 +18,7 @@ func (l *live) retag(n *sandbox.Node, tags string) {
 	l.regent("Reload request received", "reload", "demo", n.Name(), "--force")
 }
 
-// A cascading replica gets new rows whatever becomes of its upstream, and goes back to that when it can.
+// A cascading replica keeps receiving rows whatever happens to its upstream, and returns to that upstream when it can.
 func TestCascading(t *testing.T) {
 	t.Parallel()
 	o := unhurried(3)

@@ -38,7 +38,7 @@ func shows(out, want string) bool {
 	return regexp.MustCompile("(?s)" + strings.ReplaceAll(regexp.QuoteMeta(want), "…", ".*")).MatchString(out)
 }
 
-// says runs a command, which must end with that code and show that.
+// says runs a command, which must exit with that code and print want.
 func (l *live) says(code int, want string, args ...string) string {
 	l.t.Helper()
 	out, err := l.typed(l.primary, "", args...)
@@ -53,13 +53,13 @@ func (l *live) says(code int, want string, args ...string) string {
 	return out
 }
 
-// comesToSay repeats a command until it shows that.
+// comesToSay repeats a command until it prints want.
 func (l *live) comesToSay(want string, args ...string) {
 	l.t.Helper()
 	out := ""
 	defer func() { l.t.Logf("$ regent %s\n%s", strings.Join(args, " "), out) }()
 	l.await(want, func() bool {
-		out, _ = l.typed(l.primary, "", args...) // its words tell
+		out, _ = l.typed(l.primary, "", args...) // only the output matters
 		return shows(out, want)
 	})
 }
@@ -81,7 +81,7 @@ func (l *live) queries() {
 func (l *live) diagnoses() {
 	p := l.primary.Name()
 	l.comesToSay("leads, and all others follow…3 of its 3 voters", "doctor")
-	// What is left out depends on the machine, or is so in every sandbox.
+	// The skipped checks depend on the host, or warn in every sandbox.
 	l.says(0, "OK: cluster demo, seen from "+p, "doctor", "--skip", "configuration,disks,store,layout")
 	l.says(0, "changed", "edit-config", "--force", "-q", "-p", "archive_command=exit 1", "-p", "max_wal_size=32MB", "-p",
 		"full_page_writes=off", "-s", "regent.fencing=off")
@@ -123,7 +123,7 @@ func (l *live) removesAMember() {
 	l.comesToSay("removal of member "+name, "journal", "show", "-n", "20")
 }
 
-// Agents that run write their cluster back, and the primary doesn't notice.
+// Running agents write their keys again, and the primary is not affected.
 func (l *live) removesALivingCluster() {
 	l.comesToSay("Sync Standby", "list")
 	before, _ := l.primary.PostmasterPID()

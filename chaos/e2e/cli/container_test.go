@@ -15,7 +15,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// patiently is await for what takes several steps, each of which a busy machine may delay. The test's own deadline ends it.
+// patiently is like await, but limited only by the test's deadline. It is for operations of several steps, each of
+// which a busy host may delay.
 func (l *live) patiently(what string, until func() bool) {
 	l.t.Helper()
 	for !until() {
@@ -37,7 +38,7 @@ type container struct {
 	one     int // the pid of process 1, seen from outside
 }
 
-// contain runs shell commands in a new container, and then the agent in the shell's place.
+// contain runs shell commands in a new container, and then replaces the shell with the agent.
 func (l *live) contain(n *sandbox.Node, first string) *container {
 	l.t.Helper()
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)

@@ -1,3 +1,3 @@
-// Package cli tries the operator's verbs on a real cluster: three agents, keepers and
-// PostgreSQLs, driven by the real program. It holds tests only.
+// Package cli has only tests. They run the operator's commands with the real binary, on real clusters of agents,
+// keepers and PostgreSQL servers.
 package cli

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// Without a standby no role is known to be the standbys', whatever it is called.
+// Without a standby, no role can be identified as the replication role, whatever its name.
 func TestAConsumersRoleIsNotTakenForReplication(t *testing.T) {
 	data, port, sockets := pgtest.DataDir(t), pgtest.FreePort(t), pgtest.SocketDir(t)
 	conf := fmt.Sprintf("listen_addresses = ''\nport = %d\nunix_socket_directories = '%s'\nwal_level = logical\n"+

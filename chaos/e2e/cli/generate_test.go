@@ -22,7 +22,7 @@ func command(t *testing.T, code int, name string, args ...string) string {
 	return string(out)
 }
 
-// onDisk gives the file a run directory as a real server has one: folders of tests may have long names, and lie in memory.
+// onDisk gives the file a realistic run directory. A test's directories may have long names and may be in memory.
 func onDisk(t *testing.T, file string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "regent")
@@ -90,7 +90,7 @@ func TestAGeneratedFileIsTheServers(t *testing.T) {
 	if hba := strings.Join(s.Postgres.PgHBA, "\n"); !strings.Contains(hba, "replication") || strings.Contains(hba, "#") {
 		t.Errorf("pg_hba: %s", hba)
 	}
-	// The same by Patroni's options, which also look at the machine.
+	// The same with Patroni's options, which also inspect the host.
 	command(t, 0, regent, "agent", "--generate-config", "--dsn", where, file)
 	onDisk(t, file)
 	if out := command(t, 1, regent, "agent", "--validate-config", file); !strings.Contains(out, "postgresql.listen 127.0.0.1,::1:") {

@@ -87,7 +87,7 @@ func TestHeldDataThatChangedItsPrimaryIsRevertedWithoutATrace(t *testing.T) {
 // A second restore from the first backup shows that the archive has all that was written during the hold.
 func TestHeldDataThatChangedItsPrimaryIsArchivedWhenItIsOpened(t *testing.T) {
 	testset.OnlyAll(t)
-	l, archive, late := heldAndMoved(t) // it alone has the first segments
+	l, archive, late := heldAndMoved(t) // only late has the first segments
 	if late == l.primary {
 		l.switchOver()
 		l.whole()

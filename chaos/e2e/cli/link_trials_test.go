@@ -17,7 +17,7 @@ import (
 const contentOfShop = `SET enable_seqscan = off; SELECT concat_ws(' ', (SELECT md5(string_agg(s::text, '' ORDER BY id)) FROM stock s),
 	(SELECT sum(id) FROM stock), (SELECT count(*) FROM stock WHERE tags @> '{3}'), (SELECT count(*) FROM pg_check_visible('stock')))`
 
-// stocked fills the cluster with what has gone wrong on standbys that were upgraded by rsync.
+// stocked creates the kinds of data that are known to break on standbys upgraded with rsync.
 func (l *live) stocked() {
 	l.onPrimary(`CREATE EXTENSION amcheck; CREATE EXTENSION pg_visibility; CREATE UNLOGGED TABLE scratch (id serial PRIMARY KEY);
 		CREATE TABLE stock (id serial PRIMARY KEY, n int, tags int[], s text); CREATE INDEX ON stock USING gin (tags); CREATE INDEX ON stock USING hash (n);
@@ -58,7 +58,8 @@ func (l *live) crash(n *sandbox.Node, when func() bool) {
 	l.must(n.PowerOn())
 }
 
-// Rows change in place until the stop, so no file's size tells of it. One standby is down while the new primary recycles WAL.
+// Rows are updated in place until the shutdown, so file sizes do not reveal the changes. One standby is down while the
+// new primary recycles WAL.
 func TestStandbysThatAreKilledWhileTheyReuseTheirFilesAreSound(t *testing.T) {
 	testset.OnlyAll(t)
 	to := pgtest.BinDirOf(t, 19)

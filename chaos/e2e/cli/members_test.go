@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// The others have not looked at their slots since the member stopped.
+// The other members have not checked their slots since this one stopped.
 func TestAMemberIsRemovedRightAfterItsStop(t *testing.T) {
 	for _, role := range []string{"killed", "replica", "leader"} {
 		t.Run(role, func(t *testing.T) {
@@ -21,7 +21,7 @@ func TestAMemberIsRemovedRightAfterItsStop(t *testing.T) {
 				testset.OnlyAll(t)
 			}
 			l := startWith(t, sandbox.Options{TTL: 30 * time.Second, LoopWait: 5 * time.Second, RetryTimeout: 10 * time.Second})
-			// This shows that the leader's agent has just looked, and so has found the slots in use.
+			// When this shows, the leader's agent has just polled, and so has seen the slots in use.
 			l.onPrimary("ALTER SYSTEM SET max_files_per_process = 999", "SELECT pg_reload_conf()")
 			l.comesToSay("max_files_per_process", "list")
 			gone := l.replica()

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// neverPrimaryWith does something, during which no member may answer 200 to /primary while its data directory has a file.
+// neverPrimaryWith calls do. Meanwhile no member may answer 200 at /primary while its data directory contains the file.
 func (l *live) neverPrimaryWith(file string, do func()) {
 	l.t.Helper()
 	done, looks := make(chan struct{}), 0
@@ -45,7 +45,8 @@ func (l *live) neverPrimaryWith(file string, do func()) {
 	do()
 }
 
-// goesBackByItself runs a command whose new data, known by a file, doesn't start.
+// goesBackByItself runs a command whose new data directory fails to start, and expects an automatic revert. The file
+// identifies the new data.
 func (l *live) goesBackByItself(file, complaint string, args ...string) {
 	l.t.Helper()
 	former := l.primary
@@ -82,7 +83,8 @@ exec %[1]s/postgres "$@"
 	l.allRun(15)
 }
 
-// The backup's own configuration names a directory for sockets that is gone. Recovery, which has one of its own, doesn't miss it.
+// The backup's configuration names a socket directory that no longer exists. Recovery uses its own, so it does not
+// notice.
 func TestRestoredDataThatDoesNotStartCostsNothing(t *testing.T) {
 	l, dir := backedUp(t, sandbox.RaftStore)
 	l.must(os.WriteFile(dir+"/backup/postgresql.auto.conf", []byte("unix_socket_directories = '"+dir+"/gone'\n"), 0o600))

@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// The store loses its majority, the primary stops, and its machine is lost. When the store is back the dead one's key is still there, as
-// if it had been at work all along; the successor tells the whole outage all the same.
+// The store loses its quorum, the primary stops, and its host is lost. When the store is back, the dead leader's key
+// still exists, as if it had been running all along. The successor must still report the whole outage.
 func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 	l := startWith(t, sandbox.Options{TTL: 4 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	began := time.Now()

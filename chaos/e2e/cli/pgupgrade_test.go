@@ -17,13 +17,13 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// roomy gives a cluster timings under which a busy machine costs no lease.
+// roomy sets timings under which a busy host does not lose a lease.
 func roomy(o sandbox.Options) sandbox.Options {
 	o.TTL, o.LoopWait, o.RetryTimeout, o.RestartAfter = 10*time.Second, time.Second, 4*time.Second, 100*time.Millisecond
 	return o
 }
 
-// dialogue runs a command that is to end with the code, and to print the transcript's lines in their order.
+// dialogue runs a command that must exit with the code and print the transcript's lines in order.
 func (l *live) dialogue(answers string, code int, transcript string, args ...string) {
 	l.t.Helper()
 	out, err := l.typed(l.primary, answers, args...)
@@ -69,7 +69,7 @@ func (l *live) keeps(folders int) {
 	}
 }
 
-// underWrites does something beside a writer, none of whose acknowledged rows may be missing then.
+// underWrites calls do while a writer runs, and checks that no acknowledged row is lost.
 func (l *live) underWrites(do func()) {
 	l.t.Helper()
 	began := time.Now()
@@ -85,7 +85,8 @@ func (l *live) underWrites(do func()) {
 	}
 }
 
-// hindered is a directory of programs whose pg_upgrade, when it has upgraded, goes on with the shell command that then sets.
+// hindered returns a directory of binaries whose pg_upgrade runs a shell command after upgrading. The function then
+// sets that command.
 func (l *live) hindered(bin string) (dir string, then func(command string)) {
 	dir = filepath.Join(l.c.Dir(), "bin")
 	l.must(os.Mkdir(dir, 0o700))
@@ -188,7 +189,8 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	}
 }
 
-// With a tablespace and WAL outside of the data directory. A member that was down lacks a row, and is never gone back to.
+// The cluster has a tablespace, and WAL outside the data directory. A member that was down lacks a row, so a revert
+// must never choose it.
 func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 	to, outside := pgtest.BinDirOf(t, 15), pgtest.SocketDir(t)
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 13), Disks: func(name string, d sandbox.Disk) string {
@@ -231,8 +233,9 @@ func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 	l.allAnswer("SELECT sum(id) FROM t", "11")
 }
 
-// evenOut makes up for packages of different ages. Since 17.12 PostgreSQL itself gives new columns the option pg_attver, which
-// 18.6, three months older, rejects. No upgrade between these two works; an operator is refused, and installs a newer 18.
+// evenOut works around packages of different ages. Since 17.12, PostgreSQL gives new columns the option pg_attver,
+// which 18.6, three months older, rejects. No upgrade between these two works. An operator would get a refusal and
+// install a newer 18.
 func (l *live) evenOut(to string) {
 	if !fileHas(filepath.Join(to, "postgres"), "pg_attver")() {
 		l.t.Logf("%s doesn't know pg_attver: the columns lose it", to)
@@ -320,7 +323,8 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 	l.keeps(0)
 }
 
-// What docs/troubleshoot.md says of "system ID mismatch" after a pg_upgrade by hand keeps the upgraded data and the settings.
+// The procedure in docs/troubleshoot.md for "system ID mismatch" after a manual pg_upgrade keeps the upgraded data and
+// the settings.
 func TestAnUpgradeByHandIsTakenUp(t *testing.T) {
 	from, to := pgtest.BinDirOf(t, 13), pgtest.BinDirOf(t, 15)
 	l := startWith(t, roomy(sandbox.Options{PGBin: from}))

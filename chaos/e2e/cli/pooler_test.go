@@ -19,7 +19,7 @@ import (
 
 var switchovers = flag.Int("switchovers", 0, "measure so many behind PgBouncer, in place of one planned change of each kind")
 
-// patient are time limits that no test reaches.
+// patient sets timeouts that no test reaches.
 const patient = "drain_timeout: 100, pause_timeout: 200"
 
 func (l *live) switchOver() {
@@ -64,7 +64,7 @@ func TestPlannedChangesFailNoTransaction(t *testing.T) {
 	}
 }
 
-// otherPlannedChanges has a second PgBouncer, for all databases, which the agent looks after that is stopped in the end.
+// otherPlannedChanges adds a second PgBouncer for all databases. It is managed by the agent that is stopped at the end.
 func (l *live) otherPlannedChanges(clients *crowd, after func(what string)) {
 	host, b := l.primary, l.newBouncer()
 	l.must(host.AmendConfig("\nregent:\n", "\n"+b.section(fmt.Sprintf(
@@ -97,7 +97,7 @@ func (l *live) otherPlannedChanges(clients *crowd, after func(what string)) {
 	}
 }
 
-// Whatever is wrong with a pooler, a planned change is made, and pools don't stay paused.
+// Whatever is wrong with a pooler, the planned change goes ahead, and no pool stays paused.
 func TestPausesEnd(t *testing.T) {
 	l := startWith(t, longLease)
 	b := l.newBouncer()
@@ -167,7 +167,7 @@ func TestPausesEnd(t *testing.T) {
 	l.await("no note is left", func() bool { notes, _ := filepath.Glob(b.dir + "/*.paused-*"); return len(notes) == 0 })
 }
 
-// pauseUnder returns while a new sidecar waits for a transaction to end, for a restart of the primary.
+// pauseUnder restarts the primary, and returns while a new sidecar is waiting for a transaction to end.
 func (b *bouncer) pauseUnder(timeouts string) {
 	b.t.Helper()
 	slay(b.sidecar)
@@ -183,7 +183,7 @@ func (b *bouncer) pauseUnder(timeouts string) {
 	b.await("the pools are paused", func() bool { return b.paused("postgres") })
 }
 
-// Poolers may take far longer here than the test waits.
+// The poolers' timeouts are far longer here than the test waits.
 func TestFailOversWaitForNoPooler(t *testing.T) {
 	l := startWith(t,
 		sandbox.Options{TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second, Shared: "regent: {stop_wait: 100}"})

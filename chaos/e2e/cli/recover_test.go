@@ -47,8 +47,8 @@ func (l *live) has(n *sandbox.Node, rows int) {
 	})
 }
 
-// A majority of the voters is lost for good, and the primary with it. Two replicas are left, and one has more. What
-// docs/disaster.md says is done, and no row is lost that one of them has.
+// A majority of the voters, including the primary, is lost for good. Two replicas remain, one ahead of the other.
+// Following docs/disaster.md loses no row that either of them has.
 func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
 	l := prepare(t, sandbox.Options{Witnesses: 2, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	l.powerOn()
@@ -66,7 +66,7 @@ func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
 	l.must(most.StopAgent(l.ctx))
 
 	held := func(n *sandbox.Node) (timeline string, end events.LSN) {
-		out, _ := l.typed(n, "\n", "raft", "recover") // it ends as one that was given up
+		out, _ := l.typed(n, "\n", "raft", "recover") // it exits as aborted
 		found := regexp.MustCompile(`timeline (\d+), WAL up to ([0-9A-F/]+)`).FindStringSubmatch(out)
 		if found == nil {
 			t.Fatalf("%s doesn't say how much it has: %s", n.Name(), out)

@@ -23,7 +23,7 @@ func TestATableIsFetchedFromARestoreBesideTheRunningCluster(t *testing.T) {
 	out, err := l.typed(l.primary, "", "restore", "--into", dir+"/copy", "--to-name", "mark")
 	t.Log(out)
 	l.must(err)
-	// What it tells the operator to type works.
+	// The commands that it prints for the operator must work.
 	follow := func(after string, replace ...string) string {
 		_, rest, _ := strings.Cut(out, after+":\n")
 		line, _, _ := strings.Cut(rest, "\n")

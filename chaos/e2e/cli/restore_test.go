@@ -75,7 +75,7 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 		Outage:
 		Cluster demo is restored.`, "restore", "--to-time", moment)
 	l.allAnswer(sumOfRows, "11")
-	// Old data that was taken away by hand is not gone back to.
+	// A revert must not choose a member whose old data was removed by hand.
 	former := l.primary
 	for _, n := range l.c.Nodes() {
 		l.must(os.Rename(n.DataDir()+".kept-original", n.DataDir()+".elsewhere"))
@@ -88,7 +88,7 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 	l.dialogue("", 0, "It loses all that was written since the restore.\nis back at its data", "restore", "--revert",
 		"--discard-writes", "--force")
 	l.allAnswer(sumOfRows, "1111")
-	// The mark isn't on the timeline that was given up.
+	// The restore point is not on the abandoned timeline.
 	l.dialogue("", 0, "is restored", "restore", "--to-name", "it's here", "--member", l.replica().Name(), "--force")
 	l.allAnswer(sumOfRows, "111")
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
@@ -123,7 +123,7 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 	l.must(late.PowerOn())
 	l.await("it waits without data", func() bool { return own(l.member(late), "status") == "waiting for leader to bootstrap" })
 	l.keeps(1)
-	// Nobody leads, and nobody has data: the archive's latest timeline is the restored one.
+	// There is no leader and no member has data. The archive's latest timeline is the restored one.
 	l.await("it is a member", func() bool { _, err := l.typed(late, "", "restore", "--check"); return err == nil })
 	l.dialogue("", 0, late.Name()+" restores\nis restored", "restore", "--force")
 	l.must(l.c.PowerOn())
@@ -145,7 +145,7 @@ func TestRestoreToAnLSNAndATransaction(t *testing.T) {
 	l.allAnswer(sumOfRows, "11")
 }
 
-// It knows nothing of restores, and finds the leader key free twice: in the outage, and after it.
+// Patroni knows nothing of restores. It finds the leader key free twice: during the outage and after it.
 func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	l, dir := backedUp(t, sandbox.Etcd3Store)
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
@@ -172,7 +172,7 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	l.must(l.primary.AwaitAnswer(l.ctx, sumOfRows+" WHERE NOT pg_is_in_recovery()", "1"))
 }
 
-// tellsOfTheRestore asks the commands, the REST API and the page while the method hangs.
+// tellsOfTheRestore checks the commands, the REST API and the web page while the restore method hangs.
 func (l *live) tellsOfTheRestore(other *sandbox.Node) {
 	const progress = "method tape: …% of …/s, … left"
 	l.comesToSay("Stopped by `regent restore`…"+progress, "list")

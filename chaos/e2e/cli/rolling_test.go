@@ -14,7 +14,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// reads runs a command and compares all that it says. $L is the leader, $A and $B are the replicas; … is the rest of a line, or a part.
+// reads runs a command and compares its whole output. $L is the leader, and $A and $B are the replicas. … matches any
+// text within a line.
 func (l *live) reads(command string, succeeds bool, want string) {
 	l.t.Helper()
 	names := strings.NewReplacer("$L", l.primary.Name(), "$A", l.replicas()[0].Name(), "$B", l.replicas()[1].Name())
@@ -95,7 +96,7 @@ func TestRollingUpgradeLeavesPostgresAlone(t *testing.T) {
 	install("regent", false)
 	l.reads("upgrade --rolling --force", false, "Error: $A can't be upgraded (422, …exec format error). Nothing was upgraded")
 	install("regent", true)
-	l.regentOn(l.replica(), "is now regent version", "upgrade") // as far as an earlier command came
+	l.regentOn(l.replica(), "is now regent version", "upgrade") // as if an earlier command had stopped halfway
 	l.reads("upgrade --rolling --force", true, `
 $A runs its installed program already, version …
 Plan: upgrade $B from … to …; upgrade $L from … to …

@@ -131,7 +131,7 @@ func (l *live) searchRoutes(n *sandbox.Node) {
 			l.hasNoSecret(n.Name()+" "+route, l.get(n, "/"+path, ""))
 		}
 	}
-	// The stream has no end. It is read past a fact that is made now.
+	// The stream never ends, so read it up to a marker event that is created now.
 	marker := "marker-" + n.Name()
 	l.regent("", "edit-config", "--force", "-q", "-s", "note="+marker)
 	stream := l.get(n, "/events?after=0", marker)

@@ -12,11 +12,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// hostile are settings under which a session can't do the agent's work, each with a value under which it can.
+// hostile lists settings that would break the agent's sessions, each with a harmless value.
 var hostile = []struct {
 	name, bad, good string
 	since           int
-	// notForServer: it can't be set for the whole server, or would stop PostgreSQL's own replication there.
+	// notForServer means that it can't be set server-wide, or would break PostgreSQL's own replication there.
 	notForServer bool
 }{
 	{name: "default_transaction_isolation", bad: "serializable", good: "read committed"},
@@ -119,7 +119,7 @@ func (l *live) allHave(major int, rows string) {
 	})
 }
 
-// misleading is an environment in which libpq would connect to nothing. The archive command needs its first variable.
+// misleading returns an environment in which libpq could not connect. The archive command needs its first variable.
 func misleading(archive string) []string {
 	return []string{
 		"PGBACKREST_REPO1_PATH=" + archive, "PGDATA=" + archive, "PGHOST=" + archive, "PGPORT=1", "PGUSER=nobody", "PGDATABASE=missing",

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// unhurried has a lease that a busy machine doesn't cost.
+// unhurried returns timings under which a busy host does not lose a lease.
 func unhurried(nodes int) sandbox.Options {
 	return sandbox.Options{Nodes: nodes, TTL: 6 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
 }
@@ -34,7 +34,7 @@ func (l *live) followedBy(o sandbox.Options, more string) *live {
 	return b
 }
 
-// relays waits until one of the nodes is the standby leader, and all stream. That one takes the primary's place.
+// relays waits until one of the nodes is the standby leader and all stream. That node then counts as l.primary.
 func (l *live) relays(nodes ...*sandbox.Node) {
 	l.t.Helper()
 	leader, err := sandbox.AwaitStandbyLeader(l.ctx, nodes...)
@@ -121,8 +121,8 @@ func TestTwoClustersChangeRoles(t *testing.T) {
 	b.answers(fmt.Sprintf("SELECT count(*) >= %d FROM %s", len(rows), workload.Table), "t", b.c.Nodes()...)
 }
 
-// What an operator does in a standby cluster, what fails there, and a failover of the remote to a server that lacks a
-// row which the standby cluster has.
+// This covers an operator's commands in a standby cluster, including those that must fail. Then the remote fails over
+// to a server that lacks a row which the standby cluster has.
 func TestLifeOfAStandbyCluster(t *testing.T) {
 	t.Parallel()
 	o := unhurried(2)
@@ -177,8 +177,8 @@ func TestLifeOfAStandbyCluster(t *testing.T) {
 	b.replays()
 }
 
-// A standby cluster that never speaks to its remote: a method makes the first copy, and WAL comes from the archive.
-// Then it is told a host and a slot, while it runs.
+// The standby cluster does not connect to its remote. A replica method makes the first copy, and WAL comes from the
+// archive. Later it is given a host and a slot while it runs.
 func TestAStandbyClusterOnAnArchive(t *testing.T) {
 	t.Parallel()
 	dir, o := pgtest.SocketDir(t), unhurried(1)

@@ -78,8 +78,8 @@ func (l *live) missing(w *workload.Writer) int {
 	return len(lost)
 }
 
-// stopSynchronous ends the synchronous standby's agent, in order, and starts it again when another standby is
-// synchronous. It returns the longest time without a commit.
+// stopSynchronous cleanly stops the synchronous standby's agent, and restarts it once another standby is synchronous.
+// It returns the longest time without a commit.
 func (l *live) stopSynchronous(w *workload.Writer, origin time.Time) time.Duration {
 	l.t.Helper()
 	standby := l.synchronous()
@@ -105,9 +105,8 @@ func (l *live) stopSynchronous(w *workload.Writer, origin time.Time) time.Durati
 	return gap
 }
 
-// Synchronous mode on real PostgreSQL: nothing that was acknowledged is lost when the
-// primary's whole node dies under a writer, the synchronous standby takes over and not the
-// other one, and a synchronous standby that is stopped doesn't keep commits waiting.
+// In synchronous mode, no acknowledged write is lost when the primary's node dies. The synchronous standby takes over,
+// not the other one. Stopping a synchronous standby does not block commits.
 func TestSynchronousMode(t *testing.T) {
 	l := start(t)
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "synchronous_mode=true")
@@ -157,8 +156,8 @@ func TestSynchronousMode(t *testing.T) {
 		t.Fatalf("%s leads now", l.primary.Name())
 	}
 
-	// A synchronous standby that is stopped is released first. Commits that waited for it would do so each time; a
-	// busy machine stands still now and then.
+	// Before a clean shutdown, the standby is removed from synchronous_standby_names. Without that, commits would block on
+	// every try. A busy host stalls only occasionally, so retry.
 	for tries := 1; l.stopSynchronous(w, origin) > 2*time.Second; tries++ {
 		if tries == 3 {
 			t.Fatal("commits wait for a standby that is stopped")
@@ -195,9 +194,8 @@ func (l *live) tagNoSync(n *sandbox.Node, on bool) {
 	l.regent("Reload request received", "reload", "demo", n.Name(), "--force")
 }
 
-// Without a usable synchronous standby the primary goes on alone, and nobody but it may lead
-// then, however well he streams; in strict mode commits wait until there is a standby
-// again. Nothing is lost.
+// Without a usable synchronous standby, the primary continues alone. No other member may become leader then, even if it
+// streams. In strict mode, commits wait until there is a standby again. No row is lost.
 func TestWithoutASynchronousStandby(t *testing.T) {
 	l := start(t)
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "synchronous_mode=true")
@@ -224,7 +222,7 @@ func TestWithoutASynchronousStandby(t *testing.T) {
 		}
 		return time.Since(gone) > 3*l.c.TTL()
 	})
-	l.await(first.Name()+" says why it doesn't", func() bool { // between two verdicts it says that it compares
+	l.await(first.Name()+" says why it doesn't", func() bool { // between two decisions it reports that it is comparing
 		return own(l.member(first), "status") == "following a different leader because i am not the healthiest node"
 	})
 	if err := alone.PowerOn(); err != nil {
@@ -241,7 +239,7 @@ func TestWithoutASynchronousStandby(t *testing.T) {
 	if err := l.primary.AwaitSetting(l.ctx, "synchronous_standby_names", events.SyncHolder); err != nil {
 		t.Fatal(err)
 	}
-	// Whoever connects again is told the setting before commits heed it: that takes the checkpointer, which may be busy.
+	// New sessions show the setting before commits obey it. That depends on the checkpointer, which may be busy.
 	l.await("in strict mode no commit is acknowledged without a standby", func() bool {
 		brief, cancel := context.WithTimeout(l.ctx, time.Second)
 		defer cancel()

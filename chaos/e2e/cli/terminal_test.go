@@ -16,7 +16,7 @@ type terminal struct {
 	dir string
 }
 
-// inTerminal runs a shell, in which regent finds the primary's file, for the time of a session.
+// inTerminal runs a shell while session runs. In that shell, regent finds the primary's configuration file.
 func (l *live) inTerminal(shell string, session func(terminal)) {
 	l.t.Helper()
 	for _, program := range []string{"tmux", strings.Fields(shell)[0]} {
@@ -47,7 +47,7 @@ func (t terminal) tmux(args ...string) string {
 	return string(out)
 }
 
-// types sends keys, and returns the screen once it shows something once more than before.
+// types sends keys, and returns the screen once want appears on it one more time than before.
 func (t terminal) types(keys, want string) string {
 	t.t.Helper()
 	before := strings.Count(t.tmux("capture-pane", "-p", "-J", "-S", "-"), want)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper") }
 
-// live is a running cluster under the operator's hands.
+// live is a running cluster on which a test runs commands.
 type live struct {
 	t       *testing.T
 	c       *sandbox.Cluster
@@ -39,11 +39,11 @@ func startWith(t *testing.T, o sandbox.Options) *live {
 	return l
 }
 
-// prepare lays out a cluster, of which nothing runs yet.
+// prepare creates a cluster without starting it.
 func prepare(t *testing.T, o sandbox.Options) *live {
 	t.Helper()
 	c := testcluster.New(t, o)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // one, on a machine that isn't slow
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // a fast host needs one minute
 	t.Cleanup(cancel)
 	return &live{t: t, c: c, ctx: ctx}
 }
@@ -71,7 +71,7 @@ func (l *live) whole() {
 	l.primary = p
 }
 
-// regent runs a command of the operator's, which must succeed and say so.
+// regent runs a command, which must succeed and print want.
 func (l *live) regent(want string, args ...string) string {
 	l.t.Helper()
 	return l.regentOn(l.primary, want, args...)
@@ -124,7 +124,7 @@ func own(doc map[string]any, key string) any {
 	return part[key]
 }
 
-// await waits for a condition; what it is, is said when it doesn't come.
+// await waits for a condition. what describes it in the failure message.
 func (l *live) await(what string, until func() bool) {
 	l.t.Helper()
 	limit := time.After(30 * time.Second)
@@ -140,8 +140,8 @@ func (l *live) await(what string, until func() bool) {
 	}
 }
 
-// maintenance switches maintenance mode, and returns when all members know. The command waits for that, but no longer
-// than loop_wait and a second, in which a busy machine may stand still: the members have the last word.
+// maintenance turns maintenance mode on or off, and returns when all members know. The command waits only loop_wait
+// plus a second, which a busy host can exceed, so the members are asked directly.
 func (l *live) maintenance(on bool) {
 	l.t.Helper()
 	verb, done := "resume", "Success: cluster management is resumed"
@@ -159,7 +159,7 @@ func (l *live) maintenance(on bool) {
 	}
 }
 
-// replays proves that the machine comes to the same decisions from each journal.
+// replays checks that replaying each journal gives the same decisions.
 func (l *live) replays() {
 	l.t.Helper()
 	for _, n := range l.c.Nodes() {
@@ -185,8 +185,7 @@ func TestMaintenanceMode(t *testing.T) {
 	l.await("the keeper's deadline is taken away", func() bool { return own(l.member(p), "fencing") == "paused" })
 	postmaster, _ := p.PostmasterPID()
 
-	// The primary's agent dies, and stays away for longer than the lease. Nobody takes
-	// over, and PostgreSQL isn't fenced.
+	// The primary's agent stays dead for longer than the lease. No member takes over, and PostgreSQL isn't fenced.
 	if err := p.KillAgent(); err != nil {
 		t.Fatal(err)
 	}
@@ -228,8 +227,8 @@ func TestMaintenanceMode(t *testing.T) {
 	l.replays()
 }
 
-// Maintenance mode ends while the primary's agent is dead: its PostgreSQL goes on, nobody
-// takes over, and the list says who found what, until the agent is back.
+// Maintenance mode ends while the primary's agent is dead. Its PostgreSQL keeps running and no member takes over. Until
+// the agent is back, list shows which member found the orphaned primary.
 func TestOrphanPrimaryIsListed(t *testing.T) {
 	l := start(t)
 	p, other := l.primary, l.replica()
@@ -259,8 +258,7 @@ func TestOrphanPrimaryIsListed(t *testing.T) {
 	})
 }
 
-// A switchover in maintenance mode, asked for by an operator, is done, and the old primary
-// follows.
+// An operator's switchover works in maintenance mode, and the old primary follows the new one.
 func TestSwitchoverInMaintenanceMode(t *testing.T) {
 	l := start(t)
 	l.maintenance(true)
@@ -276,12 +274,12 @@ func TestSwitchoverInMaintenanceMode(t *testing.T) {
 	l.await("the old primary follows", func() bool { return own(l.member(old), "phase") == "following" })
 }
 
-// soon is a time for something that is scheduled. The command must come before it, and one that lists what is to come
-// as well, also when the machine stands still for some seconds.
+// soon returns a time for a scheduled operation. It leaves room to schedule and list the operation, even if the host
+// stalls for some seconds.
 func soon() string { return time.Now().Add(10 * time.Second).UTC().Format(time.RFC3339) }
 
-// A changed parameter is pending until the restart, which an operator asks for, now or for
-// later; a replica is built again; a switchover comes when it was scheduled for.
+// A changed parameter is pending until an immediate or a scheduled restart. A replica is reinitialized. A scheduled
+// switchover happens on time.
 func TestRestartReinitializeAndSchedules(t *testing.T) {
 	l := start(t)
 	scope := "demo"
@@ -320,8 +318,8 @@ func TestRestartReinitializeAndSchedules(t *testing.T) {
 	l.replays()
 }
 
-// Fencing off by the dynamic configuration: the primary's server outlives its agent and the lease,
-// although another one leads by then, and primaries are armed again when fencing comes back.
+// With fencing turned off in the dynamic configuration, the primary's server outlives its agent and its lease, although
+// another member leads by then. When fencing is turned on again, primaries are fenced again.
 func TestFencingOff(t *testing.T) {
 	l := start(t)
 	p := l.primary

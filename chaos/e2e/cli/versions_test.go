@@ -18,14 +18,14 @@ import (
 // line of the table that scripts/versions.sh prints.
 const versionsEnv = "REGENT_VERSIONS"
 
-// followsWithin is how soon a replica streams from a new leader, on a machine that isn't slow a second.
+// followsWithin is how soon a replica must stream from a new leader. A fast host needs a second.
 const followsWithin = 10 * time.Second
 
-// TestEveryVersion is what must work on every PostgreSQL that is supported, in one story:
-// scripts/versions.sh plays it on each version that there is.
+// TestEveryVersion is one scenario that must work on every supported PostgreSQL. scripts/versions.sh runs it on each
+// version.
 func TestEveryVersion(t *testing.T) {
 	began := time.Now()
-	// The timings aren't what is tested: a busy machine must not cost a lease.
+	// Timings are not tested here, so use a lease that survives a busy host.
 	l := startWith(t, sandbox.Options{TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 4 * time.Second})
 	major := l.sql(l.primary, "current_setting('server_version_num')::int / 10000")
 	cells := []string{l.sql(l.primary, "split_part(current_setting('server_version'), ' ', 1)"), took(began)}
@@ -76,7 +76,7 @@ func (l *live) sql(n *sandbox.Node, query string) (value string) {
 	return value
 }
 
-// everybodyFollows: after a switchover the old primary and the third member stream from the new one.
+// everybodyFollows checks that after a switchover the old primary and the third member stream from the new primary.
 func (l *live) everybodyFollows() {
 	old, next := l.primary, l.replica()
 	l.regent("Successfully switched over to", "switchover", "--force", "--candidate", next.Name())
@@ -90,12 +90,12 @@ func (l *live) everybodyFollows() {
 	}
 }
 
-// rewindsWhatWasPromoted: a replica that somebody has promoted is rewound, not copied. With PostgreSQL 12 a copy may still
-// have to come after that.
+// rewindsWhatWasPromoted checks that a replica that was promoted by hand is rewound, not cloned. PostgreSQL 12 may
+// still need a clone afterwards.
 func (l *live) rewindsWhatWasPromoted() {
 	r := l.replica()
 	before := l.tables(r)
-	l.sql(r, "pg_promote(false)") // whoever waits for it is cut off, when the server is fenced
+	l.sql(r, "pg_promote(false)") // don't wait: fencing would break the connection
 	l.await("it is rewound", func() bool {
 		text, err := os.ReadFile(r.LogFile())
 		return err == nil && strings.Contains(string(text), "INFO: rewinding ")
@@ -129,8 +129,8 @@ func (l *live) copiesAnew() {
 	}
 }
 
-// losesNothing: when the primary's node dies in synchronous mode, the synchronous standby leads, and has
-// all that was acknowledged.
+// losesNothing checks that when the primary's node dies in synchronous mode, the synchronous standby takes over with
+// every acknowledged row.
 func (l *live) losesNothing() {
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "synchronous_mode=true")
 	standby, old := l.synchronous(), l.primary
@@ -154,7 +154,8 @@ func (l *live) losesNothing() {
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "synchronous_mode=null")
 }
 
-// takesParameters: one that a reload brings is in effect on all members, one that a restart brings after that.
+// takesParameters checks that a reloadable parameter takes effect on all members, and that one which needs a restart
+// does so after it.
 func (l *live) takesParameters() {
 	l.regent("Configuration changed", "edit-config", "--force", "-p", "max_connections=123", "-p", "work_mem=6MB")
 	l.await("a restart is pending everywhere", func() bool { return strings.Count(l.regent("", "list"), " | * ") == 3 })

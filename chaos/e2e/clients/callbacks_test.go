@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// teller is the script of all events: it writes down when it begins and ends, and does what the file "mood" in the node's
-// folder says. A directory is where the cluster's notes are.
+// teller is the callback for all events. It records when it begins and ends, and behaves as the file "mood" in the
+// node's directory says.
 const teller = `#!/bin/sh
 node=${PWD##*/}
 echo "$node $2 $3" >>"$1/told"
@@ -27,7 +27,8 @@ esac
 echo "$node $2 $3 done" >>"$1/told"
 `
 
-// hook is pre_promote and before_stop, named by its first argument: what it does stands in the file of that name.
+// hook is the script for pre_promote and before_stop. Its first argument names the hook, and the file of that name says
+// what it does.
 const hook = `#!/bin/sh
 echo "${PWD##*/} $2" >>"$1/told"
 case $(cat "$2" 2>/dev/null) in
@@ -36,7 +37,7 @@ fail) echo "not today" >&2; exit 3 ;;
 esac
 `
 
-// stage is a cluster whose scripts tell what they are told.
+// stage is a cluster whose callbacks record their calls.
 type stage struct {
 	*world
 	notes  string
@@ -70,7 +71,7 @@ func (s *stage) write(name, text string) string {
 	return path
 }
 
-// told are the lines so far; with a node's name, those of that node without it.
+// told returns the recorded lines. Given a node's name, it returns only that node's lines, without the name.
 func (s *stage) told(node string) []string {
 	s.Helper()
 	text, err := os.ReadFile(filepath.Join(s.notes, "told"))
@@ -87,10 +88,10 @@ func (s *stage) told(node string) []string {
 	return lines
 }
 
-// forget starts over.
+// forget clears the recorded lines.
 func (s *stage) forget() { s.Helper(); s.write("told", "") }
 
-// hears waits until a node has been told exactly these things, beside reloads.
+// hears waits until a node has recorded exactly these calls, ignoring reloads.
 func (s *stage) hears(n *sandbox.Node, want ...string) {
 	s.Helper()
 	for {
@@ -111,7 +112,7 @@ func (s *stage) wait(format string, args ...any) {
 	}
 }
 
-// done are an event's two lines.
+// done returns the two lines that one call records.
 func done(event string) []string { return []string{event, event + " done"} }
 
 func (s *stage) must(errs ...error) {
@@ -130,7 +131,7 @@ func (s *stage) whole() *sandbox.Node {
 	return n
 }
 
-// mood has the scripts of a node behave so; empty: well.
+// mood sets how a node's script behaves. Empty means that it succeeds.
 func (s *stage) mood(n *sandbox.Node, file, how string) {
 	s.Helper()
 	s.must(os.WriteFile(filepath.Join(filepath.Dir(n.ConfigFile()), file), []byte(how), 0o644))
@@ -193,7 +194,8 @@ func TestScriptsThatMisbehave(t *testing.T) {
 	s.callbacksDelayNoSwitchover()
 }
 
-// hooksAreHeeded: who may not be promoted leaves that to another; who is held up when it stops is stopped all the same.
+// hooksAreHeeded checks that another member is promoted if pre_promote fails, and that before_stop cannot prevent a
+// stop.
 func (s *stage) hooksAreHeeded() {
 	for _, how := range []string{"fail", "hang"} {
 		primary := s.whole()
@@ -243,7 +245,7 @@ func (s *stage) callbacksDelayNoSwitchover() {
 			s.Errorf("scripts that %s: the switchover took %v", how, took)
 		}
 		primary = s.whole()
-		for how == "hang" && time.Since(began) < 2*s.cluster.TTL() { // its lease is renewed beside that
+		for how == "hang" && time.Since(began) < 2*s.cluster.TTL() { // the lease must be renewed meanwhile
 			s.wait("too late")
 		}
 		if now := s.whole(); now != to {
@@ -252,7 +254,7 @@ func (s *stage) callbacksDelayNoSwitchover() {
 	}
 }
 
-// anAgentEndsInTime although its last script doesn't.
+// anAgentEndsInTime checks that an agent exits in time although its last callback hangs.
 func (s *stage) anAgentEndsInTime(stopWait time.Duration) {
 	n := s.whole()
 	s.mood(n, "mood", "hang")

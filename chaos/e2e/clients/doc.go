@@ -1,7 +1,7 @@
-// Package clients holds nothing but tests: what users put in front of their members follows the
-// primary. HAProxy asks the members' REST API as in the example that comes with Patroni, a DSN
-// with several hosts asks the servers. vip-manager isn't among them: Debian's 1.0.2 speaks etcd's v2
-// API only, in which neither Patroni's etcd3 keys nor Regent's can be seen, and has no Consul compiled in.
-// Operators' scripts are told of it as well: callbacks, and the hooks around a promotion.
-// docs/connect.md tells users.
+// Package clients has only tests. They check that what users put in front of a cluster follows the primary, as
+// docs/connect.md describes. HAProxy polls the members' REST API, configured as in Patroni's example. A multi-host DSN
+// asks the servers directly. The tests also cover callbacks and the hooks around a promotion.
+//
+// vip-manager is not tested. Debian's 1.0.2 speaks only etcd's v2 API, which shows neither Patroni's etcd3 keys nor
+// Regent's, and it is built without Consul.
 package clients

@@ -95,9 +95,9 @@ func (w *world) startCluster(kind sandbox.StoreKind, store *sandbox.StoreServer,
 	}
 }
 
-// follow moves the primary in both ways and waits for every client.
+// follow does a switchover and a failover, and waits for every client after each.
 func (w *world) follow() {
-	primary, err := w.cluster.AwaitPrimary(w.ctx) // one look gives up after a second
+	primary, err := w.cluster.AwaitPrimary(w.ctx) // a single query times out after a second
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -161,13 +161,13 @@ func (w *world) await(what, member string, since time.Time) {
 	}
 }
 
-// database leads to where its DSN takes a write.
+// database is a client that connects with a DSN.
 type database struct {
 	w   *world
 	dsn string
 }
 
-// leadsTo names the member that it leads to now.
+// leadsTo returns the member that the client currently reaches.
 func (d database) leadsTo(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -204,7 +204,7 @@ func (w *world) startHAProxy() string {
 	return addr
 }
 
-// run runs a program until the test ends, and shows what it said if that fails.
+// run runs a process until the test ends, and prints its output if the test fails.
 func (w *world) run(cmd *exec.Cmd, log string) {
 	w.Helper()
 	f, err := os.Create(log)

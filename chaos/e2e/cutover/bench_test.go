@@ -19,8 +19,8 @@ import (
 
 var megabytes = flag.String("megabytes", "500,5000", "the sizes of the data in BenchmarkStandbysAfterAnUpgradeByLinks")
 
-// The goal: with 5 GB all standbys stream within 15 s of the new primary's start, and within 1.5 times of what 500 MB take.
-// It is run with -benchtime 1x, and needs room for the data four times.
+// The goal is that with 5 GB all standbys stream within 15 s of the new primary's start, and within 1.5 times the time
+// for 500 MB. Run it with -benchtime 1x. It needs disk space for four times the data.
 func BenchmarkStandbysAfterAnUpgradeByLinks(b *testing.B) {
 	for size := range strings.SplitSeq(*megabytes, ",") {
 		b.Run(size+"MB", func(b *testing.B) {

@@ -178,7 +178,7 @@ func (s *site) finish(command string) {
 	}
 }
 
-// last is the latest time that a member took a step.
+// last returns the latest record of a member running that step.
 func (s *site) last(n *sandbox.Node, step cutover.Step) replay.Taken {
 	s.t.Helper()
 	steps, err := replay.Steps(n.JournalDir())

@@ -63,7 +63,8 @@ func (s *site) opensARestore(m mistake) {
 // mistake is a table of 1000 rows that was dropped.
 type mistake struct {
 	table string
-	// target is a time at which it was still there. Rows acknowledged before after, on the writer's clock, were committed by then.
+	// target is a time at which the table still existed. Rows acknowledged before the field after, on the writer's clock,
+	// were committed by then.
 	target string
 	after  time.Duration
 }
@@ -120,7 +121,8 @@ func (s *site) restoresBeside(m mistake) {
 	s.archiveHasOneTimeline()
 }
 
-// archiveHasOneTimeline: no restored server, which always begins a new timeline, has archived anything.
+// archiveHasOneTimeline checks that no restored server has archived anything. Such a server always begins a new
+// timeline.
 func (s *site) archiveHasOneTimeline() {
 	s.t.Helper()
 	if later := slices.DeleteFunc(s.archived(), func(name string) bool { return strings.HasPrefix(name, "00000001") }); len(later) > 0 {

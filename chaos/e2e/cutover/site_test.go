@@ -46,7 +46,7 @@ type cell struct {
 	sync  bool
 }
 
-// inEveryCell runs a test on both stores in both modes. `make test` runs it in the usual cell only.
+// inEveryCell runs a test on both stores in both modes. `make test` runs only the combination usual.
 func inEveryCell(t *testing.T, usual cell, test func(*testing.T, cell)) {
 	for _, c := range []cell{{sandbox.RaftStore, false}, {sandbox.RaftStore, true}, {sandbox.Etcd3Store, false}, {sandbox.Etcd3Store, true}} {
 		t.Run(string(c.store)+map[bool]string{false: "-async", true: "-sync"}[c.sync], func(t *testing.T) {
@@ -85,7 +85,7 @@ func newSite(t testing.TB, within time.Duration) *site {
 	return &site{t: t, ctx: ctx, dir: pgtest.SocketDir(t), began: time.Now()}
 }
 
-// options have timings under which a busy machine costs no lease.
+// options returns timings under which a busy host does not lose a lease.
 func (s *site) options(c cell, pgBin string) sandbox.Options {
 	return sandbox.Options{
 		Bin: filepath.Dir(pgtest.Binary(s.t, "regent")), PGBin: pgBin, Sync: c.sync,
@@ -119,7 +119,7 @@ func (s *site) start(c cell, o sandbox.Options) {
 		s.must(os.MkdirAll(filepath.Join(volume(n), tablespace), 0o700))
 		s.must(raised.Host(n.Name()).Bind(volume(n), mount))
 		for _, other := range s.c.Nodes() {
-			if other != n { // a host has no files of another
+			if other != n { // hide the other members' files from this host
 				s.must(raised.Host(n.Name()).Bind(empty, home(other)))
 			}
 		}
@@ -156,7 +156,7 @@ func inProduction(t *testing.T, c cell, major int) *site {
 	})
 	ctx, stop := context.WithCancel(s.ctx)
 	var load sync.WaitGroup
-	load.Go(func() { _ = s.writer.Run(ctx) }) // writes reports one that has ended
+	load.Go(func() { _ = s.writer.Run(ctx) }) // writes reports it if the writer has stopped
 	t.Cleanup(func() { stop(); load.Wait() })
 	s.must(s.profile.Start(s.ctx, production.Table{Name: workload.Table, Key: "seq"}))
 	s.note("the profile has started")

@@ -22,10 +22,9 @@ func TestMain(m *testing.M) {
 	pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper")
 }
 
-// TestFullDiskUnderThePrimary is the story of fsm/testdata/scripts/disk-full on real servers:
-// the disk of the primary's WAL fills up, PostgreSQL panics, three starts end by themselves, a
-// replica takes over with all that replicas had, and the old primary streams from it once
-// there is space.
+// TestFullDiskUnderThePrimary runs the scenario of fsm/testdata/scripts/disk-full on real servers. The primary's WAL
+// disk fills up, PostgreSQL panics, and three starts fail. A replica takes over with every row that any replica had.
+// The old primary streams from it once there is space.
 func TestFullDiskUnderThePrimary(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute: real clusters are left out of -short")

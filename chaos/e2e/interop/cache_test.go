@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// cacheStory is a cluster whose members' patroni.dynamic.json is looked at.
+// cacheStory is a cluster for checking its members' patroni.dynamic.json.
 type cacheStory struct {
 	*Cluster
 	t   *testing.T

@@ -24,18 +24,18 @@ import (
 type Options struct {
 	// Store is etcd3 or consul, raft where no member is a Patroni, or etcd where all are.
 	Store string
-	// Members are what runs as n1, n2, and so on.
+	// Members lists what runs as n1, n2, and so on.
 	Members []sandbox.Program
-	// TTL, LoopWait and RetryTimeout; Patroni's least ones by default: 20, 1 and 3 s.
+	// TTL, LoopWait and RetryTimeout default to Patroni's minimums: 20, 1 and 3 s.
 	TTL, LoopWait, RetryTimeout time.Duration
-	// Postgres is the major version; zero: that of all tests.
+	// Postgres is the major version. Zero means the tests' default.
 	Postgres int
 	// Twin and Shared are those of sandbox.Options.
 	Twin   *sandbox.Cluster
 	Shared string
 }
 
-// Cluster is one scope with members of both programs. It belongs to one test, which ends it.
+// Cluster is one scope with members of Patroni and of Regent. It belongs to one test and ends with it.
 type Cluster struct {
 	*sandbox.Cluster
 	Store Store
@@ -44,7 +44,7 @@ type Cluster struct {
 	began time.Time
 }
 
-// patroni finds Patroni's programs, or skips the test.
+// patroni finds one of Patroni's executables, or skips the test.
 func patroni(tb testing.TB, program string) string {
 	tb.Helper()
 	path, err := exec.LookPath(program)
@@ -87,7 +87,7 @@ func Start(tb testing.TB, o Options) *Cluster {
 	return c
 }
 
-// former is the directory of the former release's programs, if a member runs them.
+// former returns the directory of the previous release's binaries, if a member runs them.
 func former(tb testing.TB, bin string, members []sandbox.Program) string {
 	tb.Helper()
 	if !slices.Contains(members, sandbox.Former) {
@@ -117,7 +117,7 @@ func (c *Cluster) end() {
 	}
 }
 
-// keepLogs copies the members' whole logs and journals into a directory, for somebody to read.
+// keepLogs copies the members' complete logs and journals into a directory.
 func (c *Cluster) keepLogs(dir string) {
 	for _, n := range c.Nodes() {
 		to := filepath.Join(dir, strings.ReplaceAll(c.tb.Name(), "/", "-")+"-"+n.Name())
@@ -134,9 +134,9 @@ func (c *Cluster) keepLogs(dir string) {
 	}
 }
 
-// Patronictl runs Patroni's command by the member's file, and returns all that it printed. An edit-config
-// that was "aborted due to concurrent changes" is given again: it says so, too, when the store took the
-// change but answered after retry_timeout / 3, and the second one finds it made.
+// Patronictl runs patronictl with the member's file, and returns its output. It retries an edit-config that was
+// "aborted due to concurrent changes". Patroni also says that when the store accepted the change but answered after
+// retry_timeout / 3. The retry then finds the change already made.
 func (c *Cluster) Patronictl(ctx context.Context, n *sandbox.Node, args ...string) (string, error) {
 	program := patroni(c.tb, "patronictl")
 	out, err := c.command(ctx, n, program, args)
@@ -146,7 +146,7 @@ func (c *Cluster) Patronictl(ctx context.Context, n *sandbox.Node, args ...strin
 	return out, err
 }
 
-// Regent runs Regent's command by the member's file, and returns all that it printed.
+// Regent runs regent with the member's file, and returns its output.
 func (c *Cluster) Regent(ctx context.Context, n *sandbox.Node, args ...string) (string, error) {
 	return c.command(ctx, n, pgtest.Binary(c.tb, "regent"), args)
 }
@@ -173,11 +173,11 @@ type Load struct {
 	errs [2]error
 }
 
-// writerTimeout outlasts a busy machine that stands still: a transaction that is merely late hasn't failed. No
-// server is frozen under this load, and one that ends closes its connections.
+// writerTimeout is long enough for a stalled host, so that a late transaction does not count as failed. No server is
+// frozen under this load, and a server that exits closes its connections.
 const writerTimeout = 15 * time.Second
 
-// Load starts them. They run until End.
+// Load starts the writer and the watcher. They run until End.
 func (c *Cluster) Load(ctx context.Context) *Load {
 	l := &Load{
 		Writer: workload.NewWriter(workload.WriterConfig{
@@ -201,7 +201,7 @@ func (l *Load) Gap(since time.Duration) time.Duration {
 	return l.Log().LongestGap(since, l.Now()).Length()
 }
 
-// Figures are what a load came to.
+// Figures are the results of a load.
 type Figures struct {
 	Acked, Lost int
 	// Unknown are inserts without an answer, each a transaction that failed for its client.

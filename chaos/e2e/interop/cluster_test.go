@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// story is the life of one mixed cluster, act by act. Each act becomes a line of the table that
-// `make interop` prints.
+// story is a test of one mixed cluster, in steps called acts. Each act becomes a line of the table that `make interop`
+// prints.
 type story struct {
 	*Cluster
 	t      *testing.T
@@ -26,8 +26,8 @@ type story struct {
 	note   string // on the result of the running act
 }
 
-// tabled adds a line to the table that `make interop` and `make test` print, if somebody wants it:
-// they name a directory for its parts.
+// tabled adds a line to the table that `make interop` and `make test` print. It does so only if they have named a
+// directory for the table's parts.
 func tabled(t *testing.T, part, line string) {
 	t.Helper()
 	if dir := os.Getenv("REGENT_INTEROP_TABLE"); dir != "" {
@@ -40,7 +40,8 @@ const (
 	r = sandbox.Regent
 )
 
-// stories: who lives on what. `make test` plays the first, `make interop` and `make test-all` all of them.
+// stories lists the combinations of members and stores. `make test` runs the first, and `make interop` and `make
+// test-all` run all.
 var stories = []struct {
 	store   string
 	members []sandbox.Program
@@ -53,8 +54,8 @@ var stories = []struct {
 	{"etcd3", []sandbox.Program{p, p, r}},
 }
 
-// A cluster of both programs works as one of either: whoever bootstraps, whoever leads, whichever
-// program's command or API is used. Planned changes lose no row that was acknowledged.
+// A mixed cluster works like a pure one, regardless of which agent bootstraps, which leads, and whose command or API is
+// used. Planned changes lose no acknowledged row.
 func TestMixedCluster(t *testing.T) {
 	for i, s := range stories {
 		layout := lettersOf(s.members)
@@ -73,7 +74,8 @@ func TestMixedCluster(t *testing.T) {
 	}
 }
 
-// newStory lays out a cluster. The deadline only ends a story that hangs: three at once beside another package take eight minutes.
+// newStory creates a cluster. The deadline is only for a test that hangs: three in parallel with another package take
+// eight minutes.
 func newStory(t *testing.T, store string, members []sandbox.Program) (*Cluster, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
@@ -81,7 +83,7 @@ func newStory(t *testing.T, store string, members []sandbox.Program) (*Cluster, 
 	return Start(t, Options{Store: store, Members: members}), ctx
 }
 
-// lettersOf names who lives in a cluster.
+// lettersOf abbreviates the members of a cluster.
 func lettersOf(members []sandbox.Program) (letters string) {
 	for _, m := range members {
 		letters += strings.ToUpper(string(m[:1]))
@@ -111,7 +113,7 @@ func (w *story) play() {
 	w.sound()
 }
 
-// act does something, and writes down how it went.
+// act runs one step and records its result.
 func (w *story) act(what string, do func() error) {
 	w.t.Helper()
 	leader := "-"
@@ -136,8 +138,8 @@ func (w *story) act(what string, do func() error) {
 	}
 }
 
-// whole waits until one leads, says the store as well, and all others stream from it. That includes a copy by
-// Patroni, which begins with a checkpoint that takes its time, on a machine that may be several times slower.
+// whole waits until there is a primary, the store names it as leader, and all other members stream from it. The timeout
+// allows for a clone by Patroni, which begins with a slow checkpoint, on a slow host.
 func (w *story) whole() (*sandbox.Node, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, 3*time.Minute)
 	defer cancel()
@@ -156,7 +158,8 @@ func (w *story) whole() (*sandbox.Node, error) {
 	}
 }
 
-// held checks the keys of a cluster at rest: the leader key on its holder's one lease, nothing asked for.
+// held checks the keys of an idle cluster. The leader key must be attached to the leader's only lease, and no request
+// may be pending.
 func (w *story) held(ctx context.Context, leader *sandbox.Node) error {
 	keys, err := w.Store.Keys(ctx)
 	if err != nil {
@@ -201,7 +204,7 @@ func (w *story) leader() *sandbox.Node {
 	return n
 }
 
-// replica is one that runs the program.
+// replica returns a replica that runs the given agent.
 func (w *story) replica(of sandbox.Program) *sandbox.Node {
 	w.t.Helper()
 	leader := w.leader()
@@ -231,12 +234,12 @@ func (w *story) bootstrap() {
 	})
 }
 
-// tools are both programs' commands, by the file of a member of the other.
+// tools returns patronictl and regent, each with the file of a member that runs the other agent.
 func (w *story) tools() []tool {
 	return []tool{{"patronictl", w.Patronictl, w.member(r)}, {"regent", w.Regent, w.member(p)}}
 }
 
-// tool runs as an operator would on a host of the other program.
+// tool is a command-line tool, run as on a host of the other agent.
 type tool struct {
 	name string
 	run  func(context.Context, *sandbox.Node, ...string) (string, error)
@@ -270,8 +273,7 @@ func (w *story) look() {
 	}
 }
 
-// switchovers change the program that leads six times: by each command, and by the API of
-// members of each program.
+// switchovers moves the leadership between Patroni and Regent six times, using each command and each agent's API.
 func (w *story) switchovers() {
 	for _, t := range w.tools() {
 		w.switchTo(t.name, func(from, to *sandbox.Node) error {
@@ -293,7 +295,7 @@ func (w *story) switchovers() {
 	}
 }
 
-// remember: each command tells who came to lead, whichever program that was.
+// remember checks that each command's history lists the leaders, whichever agent they ran.
 func (w *story) remember() {
 	for _, t := range w.tools() {
 		w.act("history of the switchovers by "+t.name, func() error {
@@ -323,9 +325,9 @@ func (w *story) moveTo(how, by string, ask func(from, to *sandbox.Node) error) {
 	})
 }
 
-// refusal is what is wrong with an answer to who wants another leader. Patroni's API says that it failed to write
-// the request, too, when the store took it but answered after retry_timeout / 3: it is carried out then, which whole
-// waits for, and who leads in the end is judged.
+// refusal returns the error of a switchover or failover request, unless it is spurious. Patroni's API also reports a
+// failed write when the store accepted the request but answered after retry_timeout / 3. The request is then carried
+// out. whole waits for that, and the final leader is checked.
 func (w *story) refusal(err error) error {
 	if err != nil && strings.Contains(err.Error(), "key into DCS") {
 		w.t.Log(err)
@@ -341,7 +343,7 @@ func other(of sandbox.Program) sandbox.Program {
 	return p
 }
 
-// configure changes the configuration by each command; all members take it, and nobody drops what
+// configure changes the dynamic configuration with each command. All members must apply it, and none may drop keys that
 // it doesn't know.
 func (w *story) configure() {
 	for i, t := range w.tools() {
@@ -366,7 +368,7 @@ func (w *story) configure() {
 func (w *story) operate() {
 	for _, t := range w.tools() {
 		n := w.replica(t.at.Program())
-		if n == nil { // the only one of its program leads
+		if n == nil { // the only member with that agent is the leader
 			w.switchTo("the API of "+string(t.at.Program()), func(from, to *sandbox.Node) error {
 				_, err := from.Switchover(w.ctx, from.Name(), to.Name())
 				return err
@@ -408,7 +410,7 @@ func (w *story) operate() {
 	}
 }
 
-// reinit copies a member again: what lay in its directory is gone.
+// reinit reinitializes a member, and checks that its old files are gone.
 func (w *story) reinit(t tool, n *sandbox.Node) error {
 	mark := filepath.Join(n.DataDir(), "mark")
 	if err := os.WriteFile(mark, nil, 0o600); err != nil {
@@ -429,7 +431,7 @@ func (w *story) reinit(t tool, n *sandbox.Node) error {
 	}
 }
 
-// pauses: each command's maintenance mode reaches the members of both programs, and ends by the other's.
+// pauses checks that each command's maintenance mode reaches all members, and that the other command can end it.
 func (w *story) pauses() {
 	tools := w.tools()
 	for i, t := range tools {

@@ -11,8 +11,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// In failsafe mode each program vouches for the other: a Patroni goes on as the primary without etcd
-// because a Regent accepts, and the other way round.
+// Failsafe mode works across agents. A Patroni primary keeps running without etcd because a Regent member confirms it,
+// and vice versa.
 func TestFailsafeModeInMixedClusters(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -29,8 +29,8 @@ func TestFailsafeModeInMixedClusters(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.goesOnWithoutEtcd(ctx, patroni, regent)
-	// All leases ended while etcd was away. A moment after it is back their keys go, until the owners have
-	// written them again: patronictl finds no leader then, or no candidate.
+	// All leases expired while etcd was down. Shortly after it is back, their keys disappear until the owners write them
+	// again. Meanwhile patronictl finds no leader or no candidate.
 	for now := patroni; now != regent; {
 		said, refused := c.Patronictl(ctx, patroni, "switchover", "demo", "--leader", "n1", "--candidate", "n2", "--force")
 		var err error
@@ -41,8 +41,8 @@ func TestFailsafeModeInMixedClusters(t *testing.T) {
 	c.goesOnWithoutEtcd(ctx, regent, patroni)
 }
 
-// goesOnWithoutEtcd freezes etcd for longer than a ttl: the primary stays one, the other says that
-// failsafe mode is at work, and all is well afterwards.
+// goesOnWithoutEtcd freezes etcd for longer than a ttl. The primary must stay primary, the other member must report
+// that failsafe mode is active, and the cluster must be healthy afterwards.
 func (c *Cluster) goesOnWithoutEtcd(ctx context.Context, primary, other *sandbox.Node) {
 	c.tb.Helper()
 	etcd := c.Store.(etcdStore).server

@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// beginOld starts the Patronis, and keeps the leader's file as they run with it.
+// beginOld starts the Patroni members, and saves a copy of the leader's configuration file.
 func (m *migration) beginOld() (leader *sandbox.Node, source string) {
 	m.t.Helper()
 	leader = m.begin()
@@ -23,8 +23,8 @@ func (m *migration) beginOld() (leader *sandbox.Node, source string) {
 	return leader, source
 }
 
-// A cluster whose Patronis use etcd's old API gets Regents, and the new API, in one go, as
-// docs/from-patroni.md says: no PostgreSQL is restarted, no transaction fails.
+// A Patroni cluster on etcd's v2 API migrates to Regent and to the v3 API in one step, as docs/from-patroni.md
+// describes. No PostgreSQL is restarted and no transaction fails.
 func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -33,7 +33,7 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	m := newMigration(t, "etcd")
 	leader, source := m.beginOld()
 	const oldAPI, newAPI = "\netcd:\n", "\netcd3:\n"
-	// Before the pause nothing is copied, or what is decided until then would be missing.
+	// Nothing may be copied before the pause, because later changes would be missing.
 	m.must(leader.AmendConfig(oldAPI, newAPI))
 	if out, err := m.Regent(m.ctx, leader, "dcs", "import", "--from", source); err == nil ||
 		!strings.Contains(out, "not in maintenance mode") {
@@ -74,7 +74,7 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	m.must(m.maintenance(m.ctx, m.Regent, leader, false))
 	m.say("resumed")
 	select {
-	case <-time.After(m.TTL() + 2*time.Second): // nothing comes out later
+	case <-time.After(m.TTL() + 2*time.Second): // watch for delayed effects
 	case <-m.ctx.Done():
 	}
 	m.written()
@@ -88,8 +88,8 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 	m.end()
 }
 
-// The same into the store inside the agents, which begins when all of them run: the Patronis end together, and the
-// primary's agent is the first of the new ones.
+// The same migration, to the embedded store. That store starts only when all agents run. All Patroni members stop
+// together, and the primary's Regent starts first.
 func TestMigrationFromEtcdsOldAPIToRaft(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -124,7 +124,7 @@ func TestMigrationFromEtcdsOldAPIToRaft(t *testing.T) {
 	}
 	for !strings.Contains(out, "| Leader ") || strings.Count(out, "| streaming ") != 2 {
 		m.must(m.ctx.Err())
-		out, _ = m.Regent(m.ctx, leader, "list") // there is no store before all are there
+		out, _ = m.Regent(m.ctx, leader, "list") // the store is unavailable until all agents run
 	}
 	m.written()
 	if now := m.streaming(); now != leader {

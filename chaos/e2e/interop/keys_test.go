@@ -20,11 +20,11 @@ import (
 // moment is a state of a cluster of two, n1 and n2, in which its keys are compared.
 type moment struct {
 	name string
-	// do brings it about by patronictl; wait tells what the keys lack until it is there.
+	// do lists the patronictl commands that reach this state. wait reports what the keys still lack.
 	do   [][]string
-	put  map[string]string // keys that somebody else wrote
+	put  map[string]string // keys that a third party wrote
 	wait func(keys map[string]string) error
-	// patroni: a thing that Regent can't do yet, or never will.
+	// patroni marks a state that only Patroni can reach.
 	patroni bool
 }
 
@@ -74,7 +74,7 @@ func edit(args ...string) []string {
 	return append([]string{"edit-config", "demo", "--force", "--quiet"}, args...)
 }
 
-// moments are the life of a cluster, one after the other.
+// moments returns the states that the cluster goes through, in order.
 func moments() []moment {
 	const far = "2036-01-02T03:04:05+00:00"
 	return []moment{
@@ -142,7 +142,7 @@ func moments() []moment {
 	}
 }
 
-// live plays the moments on a cluster of one program, and returns what each changed.
+// live takes a cluster of Patroni or of Regent through the moments, and returns the keys that each moment changed.
 func live(t *testing.T, store string, program sandbox.Program) map[string]map[string]string {
 	t.Helper()
 	if testing.Short() {
@@ -204,8 +204,8 @@ func live(t *testing.T, store string, program sandbox.Program) map[string]map[st
 	return seen
 }
 
-// keepsUnknown: a field of /status that nobody knows outlives the holder's next write. A write that was on its way
-// already knows nothing of the field, so that it is put there again if need be.
+// keepsUnknown checks that an unknown field of /status survives the leader's next write. A write that was already in
+// flight drops the field, so it is put back if necessary.
 func keepsUnknown(ctx context.Context, t *testing.T, c *Cluster) {
 	t.Helper()
 	var err error
@@ -242,7 +242,7 @@ var (
 	times     = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\d+[+-]\d\d:\d\d`)
 )
 
-// normaliser replaces what is another at each run: ports, identifier, positions and times.
+// normaliser replaces the values that differ between runs: ports, the system identifier, LSNs and times.
 func normaliser(c *Cluster) func(map[string]string) map[string]string {
 	var pairs []string
 	for _, n := range c.Nodes() {
@@ -305,9 +305,8 @@ func recorded(t *testing.T) map[string]map[string]string {
 	return out
 }
 
-// A live Patroni writes what is recorded of it; on both stores the same, but the second one only
-// `make interop` asks. REGENT_INTEROP_RECORD names a directory into which what it writes now is
-// written as new recordings.
+// A real Patroni writes what the recording says, on both stores. Only `make interop` checks the second store. If
+// REGENT_INTEROP_RECORD names a directory, new recordings are written there.
 func TestPatroniWritesWhatIsRecorded(t *testing.T) {
 	t.Parallel()
 	stores, dir := []string{"etcd3"}, os.Getenv("REGENT_INTEROP_RECORD")
@@ -327,8 +326,7 @@ func TestPatroniWritesWhatIsRecorded(t *testing.T) {
 	}
 }
 
-// Regent writes the bytes that Patroni wrote in the same state, apart from what later versions of
-// Patroni, which it is one of, write otherwise.
+// Regent writes the same bytes as Patroni did in the same state, except where it follows later versions of Patroni.
 func TestRegentWritesPatronisBytes(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"etcd3", "consul"} {
@@ -351,7 +349,7 @@ var newer = regexp.MustCompile(
 	`,"(?:replay_lsn|receive_lsn)":\d+|,"(?:replication_state|regent|regent_lease|regent_outage|regent_unfenced|regent_data_id)":"[^"]*"` +
 		`|,"(?:pending_restart_reason|slots)":\{[^}]*\}+|,"retain_slots":\[[^]]*\]|,"regent_takeover":true`)
 
-// schedule are the fields of a scheduled restart, whose order is that of the request in Patroni.
+// schedule matches the fields of a scheduled restart. Patroni writes them in the order of the request.
 var schedule = regexp.MustCompile(`("scheduled_restart":\{)("schedule".*),("restart_pending":true)`)
 
 func asOldPatroni(t *testing.T, key, value string) string {
@@ -368,7 +366,7 @@ func asOldPatroni(t *testing.T, key, value string) string {
 		Replace(value)
 }
 
-// compare reports each key that is other than it should be.
+// compare reports each key that differs.
 func compare(t *testing.T, want, got map[string]map[string]string) {
 	t.Helper()
 	for _, m := range moments() {

@@ -14,9 +14,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// lose kills the host of a leader that runs the program, after it acknowledged what nobody else
-// has. Another member takes over, of the other program where there is just one of this; the host
-// comes back, and what only it had is gone.
+// lose kills the node of a leader that runs the given agent, after it has acknowledged a row that no other member has.
+// Another member takes over. When the old leader rejoins, that row must be gone.
 func (w *story) lose(program sandbox.Program) {
 	if w.leader().Program() != program {
 		w.switchTo("the API of "+string(program), func(from, to *sandbox.Node) error {
@@ -52,7 +51,7 @@ func (w *story) lose(program sandbox.Program) {
 		if err != nil {
 			return err
 		}
-		// What it tells of the rewind may come to the disk after the rewind.
+		// The record of the rewind may reach the disk after the rewind has finished.
 		told, cancel := context.WithTimeout(w.ctx, 10*time.Second)
 		defer cancel()
 		for w.rewinds(old) == before {
@@ -88,7 +87,7 @@ func (w *story) rewinds(n *sandbox.Node) int {
 	return strings.Count(told, "rewind done")
 }
 
-// sound: no agent of Regent found its own rules broken, and each replays to the same decisions.
+// sound checks that no Regent agent reported a broken invariant, and that each journal replays to the same decisions.
 func (w *story) sound() {
 	for _, n := range w.Nodes() {
 		if n.Program() != r {
@@ -106,8 +105,7 @@ func (w *story) sound() {
 	}
 }
 
-// diverge stops what sends WAL to the others, when they all have the table, and has the primary
-// acknowledge a row.
+// diverge waits until all members have the table, freezes the walsenders, and has the primary acknowledge a row.
 func (w *story) diverge(primary *sandbox.Node) error {
 	conn, err := pgx.Connect(w.ctx, primary.DSN())
 	if err != nil {
@@ -144,7 +142,7 @@ func (w *story) diverge(primary *sandbox.Node) error {
 	return err
 }
 
-// lacksRow asks until it is answered: a standby streams for a moment before it lets anybody in.
+// lacksRow retries its query, because a standby streams briefly before it accepts connections.
 func (w *story) lacksRow(n *sandbox.Node) error {
 	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()

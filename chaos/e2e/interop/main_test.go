@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// The tests wait for leases most of the time, so one more of them runs at once than there are
-// cores on a small machine, unless -parallel says otherwise.
+// The tests mostly wait for leases. So on a small host, one more test runs in parallel than there are cores, unless
+// -parallel is given.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "3"); err != nil {
 		panic(err)

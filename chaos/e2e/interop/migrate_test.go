@@ -13,20 +13,19 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// migration moves a cluster from one program to the other, member by member, under a writer.
+// migration moves a cluster between Patroni and Regent, member by member, under a writer.
 type migration struct {
 	*Cluster
 	t     *testing.T
 	ctx   context.Context
 	store string
 	load  *Load
-	// runs are the postmasters from the beginning, which are those of the end.
+	// runs holds the postmasters' PIDs, which must not change.
 	runs map[string]int
 }
 
-// A cluster of Patronis becomes one of Regents and one of Patronis again, as
-// docs/from-patroni.md says: in maintenance mode, member by member, from the
-// same file. No PostgreSQL is restarted, no transaction fails, no row is lost.
+// A cluster migrates from Patroni to Regent and back, as docs/from-patroni.md describes: in maintenance mode, member by
+// member, with the same file. No PostgreSQL is restarted, no transaction fails and no row is lost.
 func TestMigration(t *testing.T) {
 	for i, store := range []string{"etcd3", "consul"} {
 		t.Run(store, func(t *testing.T) {
@@ -94,7 +93,7 @@ func (m *migration) begin() (leader *sandbox.Node) {
 	return leader
 }
 
-// end stops the writer: a migration costs nothing.
+// end stops the writer, and checks that the migration did not affect it.
 func (m *migration) end() Figures {
 	m.t.Helper()
 	figures, err := m.load.End(m.ctx)
@@ -108,8 +107,8 @@ func (m *migration) end() Figures {
 	return figures
 }
 
-// nothingLeft: Patroni restarts its servers undisturbed by the keepers that Regent had, and
-// those are gone with the servers that they had in their charge.
+// nothingLeft checks that Regent's leftover keepers do not disturb Patroni when it restarts the servers, and that they
+// exit with those servers.
 func (m *migration) nothingLeft(leader *sandbox.Node) {
 	m.t.Helper()
 	for _, n := range m.Nodes() {
@@ -127,7 +126,7 @@ func (m *migration) nothingLeft(leader *sandbox.Node) {
 	}
 }
 
-// say logs a step with what the writer has done by then, and what failed it.
+// say logs a step with the writer's progress and errors so far.
 func (m *migration) say(format string, args ...any) {
 	m.t.Helper()
 	log := m.load.Log()
@@ -166,9 +165,9 @@ func (m *migration) written() {
 
 type command = func(context.Context, *sandbox.Node, ...string) (string, error)
 
-// maintenance switches maintenance mode by a program's command, and returns when all members know. Both commands
-// wait for that, but no longer than loop_wait and a second, in which a busy machine may stand still; and Patroni's
-// API answers 409, too, when the store took the change but was slow to say so. The members have the last word.
+// maintenance turns maintenance mode on or off with the given command, and returns when all members know. It asks the
+// members directly, for two reasons. Both commands wait only loop_wait plus a second, which a busy host can exceed. And
+// Patroni's API also answers 409 when the store accepted the change but answered slowly.
 func (c *Cluster) maintenance(ctx context.Context, by command, at *sandbox.Node, on bool) error {
 	verb, done := "resume", "Success: cluster management is resumed"
 	if on {
@@ -187,7 +186,7 @@ func (c *Cluster) maintenance(ctx context.Context, by command, at *sandbox.Node,
 	return nil
 }
 
-// move replaces the agents, replicas first: the old program's command pauses, the new one's resumes.
+// move replaces the agents, replicas first. The old agent's command pauses the cluster, and the new one's resumes it.
 func (m *migration) move(to sandbox.Program, pause, resume command) {
 	m.t.Helper()
 	leader := m.streaming()
@@ -208,7 +207,7 @@ func (m *migration) move(to sandbox.Program, pause, resume command) {
 		m.t.Fatal(err)
 	}
 	m.say("resumed")
-	// Nothing that was decided in maintenance mode comes out later.
+	// Check that nothing decided during maintenance mode takes effect later.
 	select {
 	case <-time.After(m.TTL() + 2*time.Second):
 	case <-m.ctx.Done():
@@ -231,8 +230,8 @@ func (m *migration) move(to sandbox.Program, pause, resume command) {
 	m.say("a ttl later: %s leads, all members run %s", leader.Name(), to)
 }
 
-// replace ends a member's agent, starts the other one by the same file, and waits until it has
-// taken charge of the running server.
+// replace stops a member's agent, starts the other agent with the same file, and waits until that has adopted the
+// running server.
 func (m *migration) replace(n *sandbox.Node, to sandbox.Program) {
 	m.t.Helper()
 	if err := n.StopAgent(m.ctx); err != nil {
@@ -252,7 +251,7 @@ func (m *migration) replace(n *sandbox.Node, to sandbox.Program) {
 	m.say("%s is run by %s", n.Name(), to)
 }
 
-// taken waits until a member, and the keys of the cluster, say that the program has taken charge.
+// taken waits until the member and the cluster's keys show that the given agent manages it.
 func (c *Cluster) taken(ctx context.Context, n *sandbox.Node, of sandbox.Program) error {
 	wanted := func(keys map[string]string) error {
 		mine := keys["members/"+n.Name()]
@@ -271,7 +270,7 @@ func (c *Cluster) taken(ctx context.Context, n *sandbox.Node, of sandbox.Program
 	return n.AwaitHealthy(ctx)
 }
 
-// sameServer: the postmaster is that of the beginning.
+// sameServer checks that the postmaster has not been restarted.
 func (m *migration) sameServer(n *sandbox.Node) {
 	m.t.Helper()
 	if pid, ok := n.PostmasterPID(); !ok || pid != m.runs[n.Name()] {
@@ -279,10 +278,9 @@ func (m *migration) sameServer(n *sandbox.Node) {
 	}
 }
 
-// Two members exchange their programs in maintenance mode. The replica's PostgreSQL, which Regent's
-// keeper started, is Patroni's to restart, and the keeper ends with it. The primary's, which Patroni
-// started, is stopped when its Regent dies, by the keeper that adopted it, before the Patroni takes
-// writes (S2, S5).
+// Two members swap agents in maintenance mode. Patroni can restart the replica's PostgreSQL, which Regent's keeper
+// started, and that keeper then exits. The primary's PostgreSQL, which Patroni started, is adopted by a keeper. When
+// its Regent dies, that keeper stops it before the Patroni member accepts writes (S2, S5).
 func TestExchangedProgramsGuardWhatTheyFound(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

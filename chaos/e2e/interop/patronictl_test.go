@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// twins are Debian's patronictl and Regent under that name, with one file.
+// twins runs Debian's patronictl, and Regent under that name, with the same file.
 type twins struct {
 	*Cluster
 	t            *testing.T
@@ -66,7 +66,7 @@ func (w twins) run(program, line string) string {
 	return fmt.Sprintf("%s[exit %d]", out, cmd.ProcessState.ExitCode())
 }
 
-// same compares byte for byte. A living cluster may change between two calls, so it tries again.
+// same compares the two outputs byte for byte. It retries, because a running cluster may change between two calls.
 func (w twins) same(code int, lines ...string) {
 	w.t.Helper()
 	for _, line := range lines {
@@ -122,7 +122,7 @@ func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
 	}
 }
 
-// Keys that nobody changes show what a healthy cluster doesn't.
+// Hand-written keys produce states that a healthy cluster doesn't show.
 func TestPatronictlPrintsTheSameOfRareStates(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t, "etcd3", r)

@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Patroni 3 takes quorum mode for off. Beside one a Regent refuses to switch it on, says so when somebody else has, and a member that
-// is restarted then says so again.
+// Patroni 3 treats quorum mode as off. In a cluster with such a member, Regent refuses to turn quorum mode on. If
+// something else has turned it on, Regent reports that, also after a restart.
 func TestQuorumModeIsRefusedBesideAnOldPatroni(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

@@ -14,10 +14,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// What Patroni wrote is read, and written back as the same bytes. The scripts hold the keys that
-// each moment of a live Patroni's life changed (TestPatroniWritesWhatIsRecorded compares them
-// with a living one), and show what was read of them, and which bytes Regent would write where
-// those are others.
+// Regent reads what Patroni wrote, and writes it back as the same bytes. The scripts hold the keys that changed at each
+// step of a real Patroni run; TestPatroniWritesWhatIsRecorded keeps them accurate. Their output shows what Regent read,
+// and Regent's bytes wherever they differ.
 func TestRecordedKeys(t *testing.T) {
 	datadriven.Walk(t, "testdata/keys", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -44,7 +43,7 @@ func TestRecordedKeys(t *testing.T) {
 	})
 }
 
-// readAs is what was understood of a key, without what every key has.
+// readAs returns what Regent parsed from a key, without the fields that all keys have.
 func readAs(t *testing.T, view events.ClusterView, kv dcs.KV) string {
 	t.Helper()
 	parts := map[string]any{
@@ -109,8 +108,8 @@ func writtenBack(t *testing.T, view events.ClusterView, kv dcs.KV) []byte {
 	return nil
 }
 
-// configBack is the configuration after a setting was changed and changed back. Agents of both
-// programs write it without the blanks that patronictl edit-config leaves in it: those don't count.
+// configBack returns the configuration after a setting was changed and changed back. Both agents write it without the
+// spaces that patronictl edit-config leaves, so those are ignored.
 func configBack(t *testing.T, value []byte) []byte {
 	t.Helper()
 	back := value

@@ -9,9 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// A cluster of the former release becomes one of this release, and one of the former again, member by
-// member, under a writer. On the way each release leads members of the other. No acknowledged row is lost,
-// and there are never two primaries.
+// A cluster is upgraded from the previous release to this one and downgraded again, member by member, under a writer.
+// Each release leads members of the other on the way. No acknowledged row is lost, and there are never two primaries.
 func TestNeighbouringReleasesShareACluster(t *testing.T) {
 	t.Parallel()
 	for i, store := range []string{"raft", "etcd3", "consul"} {
@@ -46,7 +45,7 @@ func TestNeighbouringReleasesShareACluster(t *testing.T) {
 	}
 }
 
-// rolling changes the members' programs, one after the other.
+// rolling replaces the members' binaries one by one.
 type rolling struct {
 	*Cluster
 	t    *testing.T

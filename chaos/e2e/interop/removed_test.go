@@ -11,7 +11,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// The members remember maintenance mode, as Patroni's do, and start nothing. `regent resume` ends it although nobody leads.
+// As with Patroni, the members remember maintenance mode and start nothing. `regent resume` ends it although there is
+// no leader.
 func TestAClusterThatWasRemovedInMaintenanceModeIsResumed(t *testing.T) {
 	t.Parallel()
 	testset.OnlyAll(t)

@@ -9,7 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// Each primary dies while its standbys get nothing. The slot is older than the setting, and in use when that is turned on.
+// Each primary dies while its standbys receive no WAL. The slot existed before the setting was turned on, and was in
+// use at that time.
 func TestAHeldConsumerIsNeverAheadOfTheSuccessor(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"on", "quorum"} {

@@ -280,7 +280,8 @@ func TestALossIsRecordedWhenTheConsumerRecreatesItsSlot(t *testing.T) {
 	w.losses(lacking, 1)
 }
 
-// The original is in use and stands still. A slot that is not Regent's shows that the timeout has struck.
+// The original slot is in use but does not advance. A slot that Regent does not manage shows when the timeout has
+// expired.
 func TestACopyOutlastsTheIdleTimeout(t *testing.T) {
 	testset.OnlyAll(t)
 	w := newSlotStory(t, threeRegents(18), copiedByRegent)

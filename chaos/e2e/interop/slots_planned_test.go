@@ -38,7 +38,7 @@ func (w *slotStory) run(dsn string, statements ...string) {
 	}
 }
 
-// prints waits until a command's output has the words, or hasn't.
+// prints waits until a command's output contains the words, or no longer does if want is false.
 func (w *slotStory) prints(n *sandbox.Node, words string, want bool, args ...string) {
 	w.t.Helper()
 	w.await(fmt.Sprintf("%v prints %q: %v", args, words, want), func() error {
@@ -144,7 +144,7 @@ func TestASwitchoverThatWouldLoseASlotIsRefused(t *testing.T) {
 	w.prints(leader, "has missed changes", false, "list")
 }
 
-// losses waits until the member's metric counts so many.
+// losses waits until the member's metric of slot losses has that value.
 func (w *slotStory) losses(n *sandbox.Node, want float64) {
 	w.t.Helper()
 	w.await("regent_slot_losses", func() error {

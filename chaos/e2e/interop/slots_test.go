@@ -20,8 +20,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// A consumer of logical decoding gets every row that the cluster has in the end, whether leaders are killed, and come back
-// rewound, or hand over. Transactions are open, and the catalog is changed and vacuumed, all the while.
+// A logical decoding consumer gets every row that the cluster has at the end, across switchovers and across failovers
+// with a rewind. Throughout, transactions are open, and the catalog is changed and vacuumed.
 func TestAConsumerMissesNoChange(t *testing.T) {
 	t.Parallel()
 	failovers := 2
@@ -45,7 +45,7 @@ func TestAConsumerMissesNoChange(t *testing.T) {
 	}
 }
 
-// Where PostgreSQL synchronizes the slots nobody copies one, and the consumer misses nothing either.
+// If PostgreSQL synchronizes the slots, no agent copies them, and the consumer still misses nothing.
 func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
 	t.Parallel()
 	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, Postgres: 17, TTL: 5 * time.Second,
@@ -62,7 +62,7 @@ func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
 	w.judge()
 }
 
-// Each program copies and advances the slots of the other.
+// Patroni and Regent copy and advance each other's slots.
 func TestSlotsAreSharedWithPatroni(t *testing.T) {
 	t.Parallel()
 	for i, s := range []Options{{Store: "etcd3", Members: []sandbox.Program{p, r}}, {Store: "consul", Members: []sandbox.Program{r, p}}} {
@@ -78,7 +78,8 @@ func TestSlotsAreSharedWithPatroni(t *testing.T) {
 	}
 }
 
-// A member that never leads has no copy, and passes on the feedback of one that has. A slot that is gone is re-created, aloud.
+// A member that can never be leader has no copy of the slot, and forwards the feedback of a member that has one. A
+// missing slot is re-created, and that is reported.
 func TestACopyBehindAMemberThatNeverLeads(t *testing.T) {
 	t.Parallel()
 	testset.OnlyAll(t)
@@ -104,17 +105,18 @@ type slotStory struct {
 	t    *testing.T
 	ctx  context.Context
 	stop func()
-	// stopped: the consumer reads nothing. slow: it reads less than is written.
+	// stopped makes the consumer read nothing. slow makes it read more slowly than the writers write.
 	stopped, slow atomic.Bool
 
 	mu   sync.Mutex
 	seen map[string]int
 }
 
-// copiedByRegent in the place of the tags leaves sync_replication_slots off.
+// copiedByRegent, passed instead of the tags, leaves sync_replication_slots off.
 const copiedByRegent = "copied by Regent"
 
-// newSlotStory gives each member the tag in its place. Where the options ask for PostgreSQL 17, that synchronizes the slots itself.
+// newSlotStory gives the nth member the nth tag. If the options ask for PostgreSQL 17, PostgreSQL synchronizes the
+// slots itself.
 func newSlotStory(t *testing.T, o Options, tags ...string) *slotStory {
 	t.Helper()
 	if testing.Short() {
@@ -180,7 +182,7 @@ func (w *slotStory) work() {
 	repeat(200*time.Millisecond, func(conn *pgconn.PgConn) error { return w.consume(ctx, conn) })
 }
 
-// consume confirms what it has taken in, and only that.
+// consume reads changes, and confirms only those that it has processed.
 func (w *slotStory) consume(ctx context.Context, conn *pgconn.PgConn) error {
 	if w.stopped.Load() {
 		return nil
@@ -219,7 +221,7 @@ func (w *slotStory) must(err error) {
 
 func (w *slotStory) await(what string, check func() error) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.ctx, 150*time.Second) // a copy that came to nothing is fetched again after a minute
+	ctx, cancel := context.WithTimeout(w.ctx, 150*time.Second) // a failed copy is retried after a minute
 	defer cancel()
 	for err := check(); err != nil; err = check() {
 		if !wait(ctx) {
@@ -287,7 +289,8 @@ func (w *slotStory) ready() (leader *sandbox.Node) {
 	return leader
 }
 
-// copied returns the leader when all have a copy that the leader keeps rows for, and that has been advanced since.
+// copied returns the leader once every standby has a copy of the slot, the leader retains catalog rows for it, and it
+// has advanced since.
 func (w *slotStory) copied() *sandbox.Node {
 	w.t.Helper()
 	leader := w.ready()
@@ -335,7 +338,7 @@ func (w *slotStory) failover() {
 			w.must(syscall.Kill(pid, syscall.SIGSTOP))
 		}
 	}
-	// A sender may have been stopped with a lock that the others need, so this isn't insisted on.
+	// A frozen walsender may hold a lock that the others need, so a failure is tolerated.
 	ctx, cancel := context.WithTimeout(w.ctx, 2*time.Second)
 	defer cancel()
 	for before := w.count(); w.count() < before+50 && wait(ctx); {
@@ -372,7 +375,7 @@ func (w *slotStory) judge() {
 	}
 }
 
-// releases: no physical slot on a standby keeps rows, or WAL that its reader has.
+// releases checks that no physical slot on a standby retains rows, or WAL that its reader already has.
 func (w *slotStory) releases() {
 	w.t.Helper()
 	leader := w.ready()

@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// In a standby cluster each program is copied from the other, follows it and takes over from it, and Regent's command
-// promotes a Patroni.
+// In a standby cluster, Patroni and Regent clone from, follow and take over from each other. Regent's command promotes
+// a Patroni member.
 func TestAStandbyClusterSharedWithPatroni(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

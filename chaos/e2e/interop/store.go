@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 )
 
-// KV is a key below the scope as it lies in the store, sorted by name.
+// KV is a key below the scope, as stored.
 type KV struct {
 	Key, Value string
 	// Lease is the lease or session that the key is attached to; empty: none.
@@ -29,7 +29,7 @@ func (kv KV) String() string {
 	return fmt.Sprintf("%s %s", kv.Key, kv.Value)
 }
 
-// Store reads and writes the scope's keys past Regent's own code.
+// Store reads and writes the scope's keys directly, bypassing Regent's code.
 type Store interface {
 	// Keys returns all keys below the scope, by name.
 	Keys(context.Context) ([]KV, error)
@@ -37,7 +37,7 @@ type Store interface {
 	Put(ctx context.Context, key, value string) error
 }
 
-// The scope's place in etcd, and in Consul without the first slash.
+// base is the scope's prefix in etcd. Consul's is the same without the leading slash.
 const base = "/service/demo/"
 
 // startStore runs a server, and returns the section of patroni.yml that names it.

@@ -13,9 +13,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// A Regent is started with a store of its own on a standby that Patroni has stopped, while the cluster that the data
-// belongs to lives on in another store. It promotes nothing and says why, until an operator says that the primary
-// is gone for good.
+// Regent is started with an empty store on a standby that Patroni has stopped, while the original cluster keeps running
+// on another store. Regent does not promote the standby, and says why, until an operator confirms that the primary is
+// gone for good.
 func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -58,7 +58,7 @@ func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
 		}
 	}
 	says("is still alive")
-	// The agent has taken the primary's name out of the standby's files, and loses what it remembers.
+	// The agent has removed the primary's address from the standby's files. Now it also loses its own record of it.
 	if err := standby.StopAgent(ctx); err != nil {
 		t.Fatal(err)
 	}

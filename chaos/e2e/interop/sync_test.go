@@ -14,15 +14,14 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// syncStory is the life of a mixed cluster in synchronous mode. n1 and n2 are of different
-// programs, and take turns as primary and as its synchronous standby; n3, which is tagged nosync,
-// streams as well as they do and must never lead.
+// syncStory is a test of a mixed cluster in synchronous mode. n1 and n2 run different agents, and take turns as primary
+// and synchronous standby. n3 streams too, but is tagged nosync and must never become leader.
 type syncStory struct{ *story }
 
-// In synchronous mode each program understands what the other has written into /sync: who leads
-// makes the other one its synchronous standby, planned changes go to that one by either command,
-// and when the primary's host is killed under a writer that one and nobody else takes over. No
-// row that was acknowledged is lost. `make interop` plays all of them, `make test` the first, in short.
+// In synchronous mode, Patroni and Regent understand each other's /sync key. The leader makes the other member its
+// synchronous standby. Either command switches over to that standby. When the primary's node is killed under a writer,
+// only that standby takes over. No acknowledged row is lost. `make interop` runs all cases, and `make test` a short
+// form of the first.
 func TestSynchronousModeInMixedClusters(t *testing.T) {
 	layouts := []struct {
 		store   string
@@ -88,7 +87,7 @@ func (w syncStory) play() {
 	w.sound()
 }
 
-// pair are the present leader, and who shall be its synchronous standby.
+// pair returns the current leader and the member that should be its synchronous standby.
 func (w syncStory) pair() (leader, standby *sandbox.Node) {
 	w.t.Helper()
 	leader = w.leader()
@@ -105,8 +104,8 @@ func (w syncStory) pair() (leader, standby *sandbox.Node) {
 // syncData is Regent's own field of the sync key.
 var syncData = regexp.MustCompile(`,"regent_data":\{("\w+":\{"id":"\w+","lsn":\d+\},?)+\}`)
 
-// paired waits until the leader has the other program's member as its synchronous standby: in
-// the bytes that its program writes, and in what both programs' commands read in them.
+// paired waits until the other agent's member is the synchronous standby, both in the leader's sync key and in the
+// output of both commands.
 func (w syncStory) paired() error {
 	leader, standby := w.pair()
 	want := fmt.Sprintf(`{"leader":"%s","sync_standby":"%s"}`, leader.Name(), standby.Name())
@@ -126,7 +125,7 @@ func (w syncStory) paired() error {
 	return err
 }
 
-// listed: a command shows this member, and no other, as the synchronous standby.
+// listed checks that a command shows exactly this member as the synchronous standby.
 func (w syncStory) listed(t tool, standby *sandbox.Node) error {
 	out, err := t.run(w.ctx, t.at, "list", "demo", "--format", "json")
 	var members []struct{ Member, Role string }
@@ -144,7 +143,7 @@ func (w syncStory) listed(t tool, standby *sandbox.Node) error {
 	return err
 }
 
-// refused: no switchover goes to a member that isn't the synchronous standby.
+// refused checks that a switchover to any member but the synchronous standby is refused.
 func (w syncStory) refused(tools []tool) {
 	leader, async := w.leader(), w.Nodes()[2]
 	for _, t := range tools {
@@ -180,14 +179,14 @@ func (w syncStory) exchange(t tool) {
 	})
 }
 
-// kill ends the primary's host in the middle of commits. Its synchronous standby takes over, n3
-// doesn't; the host comes back and is the new primary's synchronous standby.
+// kill kills the primary's node during commits. The synchronous standby must take over, not n3. The old primary rejoins
+// as the new synchronous standby.
 func (w syncStory) kill() {
 	w.t.Helper()
 	old, heir := w.pair()
 	from := w.load.Now()
 	w.act(fmt.Sprintf("SIGKILL of the primary's host (%s), %s is synchronous", old.Program(), heir.Program()), func() error {
-		if err := w.load.Await(w.ctx, 100, from); err != nil { // not all of them waited for somebody before
+		if err := w.load.Await(w.ctx, 100, from); err != nil { // earlier commits may not have waited for a standby
 			return err
 		}
 		from = w.load.Now()
@@ -211,7 +210,7 @@ func (w syncStory) kill() {
 	})
 }
 
-// onlyLed: since that moment nobody but these was a primary, and the first of them is one.
+// onlyLed checks that only these two members have been primary since then, and that heir is primary now.
 func (w syncStory) onlyLed(since time.Duration, heir, old *sandbox.Node) error {
 	var led []string
 	for _, s := range append(w.load.Watcher.Spans(), w.load.Spans()...) {
@@ -228,7 +227,7 @@ func (w syncStory) onlyLed(since time.Duration, heir, old *sandbox.Node) error {
 	return nil
 }
 
-// off: the key goes, and no commit waits any more.
+// off turns synchronous mode off, and checks that the sync key is deleted and commits no longer wait.
 func (w syncStory) off(t tool) {
 	w.act("synchronous mode off, by "+t.name, func() error {
 		err := w.use(t, nil, "edit-config", "demo", "--force", "--quiet", "-s", "synchronous_mode=null")
@@ -247,7 +246,8 @@ func (w syncStory) off(t tool) {
 	})
 }
 
-// With two synchronous standbys each program names both, and takes over from the other. Nobody does before the lease has ended.
+// With two synchronous standbys, each agent names both and takes over from the other. No member takes over before the
+// lease has ended.
 func TestTwoSynchronousStandbysInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

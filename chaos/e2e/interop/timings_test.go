@@ -14,8 +14,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Patroni's least timings bind from the moment in which the first Patroni is there, until the last
-// one has gone (S7): the primary takes a lease of the longer ttl without losing the leadership.
+// Patroni's minimum timings apply from when the first Patroni member joins until the last one has left (S7). The
+// primary switches to a lease with the longer ttl without losing the leadership.
 func TestPatronisFloorsBindWhileOneIsThere(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -71,7 +71,7 @@ func awaitBudget(ctx context.Context, t *testing.T, n *sandbox.Node, millisecond
 	}
 }
 
-// own is what a Regent says of itself at GET /patroni.
+// own holds Regent's own fields of GET /patroni.
 type own struct {
 	Phase        string `json:"phase"`
 	Fencing      string `json:"fencing"`

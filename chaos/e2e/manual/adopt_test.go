@@ -43,7 +43,7 @@ systemctl daemon-reload
 systemctl start postgresql@15-main
 `
 
-// must runs a script on a machine until it says what is wanted.
+// must repeats a script on a machine until it prints the expected text.
 func (n *network) must(name, script, says string) {
 	n.Helper()
 	if err := n.run(block{on: []string{name}, text: "cd /\n" + script, says: says, till: true}); err != nil {
@@ -130,7 +130,7 @@ func TestASynchronousDebianServerIsAdopted(t *testing.T) {
 		if err := n.do(b); err != nil {
 			t.Fatalf("%s: %v", b, err)
 		}
-		if strings.Contains(b.text, "--no-block regent") { // a reader takes longer than a primary's agent would wait for the store
+		if strings.Contains(b.text, "--no-block regent") { // a reader is slower than the time that a primary's agent waits for the store
 			n.must("pg2", "test $(ps -o etimes= -p $(systemctl show -P MainPID regent)) -gt 40", "")
 		}
 	}

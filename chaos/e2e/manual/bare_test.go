@@ -8,9 +8,9 @@ import (
 var bare = flag.String("bare", "",
 	"machines boot a bare Debian 12, which is made in this directory (an absolute path) unless it is there, and stays")
 
-// system is the directory that machines boot from. As a rule it is this host's root, where all is installed already: that
-// is quick, and hides a package that a page forgets, and what a package asks or starts when it is installed. A bare system
-// shows those. It has the manual's packages in a repository on its own disk.
+// system returns the directory that machines boot from. Normally that is this host's root, where everything is already
+// installed. That is fast, but it hides a package that a page forgets to install, and what a package asks or starts
+// during installation. A bare system reveals those. It has the manual's packages in a local repository.
 func system(t *testing.T) string {
 	t.Helper()
 	if *bare == "" {

@@ -15,11 +15,11 @@ import (
 // Replication is asynchronous in the demo, so its first act may lose the last rows. A loss in another act is in its exit code.
 const demoEnds = " lost, never two primaries"
 
-// here runs a script of root's on this host, in the checkout.
+// here runs a script as root on this host, in the checkout.
 func here(t *testing.T, script string, environ ...string) string {
 	t.Helper()
 	limit := time.Hour
-	if end, ok := t.Deadline(); ok { // nearly all of -timeout: unpacking a system takes as long as the machine is busy
+	if end, ok := t.Deadline(); ok { // use nearly all of -timeout, because unpacking a system is slow on a busy host
 		limit = time.Until(end) * 9 / 10
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -33,7 +33,7 @@ func here(t *testing.T, script string, environ ...string) string {
 	return string(out)
 }
 
-// Who has Go and a clone, and no checkout, installs the programs by `go install`.
+// `go install` installs the binaries from a clone, without a checkout.
 func TestGoInstall(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)

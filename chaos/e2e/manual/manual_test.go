@@ -15,7 +15,8 @@ var (
 	show   = flag.Bool("show", false, "print what each command says, as a reader would see it")
 )
 
-// tours are ways through the manual, by pages and parts of pages. Each begins with nothing, and should take about a minute.
+// tours lists the documentation tests, each a sequence of pages and parts of pages. Each starts with fresh hosts and
+// should take about a minute.
 var tours = []string{
 	"install connect monitor operate#replace-a-dead-host",
 	"install backup",
@@ -33,7 +34,7 @@ var tours = []string{
 // fixedTours is how many of the tours, from the first on, `make test` follows.
 const fixedTours = 3
 
-// long skips a test that takes as long as a tour under -short.
+// long skips a slow test under -short.
 func long(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

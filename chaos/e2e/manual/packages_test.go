@@ -24,7 +24,7 @@ EOF
 systemctl enable --now regent
 `
 
-// The packages do what people expect of packages.
+// The packages behave as users expect of system packages.
 func TestPackages(t *testing.T) {
 	long(t)
 	n := newNetwork(t)

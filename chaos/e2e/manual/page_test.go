@@ -20,7 +20,7 @@ type block struct {
 	at   []string // MACHINE:PATH of a file
 	till bool
 	text string
-	says string // what is shown below a script
+	says string // the expected output of a script
 	// do is what a comment asks for: see the package's documentation.
 	do   string
 	args []string
@@ -31,7 +31,7 @@ func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
 // in tells whether the block stands in a place: PAGE, or PAGE#HEADING.
 func (b block) in(place string) bool { return place == b.page || place == b.page+"#"+b.part }
 
-// asks tells whether there is something to do.
+// asks reports whether the block has an instruction to run.
 func (b block) asks() bool { return len(b.on) > 0 || len(b.at) > 0 || b.do != "" }
 
 // blocksIn are the blocks of a place.
@@ -142,12 +142,12 @@ var (
 	widths  = regexp.MustCompile(`[-+ ]+`)
 )
 
-// shape is a text without its numbers and widths.
+// shape normalizes the numbers and column widths of a text.
 func shape(text string) string {
 	return strings.TrimSpace(widths.ReplaceAllString(numbers.ReplaceAllString(text, "0"), " "))
 }
 
-// asShown tells whether a command has said what the manual shows.
+// asShown reports whether a command's output matches what the manual shows.
 func asShown(said, shown string) bool {
 	if answer := strings.TrimSpace(shown); numbers.FindString(answer) == answer { // a number alone is the answer itself
 		return strings.TrimSpace(said) == answer

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// What a page asks for is done by some test, and what is only shown can't be taken for something to do.
+// Some test runs every instruction of every page, and no mere example looks like an instruction.
 func TestEverythingIsFollowed(t *testing.T) {
 	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh")
 	for _, place := range followed {
-		blocksIn(t, place) // a heading that was changed shows also where its tour isn't followed
+		blocksIn(t, place) // detects a renamed heading even if its tour does not run
 	}
 	makefile, err := os.ReadFile("../../../Makefile")
 	if err != nil {
@@ -41,7 +41,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 	}
 }
 
-// The page in Chinese asks for nothing that the other pages don't, but for the demo.
+// The Chinese page has no instruction that the other pages lack, except for the demo.
 func TestTheChinesePageIsFollowedByTheOthers(t *testing.T) {
 	pages := manualPages(t)
 	for _, b := range pages["zh"] {
@@ -52,7 +52,7 @@ func TestTheChinesePageIsFollowedByTheOthers(t *testing.T) {
 	}
 }
 
-// Settings that are shown without a place are taken by a member's file.
+// YAML fragments without a place are valid in a member's file.
 func TestShownSettingsAreValid(t *testing.T) {
 	pages := manualPages(t)
 	var member string
@@ -94,7 +94,7 @@ func TestShownSettingsAreValid(t *testing.T) {
 	}
 }
 
-// A message that is explained is one that the programs say.
+// Every message that the manual explains exists in the source.
 func TestExplainedMessagesExist(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/troubleshoot.md")
 	if err != nil {
@@ -118,7 +118,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 			source.Write(text)
 		}
 	}
-	// Sentences are put together from several strings, so their parts are looked for, without what stands between the words.
+	// Messages are concatenated from several strings, so search for their parts and ignore what is between the words.
 	plain := func(s string) string {
 		s = strings.ReplaceAll(s, "\\\"", "\"")
 		return regexp.MustCompile("[^A-Za-z]+").ReplaceAllString(regexp.MustCompile("%[a-z+]+").ReplaceAllString(s, " "), " ")
@@ -132,7 +132,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 		}
 		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[1], -1) {
 			if strings.HasPrefix(strings.TrimSpace(cells[1]), "clients get") || strings.Contains(cells[1], "in PostgreSQL's log") {
-				continue // PostgreSQL says it
+				continue // PostgreSQL's message
 			}
 			for _, part := range regexp.MustCompile("[^A-Za-z' -]+").Split(m[1], -1) {
 				part = strings.TrimSpace(plain(part))

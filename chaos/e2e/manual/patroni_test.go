@@ -55,7 +55,7 @@ apt-get install -y ./regent_*.deb
 systemctl enable patroni
 `
 
-// A cluster of Patroni becomes one of Regent as the manual says: no PostgreSQL is restarted.
+// Following the manual migrates a Patroni cluster to Regent without restarting PostgreSQL.
 func TestTheWayFromPatroni(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
@@ -83,7 +83,7 @@ func TestTheWayFromPatroni(t *testing.T) {
 			t.Errorf("%s: PostgreSQL was restarted: process %s, now %s", name, before[name], now)
 		}
 	}
-	// Where Patroni is removed its commands are Regent's.
+	// Once Patroni is removed, Regent provides its commands.
 	if said := n.say("pg1",
 		"apt-get remove -y patroni >/dev/null 2>&1; readlink -f /usr/bin/patronictl; "+
 			"patronictl list -f tsv | wc -l"); said != "/usr/bin/regent\n4\n" {

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/chaos/machines"
 )
 
-// network is machines on which a page is played.
+// network is the set of hosts on which pages are followed.
 type network struct {
 	*testing.T
 	ctx  context.Context
@@ -81,7 +81,8 @@ func (n *network) machine(name string) *machines.Machine {
 	return m
 }
 
-// download gives a machine, which reaches nobody, what readers get from its makers: the one that the other tests use.
+// download stands in for a reader's download, because the machines have no internet access. It copies the binary that
+// the other tests use.
 func (n *network) download(what string, m *machines.Machine) error {
 	program, version, _ := strings.Cut(what, " ")
 	out, err := exec.CommandContext(n.ctx, "../../../scripts/"+program+"-server.sh", strings.Fields(version)...).Output()
@@ -96,12 +97,12 @@ func (n *network) download(what string, m *machines.Machine) error {
 	return m.Copy(n.ctx, path, "/root/"+program)
 }
 
-// built is the directory of the packages, once a test has wanted them.
+// built is the directory of the packages, once they have been built.
 var built string
 
 func TestMain(m *testing.M) {
 	m.Run()
-	_ = os.RemoveAll(built) // `make test` tells of what stays
+	_ = os.RemoveAll(built) // `make test` reports leftovers
 }
 
 var build = sync.OnceValue(func() (err error) {
@@ -183,7 +184,7 @@ func (n *network) do(b block) error {
 	}
 }
 
-// follow does what a comment asks for, where readers are sent to another page or told of a disaster.
+// follow runs the instruction in an HTML comment, which stands for a reference to another page or for a failure.
 func (n *network) follow(b block) error {
 	n.Helper()
 	what, on, _ := strings.Cut(strings.Join(b.args, " "), " on ")
@@ -246,8 +247,8 @@ func (n *network) run(b block) error {
 	return nil
 }
 
-// try runs a script, and for a minute again and again if the block allows that. The last try has its time to end, so
-// that it says what is wrong.
+// try runs a script, and retries for a minute if the block allows that. The last try is not interrupted, so that its
+// output shows what is wrong.
 func (n *network) try(m *machines.Machine, b block) (string, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Minute)
 	defer cancel()
@@ -271,7 +272,7 @@ func (b block) judge(said string, err error) error {
 	return err
 }
 
-// explain is what the machine's agent has said last.
+// explain returns the latest log lines of the machine's agent.
 func (n *network) explain(m *machines.Machine) string {
 	said, err := m.Run(context.WithoutCancel(n.ctx), "journalctl --no-pager -n 40 -o cat -u regent -u patroni -u etcd -u consul -u "+
 		"backup-shop; tail -n 20 /var/lib/postgresql/*/*.regent/postgresql.log 2>/dev/null || true")

@@ -24,7 +24,7 @@ import (
 
 //go:generate env REGENT_GENERATE=1 go test -count 1 -run ^TestReference .
 
-// hold compares a page of the reference with what it has to be, or writes it.
+// hold compares a generated reference page with the expected text, or rewrites it.
 func hold(t *testing.T, name, want string) {
 	t.Helper()
 	path := filepath.Join("../../../docs/reference", name)

@@ -29,11 +29,12 @@ func TestMain(m *testing.M) {
 	storetest.Main(m)
 }
 
-// TestAMoveBetweenStoresUnderAWriter moves a real cluster from the embedded store to etcd, to
-// Consul and back while it is written to: no second primary, no lost row, and no longer without
-// an acknowledged insert than a busy machine explains. On the way to Consul the primary's agent
-// is killed in the middle, and from then on the mode is synchronous; on the way back a member is away, and comes with its old file.
-// `make interop` goes the other way round as well.
+// TestAMoveBetweenStoresUnderAWriter migrates a real cluster under load from the embedded store to etcd, to Consul and
+// back. There must be no second primary, no lost row, and no outage beyond what a busy host explains.
+//
+// During the migration to Consul the primary's agent is killed, and from then on the cluster is in synchronous mode.
+// During the migration back, one member is down, and returns with its old configuration file. `make interop` also
+// migrates in the opposite direction.
 func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute or two: real clusters are left out of -short")
@@ -103,12 +104,12 @@ func storeServer(t *testing.T, kind sandbox.StoreKind, program string) *sandbox.
 	return s
 }
 
-// leg is a move from one store to another.
+// leg is one migration between two stores.
 type leg struct {
 	name     string
 	from, to func(*sandbox.Node) string
-	kill     bool // the agent of the primary
-	late     bool // a replica
+	kill     bool // kill the primary's agent during it
+	late     bool // a replica is down during it
 	sync     bool // synchronous mode is switched on before
 	// file names the target for the command; empty: the members' files do.
 	file string
@@ -123,7 +124,7 @@ func (l leg) arguments(primary *sandbox.Node) ([]string, error) {
 	return append(args, "--to", l.file), os.WriteFile(l.file, []byte(l.to(primary)), 0o600)
 }
 
-// check makes the move between two moments at which the cluster is healthy, and judges what the clients saw.
+// check runs the migration on a healthy cluster, waits until it is healthy again, and checks what the clients saw.
 func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *arena.Load, regent string) error {
 	before, err := settle(ctx, c, load)
 	if err != nil {
@@ -190,7 +191,7 @@ func (l leg) move(ctx context.Context, t *testing.T, c *sandbox.Cluster, primary
 		out, err := exec.CommandContext(ctx, regent, append(slices.Clip(args), "--wait", wait, "demo")...).CombinedOutput()
 		return string(out), err
 	}
-	// The reload is obeyed after it was answered: until then the members say what they lack.
+	// A reload takes effect after its response. Until then the members report what they lack.
 	out, err := move("0s")
 	for ; err != nil && strings.Contains(out, "nothing was changed"); out, err = move("0s") {
 		if sandbox.Pause(ctx, 100*time.Millisecond) != nil {
@@ -227,8 +228,8 @@ func replica(c *sandbox.Cluster, primary *sandbox.Node) *sandbox.Node {
 	return nodes[0]
 }
 
-// awayFrom takes a replica away, cleanly, and brings it back: the note in the store that was
-// left leads it on.
+// awayFrom returns functions that cleanly stop a replica and start it again. A note in the old store redirects it to
+// the new one.
 func awayFrom(c *sandbox.Cluster, primary *sandbox.Node) (away, back func(context.Context) error) {
 	n := replica(c, primary)
 	away = func(ctx context.Context) error { return n.StopAgent(ctx) }

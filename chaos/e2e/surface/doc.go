@@ -1,11 +1,13 @@
-// Package surface has no code but its tests: whatever a release offered to users and their programs must still be there.
+// Package surface has only tests. They check that everything a release offered to users and their tools still exists.
 //
-// testdata has a directory for each released commit, written once by scripts/snapshot-release.sh and never edited:
+// testdata has a directory for each released commit. scripts/snapshot-release.sh writes it once, and it is never
+// edited:
 //
-//	surface.txt   commands, flags, routes, JSON fields, metrics, settings and variables, one a line
+//	surface.txt   commands, flags, routes, JSON fields, metrics, settings and variables, one per line
 //	values.txt    for each setting, the values of a fixed sample that the release accepted
 //	*.api         the exported Go names, as apidiff writes them
 //
-// The surface is read from the generated reference and from the answers that the API's tests have recorded, which other
-// tests keep equal to the product, and from the source. Additions always pass. What a name means is not checked here.
+// The current surface is read from the source, from the generated reference, and from the responses that the API's
+// tests have recorded. Other tests keep the last two up to date. Additions always pass. The meaning of a name is not
+// checked here.
 package surface

@@ -11,7 +11,8 @@ import (
 
 const module = "github.com/pgregent/regent/"
 
-// The exported names of dcs, events and events/journal stay, and the functions of fsm and of its Machine. Its other types may change.
+// The exported names of dcs, events and events/journal must stay, as must the functions of fsm and the methods of its
+// Machine. The other types of fsm may change.
 func TestPromisedGoNamesAreCompatible(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds apidiff")
@@ -37,7 +38,7 @@ func TestPromisedGoNamesAreCompatible(t *testing.T) {
 	}
 }
 
-// breaks are the lines of apidiff's report that concern a promise.
+// breaks returns the lines of apidiff's report that concern guaranteed names.
 func breaks(t *testing.T, release, pkg, report string) []string {
 	t.Helper()
 	released := lines(t, release, "surface.txt")

@@ -39,7 +39,7 @@ type cluster struct {
 	site *hosts.Site
 	t    *testing.T
 	ctx  context.Context
-	// primary and key are as whole found them last.
+	// primary and key are the values that whole last found.
 	primary *sandbox.Node
 	key     events.Sync
 
@@ -131,7 +131,7 @@ func (c *cluster) await(what string, until func() bool) {
 	}
 }
 
-// throughout checks that a condition holds for as long as the timeouts last that could end it.
+// throughout checks that a condition keeps holding for d, which should exceed the timeouts that could end it.
 func (c *cluster) throughout(d time.Duration, what string, holds func() bool) {
 	c.t.Helper()
 	end := time.Now().Add(d)
@@ -179,7 +179,7 @@ func dial(ctx context.Context, cfg *config.Config) (dcs.Store, error) {
 	return embedded.Dial(ctx, embedded.ClientConfig{Addrs: addrs, Cluster: base, TLS: secured})
 }
 
-// whole waits until all members stream, and the sync key vouches for the data of as many as the mode wants.
+// whole waits until all members stream, and the sync key records the data of as many standbys as the mode requires.
 func (c *cluster) whole() {
 	c.t.Helper()
 	want := 1
@@ -302,7 +302,7 @@ func (c *cluster) cut(p hosts.Partition) *hosts.Link {
 	return l
 }
 
-// starve freezes the walsender of a standby, and waits for acknowledged rows that it lacks from then on.
+// starve freezes a standby's walsender, and waits until rows are acknowledged that the standby lacks.
 func (c *cluster) starve(n *sandbox.Node) {
 	c.t.Helper()
 	var pid int
@@ -313,7 +313,7 @@ func (c *cluster) starve(n *sandbox.Node) {
 
 func table(n *sandbox.Node) string { return "rows_of_" + n.Name() }
 
-// write starts a writer for each member, which stays with it and reaches it whatever is cut.
+// write starts one writer for each member. It connects only to that member, and reaches it in any partition.
 func (c *cluster) write() {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.ctx)

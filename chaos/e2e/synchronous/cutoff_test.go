@@ -34,7 +34,7 @@ func startWithCalls(t *testing.T, o hosts.Options) (*cluster, calls) {
 	}), calls(dir + "/calls")
 }
 
-// awaitCall returns when a member's callback was first told a role after a moment.
+// awaitCall returns the time of the member's first callback with that role after the given time.
 func (c *cluster) awaitCall(file calls, n *sandbox.Node, role string, after time.Time) (at time.Time) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("the callback of %s is told %s", n.Name(), role), func() bool {
@@ -79,7 +79,7 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 		t.Errorf("the old primary went on for more than %v", limit)
 	}
 
-	// Somebody who finds its commits hanging has them wait for nobody. The server may be down, or a standby.
+	// Simulate a user who turns off the wait for standbys because commits hang. The server may be down, or a standby.
 	acked := c.writers[old].Acked()
 	_ = c.exec(old, "ALTER SYSTEM SET synchronous_standby_names = ''", "SELECT pg_reload_conf()")
 	c.goesOn(next)
@@ -108,7 +108,7 @@ func TestAReplacedPrimaryStopsServing(t *testing.T) {
 	})
 }
 
-// Everybody is cut off from everybody, so nobody takes over.
+// All members are cut off from each other, so none takes over.
 func TestAPrimaryThatNobodyReplacedServesAgain(t *testing.T) {
 	c, file := startWithCalls(t, hosts.Options{})
 	old, began := c.primary, time.Now()
@@ -122,7 +122,7 @@ func TestAPrimaryThatNobodyReplacedServesAgain(t *testing.T) {
 	c.await("somebody serves", func() bool { return !c.nobodyServes() })
 	t.Logf("the network was down for %v, and a primary served %v later", healed.Sub(began), time.Since(healed))
 	c.lostNothing()
-	// The standbys have missed it for as long as it has missed them, and may be the first to reach the store.
+	// The standbys have been without the primary just as long, and may reach the store first.
 	t.Logf("%s led before, and %s leads now", old.Name(), c.primary.Name())
 	c.awaitCall(file, c.primary, "primary", healed)
 }
@@ -151,7 +151,7 @@ func TestAPrimaryServesStandbysBehindAFirewall(t *testing.T) {
 	}
 	healthy := func() bool { return c.serves(leader) && c.health(leader, "/primary") == http.StatusOK }
 	c.throughout(8*time.Second, "the primary is healthy", healthy)
-	// An agent that has never heard them keeps one in the sync key.
+	// An agent that has never received their heartbeats still keeps one of them in the sync key.
 	runs, _ := leader.Runs()
 	c.must(leader.KillAgent())
 	c.await("the agent is back", func() bool { now, _ := leader.Runs(); return now > runs && healthy() })

@@ -1,3 +1,4 @@
-// Package synchronous has only tests: real clusters in synchronous mode, each member on a host of its own, whose data is replaced,
-// whose store is lost and whose links are cut. A writer on every member records the rows that were acknowledged, and none may be lost.
+// Package synchronous has only tests. They run real clusters in synchronous mode, with each member on its own host.
+// They replace data directories, lose the store and cut links. A writer on every member records the acknowledged rows,
+// and none may be lost.
 package synchronous

@@ -9,7 +9,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// The primary's firewall rejects what comes to its ports. It still hears the others' heartbeats, over connections of its own.
+// The primary's firewall rejects incoming connections. The primary still receives the others' heartbeats over its
+// outgoing connections.
 func TestAPrimaryThatRejectsConnectionsStopsServing(t *testing.T) {
 	testset.OnlyAll(t) // it needs iptables
 	c, _ := startWithCalls(t, hosts.Options{})

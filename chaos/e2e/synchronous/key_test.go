@@ -102,7 +102,7 @@ func TestCommitsWaitForAStandbyThroughoutAMoveBetweenStores(t *testing.T) {
 	move((*sandbox.Node).RaftSection, etcd)
 }
 
-// Nothing is acknowledged without the standby, so it has everything however long it was away.
+// Nothing is acknowledged without the standby, so it has every row however long it was down.
 func TestInStrictModeTheStandbyThatDiedFirstMayLead(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2, Shared: "synchronous_mode_strict: true"}))
@@ -119,7 +119,8 @@ func TestInStrictModeTheStandbyThatDiedFirstMayLead(t *testing.T) {
 	c.lostNothing()
 }
 
-// In strict mode the sync key goes on naming a standby that is away. What confirms commits under its name is not that standby.
+// In strict mode the sync key keeps naming a standby that is down. Another client that confirms commits under its name
+// must not count as that standby.
 func TestInStrictModeNothingStandsInForAStandbyThatIsAway(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2, Shared: "synchronous_mode_strict: true"}))

@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// After each of these the member that has every commit leads by itself. pg_wal is a link to another disk.
+// After each of these events, the member that has every commit becomes leader automatically. pg_wal is a link to
+// another disk.
 func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
 	o := onEtcd(t, sandbox.Options{Nodes: 2})
 	o.Disks, o.Room = []sandbox.Disk{sandbox.WALDisk}, 256<<20
@@ -68,7 +69,7 @@ func TestARestartOfAnAgentLeavesTheSyncKeyAlone(t *testing.T) {
 	c.lostNothing()
 }
 
-// Commits wait for nobody until the agent has seen the change. From then on the guarantee holds again.
+// Commits wait for no standby until the agent has seen the change. From then on the guarantee holds again.
 func TestStandbyNamesThatWereChangedByHandArePutBack(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 3}))

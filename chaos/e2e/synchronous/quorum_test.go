@@ -43,7 +43,7 @@ func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 		c := start(t, hosts.Options{Cluster: sandbox.Options{
 			Shared: quorumMode, TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 		}}, func(c *cluster) {
-			for _, n := range c.Nodes() { // or the other standby leads before the operator has spoken
+			for _, n := range c.Nodes() { // or the other standby becomes leader before the operator's request
 				c.must(n.AmendConfig("    maximum_lag_on_failover:", "    regent: {takeover: lease}\n    maximum_lag_on_failover:"))
 			}
 		})
@@ -65,8 +65,8 @@ func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 	t.Run("the primary lives", func(t *testing.T) { failOver(t, false) })
 }
 
-// Maintenance mode has left a primary without its agent. One standby reaches it, and hears of the end of that mode before the
-// other, which doesn't reach it.
+// Maintenance mode has left a primary without its agent. One standby can reach that primary and the other can't. The
+// first one learns earlier that the mode has ended.
 func TestAVoteIsNotTakenBackForAPrimaryWithoutItsAgent(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Shared: quorumMode}))

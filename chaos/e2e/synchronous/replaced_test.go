@@ -57,7 +57,7 @@ func (c *cluster) snapshot(n *sandbox.Node) (putBack func()) {
 	}
 }
 
-// putBack lets the primary die, and its synchronous standby come back from an older snapshot of its disk.
+// putBack kills the primary, and restarts its synchronous standby from an older snapshot of its disk.
 func (c *cluster) putBack() {
 	c.t.Helper()
 	leader, named, third := c.roles()
@@ -110,7 +110,7 @@ func TestALeaderFromASnapshotDoesNotServe(t *testing.T) {
 	c.lostNothing()
 }
 
-// Nothing else is left, so the operator takes what there is. That data is vouched for from then on.
+// No other data is left, so the operator promotes the replaced data. From then on that data counts as valid.
 func TestAnOperatorMakesReplacedDataThePrimary(t *testing.T) {
 	choose := func(t *testing.T, copyOf func(*cluster) (putBack func())) {
 		testset.OnlyAll(t)

@@ -7,7 +7,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// A crash ends a commit's wait, and its row is visible afterwards. The client tries again, writes nothing, and waits for nobody.
+// A crash interrupts a commit's wait for the standby, and its row is visible after the restart. The client's retry then
+// writes nothing, so it waits for no standby.
 func TestACommitThatARestartMadeVisibleCanBeLost(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{}))

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// beStrict returns when the primary goes by strict mode.
+// beStrict turns strict mode on, and waits until the primary applies it.
 func (c *cluster) beStrict() {
 	c.t.Helper()
 	c.must(c.primary.PatchConfig(c.ctx, `{"synchronous_mode_strict": true}`))
@@ -38,7 +38,7 @@ func TestInStrictModeStandbysThatDiedOneAfterTheOtherMayLead(t *testing.T) {
 	c := start(t, onEtcd(t, sandbox.Options{Shared: quorumMode}))
 	c.beStrict()
 	leader, first, second := c.roles()
-	c.holdWalreceiver(second) // it keeps that moment open
+	c.holdWalreceiver(second) // prolongs that state
 	c.kill(first)
 	c.await("commits wait for the second alone", func() bool {
 		return c.holds(leader, "SELECT current_setting('synchronous_standby_names') = 'ANY 1 ("+second.Name()+")'")

@@ -16,7 +16,7 @@ import (
 
 type object = map[string]any
 
-// browser is a Chromium that knows no host but this one, driven by WebDriver.
+// browser is a Chromium driven by WebDriver. It can resolve only this host.
 type browser struct {
 	t       *testing.T
 	session string
@@ -61,7 +61,7 @@ func (b *browser) call(request string, with object, into any) {
 
 func (b *browser) open(url string) { b.call("POST /url", object{"url": url}, nil) }
 
-// value is that of an expression, as text.
+// value evaluates a JavaScript expression and returns the result as text.
 func (b *browser) value(expression string, args ...string) (text string) {
 	b.t.Helper()
 	b.call("POST /execute/sync",
@@ -116,7 +116,7 @@ func (b *browser) order(id, password, result string) {
 	b.types(escape)
 }
 
-// fits looks at the page on a telephone, a tablet and a desk, in the dark and by day.
+// fits checks the page at phone, tablet and desktop sizes, in dark and light mode.
 func (b *browser) fits(name string) {
 	b.t.Helper()
 	emulate := func(what string, how object) {
@@ -142,7 +142,7 @@ func (b *browser) fits(name string) {
 	var log []struct{ Source, Message string }
 	b.call("POST /se/log", object{"type": "browser"}, &log)
 	for _, line := range log {
-		if line.Source != "network" || !strings.HasPrefix(line.Message, "http://127.0.0.1:") { // refusals and dead members are meant
+		if line.Source != "network" || !strings.HasPrefix(line.Message, "http://127.0.0.1:") { // refused requests and dead members are expected
 			b.t.Errorf("%s: %v", name, line)
 		}
 	}

@@ -48,7 +48,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// await asks until nothing is wrong.
+// await polls until wrong returns "".
 func await(t testing.TB, wrong func() string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -112,7 +112,7 @@ func serve(t testing.TB, dir, name string, args ...string) {
 	})
 }
 
-// get answers 0 and the error where nobody answers.
+// get returns status 0 and the error's text if the request fails.
 func get(url string) (status int, body string) {
 	answer, err := (&http.Client{Timeout: 10 * time.Second}).Get(url)
 	if err != nil {

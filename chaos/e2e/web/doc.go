@@ -1,3 +1,4 @@
-// Package web tries what people see on real clusters: the page in Chromium, the incident report, the dashboard and the alerts on
-// Prometheus. With REGENT_SCREENSHOTS naming a directory that anybody may write, the pictures of the page are left there.
+// Package web has only tests. They check what people see of real clusters: the web page in Chromium, the incident
+// report, and the dashboard and alerts on Prometheus. If REGENT_SCREENSHOTS names a world-writable directory,
+// screenshots of the page are saved there.
 package web

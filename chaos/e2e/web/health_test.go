@@ -18,7 +18,7 @@ import (
 )
 
 func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
-	// no heartbeat notices it
+	// With these timings, no heartbeat notices the change.
 	l := start(t, sandbox.Options{Nodes: 1, TTL: time.Hour, LoopWait: 10 * time.Minute, RetryTimeout: 10 * time.Second})
 	primary, _ := l.whole()
 	answers(t, primary.RESTURL()+"/primary", http.StatusOK)
@@ -43,7 +43,8 @@ func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
 	flood(t, primary, "/primary", 3000)
 }
 
-// flood asks so many times over 32 kept connections, and returns how long each answer took, sorted. All are to be 200.
+// flood sends that many requests over 32 persistent connections, and returns the sorted latencies. Every status must be
+// 200.
 func flood(t testing.TB, n *sandbox.Node, path string, times int) []time.Duration {
 	const clients = 32
 	took := make([]time.Duration, times)
@@ -71,7 +72,7 @@ func flood(t testing.TB, n *sandbox.Node, path string, times int) []time.Duratio
 	return took
 }
 
-// worked is the processor time of a member's agent, which other work on the machine changes little.
+// worked returns the CPU time of a member's agent, which other load on the host barely affects.
 func worked(t testing.TB, n *sandbox.Node) time.Duration {
 	var spent unix.Timespec
 	must(t, unix.ClockGettime(int32(^n.Find(sandbox.Agent)[0]<<3|2), &spent)) // as clock_getcpuclockid(3) makes it

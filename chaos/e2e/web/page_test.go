@@ -64,7 +64,7 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	says(t, l.regent(here, "incident"), change, old.Name()+" can't be asked: no agent listens")
 	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" went silent", old.Name()+` \| is creating the cluster`)
 
-	// What the dead one alone has.
+	// Write WAL that only the dead primary has.
 	alone := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", old.DataDir(), "-c", "wal_keep_size=1GB", "postgres")
 	alone.Stdin = strings.NewReader("CREATE TABLE lost ()\n")
 	must(t, alone.Run())
@@ -77,7 +77,8 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	dashboardHasData(t, prometheus)
 }
 
-// rewindIsSeen starts a member that has diverged. Its pg_rewind, which would take a moment, is held where it has told of some bytes.
+// rewindIsSeen starts a member that has diverged. Its pg_rewind would finish at once, so it is held after it has
+// reported some progress.
 func (l *live) rewindIsSeen(n *sandbox.Node, b *browser) {
 	own, usual := pgtest.SocketDir(l.t), pgtest.BinDir(l.t)
 	programs, err := os.ReadDir(usual)
@@ -213,7 +214,7 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	must(t, here.KillNode())
 	b.shows("#lost", here.Name()+" doesn't answer.*Look at "+replicas[1].Name())
 
-	// The refusal comes before the question for a password, which a browser might know.
+	// The request must be refused before a password is asked for, because a browser might supply one.
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `<html><form method="post" action="%s/restart"></form>`, replicas[1].RESTURL())
 	}))

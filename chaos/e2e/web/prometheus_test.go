@@ -23,7 +23,7 @@ func read(t testing.TB, file string) string {
 	return string(text)
 }
 
-// scrape starts a Prometheus on the cluster, and returns where it is asked.
+// scrape starts a Prometheus that scrapes the cluster, and returns its address.
 func (l *live) scrape() string {
 	dir, address := pgtest.SocketDir(l.t), fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.t))
 	settings := "scrape_configs:\n- job_name: regent\n  scrape_interval: 1s\n  static_configs:\n"
@@ -35,7 +35,7 @@ func (l *live) scrape() string {
 	return "http://" + address + "/api/v1/query?query="
 }
 
-// dashboardHasData runs each of its queries, and asks for each metric that an alert goes by.
+// dashboardHasData runs each query of the dashboard, and queries each metric that an alert uses.
 func dashboardHasData(t *testing.T, prometheus string) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }

@@ -42,7 +42,7 @@ func (l *live) allIsWell(n *sandbox.Node) {
 	})
 }
 
-// allName waits until every surface, asked at that member, names the problem and none reassures.
+// allName waits until every output of that member names the problem, and none says that all is well.
 func (l *live) allName(n *sandbox.Node, code health.Code, words string) {
 	l.t.Helper()
 	l.assessed(n, func(a health.Assessment) bool {
