@@ -156,7 +156,8 @@ func (m *Manager) explainMissed(
 	if h.begins() > next {
 		return fmt.Errorf("%w: the archive lacks segment %s, and its timeline %d begins later", failure, h.segment(next), h.timeline)
 	}
-	return fmt.Errorf("%w: the WAL ends before segment %s, which the archive lacks", failure, h.segment(next))
+	return fmt.Errorf("%w: the WAL ends before segment %s, which the archive lacks. "+
+		"If the target is later than the last archived commit, restore without a target", failure, h.segment(next))
 }
 
 // headedFor returns the timeline that a recovery was heading for, according to the history files that it fetched.

@@ -143,7 +143,7 @@ func (m *Manager) checkExtensions(
 		}
 	}
 	if len(older) > 0 {
-		f.Note("ALTER EXTENSION ... UPDATE is left to you for: %s", strings.Join(slices.Sorted(maps.Keys(older)), ", "))
+		f.Note("after the upgrade, run ALTER EXTENSION ... UPDATE for: %s", strings.Join(slices.Sorted(maps.Keys(older)), ", "))
 	}
 	return lacking, nil
 }

@@ -55,6 +55,7 @@ type run struct {
 	frozenPrimaries   int               // primaries whose whole node was frozen
 	stale             []*workload.Stale // clients that stayed connected to them
 	downAt            map[string]time.Time
+	written           map[string]int // acknowledged rows, by the name of the member
 	broken            []string
 	lostServers       []*sandbox.StoreServer
 	unblock           func()        // ends the query that blocks a replay
@@ -76,7 +77,7 @@ type run struct {
 func newRun(l *lab, s *Script) *run {
 	return &run{
 		lab: l, script: s, names: map[string]*sandbox.Node{}, servers: map[string]int{}, logAt: map[string]int{},
-		frozen: map[string]func(){}, downAt: map[string]time.Time{},
+		frozen: map[string]func(){}, downAt: map[string]time.Time{}, written: map[string]int{},
 	}
 }
 

@@ -57,7 +57,7 @@ func conditionVerbs() []Verb {
 			Doc: "The primary is on the same timeline as when the script began."},
 		{Kinds: both, Form: "timeline has grown", holds: sameTimeline(false), Doc: "The primary is on a later timeline."},
 		{Kinds: both, Form: "rows written at NODE are there", holds: scriptRows(true),
-			Doc: "The primary has rows that the script wrote at that member."},
+			Doc: "The primary has all rows that the script wrote at that member."},
 		{Kinds: both, Form: "rows written at NODE are gone", holds: scriptRows(false), Doc: "The primary has none of those rows."},
 	}
 }
@@ -234,8 +234,8 @@ func scriptRows(want bool) condition {
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == undefinedTable {
 			n, err = 0, nil
 		}
-		if err == nil && (n > 0) != want {
-			err = fmt.Errorf("%d rows that were written at %s are there", n, a[0])
+		if err == nil && ((n > 0) != want || want && n < r.written[a[0]]) {
+			err = fmt.Errorf("%d of the %d rows that were written at %s are there", n, r.written[a[0]], a[0])
 		}
 		return err
 	}

@@ -230,15 +230,24 @@ func writeAt(ctx context.Context, r *run, a []string) error {
 		if err := query(ctx, n, createScriptTable, nil); err != nil {
 			return err
 		}
-		return query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, $3::int)`, nil, r.runID, a[1], count(a[0]))
+		return r.insert(ctx, n, a[1], count(a[0]))
 	})
+}
+
+// insert writes rows at the member with that name in the script, and counts them if they are acknowledged.
+func (r *run) insert(ctx context.Context, n *sandbox.Node, name string, rows int) error {
+	err := query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, $3::int)`, nil, r.runID, name, rows)
+	if err == nil {
+		r.written[name] += rows
+	}
+	return err
 }
 
 // writeUntilFull inserts rows until the server reports a full disk. A server that exits instead fails the step.
 func writeUntilFull(ctx context.Context, r *run, a []string) error {
 	return r.at(a[0], func(n *sandbox.Node) error {
 		for {
-			err := query(ctx, n, `INSERT INTO regent_story SELECT $1, $2, generate_series(1, 1000)`, nil, r.runID, a[0])
+			err := r.insert(ctx, n, a[0], 1000)
 			if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == diskFull {
 				return nil
 			}

@@ -53,7 +53,7 @@ func (l *live) goesBackByItself(file, complaint string, args ...string) {
 	l.onPrimary("CREATE UNLOGGED TABLE scratch AS SELECT generate_series(1, 40) AS id")
 	l.underWrites(func() {
 		l.neverPrimaryWith(file, func() {
-			l.dialogue("", 1, "the cluster goes back\nis back at its data\nwas taken back: PostgreSQL doesn't start\n"+complaint, args...)
+			l.dialogue("", 1, "the cluster goes back\nis back at its data\nwas rolled back: PostgreSQL doesn't start\n"+complaint, args...)
 		})
 	})
 	if l.primary != former {

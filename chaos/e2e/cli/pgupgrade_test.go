@@ -284,7 +284,7 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 	to, then := l.hindered(pgtest.BinDirOf(t, 17))
 	l.underWrites(func() {
 		then("echo the disk is on fire; exit 1")
-		l.dialogue("", 1, "goes back\nOutage:\nwas taken back\nthe disk is on fire", "pg-upgrade", "--to-bin", to, "--link", "--force")
+		l.dialogue("", 1, "goes back\nOutage:\nwas rolled back\nthe disk is on fire", "pg-upgrade", "--to-bin", to, "--link", "--force")
 		l.allRun(15)
 		then("touch " + to + "/hangs; exec tail -f /dev/null")
 		l.abandoned(fileHas(to+"/hangs", ""), "pg-upgrade", "--to-bin", to, "--link", "--force")

@@ -98,8 +98,8 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 func TestRestoreThatMissesItsTargetCostsNothing(t *testing.T) {
 	l, _ := backedUp(t, sandbox.RaftStore)
 	l.underWrites(func() {
-		l.dialogue("", 1, "was taken back\nafter the target", "restore", "--to-time", "2020-01-01", "--force")
-		l.dialogue("", 1, "was taken back\nbefore configured recovery target was reached", "restore", "--to-name", "nowhere", "--force")
+		l.dialogue("", 1, "was rolled back\nafter the target", "restore", "--to-time", "2020-01-01", "--force")
+		l.dialogue("", 1, "was rolled back\nbefore configured recovery target was reached", "restore", "--to-name", "nowhere", "--force")
 		l.dialogue("", 0, "the end of the archive);\nis restored", "restore", "--force")
 	})
 }

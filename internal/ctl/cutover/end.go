@@ -134,6 +134,9 @@ func openChange(ctx context.Context, s *session.Session, c session.Cluster) erro
 		return err
 	}
 	s.App.Printf("Cluster %s is open to applications, and archives WAL again. Make a new backup.\n", s.Name)
+	if c.Record.Change.Kind == cutover.Upgrade {
+		s.App.Println(newArchive)
+	}
 	if c.Record.Change.Subscriptions {
 		s.App.Printf("Subscriptions were kept from running. They start with `regent restart %s --pending`.\n", s.Name)
 	}

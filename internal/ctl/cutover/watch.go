@@ -153,24 +153,28 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 			s.App.Println("If WAL is archived, give this version its own archive (pgBackRest: stanza-upgrade), and make a backup.")
 		}
 	case ch.Held():
-		s.App.Printf("Cluster %s runs on the new data, closed to applications. Look at it as the superuser, then give --open or --revert.\n",
+		s.App.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
 			s.Name)
 	case ch.Kind == cutover.Upgrade:
 		s.App.Printf("Cluster %s runs PostgreSQL %d. Make a new backup, and write bin_dir: %s into the members' files.\n",
 			s.Name, ch.To.Major, ch.To.BinDir)
+		s.App.Println(newArchive)
 	case ch.Gap != "":
 		s.App.Printf("Cluster %s runs on the restored data, which lacks everything that was written after a gap in the archive.\n", s.Name)
 	default:
 		s.App.Printf("Cluster %s is restored. Applications can write again. Make a new backup.\n", s.Name)
 	}
 	if kept := keptData(ch, ch.Members); kept != "" {
-		s.App.Printf("Kept until `regent %s --finish`:\n%s", ch.Kind, kept)
+		s.App.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
 	}
 	if ch.Back && !back {
-		return session.Fail("The %s was taken back: %s", ch.Kind, cmp.Or(session.Printable(story.Gist(ch.Failure)), "somebody gave --revert"))
+		return session.Fail("The %s was rolled back: %s", ch.Kind, cmp.Or(session.Printable(story.Gist(ch.Failure)), "--revert was requested"))
 	}
 	if ch.Gap != "" && !ch.Back {
 		return session.Fail("The restore is incomplete: %s. `regent restore --revert` goes back to the old data.", session.Printable(ch.Gap))
 	}
 	return nil
 }
+
+// newArchive is printed when an upgraded cluster begins to archive.
+const newArchive = "If you archive WAL, prepare the archive for the new version now. With pgBackRest, archiving fails until stanza-upgrade."

@@ -235,7 +235,7 @@ func abortMove(ctx context.Context, s *session.Session, c session.Cluster) error
 	if err := markMove(ctx, s, c, nil); err != nil {
 		return err
 	}
-	s.App.Println("The move was taken back; the cluster is where it was")
+	s.App.Println("The move was rolled back; the cluster is where it was")
 	return nil
 }
 

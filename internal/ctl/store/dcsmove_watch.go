@@ -59,7 +59,7 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 		case now.Move.Is(events.MoveIncoming), now.Move.Is(events.MoveSettled):
 			c = now
 		case now.Move == nil && len(said) == 0:
-			return session.Fail("The move was taken back, by --abort, or because the leader key had become free: the cluster is where it was")
+			return session.Fail("The move was rolled back, by --abort, or because the leader key had become free: the cluster is where it was")
 		}
 		if s.App.Env.Now().Sub(begun) >= timeout {
 			return session.Fail("The move continues without this command. It waits for: %s\nRun the command again to watch it, or --abort",
