@@ -192,7 +192,7 @@ func trial(ctx context.Context, s *live.Session, name, steps string, k sandbox.S
 		return live.Result{}, err
 	}
 	r := s.Play(ctx, script, k, p)
-	if r.Outcome == live.NotRun && !r.Unwatched {
+	if r.Undone || r.Outcome == live.NotRun && !r.Unwatched {
 		return r, fmt.Errorf("measure %q: %s", name, strings.Join(r.Why, "; "))
 	}
 	return r, nil

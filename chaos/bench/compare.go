@@ -213,7 +213,7 @@ func (c *Cell) add(r live.Result) {
 	switch {
 	case r.NotStreaming:
 		c.Trouble = "a member never streamed again"
-	case r.Outcome == live.Broken && c.Lost == 0:
+	case r.Outcome == live.Broken && r.Lost+r.StaleLost == 0:
 		c.Trouble = "a check failed"
 	}
 }

@@ -40,6 +40,8 @@ type Result struct {
 	// Unwatched means that nothing went wrong, but the host was too busy for the watcher to poll often enough. The row
 	// counts as not run, although it has figures.
 	Unwatched bool `json:"unwatched,omitempty"`
+	// Undone means that a `do` step failed, so the figures are not those of the script's fault.
+	Undone bool `json:"undone,omitempty"`
 	// NotStreaming means that some member did not stream at the end.
 	NotStreaming bool `json:"not_streaming,omitempty"`
 
@@ -126,6 +128,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
 		return result
 	}
+	result.Undone = r.undone
 	e := r.evidence(ctx, &result)
 	result.Decisions = r.journals(&e)
 	for _, n := range r.lab.Cluster.Nodes() {
@@ -146,7 +149,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	if v.Inconclusive() {
 		result.Outcome, result.Unwatched = NotRun, true
 	}
-	if v.OK() || v.Inconclusive() {
+	if (v.OK() || v.Inconclusive()) && !l.o.KeepSettings {
 		if err := r.resetSettings(ctx); err != nil {
 			result.Outcome, result.Unwatched, result.Why = Broken, false, []string{fmt.Sprintf("taking its settings back: %v", err)}
 		}

@@ -55,6 +55,7 @@ type run struct {
 	frozenPrimaries   int               // primaries whose whole node was frozen
 	stale             []*workload.Stale // clients that stayed connected to them
 	downAt            map[string]time.Time
+	undone            bool           // a do step has failed
 	written           map[string]int // acknowledged rows, by the name of the member
 	broken            []string
 	lostServers       []*sandbox.StoreServer
@@ -237,6 +238,7 @@ func (r *run) play(ctx context.Context) {
 		}
 		if err := r.step(ctx, s); err != nil {
 			r.broken = append(r.broken, fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err))
+			r.undone = s.Kind == Do
 			return
 		}
 	}

@@ -46,6 +46,8 @@ type Options struct {
 	RemoteWriter time.Duration
 	// Once plays a script only once, also if the host was too busy to watch it.
 	Once bool
+	// KeepSettings leaves a script's settings in the dynamic configuration, for the next script.
+	KeepSettings bool
 	// CleanPages starts scripts on the production profile without making every page dirty.
 	CleanPages bool
 	// Profile, when set, puts every cluster on the production profile with these sizes.

@@ -57,6 +57,7 @@ func total(results []live.Result) (sum live.Result) {
 	for i, x := range results {
 		sum.Failovers, sum.Acked, sum.Lost = sum.Failovers+x.Failovers, sum.Acked+x.Acked, sum.Lost+x.Lost
 		sum.Lists, sum.Questions, sum.Pressed = sum.Lists+x.Lists, sum.Questions+x.Questions, sum.Pressed+x.Pressed
+		sum.Slept += x.Slept
 		sum.StaleAcked, sum.StaleLost = sum.StaleAcked+x.StaleAcked, sum.StaleLost+x.StaleLost
 		sum.Outage, sum.Streaming, sum.Window = max(sum.Outage, x.Outage), max(sum.Streaming, x.Streaming), max(sum.Window, x.Window)
 		if i == 0 || x.Rate < sum.Rate {
@@ -89,6 +90,9 @@ func (r Result) Text(w io.Writer) {
 		chaos.Printf(w, "* %d primaries were frozen and thawed, and stayed primary beside a successor for %s at most. They acknowledged "+
 			"%d rows to clients that stayed connected, and %d of those are gone.\n",
 			sum.Pressed, sum.Window.Round(100*time.Microsecond), sum.StaleAcked, sum.StaleLost)
+	}
+	if sum.Slept > sum.Pressed {
+		chaos.Printf(w, "* %d more primaries were frozen without such a client, which could not connect.\n", sum.Slept-sum.Pressed)
 	}
 	for _, line := range r.Replays {
 		chaos.Printf(w, "* Journal of %s.\n", line)

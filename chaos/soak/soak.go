@@ -45,7 +45,7 @@ func Run(ctx context.Context, o Options) (result Result, err error) {
 	if len(o.kinds()) == 0 {
 		return result, fmt.Errorf("no kind of fault is named like %q", o.Only)
 	}
-	o.OneWriter, o.Once = true, true
+	o.OneWriter, o.Once, o.KeepSettings = true, true, true
 	session := live.NewSession(o.Options)
 	defer func() { err = errors.Join(err, session.Close(errors.Is(err, chaos.ErrViolation))) }()
 	chaos.Printf(o.Out, "seed %d, ttl %s, directory %s\n", o.Seed, o.TTL, o.Dir)
@@ -97,7 +97,7 @@ func (o Options) strikes(ctx context.Context, session *live.Session, result *Res
 				return fmt.Errorf("this host is too busy to watch the cluster: %s", why)
 			}
 		default:
-			return fmt.Errorf("%w by `%s`:\n%s", chaos.ErrViolation, f.steps, why)
+			return fmt.Errorf("%w by `%s`:\n%s\nThe cluster's directory is kept in %s", chaos.ErrViolation, f.steps, why, o.Dir)
 		}
 		grown.sample(ctx, session.Cluster())
 	}

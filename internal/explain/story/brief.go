@@ -73,7 +73,7 @@ func journaledBrief(member events.NodeName, d fsm.Derived) Brief {
 
 // layers matches the prefixes that callers add to a connection error, and the suffix with the member's own name.
 var layers = regexp.MustCompile(
-	"judge divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
+	"(?:judge|check for) divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
 
 // Plain removes the parts of a reason that only a developer needs.
 func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString(reason, "")) }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
@@ -45,5 +46,24 @@ func TestWhyHasNameAndSummaryAfterAStretchThatDoesNotFit(t *testing.T) {
 		`{"count":2,"phase":"leading","rule":"leading/steady","text":"the leader key is ours","changes":{"flight.3.since":1}}`)})
 	if s.conclude(); r.known || s.answer.Member != "n1" || s.answer.Brief.What != "n1 is the primary." {
 		t.Errorf("the state is known: %v; the answer: %+v", r.known, s.answer)
+	}
+}
+
+func TestAReasonInAFormerReleasesWordsIsTheSameDecision(t *testing.T) {
+	c := Chapter{Known: true,
+		Journaled: &fsm.Derived{From: fsm.Leading, To: fsm.Leading, Rule: "leading/steady", Text: "the leader key is ours"}}
+	c.Decision.From, c.Decision.To = fsm.Leading, fsm.Leading
+	c.Decision.Reason.Rule, c.Decision.Reason.Text = "leading/steady", "this member holds the leader lock"
+	if _, note := rejected(c); note != "" {
+		t.Errorf("the same rule in other words: %s", note)
+	}
+	c.Decision.Reason.Rule = "leading/switchover"
+	if _, note := rejected(c); !strings.Contains(note, "would decide differently") {
+		t.Errorf("another rule: %q", note)
+	}
+	for _, prefix := range []string{"judge", "check for"} {
+		if got := Plain(prefix + " divergence: unavailable: connection refused"); got != "connection refused" {
+			t.Errorf("the developer's prefix is shown: %s", got)
+		}
 	}
 }

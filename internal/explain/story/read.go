@@ -77,14 +77,14 @@ func (c Chapter) derived() (fsm.Derived, bool) {
 	}
 }
 
-// Agrees reports whether the visible parts of the recomputed decision equal the journaled one. It is true if either is
-// missing.
+// Agrees reports whether the recomputed decision is the journaled one, or either is missing. The reason's text is not
+// compared, because another release may word the same decision differently.
 func (c Chapter) Agrees() bool {
 	if c.Journaled == nil || !c.Known {
 		return true
 	}
 	j, d := c.Journaled, c.Decision
-	return j.From == d.From && j.To == d.To && j.Trigger == d.Trigger && j.Rule == d.Reason.Rule && j.Text == d.Reason.Text
+	return j.From == d.From && j.To == d.To && j.Trigger == d.Trigger && j.Rule == d.Reason.Rule
 }
 
 // Read iterates over the journal in dir, oldest first. An unreadable part becomes a chapter with a Note. Errors come

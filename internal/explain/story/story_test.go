@@ -59,7 +59,7 @@ func TestTheRecomputedStoryIsTheJournaledOne(t *testing.T) {
 	w.Close()
 	turned := false
 	for _, c := range chapters(t, dir) {
-		if c.Journaled == nil || !c.Known || !c.Agrees() {
+		if c.Journaled == nil || !c.Known || !c.Agrees() || c.Journaled.Text != c.Decision.Reason.Text {
 			t.Errorf("#%d %s: journaled %+v, known %v, recomputed %+v", c.Seq, c.Kind, c.Journaled, c.Known, c.Decision)
 		}
 		turned = turned || c.Turned()
@@ -308,7 +308,7 @@ func TestWhyAnswersForAMomentInWhichNothingHappened(t *testing.T) {
 	dir := t.TempDir()
 	quietHour(t, dir)
 	for _, c := range chapters(t, dir) {
-		if c.Quiet != nil && (!c.Known || !c.Agrees() || c.Quiet.Count != 120) {
+		if c.Quiet != nil && (!c.Known || !c.Agrees() || c.Journaled.Text != c.Decision.Reason.Text || c.Quiet.Count != 120) {
 			t.Errorf("#%d: known %v, %+v", c.Seq, c.Known, c.Quiet)
 		}
 	}
