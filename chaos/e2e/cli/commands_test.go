@@ -90,7 +90,7 @@ func (l *live) diagnoses() {
 		l.regent("", "query", "-c", "INSERT INTO t VALUES (3); SELECT pg_switch_wal()")
 	}
 	l.comesToSay("archiving fails on "+p+"…fencing is off…full_page_writes is off…slot forgotten on "+p+
-		" pins…you don't survive the loss of 127.0.0.1 (n1, n2, n3)", "doctor")
+		" retains…you don't survive the loss of 127.0.0.1 (n1, n2, n3)", "doctor")
 	var report struct {
 		Status   string
 		Findings []map[string]string
