@@ -15,6 +15,7 @@ import (
 
 // Today's rules would not always have decided as that release did. The leader's agent was killed once.
 func TestWhyHasNameAndSummaryAtEachMomentOfAFormerReleasesJournal(t *testing.T) {
+	disagreeing := 0
 	for member, dir := range map[events.NodeName]string{
 		"n1": filepath.Join(recorded.Unpack(t, "../replay/testdata/journal-c631cde.tar.gz"), "journal"),
 		"n2": recorded.Unpack(t, "../replay/testdata/journal-leader-c631cde.tar.gz"),
@@ -25,6 +26,9 @@ func TestWhyHasNameAndSummaryAtEachMomentOfAFormerReleasesJournal(t *testing.T) 
 				t.Fatal(err)
 			}
 			if !c.Agrees() {
+				disagreeing++
+			}
+			if !c.Agrees() || c.Known && c.Journaled != nil && c.Journaled.Text != c.Decision.Reason.Text {
 				differing++
 			}
 			if a, err := Ask(dir, c.Wall); err != nil || a.Member != member || !strings.Contains(a.Brief.What, string(member)+" ") ||
@@ -33,8 +37,11 @@ func TestWhyHasNameAndSummaryAtEachMomentOfAFormerReleasesJournal(t *testing.T) 
 			}
 		}
 		if differing == 0 {
-			t.Errorf("the journal of %s has no decision that would be another today", member)
+			t.Errorf("the journal of %s has no decision that would be another today, or worded differently", member)
 		}
+	}
+	if disagreeing == 0 {
+		t.Error("no decision would be another today")
 	}
 }
 
