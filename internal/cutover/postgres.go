@@ -65,7 +65,15 @@ type server struct {
 	configured string
 }
 
-func (s *server) Stamp() string    { return s.cfg.Stamp() }
+// Stamp is empty for unfinished data. A backup carries the stamp of the data that it was taken from, so a restore that has failed
+// would otherwise pass for the data that it was to replace.
+func (s *server) Stamp() string {
+	if pgmgr.Unfinished(s.host.RunDir) {
+		return ""
+	}
+	return s.cfg.Stamp()
+}
+
 func (s *server) DataBytes() int64 { return s.cfg.DataBytes() }
 
 func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has string) (found events.Findings) {

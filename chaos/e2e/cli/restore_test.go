@@ -18,7 +18,7 @@ const sumOfRows = "SELECT sum(id) FROM t"
 
 // backedUp is a cluster that archives, with a backup of its table t. Its method hangs for as long as dir has a file "hold".
 func backedUp(t *testing.T, store sandbox.StoreKind) (l *live, dir string) {
-	bin, o := pgtest.BinDir(t), roomy(sandbox.Options{})
+	o := roomy(sandbox.Options{})
 	dir = pgtest.SocketDir(t)
 	if store != sandbox.RaftStore {
 		program, err := sandbox.FindStore(store, "")
@@ -47,12 +47,19 @@ if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
 	}
 	l.powerOn()
 	l.onPrimary("CREATE TABLE t AS SELECT 1 AS id")
-	if out, err := exec.CommandContext(l.ctx, bin+"/pg_basebackup", "-d", l.primary.DSN(), "-D", dir+"/backup", "-c", "fast").
-		CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	l.backUp(dir)
 	l.allAnswer(sumOfRows, "1")
 	return l, dir
+}
+
+// backUp replaces the backup in dir.
+func (l *live) backUp(dir string) {
+	l.t.Helper()
+	l.must(os.RemoveAll(dir + "/backup"))
+	cmd := exec.CommandContext(l.ctx, pgtest.BinDir(l.t)+"/pg_basebackup", "-d", l.primary.DSN(), "-D", dir+"/backup", "-c", "fast")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		l.t.Fatalf("%v: %s", err, out)
+	}
 }
 
 func TestRestoreToAMomentAndBack(t *testing.T) {
@@ -96,12 +103,19 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 }
 
 func TestRestoreThatMissesItsTargetCostsNothing(t *testing.T) {
-	l, _ := backedUp(t, sandbox.RaftStore)
+	l, dir := backedUp(t, sandbox.RaftStore)
 	l.underWrites(func() {
 		l.dialogue("", 1, "was rolled back\nafter the target", "restore", "--to-time", "2020-01-01", "--force")
 		l.dialogue("", 1, "was rolled back\nbefore configured recovery target was reached", "restore", "--to-name", "nowhere", "--force")
 		l.dialogue("", 0, "the end of the archive);\nis restored", "restore", "--force")
 	})
+	// A backup of restored data carries that data's generation.
+	l.allAnswer(sumOfRows, "1")
+	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
+	l.backUp(dir)
+	l.onPrimary("INSERT INTO t VALUES (10)")
+	l.dialogue("", 1, "is back at its data\nwas rolled back\nrestore without a target", "restore", "--to-name", "nowhere", "--force")
+	l.allAnswer(sumOfRows, "11")
 }
 
 // A member that was down has the cluster's system identifier and more WAL than the others, and comes back when they are gone.
