@@ -335,8 +335,8 @@ func heldWAL(ctx context.Context, c *config.Config) string {
 
 const recoverWarning = `
 This copy becomes the whole store. That is right only if the other voters are lost for good, or stopped.
-* This node's PostgreSQL will lead. Rows that another survivor has, and this one doesn't, are lost: begin where the most
-  WAL is.
+* This node's PostgreSQL is meant to become the primary. If it isn't promoted, "regent why" says why. Rows that only another
+  survivor has are lost, so begin on the member with the most WAL.
 * If a majority of the old voters still runs, or comes back together with its old raft directories while this node can't
   be reached, there are two stores, and each elects a primary: two primaries, whose histories part. Stop the others and
   move their raft directories away first.

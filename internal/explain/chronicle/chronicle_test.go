@@ -96,6 +96,9 @@ func TestOutagesAndWhatTheyCost(t *testing.T) {
 			t.Fatalf("%s: %v, %v", want, h.Outages, h.Doubts())
 		}
 		o := h.Outages[0]
+		if o.AtLeast != (len(c.b) < len(heir)) {
+			t.Errorf("%s: only an outage that was not measured is a lower bound: %+v", want, o)
+		}
 		if len(h.Losses) > 0 {
 			t.Errorf("%s: told twice: %v", want, h.Losses)
 		}
@@ -104,6 +107,19 @@ func TestOutagesAndWhatTheyCost(t *testing.T) {
 				t.Errorf("%s: %s", want, got)
 			}
 		}
+	}
+}
+
+func TestAHostThatReturnsWithinItsLeaseHadAnOutage(t *testing.T) {
+	steps := []step{{2, view(5, "a"), fsm.Leading}, {20, events.AgentStarted{}, fsm.Init}, {21, view(5, "a"), fsm.Reviving},
+		{24, events.Tick{}, fsm.Leading}}
+	h := Merge(at(0), at(100), []Account{accountOf(t, "a", steps...)})
+	if len(h.Outages) != 1 || h.Outages[0].Length() != 3*time.Second || !h.Outages[0].AtLeast {
+		t.Errorf("without a measurement: %+v", h.Outages)
+	}
+	steps = append(steps, step{25, events.OutageMeasured{From: "a", Began: 19e9, Opened: 24e9, Written: 25e9}, fsm.Leading})
+	if h = Merge(at(0), at(100), []Account{accountOf(t, "a", steps...)}); len(h.Outages) != 1 || h.Outages[0].AtLeast {
+		t.Errorf("with one: %+v", h.Outages)
 	}
 }
 

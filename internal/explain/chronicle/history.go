@@ -40,6 +40,8 @@ type Outage struct {
 	Basis, Cause, Loss string
 	// Lost is set if data was lost. Held is set if the outage continues because To is closed to applications.
 	Lost, Held bool
+	// AtLeast is set if writes may have stopped before Began, because no journal says when the primary died.
+	AtLeast bool
 }
 
 // Length is how long it took.
@@ -65,6 +67,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	slices.SortFunc(h.Accounts, func(a, b Account) int { return cmp.Compare(a.Member, b.Member) })
 	h.findOutages()
 	h.findReplacements()
+	h.findRestarts()
 	for _, e := range h.Entries {
 		if e.GivenUp != nil && !slices.ContainsFunc(h.Outages, func(o Outage) bool { return o.Loss == e.loss() }) {
 			h.Losses = append(h.Losses, e.loss())
@@ -134,7 +137,8 @@ func (h *History) findOutages() {
 		}
 	}
 	for i, r := range h.Reigns[:max(len(h.Reigns)-1, 0)] {
-		o := Outage{Began: r.To, Ended: h.Until, From: r.Leader, Basis: "in which nobody held the leader key; no primary has measured the writes"}
+		o := Outage{Began: r.To, Ended: h.Until, From: r.Leader, AtLeast: true,
+			Basis: "in which no member held the leader lock. Writes may have stopped up to a ttl earlier"}
 		if next := slices.IndexFunc(h.Reigns[i+1:], func(r Reign) bool { return r.Leader != "" }); next >= 0 {
 			o.Ended, o.To = h.Reigns[i+1+next].From, h.Reigns[i+1+next].Leader
 		}
@@ -158,7 +162,7 @@ func (h *History) findOutages() {
 	for i := range h.Outages {
 		o := &h.Outages[i]
 		if down := h.stopped(o.From, o.Began); !down.IsZero() && (o.Basis == "" || o.Began.Sub(down) > skew) {
-			o.Began, o.Basis = down, "since the former primary's PostgreSQL stopped"
+			o.Began, o.Basis, o.AtLeast = down, "since the former primary's PostgreSQL stopped", false
 		}
 		o.Cause = h.cause(*o)
 		o.Loss, o.Lost = h.loss(*o)
@@ -166,6 +170,31 @@ func (h *History) findOutages() {
 			o.Cause, o.Loss, o.Lost = r.Cause, r.Loss, r.Lost
 		}
 	}
+}
+
+// findRestarts adds the outages of a primary whose host came back before its leader lock expired. The new agent has no
+// measurement, and the leader never changed.
+func (h *History) findRestarts() {
+	found := map[events.NodeName]Entry{} // when each member found its primary down
+	for _, e := range h.Entries {
+		if e.Phase == "" {
+			continue
+		}
+		down := found[e.Member]
+		if found[e.Member] = e; down.Phase != fsm.Reviving || e.Phase != fsm.Leading {
+			continue
+		}
+		led := slices.ContainsFunc(h.Account(e.Member).Spans, func(s Span) bool { return s.Phase == fsm.Leading && s.From.Before(down.Time) })
+		known := slices.ContainsFunc(h.Outages, func(o Outage) bool { return o.Began.Before(e.Time) && o.Ended.After(down.Time.Add(-skew)) })
+		if led && !known {
+			o := Outage{Began: down.Time, Ended: e.Time, From: e.Member, To: e.Member, AtLeast: true,
+				Basis: "from when the agent found PostgreSQL down. Writes may have stopped earlier",
+				Cause: fmt.Sprintf("%s: %s", e.Member, down.Why)}
+			o.Loss, _ = h.loss(o)
+			h.Outages = append(h.Outages, o)
+		}
+	}
+	slices.SortStableFunc(h.Outages, func(a, b Outage) int { return a.Ended.Compare(b.Ended) })
 }
 
 // stopped returns when the PostgreSQL of a former leader stopped. It returns zero if the member was still the leader at

@@ -35,12 +35,16 @@ func (r Report) Summary() string {
 	for _, o := range r.Outages {
 		total += o.Length()
 	}
-	text := fmt.Sprintf("%d outages, %s in all.", len(r.Outages), length(total))
+	sum := length(total)
+	if slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.AtLeast }) {
+		sum = "at least " + sum
+	}
+	text := fmt.Sprintf("%d outages, %s in all.", len(r.Outages), sum)
 	switch len(r.Outages) {
 	case 0:
 		text = "No outage is recorded."
 	case 1:
-		text = "One outage of " + length(total) + "."
+		text = "One outage of " + sum + "."
 	}
 	if len(r.Losses) > 0 || slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost }) {
 		text += " WAL was discarded."
