@@ -27,9 +27,9 @@ type Contestant struct {
 // is too noisy.
 const fastRuns = 3
 
-// TakeoverTimeout is how long the writer tries each member when takeovers are measured. With the usual timeout, an outage
+// takeoverTimeout is how long the writer tries each member when takeovers are measured. With the usual timeout, an outage
 // would say more about the client than about the cluster.
-const TakeoverTimeout = 150 * time.Millisecond
+const takeoverTimeout = 150 * time.Millisecond
 
 // CompareOptions say what to compare. Each fault gets Runs trials, and a fast one at least three.
 type CompareOptions struct {
@@ -143,7 +143,7 @@ func (o CompareOptions) floors(ctx context.Context, all []outageLine, out []Comp
 func (o CompareOptions) of(c Contestant) Options {
 	o.TTL, o.LoopWait, o.RetryTimeout = c.TTL, c.LoopWait, c.RetryTimeout
 	if o.Takeover {
-		o.RemoteWriter = TakeoverTimeout
+		o.RemoteWriter = takeoverTimeout
 	}
 	return o.Options
 }

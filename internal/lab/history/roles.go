@@ -22,9 +22,9 @@ const (
 const Refusing = -3
 
 const (
-	// anew is less than any server needs to go from refusing connections to accepting a write and back. So a refusal
+	// refusalCovers is less than any server needs to go from refusing connections to accepting a write and back. So a refusal
 	// proves for this long that the server accepted no write.
-	anew = 50 * time.Millisecond
+	refusalCovers = 50 * time.Millisecond
 	// asGoodAs is the polling interval that such a covered time is counted as.
 	asGoodAs = 5 * time.Millisecond
 )
@@ -182,7 +182,7 @@ func Rate(spans []Span, node string, from, to time.Duration) (perSecond float64,
 		share, sightings := 1.0, float64(s.Sightings)
 		length := s.LastSent - s.FirstSent
 		if s.Conn == Refusing {
-			sure := min(length-max(s.MaxGap-anew, 0), time.Duration(s.Sightings)*anew)
+			sure := min(length-max(s.MaxGap-refusalCovers, 0), time.Duration(s.Sightings)*refusalCovers)
 			sightings = max(sightings, float64(sure/asGoodAs))
 		}
 		if length > 0 {

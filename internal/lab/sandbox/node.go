@@ -248,18 +248,6 @@ func (n *Node) KillAgent() error {
 	return nil
 }
 
-// KillKeeper ends the keeper by SIGKILL.
-func (n *Node) KillKeeper() error {
-	pid, ok := n.KeeperPID()
-	if !ok {
-		return fmt.Errorf("kill the keeper of %s: it isn't running", n.name)
-	}
-	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
-		return fmt.Errorf("kill the keeper of %s: %w", n.name, err)
-	}
-	return nil
-}
-
 // KillPostmaster ends the postmaster by SIGKILL. Its children end by themselves, some only
 // when their client's statement does (safety rule S1).
 func (n *Node) KillPostmaster() error {
