@@ -137,7 +137,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-modes chaos-production chaos-slow chaos-patroni soak storm walk bench bench-why bench-rest bench-pooler
+.PHONY: sim chaos chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk bench bench-why bench-rest bench-pooler bench-sites
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -146,6 +146,8 @@ chaos-modes: build ## each mode of replication under each fault, on etcd, into t
 	@$(call failures,modes,--modes --store etcd3)
 chaos-production: build ## the failure table on the short production profile, on etcd, into the same page
 	@$(call failures,production,--profile production-short --store etcd3)
+chaos-sites: build ## the loss of a site, over links with delay and loss, on the embedded store and etcd, into the same page
+	@$(call failures,sites,--sites --store raft --store etcd3)
 chaos-slow: build ## the failure table with Patroni's default timeouts, ttl 30: hours, into bin/failure-table-slow.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
@@ -173,6 +175,9 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, measured, into docs/reference/performance.md
 	@$(call have,regent-chaos); exec bin/regent-chaos bench --report 'docs/reference/performance.md#bench' $(ARGS)
+bench-sites: setup build ## 30 minutes of the production profile across sites without a fault, into docs/reference/failures.md
+	@$(call have,regent-chaos); exec bin/regent-chaos bench --profile production --only sites --runs 1 \
+		--report 'docs/reference/failures.md#sites' $(ARGS)
 bench-rest: setup ## health checks a second, beside their goal of 20,000 with a p99 of 5 ms
 	@go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web
 bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s

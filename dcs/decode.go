@@ -90,6 +90,9 @@ func decodeFailover(kv KV) events.FailoverRequest {
 	if out.Pending() {
 		out.ScheduledAt, out.DropSlots = doc.Get("scheduled_at").Str(), doc.Get(fieldDropSlots).Truthy()
 	}
+	if out.Leader != "" && out.Candidate == "" {
+		out.Site = events.Site(doc.Get("site").Str())
+	}
 	return out
 }
 

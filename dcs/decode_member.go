@@ -24,6 +24,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 	m.State = doc.Get("state").Str()
 	m.Role = doc.Get("role").Str()
 	m.Version = doc.Get("version").Str()
+	m.Site = events.Site(doc.Get("site").Str())
 	m.Regent = doc.Get(fieldRegent).Str()
 	if m.Regent != "" {
 		m.HandOff = events.LeaseID(doc.Get(fieldHandOff).Str())

@@ -36,6 +36,7 @@ func decodeStatus(v View) events.Status {
 		}
 		sort.Strings(out.RetainSlots)
 	}
+	out.CurrentSite = events.Site(doc.Get("current_site").Str())
 	out.Slots = decodeSlots(doc.Get("slots"))
 	out.SyncData = decodeSyncData(doc.Get(fieldSyncData))
 	out.SlotLosses = listOf[events.SlotLoss](doc, fieldSlotLosses)

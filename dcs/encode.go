@@ -33,6 +33,7 @@ type MemberData struct {
 	Timeline             events.Timeline
 	ScheduledRestart     json.RawMessage
 	Pause                bool
+	Site                 events.Site
 
 	// Regent is the member's Regent version. Patroni ignores it and the fields after it. A member without it is taken to
 	// run Patroni.
@@ -108,6 +109,7 @@ func EncodeMember(m MemberData) []byte {
 	}
 	withRaw(v, "scheduled_restart", m.ScheduledRestart)
 	withFlag(v, "pause", m.Pause)
+	withText(v, "site", string(m.Site))
 	withText(v, fieldRegent, m.Regent)
 	withText(v, fieldHandOff, string(m.HandOff))
 	withFlag(v, fieldTakeover, m.Takeover)
@@ -250,6 +252,8 @@ type StatusData struct {
 	SyncData []events.SyncData
 	// SlotLosses is treated like SyncData.
 	SlotLosses []events.SlotLoss
+	// CurrentSite is the leader's site; nil leaves the field as it is, and an empty site removes it.
+	CurrentSite *events.Site
 }
 
 const (
@@ -291,9 +295,12 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 	} else if old.Has("retain_slots") {
 		v.Set("retain_slots", old.Get("retain_slots"))
 	}
+	if s.CurrentSite != nil {
+		withText(v, "current_site", string(*s.CurrentSite))
+	}
 	for i, key := range old.Keys() {
 		if !v.Has(key) && key != fieldFinal && (key != fieldSyncData || s.SyncData == nil) &&
-			(key != fieldSlotLosses || s.SlotLosses == nil) {
+			(key != fieldSlotLosses || s.SlotLosses == nil) && (key != "current_site" || s.CurrentSite == nil) {
 			v.Set(key, old.Items()[i])
 		}
 	}
@@ -329,6 +336,7 @@ func EncodeFailover(f events.FailoverRequest) []byte {
 	withText(v, "leader", string(f.Leader))
 	withText(v, "member", string(f.Candidate))
 	withText(v, "scheduled_at", f.ScheduledAt)
+	withText(v, "site", string(f.Site))
 	withFlag(v, fieldDropSlots, f.DropSlots)
 	return v.Compact()
 }

@@ -68,6 +68,7 @@ func (l Leader) Locked() bool { return l.Name != "" }
 type Member struct {
 	Name    NodeName `json:"name"`
 	Lease   LeaseID  `json:"lease,omitempty"`
+	Site    Site     `json:"site,omitempty"`
 	ConnURL string   `json:"conn_url,omitempty"`
 	// ProxyURL is published and not read by members.
 	ProxyURL string `json:"proxy_url,omitempty"`
@@ -187,6 +188,8 @@ type FailoverRequest struct {
 	ScheduledAt string `json:"scheduled_at,omitempty"`
 	// DropSlots allows a switchover to a member that lacks logical slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
+	// Site limits a switchover without a candidate to the members of that site. It is empty if there is a candidate.
+	Site Site `json:"site,omitempty"`
 }
 
 // Pending reports whether there is a request.

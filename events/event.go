@@ -321,6 +321,8 @@ type SwitchoverRequested struct {
 	ID   string   `json:"id"`
 	From NodeName `json:"from"`
 	To   NodeName `json:"to,omitempty"`
+	// Site limits the choice to the members of that site. It is empty if To is set.
+	Site Site `json:"site,omitempty"`
 	// ScheduledAt is when, RFC 3339; empty: now.
 	ScheduledAt string `json:"scheduled_at,omitempty"`
 	// DropSlots allows a candidate that lacks logical slots.

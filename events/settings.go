@@ -20,6 +20,11 @@ type Settings struct {
 	// will do.
 	SyncCount  int  `json:"sync_count,omitempty"`
 	SyncQuorum bool `json:"sync_quorum,omitempty"`
+	// Site is this member's. CrossSite says from which sites the synchronous standbys are chosen.
+	Site      Site      `json:"site,omitempty"`
+	CrossSite CrossSite `json:"cross_site,omitempty"`
+	// SiteCascade lets the standbys of a remote site stream from one member there, unless they are synchronous.
+	SiteCascade bool `json:"site_cascade,omitempty"`
 	// TakeoverAfter is how long a leader may be unreachable in synchronous mode before a standby takes over. With 0,
 	// standbys wait until its lease ends.
 	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`

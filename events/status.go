@@ -13,6 +13,8 @@ type Status struct {
 	SyncData []SyncData `json:"sync_data,omitempty"`
 	// SlotLosses stay until an operator acknowledges them.
 	SlotLosses []SlotLoss `json:"slot_losses,omitempty"`
+	// CurrentSite is the site of the leader, or of the last one.
+	CurrentSite Site `json:"current_site,omitempty"`
 }
 
 // SlotAt is a slot's position: confirmed_flush_lsn of a logical one, restart_lsn of a physical one.

@@ -342,7 +342,7 @@ func absorbRequest(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.SwitchoverRequested:
 		r = Request{ID: ev.ID, Kind: "switchover", From: ev.From, To: ev.To}
-		r.Written = e.order(RequestFailover{From: ev.From, To: ev.To, At: ev.ScheduledAt, DropSlots: ev.DropSlots})
+		r.Written = e.order(RequestFailover{From: ev.From, To: ev.To, Site: ev.Site, At: ev.ScheduledAt, DropSlots: ev.DropSlots})
 	case events.FailoverRequested:
 		r = Request{ID: ev.ID, Kind: "failover", To: ev.To}
 		r.Written = e.order(RequestFailover{To: ev.To})

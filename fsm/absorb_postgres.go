@@ -38,6 +38,7 @@ func absorbPostgres(e *effects) {
 func (s *State) observe(p events.PostgresState) {
 	was, seenAt := s.pg(), s.Postgres.At
 	s.Postgres.Known, s.Postgres.At, s.Postgres.State = true, s.Now, p
+	s.recallForNewData(was.Data.SystemID)
 	if p.Running {
 		s.Postgres.Down = nil // the previous server's exit says nothing about the next one
 	} else {
@@ -259,7 +260,12 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 // calledStore delays the next call to the store, if the outcome of this one requires that.
 func (e *effects) calledStore(ev events.ActionFinished) {
 	if kindTraits(ev.Action).store == maintainsKey {
-		e.Store.TendedAt, e.Store.Tended = e.Now, max(e.Store.Tended, ev.Result.Revision)
+		// If the watch has delivered the write already, there is no view to wait for.
+		rev := ev.Result.Revision
+		if shown := ev.Class == events.Done && rev > e.Store.Tended && rev <= e.view().Revision; !shown {
+			e.Store.TendedAt = e.Now
+		}
+		e.Store.Tended = max(e.Store.Tended, rev)
 	}
 	if kindTraits(ev.Action).store != noStore && (ev.Class == events.Unavailable || ev.Class == events.Unknown) {
 		e.Store.RetryAt = e.Now.Add(e.Settings.LoopWait / 4)
@@ -312,5 +318,13 @@ func (e *effects) outcomeGrant(ev events.ActionFinished) {
 		}
 		e.Lease = l
 		e.Publish.reset()
+	}
+}
+
+// recallForNewData judges the view again if the data's identity has changed. A view that arrived before the data was
+// identified could not show that the store has lost this cluster.
+func (s *State) recallForNewData(former events.SystemID) {
+	if s.Store.Known && s.pg().Data.SystemID != former {
+		s.Store.View = s.recalled(s.view())
 	}
 }

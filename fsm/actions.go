@@ -186,6 +186,7 @@ type WriteStatus struct {
 	RetainSlots []string          `json:"retain_slots,omitempty"`
 	SyncData    []events.SyncData `json:"sync_data,omitempty"`
 	SlotLosses  []events.SlotLoss `json:"slot_losses,omitempty"`
+	Site        events.Site       `json:"site,omitempty"`
 	// Version is the one that the status key must still have; 0: any. Operators write the key too, to acknowledge a loss.
 	Version events.Revision `json:"version,omitempty"`
 	Lease   events.LeaseID  `json:"lease"`
@@ -212,6 +213,7 @@ type ClearFailover struct {
 type RequestFailover struct {
 	From events.NodeName `json:"from,omitempty"`
 	To   events.NodeName `json:"to,omitempty"`
+	Site events.Site     `json:"site,omitempty"`
 	// At is the scheduled time in the key's format, or empty for now.
 	At string `json:"at,omitempty"`
 	// DropSlots allows a candidate that lacks logical slots.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgregent/regent/events"
@@ -60,7 +61,9 @@ func (s *State) race() *succession.Race {
 
 // handover returns what this leader knows of its successors, with these standbys connected.
 func (s *State) handover(standbys []events.StandbyState) succession.Handover {
-	return succession.Handover{Situation: s.situation(), Timeline: s.Postgres.Led, Standbys: standbys}
+	return succession.Handover{
+		Situation: s.situation(), Timeline: s.Postgres.Led, Standbys: standbys, Site: cmp.Or(s.Demote.Site, s.Settings.Site),
+	}
 }
 
 // othersCanLead reports whether another member could become the primary while there is none. Candidates are found by

@@ -32,39 +32,47 @@ type Detour struct {
 func (s *State) stalled(up events.NodeName) {
 	s.Rejoin.countStall()
 	if up != s.leader().Name && s.Rejoin.Stalls >= detourStalls && !s.Postgres.Lasts {
-		m, _ := s.view().Member(up)
-		s.Detour = Detour{Around: up, Lease: m.Lease, Until: s.Now.Add(detourFor)}
+		s.bypass(up)
 		s.Rejoin.limitStalls(0)
 	}
+}
+
+func (s *State) bypass(up events.NodeName) {
+	m, _ := s.view().Member(up)
+	s.Detour = Detour{Around: up, Lease: m.Lease, Until: s.Now.Add(detourFor)}
 }
 
 // endDetour ends a detour that has expired or is not needed. A member that isn't running is not followed anyway.
 func (s *State) endDetour() {
 	d := s.Detour
 	if m, _ := s.view().Member(d.Around); s.Now >= d.Until || m.State != "running" || m.Lease != d.Lease ||
-		d.Around != s.Settings.Tags.ReplicateFrom {
+		d.Around != s.Settings.Tags.ReplicateFrom && !s.choosesUpstream() {
 		s.Detour = Detour{}
 	}
 }
 
-// routed returns the tags, without replicatefrom during a detour.
+// routed returns the tags with the replicatefrom that is in effect: the chosen member of this site, or none during a detour.
 func (s *State) routed(tags events.Tags) events.Tags {
-	if s.Detour.Around == "" {
+	if s.Detour.Around == "" && s.SiteUpstream == "" {
 		return tags
 	}
-	tags.ReplicateFrom = ""
+	tags.ReplicateFrom = s.SiteUpstream
 	var all map[string]json.RawMessage
-	if json.Unmarshal(tags.Raw, &all) == nil {
-		delete(all, "replicatefrom")
-		tags.Raw, _ = json.Marshal(all) // it has just been read
+	if json.Unmarshal(tags.Raw, &all) != nil || all == nil { // what isn't a mapping is not published
+		all = map[string]json.RawMessage{}
 	}
+	delete(all, "replicatefrom")
+	if s.SiteUpstream != "" {
+		all["replicatefrom"], _ = json.Marshal(s.SiteUpstream) // a string
+	}
+	tags.Raw, _ = json.Marshal(all) // its values have just been read
 	return tags
 }
 
 // bypassed returns the end of a sentence that says why replicatefrom is ignored, or "" if it is obeyed or not set.
 func (s *State) bypassed() string {
 	why := topology.Bypassed(s.view(), events.Member{Name: s.Self, Tags: s.Settings.Tags}, s.leader().Name)
-	if why == "" && s.Detour.Around != "" {
+	if why == "" && s.Detour.Around != "" && s.Settings.Tags.ReplicateFrom != "" {
 		why = "no stream came from " + string(s.Detour.Around) + ", which is tried again later"
 	}
 	if why == "" || !s.otherLeads() {

@@ -19,14 +19,16 @@ type Heard struct {
 	Confirmed events.Instant `json:"confirmed,omitempty"`
 }
 
-// Listens returns the members whose heartbeats this one needs. A member in the sync key listens to all others, and any
-// other member only to the leader.
+// Listens returns the members whose heartbeats this one needs. For takeovers, a member in the sync key listens to all others,
+// and any other member only to the leader. A standby also listens to the member of its site that it streams from.
 func (s *State) Listens() (out []PeerAddr) {
-	if !s.Settings.Sync || s.Settings.TakeoverAfter == 0 {
-		return nil
-	}
+	takeovers := s.Settings.Sync && s.Settings.TakeoverAfter != 0
 	for _, m := range s.view().Members {
-		if up, ok := m.Upstream(); ok && m.Name != s.Self && m.Takeover && (s.inSync(s.Self) || m.Name == s.leader().Name) {
+		needed := takeovers && m.Takeover && (s.inSync(s.Self) || m.Name == s.leader().Name) || m.Name == s.SiteUpstream && m.Regent != ""
+		if !needed || m.Name == s.Self {
+			continue
+		}
+		if up, ok := m.Upstream(); ok {
 			out = append(out, PeerAddr{Name: m.Name, APIURL: m.APIURL, Postgres: &up})
 		}
 	}

@@ -16,7 +16,7 @@ const PatroniVersion = "4.1.4"
 func (s *State) Member() events.Member {
 	p := s.pg()
 	m := events.Member{
-		Name: s.Self, ConnURL: s.connURL(), ProxyURL: s.Settings.ProxyURL, APIURL: s.Settings.APIURL,
+		Name: s.Self, Site: s.Settings.Site, ConnURL: s.connURL(), ProxyURL: s.Settings.ProxyURL, APIURL: s.Settings.APIURL,
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
 		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(),
 		Tags:     s.routed(s.syncTags()),

@@ -10,6 +10,9 @@ import (
 )
 
 func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it tries every event in every state of the scripts")
+	}
 	visited := runScripts(t)
 	if t.Failed() {
 		return

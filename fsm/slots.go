@@ -22,8 +22,14 @@ func (s *State) slotSituation() *slots.Situation {
 		Postgres: &s.Postgres.State, Position: s.position(), PrimaryUp: s.primaryUp(), Stale: creating || w.Unseen != 0,
 		Voted: s.abstains(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched,
 		Memory: slots.Memory{
-			Seen: s.Slots, Stuck: s.Stuck, Copies: w.Copies, Under: w.Under, Checked: w.Checked, Restarts: w.Restarts, RestartAfter: w.RestartAfter,
+			Seen: s.Slots, Stuck: s.Stuck, Copies: w.Copies, Under: w.Under, Through: w.Through, Checked: w.Checked,
+			Restarts: w.Restarts, RestartAfter: w.RestartAfter,
 		},
+	}
+	if s.SiteUpstream != "" || s.Detour.Around != "" {
+		routed := s.Settings
+		routed.Tags = s.routed(routed.Tags)
+		at.Settings = &routed
 	}
 	if s.onPromises() {
 		at.Readers = w.Failsafe.Readers
@@ -36,7 +42,8 @@ func (e *effects) keepSlots() {
 	w, plan := &e.Permanent, e.slotSituation().Plan()
 	m := plan.Memory
 	e.Slots, e.Stuck, w.Notes = m.Seen, m.Stuck, plan.Notes
-	w.Copies, w.Under, w.Checked, w.Restarts, w.RestartAfter = m.Copies, m.Under, m.Checked, m.Restarts, m.RestartAfter
+	w.Copies, w.Under, w.Through, w.Checked = m.Copies, m.Under, m.Through, m.Checked
+	w.Restarts, w.RestartAfter = m.Restarts, m.RestartAfter
 	e.noteCopyTurn()
 	e.noteAhead()
 	keep, logical := SyncSlots(plan.Keep), SyncSlots(plan.Logical)

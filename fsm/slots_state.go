@@ -13,9 +13,10 @@ type PermanentWork struct {
 	Advance SlotJob `json:"advance,omitzero"`
 	Logical SlotJob `json:"logical,omitzero"`
 	// Copies are the slot copies that this standby should have. They were checked under the leadership whose LeaderSince
-	// is Under.
-	Copies []slots.Copy   `json:"copies,omitempty"`
-	Under  events.Instant `json:"under,omitempty"`
+	// is Under, against the leader's slot Through.
+	Copies  []slots.Copy   `json:"copies,omitempty"`
+	Under   events.Instant `json:"under,omitempty"`
+	Through string         `json:"through,omitempty"`
 	// Unseen is when a job ended that may have created slots. It is cleared by the next observation.
 	Unseen events.Instant `json:"unseen,omitempty"`
 	// Touched is when idle slots were last used, so that they don't time out.

@@ -62,6 +62,9 @@ type State struct {
 	// Stall is what keeps the running server from working.
 	Stall  events.StallChanged `json:"stall,omitzero"`
 	Detour Detour              `json:"detour,omitzero"`
+	// SiteUpstream is the member of its own site from which this standby has chosen to stream.
+	SiteUpstream events.NodeName `json:"site_upstream,omitempty"`
+	SiteStall    SiteStall       `json:"site_stall,omitzero"`
 	// Schedule is a restart to come; nil: none.
 	Schedule *events.RestartSchedule `json:"schedule,omitempty"`
 	Unfit    Unfit                   `json:"unfit"`
@@ -130,8 +133,8 @@ type StoreState struct {
 	Refusal Refusal `json:"refusal,omitzero"`
 	// ResumedAt is when maintenance mode was seen to be over.
 	ResumedAt events.Instant `json:"resumed_at,omitempty"`
-	// TendedAt is when the last write of a shared key ended, and Tended its revision if it succeeded. The next write waits
-	// for a view that shows the result.
+	// TendedAt is when the last write of a shared key ended that no view had shown yet. Tended is the revision of the last
+	// successful one. The next write waits for a newer view.
 	TendedAt events.Instant  `json:"tended_at,omitempty"`
 	Tended   events.Revision `json:"tended,omitempty"`
 	// RetryAt holds back the next read after one that failed.
@@ -306,6 +309,8 @@ type DemoteWork struct {
 	Shut  bool            `json:"shut,omitempty"`
 	To    events.NodeName `json:"to,omitempty"`    // the candidate asked for, or chosen
 	Asked events.NodeName `json:"asked,omitempty"` // by an operator
+	// Site is the one that an operator asked for, in place of a candidate.
+	Site events.Site `json:"site,omitempty"`
 	// Anyone is set if the operator's candidate need not be a synchronous standby.
 	Anyone bool       `json:"anyone,omitempty"`
 	End    events.LSN `json:"end,omitempty"`

@@ -27,10 +27,11 @@ func (e *effects) keepStatus() {
 	})
 	data := e.currentSyncData()
 	if moved || gone || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime ||
-		!slices.Equal(e.retained(), v.Status.RetainSlots) {
+		!slices.Equal(e.retained(), v.Status.RetainSlots) || e.Settings.Site != v.Status.CurrentSite {
 		e.Publish.wroteStatus()
 		write := WriteStatus{
 			Optime: at, Lease: e.Lease.ID, Slots: positions, RetainSlots: e.retained(), SyncData: data, SlotLosses: e.SlotLosses(),
+			Site: e.Settings.Site,
 		}
 		if len(v.Status.SlotLosses) > 0 {
 			write.Version = v.Status.Version

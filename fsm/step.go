@@ -45,6 +45,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	e.reviewHeartbeats()
 	e.noteKind()
 	e.endDetour()
+	e.reviewSiteUpstream()
 	d := m.decide(e)
 	upkeep(e)
 	e.wake()

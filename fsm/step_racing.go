@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -21,6 +22,9 @@ const (
 	keptRetry = time.Second
 	// headStart is how long this member waits for a peer with the same position and a better rank.
 	headStart = 300 * time.Millisecond
+	// distantWait replaces probeTimeout and headStart in a cluster with several sites. A connection takes several round
+	// trips, and TCP needs at least 200 ms to repair a lost packet.
+	distantWait = time.Second
 )
 
 // racingRules detach from the old primary, ask the peers, and take the leader key if no peer is better. Rank decides
@@ -121,7 +125,7 @@ func racingRules() []rule {
 			},
 			do: func(e *effects) {
 				_, why := e.race().Outranked()
-				e.Race.giveHeadStart(why, e.Now.Add(headStart))
+				e.Race.giveHeadStart(why, e.Now.Add(e.forDistance(headStart)))
 			},
 			status: raceStatus,
 		},
@@ -138,6 +142,14 @@ func racingRules() []rule {
 			status: raceStatus,
 		},
 	}
+}
+
+// forDistance returns a wait that is meant for a LAN, or distantWait if a peer is in another site.
+func (s *State) forDistance(wait time.Duration) time.Duration {
+	if slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Site.Apart(s.Settings.Site) }) {
+		return distantWait
+	}
+	return wait
 }
 
 // beginRace detaches from the old primary first. WAL that it might still send must not change this member's position
@@ -199,7 +211,7 @@ func (e *effects) staleRace() {
 func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
 	e.refresh()
-	left, timeout := e.Pause.Left, probeTimeout
+	left, timeout := e.Pause.Left, e.forDistance(probeTimeout)
 	if !e.streamedToEnd() && !e.race().Complete() {
 		timeout = slowProbeTimeout // without an answer it would have to wait longer
 	}

@@ -76,7 +76,8 @@ const syncFirstFor = 5 * time.Second
 // unprotected for an hour.
 func (s *State) syncComesFirst() bool {
 	mayBeNamed := func(m events.Member) bool {
-		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync
+		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync &&
+			s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
 	}
 	return s.Settings.Sync && len(s.syncKey().Standbys) == 0 && s.phaseAge() < syncFirstFor &&
 		slices.ContainsFunc(s.view().Members, mayBeNamed)

@@ -33,7 +33,7 @@ func switchoverRule() rule {
 			_, text, to := e.checkSwitchover()
 			f := e.view().Failover
 			e.beginDemotion(DemoteWork{
-				Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Anyone: f.Leader == "", Planned: e.primaryUp(),
+				Why: text, Mode: "fast", HandOff: true, To: to, Asked: f.Candidate, Site: f.Site, Anyone: f.Leader == "", Planned: e.primaryUp(),
 			})
 		},
 		status: func(s *State) string { return s.requestWord() + ": demoting myself" },
@@ -123,8 +123,10 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	case no == succession.NotSynchronous:
 		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s",
 			word, f.Candidate, quorum.Join(v.Sync.Standbys, ",")), ""
+	case no == succession.NobodyInSite, no == succession.NobodySynchronousInSite:
+		return false, fmt.Sprintf("%s to the site %s: %s", word, f.Site, no), ""
 	}
-	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return f.Candidate != "" && n != f.Candidate })
+	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return !s.requested(n) })
 	keeping := slices.DeleteFunc(slices.Clone(able), func(n events.NodeName) bool { return s.wouldLoseSlots(n) != "" })
 	switch {
 	case len(keeping) > 0 || len(able) == 0:
@@ -135,6 +137,13 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	return false, fmt.Sprintf(
 		"%s: %s lacks the logical slot %s, whose consumer would miss changes; `regent slots` shows who has it, and --drop-slots overrides this",
 		word, able[0], s.wouldLoseSlots(able[0])), ""
+}
+
+// requested reports whether the request allows that member as the successor.
+func (s *State) requested(n events.NodeName) bool {
+	f := s.view().Failover
+	m, _ := s.view().Member(n)
+	return (f.Candidate == "" || f.Candidate == n) && (f.Site == "" || f.Site == m.Site)
 }
 
 // wouldLoseSlots names the logical slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by
@@ -177,7 +186,7 @@ func (s *State) chooseSuccessor(able []events.NodeName) (ok bool, text string, t
 	}
 	text = word + ": no healthy members found, " + strings.TrimPrefix(word, "manual ") + " is not possible"
 	for _, m := range s.view().Members {
-		if m.Name == s.Self || f.Candidate != "" && m.Name != f.Candidate {
+		if m.Name == s.Self || !s.requested(m.Name) {
 			continue
 		}
 		// Standbys lag behind a busy primary while they reconnect, and for moments during a long checkpoint.

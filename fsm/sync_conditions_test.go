@@ -162,6 +162,7 @@ func TestTheFirstCheckpointWaitsOnlyForAPossibleSynchronousStandby(t *testing.T)
 		"it is stopped":            {func(s *State) { s.Store.View.Members[1].State = "stopped" }, false},
 		"it is the former primary": {func(s *State) { s.Store.View.Members[1].Role = "primary" }, false},
 		"it is tagged nosync":      {func(s *State) { s.Store.View.Members[1].Tags.NoSync = true }, false},
+		"its site is not allowed":  {func(s *State) { s.Settings.Site, s.Settings.CrossSite = "east", events.CrossSiteRemoteOnly }, false},
 	}.check(t, trioWith(trioSyncPrimary, justPromoted), (*State).syncComesFirst)
 }
 

@@ -50,6 +50,17 @@ func (s *State) replaysToRecord() bool {
 	return s.pg().Replaying && s.pg().Data.ID == s.situation().Recorded(s.Self).ID && still < s.hungTimeout()
 }
 
+// keepPositionFresh observes the standby again if a successor may be needed, and it seems to be behind its record. The record
+// may only be newer than the last observation, and the next one is up to a loop_wait away.
+func (e *effects) keepPositionFresh() {
+	if e.Phase != Following || e.Postgres.At >= e.Store.At || e.Misses() == "" && !e.unlocked() {
+		return
+	}
+	if replaced, _ := e.situation().Replaced(); replaced {
+		e.order(ObservePostgres{})
+	}
+}
+
 // unconfirmedDataRule delays the promotion until it is known whether the standby reaches that position.
 func unconfirmedDataRule() rule {
 	return rule{

@@ -29,6 +29,7 @@ func upkeep(e *effects) {
 	e.refuseRestarts()
 	e.keepSyncLeave()
 	e.keepTakeover()
+	e.keepPositionFresh()
 	e.keepContact()
 	e.keepCalls()
 	e.keepPreparing()

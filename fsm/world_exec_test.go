@@ -292,7 +292,9 @@ func (n *node) transaction(action Action) dcs.Txn {
 	mine := func(lease events.LeaseID) dcs.Guard { return n.asHeld(lease, 0) }
 	same := func(key string, v events.Revision) dcs.Guard { return dcs.Guard{Key: key, Absent: v == 0, Version: v} }
 	status := func(lsn events.LSN, final *events.FinalPosition) dcs.Write {
-		return dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final, SyncData: n.s.view().Status.SyncData}))
+		old := n.s.view().Status
+		return dcs.Put(dcs.KeyStatus,
+			dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final, SyncData: old.SyncData, CurrentSite: &old.CurrentSite}))
 	}
 	if t, ok := n.markMove(action); ok {
 		return t
@@ -331,8 +333,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
-			StandbyCluster: m.StandbyCluster,
-			DataID:         m.DataID,
+			StandbyCluster: m.StandbyCluster, DataID: m.DataID, Site: m.Site,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
@@ -344,7 +345,8 @@ func (n *node) transaction(action Action) dcs.Txn {
 	case WriteConfig:
 		return one(same(dcs.KeyConfig, a.Version), dcs.Put(dcs.KeyConfig, []byte(a.JSON)))
 	case WriteStatus:
-		return one(mine(a.Lease), dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(nil, dcs.StatusData{Optime: a.Optime, SyncData: a.SyncData})))
+		return one(mine(a.Lease), dcs.Put(dcs.KeyStatus,
+			dcs.EncodeStatus(nil, dcs.StatusData{Optime: a.Optime, SyncData: a.SyncData, CurrentSite: &a.Site})))
 	case WriteHistory:
 		var lines []events.HistoryLine
 		for b := n.pg.branch; b != nil && b.parent != nil; b = b.parent {
@@ -367,7 +369,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 		return n.failsafeWrite(a)
 	case RequestFailover:
 		return dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailover,
-			dcs.EncodeFailover(events.FailoverRequest{Leader: a.From, Candidate: a.To, ScheduledAt: a.At}))}}
+			dcs.EncodeFailover(events.FailoverRequest{Leader: a.From, Candidate: a.To, Site: a.Site, ScheduledAt: a.At}))}}
 	default:
 		n.w.fail("no executor for %s", action.Kind())
 		return dcs.Txn{}

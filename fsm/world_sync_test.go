@@ -141,7 +141,16 @@ func (w *world) inSync() bool {
 	if !w.healthy() {
 		return false
 	}
-	key, all := quorum.OfKey(w.keys().Sync), len(w.nodes)-1
+	key, all, p := quorum.OfKey(w.keys().Sync), 0, w.primary()
+	for _, n := range w.nodes {
+		switch {
+		case n == p:
+		case p.set.CrossSite.Allows(p.set.Site, n.set.Site):
+			all++
+		case quorum.Has(key.Standbys, n.name):
+			return false
+		}
+	}
 	need := min(max(w.count, 1), all)
 	return key.Need == need && len(key.Standbys) == map[bool]int{true: all, false: need}[w.quorum]
 }

@@ -79,7 +79,7 @@ func (n *node) deposed() bool {
 
 // listen sends the state machine the changes in the heartbeats that it listens to.
 func (n *node) listen() {
-	if !n.up || n.frozen || n.set.TakeoverAfter == 0 || n.w.pick(3) > 0 {
+	if !n.up || n.frozen || n.set.TakeoverAfter == 0 && !n.set.SiteCascade || n.w.pick(3) > 0 {
 		return
 	}
 	before := n.heardAt
@@ -268,6 +268,26 @@ func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 					w.fail("balancers still send clients to %s", old.name)
 				}
 			})
+		}
+	}
+}
+
+// The leader records positions that a standby has reached after it last observed its own server. A stream that falls
+// silent, and does not end, is no occasion for a new observation.
+func TestATakeoverDoesNotWaitForTheNextObservation(t *testing.T) {
+	for seed := range 4 {
+		w := syncWorld(t, seed, 3, modes{count: 1}, "30s", 3*time.Second)
+		old, standby := w.primary(), w.named()[0]
+		standby.set.LoopWait = 10 * time.Second
+		standby.take(events.ConfigChanged{Settings: standby.set})
+		w.run(2*time.Second, nil)
+		w.expect("a record beyond the observed position", func() bool {
+			replaced, _ := standby.s.situation().Replaced()
+			return replaced && standby.s.Postgres.Look == 0 && standby.s.NextTick.Sub(w.now) > 5*time.Second
+		})
+		old.slandered = true
+		if w.setOffline(old, true); w.successor(old, 800*time.Millisecond) == nil {
+			w.fail("not taken over in time")
 		}
 	}
 }

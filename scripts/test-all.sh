@@ -3,7 +3,9 @@
 # resumes where it ended. The tree is the commit plus the uncommitted changes. A skipped test fails its part, as in
 # CI. Each part's log is in bin/test-all/TREE.
 #
-# A NAME chooses the part of that name and those below it: chaos/e2e/interop, chaos/e2e/interop/TestMigration, versions.
+# A NAME chooses the part of that name and those below it: chaos/live, chaos/live/TestTheMatrixOfModes, versions.
+#
+# Tests of real clusters mostly wait, so LIVE packages run at a time, as in scripts/test.sh.
 #
 # usage: scripts/test-all.sh [--list | --again] [NAME…]
 set -euo pipefail
@@ -13,8 +15,14 @@ export REGENT_TEST_ALL=yes CI=1
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# These packages take so long that each of their tests is a part.
-readonly SPLIT=' chaos/live chaos/e2e/cutover chaos/e2e/interop chaos/e2e/cli chaos/e2e/manual '
+# These packages take so long that each of their tests is a part. chaos/e2e/interop is one part, because its tests run
+# in parallel.
+readonly SPLIT=' chaos/live chaos/e2e/cutover chaos/e2e/cli chaos/e2e/manual '
+# These parts need all the CPU time, or rewrite files. Each runs alone, after the others.
+readonly ALONE='^(generated|race|lint|mutants|chaos/live/Test[A-Za-z]*ProductionProfile[A-Za-z]*) '
+# This package is the busiest. It starts first, so that it has ended before the longest failure table begins.
+readonly FIRST=chaos/e2e/cutover
+readonly LIVE=${LIVE:-3}
 
 tree() {
 	local changes
@@ -28,8 +36,8 @@ parts() {
 	local module packages package name
 	for name in architecture generated race lint mutants; do echo "$name $name"; done
 	module=$(go list -m)
-	packages=$(scripts/test.sh --live-packages)
-	for package in $packages; do
+	packages=$(scripts/test.sh --live-packages | grep -vxF "$module/$FIRST")
+	for package in $FIRST $packages; do
 		package=${package#"$module"/}
 		compgen -G "$package/*_test.go" >/dev/null || continue
 		if [[ "$SPLIT" != *" $package "* ]]; then
@@ -69,7 +77,7 @@ run_part() { # run_part NAME SECTION VARIABLES…
 	env "$@" scripts/test.sh "$section" >"$file.log" 2>&1 </dev/null || result=FAILED
 	if [[ "$(tree)" != "$TREE" ]]; then
 		echo "the tree changed while $name ran: its result is not kept" >&2
-		exit 1
+		exit 255 # xargs starts no further part
 	fi
 	echo "$result, $((SECONDS - begun)) s" >"$file.result"
 	printf '%s: %s\n' "$name" "$(result_of "$name")"
@@ -77,6 +85,22 @@ run_part() { # run_part NAME SECTION VARIABLES…
 		sed -n '/^WHY:/,$p' "$file.log"
 		echo "the log: $file.log"
 	fi
+}
+
+# run_queue runs the parts of one package in order. Two failure tables at once would starve each other's watchers.
+run_queue() { # run_queue PARTS PACKAGE
+	local -a part
+	while read -ra part; do
+		if [[ "${part[0]%/[A-Z]*}" == "$2" ]]; then run_part "${part[@]}"; fi
+	done <<<"$1"
+}
+
+# run_parts runs so many packages at a time. Unlike the shell's background jobs, those of xargs get Ctrl-C.
+run_parts() { # run_parts COUNT PARTS
+	export -f run_queue run_part tree file_of result_of
+	export TREE RESULTS
+	cut -d ' ' -f 1 <<<"$2" | sed 's|/[A-Z][^/]*$||' | uniq |
+		xargs -r -n 1 -P "$1" bash -euo pipefail -c 'run_queue "$@"' run_queue "$2" || exit 1
 }
 
 mode=
@@ -91,19 +115,21 @@ if [[ $mode == --list ]]; then
 	exit
 fi
 
-mkdir -p "$RESULTS"
-built='' failed=()
-while read -ra part; do
-	if [[ $mode != --again && "$(result_of "${part[0]}")" == passed* ]]; then continue; fi
-	if [[ -z "$built" ]]; then
-		scripts/test.sh setup build </dev/null
-		export REGENT_TEST_PROGRAMS=$PWD/bin
-		built=yes
-	fi
-	run_part "${part[@]}"
-	if [[ "$(result_of "${part[0]}")" != passed* ]]; then failed+=("${part[0]}"); fi
-done <<<"$chosen"
+due=$(while read -r name rest; do
+	if [[ $mode == --again || "$(result_of "$name")" != passed* ]]; then echo "$name $rest"; fi
+done <<<"$chosen")
+if [[ -n "$due" ]]; then
+	mkdir -p "$RESULTS"
+	scripts/test.sh setup build </dev/null
+	export REGENT_TEST_PROGRAMS=$PWD/bin
+	run_parts "$LIVE" "$(grep -vE "$ALONE" <<<"$due")"
+	run_parts 1 "$(grep -E "$ALONE" <<<"$due")"
+fi
 
+failed=()
+while read -r name _; do
+	if [[ "$(result_of "$name")" != passed* ]]; then failed+=("$name"); fi
+done <<<"$chosen"
 passed=0
 while read -r name _; do
 	if [[ "$(result_of "$name")" == passed* ]]; then passed=$((passed + 1)); fi

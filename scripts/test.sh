@@ -85,15 +85,10 @@ free_segments() {
 
 # ours prints the processes that work in, or were started from, the temporary directory.
 ours() {
-	local dir target
-	for dir in /proc/[0-9]*; do
-		for target in "$dir/cwd" "$dir/exe"; do
-			if [[ "$(readlink "$target" 2>/dev/null)/" == "$TMPDIR"/* ]]; then
-				printf '%s %s\n' "${dir#/proc/}" "$(tr '\0' ' ' <"$dir/cmdline" 2>/dev/null)"
-				break
-			fi
-		done
-	done
+	local dir
+	while read -r dir; do
+		printf '%s %s\n' "${dir#/proc/}" "$(tr '\0' ' ' <"$dir/cmdline" 2>/dev/null)"
+	done < <(find /proc/[0-9]*/{cwd,exe} -maxdepth 0 \( -lname "$TMPDIR" -o -lname "$TMPDIR/*" \) -printf '%h\n' 2>/dev/null | sort -u)
 }
 
 # sweep kills those processes, empties the directory, and fails if anything was left.

@@ -21,10 +21,10 @@ type SpeedOptions struct {
 	// Options have the profile and the timings. If they name Patroni, it does the rows that apply to it too.
 	live.Options
 	Store sandbox.StoreKind
-	// Only names the rows (see SpeedRows); none: all but "busy". Runs is how many trials each gets.
+	// Only names the rows (see SpeedRows); none: all but "busy" and "sites". Runs is how many trials each gets.
 	Only []string
 	Runs int
-	// Busy is how long the row "busy" lasts.
+	// Busy is how long each of the rows "busy" and "sites" lasts.
 	Busy time.Duration
 }
 
@@ -36,7 +36,7 @@ type SpeedResult struct {
 	Stopped []time.Duration `json:"writes_stopped_ns"`
 	// Recovery is what PostgreSQL alone needed for crash recovery in each trial, where the goal depends on that.
 	Recovery []time.Duration `json:"crash_recovery_ns,omitempty"`
-	// Failovers counts new timelines in the row "busy".
+	// Failovers counts new timelines in the rows "busy" and "sites".
 	Failovers int `json:"failovers"`
 	// Violations lists those of the judge and of the profile, and the reasons why trials could not run.
 	Violations []string `json:"violations,omitempty"`
@@ -51,7 +51,7 @@ func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
 	}
 	var results []SpeedResult
 	for _, row := range speedRows(o.Busy) {
-		if !slices.Contains(o.Only, row.name) && (len(o.Only) > 0 || row.name == BusyRow) {
+		if !slices.Contains(o.Only, row.name) && (len(o.Only) > 0 || row.faultless) {
 			continue
 		}
 		for _, program := range []sandbox.Program{sandbox.Regent, sandbox.Patroni} {
@@ -77,7 +77,7 @@ func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
 // measure makes the trials of one row for one program.
 func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox.Program) (result SpeedResult, err error) {
 	result = SpeedResult{Row: row.name, Program: program}
-	if o.CleanPages = !row.dirty; row.name == BusyRow {
+	if o.CleanPages = !row.dirty; row.faultless {
 		o.Runs = 1
 	}
 	s := newSession(o.Options)
@@ -98,7 +98,7 @@ func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox
 		if r.Recovery > 0 {
 			result.Recovery = append(result.Recovery, r.Recovery)
 		}
-		if row.name == BusyRow {
+		if row.faultless {
 			result.Failovers = r.Failovers
 		}
 		chaos.Printf(o.Out, "%-22s %-8s trial %d: writes stopped for %s, %d rows lost, load %.1f · %s\n",
@@ -124,7 +124,7 @@ func (r SpeedResult) cell() string {
 	if len(r.Recovery) > 0 {
 		text += ", crash recovery " + chaos.Seconds(median(r.Recovery))
 	}
-	if r.Row == BusyRow {
+	if r.Row == BusyRow || r.Row == SitesRow {
 		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, chaos.Seconds(r.Stopped[0]))
 	}
 	if len(r.Violations) > 0 {

@@ -14,6 +14,8 @@ type speedRow struct {
 	byMedian, beatsPatroni bool
 	// dirty means that all pages are dirty when the row begins.
 	dirty bool
+	// faultless means that the row counts failovers during one long trial. It runs only when it is named.
+	faultless bool
 	// notPatroni is why the row doesn't apply to Patroni.
 	notPatroni string
 	steps      string // see live.Compose
@@ -23,16 +25,19 @@ type speedRow struct {
 const (
 	// BusyRow runs only when it is named.
 	BusyRow = "busy"
+	// SitesRow runs only when it is named, and needs simulated hosts.
+	SitesRow = "sites"
 	// HungVolumeRow needs volume.Serve in the sandbox's base.
 	HungVolumeRow = "hung-volume"
 )
 
-// speedRows lists the rows. The row "busy" lasts for busy.
+// speedRows lists the rows. The faultless ones last for busy.
 func speedRows(busy time.Duration) []speedRow {
 	const (
 		ms, quick, faster = time.Millisecond, "0.6 s (median)", "1.5 s, and less than with Patroni"
 		// The command may time out long before the checkpoint has ended. What counts is that the candidate takes writes.
 		handOver = "ask for a switchover from primary to replica within 120s; wait for replica is primary within 120s; " + writes
+		stays    = "expect timeline is the one it was; expect server of primary is the one it was"
 	)
 	return []speedRow{
 		{name: "switchover", what: "switchover under load", goal: quick, limit: 600 * ms, byMedian: true, steps: handOver},
@@ -54,9 +59,12 @@ func speedRows(busy time.Duration) []speedRow {
 			notPatroni: "does not detect it",
 			steps:      "allow lost rows; hang the volume of primary; wait 1s; " + writes + "; release the volume of primary"},
 		{name: BusyRow, what: "all cores busy, one checkpoint after the other, no fault", goal: "0 failovers", dirty: true,
-			notPatroni: "not compared",
-			steps: fmt.Sprintf("keep all cores busy; take checkpoints during %s within %s; ", busy, busy+time.Minute) +
-				"expect timeline is the one it was; expect server of primary is the one it was"},
+			faultless: true, notPatroni: "not compared",
+			steps: fmt.Sprintf("keep all cores busy; take checkpoints during %s within %s; ", busy, busy+time.Minute) + stays},
+		{name: SitesRow, what: "2+2+witness over links with delay, jitter and loss, no fault", goal: "0 failovers",
+			faultless: true, notPatroni: "has no sites",
+			steps: "layouts 2+2+witness; settings synchronous_mode=true synchronous_cross_site=remote_only; " +
+				fmt.Sprintf("wait %s within %s; ", busy, busy+time.Minute) + stays},
 	}
 }
 

@@ -1,10 +1,11 @@
 // Package hosts gives a sandbox's nodes and store servers simulated hosts. Each host is a network namespace with its
-// own address. A router connects the hosts, and can drop, delay or lose the packets between any two.
+// own address. A router connects the hosts, and can drop, delay or lose the packets between any two. Net.Separate
+// puts a distance between sites.
 //
 //	process ──▶ Enter ── user, PID, mount and network namespaces ──▶ init ──▶ the same binary again
 //	                                                                              │ Raise
 //	             n1 ──veth──┐                                                     ▼
-//	             n2 ──veth──┼── the process's own namespace: the router ◀── Site: hosts, cluster, stores
+//	             n2 ──veth──┼── the process's own namespace: the router ◀── Testbed: hosts, cluster, stores
 //	             s1 ──veth──┘      rules: from n1 to n2 ✂, s1 to n1 250 ms
 //
 // Guarantees:

@@ -48,7 +48,7 @@ func asChild(dir string) int {
 func runChild(base *sandbox.Base) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
-	s, err := Raise(ctx, Options{Dir: filepath.Join(base.Dir, "site"), Cluster: sandbox.Options{Bin: base.Bin, PGBin: base.PGBin},
+	s, err := Raise(ctx, Options{Dir: filepath.Join(base.Dir, "bed"), Cluster: sandbox.Options{Bin: base.Bin, PGBin: base.PGBin},
 		Disks: []sandbox.Disk{sandbox.JournalDisk}})
 	if err != nil {
 		return err

@@ -32,13 +32,17 @@ type Link struct {
 	net   *Net
 	rules []*netlink.Rule
 	slow  *forwarder // nil: they are cut
+	// lasting marks the distance between two sites, which is no fault.
+	lasting bool
 }
 
-// These are the priorities of the router's rules. A cut also drops packets that leave a slow link.
+// These are the priorities of the router's rules. A cut also drops packets that leave a slow link. A slow link
+// replaces the distance between two sites.
 const (
 	preferCut  = 1000 // and up: each cut has its own priority, by which Heal finds it
 	preferOut  = 2000
 	preferSlow = 3000
+	preferFar  = 4000
 	firstTable = 10000
 )
 
@@ -57,16 +61,20 @@ func (n *Net) Cut(flows ...Flow) (*Link, error) {
 
 // Slow delays and drops packets of the flows. If a flow is slowed twice, the first matching rule applies.
 func (n *Net) Slow(q Quality, flows ...Flow) (*Link, error) {
+	return n.forward(&Link{net: n}, preferSlow, q, flows)
+}
+
+// forward sends the flows through a forwarder, by rules of that priority.
+func (n *Net) forward(l *Link, priority int, q Quality, flows []Flow) (*Link, error) {
 	n.mu.Lock()
 	n.next++
 	number := n.number*1000 + n.next
 	n.mu.Unlock()
-	l := &Link{net: n}
 	var err error
 	if l.slow, err = newForwarder(q, number); err != nil {
 		return nil, fmt.Errorf("slow: %w", err)
 	}
-	if err := n.change(l, flows, netlink.Rule{Priority: preferSlow, Table: firstTable + number}); err != nil {
+	if err := n.change(l, flows, netlink.Rule{Priority: priority, Table: firstTable + number}); err != nil {
 		return nil, fmt.Errorf("slow: %w", errors.Join(err, l.Heal()))
 	}
 	return l, nil
@@ -122,13 +130,17 @@ func (l *Link) heal() error {
 	return errors.Join(errs...)
 }
 
-// HealAll undoes all changes.
-func (n *Net) HealAll() error {
+// HealAll undoes all faults. The distance between sites stays.
+func (n *Net) HealAll() error { return n.healLinks(false) }
+
+func (n *Net) healLinks(lastingToo bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var errs []error
 	for l := range n.links {
-		errs = append(errs, l.heal())
+		if lastingToo || !l.lasting {
+			errs = append(errs, l.heal())
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -23,7 +23,7 @@ type Net struct {
 
 	mu    sync.Mutex // guards what follows
 	hosts []*Host
-	links map[*Link]bool // the active faults
+	links map[*Link]bool // the active faults, and the links between sites
 	// next numbers rules, tables and devices of this network.
 	next int
 	cuts int // how many there were
@@ -152,7 +152,7 @@ func only(a netip.Addr) *net.IPNet {
 // Close heals all links and removes the hosts. A process that still runs on a host keeps its namespace, without a
 // network.
 func (n *Net) Close() error {
-	errs := []error{n.HealAll()}
+	errs := []error{n.healLinks(true)}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i, h := range n.hosts {

@@ -27,6 +27,7 @@ type labKey struct {
 	disks   disks
 	volumes bool
 	program sandbox.Program
+	layout  Layout
 }
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.
@@ -36,6 +37,9 @@ type lab struct {
 	o     Options
 	load  *arena.Load
 	links map[string][]*hosts.Link
+
+	sites     hosts.Sites // nil without a layout
+	separated bool        // the distance between the sites is there
 
 	lost         []int64 // rows that went missing in earlier scripts, sorted
 	localWriters []*localWriter
@@ -83,7 +87,8 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
 	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members}
-	set.TTL, set.LoopWait, set.RetryTimeout = o.timings(key.store)
+	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
+	l.spread(&set)
 	if key.program == sandbox.Patroni {
 		set.Patroni = o.Patroni
 	}
@@ -101,10 +106,10 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	}
 	var writer workload.WriterConfig
 	if o.RemoteWriter > 0 {
-		if l.Site == nil || l.Stores == nil {
+		if l.Hosts == nil || l.Stores == nil {
 			return l, errors.New("the writer needs the host of a server of the store")
 		}
-		writer.PerHost, writer.Dial = o.RemoteWriter, l.Site.Host(l.Stores.Members[0].Name()).DialContext
+		writer.PerHost, writer.Dial = o.RemoteWriter, l.Hosts.Host(l.Stores.Members[0].Name()).DialContext
 	}
 	l.load = arena.NewLoad(l.Cluster, writer)
 	if !o.OneWriter {
@@ -189,10 +194,19 @@ func (l *lab) streaming(ctx context.Context) (*sandbox.Node, []string, error) {
 		return nil, nil, err
 	}
 	var names []string
-	err = primary.Look(ctx, &names, `SELECT coalesce(array_agg(DISTINCT application_name), '{}') FROM pg_stat_replication
-		WHERE state = 'streaming' AND pg_wal_lsn_diff(pg_current_wal_flush_lsn(), flush_lsn) < $1`, maxBehind)
-	names = slices.DeleteFunc(names, func(name string) bool { return l.Cluster.Node(name) == nil })
+	err = primary.Look(ctx, &names, fmt.Sprintf(whoKeepsUp, "pg_current_wal_flush_lsn()"), maxBehind)
+	if err == nil {
+		names, err = l.Cluster.WithCascades(l.onlyMembers(names), func(n *sandbox.Node) ([]string, error) { return l.receivers(ctx, n) })
+	}
 	return primary, names, err
+}
+
+// whoKeepsUp selects the clients that stream, and are less than $1 bytes behind a position.
+const whoKeepsUp = `SELECT coalesce(array_agg(DISTINCT application_name), '{}') FROM pg_stat_replication
+	WHERE state = 'streaming' AND pg_wal_lsn_diff(%s, flush_lsn) < $1`
+
+func (l *lab) onlyMembers(names []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return l.Cluster.Node(name) == nil })
 }
 
 // allStream returns an error unless all members stream.

@@ -29,7 +29,7 @@ func testOptions(t *testing.T) Options {
 	}
 	bin := filepath.Dir(pgtest.Binary(t, "regent"))
 	o := Options{
-		Dir: pgtest.SocketDir(t), Bin: bin, PGBin: pgtest.BinDir(t), Out: lines{t}, Programs: map[sandbox.StoreKind]string{},
+		Dir: pgtest.SocketDir(t), Bin: bin, PGBin: pgtest.BinDir(t), Out: t.Output(), Programs: map[sandbox.StoreKind]string{},
 	}
 	for _, k := range sandbox.StoreKinds() {
 		if program := k.Program(); program != "" {
@@ -40,14 +40,6 @@ func testOptions(t *testing.T) Options {
 		}
 	}
 	return o
-}
-
-// lines is an io.Writer for the test's log.
-type lines struct{ t *testing.T }
-
-func (l lines) Write(p []byte) (int, error) {
-	l.t.Log(strings.TrimRight(string(p), "\n"))
-	return len(p), nil
 }
 
 // TestTheMatrixOfModes replays takeovers in the synchronous modes. `make chaos-modes` has all cells.
@@ -73,7 +65,10 @@ func replayAll(t *testing.T, o Options, want int) {
 	for _, r := range report.Failed() {
 		t.Run(r.Script+"-on-"+string(r.Store), func(t *testing.T) { // so that every list of failed tests names the row
 			tails(t, r)
-			t.Errorf("%s: %s", r.Outcome, strings.Join(r.Why, "; "))
+			t.Error(r.Outcome)
+			for _, why := range r.Why {
+				t.Log(why)
+			}
 		})
 	}
 	if len(report.Results) != want {
@@ -122,11 +117,31 @@ func scripts(t *testing.T) []*Script {
 // TestAConditionHoldsOrItDoesNot evaluates every condition of the language on a healthy cluster, once true and once
 // false. A condition that cannot fail proves nothing.
 func TestAConditionHoldsOrItDoesNot(t *testing.T) {
+	testOptions(t) // skips the whole test, if need be
+	asked := map[string]map[bool]bool{}
+	t.Run("without sites", func(t *testing.T) { askConditions(t, "testdata/conditions", header, asked) })
+	t.Run("with sites", func(t *testing.T) {
+		askConditions(t, "testdata/conditions-sites", header+"layouts 1+1+1\n", asked)
+	})
+	for _, v := range Verbs() {
+		if v.holds != nil && len(asked[v.Form]) != 2 {
+			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
+		}
+	}
+}
+
+// askConditions plays a file's lines on the cluster that the header describes, and records how each condition was asked.
+func askConditions(t *testing.T, file, header string, asked map[string]map[bool]bool) {
+	t.Helper()
+	const rest = "\ndo wait 0s\nexpect lost rows at most 0\n"
+	script, err := Parse("conditions", header+rest)
+	if err != nil {
+		t.Fatal(err)
+	}
 	o := testOptions(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	l, err := newLab(ctx, labKey{store: sandbox.RaftStore, program: sandbox.Regent, fencing: "keeper", members: usualMembers}, o,
-		filepath.Join(o.Dir, "lab"))
+	l, err := newLab(ctx, script.labOn(sandbox.RaftStore), o, filepath.Join(o.Dir, "lab"))
 	t.Cleanup(func() {
 		if err := l.close(false); err != nil {
 			t.Error(err)
@@ -135,12 +150,11 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile("testdata/conditions")
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked := map[string]map[bool]bool{}
-	r := newRun(l, &Script{Name: "conditions", Fencing: "keeper", Members: usualMembers})
+	r := newRun(l, script)
 	if err := r.settle(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +163,7 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	r.over = playing
 	for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
 		want, words, _ := strings.Cut(line, " ")
-		s, err := Parse("x", header+words+"\ndo wait 0s\nexpect lost rows at most 0\n")
+		s, err := Parse("x", header+words+rest)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,11 +188,6 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 			asked[step.verb.Form] = map[bool]bool{}
 		}
 		asked[step.verb.Form][want == "holds:"] = true
-	}
-	for _, v := range Verbs() {
-		if v.holds != nil && len(asked[v.Form]) != 2 {
-			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
-		}
 	}
 }
 

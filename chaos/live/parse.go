@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -25,13 +26,15 @@ func Parse(name, text string) (*Script, error) {
 }
 
 // Compose makes a script for three members from steps that are separated by "; ". A step without a kind is a `do`, and one may be
-// `settings NAME=VALUE`. The script needs no expectation, since every script is checked for lost rows and two primaries.
+// `settings NAME=VALUE` or `layouts LAYOUT`. The script needs no expectation, since every script is checked for lost rows and two
+// primaries.
 func Compose(name, steps string) (*Script, error) {
 	p := newParser(name)
 	p.s.Row, p.s.English.Scenario = name, name
+	notDo := []Kind{WaitFor, Expect, Allow, "settings", "layouts"}
 	for step := range strings.SplitSeq(steps, "; ") {
 		p.line++
-		if !slices.ContainsFunc([]Kind{WaitFor, Expect, Allow, "settings"}, func(k Kind) bool { return strings.HasPrefix(step, string(k)+" ") }) {
+		if !slices.ContainsFunc(notDo, func(k Kind) bool { return strings.HasPrefix(step, string(k)+" ") }) {
 			step = "do " + step
 		}
 		p.take(step)
@@ -107,12 +110,39 @@ func (p *parser) header(word string) func(string) {
 			}
 			p.s.Members = count(v)
 		}
+	case "layouts":
+		return p.layouts
+	case "goal":
+		return p.goal
 	case "settings":
 		return p.settings
 	case "stores":
 		return func(v string) { p.s.Stores = p.stores(strings.Fields(v)) }
 	}
 	return nil
+}
+
+// layouts also sets the number of members to that of the smallest layout, because steps must apply to all of them.
+func (p *parser) layouts(v string) {
+	p.s.Members = maxMembers
+	for word := range strings.FieldsSeq(v) {
+		l := Layout(word)
+		switch {
+		case !slices.Contains(Layouts(), l):
+			p.wrong("%q is no layout; there are %v", word, Layouts())
+		case slices.Contains(p.s.Layouts, l):
+			p.wrong("%s is named twice", word)
+		default:
+			p.s.Layouts, p.s.Members = append(p.s.Layouts, l), min(p.s.Members, l.members())
+		}
+	}
+}
+
+func (p *parser) goal(v string) {
+	var err error
+	if p.s.Goal, err = time.ParseDuration(v); err != nil || p.s.Goal <= 0 {
+		p.wrong("the goal is a length of time such as 2s, not %q", v)
+	}
 }
 
 func (p *parser) settings(v string) {
@@ -179,9 +209,16 @@ func (p *parser) step(line string) {
 	}
 	p.limits(s)
 	for _, name := range memberNames(maxMembers)[p.s.Members:] {
-		if slices.Contains(s.args, name) {
+		switch {
+		case !slices.Contains(s.args, name):
+		case len(p.s.Layouts) > 0:
+			p.wrong("there is no %s member in one of the layouts", name)
+		default:
 			p.wrong("there is no %s member; the header can say \"members 5\"", name)
 		}
+	}
+	if s.verb.Needs == Sites && len(p.s.Layouts) == 0 {
+		p.wrong("this step needs sites; the header can say \"layouts %s\"", ThreeSites)
 	}
 	p.s.Steps = append(p.s.Steps, s)
 }
@@ -207,6 +244,9 @@ func (p *parser) finish() {
 		if p.seen[must] == 0 {
 			p.wrong("the header lacks %q", must)
 		}
+	}
+	if p.seen["members"] > 0 && p.seen["layouts"] > 0 {
+		p.wrong("the header has both \"members\" and \"layouts\"")
 	}
 	if p.s.Chinese != (Text{}) && (p.s.Chinese.Where == "" || p.s.Chinese.Scenario == "" || p.s.Chinese.Action == "") {
 		p.wrong("a row in Chinese has three cells: 故障位置, 场景, 动作")

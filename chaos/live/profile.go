@@ -27,6 +27,14 @@ func (o Options) timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.
 	return ttl, loopWait, retryTimeout
 }
 
+// timingsOf returns the timings of a kind of cluster. The shortest leases are meant for a LAN, so sites get those of Modes.
+func (o Options) timingsOf(key labKey) (ttl, loopWait, retryTimeout time.Duration) {
+	if key.layout != "" && o.Pace == Fast {
+		o.Pace = Modes
+	}
+	return o.timings(key.store)
+}
+
 // slack returns the time that is added to every deadline on the production profile. Limits on what clients see get no
 // slack.
 func (l *lab) slack() time.Duration {
@@ -43,7 +51,7 @@ func plannedForms() []string {
 		"switchover from NODE to NODE", "ask for a switchover from NODE to NODE", "pause the cluster", "resume the cluster",
 		"set NAME=VALUE", "wait SPAN", "write COUNT rows at NODE", "write COUNT megabytes of WAL at NODE", "checkpoint NODE",
 		"make a logical slot at NODE", "keep all cores busy", "hide the archive", "take checkpoints during SPAN",
-		"block the replay of NODE", "unblock the replay",
+		"block the replay of NODE", "unblock the replay", "switchover to the site of NODE",
 	}
 }
 

@@ -24,6 +24,15 @@ func TestTheFullProductionProfile(t *testing.T) {
 	replayOnProfile(t, production.Full(), sandbox.Etcd3Store, "12-restart", "12-switchover")
 }
 
+func TestTheProductionProfileAcrossSites(t *testing.T) {
+	testset.OnlyAll(t)
+	o, sizes := testOptions(t), production.Short()
+	pgtest.Tool(t, "pgbackrest", "/usr/bin/pgbackrest")
+	o.Profile, o.Sites, o.Stores = &sizes, true, []sandbox.StoreKind{sandbox.Etcd3Store}
+	o.Row = "1-killed-quorum-1+1+1,6-cascade-2+2+witness"
+	replayAll(t, o, 2)
+}
+
 func replayOnProfile(t *testing.T, sizes production.Sizes, k sandbox.StoreKind, names ...string) {
 	t.Helper()
 	o := testOptions(t)

@@ -97,28 +97,40 @@ func (r Report) Text(w io.Writer) {
 		counts[NotRun])
 }
 
-// Markdown writes the failure table, with a column for each store that was used.
-func (r Report) Markdown(w io.Writer) error {
-	scripts, err := r.Pace.scripts()
-	if err != nil {
-		return err
-	}
-	stores := slices.DeleteFunc(sandbox.StoreKinds(), func(k sandbox.StoreKind) bool {
+// stores returns the stores that have a result.
+func (r Report) stores() []sandbox.StoreKind {
+	return slices.DeleteFunc(sandbox.StoreKinds(), func(k sandbox.StoreKind) bool {
 		return !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Store == k })
 	})
+}
+
+// markdownHead describes the host, and begins a table with these columns and one for each store.
+func (r Report) markdownHead(w io.Writer, head string) {
 	chaos.Printf(w, "%s\n", r.Machine)
 	if r.Again > 0 {
 		chaos.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
 	}
-	head := "| Row | Where | Fault | What must happen |"
-	if r.Pace == Modes {
-		head = "| Fault | Mode |"
-	}
-	for _, k := range stores {
+	for _, k := range r.stores() {
 		i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Store == k })
 		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.Results[i].TTL.Seconds())
 	}
 	chaos.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
+}
+
+// Markdown writes the failure table, with a column for each store that was used.
+func (r Report) Markdown(w io.Writer) error {
+	if r.Sites {
+		return r.markdownSites(w)
+	}
+	scripts, err := r.Pace.scripts()
+	if err != nil {
+		return err
+	}
+	stores, head := r.stores(), "| Row | Where | Fault | What must happen |"
+	if r.Pace == Modes {
+		head = "| Fault | Mode |"
+	}
+	r.markdownHead(w, head)
 	for _, s := range scripts {
 		if !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Script == s.Name }) {
 			continue
@@ -162,6 +174,7 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 		}
 	}
 	add(x.Outcome == Broken, "**failed**")
+	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))
 	add(x.Two > 0, "two primaries: "+chaos.Seconds(x.Two))
 	add(x.Deposed > 0, "old primary ran on: "+chaos.Seconds(x.Deposed))

@@ -89,7 +89,7 @@ type Result struct {
 }
 
 func (l *lab) result(s *Script) Result {
-	ttl, _, _ := l.o.timings(l.key.store)
+	ttl, _, _ := l.o.timingsOf(l.key)
 	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: ttl, Outcome: NotRun}
 }
 
@@ -145,6 +145,12 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	v := judge.Judge(e)
 	l.rememberLostRows(v)
 	result.take(v, e)
+	if len(r.broken) > 0 && l.key.program != sandbox.Patroni {
+		for _, n := range l.Cluster.Nodes() {
+			agent, postgres := n.LastLogged()
+			result.Why = append(result.Why, n.Name()+" decided last: "+agent, n.Name()+"'s PostgreSQL logged last: "+postgres)
+		}
+	}
 	result.Slept, result.Pressed = r.frozenPrimaries, len(r.stale)
 	if v.Inconclusive() {
 		result.Outcome, result.Unwatched = NotRun, true

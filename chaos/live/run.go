@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,6 +131,22 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := errors.Join(r.lab.separate(), r.nameMembers(ctx)); err != nil {
+		return err
+	}
+	if profile != nil {
+		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.lab.wholeNow)); err != nil {
+			return err
+		}
+	}
+	if err := r.lab.load.AwaitSteady(ctx); err != nil {
+		return err
+	}
+	return r.remember(ctx)
+}
+
+// nameMembers waits for the synchronous standbys that the settings ask for, and gives the members their names.
+func (r *run) nameMembers(ctx context.Context) error {
 	primary, err := r.lab.Cluster.AwaitStreaming(ctx)
 	if err != nil {
 		return err
@@ -140,6 +157,7 @@ func (r *run) settle(ctx context.Context) error {
 			rest = append(rest, n)
 		}
 	}
+	rest = r.lab.neighboursLast(primary, rest)
 	err = r.await(ctx, func(ctx context.Context) error {
 		names, _ := standbys(ctx, r)
 		if len(names) != r.script.standbys() {
@@ -156,15 +174,7 @@ func (r *run) settle(ctx context.Context) error {
 	for i, n := range slices.Insert(rest, 0, primary) {
 		r.names[memberNames(r.script.Members)[i]] = n
 	}
-	if profile != nil {
-		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.lab.wholeNow)); err != nil {
-			return err
-		}
-	}
-	if err := r.lab.load.AwaitSteady(ctx); err != nil {
-		return err
-	}
-	return r.remember(ctx)
+	return nil
 }
 
 // remember records the state before the first step, for later comparison.
@@ -189,8 +199,8 @@ func (r *run) remember(ctx context.Context) (err error) {
 	return nil
 }
 
-// await polls a condition until it holds.
-func (r *run) await(ctx context.Context, holds func(context.Context) error) error {
+// await polls a condition until it holds. It returns the last error but one, because ctx may have cut the last evaluation short.
+func (r *run) await(ctx context.Context, holds func(context.Context) error) (last error) {
 	for {
 		look, cancel := context.WithTimeout(ctx, probeTimeout)
 		err := holds(look)
@@ -199,8 +209,9 @@ func (r *run) await(ctx context.Context, holds func(context.Context) error) erro
 			return nil
 		}
 		if sandbox.Pause(ctx, pollEvery) != nil {
-			return err
+			return cmp.Or(last, err)
 		}
+		last = err
 	}
 }
 
@@ -232,10 +243,13 @@ func (r *run) play(ctx context.Context) {
 	if r.script.Synchronous() {
 		r.startLists()
 	}
-	for _, s := range r.script.Steps {
-		if r.leftOut(s) {
-			continue
+	steps := slices.DeleteFunc(slices.Clone(r.script.Steps), r.leftOut)
+	for _, s := range steps {
+		if s.Kind == Allow { // also if an earlier step fails
+			s.verb.allow(r)
 		}
+	}
+	for _, s := range steps {
 		if err := r.step(ctx, s); err != nil {
 			r.broken = append(r.broken, fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err))
 			r.undone = s.Kind == Do
@@ -269,8 +283,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	defer cancel()
 	holds := func(ctx context.Context) error { return s.verb.holds(ctx, r, s.args) }
 	switch {
-	case s.verb.allow != nil:
-		s.verb.allow(r)
+	case s.Kind == Allow:
 		return nil
 	case s.verb.bound != nil:
 		b, err := r.resolve(s)

@@ -44,6 +44,10 @@ type Script struct {
 	Fencing string
 	// Members is the size of the cluster.
 	Members int
+	// Layouts lists the layouts that the script applies to. Empty means a cluster without sites.
+	Layouts []Layout
+	// Goal is the outage that a report compares the measured one with. Missing it does not fail the script.
+	Goal time.Duration
 	// Stores lists the stores that the script applies to.
 	Stores []sandbox.StoreKind
 	// Settings is the dynamic configuration that the script needs, as NAME=VALUE.
@@ -80,6 +84,8 @@ func memberNames(size int) []string {
 // standbys returns how many standbys the sync key must name.
 func (s *Script) standbys() int {
 	switch has := func(setting string) bool { return slices.Contains(s.Settings, setting) }; {
+	case has("synchronous_mode=quorum") && has("synchronous_cross_site=remote_only") && s.layout() == TwoSites:
+		return s.Members - 2
 	case has("synchronous_mode=quorum"):
 		return s.Members - 1
 	case has("synchronous_mode=true") && has("synchronous_node_count=2"):
@@ -125,7 +131,7 @@ func parseSpan(text string) (Span, error) {
 	return s, nil
 }
 
-//go:embed scenarios/*.txt
+//go:embed scenarios/*.txt sites/*.txt
 var files embed.FS
 
 // ReadScript reads a script that isn't one of the suite.
@@ -137,15 +143,20 @@ func ReadScript(path string) (*Script, error) {
 	return Parse(strings.TrimSuffix(filepath.Base(path), ".txt"), string(text))
 }
 
-// Scripts returns all scripts of the suite, in the order of their files.
-func Scripts() ([]*Script, error) {
-	entries, err := files.ReadDir("scenarios")
+// Scripts returns the suite's scripts for clusters without sites, in the order of their files.
+func Scripts() ([]*Script, error) { return scriptsIn("scenarios") }
+
+// SiteScripts returns those for clusters with sites.
+func SiteScripts() ([]*Script, error) { return scriptsIn("sites") }
+
+func scriptsIn(dir string) ([]*Script, error) {
+	entries, err := files.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("read the scenarios: %w", err)
 	}
 	var out []*Script
 	for _, e := range entries {
-		text, err := files.ReadFile(path.Join("scenarios", e.Name()))
+		text, err := files.ReadFile(path.Join(dir, e.Name()))
 		if err != nil {
 			return nil, fmt.Errorf("read the scenarios: %w", err)
 		}

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,8 @@ type Options struct {
 	Stores       []sandbox.StoreKind
 	// Only, if set, is a further filter on scripts and stores.
 	Only func(*Script, sandbox.StoreKind) bool
+	// Sites plays the scripts for clusters with sites instead of the others. Row can name them without it.
+	Sites bool
 	// Script is replayed instead of those of the suite.
 	Script *Script
 	// Rotate plays every sixth row, each on one store. Rotation and the row's index choose the rows and stores. Each
@@ -69,6 +72,7 @@ type Report struct {
 	Machine chaos.Machine `json:"machine"`
 	Rotated bool          `json:"one_store_a_row"`
 	Pace    Pace          `json:"pace,omitempty"`
+	Sites   bool          `json:"sites,omitempty"`
 	// Profile holds the sizes of the production profile, or nil for an empty database.
 	Profile *production.Sizes `json:"profile,omitempty"`
 	// Again counts the rows that were played because an earlier run had no passing result for them.
@@ -112,7 +116,7 @@ func (o Options) plan(scripts []*Script) []pair {
 		}
 		return at + 4*int(p.key.disks)
 	}
-	slices.SortStableFunc(out, func(a, b pair) int { return order(a) - order(b) })
+	slices.SortStableFunc(out, func(a, b pair) int { return cmp.Or(cmp.Compare(a.key.layout, b.key.layout), order(a)-order(b)) })
 	return out
 }
 
@@ -163,18 +167,15 @@ func coverAllStores(pairs []pair) {
 // Run plays the chosen rows. The report has one result for each of them. Failed rows are not an error. The error
 // reports a failed self-test of the judge, an invalid script, an empty selection or a failed cleanup.
 func Run(ctx context.Context, o Options) (Report, error) {
-	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace, Profile: o.Profile}
+	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace, Sites: o.Sites, Profile: o.Profile}
 	if err := judge.SelfTest(); err != nil {
 		return report, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
-	scripts, err := o.Pace.scripts()
+	scripts, err := o.scripts()
 	if err != nil {
 		return report, err
 	}
-	if o.Script != nil {
-		scripts = []*Script{o.Script}
-	}
-	pairs := o.plan(scripts)
+	pairs := o.plan(inEachLayout(scripts))
 	if len(pairs) == 0 {
 		return report, fmt.Errorf("no script is chosen by row %q, fencing %q and stores %v", o.Row, o.Fencing, o.Stores)
 	}
@@ -197,6 +198,22 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	err = session.Close(false)
 	report.Took = time.Since(report.Began)
 	return report, err
+}
+
+// scripts returns the scripts from which the rows are chosen.
+func (o Options) scripts() ([]*Script, error) {
+	if o.Script != nil {
+		return []*Script{o.Script}, nil
+	}
+	sites, err := SiteScripts()
+	if o.Sites || err != nil {
+		return sites, err
+	}
+	scripts, err := o.Pace.scripts()
+	if o.Row != "" && o.Pace != Beside {
+		scripts = append(scripts, sites...)
+	}
+	return scripts, err
 }
 
 // kept returns the earlier run's result for a row, if the row passed.

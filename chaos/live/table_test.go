@@ -75,11 +75,11 @@ func TestTheFixedSetHasTheTwelveRowsOnEveryStore(t *testing.T) {
 var withoutHealthReport = []string{
 	"01-replica-postgres-stopped", "05-replica-promoted", "06a-primary-crashed", "06a-stop-held-up", "06c-timeout-0", "12-reinit",
 	"12-restart",
-	"12-switchover", "26-killed-in-switchover", "30-store-slow", "37-logical-slot",
+	"12-switchover", "26-killed-in-switchover", "30-store-slow", "37-logical-slot", "5-switchover",
 }
 
 func TestEveryRowChecksWhatTheOperatorIsTold(t *testing.T) {
-	for _, s := range scripts(t) {
+	for _, s := range slices.Concat(scripts(t), siteScripts(t)) {
 		checks := slices.ContainsFunc(s.Steps, func(step Step) bool { return strings.HasPrefix(step.verb.Form, "health reports") })
 		if checks == slices.Contains(withoutHealthReport, s.Name) {
 			t.Errorf("%s has a line `health reports`: %t", s.Name, checks)

@@ -48,6 +48,8 @@ const (
 	// Volumes means that each data directory is on a file system that can hang. That needs root and excludes simulated
 	// hosts.
 	Volumes Need = "volumes"
+	// Sites means that the script names layouts. Their links need simulated hosts.
+	Sites Need = "sites"
 	// Profile means that the cluster is on the production profile.
 	Profile Need = "the production profile"
 )
@@ -66,7 +68,8 @@ func Arguments() []Argument {
 	}
 	return []Argument{
 		{"NODE", "`primary`, `replica` or `other`: the member's role when the script began. In synchronous mode, `replica` is the " +
-			"synchronous standby. Five members add `fourth` and `fifth`. `leader` is the current primary",
+			"synchronous standby. Five members add `fourth` and `fifth`. In the layout `2+2+witness`, `fourth` shares the site of " +
+			"`primary`, and `other` that of `replica`. `leader` is the current primary",
 			oneOf(append(memberNames(maxMembers), "leader")...)},
 		{"PART", "`" + strings.Join(parts, "`, `") + "`; `node` means all processes of the member", oneOf(parts...)},
 		{"ROLE", "`primary`, `replica` or `down`, as PostgreSQL itself answers", oneOf("primary", "replica", "down")},
@@ -122,7 +125,7 @@ func argument(word string) *Argument {
 // Verbs lists all verbs of the language.
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
-		productionVerbs(), healthVerbs(), figureVerbs())
+		productionVerbs(), siteVerbs(), healthVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

@@ -106,6 +106,9 @@ func count(word string) int {
 // needs returns the capabilities that the script's steps need.
 func (s *Script) needs() []Need {
 	var out []Need
+	if len(s.Layouts) > 0 {
+		out = append(out, Sites)
+	}
 	for _, st := range s.Steps {
 		if n := st.verb.Needs; n != NoNeed && !slices.Contains(out, n) {
 			out = append(out, n)
@@ -116,11 +119,11 @@ func (s *Script) needs() []Need {
 
 // labOn returns the kind of cluster that the script needs on that store.
 func (s *Script) labOn(k sandbox.StoreKind) labKey {
-	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks()}
+	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks(), layout: s.layout()}
 	key.volumes = slices.Contains(s.needs(), Volumes)
 	switch {
 	case k == sandbox.RaftStore:
-	case slices.Contains(s.needs(), Servers):
+	case slices.Contains(s.needs(), Servers), key.layout != "":
 		key.servers = 3
 	default:
 		key.servers = 1

@@ -53,8 +53,36 @@ func Vocabulary(w io.Writer) error {
 		chaos.Printf(w, "| [%s](../../chaos/live/scenarios/%s.txt) | %s | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Where,
 			strings.TrimSuffix(s.English.Scenario, "."))
 	}
+	if scripts, err = SiteScripts(); err != nil {
+		return err
+	}
+	chaos.Printf(w, "\n%s", strings.ReplaceAll(vocabularySites, "´", "`"))
+	for _, s := range scripts {
+		chaos.Printf(w, "| [%s](../../chaos/live/sites/%s.txt) | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Scenario)
+	}
 	return nil
 }
+
+// vocabularySites introduces the scripts with sites, and begins their table.
+const vocabularySites = `## The scripts with sites
+
+These are in ´chaos/live/sites´. Their header has ´layouts 2+2+witness 1+1+1´, or one of the two, and the script is played on each.
+´goal 2s´ is the outage that the report compares the measured one with. A missed goal does not fail the row.
+
+| Layout | Members | Embedded store | etcd |
+|---|---|---|---|
+| ´2+2+witness´ | two in each of two sites | a witness in a third site | a server in each of the three sites |
+| ´1+1+1´ | one in each of three sites | the members | a server in each site |
+
+Each packet between two sites takes 20 ms ± 5 ms, and 0.5 % of them are lost. Packets keep their order. The links get this distance
+when the cluster is first whole, so the first clones run at full speed. The main writer and the watcher are in no site and have no delay.
+
+´regent-chaos live --sites´ plays them all. ´regent-chaos row site-killed´ plays one row on its layouts, and
+´regent-chaos row 1-killed-1+1+1´ on one of them.
+
+| Script | Row | Scenario |
+|---|---|---|
+`
 
 // vocabularyHead is the introduction of the page. A raw string cannot hold a backtick, so ´ stands for one.
 const vocabularyHead = `<!-- Generated from chaos/live by ´make generate´; do not edit. -->

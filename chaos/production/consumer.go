@@ -43,6 +43,15 @@ func (p *Profile) checkSubscriber(ctx context.Context, e ending, r *Report) erro
 	return nil
 }
 
+// awaitVisible waits for the commits that are now waiting for a standby. The subscriber may have them before the primary shows them.
+const awaitVisible = `DO $$
+DECLARE waiting text[] := ARRAY(SELECT backend_xid::text FROM pg_stat_activity WHERE wait_event = 'SyncRep');
+BEGIN
+	WHILE EXISTS (SELECT FROM pg_locks WHERE locktype = 'transactionid' AND granted AND transactionid::text = ANY (waiting)) LOOP
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+END $$`
+
 // compareSubscriber waits until the subscriber has confirmed all WAL up to the ending, and compares the rows.
 func (p *Profile) compareSubscriber(ctx context.Context, e ending) (d difference, err error) {
 	if err := execute(ctx, p.subscriber.dsn()); err != nil {
@@ -54,6 +63,9 @@ func (p *Profile) compareSubscriber(ctx context.Context, e ending) (d difference
 	}}, step{"compare its rows", func(ctx context.Context) error {
 		has, err := p.keys(ctx, p.subscriber.dsn())
 		if err != nil {
+			return err
+		}
+		if err := execute(ctx, p.cluster.DSN(), awaitVisible); err != nil {
 			return err
 		}
 		latest, err := p.keys(ctx, p.cluster.DSN()) // writers may still be at work

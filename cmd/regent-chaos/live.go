@@ -27,6 +27,7 @@ type liveFlags struct {
 	stores, servers []string
 	row, fencing    string
 	ci, slow, modes bool
+	sites           bool
 	patroni         string
 	rotation        int
 	budget          time.Duration
@@ -74,6 +75,7 @@ func liveCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.row, "row", "", "only these rows, by number or script name, with commas between them")
 	cmd.Flags().BoolVar(&f.slow, "slow", false, "with ttl 30, loop_wait 10 and retry_timeout 10 on every store")
 	cmd.Flags().BoolVar(&f.modes, "modes", false, "instead run each fault in each replication mode, with a ttl of at least 10 s")
+	cmd.Flags().BoolVar(&f.sites, "sites", false, "instead run the rows of clusters that span sites, over links with delay and loss")
 	cmd.Flags().StringVar(&f.again, "again", "",
 		"rerun only the rows that failed in the run whose --json wrote this `file`; reuse the other results")
 	cmd.Flags().StringVar(&f.patroni, "beside", "",
@@ -81,6 +83,9 @@ func liveCommand() *cobra.Command {
 	cmd.Flags().IntVar(&f.rotation, "rotation", 0, "which sixth --ci replays, and on which stores")
 	cmd.Flags().DurationVar(&f.budget, "budget", 0, "time limit; rows that have not begun by then fail")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage+". A whole file is written only for all rows, on an empty database")
+	for _, other := range []string{"ci", "modes", "beside"} {
+		cmd.MarkFlagsMutuallyExclusive("sites", other)
+	}
 	return cmd
 }
 
@@ -221,7 +226,7 @@ func (f *liveFlags) options(b *sandbox.Base, kinds []sandbox.StoreKind, named ma
 	o := live.Options{
 		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Programs: map[sandbox.StoreKind]string{}, Row: f.row, Fencing: f.fencing, Script: f.script,
 		Stores: kinds, Rotate: f.ci, Rotation: f.rotation, Budget: f.budget, Pace: f.pace(), Patroni: f.patroni, Keep: f.keep, Out: os.Stdout,
-		Profile: f.profile.sizes,
+		Profile: f.profile.sizes, Sites: f.sites,
 	}
 	for _, k := range kinds {
 		program := k.Program()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/bench"
+	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -32,9 +33,9 @@ const speedTTL, speedLoopWait, speedRetryTimeout = 20 * time.Second, time.Second
 
 func (f *speedFlags) add(cmd *cobra.Command) {
 	f.profile.add(cmd)
-	cmd.Flags().Float64Var(&f.minutes, "busy-minutes", 30, "how long the row busy lasts, with --profile")
+	cmd.Flags().Float64Var(&f.minutes, "busy-minutes", 30, "how long the rows busy and sites last, with --profile")
 	cmd.Long += "\n\nWith --profile the speed goals of the production profile are measured instead. --only then takes a list of rows:\n" +
-		strings.Join(bench.SpeedRows(), ",") + "\nThe row busy runs only if it is named; hung-volume needs root."
+		strings.Join(bench.SpeedRows(), ",") + "\nThe rows busy and sites run only if they are named; hung-volume needs root."
 }
 
 // prepare reads --only, and has the supervisor serve volumes if a row needs them.
@@ -52,6 +53,12 @@ func (f *speedFlags) prepare(only string, runs int, p *place) error {
 		if !slices.Contains(bench.SpeedRows(), row) {
 			return fmt.Errorf("--only %s: the rows are %s", row, strings.Join(bench.SpeedRows(), ", "))
 		}
+	}
+	if slices.Contains(f.rows, bench.SitesRow) {
+		if len(f.rows) > 1 {
+			return errors.New("--only: the row sites runs alone, because it puts the members on simulated hosts")
+		}
+		p.inside = hosts.Enter
 	}
 	if os.Geteuid() == 0 && (f.rows == nil || slices.Contains(f.rows, bench.HungVolumeRow)) {
 		p.beside = volume.Serve

@@ -32,6 +32,7 @@ type ClientConfig struct {
 	tlsHolder *tlsHolder // shared with a Store; if nil, it is made from TLS
 	network   network
 	now       func() events.Instant
+	share     time.Duration // replaces shareMin if it is longer
 }
 
 // LogValue keeps the secret out of logs.
@@ -44,6 +45,7 @@ type Client struct {
 	addrs []string
 	peers *peers
 	now   func() events.Instant
+	share time.Duration // the least time that a node gets
 	// at is the index of the address that answered last.
 	at   atomic.Uint32
 	news *signal // never notified, because nodes push nothing to a client
@@ -87,7 +89,7 @@ func newClient(cfg ClientConfig) *Client {
 	if cfg.tlsHolder == nil {
 		cfg.tlsHolder = newTLSHolder(cfg.TLS)
 	}
-	c := &Client{addrs: cfg.Addrs, now: cfg.now, news: newSignal()}
+	c := &Client{addrs: cfg.Addrs, now: cfg.now, share: max(shareMin, cfg.share), news: newSignal()}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.peers = newPeers(c.life, cfg.network, cfg.tlsHolder, cfg.Cluster)
 	return c
@@ -109,7 +111,7 @@ func (c *Client) each(ctx context.Context, use func(ctx context.Context, addr st
 		share, cancel := ctx, func() {}
 		if deadline, ok := ctx.Deadline(); ok {
 			left := len(c.addrs) - i
-			share, cancel = context.WithTimeout(ctx, max(shareMin, time.Until(deadline)/time.Duration(left)))
+			share, cancel = context.WithTimeout(ctx, max(c.share, time.Until(deadline)/time.Duration(left)))
 		}
 		var final bool
 		if err = c.peers.probe(share, c.addrs[at]); err == nil {

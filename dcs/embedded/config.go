@@ -21,6 +21,8 @@ import (
 type Config struct {
 	// Name is the member's name: the value of the leader key when it holds it.
 	Name events.NodeName
+	// Site is this node's, if it has one. See Store.SetSite for changing it.
+	Site events.Site
 	// Cluster separates clusters that reach each other by mistake. Nodes with different values refuse each other. An empty
 	// value matches any.
 	Cluster string
@@ -51,7 +53,7 @@ type Config struct {
 	diskOf func(logAndTerms) logAndTerms
 }
 
-// Timings of raft. The defaults suit one data centre.
+// Timings of raft. The defaults suit one data centre. A node with a site waits longer; see siteMargin.
 type Timings struct {
 	// Heartbeat is how long a follower waits for the leader before it stands for
 	// election. Default 300 ms.
@@ -67,6 +69,24 @@ type Timings struct {
 	// TransferPause is the least time between two transfers of raft leadership away from the lock holder's node (safety
 	// rule S18). Default 5 s.
 	TransferPause time.Duration
+}
+
+// A link between sites takes tens of milliseconds and loses packets. TCP sends a lost one again after a round trip
+// plus 200 ms. A node with a site allows for that.
+const (
+	// siteMargin is added to the three timeouts of raft. Heartbeats are sent as often as without it, so the timeouts then
+	// outlast the longest gap between two heartbeats and one retransmission.
+	siteMargin = 150 * time.Millisecond
+	// siteDetour is added to the short limits of requests. It covers a new connection and one retransmission.
+	siteDetour = 400 * time.Millisecond
+)
+
+// allow adds extra to a limit if this node was opened with a site.
+func (c Config) allow(limit, extra time.Duration) time.Duration {
+	if c.Site == "" {
+		return limit
+	}
+	return limit + extra
 }
 
 // LogValue keeps the secret out of logs.

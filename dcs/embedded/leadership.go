@@ -71,9 +71,9 @@ const leaderPace = 2
 // pace sets the time-out that suits this node's role.
 func (s *Store) pace(leader bool) {
 	rc := s.raft.ReloadableConfig()
-	rc.HeartbeatTimeout, rc.ElectionTimeout = s.cfg.Timings.Heartbeat, s.cfg.Timings.Election
+	rc.HeartbeatTimeout, rc.ElectionTimeout = s.cfg.allow(s.cfg.Timings.Heartbeat, siteMargin), s.cfg.allow(s.cfg.Timings.Election, siteMargin)
 	if leader {
-		rc.HeartbeatTimeout *= leaderPace
+		rc.HeartbeatTimeout = max(rc.HeartbeatTimeout, leaderPace*s.cfg.Timings.Heartbeat)
 		rc.ElectionTimeout = max(rc.ElectionTimeout, rc.HeartbeatTimeout) // raft requires this
 	}
 	if err := s.raft.ReloadConfig(rc); err != nil {

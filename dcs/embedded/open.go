@@ -56,12 +56,14 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 		cfg: cfg, log: cfg.Logger, quiet: quiet, raftDir: raftDir, replica: newReplica(cfg.now),
 		leaderChanged: newSignal(), health: newSignal(), leaderWaits: map[uint64]leaderWait{},
 	}
+	s.sites.own, s.sites.changed = cfg.Site, newSignal()
 	s.life, s.end = context.WithCancel(context.Background())
 	s.enter(false)
 	s.tlsHolder = newTLSHolder(cfg.TLS)
 	s.peers = newPeers(s.life, cfg.network, s.tlsHolder, cfg.Cluster)
 	s.outside = newClient(ClientConfig{
 		Addrs: cfg.partners(), Cluster: cfg.Cluster, tlsHolder: s.tlsHolder, network: cfg.network, now: cfg.now,
+		share: cfg.allow(shareMin, siteDetour),
 	})
 	layer := &streamLayer{
 		network: cfg.network, tlsHolder: s.tlsHolder, addr: raft.ServerAddress(cfg.SelfAddr), log: quiet, ctx: s.life,
@@ -130,9 +132,9 @@ const recentEntries = 64
 func raftConfig(cfg Config, id raft.ServerID, quiet *throttle, notices chan bool) *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = id
-	conf.HeartbeatTimeout = cfg.Timings.Heartbeat
-	conf.ElectionTimeout = cfg.Timings.Election
-	conf.LeaderLeaseTimeout = cfg.Timings.LeaderLease
+	conf.HeartbeatTimeout = cfg.allow(cfg.Timings.Heartbeat, siteMargin)
+	conf.ElectionTimeout = cfg.allow(cfg.Timings.Election, siteMargin)
+	conf.LeaderLeaseTimeout = cfg.allow(cfg.Timings.LeaderLease, siteMargin)
 	conf.CommitTimeout = cfg.Timings.Commit
 	// The content is small, so snapshots are cheap and a long log is not worth keeping.
 	conf.TrailingLogs = trailing
@@ -156,6 +158,7 @@ func (s *Store) start(inner net.Listener) {
 	s.run.Go(func() { s.leadershipTracker.run(s.life) })
 	s.run.Go(func() { (&announcer{store: s, busy: map[raft.ServerID]bool{}}).run(s.life) })
 	s.run.Go(func() { s.place(s.life) })
+	s.run.Go(func() { s.learnSites(s.life) })
 	s.run.Go(func() { s.membership(s.life) })
 	s.run.Go(func() {
 		defer s.raft.DeregisterObserver(observer)

@@ -15,7 +15,7 @@ import (
 // together, failover would have to wait for an election before the lease even began to run out.
 //
 // Leadership also moves off a node with a slow disk (speed.go), to one whose disk is at least twice as fast. That may
-// be the lock holder's node if there is no other.
+// be the lock holder's node if there is no other. placement_sites.go has the moves between sites.
 
 const (
 	// closeLog is how far a healthy voter's log may be behind, in entries.
@@ -32,8 +32,13 @@ func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
 		changed, leaderChanged, health, turned := s.replica.changed.wait(), s.leaderChanged.wait(), s.health.wait(), s.disk.speed.turned.wait()
+		resited := s.sites.changed.wait()
 		var again <-chan time.Time
 		from := s.misplaced()
+		if from != standbysSite && m.optional {
+			m.pause = s.cfg.Timings.TransferPause // failed tries of a mere improvement must not delay a move that matters
+		}
+		m.optional = from == standbysSite
 		if wait := m.wait(from != "", s.cfg.now()); wait == 0 {
 			if s.moveAway(ctx, from) {
 				m.moved()
@@ -50,6 +55,7 @@ func (s *Store) place(ctx context.Context) {
 		case <-changed:
 		case <-leaderChanged:
 		case <-turned:
+		case <-resited:
 		case <-health:
 			m.pause = s.cfg.Timings.TransferPause
 		case <-again:
@@ -63,6 +69,8 @@ type moves struct {
 	pause  time.Duration  // least time between two tries
 	since  events.Instant // when the misplacement was noticed; 0 if there is none
 	tried  events.Instant // when the last try began
+	// optional is set while the move would only be from a standby's site to a witness's.
+	optional bool
 }
 
 // wait is how long to wait before the next try: 0 for now, negative for no try. A try
@@ -94,6 +102,8 @@ func (m *moves) failed() { m.pause = min(2*m.pause, placeRetryMax) }
 const (
 	slowNode        = "a node whose disk is slow"
 	lockHoldersNode = "the lock holder's node"
+	lockHoldersSite = "a node in the lock holder's site"
+	standbysSite    = "a node in a standby's site"
 )
 
 // misplaced returns which of those kinds this node is, if it leads raft and there are other voters. Otherwise it
@@ -108,7 +118,7 @@ func (s *Store) misplaced() string {
 	case s.replica.lockHolder() == s.cfg.Name:
 		return lockHoldersNode
 	}
-	return ""
+	return s.layout().misplaced(s.cfg.Name, s.site(), s.otherVoters())
 }
 
 func (s *Store) otherVoters() []raft.Server {
@@ -128,9 +138,15 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 		s.quiet.warn("the disk of the raft directory is slow: another node should lead the store", s.cfg.DataDir,
 			"dir", s.cfg.DataDir, "write", s.disk.speed.usual().Round(time.Millisecond))
 	}
-	target, ok := s.healthiest(ctx)
+	target, ok := s.healthiest(ctx, from)
 	if !ok {
-		s.quiet.info("the raft leader stays on "+from+": no other voter is healthy and fast enough", "")
+		switch from {
+		case standbysSite: // nothing is wrong with that
+		case lockHoldersSite:
+			s.quiet.info("the raft leader stays on "+from+": no voter in another site is healthy and fast enough", "")
+		default:
+			s.quiet.info("the raft leader stays on "+from+": no other voter is healthy and fast enough", "")
+		}
 		return false
 	}
 	bounded, cancel := context.WithTimeout(ctx, 2*s.cfg.Timings.Election+time.Second)
@@ -145,12 +161,21 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 }
 
 // healthiest returns the voter with the longest log among those that answer now, follow this leader, have heard from it
-// recently, are close behind, and write fast enough. Ties are broken by name.
-func (s *Store) healthiest(ctx context.Context) (best raft.Server, found bool) {
-	voters := s.otherVoters()
-	return successor(voters, s.askStatus(ctx, voters), s.healthy(), leaderDisk{
-		usual: s.disk.speed.usual(), slow: s.disk.speed.slow, lockHolder: s.replica.lockHolder(), self: s.cfg.Name,
-	})
+// recently, are close behind, and write fast enough. Ties are broken by name. A better site comes before all that.
+func (s *Store) healthiest(ctx context.Context, from string) (best raft.Server, found bool) {
+	voters, l := s.otherVoters(), s.layout()
+	answers, h := s.askStatus(ctx, voters, l.holder), s.healthy()
+	own := leaderDisk{usual: s.disk.speed.usual(), slow: s.disk.speed.slow, lockHolder: s.replica.lockHolder(), self: s.cfg.Name}
+	rank := l.rank(s.cfg.Name, s.site())
+	if from == slowNode {
+		rank = withHolder
+	}
+	// A disk that is nearly slow would soon send leadership back.
+	h.write = own.slow / 2
+	if best, found = l.fittestAbove(rank, voters, answers, h); found || from == lockHoldersSite || from == standbysSite {
+		return best, found
+	}
+	return successor(voters, answers, h, own)
 }
 
 // leaderDisk describes a leader's own disk, and whether it is the lock holder's node.
@@ -190,15 +215,16 @@ func (s *Store) healthy() health {
 	}
 }
 
-// askStatus queries the servers concurrently. The result is nil for those that did not answer in time.
-func (s *Store) askStatus(ctx context.Context, voters []raft.Server) []*Status {
+// askStatus queries the servers concurrently. The result is nil for those that did not answer in time. Unless
+// reach is empty, each of them first calls the server of that name.
+func (s *Store) askStatus(ctx context.Context, voters []raft.Server, reach events.NodeName) []*Status {
 	answers := make([]*Status, len(voters))
-	ctx, cancel := context.WithTimeout(ctx, askVoter)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.allow(askVoter, siteDetour))
 	defer cancel()
 	var wg sync.WaitGroup
 	for i, voter := range voters {
 		wg.Go(func() {
-			answer, _, err := s.peers.call(ctx, string(voter.Address), request{Verb: verbStatus})
+			answer, _, err := s.peers.call(ctx, string(voter.Address), request{Verb: verbStatus, Reach: reach})
 			if err == nil {
 				answers[i] = answer.Status
 			}

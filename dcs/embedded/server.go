@@ -140,7 +140,9 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 		}
 		return response{Hello: &h}, nil
 	case verbStatus:
+		cutOff := req.Reach != "" && s.cutOffFrom(ctx, req.Reach)
 		status := s.status()
+		status.CutOff = cutOff
 		return response{Status: &status}, nil
 	case verbChange:
 		if req.Change == nil {

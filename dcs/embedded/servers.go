@@ -16,16 +16,22 @@ func (c *Client) Servers(ctx context.Context) ([]dcs.Server, error) {
 
 // Servers implements dcs.Surveyor, for the servers that this node knows of.
 func (s *Store) Servers(ctx context.Context) ([]dcs.Server, error) {
-	own, err := s.Status(ctx)
-	if err != nil {
+	if _, err := s.Status(ctx); err != nil {
 		return nil, err
 	}
+	return surveyed(s.askMembers(ctx)), nil
+}
+
+// askMembers asks the other servers for their state, and remembers their sites.
+func (s *Store) askMembers(ctx context.Context) []Member {
+	own := s.status()
 	isSelf := func(server Server) bool { return server.ID == own.ID }
 	members := s.peers.statuses(ctx, slices.DeleteFunc(slices.Clone(own.Servers), isSelf))
 	if i := slices.IndexFunc(own.Servers, isSelf); i >= 0 {
 		members = append(members, Member{Server: own.Servers[i], Status: &own})
 	}
-	return surveyed(members), nil
+	s.sites.remember(members)
+	return members
 }
 
 func surveyed(members []Member) []dcs.Server {

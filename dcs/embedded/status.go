@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
 )
 
 // Status is what one node knows of raft, for operators.
@@ -33,6 +34,10 @@ type Status struct {
 	Slow  bool          `json:"slow,omitempty"`
 	// Trouble describes a problem with the raft directory. It is empty if the last write succeeded.
 	Trouble string `json:"trouble,omitempty"`
+	// Site is empty if the node has none.
+	Site events.Site `json:"site,omitempty"`
+	// CutOff is set if the request named another server, and this node could not reach it.
+	CutOff bool `json:"cut_off,omitempty"`
 }
 
 // Server is a server of the Raft cluster.
@@ -41,6 +46,8 @@ type Server struct {
 	Name  string `json:"name"`
 	Addr  string `json:"addr"`
 	Voter bool   `json:"voter"`
+	// Site is the last one that is known. It is empty if the server has none, or has never answered.
+	Site events.Site `json:"site,omitempty"`
 }
 
 // The roles in a Status.
@@ -64,7 +71,7 @@ func (s *Store) status() Status {
 	out := Status{
 		ID: string(s.raftDir.id), Name: string(s.cfg.Name), Addr: s.cfg.SelfAddr, Role: RoleOutside,
 		LeaderID: string(id), LeaderAddr: string(addr), Term: s.raft.CurrentTerm(),
-		Applied: s.raft.AppliedIndex(), Servers: s.servers(), Age: s.localView().Age,
+		Applied: s.raft.AppliedIndex(), Servers: s.servers(), Age: s.localView().Age, Site: s.site(),
 	}
 	if id != "" {
 		out.LeaderName = nameOf(id)
@@ -94,7 +101,9 @@ func (s *Store) status() Status {
 func (s *Store) servers() []Server {
 	var out []Server
 	for _, server := range s.configuration().Servers {
-		out = append(out, serverOf(server))
+		known := serverOf(server)
+		known.Site = s.siteOf(known.ID)
+		out = append(out, known)
 	}
 	return out
 }

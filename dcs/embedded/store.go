@@ -32,6 +32,7 @@ type Store struct {
 	disk      *disk
 	tlsHolder *tlsHolder
 	peers     *peers
+	sites     siteMemory
 	// outside is the client through which this node uses the store while it is not part of the cluster.
 	outside *Client
 

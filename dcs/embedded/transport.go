@@ -215,9 +215,9 @@ func (t *transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 // run forwards requests to raft until ctx ends. Requests from a deposed leader are forwarded too, for raft to refuse,
 // but do not count towards the view's age.
 //
-// The time when a request arrives does not bound when the leader created it. But a leader creates a log request for a
-// voter only after the voter has answered the previous one. So a request is at least as new as the arrival of the
-// previous one, and that time is recorded.
+// A request may have waited in a buffer, so it is dated by the arrival of the previous one. That is no strict bound:
+// entries, heartbeats and announcements travel on separate connections and can overtake each other. The error is at
+// most the request's transit time, which dcs.View.Age allows for.
 func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.Raft, applied func() uint64) {
 	var term uint64 // the term of the previous request; before is when it arrived
 	var before events.Instant
@@ -243,16 +243,20 @@ func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.
 	}
 }
 
+// note records a request. One that was overtaken does not take back a commit index that a newer one reported.
 func (c *contact) note(at events.Instant, commit, applied uint64) {
+	if commit == 0 { // a heartbeat says nothing about the log
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.catchUp(applied)
-	c.at, c.commit, c.ever = at, commit, true
+	c.at, c.commit, c.ever = at, max(c.commit, commit), true
 	c.catchUp(applied)
 }
 
 func (c *contact) catchUp(applied uint64) {
-	if c.ever && c.commit > 0 && applied >= c.commit {
+	if c.ever && applied >= c.commit {
 		c.caught, c.everCaught = c.at, true
 	}
 }

@@ -48,6 +48,8 @@ type request struct {
 	// Promise, in a hello, is the newest term and entry in the caller's directory.
 	Promise *promise `json:"promise,omitempty"`
 	Relay   bool     `json:"relay,omitempty"`
+	// Reach, in a request for the status, names a server that the node is to call before it answers. See Status.CutOff.
+	Reach events.NodeName `json:"reach,omitempty"`
 }
 
 type response struct {

@@ -10,7 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
@@ -26,11 +25,6 @@ const (
 	hedgeMin, hedgeMax = 20 * time.Millisecond, 200 * time.Millisecond
 	// pauseMin and pauseMax limit the pause after a round in which no server could answer.
 	pauseMin, pauseMax = 20 * time.Millisecond, 250 * time.Millisecond
-	// steadyFor is how recently a server must have answered to be sent a request that cannot be repeated.
-	steadyFor = 300 * time.Millisecond
-	// onceLimit is how long such a request waits for its answer if there are other servers. Reading from another server
-	// tells the caller more than waiting for a dead one.
-	onceLimit = 2 * time.Second
 )
 
 // headed is any etcd response with a header.
@@ -73,6 +67,7 @@ func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) 
 		r, err := send(marked, e)
 		wire.end(nil)
 		if err = cmp.Or(s.guard.admit(r.GetHeader()), err); err == nil {
+			e.term.Store(r.GetHeader().GetRaftTerm())
 			return r, nil
 		}
 		if who == nil && anyOf(err, rpctypes.ErrUserEmpty) {
@@ -127,7 +122,7 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 	var none R
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	order := s.pool.order()
+	order, began := s.pool.order(), s.cfg.now()
 	results := make(chan outcome[R], len(order))
 	pending := 0
 	next := func() {
@@ -165,7 +160,8 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 		case o := <-results:
 			pending--
 			if settled(o.err) {
-				s.pool.answered(o.from, s.cfg.now())
+				s.pool.answered(o.from, began, s.cfg.now())
+				s.noticeLatency(s.cfg.now().Sub(began))
 				return o.value, o.from, o.err
 			}
 			if ctx.Err() == nil {
@@ -202,43 +198,6 @@ func hedgeDelay(ctx context.Context) time.Duration {
 		delay = time.Until(deadline) / 5
 	}
 	return min(hedgeMax, max(hedgeMin, delay))
-}
-
-// once sends a request that must not be sent twice. It moves on to another server only if the first has certainly not
-// accepted it.
-func once[R headed](ctx context.Context, s *Store, send request[R]) (R, error) {
-	var none R
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
-		e, err := s.steady(ctx)
-		if err != nil {
-			return none, err
-		}
-		limited, cancel := ctx, func() {}
-		if len(s.pool.order()) > 1 {
-			limited, cancel = context.WithTimeout(ctx, onceLimit)
-		}
-		r, err := ask(limited, s, e, send)
-		cancel()
-		if settled(err) {
-			s.pool.answered(e, s.cfg.now())
-			return r, err
-		}
-		s.pool.failed(e, s.cfg.now())
-		if !errors.Is(err, dcs.ErrUnavailable) || !routines.Pause(ctx, pause) {
-			return none, err
-		}
-	}
-}
-
-// steady finds a server that answers and is in touch with a majority.
-func (s *Store) steady(ctx context.Context) (*endpoint, error) {
-	if e := s.pool.steady(s.cfg.now().Add(-steadyFor)); e != nil {
-		return e, nil
-	}
-	_, e, err := hedged(ctx, s, func(ctx context.Context, e *endpoint) (*pb.RangeResponse, error) {
-		return e.get(ctx, s.cfg.Prefix, clientv3.WithCountOnly())
-	})
-	return e, err
 }
 
 // guard rejects answers that cannot be right: from another etcd cluster, or from a server that lags behind what was

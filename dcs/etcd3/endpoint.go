@@ -28,6 +28,10 @@ type endpoint struct {
 
 	// goodAt and badAt are when it last answered and failed; guarded by the pool.
 	goodAt, badAt events.Instant
+	// avoidUntil is when it may again be preferred for being near; guarded by the pool.
+	avoidUntil events.Instant
+	// term is the Raft term of its latest answer.
+	term atomic.Uint64
 
 	// authenticating is held while a token is fetched.
 	authenticating chan struct{}

@@ -63,11 +63,17 @@ func (f *fake) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberLis
 // serve runs a fake and opens a store on it.
 func serve(t *testing.T, f *fake) *Store {
 	t.Helper()
+	return open(t, "/service/fake/", listen(t, f))
+}
+
+// listen runs a fake and returns its URL.
+func listen(t *testing.T, f *fake, options ...grpc.ServerOption) string {
+	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(options...)
 	pb.RegisterKVServer(server, f)
 	pb.RegisterLeaseServer(server, f)
 	pb.RegisterClusterServer(server, f)
@@ -77,7 +83,7 @@ func serve(t *testing.T, f *fake) *Store {
 		server.Stop()
 		<-done
 	})
-	return open(t, "/service/fake/", "http://"+l.Addr().String())
+	return "http://" + l.Addr().String()
 }
 
 func header(term uint64, revision int64) *pb.ResponseHeader {

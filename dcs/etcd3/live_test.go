@@ -80,7 +80,7 @@ func TestSilentServersAreNotWaitedOut(t *testing.T) {
 	silent := (leader + 1) % 3
 	for i, e := range s.pool.order() { // make the frozen server the preferred one
 		if e.url == c.URLs()[silent] {
-			s.pool.answered(s.pool.order()[i], s.cfg.now())
+			s.pool.answered(s.pool.order()[i], s.cfg.now(), s.cfg.now())
 			break
 		}
 	}

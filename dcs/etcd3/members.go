@@ -20,9 +20,12 @@ const (
 )
 
 // noticeTrouble requests a refresh of the member list.
-func (s *Store) noticeTrouble() {
+func (s *Store) noticeTrouble() { signal(s.trouble) }
+
+// signal leaves a request in a channel with a buffer of one, unless one is already waiting.
+func signal(requests chan<- struct{}) {
 	select {
-	case s.trouble <- struct{}{}:
+	case requests <- struct{}{}:
 	default:
 	}
 }
@@ -73,9 +76,12 @@ func (s *Store) refreshMembers() (whole bool) {
 }
 
 func (s *Store) memberList(ctx context.Context) (*pb.MemberListResponse, error) {
-	r, _, err := round(ctx, s, func(ctx context.Context, e *endpoint) (*pb.MemberListResponse, error) {
-		r, err := e.client.MemberList(ctx, clientv3.WithSerializable())
-		return (*pb.MemberListResponse)(r), err
-	})
+	r, _, err := round(ctx, s, listMembers)
 	return r, err
+}
+
+// listMembers is answered by the server alone, without asking etcd's leader.
+func listMembers(ctx context.Context, e *endpoint) (*pb.MemberListResponse, error) {
+	r, err := e.client.MemberList(ctx, clientv3.WithSerializable())
+	return (*pb.MemberListResponse)(r), err
 }

@@ -17,6 +17,8 @@ type pool struct {
 	mu   sync.Mutex // guards the rest, and the endpoints' times
 	ends []*endpoint
 	best *endpoint
+	// preferredAt is when a nearer server was last made the best.
+	preferredAt events.Instant
 }
 
 // set makes the pool consist of these addresses, in their order. It keeps connections
@@ -73,11 +75,29 @@ func (p *pool) order() []*endpoint {
 	return out
 }
 
-func (p *pool) answered(e *endpoint, now events.Instant) {
+// answered makes e the first to be asked, unless a nearer server was found while the call was under way.
+func (p *pool) answered(e *endpoint, began, now events.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e.goodAt = now
-	p.best = e
+	if p.best == nil || began >= p.preferredAt {
+		p.best = e
+	}
+}
+
+// prefer makes e the first to be asked because it is near, unless it is to be avoided. It must have just answered.
+func (p *pool) prefer(e *endpoint, now events.Instant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now >= e.avoidUntil && slices.Contains(p.ends, e) {
+		p.best, p.preferredAt, e.goodAt = e, now, now
+	}
+}
+
+func (p *pool) avoid(e *endpoint, until events.Instant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e.avoidUntil = until
 }
 
 func (p *pool) failed(e *endpoint, now events.Instant) {

@@ -31,8 +31,8 @@ type Store struct {
 	mirror mirror
 	// following starts the watch when the first reader needs it.
 	following sync.Once
-	// trouble requests a refresh of etcd's member list.
-	trouble chan struct{}
+	// trouble requests a refresh of etcd's member list, and slow a search for a nearer server.
+	trouble, slow chan struct{}
 
 	// life ends when the store is closed. calls are the goroutines that Close waits for.
 	life  context.Context
@@ -52,7 +52,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open etcd: %w", err)
 	}
-	s := &Store{cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS}, trouble: make(chan struct{}, 1)}
+	s := &Store{cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS}, trouble: make(chan struct{}, 1), slow: make(chan struct{}, 1)}
 	s.mirror.changed = make(chan struct{})
 	s.life, s.end = context.WithCancel(context.Background())
 	s.Login(cfg.Username, cfg.Password)
@@ -61,6 +61,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	if !cfg.Fixed {
 		s.calls.Start(s.keepMembers)
+		s.calls.Start(s.keepNearest)
 	}
 	return s, nil
 }

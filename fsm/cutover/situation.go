@@ -71,6 +71,8 @@ type Machine struct {
 	Serves bool `json:"serves,omitempty"`
 	Copies bool `json:"copies,omitempty"`
 	Ends   bool `json:"ends,omitempty"`
+	// Follows is set if the member's own server runs as a standby, and answers.
+	Follows bool `json:"follows,omitempty"`
 	// System is the system identifier of its data, if known. Reason is that of its last decision.
 	System events.SystemID `json:"system,omitempty"`
 	Reason string          `json:"reason,omitempty"`

@@ -12,6 +12,7 @@ import (
 // candidate is a member that streams from the primary.
 type candidate struct {
 	name events.NodeName
+	site events.Site
 	tags events.Tags
 	// rank is 2 if the member is in the sync key, 1 if commits wait for it, and 0 otherwise.
 	rank int
@@ -25,6 +26,8 @@ type candidate struct {
 func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	picked.Hold = s.Strict
 	able, not := s.candidates()
+	slices.SortFunc(able, preferred)
+	s.orderBySite(able)
 	most := s.Position
 	if len(able) > 1 {
 		most = slices.MaxFunc(able, func(a, b candidate) int { return cmp.Compare(a.at, b.at) }).at
@@ -47,10 +50,9 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 		}
 		return picked, strings.Join(not, ", ")
 	}
-	slices.SortFunc(able, preferred)
 	count := min(max(s.Count, 1), len(able))
 	for i, c := range able {
-		if i < count || s.Any && !c.tags.NoFailover {
+		if i < count || s.Any && !c.tags.NoFailover && !s.secondChoice(c.site) {
 			picked.Names = append(picked.Names, c.name)
 		}
 	}
@@ -72,7 +74,7 @@ func (s *Situation) mayAwaitReturn() bool {
 			return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
 		}
 		m := s.Members[i]
-		return m.Tags.NoSync || m.State == "running" && s.replaced(m) || Impersonated(s.Standbys, m)
+		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || Impersonated(s.Standbys, m)
 	}
 	return len(s.Key.Standbys) > 0 && OfNames(events.ReadSyncNames(s.InForce)).Implies(OfKey(s.Key)) &&
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)
@@ -99,6 +101,8 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 		case Same(m.Name, s.Self):
 		case events.WhyNeverSync(m.Name) != "":
 			not = append(not, fmt.Sprintf("the name %q %s", m.Name, events.WhyNeverSync(m.Name)))
+		case s.wrongSite(m) != "":
+			not = append(not, s.wrongSite(m))
 		case i < 0:
 			not = append(not, string(m.Name)+" does not stream from this member")
 		case m.State != "running":
@@ -116,7 +120,7 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, string(m.Name)+" is tagged nosync")
 		default:
 			st := s.Standbys[i]
-			c := candidate{name: m.Name, tags: m.Tags, state: st.SyncState, at: st.Flushed}
+			c := candidate{name: m.Name, site: m.Site, tags: m.Tags, state: st.SyncState, at: st.Flushed}
 			if s.Applied {
 				c.at = st.Replayed
 			}

@@ -39,8 +39,10 @@ type Situation struct {
 	// will do.
 	Count int
 	Any   bool
-	// Timeline is the primary's.
-	Timeline events.Timeline
+	// Timeline and Site are the primary's. CrossSite says from which sites standbys are chosen.
+	Timeline  events.Timeline
+	Site      events.Site
+	CrossSite events.CrossSite
 	// Silent are the unreachable members. PostgreSQL may still list their connections.
 	Silent []events.NodeName
 	// Strict is set if commits block when there is no synchronous standby.

@@ -278,6 +278,9 @@ func TestWhenACopyIsFetched(t *testing.T) {
 	expect(t, "the leader is not promoted yet", consumed(), "-fetch", func(s *Situation) { s.View.Members[0].Role = "replica" })
 	expect(t, "nobody else leads", consumed(), "-check", idle("cdc"), func(s *Situation) { s.OtherLeads = false })
 	expect(t, "the copy is safe", consumed(), "-from", idle("cdc"), copyIs(Copy{From: mb}))
+	throughB := func(s *Situation) { s.Through = "b" }
+	expect(t, "its feedback takes the same way", consumed(), "-check", idle("cdc"), copyIs(Copy{From: mb}), throughB)
+	expect(t, "it takes another way now", consumed(), "check through:c", idle("cdc"), copyIs(Copy{From: mb}), throughB, viaC)
 	expect(t, "it is checked by this standby's slot", consumed(), "through:b", idle("cdc"))
 	expect(t, "or by that of its upstream", consumed(), "through:c", idle("cdc"), viaC)
 	expect(t, "a fetched file beside an unwanted slot", standby(), "-discard", fetched("cdc"), idle("cdc"))

@@ -60,8 +60,12 @@ func (e *planner) advanceCopy(have events.SlotState) {
 // planCopies brings each copy a step nearer to being safe.
 func (e *planner) planCopies() {
 	wanted := e.Copied()
-	if len(wanted) > 0 && e.Under != e.LeaderSince { // a new primary has retained nothing for them yet
-		e.Under, e.Copies, e.Checked, e.Restarts, e.RestartAfter = e.LeaderSince, nil, "", 0, 0
+	if len(wanted) > 0 {
+		// A new primary has retained nothing for them yet. Nor has the slot that the feedback reaches by another way.
+		if e.Under != e.LeaderSince || e.Through != "" && e.Through != e.slotOnLeader() {
+			e.Under, e.Copies, e.Checked, e.Restarts, e.RestartAfter = e.LeaderSince, nil, "", 0, 0
+		}
+		e.Through = e.slotOnLeader()
 	}
 	var copies []Copy
 	var ask copyQuestions

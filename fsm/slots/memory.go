@@ -7,9 +7,10 @@ type Memory struct {
 	Seen  []Seen
 	Stuck []Stuck
 	// Copies are the slot copies that this standby should have. They were checked under the leadership whose LeaderSince
-	// is Under.
-	Copies []Copy
-	Under  events.Instant
+	// is Under. Through is the leader's slot that protected them then; empty: it isn't known.
+	Copies  []Copy
+	Under   events.Instant
+	Through string
 	// Checked is the copy that the primary was last asked about.
 	Checked string
 	// Restarts counts the restarts for copies since all were last safe. The next one is not before RestartAfter.

@@ -15,6 +15,8 @@ type Handover struct {
 	Timeline events.Timeline
 	// Standbys are connected to that server. What they report is newer than their keys.
 	Standbys []events.StandbyState
+	// Site is where the successor should be, if one can be found there.
+	Site events.Site
 }
 
 // obstacles keep a leader from handing over to a member. The sync key is not among them, because a failover overrides it.
@@ -62,7 +64,7 @@ func (h Handover) Able() []events.NodeName {
 	var furthest events.LSN
 	for _, m := range h.View.Members {
 		if m.Name != h.Self && h.Obstacle(m) == "" {
-			s := &successor{key: m, flushed: h.Flushed(m), replayed: cmp.Or(h.replayed(m), h.Flushed(m))}
+			s := &successor{key: m, flushed: h.Flushed(m), replayed: cmp.Or(h.replayed(m), h.Flushed(m)), inSite: h.Site.Same(m.Site)}
 			list, furthest = append(list, s), max(furthest, s.replayed)
 		}
 	}

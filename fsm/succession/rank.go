@@ -14,6 +14,7 @@ const LittleWAL = 1 << 20
 var headStarts = []row[func(*Race, events.Peer) int]{
 	{"no failed promotion", "S57", func(r *Race, _ events.Peer) int { return cmp.Compare(r.Failures, 0) }},
 	{"fewer missing slots", "S57", func(r *Race, p events.Peer) int { return cmp.Compare(r.missingSlots(r.Self), r.missingSlots(p.Name)) }},
+	{"the wanted site", "S57", func(r *Race, p events.Peer) int { return compareFlags(r.inWantedSite(p.Name), r.inWantedSite(r.Self)) }},
 	{"much less to replay", "S57", func(r *Race, p events.Peer) int { return servesSooner(p.Replayed, r.Postgres.Replayed) }},
 	{"failover_priority", "S57", func(r *Race, p events.Peer) int {
 		return cmp.Compare(p.Tags.FailoverPriority, r.Settings.Tags.FailoverPriority)
@@ -46,6 +47,8 @@ type successor struct {
 	flushed, replayed events.LSN
 	// backlog is how much more it has to replay than the successor that is furthest; 0 if that is little.
 	backlog events.LSN
+	// inSite is set if it is in the site that should get the leader lock.
+	inSite bool
 }
 
 // preferences order a leader's successors. The first row that is not 0 decides, and a negative result puts a first. The
@@ -54,6 +57,7 @@ type successor struct {
 var preferences = []row[func(a, b *successor) int]{
 	{"no failed promotion", "S57", func(a, b *successor) int { return compareFlags(a.key.Unfit != "", b.key.Unfit != "") }},
 	{"fewer missing slots", "S57", func(a, b *successor) int { return cmp.Compare(MissingSlots(a.key), MissingSlots(b.key)) }},
+	{"the wanted site", "S57", func(a, b *successor) int { return compareFlags(b.inSite, a.inSite) }},
 	{"much less to replay", "S57", func(a, b *successor) int { return cmp.Compare(a.backlog, b.backlog) }},
 	{"more flushed", "S57", func(a, b *successor) int { return cmp.Compare(b.flushed, a.flushed) }},
 	{"failover_priority", "S57", func(a, b *successor) int {
@@ -70,6 +74,12 @@ func firstDifference[A, B any](table []row[func(A, B) int], a A, b B) int {
 		}
 	}
 	return 0
+}
+
+// inWantedSite reports whether the member is in the site that a switchover asks for, or else in that of the last leader.
+func (r *Race) inWantedSite(n events.NodeName) bool {
+	m, _ := r.View.Member(n)
+	return cmp.Or(r.Request.Site, r.View.Status.CurrentSite).Same(m.Site)
 }
 
 func (s Situation) missingSlots(n events.NodeName) int {

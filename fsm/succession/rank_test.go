@@ -17,6 +17,9 @@ func TestEachHeadStartCountsAboveThoseBelowIt(t *testing.T) {
 	cases := []rowCase[change]{
 		{row: "no failed promotion", change: func(r *Race, _ *events.Peer, wins bool) { r.Failures = pick(wins, 1, 0) }},
 		{row: "fewer missing slots", change: func(r *Race, _ *events.Peer, wins bool) { lacksASlot(&r.View.Members[pick(wins, 0, 1)]) }},
+		{row: "the wanted site", change: func(r *Race, _ *events.Peer, wins bool) {
+			r.View.Members[0].Site, r.View.Members[1].Site, r.View.Status.CurrentSite = "east", "west", pick[events.Site](wins, "west", "east")
+		}},
 		{row: "much less to replay", change: func(r *Race, c *events.Peer, wins bool) {
 			r.Postgres.Replayed, c.Replayed = 3*LittleWAL, pick[events.LSN](wins, 5*LittleWAL, LittleWAL)
 		}},
@@ -43,6 +46,15 @@ func TestEachHeadStartCountsAboveThoseBelowIt(t *testing.T) {
 	}
 }
 
+func TestARequestedSiteCountsAboveTheLastLeaders(t *testing.T) {
+	r := race()
+	r.View.Members[0].Site, r.View.Members[1].Site, r.View.Status.CurrentSite = "east", "west", "east"
+	r.Request = events.FailoverRequest{Leader: "a", Site: "west"}
+	if first, why := r.Outranked(); !first {
+		t.Error(why)
+	}
+}
+
 func pick[T any](first bool, a, b T) T {
 	if first {
 		return a
@@ -55,6 +67,7 @@ func TestEachPreferenceCountsAboveThoseBelowIt(t *testing.T) {
 	cases := []rowCase[func(loser *successor)]{
 		{row: "no failed promotion", change: func(s *successor) { s.key.Unfit = "failed" }},
 		{row: "fewer missing slots", change: func(s *successor) { lacksASlot(&s.key) }},
+		{row: "the wanted site", change: func(s *successor) { s.inSite = false }},
 		{row: "much less to replay", change: func(s *successor) { s.backlog++ }},
 		{row: "more flushed", change: func(s *successor) { s.flushed-- }},
 		{row: "failover_priority", change: func(s *successor) { s.key.Tags.FailoverPriority-- }},
@@ -63,7 +76,7 @@ func TestEachPreferenceCountsAboveThoseBelowIt(t *testing.T) {
 	}
 	checkRows(t, preferences, cases)
 	for i, c := range cases {
-		winner, loser := &successor{key("c"), 100, 100, 0}, &successor{key("c"), 100, 100, 0}
+		winner, loser := &successor{key("c"), 100, 100, 0, true}, &successor{key("c"), 100, 100, 0, true}
 		c.change(loser)
 		for _, later := range cases[i+1:] {
 			later.change(winner)

@@ -30,6 +30,12 @@ const (
 	NobodySynchronous Refusal = "there is no synchronous standby"
 	// NobodyElse means that there is no candidate at all.
 	NobodyElse Refusal = "there is no other member"
+	// NobodyInSite means that the requested site has no member other than the leader.
+	NobodyInSite Refusal = "there is no other member in that site"
+	// NobodySynchronousInSite means that no member of the requested site is known to have all commits.
+	NobodySynchronousInSite Refusal = "there is no synchronous standby in that site"
+	// LeaderWithoutSite means that a site is requested, and the leader publishes none. It may be a version that ignores the site.
+	LeaderWithoutSite Refusal = "the leader has no site"
 )
 
 // Judge checks a request (S56). It returns the members that may be asked whether they can take over, or why the request
@@ -44,6 +50,8 @@ func Judge(v events.ClusterView, r Rules, f events.FailoverRequest) (able []even
 		return nil, Unnamed
 	case f.Candidate != "" && f.Leader != "" && r.Sync && !quorum.Has(v.Sync.Standbys, f.Candidate):
 		return nil, NotSynchronous
+	case f.Candidate == "" && f.Site != "":
+		return judgeSite(v, r, f)
 	}
 	for _, m := range v.Members {
 		named := m.Name == f.Candidate
@@ -62,6 +70,26 @@ func Judge(v events.ClusterView, r Rules, f events.FailoverRequest) (able []even
 	default:
 		return nil, NobodyElse
 	}
+}
+
+// judgeSite is Judge for a switchover to any member of a site.
+func judgeSite(v events.ClusterView, r Rules, f events.FailoverRequest) (able []events.Member, no Refusal) {
+	no = NobodyInSite
+	for _, m := range v.Members {
+		switch {
+		case m.Name == v.Leader.Name && m.Site == "":
+			return nil, LeaderWithoutSite
+		case m.Name == v.Leader.Name || m.Site != f.Site || m.APIURL == "":
+		case r.Sync && !quorum.Has(v.Sync.Standbys, m.Name):
+			no = NobodySynchronousInSite
+		default:
+			able = append(able, m)
+		}
+	}
+	if len(able) == 0 {
+		return nil, no
+	}
+	return able, ""
 }
 
 // Answer is what a candidate's REST API says of it.

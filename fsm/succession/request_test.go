@@ -42,6 +42,36 @@ func TestAWishIsJudgedByTheClustersKeys(t *testing.T) {
 	}
 }
 
+func TestASwitchoverToASite(t *testing.T) {
+	v := events.ClusterView{
+		Leader: events.Leader{Name: "a"}, Sync: events.Sync{Leader: "a", Standbys: []events.NodeName{"b"}},
+		Members: []events.Member{
+			{Name: "a", APIURL: "u", Site: "east"}, {Name: "b", APIURL: "u", Site: "west"}, {Name: "c", APIURL: "u", Site: "west"},
+			{Name: "d", APIURL: "u", Site: "north"}, {Name: "e", Site: "south"}, {Name: "f", APIURL: "u"},
+		},
+	}
+	for _, c := range []struct {
+		site events.Site
+		sync bool
+		want Refusal
+		able int
+	}{
+		{site: "west", able: 2}, {site: "west", sync: true, able: 1}, {site: "north", sync: true, want: NobodySynchronousInSite},
+		{site: "east", want: NobodyInSite}, {site: "south", want: NobodyInSite}, {site: "nowhere", want: NobodyInSite},
+	} {
+		if able, no := Judge(v, Rules{Sync: c.sync}, events.FailoverRequest{Leader: "a", Site: c.site}); no != c.want || len(able) != c.able {
+			t.Errorf("%+v: %q, and %d may be asked", c, no, len(able))
+		}
+	}
+	if able, _ := Judge(v, Rules{}, events.FailoverRequest{Leader: "a", Candidate: "d", Site: "west"}); len(able) != 1 || able[0].Name != "d" {
+		t.Errorf("with a candidate the site counts: %v", able)
+	}
+	v.Members[0].Site = ""
+	if _, no := Judge(v, Rules{}, events.FailoverRequest{Leader: "a", Site: "west"}); no != LeaderWithoutSite {
+		t.Errorf("a leader without a site: %q", no)
+	}
+}
+
 func TestEachFlawRefusesACandidateAndComesBeforeThoseBelowIt(t *testing.T) {
 	cases := []rowCase[Answer]{
 		{"no PostgreSQL", Answer{NoFailover: true, WatchdogFailed: true}, "no PostgreSQL"},

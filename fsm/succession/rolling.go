@@ -16,6 +16,8 @@ type RollingMember struct {
 	InSync bool
 	// Restarted is set if it is among the members that the command restarts.
 	Restarted bool
+	// Local is set if it is in the leader's site.
+	Local bool
 }
 
 // rollingBars keep a rolling restart from switching over to a member. The second argument is set in synchronous mode.
@@ -31,6 +33,7 @@ var rollingBars = []row[func(RollingMember, bool) bool]{
 var rollingPreferences = []row[func(a, b RollingMember) int]{
 	{"fewer missing slots", "S57", func(a, b RollingMember) int { return cmp.Compare(MissingSlots(a.Key), MissingSlots(b.Key)) }},
 	{"synchronous standby", "S57", func(a, b RollingMember) int { return compareFlags(b.InSync, a.InSync) }},
+	{"the leader's site", "S57", func(a, b RollingMember) int { return compareFlags(b.Local, a.Local) }},
 	{"restarted", "S57", func(a, b RollingMember) int { return compareFlags(b.Restarted, a.Restarted) }},
 	{"failover_priority", "S57", func(a, b RollingMember) int {
 		return cmp.Compare(b.Key.Tags.FailoverPriority, a.Key.Tags.FailoverPriority)

@@ -38,6 +38,7 @@ func TestEachPreferenceOfARollingRestartCountsAboveThoseBelowIt(t *testing.T) {
 	cases := []rowCase[func(*RollingMember)]{
 		{row: "fewer missing slots", change: func(m *RollingMember) { m.Key.Slots = []events.SlotReport{{Logical: true, Lacks: "no copy"}} }},
 		{row: "synchronous standby", change: func(m *RollingMember) { m.InSync = false }},
+		{row: "the leader's site", change: func(m *RollingMember) { m.Local = false }},
 		{row: "restarted", change: func(m *RollingMember) { m.Restarted = false }},
 		{row: "failover_priority", change: func(m *RollingMember) { m.Key.Tags.FailoverPriority = -1 }},
 	}
@@ -45,6 +46,7 @@ func TestEachPreferenceOfARollingRestartCountsAboveThoseBelowIt(t *testing.T) {
 	for i, loses := range cases {
 		b, c := healthy("b"), healthy("c")
 		b.InSync, b.Restarted, c.InSync, c.Restarted = true, true, true, true
+		b.Local, c.Local = true, true
 		loses.change(&b)
 		for _, later := range cases[i+1:] {
 			later.change(&c)

@@ -2,7 +2,11 @@
 // that they agree.
 package topology
 
-import "github.com/pgregent/regent/events"
+import (
+	"cmp"
+
+	"github.com/pgregent/regent/events"
+)
 
 // Follows returns the member that m should stream from: the one in its replicatefrom tag, or the leader if that is
 // Bypassed. It is empty if m should not stream.
@@ -34,22 +38,36 @@ func Address(v events.ClusterView, n events.NodeName) *events.Upstream {
 	return nil
 }
 
-// Source returns the server from which a new replica is copied: a running member tagged clonefrom, or else the leader.
-// fromLeader allows only the leader. The result is nil if no server is ready.
-func Source(v events.ClusterView, self events.NodeName, fromLeader bool) *events.Upstream {
+// Source returns the server from which a new replica is copied. In order of preference that is a running member of its site
+// that is tagged clonefrom, the leader if it is in that site, any such member, and the leader. fromLeader allows only the
+// leader. The result is nil if no server is ready.
+func Source(v events.ClusterView, me events.Member, fromLeader bool) *events.Upstream {
 	if !v.Initialize.SystemID.Valid() {
 		return nil // still being created
 	}
+	leader, _ := v.Member(v.Leader.Name)
+	var distant *events.Upstream
 	for _, m := range v.Members {
-		if fromLeader || !m.Tags.CloneFrom || m.State != "running" || m.Name == self || m.Name == v.Leader.Name {
+		if fromLeader || !m.Tags.CloneFrom || m.State != "running" || m.Name == me.Name || m.Name == v.Leader.Name {
 			continue
 		}
-		if at := Address(v, m.Name); at != nil {
+		at := Address(v, m.Name)
+		if at != nil && me.Site.Same(m.Site) {
 			return at
 		}
+		distant = cmp.Or(distant, at)
 	}
-	if m, ok := v.Member(v.Leader.Name); !ok || !m.IsPrimary() && m.Role != events.RoleStandbyLeader || m.State != "running" {
+	switch {
+	case distant != nil && !me.Site.Same(leader.Site):
+		return distant
+	case !serves(leader):
 		return nil
+	default:
+		return Address(v, v.Leader.Name)
 	}
-	return Address(v, v.Leader.Name)
+}
+
+// serves reports whether the leader's server is up in its role.
+func serves(leader events.Member) bool {
+	return leader.State == "running" && (leader.IsPrimary() || leader.Role == events.RoleStandbyLeader)
 }

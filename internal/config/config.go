@@ -18,6 +18,8 @@ type Config struct {
 	// Scope is the cluster's name, Name this member's.
 	Scope string
 	Name  events.NodeName
+	// Site is empty if the member has none.
+	Site events.Site
 	// Namespace has one leading slash, no trailing one and no doubled ones; "/" at the root.
 	Namespace string
 

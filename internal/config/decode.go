@@ -57,6 +57,7 @@ func decodeConfig(source string, root *yamltree.Node) *Config {
 	c := &Config{Source: source, root: root}
 	c.Scope = str(root.Get("scope"), "")
 	c.Name = events.NodeName(str(root.Get("name"), ""))
+	c.Site, _ = readSite(root.Get("site"))
 	c.Namespace = normalizeNamespace(reader{index: localIndex, tree: root}.text("namespace"))
 	c.Log = decodeLog(root.Get("log"))
 	c.Postgres = decodePostgres(root.Get("postgresql"))

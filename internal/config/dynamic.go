@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
@@ -29,6 +30,10 @@ type Dynamic struct {
 	SynchronousMode       string
 	SynchronousModeStrict bool
 	SynchronousNodeCount  int
+	// CrossSite is synchronous_cross_site, and empty for any.
+	CrossSite events.CrossSite
+	// SiteCascade is regent.site_cascade.
+	SiteCascade bool
 	// TakeoverAfter is regent.takeover_after, or 0 with regent.takeover: lease.
 	TakeoverAfter time.Duration
 
@@ -104,6 +109,7 @@ func checkDynamic(t *yamltree.Node, prefix string) []Problem {
 	}}
 	c.section("", t)
 	problems := append(c.problems, checkSyncMode(t, prefix)...)
+	problems = append(problems, checkCrossSite(t, prefix)...)
 	problems = append(problems, checkFailsafe(t, prefix)...)
 	problems = append(problems, checkSlots(t, prefix)...)
 	problems = append(problems, checkStandby(t, prefix)...)
@@ -153,6 +159,8 @@ func decodeDynamic(t *yamltree.Node) Dynamic {
 		SynchronousMode:       r.word("synchronous_mode"),
 		SynchronousModeStrict: r.boolean("synchronous_mode_strict"),
 		SynchronousNodeCount:  int(min(r.number("synchronous_node_count"), math.MaxInt32)),
+		CrossSite:             r.crossSite(),
+		SiteCascade:           r.boolean("regent.site_cascade"),
 		TakeoverAfter:         r.takeoverAfter(),
 		FailsafeMode:          r.boolean("failsafe_mode"),
 		Pause:                 r.boolean("pause"),

@@ -19,6 +19,10 @@ func globalKeys() []key {
 			restart: true, doc: "This member's name, unique in its cluster; the `application_name` of its walreceiver. Required.",
 		},
 		{
+			path: "site", typ: tString, env: "SITE",
+			doc: "The zone or data centre of this member or witness. Hosts that may fail together have the same [site](../sites.md).",
+		},
+		{
 			path: "namespace", typ: tString, def: "/service", env: "NAMESPACE",
 			restart: true, doc: "The prefix of all clusters' keys in the DCS. Doubled, leading and trailing slashes are ignored.",
 		},

@@ -22,6 +22,12 @@ func syncKeys() []key {
 			path: "synchronous_node_count", typ: tInt, def: "1",
 			limits: atLeast(1), doc: "How many standbys a commit waits for. If fewer are streaming, it waits for fewer.",
 		},
+		{
+			path: "synchronous_cross_site", typ: tEnum, def: "any",
+			enum: []string{"any", "balanced", "prefer_local", "local_only", "prefer_remote", "remote_only"},
+			doc: "From which [sites](../sites.md) the synchronous standbys are chosen. Local is the primary's site, and remote is every other. " +
+				"It has no effect while the primary has no site.",
+		},
 	}
 }
 

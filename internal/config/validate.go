@@ -46,6 +46,7 @@ func Validate(c *Config, s Support) []Problem {
 	v.append(checkTags(c.root.Get("tags"))...)
 	v.logins()
 	v.names()
+	v.site()
 	v.addresses()
 	v.store(s)
 	v.target(s)

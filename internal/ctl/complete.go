@@ -21,7 +21,7 @@ func addCompletion(a *session.App, cmd *cobra.Command) {
 		var offer cobra.CompletionFunc
 		if c, ok := f.Value.(session.Choice); ok {
 			offer = cobra.FixedCompletions(c.Words, cobra.ShellCompDirectiveNoFileComp)
-		} else if slices.Contains([]string{"member", "candidate", "leader", "primary"}, f.Name) {
+		} else if slices.Contains([]string{"member", "candidate", "leader", "primary", "site"}, f.Name) {
 			offer = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 				return offerMembers(cmd.Context(), a, args, f.Name), cobra.ShellCompDirectiveNoFileComp
 			}
@@ -48,8 +48,9 @@ func addCompletion(a *session.App, cmd *cobra.Command) {
 	}
 }
 
-// offerMembers returns the members that fit an option and aren't on the command line yet. It returns none if the store
-// doesn't answer. Shells evaluate what they are offered, so names with unusual characters are left out.
+// offerMembers returns the members that fit an option and aren't on the command line yet, or for --site the candidates'
+// sites. It returns none if the store doesn't answer.
+// Shells evaluate what they are offered, so names with unusual characters are left out.
 func offerMembers(ctx context.Context, a *session.App, args []string, option string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
@@ -68,8 +69,12 @@ func offerMembers(ctx context.Context, a *session.App, args []string, option str
 	}
 	for _, m := range c.All {
 		name, fits := string(m.Name), option == "member" || m.Name == c.Leader.Name
-		if option == "candidate" {
+		if option == "candidate" || option == "site" {
 			fits = !fits && !m.Tags.NoFailover
+		}
+		if option == "site" {
+			name = string(m.Site)
+			fits = fits && name != "" && !slices.Contains(names, name)
 		}
 		if fits && !slices.Contains(args, name) && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" {
 			names = append(names, name)

@@ -62,6 +62,7 @@ slots
 slots --acknowledge orders  # its consumer was loaded afresh
 switchover  # asks to whom, and when
 switchover --candidate pg2 --force
+switchover --site west --force
 switchover --scheduled 2030-01-31T03:00 --force
 topology
 upgrade /etc/regent/patroni.yml

@@ -132,7 +132,10 @@ func (j *job) tidy(ctx context.Context) error {
 		}
 	}
 	if j.agent != nil && !j.situation.Note.Held() { // so that --open returns only when clients can connect
-		if err := j.await(ctx, func(m cutover.Machine) bool { return !m.Serves || !j.pg.HoldsClients() || j.storeHasMoved() }); err != nil {
+		over := func(m cutover.Machine) bool {
+			return !m.Serves && !m.Follows || !j.pg.HoldsClients() || j.storeHasMoved()
+		}
+		if err := j.await(ctx, over); err != nil {
 			return err
 		}
 	}

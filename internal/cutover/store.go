@@ -75,7 +75,23 @@ func Update(ctx context.Context, s dcs.Store, serial int64, edit func(*cutover.R
 		if _, err := s.Commit(ctx, t); !errors.Is(err, dcs.ErrRefused) {
 			return err
 		}
+		if err := renewLeases(ctx, s, t); err != nil {
+			return err
+		}
 	}
+}
+
+// renewLeases fails if a lease of the transaction is gone. The store refuses that like a failed guard, but no retry helps.
+func renewLeases(ctx context.Context, s dcs.Store, t dcs.Txn) error {
+	for _, w := range t.Writes {
+		if w.Lease == "" {
+			continue
+		}
+		if _, err := s.Renew(ctx, w.Lease); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Bar makes a transaction conditional on the view's leader key. The transaction also changes the config key's version.

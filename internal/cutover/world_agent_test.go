@@ -154,6 +154,7 @@ func (a *agent) act(v events.ClusterView, renewed time.Time) {
 		_ = a.start(true) // it stays down
 	}
 	a.machine.Serves = a.w.primary() == a.node
+	a.machine.Follows = a.running && !a.machine.Serves
 	if a.dir != nil {
 		a.machine.System = a.dir.system
 	}

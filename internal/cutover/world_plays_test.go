@@ -301,9 +301,9 @@ func tryFaults(t *testing.T, stride int) {
 
 func allFaults(calm *world) (all []fault) {
 	for _, member := range everybody {
-		for i := range calm.effects[member] {
+		for _, at := range calm.effects[member] {
 			for _, what := range troubles {
-				all = append(all, fault{member, i + 1, what})
+				all = append(all, fault{at, what})
 			}
 		}
 	}
@@ -334,7 +334,7 @@ func TestAStepThatKeepsFailingIsReported(t *testing.T) {
 	if len(calm.stuck) > 0 {
 		t.Fatalf("without a fault: %q", calm.stuck)
 	}
-	w := perform(t, p, fault{"a", 1 + slices.Index(calm.effects["a"], "unshelve"), keepsFailing})
+	w := perform(t, p, fault{occasion{"a", "unshelve", 1}, keepsFailing})
 	if want := fmt.Sprintf("%s: %v", cutover.Exchange, errDisk); !slices.Contains(w.stuck, want) {
 		t.Errorf("reported: %q\n%s", w.stuck, strings.Join(w.story, "\n"))
 	}

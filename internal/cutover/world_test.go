@@ -53,11 +53,18 @@ var troubles = []trouble{
 	cutOff, reverted,
 }
 
-// fault is trouble at a member's nth effect.
-type fault struct {
+// occasion is a member's nth effect of one name. Each name is counted separately, because the members run concurrently,
+// so the number of commits before a step differs from run to run.
+type occasion struct {
 	member events.NodeName
+	effect string
 	nth    int
-	what   trouble
+}
+
+// fault is trouble on one occasion.
+type fault struct {
+	at   occasion
+	what trouble
 }
 
 type world struct {
@@ -74,7 +81,7 @@ type world struct {
 	// mu guards what follows, and the nodes' disks and servers.
 	mu      sync.Mutex
 	armed   bool
-	effects map[events.NodeName][]string
+	effects map[events.NodeName][]occasion
 	story   []string
 	backup  mem.Backup
 	// acked are the rows that applications were told are committed, by generation.
@@ -87,7 +94,7 @@ type world struct {
 
 func newWorld(t *testing.T, p play, faults []fault) (w *world, end func()) {
 	ctx, cancel := context.WithCancel(t.Context())
-	w = &world{t: t, ctx: ctx, cancel: cancel, play: p, faults: faults, began: time.Now(), effects: map[events.NodeName][]string{},
+	w = &world{t: t, ctx: ctx, cancel: cancel, play: p, faults: faults, began: time.Now(), effects: map[events.NodeName][]occasion{},
 		acked: map[string]int{}}
 	w.store = mem.New(func() events.Instant { return events.Instant(time.Since(w.began)) + 1 })
 	_, err := w.store.Client("setup").
@@ -178,8 +185,14 @@ func (w *world) troubleAt(n *node, name string) trouble {
 	if name == n.failing && time.Now().Before(n.failsUntil) {
 		return keepsFailing
 	}
-	w.effects[n.name] = append(w.effects[n.name], name)
-	i := slices.IndexFunc(w.faults, func(f fault) bool { return f.member == n.name && f.nth == len(w.effects[n.name]) })
+	now := occasion{n.name, name, 1}
+	for _, earlier := range w.effects[n.name] {
+		if earlier.effect == name {
+			now.nth++
+		}
+	}
+	w.effects[n.name] = append(w.effects[n.name], now)
+	i := slices.IndexFunc(w.faults, func(f fault) bool { return f.at == now })
 	if i < 0 {
 		return ""
 	}

@@ -201,7 +201,7 @@ func (r runningAgent) Machine() decide.Machine {
 	p := s.Postgres.State
 	m := decide.Machine{
 		Serves: s.Phase == fsm.Leading && p.Ready && !p.InRecovery, Copies: s.Phase == fsm.Cloning, Ends: s.Shutdown != "",
-		System: p.Data.SystemID, Reason: s.Last.Reason.Text, Trouble: s.Revive.Why,
+		Follows: s.Phase == fsm.Following && p.Ready, System: p.Data.SystemID, Reason: s.Last.Reason.Text, Trouble: s.Revive.Why,
 	}
 	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
 	case p.Refused:

@@ -362,7 +362,8 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		},
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Standstill: pgmgr.StandstillOf,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
-		Readiness: d.ready.Latest, StoreDown: d.servers.Down, Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure,
+		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters,
+		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

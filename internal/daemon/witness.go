@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/config/stores"
 )
 
-// RunWitness runs a voter of the embedded store until SIGTERM or SIGINT. SIGHUP reloads its secret or certificates.
+// RunWitness runs a voter of the embedded store until SIGTERM or SIGINT. SIGHUP reloads its secret, certificates and site.
 func RunWitness(ctx context.Context, path, version string) error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -68,7 +68,7 @@ func serveWitness(
 		}
 		next, err := loadWitness(path, environ)
 		if err == nil && !(stores.SameRaft(c.Raft, next.Raft) && c.Name == next.Name && c.Scope == next.Scope && c.Namespace == next.Namespace) {
-			err = errors.New("more than the secret or certificates changed, which takes a restart of the witness")
+			err = errors.New("more than the secret, the certificates or the site changed, which takes a restart of the witness")
 		}
 		if err == nil {
 			err = stores.Reload(store, next)

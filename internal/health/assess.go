@@ -43,6 +43,8 @@ type Assessment struct {
 	// Writable says whether clients can write now. In a standby cluster they never can, and that is not a problem.
 	Writable Answer   `json:"writable"`
 	Failover Failover `json:"failover"`
+	// Sites is empty if the cluster has none, or has no working leader.
+	Sites []SiteLoss `json:"sites,omitempty"`
 	// Problems are sorted worst first, with causes before their effects.
 	Problems []Problem `json:"problems"`
 }
@@ -71,6 +73,7 @@ func assess(c Cluster) *assessor {
 		a.checkMember(r)
 	}
 	a.checkConsumers()
+	a.checkSites()
 	a.checkFailover()
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {
@@ -105,6 +108,7 @@ func (a *assessor) complete() {
 	a.leader = a.report(a.Leader)
 	for _, r := range append(slices.Clone(a.Reports), a.leader) {
 		if r.Rules.TTL != 0 {
+			r.Rules.CrossSite = cmp.Or(r.Rules.CrossSite, a.Rules.CrossSite) // older agents don't report it
 			a.Rules = r.Rules
 		}
 	}
@@ -153,7 +157,12 @@ func (a *assessor) headline() string {
 	if a.Rules.Standby {
 		leads = fmt.Sprintf("%s is the standby leader", a.Leader)
 	}
+	fatal := slices.IndexFunc(a.Sites, func(l SiteLoss) bool { return l.Survives == No })
 	switch {
+	case a.Severity < Warning && len(a.Sites) > 1 && fatal >= 0:
+		return fmt.Sprintf("%s. The loss of the site %s would be an outage.", leads, a.Sites[fatal].Site)
+	case a.Severity < Warning && a.has(SiteStoreUnknown, ""):
+		return leads + ", and no problem is known."
 	case a.Severity < Warning:
 		return leads + ", and all is well."
 	case a.Severity == Warning:

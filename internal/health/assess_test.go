@@ -39,6 +39,22 @@ func (w trio) synchronous(standbys ...events.NodeName) {
 	w.a.Rules.Synchronous, w.a.Needed, w.a.Synchronous, w.View.Sync = true, 1, standbys, events.Sync{Leader: "a", Standbys: standbys}
 }
 
+// voters gives the store a voter on each of the hosts, which are named like the members. The first voter is down.
+func (w trio) voters(embedded bool, hosts ...string) {
+	for i, m := range w.View.Members {
+		w.View.Members[i].APIURL = "http://" + string(m.Name) + ":8008/patroni"
+	}
+	w.a.StoreVoters = nil
+	for _, host := range hosts {
+		v := StoreVoter{Name: host, Addr: host + ":2380", Embedded: embedded}
+		if !embedded {
+			v.Name = "etcd-" + host
+		}
+		w.a.StoreVoters = append(w.a.StoreVoters, v)
+	}
+	w.a.StoreDown = []StoreServer{{Name: w.a.StoreVoters[0].Name}}
+}
+
 func lose(r *Report) { *r = Report{Member: r.Member, Unreachable: "no answer came in time"} }
 
 func find(r *Report, code Code) { r.Readiness.Findings = []Finding{{code, "It is so", "Change it"}} }
@@ -93,6 +109,19 @@ var verdicts = []verdictCase{
 	}, StoreDegraded, Yes, "c", "e2:2380"},
 	{"a voter is missing", func(w trio) { w.a.StoreDown = []StoreServer{{Name: "c"}}; lose(w.c) }, MemberUnreachable, Yes, "b",
 		"c is missing"},
+	{"the majority needs the leader's agent", func(w trio) { w.voters(true, "c", "a", "b"); lose(w.c) }, MemberUnreachable, Yes, "",
+		"the store would lose its majority together with a"},
+	{"the witness is down", func(w trio) { w.voters(true, "w", "a", "b") }, StoreDegraded, Yes, "", "WARNING [no-successor]"},
+	{"one of four voters is down", func(w trio) { w.voters(true, "w", "a", "b", "c") }, StoreDegraded, Yes, "", "lose its majority"},
+	{"one of five voters is down", func(w trio) { w.voters(true, "w", "a", "b", "c", "x") }, StoreDegraded, Yes, "c", "c would take over"},
+	{"the leader is no voter", func(w trio) { w.voters(true, "w", "b", "c") }, StoreDegraded, Yes, "c", "c would take over"},
+	{"etcd on the members' hosts", func(w trio) { w.voters(false, "c", "a", "b") }, StoreDegraded, Yes, "", "lose its majority"},
+	{"etcd is down on the leader's host", func(w trio) { w.voters(false, "a", "b", "c") }, StoreDegraded, Yes, "c", "c would take over"},
+	{"etcd on its own hosts", func(w trio) { w.voters(false, "x", "y", "z") }, StoreDegraded, Yes, "c", "c would take over"},
+	{"members share a host", func(w trio) {
+		w.voters(false, "c", "a", "b")
+		w.View.Members[1].APIURL = "http://a:8009/patroni"
+	}, StoreDegraded, Yes, "c", "c would take over"},
 	{"replay stands", func(w trio) { w.c.ReplayStands, w.c.Replayed = true, w.c.Position-37<<20 }, Lagging, Yes, "c",
 		"Replay doesn't advance on c"},
 	{"room on the disk", func(w trio) { w.a.Disks = []Disk{{Dir: "/pg", Free: 90 << 30, Size: 4 << 40}} }, "", Yes, "c", "all is well"},

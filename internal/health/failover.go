@@ -68,6 +68,10 @@ func (a *assessor) checkFailover() {
 		f.Obstacle = "maintenance mode is on"
 		a.add(MaintenanceMode, Warning, "", "Maintenance mode is on.", "nothing fails over, and no primary is fenced",
 			"Run `regent resume` when the work is done.")
+	case len(able) > 0 && a.majorityNeedsLeader():
+		if f.Obstacle = "the store would lose its majority together with " + string(a.Leader); stable {
+			a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, "Bring back the store's voters that are down.")
+		}
 	case len(able) > 0:
 		a.forecast(able[0])
 	case len(obstacles) == 0:

@@ -70,6 +70,18 @@ const (
 	SlotLostChanges   Code = "slot-lost-changes"
 )
 
+// The codes of a cluster with sites.
+const (
+	SiteStoreMajority Code = "site-store-majority"
+	SiteStoreUnknown  Code = "site-store-unknown"
+	SiteCommitsLocal  Code = "site-commits-local"
+	SiteCommitsWait   Code = "site-commits-wait"
+	SiteNoSuccessor   Code = "site-no-successor"
+	SiteNoStandby     Code = "site-no-standby"
+	SiteMissing       Code = "site-missing"
+	CrossSiteIgnored  Code = "cross-site-ignored"
+)
+
 // The codes of one member.
 const (
 	MemberUnreachable Code = "member-unreachable"

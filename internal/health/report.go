@@ -65,6 +65,8 @@ type Report struct {
 	Disks       []Disk        `json:"disks,omitempty"`
 	// StoreDown is set by the leader only.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
+	// StoreVoters is set by the leader only, and only if there are sites or a server of the store is down.
+	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`
 }
@@ -79,6 +81,7 @@ type UnreadSlot struct {
 type Absent struct {
 	Name   events.NodeName `json:"name"`
 	APIURL string          `json:"api_url,omitempty"`
+	Site   events.Site     `json:"site,omitempty"`
 }
 
 // Rules are the settings that decide a failover.
@@ -92,6 +95,8 @@ type Rules struct {
 	Paused        bool          `json:"paused,omitempty"`
 	// Standby is set in a standby cluster.
 	Standby bool `json:"standby,omitempty"`
+	// CrossSite is synchronous_cross_site, and empty for any.
+	CrossSite events.CrossSite `json:"cross_site,omitempty"`
 }
 
 // ReportOf returns the part of a report that comes from the state. answers says whether PostgreSQL has just answered a
@@ -101,10 +106,11 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	r := Report{Member: s.Self, Phase: s.Phase, Key: s.Member(), Answers: answers, Unusable: s.Configuration.Unusable, Rules: Rules{
 		TTL: set.TTL, TakeoverAfter: set.TakeoverAfter, MaximumLag: set.MaximumLagOnFailover,
 		Synchronous: set.Sync && set.Standby == nil, Strict: set.SyncStrict, Paused: set.Pause, Standby: set.Standby != nil,
+		CrossSite: set.CrossSite,
 	}}
 	for _, m := range Expected(s) {
 		if _, there := s.Store.View.Member(m.Name); !there {
-			r.Missing = append(r.Missing, Absent{m.Name, m.APIURL})
+			r.Missing = append(r.Missing, Absent{m.Name, m.APIURL, m.Site})
 		}
 	}
 	if s.Phase == fsm.Leading || s.Phase == fsm.Relaying {

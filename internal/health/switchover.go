@@ -37,6 +37,9 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 		return nil, fmt.Errorf("no member can take over: %s", describe(passed))
 	case candidate == "" && len(able) == 1:
 		candidate, why = able[0], "no other member can take over"
+	case candidate == "" && a.siteOf(a.Leader) != "":
+		candidate, why = able[0],
+			fmt.Sprintf("it comes first of %s, by logical slots, site, WAL left to replay, WAL received and failover_priority", join(able))
 	case candidate == "":
 		candidate, why = able[0],
 			fmt.Sprintf("it comes first of %s, by logical slots, WAL left to replay, WAL received and failover_priority", join(able))

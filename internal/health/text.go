@@ -31,6 +31,9 @@ func (a Assessment) Lines(show func(Problem) bool) []string {
 	if outlook := a.Outlook(); outlook != "" && (!told || a.Failover.Successor != "") {
 		lines = append(lines, "If the leader died now: "+outlook)
 	}
+	for _, l := range a.Sites {
+		lines = append(lines, fmt.Sprintf("If the site %s were lost (%s): %s", l.Site, l.Verdict(), l.Outlook))
+	}
 	return lines
 }
 

@@ -158,6 +158,9 @@ func (a *assessor) releaseCommits() string {
 		return "The leader can't choose another standby without the store. " + restoreStore
 	case a.Rules.Paused:
 		return "Bring the standby back, or end maintenance mode: `regent resume`."
+	case a.Rules.Strict && !a.Rules.CrossSite.Allows(a.siteOf(a.Leader), ""):
+		return fmt.Sprintf("The leader takes another standby if synchronous_cross_site: %s allows one. If not, bring one back, "+
+			"change that setting, or switch synchronous_mode_strict off.", a.Rules.CrossSite)
 	case a.Rules.Strict:
 		return "The leader takes another standby if there is one. If not, bring one back, or switch synchronous_mode_strict off."
 	default:

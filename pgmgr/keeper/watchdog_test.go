@@ -133,9 +133,12 @@ func TestWatchdogBacksTheGrant(t *testing.T) {
 	if signs < 3 || strings.Count(told, "V") != 1 {
 		t.Errorf("it was told %q", told)
 	}
-	if st := w.status(); st.Watchdog != nil {
-		t.Errorf("status %+v after the end", st.Watchdog)
-	}
+	w.eventually("the status has no watchdog", func() error { // the keeper says so only once it has closed the device
+		if st := w.status(); st.Watchdog != nil {
+			return fmt.Errorf("status %+v after the end", st.Watchdog)
+		}
+		return nil
+	})
 }
 
 // Once all clients are gone, a checkpoint that outlasts the deadline does not cause a reboot, however long it takes.

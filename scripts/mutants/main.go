@@ -36,7 +36,7 @@ const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 func project() target {
 	t := target{packages: []string{"fsm/quorum", "fsm/succession", "fsm/slots", "fsm"}, skip: unused}
 	for name := range strings.FieldsSeq(`
-		quorum/claim quorum/next quorum/pick quorum/quorum quorum/streams sync step_sync syncdata
+		quorum/claim quorum/next quorum/pick quorum/quorum quorum/sites quorum/streams sync step_sync syncdata
 		vote takeover cutoff step_racing step_following waits forgotten cache catchup candidates
 		succession/situation succession/eligible succession/race succession/rank succession/handover succession/sync
 		succession/unreachable succession/forgotten succession/catchup succession/request succession/remote succession/rolling

@@ -47,7 +47,7 @@ var (
 	// died is how the runtime and the testing package announce the end of a whole process.
 	died = regexp.MustCompile(`^(panic: |fatal error: |FAIL\t.*\[|WARNING: DATA RACE|pgtest: |\S+\.go:\d+:\d+: )`)
 	// opening is the first word of a message.
-	opening = regexp.MustCompile(`\pL+`)
+	opening = regexp.MustCompile(`\pL[\pL\d]*`)
 	// framed are the lines of the testing package itself.
 	framed = regexp.MustCompile(`^\s*(=== |--- )`)
 )

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 func (l *live) retag(n *sandbox.Node, tags string) {
@@ -20,7 +21,7 @@ func (l *live) retag(n *sandbox.Node, tags string) {
 
 // A cascading replica keeps receiving rows whatever happens to its upstream, and returns to that upstream when it can.
 func TestCascading(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	o := unhurried(3)
 	o.Postgres = "recovery_conf: {restore_command: 'false'}"
 	l := startWith(t, o)

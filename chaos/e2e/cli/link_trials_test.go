@@ -120,7 +120,7 @@ func TestAStandbyWithPausedReplayIsCopiedAndIsStillTheWayBack(t *testing.T) {
 	_, err = paused.Ask(l.ctx, "SELECT pg_wal_replay_pause()")
 	l.must(err)
 	l.onPrimary("TRUNCATE t", "INSERT INTO t VALUES (10)", "UPDATE stock SET n = 0")
-	l.dialogue("", 0, below.Name()+" has reused\n"+paused.Name()+" makes a new copy\nclosed to applications", "pg-upgrade", "--to-bin", to,
+	l.dialogue("", 0, below.Name()+" has reused & "+paused.Name()+" makes a new copy\nclosed to applications", "pg-upgrade", "--to-bin", to,
 		"--link", "--hold", "--force")
 	for _, n := range l.c.Nodes() {
 		l.must(n.AwaitAnswer(l.ctx, "SELECT concat_ws(' ', sum(n), (SELECT sum(id) FROM t), left(version(), 13)) FROM stock",

@@ -23,7 +23,8 @@ func roomy(o sandbox.Options) sandbox.Options {
 	return o
 }
 
-// dialogue runs a command that must exit with the code and print the transcript's lines in order.
+// dialogue runs a command that must exit with the code and print the transcript's lines in order. Parts of a line
+// that are joined by " & " may come in any order.
 func (l *live) dialogue(answers string, code int, transcript string, args ...string) {
 	l.t.Helper()
 	out, err := l.typed(l.primary, answers, args...)
@@ -32,10 +33,15 @@ func (l *live) dialogue(answers string, code int, transcript string, args ...str
 		l.t.Fatalf("it ended with %v, and not with %d", err, code)
 	}
 	for line := range strings.Lines(transcript) {
-		var found bool
-		if _, out, found = strings.Cut(out, strings.TrimSpace(line)); !found {
-			l.t.Fatalf("it doesn't say, or not in its place: %s", line)
+		end := 0
+		for part := range strings.SplitSeq(strings.TrimSpace(line), " & ") {
+			at := strings.Index(out, part)
+			if at < 0 {
+				l.t.Fatalf("it doesn't say, or not in its place: %s", part)
+			}
+			end = max(end, at+len(part))
 		}
+		out = out[end:]
 	}
 }
 

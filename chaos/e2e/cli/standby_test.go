@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -66,7 +67,7 @@ func (l *live) gauge(n *sandbox.Node, name string) {
 
 // Two clusters in synchronous mode, whose members have the same names, change roles and change back under a writer.
 func TestTwoClustersChangeRoles(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	o := unhurried(2)
 	o.Sync = true
 	a := startWith(t, o)
@@ -124,7 +125,7 @@ func TestTwoClustersChangeRoles(t *testing.T) {
 // This covers an operator's commands in a standby cluster, including those that must fail. Then the remote fails over
 // to a server that lacks a row which the standby cluster has.
 func TestLifeOfAStandbyCluster(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	o := unhurried(2)
 	o.Witnesses = 1
 	a := startWith(t, o)
@@ -180,7 +181,7 @@ func TestLifeOfAStandbyCluster(t *testing.T) {
 // The standby cluster does not connect to its remote. A replica method makes the first copy, and WAL comes from the
 // archive. Later it is given a host and a slot while it runs.
 func TestAStandbyClusterOnAnArchive(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	dir, o := pgtest.SocketDir(t), unhurried(1)
 	o.Postgres = fmt.Sprintf("parameters_primary: {archive_mode: 'on', archive_command: 'cp %%p %[1]s/part && mv %[1]s/part %[1]s/%%f'}", dir)
 	a := startWith(t, o)

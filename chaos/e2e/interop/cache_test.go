@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -60,7 +61,7 @@ func (w cacheStory) cached(n *sandbox.Node, text string) string {
 
 // The runbook for Patroni: stop the member, delete the file, give it a new scope and bootstrap.dcs.standby_cluster, start it.
 func TestAMemberBecomesTheStandbyLeaderOfANewCluster(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := startCacheStory(t, sandbox.Regent, sandbox.Regent)
 	primary, err := w.AwaitStreaming(w.ctx)
 	w.must(nil, err)
@@ -97,8 +98,8 @@ func TestAMemberBecomesTheStandbyLeaderOfANewCluster(t *testing.T) {
 
 // Each new scope is an empty store.
 func TestPatronisFileCarriesTheSettingsBothWays(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := startCacheStory(t, sandbox.Patroni)
 	n, err := w.AwaitPrimary(w.ctx)
 	w.must(nil, err)
@@ -131,8 +132,8 @@ func TestPatronisFileCarriesTheSettingsBothWays(t *testing.T) {
 }
 
 func TestTheFileComesBackAfterAReinitAndAfterDamage(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := startCacheStory(t, sandbox.Regent, sandbox.Regent)
 	primary, err := w.AwaitStreaming(w.ctx)
 	w.must(nil, err)
@@ -161,8 +162,8 @@ func TestTheFileComesBackAfterAReinitAndAfterDamage(t *testing.T) {
 
 // The store loses its keys while the agent is stopped. The journal has the settings too, and must not bring them back.
 func TestDeletingTheFileForgetsTheSettings(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := startCacheStory(t, sandbox.Regent)
 	n, err := w.AwaitStreaming(w.ctx)
 	w.must(nil, err)

@@ -30,9 +30,10 @@ type Options struct {
 	TTL, LoopWait, RetryTimeout time.Duration
 	// Postgres is the major version. Zero means the tests' default.
 	Postgres int
-	// Twin and Shared are those of sandbox.Options.
+	// Twin, Shared and Sites are those of sandbox.Options.
 	Twin   *sandbox.Cluster
 	Shared string
+	Sites  map[string]string
 }
 
 // Cluster is one scope with members of Patroni and of Regent. It belongs to one test and ends with it.
@@ -77,7 +78,7 @@ func Start(tb testing.TB, o Options) *Cluster {
 	c.Cluster = testcluster.New(tb, sandbox.Options{
 		PGBin:   postgres,
 		Former:  former(tb, bin, o.Members),
-		Patroni: program, Nodes: len(o.Members), Store: section, Twin: o.Twin, Shared: o.Shared,
+		Patroni: program, Nodes: len(o.Members), Store: section, Twin: o.Twin, Shared: o.Shared, Sites: o.Sites,
 		TTL: o.TTL, LoopWait: o.LoopWait, RetryTimeout: o.RetryTimeout,
 	})
 	tb.Cleanup(c.end)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -63,7 +64,7 @@ func TestMixedCluster(t *testing.T) {
 			if i > 0 {
 				testset.OnlyAll(t)
 			}
-			t.Parallel()
+			testcluster.Parallel(t)
 			if testing.Short() {
 				t.Skip("takes two minutes: real clusters are left out of -short")
 			}

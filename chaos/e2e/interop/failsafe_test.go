@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // Failsafe mode works across agents. A Patroni primary keeps running without etcd because a Regent member confirms it,
 // and vice versa.
 func TestFailsafeModeInMixedClusters(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -26,7 +27,7 @@ func (m *migration) beginOld() (leader *sandbox.Node, source string) {
 // A Patroni cluster on etcd's v2 API migrates to Regent and to the v3 API in one step, as docs/from-patroni.md
 // describes. No PostgreSQL is restarted and no transaction fails.
 func TestMigrationFromEtcdsOldAPI(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
 	}
@@ -91,7 +92,7 @@ func TestMigrationFromEtcdsOldAPI(t *testing.T) {
 // The same migration, to the embedded store. That store starts only when all agents run. All Patroni members stop
 // together, and the primary's Regent starts first.
 func TestMigrationFromEtcdsOldAPIToRaft(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

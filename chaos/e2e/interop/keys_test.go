@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -308,14 +309,14 @@ func recorded(t *testing.T) map[string]map[string]string {
 // A real Patroni writes what the recording says, on both stores. Only `make interop` checks the second store. If
 // REGENT_INTEROP_RECORD names a directory, new recordings are written there.
 func TestPatroniWritesWhatIsRecorded(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	stores, dir := []string{"etcd3"}, os.Getenv("REGENT_INTEROP_RECORD")
 	if dir != "" || testset.Extra(t, "consul") {
 		stores = append(stores, "consul")
 	}
 	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
-			t.Parallel()
+			testcluster.Parallel(t)
 			seen := live(t, store, sandbox.Patroni)
 			if dir != "" {
 				record(t, filepath.Join(dir, filepath.Base(recording)+"-"+store), seen)
@@ -328,10 +329,10 @@ func TestPatroniWritesWhatIsRecorded(t *testing.T) {
 
 // Regent writes the same bytes as Patroni did in the same state, except where it follows later versions of Patroni.
 func TestRegentWritesPatronisBytes(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	for _, store := range []string{"etcd3", "consul"} {
 		t.Run(store, func(t *testing.T) {
-			t.Parallel()
+			testcluster.Parallel(t)
 			seen := live(t, store, sandbox.Regent)
 			want := recorded(t)
 			for _, m := range moments() {

@@ -12,8 +12,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// The tests mostly wait for leases. So on a small host, one more test runs in parallel than there are cores, unless
-// -parallel is given.
+// The tests mostly wait for leases. So up to three run in parallel even on two cores, unless -parallel is given.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "3"); err != nil {
 		panic(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -32,7 +33,7 @@ func TestMigration(t *testing.T) {
 			if i > 0 {
 				testset.OnlyAll(t)
 			}
-			t.Parallel()
+			testcluster.Parallel(t)
 			if testing.Short() {
 				t.Skip("takes a minute: real clusters are left out of -short")
 			}
@@ -282,7 +283,7 @@ func (m *migration) sameServer(n *sandbox.Node) {
 // started, and that keeper then exits. The primary's PostgreSQL, which Patroni started, is adopted by a keeper. When
 // its Regent dies, that keeper stops it before the Patroni member accepts writes (S2, S5).
 func TestExchangedProgramsGuardWhatTheyFound(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kballard/go-shellquote"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -97,7 +98,7 @@ func inAllFormats(line string) []string {
 }
 
 func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newTwins(t, "etcd3", r, r)
 	w.must(w.PowerOn())
 	n, err := w.AwaitStreaming(w.ctx)
@@ -124,7 +125,7 @@ func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
 
 // Hand-written keys produce states that a healthy cluster doesn't show.
 func TestPatronictlPrintsTheSameOfRareStates(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newTwins(t, "etcd3", r)
 	w.same(0, "list", "history", "remove demo < demo,Yes I am aware")
 	member := func(n int, more string) string {
@@ -170,7 +171,7 @@ func (w twins) removes(lines ...string) {
 }
 
 func TestDoctorAndRemoveOnConsul(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newTwins(t, "consul", r)
 	w.must(w.PowerOn())
 	n, err := w.AwaitPrimary(w.ctx)

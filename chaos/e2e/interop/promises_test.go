@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 // Patroni 3 treats quorum mode as off. In a cluster with such a member, Regent refuses to turn quorum mode on. If
 // something else has turned it on, Regent reports that, also after a restart.
 func TestQuorumModeIsRefusedBesideAnOldPatroni(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

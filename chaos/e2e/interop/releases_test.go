@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // A cluster is upgraded from the previous release to this one and downgraded again, member by member, under a writer.
 // Each release leads members of the other on the way. No acknowledged row is lost, and there are never two primaries.
 func TestNeighbouringReleasesShareACluster(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	for i, store := range []string{"raft", "etcd3", "consul"} {
 		t.Run(store, func(t *testing.T) {
 			if i > 0 {
 				testset.OnlyAll(t)
 			}
-			t.Parallel()
+			testcluster.Parallel(t)
 			if testing.Short() {
 				t.Skip("real clusters are left out of -short")
 			}

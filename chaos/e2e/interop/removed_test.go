@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -14,8 +15,8 @@ import (
 // As with Patroni, the members remember maintenance mode and start nothing. `regent resume` ends it although there is
 // no leader.
 func TestAClusterThatWasRemovedInMaintenanceModeIsResumed(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := startCacheStory(t, sandbox.Regent, sandbox.Regent)
 	primary, err := w.AwaitStreaming(w.ctx)
 	w.must(nil, err)

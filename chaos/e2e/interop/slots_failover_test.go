@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // Each primary dies while its standbys receive no WAL. The slot existed before the setting was turned on, and was in
 // use at that time.
 func TestAHeldConsumerIsNeverAheadOfTheSuccessor(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	for _, mode := range []string{"on", "quorum"} {
 		t.Run(mode, func(t *testing.T) {
 			failovers := 1
@@ -53,7 +54,7 @@ func TestAHeldConsumerIsNeverAheadOfTheSuccessor(t *testing.T) {
 }
 
 func TestADelayedReplicaKeepsDeletedRowsThroughChangesOfThePrimary(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newSlotStory(t, threeRegents(0), "", "", "nofailover: true")
 	leader, late := w.ready(), w.Nodes()[2]
 	w.run(w.DSN(), "CREATE TABLE precious AS SELECT 1 AS id")
@@ -82,8 +83,8 @@ func TestADelayedReplicaKeepsDeletedRowsThroughChangesOfThePrimary(t *testing.T)
 
 // Without the store nothing would tell the standbys where the consumer is, nor the primary where a cascading standby is.
 func TestSlotsFollowInFailsafeMode(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	o := threeRegents(0)
 	o.Store = "etcd3"
 	w := newSlotStory(t, o, "", "", "replicatefrom: n2")

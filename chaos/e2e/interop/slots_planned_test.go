@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgregent/regent/internal/health/slots"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -68,7 +69,7 @@ func (w *slotStory) fallBehind(leader *sandbox.Node) {
 
 // PostgreSQL can't begin to synchronize a slot while its consumer is behind, so the former primary's slot has to stay.
 func TestAStoppedConsumerSurvivesASwitchoverAndBack(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newSlotStory(t, threeRegents(17))
 	first := w.copied()
 	second := w.others(first)[0]
@@ -92,7 +93,7 @@ func TestAStoppedConsumerSurvivesASwitchoverAndBack(t *testing.T) {
 }
 
 func TestASwitchoverThatWouldLoseASlotIsRefused(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newSlotStory(t, threeRegents(0))
 	leader := w.copied()
 	lacking, having := w.others(leader)[0], w.others(leader)[1]
@@ -158,7 +159,7 @@ func (w *slotStory) losses(n *sandbox.Node, want float64) {
 
 // The subscription turns two_phase on after the copies were made. Later its publisher's database is renamed for a while.
 func TestASubscriptionSurvivesChangesOfItsSlot(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newSlotStory(t, threeRegents(0))
 	leader := w.copied()
 	shop, sub := w.DSN()+"&dbname=shop", w.DSN()+"&dbname=sub"
@@ -214,8 +215,8 @@ func TestASubscriptionSurvivesChangesOfItsSlot(t *testing.T) {
 
 // pg_upgrade takes a slot along only if its consumer has read everything.
 func TestAMajorUpgradeLosesNoChange(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := newSlotStory(t, threeRegents(17), copiedByRegent)
 	leader := w.copied()
 	upgrade := []string{"pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 18), "--force"}
@@ -246,7 +247,7 @@ func TestAMajorUpgradeLosesNoChange(t *testing.T) {
 
 // A change may be refused, but none may cost the consumer a row, whether it runs, is slow or is stopped meanwhile.
 func TestRandomPlannedChangesLoseNoChange(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	for name, c := range map[string]struct {
 		postgres int
 		tags     []string

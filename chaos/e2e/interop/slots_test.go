@@ -17,13 +17,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // A logical decoding consumer gets every row that the cluster has at the end, across switchovers and across failovers
 // with a rewind. Throughout, transactions are open, and the catalog is changed and vacuumed.
 func TestAConsumerMissesNoChange(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	failovers := 2
 	if testset.Extra(t, "twenty failovers") {
 		failovers = 20
@@ -47,7 +48,7 @@ func TestAConsumerMissesNoChange(t *testing.T) {
 
 // If PostgreSQL synchronizes the slots, no agent copies them, and the consumer still misses nothing.
 func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, Postgres: 17, TTL: 5 * time.Second,
 		LoopWait: time.Second / 2, RetryTimeout: time.Second})
 	leader := w.copied()
@@ -64,7 +65,7 @@ func TestPostgreSQLSynchronizesSlotsItself(t *testing.T) {
 
 // Patroni and Regent copy and advance each other's slots.
 func TestSlotsAreSharedWithPatroni(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	for i, s := range []Options{{Store: "etcd3", Members: []sandbox.Program{p, r}}, {Store: "consul", Members: []sandbox.Program{r, p}}} {
 		t.Run(s.Store, func(t *testing.T) {
 			if i > 0 {
@@ -81,8 +82,8 @@ func TestSlotsAreSharedWithPatroni(t *testing.T) {
 // A member that can never be leader has no copy of the slot, and forwards the feedback of a member that has one. A
 // missing slot is re-created, and that is reported.
 func TestACopyBehindAMemberThatNeverLeads(t *testing.T) {
-	t.Parallel()
 	testset.OnlyAll(t)
+	testcluster.Parallel(t)
 	w := newSlotStory(t, Options{Store: "etcd3", Members: []sandbox.Program{r, r, r}}, "", "nofailover: true", "replicatefrom: n2")
 	leader, middle, last := w.Nodes()[0], w.Nodes()[1], w.Nodes()[2]
 	w.says(last, "is safe to be used after a failover")

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // In a standby cluster, Patroni and Regent clone from, follow and take over from each other. Regent's command promotes
 // a Patroni member.
 func TestAStandbyClusterSharedWithPatroni(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

@@ -11,13 +11,14 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 // Regent is started with an empty store on a standby that Patroni has stopped, while the original cluster keeps running
 // on another store. Regent does not promote the standby, and says why, until an operator confirms that the primary is
 // gone for good.
 func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

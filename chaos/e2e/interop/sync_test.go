@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -38,7 +39,7 @@ func TestSynchronousModeInMixedClusters(t *testing.T) {
 			if i > 0 {
 				testset.OnlyAll(t)
 			}
-			t.Parallel()
+			testcluster.Parallel(t)
 			if testing.Short() {
 				t.Skip("takes a minute: real clusters are left out of -short")
 			}
@@ -249,7 +250,7 @@ func (w syncStory) off(t tool) {
 // With two synchronous standbys, each agent names both and takes over from the other. No member takes over before the
 // lease has ended.
 func TestTwoSynchronousStandbysInAMixedCluster(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
@@ -257,7 +258,7 @@ func TestTwoSynchronousStandbysInAMixedCluster(t *testing.T) {
 	for _, members := range [][]sandbox.Program{{p, r, r}, {r, p, p}} {
 		layout := "etcd3 " + lettersOf(members) + " two sync"
 		t.Run(lettersOf(members), func(t *testing.T) {
-			t.Parallel()
+			testcluster.Parallel(t)
 			c, ctx := newStory(t, "etcd3", members)
 			w := &story{Cluster: c, t: t, ctx: ctx, layout: layout}
 			w.bootstrap()

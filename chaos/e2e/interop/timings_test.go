@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 // Patroni's minimum timings apply from when the first Patroni member joins until the last one has left (S7). The
 // primary switches to a lease with the longer ttl without losing the leadership.
 func TestPatronisFloorsBindWhileOneIsThere(t *testing.T) {
-	t.Parallel()
+	testcluster.Parallel(t)
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}

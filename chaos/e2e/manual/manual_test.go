@@ -29,6 +29,7 @@ var tours = []string{
 	"stores#two-hosts-and-a-witness",
 	"install synchronous slots",
 	"install standby-cluster",
+	"install sites",
 }
 
 // fixedTours is how many of the tours, from the first on, `make test` follows.

@@ -15,7 +15,10 @@ func TestACommitThatARestartMadeVisibleCanBeLost(t *testing.T) {
 	c.beStrict()
 	leader, named, third := c.roles()
 	c.must(c.exec(leader, "CREATE TABLE orders (id int PRIMARY KEY)"))
-	c.kill(named, third)
+	c.kill(third) // first, or the leader could make it synchronous in the other's place
+	c.await("one standby is left", func() bool { return c.holds(leader, "SELECT count(*) = 1 FROM pg_stat_replication") })
+	c.goesOn(leader)
+	c.kill(named)
 	const insert = "INSERT INTO orders VALUES (1) ON CONFLICT DO NOTHING"
 	first := make(chan error, 1)
 	go func() { first <- c.exec(leader, insert) }()

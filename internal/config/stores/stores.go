@@ -71,7 +71,7 @@ func Embedded(ctx context.Context, c *config.Config, log *slog.Logger) (*embedde
 		return nil, err
 	}
 	return embedded.Open(ctx, embedded.Config{
-		Name: c.Name, Cluster: dcs.BasePath(c.Namespace, c.Scope),
+		Name: c.Name, Site: c.Site, Cluster: dcs.BasePath(c.Namespace, c.Scope),
 		SelfAddr: r.SelfAddr.String(), BindAddr: r.BindAddr.String(), PartnerAddrs: partners,
 		DataDir: r.DataDir, TLS: secured, Logger: log,
 		Timings: embedded.Timings{Heartbeat: r.HeartbeatTimeout, Election: r.ElectionTimeout, LeaderLease: r.LeaderLeaseTimeout},
@@ -86,7 +86,7 @@ func RaftSecurity(r config.Raft) embedded.Security {
 	}
 }
 
-// Reload gives an open store the secrets of a reloaded configuration. Nothing else can change.
+// Reload gives an open store the secrets and the site of a reloaded configuration. Nothing else can change.
 func Reload(store dcs.Store, next *config.Config) error {
 	switch s := store.(type) {
 	case *embedded.Store:
@@ -94,7 +94,10 @@ func Reload(store dcs.Store, next *config.Config) error {
 		if err != nil {
 			return err
 		}
-		return s.Secure(secured)
+		if err := s.Secure(secured); err != nil {
+			return err
+		}
+		s.SetSite(next.Site)
 	case *etcd3.Store:
 		s.Login(next.Etcd3.Username, next.Etcd3.Password.Reveal())
 	case *consul.Store:

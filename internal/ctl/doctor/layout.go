@@ -96,16 +96,26 @@ func (f *facts) without(all []machine, lost ...int) (why, advice string) {
 			fmt.Sprintf("have %d working voters, each on its own host (docs/stores.md)", 2*len(lost)+1)
 	case !stays && sync && (count(left, named) <= key.Quorum || count(left, func(m events.Member) bool { return able(m) && named(m) }) == 0):
 		return "no remaining member is known to have every commit", "have more synchronous standbys on other hosts: synchronous_node_count"
-	case sync && f.shared.SynchronousModeStrict && !f.standbyLeft(left, stays):
+	case sync && f.shared.SynchronousModeStrict && !f.standbyLeft(left, stays, named):
 		return "commits wait for a standby, and none is left", "add a member, or turn synchronous_mode_strict off"
 	}
 	return "", ""
 }
 
-// standbyLeft reports whether a member is left, besides the leader or its successor, that commits can wait for.
-func (f *facts) standbyLeft(left []events.Member, leaderStays bool) bool {
-	n := count(left, func(m events.Member) bool { return m.Name != f.view.Leader.Name && !m.Tags.NoSync })
-	return n > 1 || n == 1 && leaderStays
+// standbyLeft reports whether a member is left, besides the leader or its successor, that commits can wait for. Any
+// member that is synchronous now may be the successor.
+func (f *facts) standbyLeft(left []events.Member, leaderStays bool, synchronous func(events.Member) bool) bool {
+	standby := func(m events.Member) bool { return m.Name != f.view.Leader.Name && !m.Tags.NoSync }
+	served := func(primary events.Member) bool {
+		return slices.ContainsFunc(left, func(m events.Member) bool {
+			return standby(m) && m.Name != primary.Name && f.shared.CrossSite.Allows(primary.Site, m.Site)
+		})
+	}
+	if leaderStays {
+		leader, _ := f.view.Member(f.view.Leader.Name)
+		return served(leader)
+	}
+	return count(left, standby) > 1 && !slices.ContainsFunc(left, func(m events.Member) bool { return synchronous(m) && !served(m) })
 }
 
 func (f *facts) synchronous() bool {

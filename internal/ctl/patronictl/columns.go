@@ -1,6 +1,7 @@
 package patronictl
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pyfmt"
@@ -33,6 +34,9 @@ func (c column) tableHead() string {
 // columnsOf lists the columns to show; legacy: those of 3.0.4.
 func columnsOf(c session.Cluster, extended, legacy bool) []column {
 	var out []column
+	if slices.ContainsFunc(c.All, func(m session.Member) bool { return m.Site != "" }) {
+		out = append(out, column{name: "Site", cell: siteCell})
+	}
 	for _, col := range allColumns(legacy) {
 		if !col.optional || extended || anyValue(c, col) {
 			out = append(out, col)
@@ -79,6 +83,8 @@ func allColumns(legacy bool) []column {
 		column{name: "Tags", optional: true, cell: tagsCell, pretty: prettyTags},
 	)
 }
+
+func siteCell(_ session.Cluster, m session.Member) pyjson.Value { return pyjson.String(string(m.Site)) }
 
 func hostCell(c session.Cluster, m session.Member) pyjson.Value {
 	if m.Host != "" && duplicateHosts(c.All) {

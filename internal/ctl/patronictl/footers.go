@@ -62,7 +62,9 @@ func footers(c session.Cluster) string {
 	b.WriteString(session.SlotLossFooter(c.Status.SlotLosses))
 	if f := c.Failover; f.ScheduledAt != "" {
 		b.WriteString(" Switchover scheduled at: " + f.ScheduledAt + "\n")
-		for _, line := range []struct{ word, name string }{{"from", string(f.Leader)}, {"to", string(f.Candidate)}} {
+		for _, line := range []struct{ word, name string }{
+			{"from", string(f.Leader)}, {"to", string(f.Candidate)}, {"to site", session.Printable(string(f.Site))},
+		} {
 			if line.name != "" {
 				b.WriteString(strings.Repeat(" ", 24-len(line.word)) + line.word + ": " + line.name + "\n")
 			}

@@ -1,6 +1,7 @@
 package patronictl
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -148,8 +149,9 @@ func repeat(ctx context.Context, a *session.App, o listOptions, look func() erro
 	}
 }
 
-// memberTable prints a cluster in the format asked for.
+// memberTable prints a cluster in the format asked for. Members are sorted by site, and then by name.
 func memberTable(s *session.Session, c session.Cluster, o listOptions) string {
+	c.All = slices.SortedStableFunc(slices.Values(c.All), func(a, b session.Member) int { return cmp.Compare(a.Site, b.Site) })
 	cols := columnsOf(c, o.extended, s.Legacy)
 	group := s.App.Target.Group
 	if group != "" && o.format != "" && o.format != "pretty" {
@@ -254,7 +256,7 @@ type node struct {
 	member session.Member
 }
 
-// arrange lists the members by name, or as a tree with the leader on top.
+// arrange lists the members in their order, or as a tree with the leader on top.
 func arrange(c session.Cluster, tree bool) []node {
 	if !tree {
 		out := make([]node, len(c.All))

@@ -22,6 +22,7 @@ type leaderChange struct {
 	action    string // switchover or failover
 	leader    string
 	candidate string
+	site      string // a switchover is limited to it; for a failover it only narrows the prompt
 	scheduled string
 	force     bool
 	dropSlots bool
@@ -35,7 +36,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 		Short: "Switchover to a replica",
 		Long: "Make a standby the primary while the present primary is running. No acknowledged commit is lost, but clients\n" +
 			"are disconnected. The command asks for any value that the options do not give, and for confirmation.",
-		Args: session.AtMostOneArg,
+		Args: m.checkArgs,
 		RunE: a.On(func(ctx context.Context, s *session.Session) error {
 			if m.dryRun {
 				return dryRun(ctx, s, m)
@@ -48,6 +49,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 	f.StringVar(&m.leader, "primary", "", "the same as --leader")
 	f.StringVar(&m.leader, "master", "", "the same as --leader")
 	f.StringVar(&m.scheduled, "scheduled", "", "`TIME` of the switchover (default: now)")
+	f.StringVar(&m.site, "site", "", "promote any healthy member of the site with this `NAME`")
 	f.BoolVar(&m.dryRun, "dry-run", false, "say who would be chosen, why, and the outage to expect; change nothing")
 	f.BoolVar(&m.dropSlots, "drop-slots", false, "switch over even if the candidate lacks logical slots; their consumers then miss changes")
 	leaderChangeFlags(cmd, &m)
@@ -62,13 +64,14 @@ func failoverCommand(a *session.App) *cobra.Command {
 		Short: "Failover to a replica",
 		Long: "Force the promotion of a standby, whether or not there is a primary. Transactions that the candidate has not\n" +
 			"received are lost. If the primary is running, use switchover instead.",
-		Args: session.AtMostOneArg,
+		Args: m.checkArgs,
 		RunE: a.On(func(ctx context.Context, s *session.Session) error { return requestLeaderChange(ctx, s, m) }),
 	}
 	f := cmd.Flags()
 	f.StringVar(&m.leader, "leader", "", "the current leader's `NAME`; Patroni had it up to 3.x, and its scripts still give it")
 	f.StringVar(&m.leader, "primary", "", "the same as --leader")
 	f.StringVar(&m.leader, "master", "", "the same as --leader")
+	f.StringVar(&m.site, "site", "", "when asking for the candidate, list only the members of the site with this `NAME`")
 	leaderChangeFlags(cmd, &m)
 	a.TargetFlags(cmd)
 	// Defined above, so that no error is possible.
@@ -179,9 +182,16 @@ func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, 
 }
 
 func completeCandidate(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
-	names := session.MemberNames(c.All, func(x session.Member) bool { return x.Name != c.Leader.Name && !x.Tags.NoFailover })
-	if len(names) == 0 {
+	names := session.MemberNames(c.All, func(x session.Member) bool {
+		return x.Name != c.Leader.Name && !x.Tags.NoFailover && (m.site == "" || x.Site == events.Site(m.site))
+	})
+	switch {
+	case len(names) == 0 && m.site != "":
+		return session.Fail("No candidates found to %s to in site %s", m.action, session.Printable(m.site))
+	case len(names) == 0:
 		return session.Fail("No candidates found to %s to", m.action)
+	case m.toSite() != "":
+		return checkSite(c, *m, succession.Rules{})
 	}
 	if m.candidate == "" && !m.force {
 		answer, err := s.App.Ask(ctx, "Candidate "+pythonList(names), "")
@@ -193,7 +203,7 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 	request := events.FailoverRequest{Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate)}
 	able, no := succession.Judge(c.ClusterView, succession.Rules{}, request)
 	switch {
-	case no == succession.Unnamed:
+	case no == succession.Unnamed || m.site != "" && m.candidate == "":
 		return session.Fail("Failover could be performed only to a specific candidate")
 	case no == succession.LeadsAlready && s.Legacy && m.action == "switchover":
 		return session.Fail("Switchover target and source are the same.")
@@ -253,6 +263,9 @@ func (m leaderChange) body() []byte {
 	}
 	if m.candidate != "" {
 		v.Set("candidate", pyjson.String(m.candidate))
+	}
+	if site := m.toSite(); site != "" {
+		v.Set("site", pyjson.String(string(site)))
 	}
 	if m.scheduled != "" {
 		v.Set("scheduled_at", pyjson.String(m.scheduled))
@@ -315,9 +328,15 @@ func whom(m session.Member) string {
 // writeRequest writes the request to the failover key, where the leader finds it. The write is conditional, so that
 // another client's request isn't overwritten unnoticed.
 func writeRequest(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) error {
+	if m.toSite() != "" && m.scheduled == "" { // a scheduled request is checked at its time
+		if err := checkSite(c, m, currentRules(c)); err != nil {
+			return err
+		}
+	}
 	s.App.Println(s.App.Timestamp() + " Could not " + m.action + " using Patroni api, falling back to DCS")
 	request := events.FailoverRequest{
-		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), ScheduledAt: m.scheduled, DropSlots: m.dropSlots,
+		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), Site: m.toSite(),
+		ScheduledAt: m.scheduled, DropSlots: m.dropSlots,
 	}
 	guard := dcs.Guard{Key: dcs.KeyFailover, Absent: c.Failover.Version == 0, Version: c.Failover.Version}
 	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)

@@ -18,7 +18,14 @@ func dryRun(ctx context.Context, s *session.Session, m leaderChange) error {
 	if err := completeLeader(ctx, s, c, &m); err != nil {
 		return err
 	}
-	plan, err := health.PlanSwitchover(s.Surveyed(ctx, c), events.NodeName(m.candidate), m.dropSlots)
+	surveyed := s.Surveyed(ctx, c)
+	if site := m.toSite(); site != "" {
+		if err := checkSite(c, m, currentRules(c)); err != nil {
+			return err
+		}
+		surveyed = limitToSite(surveyed, site)
+	}
+	plan, err := health.PlanSwitchover(surveyed, events.NodeName(m.candidate), m.dropSlots)
 	if err != nil {
 		return session.Fail("The switchover would not succeed: %s", session.Printable(err.Error()))
 	}

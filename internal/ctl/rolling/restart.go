@@ -147,6 +147,9 @@ func (r *roll) announce(now round, left []session.Member) error {
 	if len(steps) > 0 {
 		r.App.Println("Plan: " + strings.Join(steps, "; "))
 	}
+	if warning := now.soleStandbyWarning(left); warning != "" {
+		r.App.Println(warning)
+	}
 	return nil
 }
 
@@ -169,10 +172,12 @@ func loweredLimit(m session.Member) string {
 // successors returns the members that could become the leader, the best first.
 func (n round) successors(restarted []events.NodeName) []succession.RollingMember {
 	var others []succession.RollingMember
+	leader, _ := n.Find(n.Leader.Name)
 	for _, m := range n.All {
-		if m.Name != n.Leader.Name {
+		if m.Name != n.Leader.Name && n.siteAllows(m) {
 			others = append(others, succession.RollingMember{
 				Key: m.Member, Healthy: n.problem(m.Name, 0) == "", InSync: n.InSync(m.Name), Restarted: slices.Contains(restarted, m.Name),
+				Local: leader.Site.Same(m.Site),
 			})
 		}
 	}

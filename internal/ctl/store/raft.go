@@ -110,6 +110,10 @@ func raftTable(a *session.App, name string, members []embedded.Member) {
 		Header: []string{"Member", "Id", "Address", "Role", "State", "Term", "Entry", "Age"},
 		Right:  []bool{false, false, false, false, false, true, true, true},
 	}
+	sited := slices.ContainsFunc(members, func(m embedded.Member) bool { return m.Site != "" })
+	if sited {
+		t.Header, t.Right = slices.Insert(t.Header, 0, "Site"), slices.Insert(t.Right, 0, false)
+	}
 	voters, answering := 0, 0
 	for _, m := range members {
 		row := []string{m.Name, strings.TrimPrefix(m.ID, m.Name+"-"), m.Addr, raftRole(m), "running", "", "", ""}
@@ -134,6 +138,9 @@ func raftTable(a *session.App, name string, members []embedded.Member) {
 				row[7] = m.Status.Age.Round(time.Millisecond).String()
 			}
 		}
+		if sited {
+			row = slices.Insert(row, 0, string(m.Site))
+		}
 		t.Rows = append(t.Rows, row)
 	}
 	a.Printf("%s", t)
@@ -154,6 +161,7 @@ func raftTable(a *session.App, name string, members []embedded.Member) {
 
 func raftJSON(a *session.App, members []embedded.Member) error {
 	type row struct {
+		Site    string  `json:"Site,omitempty"`
 		Member  string  `json:"Member"`
 		ID      string  `json:"Id"`
 		Address string  `json:"Address"`
@@ -165,7 +173,7 @@ func raftJSON(a *session.App, members []embedded.Member) error {
 	}
 	rows := []row{}
 	for _, m := range members {
-		r := row{Member: m.Name, ID: m.ID, Address: m.Addr, Role: raftRole(m)}
+		r := row{Site: string(m.Site), Member: m.Name, ID: m.ID, Address: m.Addr, Role: raftRole(m)}
 		if m.Status != nil {
 			r.Term, r.Entry, r.Age = m.Status.Term, m.Status.Applied, m.Status.Age.Seconds()
 		}

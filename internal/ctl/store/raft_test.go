@@ -163,3 +163,21 @@ func TestRecoveryAsksForTheClustersName(t *testing.T) {
 		t.Errorf("recovered %+v from %+v, %v", after, before, err)
 	}
 }
+
+func TestTheStoresMembersAreListedWithTheirSites(t *testing.T) {
+	w := ctltest.New(t)
+	v := &voters{members: []embedded.Member{
+		{Server: embedded.Server{ID: "pg01-1", Name: "pg01", Addr: "a:1", Voter: true}, Status: &embedded.Status{Role: embedded.RoleLeader}},
+		{Server: embedded.Server{ID: "pg02-1", Name: "pg02", Addr: "b:1", Voter: true, Site: "west"}, Error: errors.New("refused")},
+	}}
+	got, _ := runRaft(w, v, "", "member", "list")
+	for _, want := range []string{"| Site | Member | Id |", "|      | pg01   | 1  |", "| west | pg02   | 1  |"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in:\n%s", want, got)
+		}
+	}
+	if got, _ = runRaft(w, v, "", "member", "list", "-f", "json"); !strings.Contains(got, `[{"Member":"pg01"`) ||
+		!strings.Contains(got, `{"Site":"west","Member":"pg02"`) {
+		t.Error(got)
+	}
+}

@@ -322,7 +322,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 		}, nil
 	case fsm.RequestFailover:
 		return dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(
-			events.FailoverRequest{Leader: act.From, Candidate: act.To, ScheduledAt: act.At, DropSlots: act.DropSlots}))}}, nil
+			events.FailoverRequest{Leader: act.From, Candidate: act.To, Site: act.Site, ScheduledAt: act.At, DropSlots: act.DropSlots}))}}, nil
 	case fsm.ClaimMove, fsm.SwitchStore, fsm.WithdrawMove, fsm.SettleMove:
 		return a.moveTransaction(act)
 	default:
@@ -368,7 +368,7 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 // leader key.
 func (a *Agent) statusWrite(act fsm.WriteStatus) dcs.Txn {
 	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0)}, Writes: a.statusWrites(dcs.StatusData{
-		Optime: act.Optime, Slots: positionsByName(act.Slots), RetainSlots: act.RetainSlots,
+		Optime: act.Optime, Slots: positionsByName(act.Slots), RetainSlots: act.RetainSlots, CurrentSite: &act.Site,
 		SyncData: append([]events.SyncData{}, act.SyncData...), SlotLosses: append([]events.SlotLoss{}, act.SlotLosses...),
 	})}
 	if act.Version != 0 {
@@ -401,7 +401,7 @@ func memberData(m events.Member) dcs.MemberData {
 		ConnURL: m.ConnURL, ProxyURL: m.ProxyURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version,
 		CheckpointPending: m.CheckpointPending, Tags: dcs.PublishedTags(m.Tags.Raw), PendingRestart: m.PendingRestart,
 		XLogLocation: m.XLogLocation, ReceiveLSN: m.ReceiveLSN, ReplayLSN: m.ReplayLSN, ReplicationState: m.ReplicationState,
-		Timeline: m.Timeline, Pause: m.Pause,
+		Timeline: m.Timeline, Pause: m.Pause, Site: m.Site,
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit,
 		Unfenced: m.Unfenced,
 		DataID:   m.DataID, Impostors: m.Impostors, Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,

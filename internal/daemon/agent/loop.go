@@ -92,7 +92,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,
 		Run: string(run), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
 	})
-	a.noticeConfig(ctx, events.ClusterView{})
+	a.noticeConfig(ctx, &a.state, events.ClusterView{})
 	var beat <-chan time.Time
 	if a.opt.BeatEvery > 0 {
 		t := time.NewTicker(a.opt.BeatEvery)
@@ -128,19 +128,27 @@ func (a *Agent) loop(ctx context.Context) error {
 	return nil
 }
 
-// take processes one event from the mailbox. If a view brings new settings, they are applied first, so that no decision
-// on that view uses the old ones.
+// take processes one event from the mailbox. If the event changes which settings count, they are applied first, so that
+// no decision on it uses the old ones.
 func (a *Agent) take(ctx context.Context, ev events.Event) {
-	seen, ok := ev.(events.ClusterObserved)
-	if !ok {
+	switch seen := ev.(type) {
+	case events.ClusterObserved:
+		if s := &a.state.Store; seen.View.Revision >= max(s.View.Revision, s.Floor) {
+			a.noticeConfig(ctx, &a.state, seen.View)
+		}
+		if a.state.Store.Read == 0 {
+			a.recallBefore(ctx, ev)
+		}
 		a.step(ctx, ev)
-		return
+		a.noticeConfig(ctx, &a.state, a.state.Store.View) // a restored store may have an older configuration
+	case events.PostgresObserved:
+		if seen.State.Data.SystemID != a.state.Postgres.State.Data.SystemID {
+			a.recallBefore(ctx, ev)
+		}
+		a.step(ctx, ev)
+	default:
+		a.step(ctx, ev)
 	}
-	if s := &a.state.Store; seen.View.Revision >= max(s.View.Revision, s.Floor) {
-		a.noticeConfig(ctx, seen.View)
-	}
-	a.step(ctx, ev)
-	a.noticeConfig(ctx, a.state.Store.View) // a restored store may have an older configuration
 }
 
 // noticeJump tells the state machine that the loop was suspended (S24). It detects that by an overdue timer, because

@@ -138,6 +138,9 @@ func TestProbeWaitsForTheSilentNoLongerThanItMay(t *testing.T) {
 
 // This tests safety rule S15.
 func TestAskPositionWaitsUntilTheCandidateHasEverything(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes several seconds")
+	}
 	var at atomic.Int64
 	at.Store(90)
 	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {

@@ -104,6 +104,10 @@ func (w *pair) machine() []step {
 			})},
 		{map[string]any{"manage_synchronized_standby_slots": true}, go1(func(s events.Settings) bool { return s.HoldConsumers })},
 		{map[string]any{"regent.stall_timeout": 40}, go1(func(s events.Settings) bool { return s.StallTimeout == 40*time.Second })},
+		{map[string]any{"synchronous_cross_site": "prefer_remote", "regent.site_cascade": true},
+			go1(func(s events.Settings) bool { return s.CrossSite == events.CrossSitePreferRemote && s.SiteCascade })},
+		{map[string]any{"synchronous_cross_site": "any", "regent.site_cascade": nil},
+			go1(func(s events.Settings) bool { return s.CrossSite == "" && !s.SiteCascade })},
 		{map[string]any{"regent.takeover": "lease"}, go1(func(s events.Settings) bool { return s.TakeoverAfter == 0 })},
 		{map[string]any{"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2,
 			"maximum_lag_on_syncnode": 5000000}, func() string {
@@ -348,9 +352,16 @@ func (w *pair) rest() []step {
 	}
 }
 
-// tags are published, for load balancers and for the other members.
+// tags and the site are published, for load balancers and for the other members.
 func (w *pair) tags() []step {
 	return []step{
+		{map[string]any{"site": "east"}, func() string { return w.shows("/cluster", `"site": "east"`) }},
+		{map[string]any{"site": nil}, func() string {
+			if _, body := w.primary.get("/cluster"); strings.Contains(body, `"site"`) {
+				return "it still has a site: " + body
+			}
+			return ""
+		}},
 		{map[string]any{"tags": map[string]any{"noloadbalance": true, "clonefrom": true, "failover_priority": 7, "sync_priority": 3,
 			"replicatefrom": "nobody", "site": "north"}}, func() string {
 			code, _ := w.replica.get("/replica")

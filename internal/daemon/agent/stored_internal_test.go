@@ -51,6 +51,9 @@ postgresql:
 // Each setting of the reference, with each kind of value: either it is applied, or there are settings to start with and a way to
 // repair it. Synchronous mode and the standby cluster end only by a value that says so.
 func TestNoStoredValueLeavesAnAgentWithoutSettings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes several seconds")
+	}
 	tryAllValues(t, `{"synchronous_mode":true,"failsafe_mode":true}`, false)
 	tryAllValues(t, `{"standby_cluster":{"host":"far","port":5432}}`, true)
 }

@@ -82,10 +82,20 @@ func (c *configWatch) changed(v events.ClusterView) bool {
 	return changed
 }
 
-// noticeConfig applies a changed dynamic configuration. Only the loop may call it, so that an older one is never
-// applied after a newer one.
-func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
-	switch raw := a.state.Recall(v); {
+// recallBefore applies the remembered configuration if the event will show that the store has lost it. That takes both
+// a linearizable read and the identity of the local data, and either can come last. The step here is only a preview: its
+// state and its actions are discarded.
+func (a *Agent) recallBefore(ctx context.Context, ev events.Event) {
+	next, _ := a.machine.Step(a.state, events.Entry{Seq: a.state.Seq + 1, At: a.state.Now, Wall: a.state.Wall, Event: ev})
+	if v := next.Store.View; next.Store.Read != 0 && next.Recall(v) != nil {
+		a.noticeConfig(ctx, &next, v)
+	}
+}
+
+// noticeConfig applies a changed dynamic configuration: that of the view, or the one that s remembers in its place. Only
+// the loop may call it, so that an older one is never applied after a newer one.
+func (a *Agent) noticeConfig(ctx context.Context, s *fsm.State, v events.ClusterView) {
+	switch raw := s.Recall(v); {
 	case raw == nil && v.Config.Stored() != 0 && a.config.changed(v):
 		a.config.recalled = nil
 		if err := config.KeptByAll(v.Config.Raw, v.Members, a.opt.Name); err != nil {
@@ -93,7 +103,7 @@ func (a *Agent) noticeConfig(ctx context.Context, v events.ClusterView) {
 		}
 		a.applyConfig(ctx, v)
 	case raw != nil && a.config.recalled == nil: // if there is neither, the file's bootstrap.dcs is used
-		if a.state.Cached(v) != nil {
+		if s.Cached(v) != nil {
 			a.log.Info("the dynamic configuration in patroni.dynamic.json is used until the store has one")
 		} else {
 			a.log.Error("the store has forgotten this cluster: its last known configuration stays in effect, and the leader writes it back",

@@ -62,6 +62,9 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 			r.StoreDown[i].Why = s.opt.Secrets.Text(server.Why)
 		}
 	}
+	if s.opt.StoreVoters != nil {
+		r.StoreVoters = s.opt.StoreVoters()
+	}
 	if b.Code != "" {
 		r.Trouble = health.Trouble{Code: b.Code, Cause: b.Why, Remedy: b.Do}
 	}

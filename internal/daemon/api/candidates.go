@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -49,7 +50,9 @@ func (s *Server) flaw(ctx context.Context, m events.Member) string {
 	} else {
 		var err error
 		if body, err = s.fetch(ctx, m.APIURL); err != nil {
-			s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
+			if !errors.Is(ctx.Err(), context.Canceled) { // otherwise its answer was no longer needed
+				s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
+			}
 			return "does not answer at " + m.APIURL
 		}
 	}

@@ -67,6 +67,9 @@ func (s *Server) cluster(ctx context.Context, _ *request) *reply {
 		if f.Candidate != "" {
 			at.text("to", string(f.Candidate))
 		}
+		if f.Site != "" {
+			at.text("site", string(f.Site))
+		}
 		o.mapping("scheduled_switchover", &at)
 	}
 	if !s.old() {
@@ -121,6 +124,9 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 	if at, ok := member.Upstream(); ok {
 		o.text("host", at.Host)
 		o.integer("port", int64(at.Port))
+	}
+	if member.Site != "" {
+		o.text("site", string(member.Site))
 	}
 	var published map[string]json.RawMessage
 	_ = json.Unmarshal(stored, &published) // if the key is unreadable, the row has only the name

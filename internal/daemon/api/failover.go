@@ -25,6 +25,7 @@ type failoverRequest struct {
 	action    string // switchover or failover
 	leader    events.NodeName
 	candidate events.NodeName
+	site      events.Site // empty if there is a candidate
 	scheduled string
 	dropSlots bool
 	by        string
@@ -54,7 +55,7 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	}
 	w, ok := readRequest(body, action)
 	if !ok {
-		return badRequest("leader, candidate, member and scheduled_at must be strings, and drop_slots true or false")
+		return badRequest("leader, candidate, member, site and scheduled_at must be strings, and drop_slots true or false")
 	}
 	w.by = clientOf(r)
 	raw, refusal := s.read(ctx)
@@ -65,18 +66,26 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	if text := migratedAway(v); text != "" {
 		return inText(http.StatusServiceUnavailable, text)
 	}
-	s.log.Info("received a switchover or failover request", "action", w.action, "leader", string(w.leader),
+	log := s.log
+	if w.site != "" {
+		log = log.With("site", string(w.site))
+	}
+	log.Info("received a switchover or failover request", "action", w.action, "leader", string(w.leader),
 		"candidate", string(w.candidate), "scheduled_at", w.scheduled, "client", r.conn.RemoteAddr().String())
 	if refusal := s.checkForm(&w, modeOf(v.Config.Raw)); refusal != nil {
 		s.refused(w, string(refusal.body))
 		return refusal
 	}
-	if w.scheduled != "" {
-		return s.schedule(ctx, w)
+	text, why := w.checkLeaderHasSite(v)
+	if text == "" && w.scheduled == "" {
+		text, why = s.checkPossible(ctx, w, v)
 	}
-	if text, why := s.checkPossible(ctx, w, v); text != "" {
+	if text != "" {
 		s.refused(w, text)
 		return inText(http.StatusPreconditionFailed, text).because(why)
+	}
+	if w.scheduled != "" {
+		return s.schedule(ctx, w)
 	}
 	return s.carryOut(ctx, w, v)
 }
@@ -108,12 +117,17 @@ func (s *Server) schedule(ctx context.Context, w failoverRequest) *reply {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout()+2*time.Second)
 	defer cancel()
-	ev := events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, ScheduledAt: w.scheduled, DropSlots: w.dropSlots, By: w.by}
-	if ok, text, err := s.opt.Ask(ctx, id, ev); !ok || err != nil {
+	if ok, text, err := s.opt.Ask(ctx, id, w.asSwitchover(id)); !ok || err != nil {
 		s.log.Warn("the switchover or failover request was not confirmed", "reason", text, "err", err)
 		return s.notWritten(w)
 	}
 	return inText(http.StatusAccepted, w.title()+" scheduled")
+}
+
+func (w failoverRequest) asSwitchover(id string) events.SwitchoverRequested {
+	return events.SwitchoverRequested{
+		ID: id, From: w.leader, To: w.candidate, Site: w.site, ScheduledAt: w.scheduled, DropSlots: w.dropSlots, By: w.by,
+	}
 }
 
 func readRequest(body fields, action string) (failoverRequest, bool) {
@@ -126,6 +140,9 @@ func readRequest(body fields, action string) (failoverRequest, bool) {
 	w.leader, w.candidate = events.NodeName(text("leader")), events.NodeName(text("candidate"))
 	if alias := text("member"); w.candidate == "" {
 		w.candidate = events.NodeName(alias)
+	}
+	if w.candidate == "" { // Patroni ignores the site otherwise
+		w.site = events.Site(text("site"))
 	}
 	w.scheduled = text("scheduled_at")
 	for _, f := range body {
@@ -179,10 +196,10 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 // It returns "" if the request may succeed.
 func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.ClusterView) (text, why string) {
 	able, no := succession.Judge(v, succession.Rules{Sync: modeOf(v.Config.Raw).sync},
-		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate})
+		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate, Site: w.site})
 	switch no {
 	case succession.WrongLeader:
-		return "leader name does not match", cmp.Or(string(v.Leader.Name), "nobody") + " leads"
+		return wrongLeader(v)
 	case succession.NotSynchronous:
 		return "candidate name does not match with sync_standby", "commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody")
 	case succession.UnknownCandidate:
@@ -191,6 +208,13 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 		return w.action + " is not possible: can not find sync_standby", ""
 	case succession.NobodyElse:
 		return w.action + " is not possible: cluster does not have members except leader", ""
+	case succession.NobodyInSite:
+		return fmt.Sprintf("%s is not possible: site %q does not have members except leader", w.action, w.site), sitesOf(v)
+	case succession.NobodySynchronousInSite:
+		return fmt.Sprintf("%s is not possible: can not find sync_standby in site %q", w.action, w.site),
+			"commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody")
+	case succession.LeaderWithoutSite:
+		return w.checkLeaderHasSite(v)
 	case succession.LeadsAlready: // the leader reports that itself
 		return "", ""
 	}
@@ -198,6 +222,10 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 		return w.action + " is not possible: no good candidates have been found", why
 	}
 	return "", ""
+}
+
+func wrongLeader(v events.ClusterView) (text, why string) {
+	return "leader name does not match", cmp.Or(string(v.Leader.Name), "nobody") + " leads"
 }
 
 // carryOut submits the request and waits for its outcome.
@@ -209,7 +237,7 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 	}
 	var ev events.Event = events.FailoverRequested{ID: id, To: w.candidate, By: w.by}
 	if w.leader != "" {
-		ev = events.SwitchoverRequested{ID: id, From: w.leader, To: w.candidate, DropSlots: w.dropSlots, By: w.by}
+		ev = w.asSwitchover(id)
 	}
 	asking, enough := context.WithTimeout(ctx, s.storeTimeout()+2*time.Second)
 	defer enough()
@@ -231,7 +259,7 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 		return out
 	}
 	if f := v.Failover; w.outcome(before, v) != nil || f.Version > before.Failover.Version && f.Leader == w.leader &&
-		f.Candidate == w.candidate {
+		f.Candidate == w.candidate && f.Site == w.site {
 		return s.await(ctx, w, before)
 	}
 	if err != nil {
@@ -329,7 +357,7 @@ func (w failoverRequest) outcome(before, now events.ClusterView) *reply {
 	leader := now.Leader.Name
 	switch {
 	case now.Leader.Locked() && leader != before.Leader.Name:
-		return w.succeeded(leader)
+		return w.succeeded(leader, siteOf(leader, now, before))
 	case now.Failover.Pending() || now.Failover.Version <= before.Failover.Version:
 		return nil
 	case now.Leader.Locked() || !before.Leader.Locked():
@@ -339,13 +367,16 @@ func (w failoverRequest) outcome(before, now events.ClusterView) *reply {
 	}
 }
 
-func (w failoverRequest) succeeded(leader events.NodeName) *reply {
+func (w failoverRequest) succeeded(leader events.NodeName, site events.Site) *reply {
 	done := "Switched"
 	if w.action == "failover" {
 		done = "Failed"
 	}
 	if w.candidate != "" && leader != w.candidate {
 		return inText(http.StatusOK, fmt.Sprintf(`%s over to "%s" instead of "%s"`, done, leader, w.candidate))
+	}
+	if w.site != "" && site != w.site {
+		return inText(http.StatusOK, fmt.Sprintf(`%s over to "%s" instead of a member of site %q`, done, leader, w.site))
 	}
 	return inText(http.StatusOK, fmt.Sprintf(`Successfully %s over to "%s"`, lower(done), leader))
 }

@@ -71,7 +71,7 @@ func (w *world) writes(ctx context.Context, ev events.Event) (bool, string, erro
 	var f events.FailoverRequest
 	switch ev := ev.(type) {
 	case events.SwitchoverRequested:
-		f = events.FailoverRequest{Leader: ev.From, Candidate: ev.To}
+		f = events.FailoverRequest{Leader: ev.From, Candidate: ev.To, Site: ev.Site, ScheduledAt: ev.ScheduledAt}
 	case events.FailoverRequested:
 		f = events.FailoverRequest{Candidate: ev.To}
 	default:

@@ -81,6 +81,8 @@ type Options struct {
 	Disks func() []health.Disk
 	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
+	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.
+	StoreVoters func() []health.StoreVoter
 	// Standstill is pgmgr.StandstillOf. It may be nil.
 	Standstill func(pid int) pgmgr.Standstill
 	// Quiet returns the quiet stretch that isn't in the journal yet, and the time of its last event. It may be nil.

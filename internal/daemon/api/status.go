@@ -36,6 +36,9 @@ func (s *Server) describe(c *condition) []byte {
 	if tags := c.tags(); tags != nil {
 		o.stored("tags", tags)
 	}
+	if site := c.state.Settings.Site; site != "" {
+		o.text("site", string(site))
+	}
 	if id := p.Data.SystemID; id != "" {
 		o.text("database_system_identifier", string(id))
 	}

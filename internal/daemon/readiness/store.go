@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/health"
@@ -25,6 +26,7 @@ type StoreChecker struct {
 	store    dcs.Surveyor
 	snapshot func() *fsm.State
 	latest   atomic.Pointer[[]health.StoreServer]
+	voters   atomic.Pointer[[]health.StoreVoter]
 	// suspects were down at the last check. They belong to the loop.
 	suspects []string
 }
@@ -34,11 +36,43 @@ func NewStoreChecker(store dcs.Store, snapshot func() *fsm.State) *StoreChecker 
 	c := &StoreChecker{snapshot: snapshot}
 	c.store, _ = store.(dcs.Surveyor)
 	c.latest.Store(new([]health.StoreServer))
+	c.voters.Store(new([]health.StoreVoter))
 	return c
 }
 
 // Down are the servers that were down at the last two checks. It never blocks.
 func (c *StoreChecker) Down() []health.StoreServer { return slices.Clone(*c.latest.Load()) }
+
+// Voters are the store's voters at the last check. It returns nil unless a server is down, or a member or a voter has a
+// site. It never blocks.
+func (c *StoreChecker) Voters() []health.StoreVoter {
+	voters, s := *c.voters.Load(), c.snapshot()
+	if len(c.Down()) > 0 || slices.ContainsFunc(voters, func(v health.StoreVoter) bool { return v.Site != "" }) ||
+		s != nil && slices.ContainsFunc(s.Store.View.Members, func(m events.Member) bool { return m.Site != "" }) {
+		return slices.Clone(voters)
+	}
+	return nil
+}
+
+// siteTeller is a store whose servers tell their sites: the embedded one.
+type siteTeller interface {
+	Sites() map[string]events.Site
+}
+
+func (c *StoreChecker) noteVoters(servers []dcs.Server) {
+	var sites map[string]events.Site
+	teller, embedded := c.store.(siteTeller)
+	if embedded {
+		sites = teller.Sites()
+	}
+	var voters []health.StoreVoter
+	for _, s := range servers {
+		if s.Voter {
+			voters = append(voters, health.StoreVoter{Name: s.Name, Addr: s.Addr, Embedded: embedded, Site: sites[s.Name]})
+		}
+	}
+	c.voters.Store(&voters)
+}
 
 // Run checks until ctx ends.
 func (c *StoreChecker) Run(ctx context.Context) {
@@ -52,6 +86,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if s := c.snapshot(); s == nil || s.Phase != fsm.Leading && s.Phase != fsm.Relaying || s.Store.DownSince != 0 {
 		c.suspects = nil
 		c.latest.Store(new([]health.StoreServer))
+		c.voters.Store(new([]health.StoreVoter))
 		return idlePoll
 	}
 	ctx, cancel := context.WithTimeout(ctx, serversTimeout)
@@ -60,6 +95,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if err != nil {
 		return serversEvery // keep the previous findings
 	}
+	c.noteVoters(servers)
 	var suspects []string
 	var down []health.StoreServer
 	for _, s := range servers {

@@ -3,10 +3,14 @@ package readiness
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/embedded"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/health"
 )
 
 type surveyed struct {
@@ -18,7 +22,7 @@ type surveyed struct {
 
 func (s *surveyed) Servers(context.Context) ([]dcs.Server, error) {
 	s.asked++
-	return []dcs.Server{{Name: "a"}, {Name: "b", Down: s.down}}, s.err
+	return []dcs.Server{{Name: "a", Voter: true}, {Name: "b", Down: s.down}}, s.err
 }
 
 func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
@@ -43,8 +47,45 @@ func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
 		if got := c.Down(); len(got) != step.down {
 			t.Errorf("%s: down are %v", step.name, got)
 		}
+		if got := c.Voters(); (len(got) > 0) != (step.down > 0) {
+			t.Errorf("%s: the reported voters are %v", step.name, got)
+		}
 	}
 	if store.asked != 0 {
 		t.Error("a standby has asked the store")
 	}
 }
+
+type sited struct {
+	surveyed
+	site events.Site
+}
+
+func (s *sited) Sites() map[string]events.Site { return map[string]events.Site{"a": s.site} }
+
+func TestTheVotersOfAWorkingStoreAreReportedOnlyWithSites(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		store  dcs.Store
+		member events.Site
+		want   []health.StoreVoter
+	}{
+		{"no sites", &surveyed{}, "", nil},
+		{"no sites in the embedded store", &sited{}, "", nil},
+		{"a member has one", &surveyed{}, "east", []health.StoreVoter{{Name: "a"}}},
+		{"a voter has one", &sited{site: "north"}, "", []health.StoreVoter{{Name: "a", Embedded: true, Site: "north"}}},
+	} {
+		state := &fsm.State{Phase: fsm.Leading}
+		state.Store.View.Members = []events.Member{{Name: "pg1", Site: tc.member}}
+		c := NewStoreChecker(tc.store, func() *fsm.State { return state })
+		if c.check(t.Context()); !slices.Equal(c.Voters(), tc.want) {
+			t.Errorf("%s: %v", tc.name, c.Voters())
+		}
+		state.Phase = fsm.Following
+		if c.check(t.Context()); len(c.Voters()) > 0 {
+			t.Errorf("%s: a standby reports %v", tc.name, c.Voters())
+		}
+	}
+}
+
+var _ siteTeller = (*embedded.Store)(nil)

@@ -108,7 +108,7 @@ func clusterSentence(v events.ClusterView) string {
 		s += "s"
 	}
 	if f := v.Failover; f.Pending() {
-		s += fmt.Sprintf(", requested: %s to %s", orAnyone(f.Leader), orAnyone(f.Candidate))
+		s += fmt.Sprintf(", requested: %s to %s", orAnyone(f.Leader), target(f.Candidate, f.Site))
 	}
 	return s
 }
@@ -118,6 +118,14 @@ func orAnyone(n events.NodeName) string {
 		return "anyone"
 	}
 	return string(n)
+}
+
+// target says whom a switchover request asks for.
+func target(candidate events.NodeName, site events.Site) string {
+	if candidate == "" && site != "" {
+		return "anyone in site " + string(site)
+	}
+	return orAnyone(candidate)
 }
 
 func peerSentence(p events.Peer) string {
@@ -242,7 +250,7 @@ func askedBy(client string) string {
 func requestSentence(e events.Event) string {
 	switch e := e.(type) {
 	case events.SwitchoverRequested:
-		return fmt.Sprintf("switchover requested from %s to %s", orAnyone(e.From), orAnyone(e.To)) + askedBy(e.By)
+		return fmt.Sprintf("switchover requested from %s to %s", orAnyone(e.From), target(e.To, e.Site)) + askedBy(e.By)
 	case events.FailoverRequested:
 		return "failover requested to " + orAnyone(e.To) + askedBy(e.By)
 	case events.RestartRequested:

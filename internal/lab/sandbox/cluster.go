@@ -31,6 +31,8 @@ type Options struct {
 	Nodes int
 	// Witnesses is how many voters without PostgreSQL the embedded store has, in addition to the nodes.
 	Witnesses int
+	// Sites maps the names of nodes and witnesses to their sites. One that is left out has no site.
+	Sites map[string]string
 	// Store is the YAML section that names an external store. Empty means the embedded store.
 	Store string
 	// StoreOf, when set, is Store for each node, by its number from 0.

@@ -21,7 +21,7 @@ func (n *Node) configuration(store, target string) string {
 	}
 	return fmt.Sprintf(`scope: %[1]s
 name: %[2]s
-
+%[23]s
 restapi:
   listen: %[3]s
   connect_address: %[3]s
@@ -73,7 +73,15 @@ regent:
 		seconds(o.TTL), seconds(o.LoopWait), seconds(o.RetryTimeout), at(n.machine, n.port), o.PGBin, n.patroniSettings(),
 		o.syncSetting()+o.sharedSetting(), target,
 		n.machine.Clients(), n.DataDir(), n.JournalDir(), n.walSetting(), n.copySetting(), o.postgresSettings(),
-		cmp.Or(o.SharedBuffers, 32), o.parameters())
+		cmp.Or(o.SharedBuffers, 32), o.parameters(), o.siteSetting(n.name))
+}
+
+// siteSetting returns the line that names the site of a node or witness, or nothing if it has none.
+func (o Options) siteSetting(name string) string {
+	if o.Sites[name] == "" {
+		return ""
+	}
+	return "site: " + o.Sites[name] + "\n"
 }
 
 // syncSetting returns the setting for synchronous mode, or nothing if that is off.

@@ -320,13 +320,3 @@ func (n *Node) PostmasterPID() (int, bool) {
 	p, ok := readProcess(pid)
 	return pid, ok && p.cwd == n.DataDir()
 }
-
-// Tail returns the last lines of the agent's log, for reports.
-func (n *Node) Tail(lines int) string {
-	content, err := os.ReadFile(n.LogFile())
-	if err != nil {
-		return err.Error()
-	}
-	all := strings.Split(strings.TrimSpace(string(content)), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
-}

@@ -31,20 +31,29 @@ func (c *Cluster) RaftStatus(ctx context.Context) ([]embedded.Status, error) {
 	return statuses, nil
 }
 
-// RaftLeader returns the node whose agent leads raft, as most of the nodes that answer see it.
+// RaftLeader returns the node whose agent leads raft. It fails while a witness leads.
 func (c *Cluster) RaftLeader(ctx context.Context) (*Node, error) {
+	name, err := c.RaftLeaderName(ctx)
+	if err == nil && c.Node(name) == nil {
+		err = fmt.Errorf("ask for the raft leader: %s is no node", name)
+	}
+	return c.Node(name), err
+}
+
+// RaftLeaderName returns the node or witness that leads raft, as most of the nodes that answer see it.
+func (c *Cluster) RaftLeaderName(ctx context.Context) (string, error) {
 	statuses, err := c.RaftStatus(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	votes := map[string]int{}
 	for _, s := range statuses {
 		votes[s.LeaderName]++
-		if n := c.Node(s.LeaderName); n != nil && 2*votes[s.LeaderName] > len(statuses) {
-			return n, nil
+		if s.LeaderName != "" && 2*votes[s.LeaderName] > len(statuses) {
+			return s.LeaderName, nil
 		}
 	}
-	return nil, fmt.Errorf("ask for the raft leader: %w among %d answers (%v)", errNoRaftLeader, len(statuses), votes)
+	return "", fmt.Errorf("ask for the raft leader: %w among %d answers (%v)", errNoRaftLeader, len(statuses), votes)
 }
 
 var errNoRaftLeader = errors.New("no majority names one")

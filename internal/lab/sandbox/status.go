@@ -170,13 +170,16 @@ func (c *Cluster) AwaitSyncStandby(ctx context.Context) (*Node, error) {
 	}
 }
 
-// StreamingNow returns the primary if all other members stream from it.
+// StreamingNow returns the primary if all other members stream from it. With sites, they may do so through a standby.
 func (c *Cluster) StreamingNow(ctx context.Context) (*Node, error) {
 	n, err := c.Primary(ctx)
 	if err != nil {
 		return nil, err
 	}
 	names, err := n.Streaming(ctx)
+	if err == nil {
+		names, err = c.WithCascades(names, func(standby *Node) ([]string, error) { return standby.Streaming(ctx) })
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -184,6 +187,23 @@ func (c *Cluster) StreamingNow(ctx context.Context) (*Node, error) {
 		return nil, fmt.Errorf("%s is primary, and only %v stream from it", n.name, names)
 	}
 	return n, nil
+}
+
+// WithCascades adds the receivers of each of these standbys to them. Only clusters with sites cascade.
+func (c *Cluster) WithCascades(standbys []string, receivers func(*Node) ([]string, error)) ([]string, error) {
+	if c.opt.Sites == nil || len(standbys) == len(c.nodes)-1 {
+		return standbys, nil
+	}
+	all := slices.Clone(standbys)
+	for _, name := range standbys {
+		names, err := receivers(c.Node(name))
+		if err != nil {
+			return nil, fmt.Errorf("find the cascading standbys: %w", err)
+		}
+		all = append(all, names...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all), nil
 }
 
 // SolePrimary reports whether all other members are in recovery. A primary that was cut off and replaced still lists
@@ -223,7 +243,7 @@ func (n *Node) AwaitHealthy(ctx context.Context) error {
 	}
 }
 
-// Streaming returns the members that stream from n, which must be a primary, sorted by name.
+// Streaming returns the members that stream directly from n, sorted by name.
 // A base backup streams too and isn't one of them.
 func (n *Node) Streaming(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)

@@ -217,10 +217,36 @@ func (s *StoreServer) moveEtcd(ctx context.Context) error {
 		if err != nil {
 			continue
 		}
-		_, err = s.post(ctx, "/v3/maintenance/transfer-leadership", `{"targetID": "`+id+`"}`)
-		return err
+		return s.transferEtcd(ctx, id)
 	}
 	return errors.New("no other server answers")
+}
+
+func (s *StoreServer) transferEtcd(ctx context.Context, id string) error {
+	_, err := s.post(ctx, "/v3/maintenance/transfer-leadership", `{"targetID": "`+id+`"}`)
+	return err
+}
+
+// MakeLeader returns when that server leads the store. It works only with etcd.
+func (s *Stores) MakeLeader(ctx context.Context, to *StoreServer) error {
+	if to.kind != Etcd3Store {
+		return fmt.Errorf("make %s the store's leader: only etcd's leader can be chosen", to.name)
+	}
+	err := insist(ctx, func() error {
+		id, leader, err := to.etcdStatus(ctx)
+		if err != nil || id == leader {
+			return err
+		}
+		from, err := s.Leader(ctx)
+		if err != nil {
+			return err
+		}
+		return errors.Join(fmt.Errorf("%s leads", from.name), from.transferEtcd(ctx, id))
+	})
+	if err != nil {
+		return fmt.Errorf("make %s the store's leader: %w", to.name, err)
+	}
+	return nil
 }
 
 func (s *StoreServer) post(ctx context.Context, path, payload string) (string, error) {

@@ -180,7 +180,7 @@ func (s *StoreServer) arguments() []string {
 		"--name", s.name, "--data-dir", data, "--initial-cluster", strings.Join(cluster, ","),
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		"--heartbeat-interval", "100", "--election-timeout", "500", "--log-level", "warn", "--logger", "zap",
+		"--heartbeat-interval", "100", "--election-timeout", "500", "--log-level", "info", "--logger", "zap",
 	}
 }
 

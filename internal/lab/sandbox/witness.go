@@ -35,8 +35,8 @@ func (w *Witness) configuration() string {
 			partners = append(partners, other.addr())
 		}
 	}
-	return fmt.Sprintf("scope: %s\nname: %s\nraft:\n  self_addr: %s\n  partner_addrs: [%s]\n  data_dir: %s\n  password: \"%s\"\n",
-		w.c.opt.Scope, w.name, w.addr(), strings.Join(partners, ", "), filepath.Join(w.dir, "raft"), w.c.secret)
+	return fmt.Sprintf("scope: %s\nname: %s\n%sraft:\n  self_addr: %s\n  partner_addrs: [%s]\n  data_dir: %s\n  password: \"%s\"\n",
+		w.c.opt.Scope, w.name, w.c.opt.siteSetting(w.name), w.addr(), strings.Join(partners, ", "), filepath.Join(w.dir, "raft"), w.c.secret)
 }
 
 func (w *Witness) file() string { return filepath.Join(w.dir, "witness.yml") }

@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"cmp"
+	"fmt"
 	"path/filepath"
 	"testing"
 
@@ -33,14 +34,23 @@ func New(tb testing.TB, o sandbox.Options) *sandbox.Cluster {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		for _, n := range c.Nodes() {
-			if tb.Failed() {
-				tb.Logf("log of %s (%s):\n%s", n.Name(), n.Program(), n.Tail(60))
-			}
+		if tb.Failed() {
+			showLogs(tb, c)
 		}
 		if err := c.Close(); err != nil {
 			tb.Errorf("close the cluster: %v", err)
 		}
 	})
 	return c
+}
+
+// showLogs ends with two lines per member, which also get into the summary of a failed run.
+func showLogs(tb testing.TB, c *sandbox.Cluster) {
+	for _, n := range c.Nodes() {
+		_, _ = fmt.Fprintf(tb.Output(), "log of %s (%s):\n%s\n", n.Name(), n.Program(), n.Tail(60))
+	}
+	for _, n := range c.Nodes() {
+		agent, postgres := n.LastLogged()
+		tb.Logf("%s: %s\n%s", n.Name(), agent, postgres)
+	}
 }

@@ -149,7 +149,6 @@ func (w *Writer) insertAll(ctx context.Context, conn *pgx.Conn) error {
 		next = next.Add(w.cfg.Every)
 		if late := time.Since(next); late > 0 {
 			next = time.Now()
-			continue
 		}
 		if !pause(ctx, time.Until(next)) {
 			return nil

@@ -11,11 +11,11 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Options of a site. Zero values mean the defaults.
+// Options of a testbed. Zero values mean the defaults.
 type Options struct {
-	// Dir is the site's directory, which is made. Its path must be short: sockets lie in it.
+	// Dir is the testbed's directory, which is made. Its path must be short: sockets lie in it.
 	Dir string
-	// Cluster holds the cluster's options. The site sets Dir, Store, StoreOf, Hosts and Disks.
+	// Cluster holds the cluster's options. The testbed sets Dir, Store, StoreOf, Hosts and Disks.
 	Cluster sandbox.Options
 	// Store is the DCS, by default the embedded one. Program is the path of its server binary. Members is the number of
 	// servers, each on its own host, by default 1.
@@ -30,9 +30,9 @@ type Options struct {
 	Segment bool
 }
 
-// Site is a cluster, and the servers of its store, on hosts: n1, n2, …, s1, s2, …
+// Testbed is a cluster, and the servers of its store, on hosts: n1, n2, …, s1, s2, …
 // Its methods may be called from several goroutines, Close once.
-type Site struct {
+type Testbed struct {
 	Net     *Net
 	Cluster *sandbox.Cluster
 	// Stores is nil when the agents are their own store.
@@ -45,8 +45,8 @@ type Site struct {
 
 // Raise makes the hosts and the cluster's directories, and starts the store; Cluster.PowerOn starts
 // the rest. The program must be Inside.
-func Raise(ctx context.Context, o Options) (_ *Site, err error) {
-	s := &Site{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}}
+func Raise(ctx context.Context, o Options) (_ *Testbed, err error) {
+	s := &Testbed{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}}
 	if s.Net, err = NewNet(); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 		}
 	}
 	if err := os.Mkdir(o.Dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the site's directory: %w", err)
+		return nil, fmt.Errorf("make the testbed's directory: %w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -64,7 +64,7 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 		}
 	}()
 	if s.dir, err = filepath.EvalSymlinks(o.Dir); err != nil {
-		return nil, fmt.Errorf("make the site's directory: %w", err)
+		return nil, fmt.Errorf("make the testbed's directory: %w", err)
 	}
 	c := o.Cluster
 	c.Dir, c.Store, c.StoreOf, c.Disks, c.Hosts = filepath.Join(s.dir, "c"), "", nil, nil, s.machine
@@ -96,17 +96,17 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 	return s, nil
 }
 
-func (s *Site) machine(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
+func (s *Testbed) machine(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
 
 // Host returns the host of that name, nil if there is none.
-func (s *Site) Host(name string) *Host {
+func (s *Testbed) Host(name string) *Host {
 	s.Net.mu.Lock()
 	defer s.Net.mu.Unlock()
 	return s.Net.find(name)
 }
 
 // Names are those of all hosts: the nodes, then the witnesses or the store's servers.
-func (s *Site) Names() []string {
+func (s *Testbed) Names() []string {
 	var names []string
 	for _, n := range s.Cluster.Nodes() {
 		names = append(names, n.Name())
@@ -123,14 +123,14 @@ func (s *Site) Names() []string {
 }
 
 // KeepFolder makes Close leave the directory in place for inspection. The contents of small disks are lost anyway.
-func (s *Site) KeepFolder() {
+func (s *Testbed) KeepFolder() {
 	s.keep = true
 	s.Cluster.KeepFolder()
 }
 
 // Close ends everything that runs on the hosts, and removes them and the directory, unless that is to
 // be kept.
-func (s *Site) Close() error {
+func (s *Testbed) Close() error {
 	var errs []error
 	if s.Cluster != nil {
 		for _, n := range s.Cluster.Nodes() {
@@ -149,7 +149,7 @@ func (s *Site) Close() error {
 	errs = append(errs, s.Net.Close())
 	if !s.keep {
 		if err := os.RemoveAll(s.dir); err != nil {
-			errs = append(errs, fmt.Errorf("remove the site's directory: %w", err))
+			errs = append(errs, fmt.Errorf("remove the testbed's directory: %w", err))
 		}
 	}
 	return errors.Join(errs...)

@@ -20,28 +20,28 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// world is a test's site, with a watcher.
+// world is a test's testbed, with a watcher.
 type world struct {
 	*testing.T
-	*Site
+	*Testbed
 	ctx     context.Context
 	watcher *workload.Watcher
 	origin  time.Time // of the watcher's times
 }
 
-// raise makes a site whose members stream, watched until the test ends.
+// raise makes a testbed whose members stream, watched until the test ends.
 func raise(t *testing.T, o Options) (w *world, primary *sandbox.Node) {
 	t.Helper()
 	need(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
-	o.Dir = filepath.Join(pgtest.SocketDir(t), "site")
+	o.Dir = filepath.Join(pgtest.SocketDir(t), "bed")
 	o.Cluster.Bin, o.Cluster.PGBin = filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
 	s, err := Raise(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w = &world{T: t, Site: s, ctx: ctx, origin: time.Now()}
+	w = &world{T: t, Testbed: s, ctx: ctx, origin: time.Now()}
 	w.watcher = workload.NewWatcher(w.origin, s.Cluster.Targets())
 	t.Cleanup(w.close)
 	if o.Segment { // PostgreSQL must also listen on the virtual IP
@@ -78,7 +78,7 @@ func (w *world) close() {
 			w.Logf("log of %s:\n%s", w.Stores.Members[i].Name(), w.Stores.Members[i].Tail(20))
 		}
 	}
-	if err := w.Site.Close(); err != nil {
+	if err := w.Testbed.Close(); err != nil {
 		w.Error(err)
 	}
 }

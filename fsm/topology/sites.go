@@ -1,0 +1,60 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+)
+
+// SiteUpstream returns the member of its own site from which me could stream, so that WAL crosses from the leader's site only
+// once. It is empty if me is in the leader's site, or is itself the best member to stream from the leader. current is kept for
+// as long as it can serve, and avoid is never chosen.
+//
+// All members of a site sort each other in the same way, and each chooses only one that comes before itself.
+func SiteUpstream(v events.ClusterView, me events.Member, current, avoid events.NodeName) events.NodeName {
+	leader, _ := v.Member(v.Leader.Name)
+	if !me.Site.Apart(leader.Site) {
+		return ""
+	}
+	best := me
+	for _, m := range v.Members {
+		switch {
+		case m.Name == me.Name || m.Name == avoid || m.Site != me.Site || !passesOn(m, leader, current):
+		case m.Tags.NoFailover && !me.Tags.NoFailover:
+			// It has no slot copies, and so need not send the feedback that protects those of the members behind it.
+		case m.Name == current:
+			return current
+		case compareUpstreams(v, m, best) < 0:
+			best = m
+		}
+	}
+	if best.Name == me.Name {
+		return ""
+	}
+	return best.Name
+}
+
+// passesOn reports whether the member gets its WAL directly from the leader. While the leader's server is down the current
+// upstream still counts, because it alone can send the last WAL. A switchover waits for that.
+func passesOn(m, leader events.Member, current events.NodeName) bool {
+	streams := m.ReplicationState == "streaming" && m.Timeline == leader.Timeline
+	return m.State == "running" && m.Tags.ReplicateFrom == "" && m.Stranded == "" && (streams || m.Name == current && !serves(leader))
+}
+
+// compareUpstreams puts first the member that has to stream from the leader anyway, or whose followers would have to move.
+func compareUpstreams(v events.ClusterView, a, b events.Member) int {
+	rank := func(m events.Member) int {
+		switch {
+		case slices.Contains(v.Sync.Standbys, m.Name):
+			return 0
+		case slices.ContainsFunc(v.Members, func(x events.Member) bool { return x.Tags.ReplicateFrom == m.Name }):
+			return 1
+		case !m.Tags.NoFailover:
+			return 2
+		default:
+			return 3
+		}
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
+}

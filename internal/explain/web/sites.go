@@ -1,0 +1,63 @@
+package web
+
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/health"
+)
+
+// siteGroup is the cards of one site. Verdict is nil if the assessment has none for it.
+type siteGroup struct {
+	Heading string
+	Verdict *siteVerdict
+	Cards   []card
+}
+
+type siteVerdict struct {
+	health.SiteLoss
+	Class string
+}
+
+// BySite groups the cards by site, with those without a site last. A cluster without sites has one group, without a heading.
+func (p page) BySite() (groups []siteGroup) {
+	known := slices.Concat(p.View.Members, p.State.Peers()) // the peers include those whose keys are gone
+	cards, sites := map[events.Site][]card{}, []events.Site{}
+	for _, c := range p.Cards() {
+		var site events.Site
+		if c.Name == p.State.Self {
+			site = p.State.Settings.Site
+		} else if i := slices.IndexFunc(known, func(m events.Member) bool { return m.Name == c.Name }); i >= 0 {
+			site = known[i].Site
+		}
+		if cards[site] = append(cards[site], c); site != "" {
+			sites = append(sites, site)
+		}
+	}
+	verdicts := map[events.Site]*siteVerdict{}
+	for _, l := range p.Health.Sites {
+		verdicts[l.Site], sites = &siteVerdict{l, classOfLoss(l)}, append(sites, l.Site)
+	}
+	slices.Sort(sites)
+	for _, site := range slices.Compact(sites) {
+		groups = append(groups, siteGroup{"Site " + string(site), verdicts[site], cards[site]})
+	}
+	switch {
+	case len(groups) == 0:
+		return []siteGroup{{Cards: cards[""]}}
+	case len(cards[""]) > 0:
+		return append(groups, siteGroup{Heading: "No site", Cards: cards[""]})
+	}
+	return groups
+}
+
+func classOfLoss(l health.SiteLoss) string {
+	switch {
+	case l.Survives == health.No:
+		return "outage"
+	case l.Survives == health.Yes && l.KeepsCommits:
+		return "primary"
+	default:
+		return "moving"
+	}
+}
