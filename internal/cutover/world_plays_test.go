@@ -118,15 +118,19 @@ func (w *world) settled(r cutover.Record, in cutover.Cluster) bool {
 	return ok
 }
 
-func (w *world) settle() bool {
-	return w.until("the cluster is whole", func(r cutover.Record, in cutover.Cluster) bool {
+// settle waits until the cluster is whole, and returns the record that showed it. The operator goes on from that
+// record, because a second read could find a store that has just been emptied.
+func (w *world) settle() (last cutover.Record, ok bool) {
+	ok = w.until("the cluster is whole", func(r cutover.Record, in cutover.Cluster) bool {
 		var asked bool
 		if w.locked(func() { asked = w.revert }); asked && !r.Change.Back && r.Change.Open() {
 			w.tryToGoBack(r, in)
 			return false
 		}
+		last = r
 		return w.settled(r, in)
 	})
+	return last, ok
 }
 
 // begin checks, prepares and starts the change, as the command does. It fails where the command would.
@@ -217,17 +221,18 @@ func perform(t *testing.T, p play, faults ...fault) (w *world) {
 		w.until("the cluster is up", w.settled)
 		w.locked(func() { w.armed, w.backup = true, w.store.Backup() })
 		w.begin()
-		if !w.settle() {
+		r, ok := w.settle()
+		if !ok {
 			return
 		}
-		if r, _ := w.readStore(); p.then != nil && r.Change.Open() {
+		if p.then != nil && r.Change.Open() {
 			p.then(w)
-			w.settle()
+			r, _ = w.settle()
 		}
-		if r, _ := w.readStore(); r.Change.Held() {
+		if r.Change.Held() {
 			w.open()
 		}
-		if r, _ := w.readStore(); r.Serial != 0 {
+		if r.Serial != 0 {
 			w.finish()
 		}
 		w.until("nothing is left over", func(cutover.Record, cutover.Cluster) (clean bool) {
