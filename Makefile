@@ -69,7 +69,7 @@ setup: ## install what tests and demo need (Debian, as root), or say exactly wha
 
 ##@ Check
 .PHONY: test
-test: ## all that CI runs: setup, lint, architecture, unit, race, mutation and live tests (ARGS=section…)
+test: ## the gate, which CI runs: lint, the fast tests, and some real clusters, one at a time (ARGS=section…)
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all

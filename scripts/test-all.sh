@@ -5,7 +5,7 @@
 #
 # A NAME chooses the part of that name and those below it: chaos/live, chaos/live/TestTheMatrixOfModes, versions.
 #
-# Tests of real clusters mostly wait, so LIVE packages run at a time, as in scripts/test.sh.
+# LIVE (3) packages run at a time.
 #
 # usage: scripts/test-all.sh [--list | --again] [NAME…]
 set -euo pipefail
@@ -19,7 +19,7 @@ trap 'exit 143' TERM
 # in parallel.
 readonly SPLIT=' chaos/live chaos/e2e/cutover chaos/e2e/cli chaos/e2e/manual '
 # These parts need all the CPU time, or rewrite files. Each runs alone, after the others.
-readonly ALONE='^(generated|race|lint|mutants|chaos/live/Test[A-Za-z]*ProductionProfile[A-Za-z]*) '
+readonly ALONE='^(generated|unit|pure|race|lint|mutants|chaos/live/Test[A-Za-z]*ProductionProfile[A-Za-z]*) '
 # This package is the busiest. It starts first, so that it has ended before the longest failure table begins.
 readonly FIRST=chaos/e2e/cutover
 readonly LIVE=${LIVE:-3}
@@ -34,7 +34,7 @@ tree() {
 # parts prints a line for each part: its name, its section of scripts/test.sh, and the variables that narrow the section.
 parts() {
 	local module packages package name
-	for name in architecture generated race lint mutants; do echo "$name $name"; done
+	for name in architecture generated unit pure race lint mutants; do echo "$name $name"; done
 	module=$(go list -m)
 	packages=$(scripts/test.sh --live-packages | grep -vxF "$module/$FIRST")
 	for package in $FIRST $packages; do

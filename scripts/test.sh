@@ -1,18 +1,14 @@
 #!/usr/bin/env bash
-# Runs everything that CI runs, and prints each section with its duration. Later sections still run after a failure,
-# except after setup and build. The summary names the failed sections. With CI set, a skipped test counts as a
-# failure, unless only `make test-all` runs it.
+# Runs the gate, which is what CI runs: one section after the other, until one fails. With CI set, a skipped test
+# counts as a failure, unless only `make test-all` runs it.
 #
 # Tests get their own temporary directory. Files and processes that they leave in it count as failures, and are
 # removed.
 #
-# The section lint is CPU-bound and the section race mostly waits. If lint follows race, both start together, and lint
-# gets the spare CPU time.
-#
 # The end of the output repeats why the run failed: the messages of failed tests, or the last lines of a section
-# without tests. The list of failed sections comes last.
+# without tests.
 #
-# usage: scripts/test.sh [SECTION…]    (default: all)
+# usage: scripts/test.sh [SECTION…]    (default: those of the gate)
 #        scripts/test.sh --live-packages    (prints the packages of the section live)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -26,12 +22,20 @@ export GOFLAGS CGO_ENABLED=0
 export GOGC=400
 
 readonly P=${P:-2}
-# Tests of real clusters mostly wait, for a lease to end or a server to start, and they are sensitive to timing.
-readonly LIVE=${LIVE:-3}
-# The section unit has no test that the other sections lack.
-readonly all_sections=(setup build architecture generated race lint mutants live versions)
+# The cheap sections come first, so that most mistakes show within minutes.
+readonly GATE=(setup build architecture generated lint mutants unit pure compatibility race keeper postgres
+	failures production cutover archive consumer releases synchronous migration)
+# scripts/test-all.sh runs these, in parts.
+readonly BEYOND_THE_GATE=(live versions)
 started=$SECONDS
-failed=()
+
+# TIMEOUT ends a package that hangs, with a stack dump. It is several times what the slowest package needs.
+if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
+	readonly TIMEOUT=4h
+else
+	readonly TIMEOUT=15m
+	export RAPID_SEED=${RAPID_SEED:-1}
+fi
 
 # roomy prints the directory in which the tests work. It prefers memory if that has room and allows executables,
 # because on a disk, creating and removing data directories takes most of the tests' time.
@@ -49,7 +53,7 @@ TMPDIR=$(mktemp -d "${TMPDIR:-$(roomy)}/rt.XXXXXX")
 chmod 1777 "$TMPDIR" # tests that start PostgreSQL run as another user than root
 export TMPDIR
 
-# Why sections failed, section by section; the output of the running one, and what it left behind.
+# Why the running section's tests failed, its output, and what it left behind.
 NOTES=$(TMPDIR=/tmp mktemp -d)
 readonly NOTES REASONS=$NOTES/reasons OUTPUT=$NOTES/output LEFT=$NOTES/left
 
@@ -116,9 +120,7 @@ readonly TABLES
 chmod 755 "$TABLES"
 mkdir -m 1777 "$TABLES/conformance" "$TABLES/interop"
 
-linter= # the process group of a lint that was begun ahead
 finish() {
-	if [[ -n "$linter" ]]; then kill -- "-$linter" 2>/dev/null || true; fi
 	sweep 2>/dev/null || true
 	rm -rf "$TMPDIR" "$NOTES" "$TABLES"
 }
@@ -145,52 +147,71 @@ concurrent() {
 
 section_setup() { scripts/setup.sh servers; }
 section_build() { make build; }
-section_lint() {
-	if [[ -z "$linter" ]]; then exec make lint; fi
-	tail -n +1 -s 0.2 -f --pid "$linter" "$NOTES/lint"
-	[[ -e "$NOTES/lint-passed" ]]
-}
-begin_lint() {
-	: >"$NOTES/lint"
-	set -m # a group of its own, which finish can end
-	(TMPDIR=$NOTES nice -n 19 make lint && : >"$NOTES/lint-passed") </dev/null >>"$NOTES/lint" 2>&1 &
-	linter=$!
-	set +m
-}
+section_lint() { make lint; }
 section_architecture() { tests fail -count=1 ./chaos/archtest/; }
 # Files that a test generates are checked by that test in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
 section_mutants() { go run ./scripts/mutants -sample; }
-section_unit() { tests hide -short -timeout 20m ./...; }
+
 # Only the long tests of these packages exercise their concurrency. So all their tests run under the race detector,
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/daemon/agent)
-# These packages are CPU-bound. They run with the section race, which has CPU time to spare, unlike the section live.
+# The long tests of these packages need no server and no real time.
 readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree)
-# The timeout of one package. It is only for tests that hang, so it is several times what the slowest package needs.
-if [[ -n "${REGENT_TEST_ALL:-}" ]]; then readonly TIMEOUT=4h; else readonly TIMEOUT=90m; fi
 # skips says how a skipped test is treated.
 skips() { if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi; }
 
-section_race() {
-	local -a packages
-	mapfile -t packages < <(concurrent | grep -vxF "$(printf '%s\n' "${RACED[@]}")")
-	build_report # before two want it at the same time
-	export CGO_ENABLED=1
-	# The long tests wait most of the time; meanwhile the others are built.
-	REGENT_CONFORMANCE="$TABLES/conformance" tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}" &
-	local long=$! code=0
-	tests hide -short -race -p 1 -timeout "$TIMEOUT" "${packages[@]}" || code=1
-	CGO_ENABLED=0 tests "$(skips)" -exec 'nice -n 19' -count=1 -p 1 -timeout "$TIMEOUT" "${PURE[@]}" || code=1
-	wait "$long" || code=1
-	return "$code"
+# except prints the packages of its standard input, without those that the arguments name.
+except() { xargs go list | grep -vxF "$(go list "$@")"; }
+
+# The short tests that no other section of the gate covers: under the race detector where there is concurrency.
+section_unit() {
+	local -a raced plain
+	mapfile -t raced < <(concurrent | except "${RACED[@]}")
+	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
+	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
+	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
+section_pure() { tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"; }
+
+# alone runs tests that are sensitive to timing. With -p 1, go test neither compiles nor runs another package meanwhile.
+alone() { tests "$(skips)" -p 1 -count=1 -timeout "$TIMEOUT" "$@"; }
+
+section_compatibility() { alone ./chaos/e2e/surface; }
+section_race() { CGO_ENABLED=1 alone -race "${RACED[@]}"; }
+section_keeper() { alone ./pgmgr/keeper; }
+section_postgres() { alone ./pgmgr; }
+
+# clusters runs the named tests, one cluster at a time.
+clusters() { # clusters PACKAGE TEST…
+	local package=$1 name
+	shift
+	for name; do
+		if ! grep -q "^func $name(" "$package"/*_test.go; then # go test would pass
+			echo "$package has no test $name" >&2
+			return 1
+		fi
+	done
+	alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
+}
+
+section_failures() { clusters ./chaos/live TestTheFailureTableOnEtcd; }
+section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
+section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }
+section_archive() { clusters ./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap; }
+section_consumer() { clusters ./chaos/e2e/interop TestAConsumerMissesNoChange; }
+section_releases() { clusters ./chaos/e2e/interop TestNeighbouringReleasesShareACluster; }
+section_synchronous() { clusters ./chaos/e2e/synchronous TestAReplacedPrimaryStopsServing; }
+section_migration() { clusters ./chaos/e2e/stores TestAMoveBetweenStoresUnderAWriter; }
+
+# How many packages the section live runs at a time, and how long each may take.
+readonly LIVE=${LIVE:-3} LIVE_TIMEOUT=4h
 # The slowest packages start first, so that none runs alone at the end. The failure table's watcher needs a core, so
 # it runs together with the packages that wait most.
 readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/daemon/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/config/stores ./chaos/e2e/manual ./pgmgr ./chaos/hosts ./chaos/soak ./chaos/e2e/stores ./internal/lab/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
 live_packages() {
 	go list "${LONG[@]}"
-	go list ./... | grep -vxF "$(go list "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest)"
+	except "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest <<<./...
 }
 # These packages limit the outage of a loaded database, whose promotion starts pgBackRest several times. Other
 # clusters would distort that, so they run after the others have ended.
@@ -206,20 +227,20 @@ section_live() {
 	local -a apart=(-exec 'env -u GOGC setsid --wait')
 	if (: </dev/tty) 2>/dev/null; then apart=(); fi
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
-		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$TIMEOUT" \
+		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$LIVE_TIMEOUT" \
 		-run "^${REGENT_TEST_NAME:-.*}\$" -skip "^(TestEveryVersion|$later)\$" "${packages[@]}" || code=1
-	if [[ -n "$later" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run "^$later\$" ./chaos/live || code=1; fi
+	if [[ -n "$later" ]]; then alone -run "^$later\$" ./chaos/live || code=1; fi
 	scripts/tables.sh "$TABLES" && return "$code"
 }
 
 # The other sections run on one PostgreSQL, this one on the oldest and the newest.
 section_versions() { env REASONS="$REASONS" scripts/versions.sh "${REGENT_TEST_VERSION:-short}"; }
 
+# run_section ends the script if the section fails.
 run_section() {
-	local name=$1 begun=$SECONDS code=0 known printer tries
+	local name=$1 begun=$SECONDS code=0 printer tries
 	printf '\n== %s\n' "$name"
-	printf '== %s\n' "$name" >>"$REASONS"
-	known=$(wc -l <"$REASONS")
+	: >"$REASONS"
 	# A subshell of its own, so that a failing command inside ends the section; not in a
 	# condition, where bash would go on after a failure.
 	exec 3> >(tee "$OUTPUT")
@@ -239,19 +260,14 @@ run_section() {
 		sleep 0.1
 	done
 	if ((code == 0)); then
-		sed -i '$d' "$REASONS"
-	elif [[ -s "$LEFT" ]]; then
-		head -n 15 "$LEFT" | cut -c 1-300 >>"$REASONS"
-	elif (($(wc -l <"$REASONS") == known)); then # no tests: the end of what it said
-		tail -n 15 "$OUTPUT" | cut -c 1-300 | sed 's/^/    /' >>"$REASONS"
-	fi
-	if ((code == 0)); then
 		printf '== %s: ok, %d s\n' "$name" $((SECONDS - begun))
-	else
-		printf '== %s: FAILED, %d s\n' "$name" $((SECONDS - begun))
-		failed+=("$name")
+		return
 	fi
-	return 0
+	printf '== %s: FAILED, %d s\n\nWHY:\n' "$name" $((SECONDS - begun))
+	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 15 "$OUTPUT" | cut -c 1-300; fi
+	head -n 15 "$LEFT" | cut -c 1-300
+	printf '\nFAILED: %s (%d s)\n' "$name" $((SECONDS - started))
+	exit 1
 }
 
 main() {
@@ -261,28 +277,18 @@ main() {
 		live_packages
 		return
 	fi
-	if ((${#sections[@]} == 0)); then sections=("${all_sections[@]}"); fi
+	if ((${#sections[@]} == 0)); then sections=("${GATE[@]}"); fi
 	for name in "${sections[@]}"; do
 		if ! declare -F "section_$name" >/dev/null; then
-			printf 'no section %s; there are: %s\n' "$name" "${all_sections[*]}" >&2
+			printf 'no section %s; there are: %s\n' "$name" "${GATE[*]} ${BEYOND_THE_GATE[*]}" >&2
 			exit 2
 		fi
 	done
 	for name in "${sections[@]}"; do
-		if [[ $name == race && " ${sections[*]} " == *" race lint "* ]]; then begin_lint; fi
 		run_section "$name"
-		if [[ $name == lint ]]; then linter=; fi
-		case "$name,${failed[*]}" in setup,setup | build,build) break ;; esac
 		if [[ $name == build ]]; then export REGENT_TEST_PROGRAMS=$PWD/bin; fi
 	done
-	printf '\n'
-	if ((${#failed[@]} > 0)); then
-		printf 'WHY:\n'
-		cat "$REASONS"
-		printf '\nFAILED: %s (%d s)\n' "${failed[*]}" $((SECONDS - started))
-		exit 1
-	fi
-	printf 'all passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
+	printf '\nall passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
 }
 
 main "$@"

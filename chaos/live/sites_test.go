@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// fixedSites are the rows with sites that `make test` replays. Those of a store share one cluster.
+// fixedSites are the rows with sites that a plain `go test` replays. Those of a store share one cluster.
 var fixedSites = map[sandbox.StoreKind][]string{
 	sandbox.RaftStore:  {"1-killed-2+2+witness", "5-switchover-2+2+witness", "6-cascade-2+2+witness"},
 	sandbox.Etcd3Store: {"2-cut-off-quorum-1+1+1"},

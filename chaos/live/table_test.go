@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// onEveryStore are the scripts that `make test` replays on all three stores: the twelve original rows.
+// onEveryStore are the scripts that a plain `go test` replays on all three stores: the twelve original rows.
 var onEveryStore = []string{
 	"01-replica-postgres-stopped", "02-replica-agent-stopped", "03-replica-agent-killed", "04-replica-without-store",
 	"05-replica-promoted", "06a-primary-crashed", "06b-start-fails", "06c-timeout-0", "07-primary-agent-stopped",
@@ -23,10 +23,10 @@ var variants = []string{
 	"31-store-minority-lost", "32-store-majority-lost",
 }
 
-// inFixedSet reports whether `make test` replays a script on a store. A script in neither list runs on its first store.
+// inFixedSet reports whether a plain `go test` replays a script on a store. A script in neither list runs on its first
+// store. `make test` replays those on etcd.
 func inFixedSet(s *Script, k sandbox.StoreKind) bool {
 	if s.Name == "30-store-slow" {
-		// The embedded store's lease of 2 s ends when one packet is lost twice, which happens by chance. etcd's has 5 s.
 		return k == sandbox.Etcd3Store
 	}
 	return slices.Contains(onEveryStore, s.Name) || k == s.Stores[0] && !slices.Contains(variants, s.Name)
@@ -45,6 +45,9 @@ func replayOn(t *testing.T, k sandbox.StoreKind) {
 		if slices.Contains(s.Stores, k) && (inFixedSet(s, k) || testset.Extra(t, s.Name)) {
 			names = append(names, s.Name)
 		}
+	}
+	if !testset.All() { // a busy host can let the shortest leases expire
+		o.TTL, o.LoopWait, o.RetryTimeout = Modes.Timings(k)
 	}
 	o.Stores = []sandbox.StoreKind{k}
 	o.Only = func(s *Script, _ sandbox.StoreKind) bool { return slices.Contains(names, s.Name) }

@@ -46,7 +46,7 @@ type cell struct {
 	sync  bool
 }
 
-// inEveryCell runs a test on both stores in both modes. `make test` runs only the combination usual.
+// inEveryCell runs a test on both stores in both modes. A plain `go test` runs only the combination usual.
 func inEveryCell(t *testing.T, usual cell, test func(*testing.T, cell)) {
 	for _, c := range []cell{{sandbox.RaftStore, false}, {sandbox.RaftStore, true}, {sandbox.Etcd3Store, false}, {sandbox.Etcd3Store, true}} {
 		t.Run(string(c.store)+map[bool]string{false: "-async", true: "-sync"}[c.sync], func(t *testing.T) {

@@ -27,7 +27,7 @@ type story struct {
 	note   string // on the result of the running act
 }
 
-// tabled adds a line to the table that `make interop` and `make test` print. It does so only if they have named a
+// tabled adds a line to the table that `make interop` and `make test-all` print. It does so only if they have named a
 // directory for the table's parts.
 func tabled(t *testing.T, part, line string) {
 	t.Helper()
@@ -41,7 +41,7 @@ const (
 	r = sandbox.Regent
 )
 
-// stories lists the combinations of members and stores. `make test` runs the first, and `make interop` and `make
+// stories lists the combinations of members and stores. A plain `go test` runs the first, and `make interop` and `make
 // test-all` run all.
 var stories = []struct {
 	store   string

@@ -32,7 +32,7 @@ var tours = []string{
 	"install sites",
 }
 
-// fixedTours is how many of the tours, from the first on, `make test` follows.
+// fixedTours is how many of the tours, from the first on, a plain `go test` follows.
 const fixedTours = 3
 
 // long skips a slow test under -short.

@@ -1,5 +1,5 @@
-// Package testset tells the two sets of tests apart: `make test` runs one fixed set, and `make test-all` runs everything.
-// What the fixed set leaves out is skipped, so that reports name it and nobody counts it as passed.
+// Package testset marks the tests and variants that only `make test-all` runs. A plain `go test` and `make test` skip
+// them, so that reports name them and nobody counts them as passed. scripts/test.sh chooses the tests of `make test`.
 package testset
 
 import (
