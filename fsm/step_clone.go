@@ -202,7 +202,7 @@ func (s *State) cloneSource() *events.Upstream {
 	m, _ := s.view().Member(s.leader().Name)
 	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	me := events.Member{Name: s.Self, Site: s.Settings.Site}
-	return topology.Source(s.view(), me, s.Rejoin.FromLeader || third || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
+	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || third || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
 }
 
 // beginClone starts a copy. The attempt is counted before it is made (S21).

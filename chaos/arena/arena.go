@@ -38,7 +38,7 @@ type Options struct {
 type Arena struct {
 	Cluster *sandbox.Cluster
 	Stores  *sandbox.Stores     // nil with the embedded store
-	Hosts   *hosts.Testbed      // nil if everything runs on this host
+	Site    *hosts.Site         // all simulated hosts; nil if everything runs on this host
 	Profile *production.Profile // nil with an empty database
 	Volumes map[*sandbox.Node]*volume.Volume
 
@@ -80,11 +80,11 @@ func (a *Arena) onHosts(ctx context.Context, o Options) (err error) {
 	if o.Profile != nil {
 		room = 2*o.Profile.Bytes() + 256<<20 // the data and its WAL have to fit on a small disk
 	}
-	a.Hosts, err = hosts.Raise(ctx, hosts.Options{
+	a.Site, err = hosts.Raise(ctx, hosts.Options{
 		Dir: o.Dir, Cluster: o.Cluster, Store: o.Store, Program: o.Server, Members: o.Servers, Disks: o.Disks, Room: room,
 	})
 	if err == nil {
-		a.Cluster, a.Stores = a.Hosts.Cluster, a.Hosts.Stores
+		a.Cluster, a.Stores = a.Site.Cluster, a.Site.Stores
 	}
 	return err
 }
@@ -126,11 +126,11 @@ func (a *Arena) onThisHost(ctx context.Context, o Options) (err error) {
 // Close ends all processes, and removes the directories unless they are to be kept.
 func (a *Arena) Close(keep bool) (err error) {
 	defer func() { err = errors.Join(err, a.Profile.Close(keep)) }()
-	if a.Hosts != nil {
+	if a.Site != nil {
 		if keep {
-			a.Hosts.KeepFolder()
+			a.Site.KeepFolder()
 		}
-		return a.Hosts.Close()
+		return a.Site.Close()
 	}
 	for n, v := range a.Volumes {
 		err = errors.Join(err, v.Thaw(), n.KillNode(), v.Close())

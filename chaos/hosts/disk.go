@@ -39,7 +39,7 @@ func mountPoint(cluster, node string, d sandbox.Disk) string {
 	return filepath.Join(cluster, node, "disks", string(d))
 }
 
-func (s *Testbed) mount(node string, which sandbox.Disk, room int64) error {
+func (s *Site) mount(node string, which sandbox.Disk, room int64) error {
 	d := &disk{dir: mountPoint(s.Cluster.Dir(), node, which), size: diskBytes[which] + room}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return fmt.Errorf("make the disk %s of %s: %w", which, node, err)
@@ -52,7 +52,7 @@ func (s *Testbed) mount(node string, which sandbox.Disk, room int64) error {
 	return nil
 }
 
-func (s *Testbed) disk(node string, which sandbox.Disk) (*disk, error) {
+func (s *Site) disk(node string, which sandbox.Disk) (*disk, error) {
 	d := s.disks[diskOf{node, which}]
 	if d == nil {
 		return nil, fmt.Errorf("%s has no small disk %s: name it in the testbed's options", node, which)
@@ -61,7 +61,7 @@ func (s *Testbed) disk(node string, which sandbox.Disk) (*disk, error) {
 }
 
 // Fill takes all the space that is left on a node's disk, at once. Free gives it back.
-func (s *Testbed) Fill(node string, which sandbox.Disk) error {
+func (s *Site) Fill(node string, which sandbox.Disk) error {
 	d, err := s.disk(node, which)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (s *Testbed) Fill(node string, which sandbox.Disk) error {
 }
 
 // Free undoes Fill.
-func (s *Testbed) Free(node string, which sandbox.Disk) error {
+func (s *Site) Free(node string, which sandbox.Disk) error {
 	d, err := s.disk(node, which)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (d *disk) resize(bytes int64) error {
 // ReadOnly makes a node's disk refuse to open files for writing, and to create, rename or remove files. Files that are
 // already open stay writable, because the kernel makes a file system with such files read-only only when the device
 // fails. So PostgreSQL notices when it opens its next file, at the latest at its next start. Writable undoes it.
-func (s *Testbed) ReadOnly(node string, which sandbox.Disk) error {
+func (s *Site) ReadOnly(node string, which sandbox.Disk) error {
 	d, err := s.disk(node, which)
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (s *Testbed) ReadOnly(node string, which sandbox.Disk) error {
 }
 
 // Writable undoes ReadOnly.
-func (s *Testbed) Writable(node string, which sandbox.Disk) error {
+func (s *Site) Writable(node string, which sandbox.Disk) error {
 	d, err := s.disk(node, which)
 	if err != nil {
 		return err

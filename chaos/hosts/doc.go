@@ -5,7 +5,7 @@
 //	process ──▶ Enter ── user, PID, mount and network namespaces ──▶ init ──▶ the same binary again
 //	                                                                              │ Raise
 //	             n1 ──veth──┐                                                     ▼
-//	             n2 ──veth──┼── the process's own namespace: the router ◀── Testbed: hosts, cluster, stores
+//	             n2 ──veth──┼── the process's own namespace: the router ◀── Site: hosts, cluster, stores
 //	             s1 ──veth──┘      rules: from n1 to n2 ✂, s1 to n1 250 ms
 //
 // Guarantees:

@@ -53,7 +53,7 @@ var (
 
 // Cut drops the partition's packets until the link is healed. Connections stay open on both ends,
 // and nothing comes through.
-func (s *Testbed) Cut(p Partition) (*Link, error) {
+func (s *Site) Cut(p Partition) (*Link, error) {
 	flows, err := s.Flows(p)
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (s *Testbed) Cut(p Partition) (*Link, error) {
 }
 
 // Slow delays and loses the partition's packets until the link is healed.
-func (s *Testbed) Slow(p Partition, q Quality) (*Link, error) {
+func (s *Site) Slow(p Partition, q Quality) (*Link, error) {
 	flows, err := s.Flows(p)
 	if err != nil {
 		return nil, err
@@ -71,10 +71,10 @@ func (s *Testbed) Slow(p Partition, q Quality) (*Link, error) {
 }
 
 // Heal undoes all cuts and slow links.
-func (s *Testbed) Heal() error { return s.Net.HealAll() }
+func (s *Site) Heal() error { return s.Net.HealAll() }
 
 // Flows returns the flows that the partition affects.
-func (s *Testbed) Flows(p Partition) ([]Flow, error) {
+func (s *Site) Flows(p Partition) ([]Flow, error) {
 	if p.Traffic == "" {
 		p.Traffic = All
 	}
@@ -114,7 +114,7 @@ func (s *Testbed) Flows(p Partition) ([]Flow, error) {
 }
 
 // between are the packets of one kind of traffic that one host sends to another.
-func (s *Testbed) between(from, to string, what Traffic) []Flow {
+func (s *Site) between(from, to string, what Traffic) []Flow {
 	a, b := s.Cluster.Node(from), s.Cluster.Node(to)
 	nodes := a != nil && b != nil
 	whole := []Flow{{From: from, To: to}}

@@ -30,9 +30,9 @@ type Options struct {
 	Segment bool
 }
 
-// Testbed is a cluster, and the servers of its store, on hosts: n1, n2, …, s1, s2, …
+// Site is a whole testbed, not one data centre: a cluster and the servers of its store, on the hosts n1, n2, …, s1, s2, …
 // Its methods may be called from several goroutines, Close once.
-type Testbed struct {
+type Site struct {
 	Net     *Net
 	Cluster *sandbox.Cluster
 	// Stores is nil when the agents are their own store.
@@ -45,8 +45,8 @@ type Testbed struct {
 
 // Raise makes the hosts and the cluster's directories, and starts the store; Cluster.PowerOn starts
 // the rest. The program must be Inside.
-func Raise(ctx context.Context, o Options) (_ *Testbed, err error) {
-	s := &Testbed{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}}
+func Raise(ctx context.Context, o Options) (_ *Site, err error) {
+	s := &Site{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}}
 	if s.Net, err = NewNet(); err != nil {
 		return nil, err
 	}
@@ -96,17 +96,17 @@ func Raise(ctx context.Context, o Options) (_ *Testbed, err error) {
 	return s, nil
 }
 
-func (s *Testbed) machine(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
+func (s *Site) machine(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
 
 // Host returns the host of that name, nil if there is none.
-func (s *Testbed) Host(name string) *Host {
+func (s *Site) Host(name string) *Host {
 	s.Net.mu.Lock()
 	defer s.Net.mu.Unlock()
 	return s.Net.find(name)
 }
 
 // Names are those of all hosts: the nodes, then the witnesses or the store's servers.
-func (s *Testbed) Names() []string {
+func (s *Site) Names() []string {
 	var names []string
 	for _, n := range s.Cluster.Nodes() {
 		names = append(names, n.Name())
@@ -123,14 +123,14 @@ func (s *Testbed) Names() []string {
 }
 
 // KeepFolder makes Close leave the directory in place for inspection. The contents of small disks are lost anyway.
-func (s *Testbed) KeepFolder() {
+func (s *Site) KeepFolder() {
 	s.keep = true
 	s.Cluster.KeepFolder()
 }
 
 // Close ends everything that runs on the hosts, and removes them and the directory, unless that is to
 // be kept.
-func (s *Testbed) Close() error {
+func (s *Site) Close() error {
 	var errs []error
 	if s.Cluster != nil {
 		for _, n := range s.Cluster.Nodes() {

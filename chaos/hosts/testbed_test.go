@@ -23,7 +23,7 @@ import (
 // world is a test's testbed, with a watcher.
 type world struct {
 	*testing.T
-	*Testbed
+	*Site
 	ctx     context.Context
 	watcher *workload.Watcher
 	origin  time.Time // of the watcher's times
@@ -41,7 +41,7 @@ func raise(t *testing.T, o Options) (w *world, primary *sandbox.Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w = &world{T: t, Testbed: s, ctx: ctx, origin: time.Now()}
+	w = &world{T: t, Site: s, ctx: ctx, origin: time.Now()}
 	w.watcher = workload.NewWatcher(w.origin, s.Cluster.Targets())
 	t.Cleanup(w.close)
 	if o.Segment { // PostgreSQL must also listen on the virtual IP
@@ -78,7 +78,7 @@ func (w *world) close() {
 			w.Logf("log of %s:\n%s", w.Stores.Members[i].Name(), w.Stores.Members[i].Tail(20))
 		}
 	}
-	if err := w.Testbed.Close(); err != nil {
+	if err := w.Site.Close(); err != nil {
 		w.Error(err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 // lacks returns why this lab cannot meet the need, or nil if it can.
 func (l *lab) lacks(n Need) error {
 	switch {
-	case (n == Cables || n == Sites) && l.Hosts == nil:
+	case (n == Cables || n == Sites) && l.Site == nil:
 		return fmt.Errorf("it needs hosts with cables of their own: %w", errNoHosts)
-	case n == SmallDisks && l.Hosts == nil:
+	case n == SmallDisks && l.Site == nil:
 		return fmt.Errorf("it needs small disks of their own: %w", errNoHosts)
 	case n == Profile && l.Profile == nil:
 		return errors.New("it needs --profile")
@@ -39,7 +39,7 @@ func hostVerbs() []Verb {
 				if err != nil {
 					return err
 				}
-				return r.link(from, func(s *hosts.Testbed) (*hosts.Link, error) {
+				return r.link(from, func(s *hosts.Site) (*hosts.Link, error) {
 					return s.Cut(hosts.Partition{Hosts: []string{from.Name()}, Others: []string{to.Name()}, Way: hosts.Out})
 				})
 			}},
@@ -47,12 +47,12 @@ func hostVerbs() []Verb {
 			Doc: "Delays every packet between them by that time, and drops that percentage of the packets."},
 		{Kinds: on, Form: "heal NODE", Needs: Cables, do: heal, Doc: "Removes all network faults of that member."},
 		{Kinds: on, Form: "fill the disk under DISK of NODE", Needs: SmallDisks, Doc: "Uses up all free space on that disk.",
-			do: disk((*hosts.Testbed).Fill)},
-		{Kinds: on, Form: "free the disk under DISK of NODE", Needs: SmallDisks, Doc: "The opposite.", do: disk((*hosts.Testbed).Free)},
-		{Kinds: on, Form: "make the disk under DISK of NODE read-only", Needs: SmallDisks, do: disk((*hosts.Testbed).ReadOnly),
+			do: disk((*hosts.Site).Fill)},
+		{Kinds: on, Form: "free the disk under DISK of NODE", Needs: SmallDisks, Doc: "The opposite.", do: disk((*hosts.Site).Free)},
+		{Kinds: on, Form: "make the disk under DISK of NODE read-only", Needs: SmallDisks, do: disk((*hosts.Site).ReadOnly),
 			Doc: "Files can no longer be created or opened for writing. Files that are open stay writable."},
 		{Kinds: on, Form: "make the disk under DISK of NODE writable", Needs: SmallDisks, Doc: "The opposite.",
-			do: disk((*hosts.Testbed).Writable)},
+			do: disk((*hosts.Site).Writable)},
 		{Kinds: on, Form: "stop the store",
 			Doc: "Freezes all servers of the store. With the embedded store, kills standbys' agents until the quorum is lost.",
 			do:  func(ctx context.Context, r *run, _ []string) error { return r.storeFaults().stop(ctx) }},
@@ -71,11 +71,11 @@ func hostVerbs() []Verb {
 }
 
 // link injects a network fault and records it under the member's name, for heal.
-func (r *run) link(n *sandbox.Node, change func(*hosts.Testbed) (*hosts.Link, error)) error {
-	if r.lab.Hosts == nil {
+func (r *run) link(n *sandbox.Node, change func(*hosts.Site) (*hosts.Link, error)) error {
+	if r.lab.Site == nil {
 		return errNoHosts
 	}
-	l, err := change(r.lab.Hosts)
+	l, err := change(r.lab.Site)
 	if err == nil {
 		r.lab.links[n.Name()] = append(r.lab.links[n.Name()], l)
 	}
@@ -85,7 +85,7 @@ func (r *run) link(n *sandbox.Node, change func(*hosts.Testbed) (*hosts.Link, er
 func cut(_ context.Context, r *run, a []string) error {
 	traffic := map[string]hosts.Traffic{"store": hosts.Store, "peers": hosts.Peers, "everything": hosts.All}[a[1]]
 	return r.at(a[0], func(n *sandbox.Node) error {
-		return r.link(n, func(s *hosts.Testbed) (*hosts.Link, error) {
+		return r.link(n, func(s *hosts.Site) (*hosts.Link, error) {
 			return s.Cut(hosts.Partition{Hosts: []string{n.Name()}, Traffic: traffic})
 		})
 	})
@@ -98,7 +98,7 @@ func slow(_ context.Context, r *run, a []string) error {
 	}
 	q := hosts.Quality{Delay: span.Of(r.lab.Cluster.TTL()), Loss: float64(count(a[2])) / 100}
 	return r.at(a[0], func(n *sandbox.Node) error {
-		return r.link(n, func(s *hosts.Testbed) (*hosts.Link, error) {
+		return r.link(n, func(s *hosts.Site) (*hosts.Link, error) {
 			return s.Slow(hosts.Partition{Hosts: []string{n.Name()}, Traffic: hosts.Store}, q)
 		})
 	})
@@ -157,13 +157,13 @@ func diskNamed(word string) sandbox.Disk {
 	return sandbox.Disk(word)
 }
 
-func disk(do func(*hosts.Testbed, string, sandbox.Disk) error) func(context.Context, *run, []string) error {
+func disk(do func(*hosts.Site, string, sandbox.Disk) error) func(context.Context, *run, []string) error {
 	return func(_ context.Context, r *run, a []string) error {
 		return r.at(a[1], func(n *sandbox.Node) error {
-			if r.lab.Hosts == nil {
+			if r.lab.Site == nil {
 				return errNoHosts
 			}
-			return do(r.lab.Hosts, n.Name(), diskNamed(a[0]))
+			return do(r.lab.Site, n.Name(), diskNamed(a[0]))
 		})
 	}
 }

@@ -106,10 +106,10 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	}
 	var writer workload.WriterConfig
 	if o.RemoteWriter > 0 {
-		if l.Hosts == nil || l.Stores == nil {
+		if l.Site == nil || l.Stores == nil {
 			return l, errors.New("the writer needs the host of a server of the store")
 		}
-		writer.PerHost, writer.Dial = o.RemoteWriter, l.Hosts.Host(l.Stores.Members[0].Name()).DialContext
+		writer.PerHost, writer.Dial = o.RemoteWriter, l.Site.Host(l.Stores.Members[0].Name()).DialContext
 	}
 	l.load = arena.NewLoad(l.Cluster, writer)
 	if !o.OneWriter {

@@ -86,7 +86,7 @@ func (l *lab) separate() error {
 		return nil
 	}
 	l.separated = true
-	return l.Hosts.Net.Separate(l.sites, hosts.Distance())
+	return l.Site.Net.Separate(l.sites, hosts.Distance())
 }
 
 // together reports whether two hosts have a site, and the same one.

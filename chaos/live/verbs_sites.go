@@ -116,7 +116,7 @@ func cutSite(_ context.Context, r *run, a []string) error {
 			}
 			p.Others = sites.Hosts(sites[other.Name()])
 		}
-		return r.link(n, func(t *hosts.Testbed) (*hosts.Link, error) { return t.Cut(p) })
+		return r.link(n, func(t *hosts.Site) (*hosts.Link, error) { return t.Cut(p) })
 	})
 }
 

@@ -32,7 +32,7 @@ func TestACopyIsTakenFromTheNearestSource(t *testing.T) {
 		for _, i := range c.cloneFrom {
 			v.Members[i].Tags.CloneFrom = true
 		}
-		if at := Source(v, events.Member{Name: "new", Site: c.site}, false); at == nil || at.Name != c.want {
+		if at := SourceFor(v, events.Member{Name: "new", Site: c.site}, false); at == nil || at.Name != c.want {
 			t.Errorf("%+v: copied from %+v", c, at)
 		}
 	}

@@ -38,10 +38,15 @@ func Address(v events.ClusterView, n events.NodeName) *events.Upstream {
 	return nil
 }
 
-// Source returns the server from which a new replica is copied. In order of preference that is a running member of its site
+// Source is SourceFor a member without a site.
+func Source(v events.ClusterView, self events.NodeName, fromLeader bool) *events.Upstream {
+	return SourceFor(v, events.Member{Name: self}, fromLeader)
+}
+
+// SourceFor returns the server from which a new replica is copied. In order of preference that is a running member of its site
 // that is tagged clonefrom, the leader if it is in that site, any such member, and the leader. fromLeader allows only the
 // leader. The result is nil if no server is ready.
-func Source(v events.ClusterView, me events.Member, fromLeader bool) *events.Upstream {
+func SourceFor(v events.ClusterView, me events.Member, fromLeader bool) *events.Upstream {
 	if !v.Initialize.SystemID.Valid() {
 		return nil // still being created
 	}

@@ -66,22 +66,22 @@ func TestAMemberFollowsItsTagWhileThatOneRuns(t *testing.T) {
 
 func TestACopyIsTakenFromWhoIsMeantForIt(t *testing.T) {
 	v := cluster()
-	if at := Source(v, events.Member{Name: "d"}, false); at == nil || at.Name != "b" {
+	if at := Source(v, "d", false); at == nil || at.Name != "b" {
 		t.Errorf("copied from %+v", at)
 	}
-	if at := Source(v, events.Member{Name: "d"}, true); at == nil || at.Name != "a" {
+	if at := Source(v, "d", true); at == nil || at.Name != "a" {
 		t.Errorf("when it has to be the leader: from %+v", at)
 	}
-	if at := Source(v, events.Member{Name: "b"}, false); at == nil || at.Name != "a" {
+	if at := Source(v, "b", false); at == nil || at.Name != "a" {
 		t.Errorf("b itself is copied from %+v", at)
 	}
 	v.Members[0].Role, v.Members[1].State = "replica", "starting"
-	if at := Source(v, events.Member{Name: "d"}, false); at != nil {
+	if at := Source(v, "d", false); at != nil {
 		t.Errorf("nobody is ready, and it is copied from %+v", at)
 	}
 	v.Initialize.SystemID = ""
 	v.Members[1].State = "running"
-	if at := Source(v, events.Member{Name: "d"}, false); at != nil {
+	if at := Source(v, "d", false); at != nil {
 		t.Errorf("the cluster is being created, and it is copied from %+v", at)
 	}
 }

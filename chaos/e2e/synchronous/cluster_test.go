@@ -36,7 +36,7 @@ const quorumMode = "synchronous_mode: quorum"
 // cluster is a running site with a writer on each member.
 type cluster struct {
 	*sandbox.Cluster
-	site *hosts.Testbed
+	site *hosts.Site
 	t    *testing.T
 	ctx  context.Context
 	// primary and key are the values that whole last found.
