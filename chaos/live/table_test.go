@@ -26,7 +26,7 @@ var variants = []string{
 // inFixedSet reports whether a plain `go test` replays a script on a store. A script in neither list runs on its first
 // store. `make test` replays those on etcd.
 func inFixedSet(s *Script, k sandbox.StoreKind) bool {
-	if s.Name == "30-store-slow" {
+	if s.Name == "30-store-slow" { // on etcd, so that the gate has a row with a slow link
 		return k == sandbox.Etcd3Store
 	}
 	return slices.Contains(onEveryStore, s.Name) || k == s.Stores[0] && !slices.Contains(variants, s.Name)

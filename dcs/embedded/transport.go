@@ -164,7 +164,7 @@ type transport struct {
 	deposed func(term uint64) bool
 }
 
-// contact is the newest request from a leader.
+// contact is when a leader last reported its commit index, and the highest one reported.
 type contact struct {
 	mu     sync.Mutex // guards the rest
 	at     events.Instant
