@@ -1,4 +1,4 @@
-# Regent. A bare `make` prints this help. Every target runs from the directory of this file
+# Regent. A bare `make` lists the main targets. Every target runs from the directory of this file
 # (`make -C DIR TARGET` from elsewhere) and needs nothing but Go, make and, for the tests
 # and the demo, PostgreSQL, which `make setup` installs on Debian when run by root.
 
@@ -38,8 +38,10 @@ $(error run this as `make -C FOLDER-OF-THE-MAKEFILE TARGET`)
 endif
 
 ##@ Use
-.PHONY: help
-help: ## print this help
+.PHONY: help help-all
+help: ## the ten targets that a contributor needs first
+	@awk -v only='setup build demo fmt generate lint unit test test-all stress' -f scripts/help.awk Makefile
+help-all: ## all targets
 	@awk -f scripts/help.awk Makefile
 
 .PHONY: demo
@@ -73,8 +75,12 @@ test: ## the gate, which CI runs: lint, the fast tests, and some real clusters, 
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all
-test-all: ## every test, for hours, in parts; a second run goes on where the first ended (ARGS=--list, ARGS=part…)
+test-all: ## every test, for hours, in parts whose results are remembered (ARGS=part…, ARGS="--stalest MINUTES", ARGS=--list)
 	@P=$(P) scripts/test-all.sh $(ARGS)
+
+.PHONY: stress
+stress: ## search for races with overload and random seeds; judges only safety (ARGS=package…)
+	@P=$(P) scripts/test.sh --stress $(ARGS)
 
 .PHONY: unit
 unit: ## the fast tests only

@@ -1,46 +1,60 @@
 #!/usr/bin/env bash
-# Runs every test, in parts. A part that has passed on this tree is not run again, so an interrupted or failed run
-# resumes where it ended. The tree is the commit plus the uncommitted changes. A skipped test fails its part, as in
-# CI. Each part's log is in bin/test-all/TREE.
+# Runs every test, in parts. Parts run one at a time, because they check limits on outages. A skipped test fails its
+# part, as in CI. The exit status is 1 if the last result of a chosen part is a failure, even one of an earlier run.
 #
-# A NAME chooses the part of that name and those below it: chaos/live, chaos/live/TestTheMatrixOfModes, versions.
-#
-# LIVE (3) packages run at a time.
-#
-# usage: scripts/test-all.sh [--list | --again] [NAME…]
+# Each part's last pass, and a failure since then, are kept in .git/test-all, so they outlive edits and `make clean`.
+# Without git they are in bin/test-all, where the logs always are. An interrupted part keeps the results that it had.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+readonly USAGE='usage: scripts/test-all.sh [--again] [--stalest MINUTES] [NAME…]
+       scripts/test-all.sh --list [NAME…]
+
+Runs the parts that have not passed on this very tree: failed ones, then those that never ran, then the oldest passes.
+
+  NAME               only the part of that name and those below it: chaos/live, chaos/live/TestTheMatrixOfModes, versions
+  --again            also the parts that have passed on this tree
+  --stalest MINUTES  for about that long, plus the build. A part that last took longer than what is left is skipped and named.
+                     A part of unknown length starts if any time is left. No part is cut short.
+  --list             when and on which commit each part last passed, and whether it has failed since.
+                     COMMIT+HASH had uncommitted changes, and COMMIT+edited changed while the part ran.'
+
+# These packages take so long that each of their tests is a part.
+readonly SPLIT='^chaos/(live|e2e/(archive|cli|cutover|interop|manual|synchronous))$'
+readonly LOGS=bin/test-all
+
 export REGENT_TEST_ALL=yes CI=1
-trap 'exit 130' INT
-trap 'exit 143' TERM
 
-# These packages take so long that each of their tests is a part. chaos/e2e/interop is one part, because its tests run
-# in parallel.
-readonly SPLIT=' chaos/live chaos/e2e/cutover chaos/e2e/cli chaos/e2e/manual '
-# These parts need all the CPU time, or rewrite files. Each runs alone, after the others.
-readonly ALONE='^(generated|unit|pure|race|lint|mutants|chaos/live/Test[A-Za-z]*ProductionProfile[A-Za-z]*) '
-# This package is the busiest. It starts first, so that it has ended before the longest failure table begins.
-readonly FIRST=chaos/e2e/cutover
-readonly LIVE=${LIVE:-3}
+refuse() {
+	printf '%s\n\n%s\n' "$1" "$USAGE" >&2
+	exit 2
+}
 
+# has_git is false for an unpacked release, even inside another repository.
+has_git() { [[ -e .git ]] && git rev-parse -q --verify HEAD >/dev/null; }
+
+# tree names the commit plus the uncommitted changes. A file that vanishes meanwhile is no error: editors do that.
 tree() {
-	local changes
-	changes=$(git diff --binary HEAD && git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum)
-	git rev-parse --short=10 HEAD | tr -d '\n'
-	if [[ -n "$changes" ]]; then printf '+%.10s' "$(sha256sum <<<"$changes")"; fi
+	local name=no-git changes
+	if has_git; then
+		name=$(git rev-parse --short=10 HEAD)
+		changes=$(git diff --no-ext-diff --binary HEAD && git ls-files -zo --exclude-standard | xargs -0 -r sha256sum -- 2>&1) || true
+	else
+		changes=$(find . \( -path ./bin -o -path ./dist \) -prune -o -type f -print0 | sort -z | xargs -0 sha256sum 2>&1) || true
+	fi
+	if [[ -n "$changes" ]]; then printf '%s+%.10s\n' "$name" "$(sha256sum <<<"$changes")"; else echo "$name"; fi
 }
 
 # parts prints a line for each part: its name, its section of scripts/test.sh, and the variables that narrow the section.
 parts() {
 	local module packages package name
-	for name in architecture generated unit pure race lint mutants; do echo "$name $name"; done
-	module=$(go list -m)
-	packages=$(scripts/test.sh --live-packages | grep -vxF "$module/$FIRST")
-	for package in $FIRST $packages; do
+	for name in architecture generated lint mutants unit pure race; do echo "$name $name"; done
+	module=$(sed -n 's/^module //p' go.mod)
+	packages=$(scripts/test.sh --live-packages) || return
+	for package in $packages; do
 		package=${package#"$module"/}
 		compgen -G "$package/*_test.go" >/dev/null || continue
-		if [[ "$SPLIT" != *" $package "* ]]; then
+		if [[ ! $package =~ $SPLIT ]]; then
 			echo "$package live REGENT_TEST_PACKAGE=./$package"
 			continue
 		fi
@@ -55,7 +69,7 @@ parts() {
 # choose passes on the parts that the names choose, and fails if a name chooses none.
 choose() {
 	awk -v names="$*" '
-		BEGIN { n = split(names, wanted, " ") }
+		BEGIN { n = split(names, wanted, " "); for (i = 1; i <= n; i++) gsub(/^\.\/|\/$/, "", wanted[i]) }
 		{
 			chosen = n == 0
 			for (i = 1; i <= n; i++) if (index($1 "/", wanted[i] "/") == 1) chosen = found[i] = 1
@@ -66,76 +80,178 @@ choose() {
 		}'
 }
 
-file_of() { printf '%s/%s' "$RESULTS" "${1//\//.}"; }
-result_of() { cat "$(file_of "$1").result" 2>/dev/null || echo 'not run'; }
+# remember keeps a result. A pass ends a failure, but a failure leaves the last pass.
+remember() { # remember NAME passed|FAILED WHEN SECONDS TREE
+	local file=$MEMORY/${1//\//.}
+	mkdir -p "$MEMORY"
+	echo "$3 $4 $5" >"$MEMORY/.new.$$"
+	mv -f "$MEMORY/.new.$$" "$file.$2"
+	if [[ $2 == passed ]]; then rm -f "$file.FAILED"; fi
+}
 
-run_part() { # run_part NAME SECTION VARIABLES…
-	local name=$1 section=$2 begun=$SECONDS result=passed file
-	shift 2
-	file=$(file_of "$name")
-	rm -f "$file.result"
-	env "$@" scripts/test.sh "$section" >"$file.log" 2>&1 </dev/null || result=FAILED
-	if [[ "$(tree)" != "$TREE" ]]; then
-		echo "the tree changed while $name ran: its result is not kept" >&2
-		exit 255 # xargs starts no further part
+# recall sets when, took and on to what remember kept, and fails if there is no such result.
+recall() { # recall NAME passed|FAILED
+	local file=$MEMORY/${1//\//.}.$2
+	when=0 took=0 on=unknown
+	[[ -f $file ]] || return
+	if [[ "$(<"$file")" =~ ^([0-9]+)\ ([0-9]+)\ (.+)$ ]]; then when=${BASH_REMATCH[1]} took=${BASH_REMATCH[2]} on=${BASH_REMATCH[3]}; fi
+}
+
+# survey puts before each part its state, the time of its last result, and its expected seconds (0: unknown).
+# The states sort by urgency: FAILED, new (never ran), older (passed on another tree), passed.
+survey() {
+	local now name rest state last length when took on
+	now=$(tree)
+	while read -r name rest; do
+		state=new last=0 length=0
+		if recall "$name" passed; then state=older last=$when length=$took; fi
+		if [[ $on == "$now" ]]; then state=passed; fi
+		if recall "$name" FAILED; then state=FAILED last=$when length=$((took > length ? took : length)); fi
+		echo "$state $last $length $name $rest"
+	done
+}
+
+list() {
+	local state name result when took on
+	survey | while read -r state _ _ name _; do
+		printf '%-7s %s' "$state" "$name"
+		for result in FAILED passed; do
+			if recall "$name" $result; then printf '  (last %s on %s, %(%F %R)T, %d s)' "${result,,}" "$on" "$when" "$took"; fi
+		done
+		echo
+	done
+}
+
+# summarize fails if a part's last result is a failure.
+summarize() {
+	survey | awk -v tree="$(tree)" '
+		{ count[$1]++ }
+		$1 == "FAILED" { failed = failed " " $4 }
+		END {
+			printf "\nparts: %d passed on this tree (%s), %d on an older one, %d never ran, %d failed\n",
+				count["passed"], tree, count["older"], count["new"], count["FAILED"]
+			if (failed) { print "FAILED:" failed; exit 1 }
+		}'
+}
+
+# stop ends the running command with its process group. scripts/test.sh gets 30 s to remove servers, which leave that group.
+stop() { # stop STATUS
+	local group tries
+	trap '' HUP INT QUIT TERM
+	for group in $(jobs -p); do
+		kill -TERM -- "-$group" 2>/dev/null || continue
+		for ((tries = 0; tries < 300; tries++)); do
+			kill -0 "$group" 2>/dev/null || break
+			sleep 0.1
+		done
+		kill -KILL -- "-$group" 2>/dev/null || true
+	done
+	printf 'interrupted; the results of finished parts are kept\n' >&2
+	exit "$1"
+}
+
+# logged runs a command as a background job, because bash delays traps until a foreground command ends. Job control
+# gives it a process group, and keeps it from ignoring SIGINT.
+logged() { # logged LOG COMMAND…
+	local code=0
+	mkdir -p "$LOGS"
+	set -m
+	"${@:2}" >"$1" 2>&1 </dev/null &
+	set +m
+	wait $! || code=$?
+	if ((code == 130 || code == 143)); then stop "$code"; fi
+	return "$code"
+}
+
+explain() { # explain LOG
+	if grep -q '^WHY:' "$1"; then sed -n '/^WHY:/,$p' "$1"; else tail -n 15 "$1"; fi
+	echo "the log: $1"
+}
+
+# build builds again after an edit, so that a result is that of the tree which it names. A broken build is no part's failure.
+built=
+build() {
+	local now
+	now=$(tree)
+	if [[ $now == "$built" ]]; then return; fi
+	echo "setting up and building $now"
+	if ! logged "$LOGS/build.log" scripts/test.sh setup build; then
+		explain "$LOGS/build.log"
+		exit 1
 	fi
-	echo "$result, $((SECONDS - begun)) s" >"$file.result"
-	printf '%s: %s\n' "$name" "$(result_of "$name")"
-	if [[ $result == FAILED ]]; then
-		sed -n '/^WHY:/,$p' "$file.log"
-		echo "the log: $file.log"
-	fi
-}
-
-# run_queue runs the parts of one package in order. Two failure tables at once would starve each other's watchers.
-run_queue() { # run_queue PARTS PACKAGE
-	local -a part
-	while read -ra part; do
-		if [[ "${part[0]%/[A-Z]*}" == "$2" ]]; then run_part "${part[@]}"; fi
-	done <<<"$1"
-}
-
-# run_parts runs so many packages at a time. Unlike the shell's background jobs, those of xargs get Ctrl-C.
-run_parts() { # run_parts COUNT PARTS
-	export -f run_queue run_part tree file_of result_of
-	export TREE RESULTS
-	cut -d ' ' -f 1 <<<"$2" | sed 's|/[A-Z][^/]*$||' | uniq |
-		xargs -r -n 1 -P "$1" bash -euo pipefail -c 'run_queue "$@"' run_queue "$2" || exit 1
-}
-
-mode=
-case "${1:-}" in --list | --again) mode=$1 && shift ;; esac
-TREE=$(tree)
-readonly TREE RESULTS=bin/test-all/$TREE
-all=$(parts)
-chosen=$(choose "$@" <<<"$all")
-
-if [[ $mode == --list ]]; then
-	while read -r name _; do printf '%-16s %s\n' "$(result_of "$name")" "$name"; done <<<"$chosen"
-	exit
-fi
-
-due=$(while read -r name rest; do
-	if [[ $mode == --again || "$(result_of "$name")" != passed* ]]; then echo "$name $rest"; fi
-done <<<"$chosen")
-if [[ -n "$due" ]]; then
-	mkdir -p "$RESULTS"
-	scripts/test.sh setup build </dev/null
+	built=$now
 	export REGENT_TEST_PROGRAMS=$PWD/bin
-	run_parts "$LIVE" "$(grep -vE "$ALONE" <<<"$due")"
-	run_parts 1 "$(grep -E "$ALONE" <<<"$due")"
-fi
+}
 
-failed=()
-while read -r name _; do
-	if [[ "$(result_of "$name")" != passed* ]]; then failed+=("$name"); fi
-done <<<"$chosen"
-passed=0
-while read -r name _; do
-	if [[ "$(result_of "$name")" == passed* ]]; then passed=$((passed + 1)); fi
-done <<<"$all"
-printf '\n%d of all %d parts have passed on %s\n' "$passed" "$(wc -l <<<"$all")" "$TREE"
-if ((${#failed[@]} > 0)); then
-	printf 'FAILED: %s\n' "${failed[*]}"
-	exit 1
-fi
+spent=0
+run_part() { # run_part NAME SECTION VARIABLES…
+	local name=$1 log=$LOGS/${1//\//.}.log result=passed begun took on
+	build
+	printf '%s: ' "$name"
+	begun=$(date +%s) on=$built
+	logged "$log" env "${@:3}" scripts/test.sh "$2" || result=FAILED
+	took=$(($(date +%s) - begun))
+	spent=$((spent + took))
+	if [[ "$(tree)" != "$on" ]]; then on=${on%+*}+edited; fi
+	remember "$name" "$result" "$begun" "$took" "$on"
+	echo "$result, $took s"
+	if [[ $result == FAILED ]]; then explain "$log"; fi
+}
+
+# run_parts names each part that a fresher one may have overtaken, or that never fits, so that none starves unnoticed.
+run_parts() { # run_parts AGAIN MINUTES
+	local again=$1 budget=$(($2 * 60)) queue state length name rest skipped=
+	local -a how
+	queue=$(survey | LC_ALL=C sort -s -k 1,1 -k 2,2n)
+	while read -r state _ length name rest; do
+		if [[ $state == passed && -z $again ]]; then continue; fi
+		if ((budget == 0 || (spent < budget && spent + length <= budget))); then
+			if ((budget > 0)) && [[ $state == new ]]; then echo "the next part is of unknown length, and may overrun the time"; fi
+			read -ra how <<<"$rest"
+			run_part "$name" "${how[@]}"
+		elif ((spent < budget || length > budget)); then
+			skipped+="  $name needs $(((length + 59) / 60)) min"$'\n'
+		fi
+	done <<<"$queue"
+	if [[ -n $skipped ]]; then printf '\nThese did not fit, stalest first. Allow more minutes, or run them by name:\n%s' "$skipped"; fi
+}
+
+main() {
+	local listing='' again='' minutes=0 all chosen
+	local -a names=()
+	while (($# > 0)); do
+		case $1 in
+		-h | --help) echo "$USAGE" && exit ;;
+		--list) listing=yes ;;
+		--again) again=yes ;;
+		--stalest)
+			[[ ${2:-} =~ ^[1-9][0-9]{0,5}$ ]] || refuse "--stalest needs a whole number of minutes from 1 on, not '${2:-}'"
+			minutes=$2
+			shift
+			;;
+		-* | '') refuse "no option '$1'" ;;
+		*) names+=("$1") ;;
+		esac
+		shift
+	done
+	if [[ -n $listing && (-n $again || $minutes != 0) ]]; then refuse '--list takes no other option'; fi
+
+	MEMORY=$LOGS
+	if has_git; then MEMORY=$(git rev-parse --git-common-dir)/test-all; fi
+	all=$(parts)
+	chosen=$(choose "${names[@]}" <<<"$all")
+	if [[ -n $listing ]]; then
+		list <<<"$chosen"
+		summarize <<<"$chosen" || true
+		exit
+	fi
+	trap 'stop 129' HUP
+	trap 'stop 130' INT
+	trap 'stop 131' QUIT
+	trap 'stop 143' TERM
+	run_parts "$again" "$minutes" <<<"$chosen"
+	summarize <<<"$chosen"
+	exit # bash would read on in this file, which may have been edited by now
+}
+
+main "$@"

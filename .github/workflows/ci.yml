@@ -1,3 +1,4 @@
+# The gate: `make test`.
 name: CI
 
 on:
@@ -11,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60 # 35 on a bare machine, and 15 until a hang ends in a stack dump
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
       image: golang:1.26-bookworm
@@ -22,3 +23,9 @@ jobs:
           fetch-depth: 0 # some tests build an earlier release from the history
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failed
+          path: bin/failed/
+          if-no-files-found: ignore
