@@ -12,6 +12,7 @@ const (
 	maxOutputWidth = 500
 	maxReasons     = 24
 	maxReasonWidth = 300
+	maxFrames      = 6
 	// chatty is how often a kind of message may come before it counts as a log.
 	chatty = 3
 	// maxFollowing is how many further lines a message may have before it counts as a dump, of
@@ -34,6 +35,16 @@ func (f failure) String() string {
 	return b.String()
 }
 
+// arguments returns the arguments with which go test runs just this test, quoted for a shell.
+func (f failure) arguments() string {
+	pkg, test, _ := strings.Cut(f.name, " ")
+	if test == "" {
+		return pkg
+	}
+	pattern := strings.NewReplacer("/", "$/^", "'", `'\''`).Replace(regexp.QuoteMeta(test))
+	return "-run '^" + pattern + "$' " + pkg
+}
+
 // message is what a test said at one place.
 type message struct {
 	place     string // file:line
@@ -45,7 +56,9 @@ var (
 	// said is how the testing package prints what a test says.
 	said = regexp.MustCompile(`^ +([\w.\-]+\.go:\d+): (.*)$`)
 	// died is how the runtime and the testing package announce the end of a whole process.
-	died = regexp.MustCompile(`^(panic: |fatal error: |FAIL\t.*\[|WARNING: DATA RACE|pgtest: |\S+\.go:\d+:\d+: )`)
+	died = regexp.MustCompile(`^(panic: |fatal error: |SIGQUIT: |FAIL\t.*\[|WARNING: DATA RACE|pgtest: |testwatch: |\S+\.go:\d+:\d+: )`)
+	// testFrame is a place in a test, in a stack dump.
+	testFrame = regexp.MustCompile(`^\s+(\S+_test\.go:\d+)( \+0x|$)`)
 	// opening is the first word of a message.
 	opening = regexp.MustCompile(`\pL[\pL\d]*`)
 	// framed are the lines of the testing package itself.
@@ -93,6 +106,8 @@ func messagesOf(lines []string) (messages []message, deaths []string) {
 			messages = append(messages, message{place: match[1], text: match[2]})
 		case died.MatchString(line):
 			deaths = append(deaths, line)
+		case len(deaths) > 0 && len(deaths) <= maxFrames && testFrame.MatchString(line):
+			deaths = append(deaths, "    at "+testFrame.FindStringSubmatch(line)[1])
 		case strings.HasPrefix(line, "        ") && len(messages) > 0 && !framed.MatchString(line):
 			last := &messages[len(messages)-1]
 			last.following = append(last.following, "    "+strings.TrimSpace(line))

@@ -4,8 +4,9 @@
 // the packages and tests that took long, and last, each failed test with its complaints alone. Whoever
 // sees only the end of a long output sees why it failed.
 //
-//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|hide] [-failures FILE]
+//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|hide] [-failures FILE] [-repeat 'go test FLAGS']
 //
+// With -repeat each complaint ends with the command that runs just that test.
 // With -failures the complaints are also appended to a file, for whoever runs it several times.
 // It exits with 1 when anything failed, when nothing ran, or, with -skips fail, when
 // a test was skipped for another reason than that only `make test-all` runs it.
@@ -23,8 +24,9 @@ import (
 func main() {
 	skips := flag.String("skips", "report", "skipped tests: report, fail or hide")
 	failures := flag.String("failures", "", "append why tests failed to this file")
+	repeat := flag.String("repeat", "", "the command that repeats a test, without -run and the package")
 	flag.Parse()
-	code, complaints := run(os.Stdin, os.Stdout, *skips)
+	code, complaints := run(os.Stdin, os.Stdout, *skips, *repeat)
 	if err := appendTo(*failures, complaints); err != nil {
 		fmt.Fprintf(os.Stderr, "testreport: %v\n", err)
 		code = 1
@@ -33,7 +35,7 @@ func main() {
 }
 
 // run returns the exit code, and why tests failed, if any did.
-func run(in io.Reader, out io.Writer, skips string) (code int, complaints string) {
+func run(in io.Reader, out io.Writer, skips, repeat string) (code int, complaints string) {
 	r := newReport(out)
 	if err := r.read(in); err != nil {
 		complaints = fmt.Sprintf("testreport: %v\n", err)
@@ -44,7 +46,7 @@ func run(in io.Reader, out io.Writer, skips string) (code int, complaints string
 	r.printTimes()
 	fmt.Fprintf(out, "%d tests passed, %d failed, %d skipped, in %d packages (%d without tests)\n",
 		r.passed, r.failed, len(r.skipped)+len(r.onlyAll), r.packages, r.without)
-	complaints = r.complaints()
+	complaints = r.complaints(repeat)
 	switch {
 	case r.failed > 0 || r.broken > 0:
 		code = 1

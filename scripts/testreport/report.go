@@ -126,14 +126,18 @@ func (r *report) endPackage(e event) {
 // ended: a panic or a timeout ends the process under them.
 func (r *report) endUnfinished(e event) {
 	var all []string
+	name := e.Package
 	for _, key := range r.keysOf(e.Package) {
+		if slices.ContainsFunc(r.output[key], died.MatchString) {
+			name = strings.TrimSpace(key)
+		}
 		fmt.Fprint(r.out, condensed(r.output[key]))
 		all = append(all, r.output[key]...)
 	}
 	blamed := slices.ContainsFunc(r.failures, func(f failure) bool { return strings.HasPrefix(f.name, e.Package+" ") })
 	why := append(slices.Clone(r.builds[e.FailedBuild]), all...)
 	if !blamed || len(reasonsOf(why)) > 0 {
-		r.fail(e.Package, why)
+		r.fail(name, why)
 	}
 }
 
@@ -148,14 +152,22 @@ func (r *report) fail(name string, output []string) {
 	if len(reasons) == 0 {
 		reasons = []string{"(it gave no reason; its output is above)"}
 	}
-	r.failures = append(r.failures, failure{name, reasons})
+	f := failure{name, reasons}
+	pkg, test, _ := strings.Cut(name, " ")
+	if err := testset.KeepFile(cmp.Or(test, pkg), "output.log", []byte(strings.Join(output, ""))); err != nil {
+		f.reasons = append(f.reasons, "keep its output: "+err.Error())
+	}
+	r.failures = append(r.failures, f)
 }
 
 // complaints are the failures for the end, empty when there are none.
-func (r *report) complaints() string {
+func (r *report) complaints(repeat string) string {
 	var b strings.Builder
 	for _, f := range r.failures {
 		b.WriteString(f.String())
+		if repeat != "" {
+			fmt.Fprintf(&b, "    repeat it: %s %s\n", repeat, f.arguments())
+		}
 	}
 	return b.String()
 }

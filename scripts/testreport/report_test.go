@@ -32,6 +32,10 @@ const (
 	panicking = `{"Action":"output","Package":"m/d","Test":"TestFour","Output":"panic: nil map\n"}
 {"Action":"fail","Package":"m/d","Elapsed":0.2}
 `
+	hanging = `{"Action":"output","Package":"m/g","Test":"TestSix/1+1","Output":"SIGQUIT: quit\n"}
+{"Action":"output","Package":"m/g","Test":"TestSix/1+1","Output":"\tm/g/g_test.go:12 +0x1b\n"}
+{"Action":"fail","Package":"m/g","Elapsed":840}
+`
 	notBuilding = `{"ImportPath":"m/e","Action":"build-output","Output":"e.go:3: undefined: x\n"}
 {"ImportPath":"m/e","Action":"build-fail"}
 {"Action":"fail","Package":"m/e","Elapsed":0,"FailedBuild":"m/e"}
@@ -55,6 +59,8 @@ func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 		{"it excuses no other skip", onlyAll + skipping, "fail", 1, []string{"2 skipped", "skipped tests fail here"}, ""},
 		{"failing", passing + failing, "report", 1, []string{"two holders", "FAIL", "1 failed"}, "chatter"},
 		{"a panic is shown", panicking, "report", 1, []string{"panic: nil map", "FAIL"}, ""},
+		{"a hang names its test, its place and its command", hanging, "report", 1,
+			[]string{"--- m/g TestSix/1+1\n", "at m/g/g_test.go:12\n", `repeat it: go test -run '^TestSix$/^1\+1$' m/g`}, ""},
 		{"a broken build is shown", notBuilding, "report", 1, []string{"undefined: x", "FAIL"}, ""},
 		{"nothing ran", "", "report", 1, []string{"no package was tested"}, ""},
 		{"the go command's own words", "go: cannot find main module\n", "report", 1, []string{"cannot find main module"}, ""},
@@ -62,7 +68,7 @@ func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
-			if code, _ := run(strings.NewReader(c.input), &out, c.skips); code != c.code {
+			if code, _ := run(strings.NewReader(c.input), &out, c.skips, "go test"); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 			for _, w := range c.want {

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -22,6 +23,28 @@ func (n *Node) LastLogged() (agent, postgres string) {
 		}
 	}
 	return n.Tail(1), server[len(server)-1]
+}
+
+// bug matches what a Go program prints when it crashes, and what the agent logs about a bug of its own.
+var bug = regexp.MustCompile(`^(panic: |fatal error: |WARNING: DATA RACE)|panicked|invariant violated`)
+
+// Bugs returns the first panic, data race or violated invariant in each log of an agent, keeper or witness. A process
+// that crashes is restarted, so nothing else may show it.
+func (c *Cluster) Bugs() (found []string) {
+	var files []string
+	for _, n := range c.nodes {
+		files = append(files, n.LogFile(), filepath.Join(n.RunDir(), "keeper.log"))
+	}
+	for _, w := range c.witnesses {
+		files = append(files, filepath.Join(w.dir, "witness.log"))
+	}
+	for _, file := range files {
+		lines := logLines(file)
+		if i := slices.IndexFunc(lines, bug.MatchString); i >= 0 {
+			found = append(found, strings.TrimPrefix(file, c.opt.Dir+"/")+": "+lines[i])
+		}
+	}
+	return found
 }
 
 // logLines returns at least one line. If the file can't be read, that is the error.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -25,8 +26,7 @@ func Options(tb testing.TB, o sandbox.Options) sandbox.Options {
 	return o
 }
 
-// New lays out a cluster, which the test powers on. The cluster ends with the test. If the test has failed, the end of each
-// agent's log is printed.
+// New lays out a cluster, which the test powers on. When the test ends, the cluster is inspected and closed.
 func New(tb testing.TB, o sandbox.Options) *sandbox.Cluster {
 	tb.Helper()
 	c, err := sandbox.New(Options(tb, o))
@@ -34,14 +34,23 @@ func New(tb testing.TB, o sandbox.Options) *sandbox.Cluster {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		if tb.Failed() {
-			showLogs(tb, c)
-		}
+		Inspect(tb, c)
 		if err := c.Close(); err != nil {
 			tb.Errorf("close the cluster: %v", err)
 		}
 	})
 	return c
+}
+
+// Inspect fails the test if a log shows a bug. If the test has failed, it prints the ends of the logs, and keeps them.
+func Inspect(tb testing.TB, c *sandbox.Cluster) {
+	for _, bug := range c.Bugs() {
+		tb.Error(bug)
+	}
+	if tb.Failed() {
+		showLogs(tb, c)
+	}
+	testset.KeepIfFailed(tb, c.Dir())
 }
 
 // showLogs ends with two lines per member, which also get into the summary of a failed run.

@@ -1,5 +1,8 @@
-// Package testset marks the tests and variants that only `make test-all` runs. A plain `go test` and `make test` skip
-// them, so that reports name them and nobody counts them as passed. scripts/test.sh chooses the tests of `make test`.
+// Package testset tells a test which tier it runs in, and connects it with scripts/test.sh, which keeps the logs of
+// failed tests and limits repeats.
+//
+// A plain `go test` and `make test` skip the tests and variants that only `make test-all` runs, so that reports name
+// them and nobody counts them as passed. scripts/test.sh chooses the tests of `make test`.
 package testset
 
 import (
@@ -30,3 +33,10 @@ func Extra(t *testing.T, name string) bool {
 	}
 	return All()
 }
+
+// Stress reports whether the host is overloaded on purpose, as in `make stress`. Only safety is judged then.
+func Stress() bool { return os.Getenv("REGENT_TEST_STRESS") != "" }
+
+// Timed reports whether limits on outages and on speed are checked, as in `make test-all`. Fencing limits are checked
+// in every tier.
+func Timed() bool { return All() && !Stress() }

@@ -1,0 +1,69 @@
+// Command testwatch runs a test binary, and ends it with a stack dump when it has printed nothing for a while. Unlike
+// go test's -timeout, that finds a hang soon in a package that needs hours. Under -json, every subtest prints a line.
+//
+//	go test -json -exec 'testwatch 14m' ./...
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/internal/base/child"
+)
+
+func main() {
+	err := errors.New("usage: testwatch SILENCE PROGRAM [ARGUMENT…]")
+	if len(os.Args) > 2 {
+		var silence time.Duration
+		if silence, err = time.ParseDuration(os.Args[1]); err == nil {
+			err = watch(exec.Command(os.Args[2], os.Args[3:]...), silence, os.Stdout)
+		}
+	}
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.Exited() {
+		os.Exit(exit.ExitCode())
+	}
+	if err != nil {
+		fmt.Println("testwatch:", err)
+		os.Exit(1)
+	}
+}
+
+// watched restarts the alarm at each write.
+type watched struct {
+	out     io.Writer
+	alarm   *time.Timer
+	silence time.Duration
+}
+
+func (w *watched) Write(p []byte) (int, error) {
+	w.alarm.Reset(w.silence)
+	return w.out.Write(p)
+}
+
+func watch(cmd *exec.Cmd, silence time.Duration, out io.Writer) error {
+	w := &watched{out, time.NewTimer(silence), silence}
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = w, w, 10*time.Second
+	signals := child.Forward(syscall.SIGQUIT)
+	defer signals.Stop()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	signals.To(cmd.Process)
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	select {
+	case err := <-ended:
+		return err
+	case <-w.alarm.C:
+	}
+	// These fail only if the process has just ended.
+	_ = cmd.Process.Signal(syscall.SIGQUIT)
+	defer time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() }).Stop()
+	<-ended
+	return fmt.Errorf("the tests hang: no output for %s", silence)
+}
