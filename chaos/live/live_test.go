@@ -56,26 +56,6 @@ func TestTheMatrixOfModes(t *testing.T) {
 	}
 }
 
-func replayAll(t *testing.T, o Options, want int) {
-	t.Helper()
-	report, err := Run(t.Context(), o)
-	if err != nil {
-		t.Error(err)
-	}
-	for _, r := range report.Failed() {
-		t.Run(r.Script+"-on-"+string(r.Store), func(t *testing.T) { // so that every list of failed tests names the row
-			tails(t, r)
-			t.Error(r.Outcome)
-			for _, why := range r.Why {
-				t.Log(why)
-			}
-		})
-	}
-	if len(report.Results) != want {
-		t.Errorf("%d results of %d rows", len(report.Results), want)
-	}
-}
-
 const logTimeWidth = len("2006-01-02 15:04:05,000 ")
 
 var logTime = regexp.MustCompile(`^[\d-]{10} [\d:,]{12} `)

@@ -86,6 +86,8 @@ type Result struct {
 	Tries     int           `json:"tries"`
 	Took      time.Duration `json:"took"`
 	Folder    string        `json:"folder,omitempty"` // the cluster's directory, if it was kept
+
+	severity severity // of a Broken row
 }
 
 func (l *lab) result(s *Script) Result {
@@ -137,6 +139,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 		}
 	}
 	result.Production = r.verify(ctx, &e)
+	e.Broken = append(e.Broken, l.Cluster.Bugs()...)
 	r.timePowerFailure(ctx, &e, &result)
 	if ctx.Err() != nil { // the checks failed for that reason
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
@@ -145,7 +148,10 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	v := judge.Judge(e)
 	l.rememberLostRows(v)
 	result.take(v, e)
-	if len(r.broken) > 0 && l.key.program != sandbox.Patroni {
+	if !v.OK() && !v.Inconclusive() {
+		result.severity = severityOf(e, r.severities)
+	}
+	if len(r.broken) > len(r.severities) && l.key.program != sandbox.Patroni {
 		for _, n := range l.Cluster.Nodes() {
 			agent, postgres := n.LastLogged()
 			result.Why = append(result.Why, n.Name()+" decided last: "+agent, n.Name()+"'s PostgreSQL logged last: "+postgres)

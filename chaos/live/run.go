@@ -59,6 +59,7 @@ type run struct {
 	undone            bool           // a do step has failed
 	written           map[string]int // acknowledged rows, by the name of the member
 	broken            []string
+	severities        map[string]severity // of those entries of broken that are not unsafe
 	lostServers       []*sandbox.StoreServer
 	unblock           func()        // ends the query that blocks a replay
 	poweredOn         time.Duration // the end of a power failure
@@ -79,7 +80,7 @@ type run struct {
 func newRun(l *lab, s *Script) *run {
 	return &run{
 		lab: l, script: s, names: map[string]*sandbox.Node{}, servers: map[string]int{}, logAt: map[string]int{},
-		frozen: map[string]func(){}, downAt: map[string]time.Time{}, written: map[string]int{},
+		frozen: map[string]func(){}, downAt: map[string]time.Time{}, written: map[string]int{}, severities: map[string]severity{},
 	}
 }
 
@@ -250,13 +251,17 @@ func (r *run) play(ctx context.Context) {
 		}
 	}
 	for _, s := range steps {
-		if err := r.step(ctx, s); err != nil {
-			r.broken = append(r.broken, fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err))
-			r.undone = s.Kind == Do
+		err := r.step(ctx, s)
+		switch text := fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err); {
+		case err == nil:
+		case r.lab.o.grace > 0 && s.Kind == Expect && s.aboutProgress():
+			r.tolerate(disturbed, text)
+		default:
+			r.broken, r.undone = append(r.broken, text), s.Kind == Do
 			return
 		}
 	}
-	if r.whole(ctx); len(r.broken) == 0 {
+	if r.whole(ctx); len(r.broken) == len(r.severities) {
 		r.checkNoFalseProblems(ctx)
 	}
 }
@@ -270,7 +275,7 @@ func (r *run) startLists() {
 	r.work.Go(func() { _ = r.lists.Run(r.over) }) // returns nil when the script ends
 }
 
-func (r *run) step(ctx context.Context, s Step) error {
+func (r *run) step(ctx context.Context, s Step) (err error) {
 	r.stepAt = r.now()
 	ttl := r.lab.Cluster.TTL()
 	limit := stepWithin + ttl
@@ -278,6 +283,14 @@ func (r *run) step(ctx context.Context, s Step) error {
 		limit = s.Within.Of(ttl)
 	}
 	limit += r.lab.slack()
+	if s.Kind != Expect && s.aboutProgress() {
+		defer func(began time.Time, limit time.Duration) {
+			if err == nil {
+				r.noteIfLate(fmt.Sprintf("line %d: %s", s.Line, s.Text), began, limit)
+			}
+		}(time.Now(), limit)
+		limit += r.lab.o.grace
+	}
 	r.excuse(s)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -287,7 +300,9 @@ func (r *run) step(ctx context.Context, s Step) error {
 		return nil
 	case s.verb.bound != nil:
 		b, err := r.resolve(s)
-		r.bounds = append(r.bounds, b)
+		if !r.lab.o.untimed || !aboutSpeed(b) {
+			r.bounds = append(r.bounds, b)
+		}
 		return err
 	case s.Kind == Do:
 		return s.verb.do(ctx, r, s.args)
@@ -314,11 +329,13 @@ func (r *run) whole(ctx context.Context) {
 	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.lab.links) > 0 {
 		r.broken = append(r.broken, "the script leaves something frozen, lost or cut")
 	}
-	limit := wholeWithin + 2*r.lab.Cluster.TTL() + r.lab.slack()
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	began, limit := time.Now(), wholeWithin+2*r.lab.Cluster.TTL()+r.lab.slack()
+	ctx, cancel := context.WithTimeout(ctx, limit+r.lab.o.grace)
 	defer cancel()
 	if err := r.await(ctx, r.lab.wholeNow); err != nil {
-		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit, err))
+		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit+r.lab.o.grace, err))
+	} else {
+		r.noteIfLate("whole after the last step", began, limit)
 	}
 	for r.wholeSince == 0 && sandbox.Pause(ctx, pollEvery) == nil { // watchStreaming sees it at its next poll
 		r.wholeSince = time.Duration(r.streamed.Load())

@@ -63,6 +63,11 @@ type Options struct {
 	Keep bool
 	// Out receives a line for each row.
 	Out io.Writer
+
+	// grace is how long a script keeps waiting after a missed deadline that is not about safety. See severity.
+	grace time.Duration
+	// untimed leaves out the limits that depend on the host's speed.
+	untimed bool
 }
 
 // Report holds the results of all rows.

@@ -10,26 +10,16 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// onEveryStore are the scripts that a plain `go test` replays on all three stores: the twelve original rows.
-var onEveryStore = []string{
-	"01-replica-postgres-stopped", "02-replica-agent-stopped", "03-replica-agent-killed", "04-replica-without-store",
-	"05-replica-promoted", "06a-primary-crashed", "06b-start-fails", "06c-timeout-0", "07-primary-agent-stopped",
-	"08-primary-agent-killed", "09-primary-without-store", "10-store-down", "11-no-sync-standby", "12-failover", "12-switchover",
-}
-
-// variants are the scripts that only `make test-all` runs, because another script injects the same kind of fault.
-var variants = []string{
-	"21-node-frozen", "27-partition-one-way", "29-data-disk-full", "29-data-read-only", "29-journal-full", "29-raft-full",
-	"31-store-minority-lost", "32-store-majority-lost",
-}
-
-// inFixedSet reports whether a plain `go test` replays a script on a store. A script in neither list runs on its first
-// store. `make test` replays those on etcd.
-func inFixedSet(s *Script, k sandbox.StoreKind) bool {
-	if s.Name == "30-store-slow" { // on etcd, so that the gate has a row with a slow link
-		return k == sandbox.Etcd3Store
-	}
-	return slices.Contains(onEveryStore, s.Name) || k == s.Stores[0] && !slices.Contains(variants, s.Name)
+// gateRows are the scripts that `make test` and a plain `go test` replay. The other tiers replay all.
+var gateRows = map[sandbox.StoreKind][]string{
+	sandbox.Etcd3Store: {
+		"01-replica-postgres-stopped", "02-replica-agent-stopped", "03-replica-agent-killed", "04-replica-without-store",
+		"05-replica-promoted", "06a-primary-crashed", "06b-start-fails", "06c-timeout-0", "07-primary-agent-stopped",
+		"08-primary-agent-killed", "09-primary-without-store", "10-failsafe", "10-store-down", "11-no-sync-standby", "12-failover",
+		"12-reinit", "12-switchover",
+	},
+	sandbox.RaftStore:   {"09-primary-without-store"},
+	sandbox.ConsulStore: {"09-primary-without-store"},
 }
 
 func TestTheFailureTableOnRaft(t *testing.T)   { replayOn(t, sandbox.RaftStore) }
@@ -42,33 +32,29 @@ func replayOn(t *testing.T, k sandbox.StoreKind) {
 	o := testOptions(t)
 	var names []string
 	for _, s := range scripts(t) {
-		if slices.Contains(s.Stores, k) && (inFixedSet(s, k) || testset.Extra(t, s.Name)) {
+		if slices.Contains(s.Stores, k) && (slices.Contains(gateRows[k], s.Name) || testset.Stress() || testset.Extra(t, s.Name)) {
 			names = append(names, s.Name)
 		}
-	}
-	if !testset.All() { // a busy host can let the shortest leases expire
-		o.TTL, o.LoopWait, o.RetryTimeout = Modes.Timings(k)
 	}
 	o.Stores = []sandbox.StoreKind{k}
 	o.Only = func(s *Script, _ sandbox.StoreKind) bool { return slices.Contains(names, s.Name) }
 	replayAll(t, o, len(names))
 }
 
-func TestTheFixedSetHasTheTwelveRowsOnEveryStore(t *testing.T) {
-	all, replayed := scripts(t), map[string]bool{}
-	for _, p := range (Options{Only: inFixedSet}).plan(all) {
-		replayed[strings.TrimRight(p.script.Row, "abc")+" on "+string(p.key.store)] = true
-	}
-	for row := 1; row <= 12; row++ {
-		for _, k := range sandbox.StoreKinds() {
-			if name := strconv.Itoa(row) + " on " + string(k); !replayed[name] {
-				t.Errorf("row %s isn't replayed", name)
-			}
+func TestTheGateHasTheTwelveRowsAndEveryStore(t *testing.T) {
+	replayed := map[string]bool{}
+	for _, k := range sandbox.StoreKinds() {
+		pairs := Options{Stores: []sandbox.StoreKind{k}, Row: strings.Join(gateRows[k], ",")}.plan(scripts(t))
+		if len(pairs) != len(gateRows[k]) {
+			t.Errorf("%v chooses %d scripts on %s", gateRows[k], len(pairs), k)
+		}
+		for _, p := range pairs {
+			replayed[strings.TrimRight(p.script.Row, "abc")] = true
 		}
 	}
-	for _, name := range slices.Concat(onEveryStore, variants) {
-		if !slices.ContainsFunc(all, func(s *Script) bool { return s.Name == name }) {
-			t.Errorf("there is no script %s", name)
+	for row := 1; row <= 12; row++ {
+		if !replayed[strconv.Itoa(row)] {
+			t.Errorf("row %d isn't replayed", row)
 		}
 	}
 }

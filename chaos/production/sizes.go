@@ -34,7 +34,7 @@ func Full() Sizes {
 	}
 }
 
-// Short is the form for `make test`: a checkpoint takes about 6 s, which is longer than the ttl there.
+// Short is the form for tests: a checkpoint takes about 6 s, which is longer than the shortest ttl on the profile.
 func Short() Sizes {
 	return Sizes{
 		Scale: 1, FillFactor: 50, Clients: 2, Rate: 30, Backlog: 6, ArchiveDelay: time.Second, Query: 20 * time.Second,
