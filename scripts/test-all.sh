@@ -249,7 +249,13 @@ main() {
 	trap 'stop 130' INT
 	trap 'stop 131' QUIT
 	trap 'stop 143' TERM
+	# All parts share the run's two repeats. Tests write here as another user.
+	REGENT_TEST_REPEATS=$(TMPDIR=/tmp mktemp -d)
+	export REGENT_TEST_REPEATS
+	trap 'rm -rf "$REGENT_TEST_REPEATS"' EXIT
+	chmod 1777 "$REGENT_TEST_REPEATS"
 	run_parts "$again" "$minutes" <<<"$chosen"
+	find "$REGENT_TEST_REPEATS" -type f -exec cut -c 1-400 {} +
 	summarize <<<"$chosen"
 	exit # bash would read on in this file, which may have been edited by now
 }

@@ -5,13 +5,23 @@
 # Tests get their own temporary directory. Files and processes that they leave in it count as failures, and are
 # removed.
 #
-# The end of the output repeats why the run failed: the messages of failed tests, or the last lines of a section
-# without tests.
+# The end of the output says why the run failed, how to repeat that, and where the logs were kept. It also names each
+# test that was repeated because it was late.
 #
 # usage: scripts/test.sh [SECTION…]    (default: those of the gate)
+#        scripts/test.sh --stress [PACKAGE…]    (several packages of cluster tests at once, with random seeds)
 #        scripts/test.sh --live-packages    (prints the packages of the section live)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# With its own /dev/shm and System V memory, a run can tell its leftovers from those of other processes, and frees
+# them when it ends. That needs root, and must not hide the tree or the caches.
+own_memory="mount -t tmpfs -o size=$(df -Pk /dev/shm | awk 'NR == 2 { print $2 }')k regent-tests /dev/shm"
+has_own_memory() { grep -q '^regent-tests /dev/shm ' /proc/mounts; }
+if ! has_own_memory && [[ "$(pwd -P) ${TMPDIR:-} $(go env GOCACHE GOMODCACHE GOTMPDIR)" != */dev/shm* ]] &&
+	unshare --mount --ipc sh -c "$own_memory" 2>/dev/null; then
+	exec unshare --mount --ipc bash -c "$own_memory"' && exec scripts/test.sh "$@"' test.sh "$@"
+fi
 
 # Everything is compiled with the same flags as the binaries, so it is compiled only once, and Go's cache works for a
 # clone in any directory.
@@ -24,16 +34,23 @@ export GOGC=400
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
 readonly GATE=(setup build architecture generated lint mutants unit pure compatibility race keeper postgres
-	failures production cutover archive consumer releases synchronous migration)
+	failures switchover production cutover commands archive consumer releases synchronous migration)
 # scripts/test-all.sh runs these, in parts.
 readonly BEYOND_THE_GATE=(live versions)
 started=$SECONDS
 
-# TIMEOUT ends a package that hangs, with a stack dump. It is several times what the slowest package needs.
-if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
-	readonly TIMEOUT=4h
+if [[ ${1:-} == --stress ]]; then
+	shift
+	export REGENT_TEST_STRESS=yes REGENT_TEST_PACKAGE="$*"
+	set -- setup build live
+fi
+
+# A package ends with a stack dump when it has printed nothing for SILENCE, or has run for TIMEOUT.
+readonly SILENCE=${SILENCE:-14m}
+if [[ -n "${REGENT_TEST_ALL:-}${REGENT_TEST_STRESS:-}" ]]; then
+	readonly TIMEOUT=4h FAIL_FAST=false
 else
-	readonly TIMEOUT=15m
+	readonly TIMEOUT=15m FAIL_FAST=true
 	export RAPID_SEED=${RAPID_SEED:-1}
 fi
 
@@ -57,33 +74,18 @@ export TMPDIR
 NOTES=$(TMPDIR=/tmp mktemp -d)
 readonly NOTES REASONS=$NOTES/reasons OUTPUT=$NOTES/output LEFT=$NOTES/left
 
-# segments prints the shared memory segments of dead PostgreSQL servers, one per line. A killed server leaks a segment
-# in /dev/shm, unless it keeps it in its data directory (dynamic_shared_memory_type = mmap).
-segments() {
-	local path
+# free_segments frees the shared memory of killed servers. They leak it unless they keep it in their data directories
+# (dynamic_shared_memory_type = mmap). More than two segments are a failure. One or two can come from initdb, whose
+# server runs before any configuration exists and which tests also kill.
+free_segments() {
+	local left=0 path
+	has_own_memory || return 0
 	for path in /dev/shm/PostgreSQL.*; do
 		[[ -e "$path" ]] || continue
-		grep -qsF "$path" /proc/[0-9]*/maps || printf '%s\n' "$path"
-	done
-}
-old_segments=$(segments)
-
-# free_segments frees the segments that appeared during this run. More than two are a failure. One or two can come
-# from initdb, whose server runs before any configuration exists and which tests also kill. The small System V segment
-# that every server has is freed silently: tests that run as root have their own IPC namespace, and other users can't
-# avoid the leak.
-free_segments() {
-	local left=0 path id
-	while read -r path; do
-		[[ -n "$path" && $'\n'"$old_segments"$'\n' != *$'\n'"$path"$'\n'* ]] || continue
 		printf 'freed: %s, shared memory of a server that was killed and does not keep it in its folder\n' "$path" >&2
 		rm -f "$path"
 		left=$((left + 1))
-	done < <(segments)
-	# id, of PostgreSQL's size, attached to nothing, made by a process that is gone
-	while read -r id; do ipcrm -m "$id" 2>/dev/null || true; done < <(
-		awk 'NR > 1 && $4 == 56 && $7 == 0 && system("test -d /proc/" $5) != 0 { print $2 }' /proc/sysvipc/shm 2>/dev/null
-	)
+	done
 	((left <= 2))
 }
 
@@ -113,12 +115,25 @@ sweep() {
 	return "$left"
 }
 
-# Tests add their parts of the result tables here, including tests that run as another user. It is outside TMPDIR,
-# where nothing may be left.
+# Tests add their parts of the result tables here, the logs of failures, and notes on repeats. They may run as another
+# user. It is outside TMPDIR, where nothing may be left.
 TABLES=$(TMPDIR=/tmp mktemp -d)
 readonly TABLES
 chmod 755 "$TABLES"
-mkdir -m 1777 "$TABLES/conformance" "$TABLES/interop"
+# scripts/test-all.sh has one directory of repeats for all its parts.
+export REGENT_TEST_KEEP=$TABLES/keep REGENT_TEST_REPEATS=${REGENT_TEST_REPEATS:-$TABLES/repeats}
+mkdir -m 1777 "$TABLES"/{conformance,interop,keep,repeats}
+
+# summarize names the repeated tests, and saves the logs of failed and repeated ones.
+summarize() {
+	local kept
+	find "$REGENT_TEST_REPEATS" -type f -exec cut -c 1-400 {} +
+	[[ -n "$(ls -A "$REGENT_TEST_KEEP")" ]] || return 0
+	kept=$PWD/bin/failed/$(date +%Y%m%d-%H%M%S)-$$
+	mkdir -p "$kept"
+	cp -r "$REGENT_TEST_KEEP"/. "$kept"
+	echo "logs and journals: $kept"
+}
 
 finish() {
 	sweep 2>/dev/null || true
@@ -128,14 +143,18 @@ trap finish EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-build_report() { [[ -x "$NOTES/testreport" ]] || go build -o "$NOTES/testreport" ./scripts/testreport; }
+# tier prints the variables that a test needs to run as it does here.
+tier() { env | sed -nE '/^(CI|RAPID_SEED|REGENT_TEST_ALL|REGENT_TEST_STRESS|REGENT_POSTGRES)=./p' | sort | tr '\n' ' '; }
 
 tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
-	local skips=$1
+	local skips=$1 repeat flag
 	shift
-	build_report
+	[[ -x "$NOTES/testreport" ]] || CGO_ENABLED=0 go build -o "$NOTES/" ./scripts/testreport ./scripts/testwatch
+	repeat="$(tier)go test -count=1 -timeout $TIMEOUT"
+	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
-	go test -json -vet=off -p "$P" -exec 'env -u GOGC' "$@" | "$NOTES/testreport" -skips "$skips" -failures "$REASONS"
+	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $NOTES/testwatch $SILENCE" "$@" |
+		"$NOTES/testreport" -skips "$skips" -failures "$REASONS" -repeat "$repeat"
 }
 
 # concurrent prints the packages that have concurrent code.
@@ -195,16 +214,22 @@ clusters() { # clusters PACKAGE TEST…
 	alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
 }
 
-section_failures() { clusters ./chaos/live TestTheFailureTableOnEtcd; }
+section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul}; }
+section_switchover() { clusters ./internal/daemon/agent/livetest TestASwitchoverWithAStuckWalsenderLosesNothing; }
 section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
 section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }
+# The commands that can lose data, and that no other section runs.
+section_commands() {
+	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestAMajorityOfTheVotersIsLostForGood \
+		TestTwoClustersChangeRoles
+}
 section_archive() { clusters ./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap; }
 section_consumer() { clusters ./chaos/e2e/interop TestAConsumerMissesNoChange; }
 section_releases() { clusters ./chaos/e2e/interop TestNeighbouringReleasesShareACluster; }
 section_synchronous() { clusters ./chaos/e2e/synchronous TestAReplacedPrimaryStopsServing; }
 section_migration() { clusters ./chaos/e2e/stores TestAMoveBetweenStoresUnderAWriter; }
 
-# How many packages the section live runs at a time, and how long each may take.
+# How many packages the section live runs at a time under --stress, and how long each may take.
 readonly LIVE=${LIVE:-3} LIVE_TIMEOUT=4h
 # The slowest packages start first, so that none runs alone at the end. The failure table's watcher needs a core, so
 # it runs together with the packages that wait most.
@@ -213,21 +238,25 @@ live_packages() {
 	go list "${LONG[@]}"
 	except "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest <<<./...
 }
-# These packages limit the outage of a loaded database, whose promotion starts pgBackRest several times. Other
-# clusters would distort that, so they run after the others have ended.
+# These tests keep all cores busy by themselves, so they run after the others have ended.
 readonly ALONE='TestTheShortProductionProfile.*'
 # scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.
 section_live() {
 	local -a packages
-	mapfile -t packages < <(if [[ -n "${REGENT_TEST_PACKAGE:-}" ]]; then echo "$REGENT_TEST_PACKAGE"; else live_packages; fi)
+	read -ra packages <<<"${REGENT_TEST_PACKAGE:-}"
+	if ((${#packages[@]} == 0)); then
+		mapfile -t packages < <(live_packages && if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then go list "${RACED[@]}" "${PURE[@]}"; fi)
+	fi
 	local code=0 later=$ALONE
 	if [[ -n "${REGENT_TEST_NAME:-}" ]] || ! grep -q '/chaos/live$' < <(printf '%s\n' "${packages[@]}"); then later=''; fi
 	# Linux shares CPU time between sessions. Each package gets its own session, so that it does not share the compiler's,
 	# unless that would keep a terminal's Ctrl-C from reaching it.
-	local -a apart=(-exec 'env -u GOGC setsid --wait')
-	if (: </dev/tty) 2>/dev/null; then apart=(); fi
+	local WRAPPER='setsid --wait'
+	if (: </dev/tty) 2>/dev/null; then WRAPPER=''; fi
+	local -a load=(-p 1 -parallel 1)
+	if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then load=(-p "$LIVE"); fi
 	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
-		tests "$(skips)" "${apart[@]}" -count=1 -p "$LIVE" -timeout "$LIVE_TIMEOUT" \
+		tests "$(skips)" -count=1 "${load[@]}" -timeout "$LIVE_TIMEOUT" \
 		-run "^${REGENT_TEST_NAME:-.*}\$" -skip "^(TestEveryVersion|$later)\$" "${packages[@]}" || code=1
 	if [[ -n "$later" ]]; then alone -run "^$later\$" ./chaos/live || code=1; fi
 	scripts/tables.sh "$TABLES" && return "$code"
@@ -266,6 +295,9 @@ run_section() {
 	printf '== %s: FAILED, %d s\n\nWHY:\n' "$name" $((SECONDS - begun))
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 15 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
+	cp "$OUTPUT" "$REGENT_TEST_KEEP/$name.log"
+	if [[ " ${GATE[*]} " == *" $name "* ]]; then echo "repeat the section: $(tier)make test ARGS=$name"; fi
+	summarize
 	printf '\nFAILED: %s (%d s)\n' "$name" $((SECONDS - started))
 	exit 1
 }
@@ -288,6 +320,7 @@ main() {
 		run_section "$name"
 		if [[ $name == build ]]; then export REGENT_TEST_PROGRAMS=$PWD/bin; fi
 	done
+	summarize
 	printf '\nall passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
 }
 

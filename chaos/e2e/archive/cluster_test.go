@@ -31,7 +31,7 @@ type cluster struct {
 // prepare creates a cluster without starting it. Each member's commands find its name in $MEMBER.
 func prepare(t *testing.T, o sandbox.Options, parameters ...string) *cluster {
 	t.Helper()
-	o.TTL, o.LoopWait, o.RetryTimeout = 8*time.Second, time.Second, 3*time.Second
+	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	c := &cluster{Cluster: testcluster.New(t, o), t: t}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)

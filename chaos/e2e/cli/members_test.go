@@ -39,6 +39,26 @@ func TestAMemberIsRemovedRightAfterItsStop(t *testing.T) {
 	}
 }
 
+func TestTheLeaseOfADeadLeaderIsEnded(t *testing.T) {
+	// The lease outlasts the test, so only the command can end it.
+	l := startWith(t, sandbox.Options{TTL: time.Hour, LoopWait: time.Second, RetryTimeout: 5 * time.Second})
+	l.onPrimary("CREATE TABLE t AS SELECT 7 AS id")
+	l.allAnswer(sumOfRows, "7")
+	dead := l.primary
+	l.primary = l.replica()
+	l.says(1, "can be reached", "end-lease", "--leader", dead.Name(), "--force")
+	dead.PowerOff()
+	l.must(dead.KillNode())
+	l.says(0, "has ended", "end-lease", "--leader", dead.Name(), "--force")
+	l.await("a standby takes over", func() bool {
+		_, err := l.c.Primary(l.ctx)
+		return err == nil
+	})
+	l.must(dead.PowerOn())
+	l.whole()
+	l.allAnswer(sumOfRows, "7")
+}
+
 func TestReinitProvesItsLoginAndWaitsForSlotCopies(t *testing.T) {
 	l := startWith(t, longLease)
 	r := l.replica()

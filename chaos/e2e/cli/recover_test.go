@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,7 +49,7 @@ func (l *live) has(n *sandbox.Node, rows int) {
 // A majority of the voters, including the primary, is lost for good. Two replicas remain, one ahead of the other.
 // Following docs/disaster.md loses no row that either of them has.
 func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
-	l := prepare(t, sandbox.Options{Witnesses: 2, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
+	l := prepare(t, roomy(sandbox.Options{Witnesses: 2}))
 	l.powerOn()
 	l.query(l.primary, nil, "CREATE TABLE kept ()")
 	l.insert(100)

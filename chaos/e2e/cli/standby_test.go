@@ -21,7 +21,7 @@ import (
 
 // unhurried returns timings under which a busy host does not lose a lease.
 func unhurried(nodes int) sandbox.Options {
-	return sandbox.Options{Nodes: nodes, TTL: 6 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
+	return sandbox.Options{Nodes: nodes, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
 }
 
 // followedBy starts a standby cluster of this one; more goes into its section standby_cluster.

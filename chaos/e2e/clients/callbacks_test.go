@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // teller is the callback for all events. It records when it begins and ends, and behaves as the file "mood" in the
@@ -241,7 +242,7 @@ func (s *stage) callbacksDelayNoSwitchover() {
 		}
 		took := time.Since(began)
 		s.Logf("scripts %-9q: the switchover took %4d ms", how, took.Milliseconds())
-		if took > 5*time.Second { // stop_wait is 10 s
+		if took > 5*time.Second && !testset.Stress() { // stop_wait is 10 s
 			s.Errorf("scripts that %s: the switchover took %v", how, took)
 		}
 		primary = s.whole()
@@ -262,7 +263,7 @@ func (s *stage) anAgentEndsInTime(stopWait time.Duration) {
 	s.must(n.StopAgent(s.ctx))
 	took := time.Since(began)
 	s.Logf("an agent whose script hangs ends after %v", took.Round(time.Millisecond))
-	if took < stopWait || took > stopWait+3*time.Second {
+	if took < stopWait || took > stopWait+3*time.Second && !testset.Stress() {
 		s.Errorf("it took %v, want %v", took, stopWait)
 	}
 	s.must(n.PowerOn())

@@ -27,7 +27,7 @@ func TestNeighbouringReleasesShareACluster(t *testing.T) {
 			defer cancel()
 			o := Options{Store: store, Members: []sandbox.Program{sandbox.Former, sandbox.Former, sandbox.Former}}
 			if store != "consul" {
-				o.TTL, o.LoopWait, o.RetryTimeout = 5*time.Second, time.Second, time.Second
+				o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 			}
 			r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
 			r.must(r.PowerOn())

@@ -25,12 +25,12 @@ import (
 // with a rewind. Throughout, transactions are open, and the catalog is changed and vacuumed.
 func TestAConsumerMissesNoChange(t *testing.T) {
 	testcluster.Parallel(t)
-	failovers := 2
+	failovers, ttl := 2, 10*time.Second
 	if testset.Extra(t, "twenty failovers") {
-		failovers = 20
+		failovers, ttl = 20, 3*time.Second
 	}
-	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, TTL: 3 * time.Second, LoopWait: time.Second / 2,
-		RetryTimeout: time.Second})
+	w := newSlotStory(t, Options{Store: "raft", Members: []sandbox.Program{r, r, r}, TTL: ttl, LoopWait: time.Second / 2,
+		RetryTimeout: (ttl / 3).Truncate(time.Second)})
 	for i := range failovers {
 		if i%4 == 0 {
 			w.switchover()

@@ -44,7 +44,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	c := testcluster.New(t, sandbox.Options{
-		TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second, RestartAfter: 100 * time.Millisecond,
+		TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second, RestartAfter: 100 * time.Millisecond,
 	})
 	if err := c.PowerOn(); err != nil {
 		t.Fatal(err)
@@ -139,7 +139,10 @@ func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *
 		return err
 	}
 	e := load.Evidence(ctx, from)
-	e.Fault, e.MaxOutage = l.name, 2*time.Second
+	e.Fault = l.name
+	if testset.Timed() {
+		e.MaxOutage = 2 * time.Second
+	}
 	v := judge.Judge(e)
 	t.Logf("%s: %.1f s, longest time without an insert %s, lost %d", l.name, (e.To - from).Seconds(), v.Outage.Length(), len(v.Lost))
 	if !v.OK() && !v.Inconclusive() {

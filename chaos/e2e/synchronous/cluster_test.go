@@ -25,6 +25,7 @@ import (
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -94,10 +95,11 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 
 func (c *cluster) close() {
 	for _, n := range c.Nodes() {
-		if c.t.Failed() || os.Getenv("REGENT_HOSTS_LOGS") != "" {
+		if os.Getenv("REGENT_HOSTS_LOGS") != "" {
 			c.t.Logf("%s:\n%s\n%s", n.Name(), n.Tail(40), procs.Tail(serverLog(n), 15))
 		}
 	}
+	testcluster.Inspect(c.t, c.Cluster)
 	if err := c.site.Close(); err != nil {
 		c.t.Error(err)
 	}

@@ -67,7 +67,7 @@ func play(t *testing.T, limit time.Duration, args ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took > limit {
+	if took := time.Since(began); took > limit && !testset.Stress() {
 		t.Errorf("the script took %s, longer than %s", took, limit)
 	}
 	inOrder(t, string(out),

@@ -92,7 +92,9 @@ func (c *cluster) stopSender(w *writer) {
 // The standby gets no more WAL, and its walsender holds up the shutdown checkpoint. The switchover loses nothing,
 // whether the shutdown gets clean or primary_stop_timeout makes a crash of it, and however long the others wait.
 func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
-	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait, TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second})
+	c := start(t, sandbox.Options{
+		Nodes: 2, Shared: shortStopWait, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
+	})
 	c.must(c.primary.PatchConfig(c.ctx, `{"primary_start_timeout": 1}`))
 	w := c.write()
 
