@@ -18,6 +18,8 @@ type target struct {
 	packages []string
 	// skip is a pattern of tests that are not used.
 	skip string
+	// expected has, for some mutants, the package and the name of a test that should kill them.
+	expected map[string]string
 }
 
 // mutant is one change. Its name has no line number, so it outlives changes elsewhere in the file.

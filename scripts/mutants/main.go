@@ -15,7 +15,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"os/signal"
 	"runtime"
@@ -26,8 +25,8 @@ import (
 // equivalents lists the mutants that no test can kill, with the reasons.
 const equivalents = "scripts/mutants/equivalent.txt"
 
-// sampleShare is the part of the mutants that -sample tries. They are chosen by their names, so the same commit has the same sample.
-const sampleShare = 40
+// samples lists the mutants that -sample tries, with the tests that are expected to kill them.
+const samples = "scripts/mutants/sample.txt"
 
 // unused are the tests whose failure says nothing about a mutant. The first is random, and the second compares a
 // generated page.
@@ -77,9 +76,17 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if *sample {
+		if t.expected, err = readList(samples); err != nil {
+			return err
+		}
+	}
 	chosen := slices.DeleteFunc(slices.Clone(all), func(m mutant) bool {
-		return *sample && crc32.ChecksumIEEE([]byte(m.name))%sampleShare != 0 || flag.NArg() > 0 && !slices.Contains(flag.Args(), m.file)
+		return *sample && t.expected[m.name] == "" || flag.NArg() > 0 && !slices.Contains(flag.Args(), m.file)
 	})
+	if len(chosen) == 0 {
+		return errors.New("there is no mutant to try")
+	}
 	if *list {
 		for _, m := range chosen {
 			fmt.Println(m.name)
@@ -93,8 +100,19 @@ func run(ctx context.Context) error {
 	return report(chosen, killers, reasons, len(all))
 }
 
-// readEquivalents reads names of mutants, each followed by an indented reason. Several names may share the reason below them.
+// readEquivalents reads a list in which every mutant must exist.
 func readEquivalents(path string, all []mutant) (map[string]string, error) {
+	reasons, err := readList(path)
+	for name := range reasons {
+		if !slices.ContainsFunc(all, func(m mutant) bool { return m.name == name }) {
+			return nil, fmt.Errorf("%s lists a mutant that does not exist: %s", path, name)
+		}
+	}
+	return reasons, err
+}
+
+// readList reads names of mutants, each followed by an indented reason. Several names may share the reason below them.
+func readList(path string) (map[string]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -109,8 +127,6 @@ func readEquivalents(path string, all []mutant) (map[string]string, error) {
 				reasons[name] = strings.TrimSpace(line)
 			}
 			open = nil
-		case !slices.ContainsFunc(all, func(m mutant) bool { return m.name == name }):
-			return nil, fmt.Errorf("%s lists a mutant that does not exist: %s", path, name)
 		default:
 			open = append(open, name)
 		}

@@ -75,6 +75,15 @@ func TestLeads(t *testing.T) {
 	if err := report(all, killers, map[string]string{all[2].name: "why", all[4].name: "why"}, len(all)); err != nil {
 		t.Errorf("explained survivors fail: %v", err)
 	}
+	for _, expected := range []string{"lease TestLeads/too_late", "lease TestRenamed"} {
+		example.expected = map[string]string{all[3].name: expected, all[4].name: expected}
+		for _, tried := range [][]mutant{all[3:4], all[3:5]} {
+			killers, err := example.try(t.Context(), "out", overlay, tried, 2)
+			if err != nil || killers[all[3].name] != "TestLeads/too_late" || killers[all[4].name] != "" {
+				t.Errorf("expecting %s changes the result: %q, %v", expected, killers, err)
+			}
+		}
+	}
 }
 
 func TestTheRowsOfATableAreMutated(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -27,6 +28,9 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 	s, err := t.build(ctx, dir, overlay)
 	if err != nil {
 		return nil, err
+	}
+	if killers, ok := s.asExpected(ctx, t.expected, mutants); ok {
+		return killers, nil
 	}
 	file, p := filepath.Join(dir, "progress.json"), progress{Hints: map[string]string{}}
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &p) != nil {
@@ -57,6 +61,24 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 		return writeJSON(file, p)
 	})
 	return p.Killers, err
+}
+
+// asExpected reports whether each mutant's expected test fails with it and passes without it. That spares finding out
+// what all tests reach, which takes a minute.
+func (s suite) asExpected(ctx context.Context, expected map[string]string, mutants []mutant) (killers map[string]string, ok bool) {
+	killers = map[string]string{}
+	for _, m := range mutants {
+		var t test
+		if t.Package, t.Name, ok = strings.Cut(expected[m.name], " "); !ok {
+			return nil, false
+		}
+		if killed, _ := s.kills(ctx, t, m); !killed || s.trace(ctx, &t) != nil { // the full search reports errors
+			fmt.Printf("trying all tests, because %s names %s, which no longer kills:\n%s\n", samples, t.Name, m.name)
+			return nil, false
+		}
+		killers[m.name] = t.Name
+	}
+	return killers, true
 }
 
 // killer is the first test that fails with the mutant; empty: none does.
