@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -74,6 +75,7 @@ func TestAConfigurationApartFromTheDataServesThroughTheMembersLife(t *testing.T)
 }
 
 func TestANewClustersConfigurationMovesToItsFolder(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := apartNode(t, "a", pgtest.EmptyDataDir(t))
 	cfg := a.config()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -347,6 +348,7 @@ func TestALeftoverMethodIsEnded(t *testing.T) {
 }
 
 func TestANewClusterBeginsWithTheOperatorsUsersAndScript(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	n := secured(t, "a")
 	data, out := n.config().DataDir, filepath.Join(pgtest.SocketDir(t), "out")

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -51,6 +52,7 @@ func backedUp(t *testing.T) (*node, backRest) {
 }
 
 func TestAReplicaIsMadeFromAPgBackRestBackup(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p, b := backedUp(t)
 	p.insert(5)
@@ -72,6 +74,7 @@ func TestAReplicaIsMadeFromAPgBackRestBackup(t *testing.T) {
 }
 
 func TestAClusterIsRestoredToATimeByPgBackRest(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p, b := backedUp(t)
 	p.insert(5)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -40,7 +41,7 @@ func TestPromotionRightAfterTheUpstreamsDeathIsFast(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
-	if took := promoteAfterKill(t, a, b); took > soon {
+	if took := promoteAfterKill(t, a, b); took > soon && testset.Timed() {
 		t.Errorf("promotion took %s", took)
 	}
 	st := b.observe()
@@ -58,6 +59,7 @@ func TestPromotionRightAfterTheUpstreamsDeathIsFast(t *testing.T) {
 // walreceiver sends no wake-up, so the startup process sleeps for the whole retry interval. A stopped postmaster starts
 // the walreceiver late, which makes that likely.
 func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	for range 2 {
 		a := newNode(t, "a").startPrimary()
@@ -83,7 +85,7 @@ func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
 		b.must("await the promotion", err)
 		took := time.Since(began)
 		t.Logf("promotion through the trap took %s", took.Round(time.Millisecond))
-		if took > soon {
+		if took > soon && testset.Timed() {
 			t.Errorf("promotion took %s", took)
 		}
 	}
@@ -135,7 +137,7 @@ func TestPromotionAfterDetachingIsFast(t *testing.T) {
 	}
 	began := time.Now()
 	b.promote()
-	if took := time.Since(began); took > soon {
+	if took := time.Since(began); took > soon && testset.Timed() {
 		t.Errorf("promotion took %s", took)
 	}
 }

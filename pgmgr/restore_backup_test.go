@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -171,6 +172,7 @@ func TestPgBackRestIsToldEachOptionOnce(t *testing.T) {
 }
 
 func TestARestoreNamesTheSegmentThatIsMissingAtAFork(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p, archive, backup := archived(t)
 	next := replicaOf(t, "next", p)

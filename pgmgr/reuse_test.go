@@ -193,12 +193,12 @@ func (n *node) altered(path string, change func([]byte) []byte, f func()) {
 
 func TestStandbysReuseTheirFiles(t *testing.T) {
 	t.Parallel()
-	standbysReuse(t, 15, 18)
+	standbysReuse(t, 15, 17)
 }
 
 func TestStandbysReuseTheirFilesInOtherVersions(t *testing.T) {
 	testset.OnlyAll(t)
-	for _, v := range [][2]int{{12, 13}, {13, 15}, {15, 17}, {18, 19}} {
+	for _, v := range [][2]int{{12, 13}, {13, 15}, {15, 18}, {18, 19}} {
 		t.Run(fmt.Sprint(v[0], "to", v[1]), func(t *testing.T) { standbysReuse(t, v[0], v[1]) })
 	}
 }
@@ -373,7 +373,7 @@ func (p upgradePair) interruptions(n *node) {
 
 func TestLinksAreUndoneOnlyBeforeTheFirstStart(t *testing.T) {
 	t.Parallel()
-	a := beforeUpgrade(t, 13, 15)
+	a := beforeUpgrade(t, 15, 17)
 	oldBin, before := a.config().BinDir, a.content()
 	a.stop()
 	a.upgrade()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -126,6 +127,7 @@ func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
 
 // A distribution may give PostgreSQL's binaries other names.
 func TestProgramsMayHaveOtherNames(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	bin := filepath.Join(pgtest.SocketDir(t), "bin")
 	if err := os.Mkdir(bin, 0o700); err != nil {

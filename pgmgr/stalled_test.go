@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // The copy would take a quarter of an hour. It outlasts the timeout twice over before its source is stopped.
 func TestACopyIsEndedOnlyWhenItStandsStill(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	const timeout = 5 * time.Second
 	a := newNode(t, "a").startPrimary()

@@ -43,6 +43,7 @@ func (n *node) appendTo(path, text string) (undo func()) {
 }
 
 func TestTheCheckOfAnUpgradeStartsTheNewVersionWithTheRealConfiguration(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	n := upgradable(t, true)
 	cfg := n.config()
@@ -129,6 +130,7 @@ func TestTheCheckOfAnUpgradeReadsEveryFile(t *testing.T) {
 }
 
 func TestAnUpgradeTo19GetsItsDefaultsAndAllStatistics(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	n := upgradable(t, false)
 	n.insert(100)

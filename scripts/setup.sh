@@ -200,13 +200,18 @@ store_servers() {
 		if apt-cache show "${packages[@]}" >/dev/null 2>&1; then install_packages "${packages[@]}"; fi
 	fi
 	lacking complain
-	for version in 13 15 17 18; do # between which pg-upgrade is tested; 17 synchronizes slots
+	# `make test` uses only the versions of Debian's supported releases. The others come from suites that change daily
+	# or are being retired, or from conda-forge.
+	for version in 15 17; do # between which pg-upgrade is tested; 17 synchronizes slots
 		scripts/postgres-server.sh "$version" >/dev/null || code=1
 	done
-	for version in 12 19; do # scripts/versions.sh says what becomes of one that can't be had
-		scripts/postgres-server.sh "$version" >/dev/null || true
-	done
-	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then scripts/qemu-program.sh >/dev/null || code=1; fi # for the binaries for arm64
+	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
+		for version in 13 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
+		for version in 12 19; do # scripts/versions.sh says what becomes of one that can't be had
+			scripts/postgres-server.sh "$version" >/dev/null || true
+		done
+		scripts/qemu-program.sh >/dev/null || code=1 # for the binaries for arm64
+	fi
 	wait "$builder" || code=1
 	builder=
 	if ((code != 0)) && [[ -n "${CI:-}" ]]; then exit 1; fi

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
+	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -195,6 +196,14 @@ func (s *suite) dropSurely(store dcs.Store, key string) {
 // leastOps is how many operations make a history that means something.
 const leastOps = 100
 
+// stormSeed is RAPID_SEED, which also fixes the seeds of property tests. Without it, each run has another seed.
+func stormSeed() int64 {
+	if seed, err := strconv.ParseInt(os.Getenv("RAPID_SEED"), 10, 64); err == nil {
+		return seed
+	}
+	return time.Now().UnixNano()
+}
+
 // storm runs a random workload, including leases, while one fault follows another.
 func (s *suite) storm() {
 	var kinds []Kind
@@ -208,8 +217,8 @@ func (s *suite) storm() {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.Storm+s.Patience)
 	defer cancel()
-	count, seed := map[Kind]int{}, time.Now().UnixNano()
-	s.Logf("seed %d", seed)
+	count, seed := map[Kind]int{}, stormSeed()
+	s.Logf("RAPID_SEED=%d", seed)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		rng := rand.New(rand.NewSource(seed))

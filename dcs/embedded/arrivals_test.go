@@ -10,11 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // A voter that was down for long can commit as soon as it is back. Writes continue even if the third voter leaves at
 // that moment.
 func TestAVoterThatReturnsIsSentTheLogAtOnce(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	leader := c.leader()
@@ -37,7 +39,7 @@ func TestAVoterThatReturnsIsSentTheLogAtOnce(t *testing.T) {
 	c.put(c.nodes[leader].store, "k", "2", "")
 	took := time.Since(began)
 	t.Logf("the next write took %v", took.Round(time.Millisecond))
-	if took > 3*time.Second { // raft's own pause would take almost four
+	if took > 3*time.Second && testset.Timed() { // raft's own pause would take almost four
 		t.Errorf("with the third voter gone, the next write took %v", took)
 	}
 }

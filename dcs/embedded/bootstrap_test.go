@@ -90,7 +90,7 @@ func TestAClusterFormsAlthoughNodesComeAndGo(t *testing.T) {
 
 func TestNodesWithDifferentListsDoNotMakeACluster(t *testing.T) {
 	c := newCluster(t, 2)
-	stranger := c.net.reserve(t)
+	stranger := freeAddr(t)
 	c.nodes[1].cfg.PartnerAddrs = append(c.nodes[1].cfg.PartnerAddrs, stranger)
 	c.startAll()
 	c.nodes[0].says(t, "has another member list")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 )
@@ -74,7 +74,7 @@ func newCluster(t testing.TB, n int) *cluster {
 }
 
 func (c *cluster) addNode(name string) *node {
-	addr := c.net.reserve(c.t)
+	addr := freeAddr(c.t)
 	said := &logs{}
 	n := &node{logs: said, cfg: Config{
 		Name: events.NodeName(name), Cluster: "service/test", SelfAddr: addr,
@@ -234,8 +234,6 @@ type wires struct {
 	cut    map[[2]string]bool
 	silent map[string]bool
 	conns  map[*wire]struct{}
-	// reserved are ports that are allocated, although nothing may listen on them yet.
-	reserved map[string]bool
 }
 
 // wire is one end of a connection. An accepting end doesn't know who dialled.
@@ -246,33 +244,17 @@ type wire struct {
 }
 
 func newWires() *wires {
-	return &wires{
-		cut: map[[2]string]bool{}, silent: map[string]bool{}, conns: map[*wire]struct{}{}, reserved: map[string]bool{},
-	}
+	return &wires{cut: map[[2]string]bool{}, silent: map[string]bool{}, conns: map[*wire]struct{}{}}
 }
 
-// reserve finds a free port below the kernel's range for outgoing connections, so that
-// none of those takes it before the node does.
-func (w *wires) reserve(t testing.TB) string {
-	const low, high, tries = 11000, 32000, 200
-	for range tries {
-		addr := fmt.Sprintf("127.0.0.1:%d", low+rand.IntN(high-low))
-		w.mu.Lock()
-		taken := w.reserved[addr]
-		w.reserved[addr] = true
-		w.mu.Unlock()
-		if taken {
-			continue
-		}
-		if l, err := net.Listen("tcp", addr); err == nil {
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
-			return addr
-		}
+// freeAddr returns an address that is reserved as long as this process runs.
+func freeAddr(t testing.TB) string {
+	t.Helper()
+	port, err := dcstest.FreePort()
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatalf("no free port in %d tries", tries)
-	return ""
+	return fmt.Sprintf("127.0.0.1:%d", port)
 }
 
 func (w *wires) of(addr string) network { return wireEnd{w, addr} }

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // smallDisk mounts a file system of a megabyte for a node's raft directory.
@@ -218,6 +219,7 @@ func (s *fullAfterTruncation) StoreLogs(entries []*raft.Log) error {
 // A leader that was cut off comes back with an entry that no other node has. Its log is truncated for the others'
 // entries, and there is no space for them. raft would then continue from an end that is gone.
 func TestAVoterWhoseLogWasCutWaitsForRoom(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	for _, closed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("closed=%v", closed), func(t *testing.T) {
@@ -247,7 +249,7 @@ func TestAVoterWhoseLogWasCutWaitsForRoom(t *testing.T) {
 			if closed {
 				began := time.Now()
 				c.stop(old)
-				if took := time.Since(began); took > 5*time.Second {
+				if took := time.Since(began); took > 5*time.Second && testset.Timed() {
 					t.Errorf("its store was closed in %v", took)
 				}
 				disk.full.Store(false)
@@ -265,6 +267,7 @@ func TestAVoterWhoseLogWasCutWaitsForRoom(t *testing.T) {
 
 // The log and its file stay small, however much is written: snapshots replace entries.
 func TestTheLogIsBoundedUnderLoad(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	c := newCluster(t, 3)
 	c.tune = func(cfg *Config) { cfg.snapshotEvery = 200 * time.Millisecond }

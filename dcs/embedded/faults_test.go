@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 func TestALeaderIsKilledAndTheStoreGoesOn(t *testing.T) {
@@ -104,6 +105,7 @@ func TestTheOthersGoOnWhenTheLeaderIsCutOffAndItFollowsAfterwards(t *testing.T) 
 // In a power failure no connection is closed, so only raft's timeouts reveal it. Callers with pending requests to the
 // dead leader must not wait for their full deadline.
 func TestALeadersHostDisappearsWithoutAWord(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	dead := c.leader()
@@ -128,7 +130,7 @@ func TestALeadersHostDisappearsWithoutAWord(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("renewed %v after the leader's host disappeared", time.Since(began).Round(time.Millisecond))
-	if took := time.Since(began); took > 5*time.Second {
+	if took := time.Since(began); took > 5*time.Second && testset.Timed() {
 		t.Errorf("the renewal took %v", took)
 	}
 	rev := c.put(store, "k", "1", "")
@@ -206,6 +208,7 @@ func TestLeasesOutliveLeaders(t *testing.T) {
 
 // Random reads, puts and swaps while leaders are killed, cut off and restarted.
 func TestHistoriesUnderFaultsAreLinearizable(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	c.leader()
@@ -320,7 +323,7 @@ func TestSnapshotsCarryKeysLeasesAndTheClock(t *testing.T) {
 func TestTheFolderIsForOneProcessAndOneName(t *testing.T) {
 	c := newCluster(t, 1).startAll()
 	cfg := c.nodes[0].cfg
-	cfg.SelfAddr = c.net.reserve(t)
+	cfg.SelfAddr = freeAddr(t)
 	_, err := Open(t.Context(), cfg)
 	if !errors.Is(err, dcs.ErrBroken) || !errors.Is(err, ErrFolderInUse) || !strings.Contains(err.Error(), "stop it") {
 		t.Errorf("a second process opened the directory: %v", err)

@@ -193,7 +193,7 @@ func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 		dcs.ErrRefused) {
 		t.Errorf("nobody was removed: %v", err)
 	}
-	if _, err := repeated(t, func() (Server, error) { return client.AddMember(c.ctx(), c.net.reserve(t), true) }); !errors.Is(err,
+	if _, err := repeated(t, func() (Server, error) { return client.AddMember(c.ctx(), freeAddr(t), true) }); !errors.Is(err,
 		dcs.ErrRefused) {
 		t.Errorf("an address where nobody listens was added: %v", err)
 	}

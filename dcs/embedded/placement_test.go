@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // The raft leader moves off the lock holder's node, whichever member holds the lock (S18).
@@ -118,7 +119,7 @@ func TestEveryNodeSeesAChangeAtOnce(t *testing.T) {
 	slices.Sort(took)
 	t.Logf("the slowest of %d views came %v after its write was answered", len(took), took[len(took)-1].Round(time.Microsecond))
 	// A frozen host may delay one change, and the election after it another.
-	if slow := took[len(took)-3]; slow > time.Second {
+	if slow := took[len(took)-3]; slow > time.Second && testset.Timed() {
 		t.Errorf("three changes took %v and more to be seen", slow)
 	}
 }
@@ -126,6 +127,7 @@ func TestEveryNodeSeesAChangeAtOnce(t *testing.T) {
 // This measures the idle cost of three nodes that renew leases as agents do. The figure is only logged. The limit just
 // catches a busy loop.
 func TestIdleCost(t *testing.T) {
+	testset.OnlyAll(t)
 	if testing.Short() {
 		t.Skip("measures for some seconds")
 	}

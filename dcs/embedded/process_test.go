@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // nodeEnv holds the settings of the node that this process is to run.
@@ -49,6 +50,7 @@ func runAsNode() bool {
 // The store keeps the contract for clients such as the command line and non-voters, while its node processes are killed
 // and frozen, and the clients' links break.
 func TestConformanceOfProcesses(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
 		p := newProcesses(t, 3)

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // sited is a cluster in virtual time with one node for each of the given sites. Those in "witness" publish no member key.
@@ -98,6 +99,7 @@ func (c *sited) settlesIn(sites ...events.Site) {
 }
 
 func TestTheRaftLeaderLeavesTheHoldersSite(t *testing.T) {
+	testset.OnlyAll(t)
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}
@@ -112,6 +114,7 @@ func TestTheRaftLeaderLeavesTheHoldersSite(t *testing.T) {
 }
 
 func TestTheRaftLeaderPrefersTheWitnessSite(t *testing.T) {
+	testset.OnlyAll(t)
 	withSites(t, []events.Site{"east", "west", "witness"}, func(c *sited) {
 		c.lead(1)
 		c.put(0, dcs.KeyLeader, "pg01")
@@ -146,6 +149,7 @@ func TestTheRaftLeaderStaysIfNoOtherSiteIsKnown(t *testing.T) {
 
 // With one site down, each lost packet delays the only answer that the leader can get.
 func TestLostPacketsCauseNoElection(t *testing.T) {
+	testset.OnlyAll(t)
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}
@@ -170,6 +174,7 @@ func TestLostPacketsCauseNoElection(t *testing.T) {
 }
 
 func TestTheSiteOfADeadServerIsRemembered(t *testing.T) {
+	testset.OnlyAll(t)
 	withSites(t, []events.Site{"east", "west", "witness"}, func(c *sited) {
 		want := map[string]events.Site{"pg01": "east", "pg02": "west", "pg03": "witness"}
 		check := func(when string) {

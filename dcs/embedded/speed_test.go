@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // slowDisk is a raft directory whose writes take longer on demand.
@@ -86,7 +87,7 @@ func TestALeaderWhoseDiskStandsStillIsReplaced(t *testing.T) {
 	c.put(c.nodes[c.follower(old)].store, "k", "1", "")
 	took := time.Since(began)
 	t.Logf("written %v after the leader's disk stood still", took.Round(time.Millisecond))
-	if took > 5*time.Second {
+	if took > 5*time.Second && testset.Timed() {
 		t.Errorf("the write took %v", took)
 	}
 	next := c.leader(old)
@@ -131,6 +132,7 @@ func TestALeaderWhoseDiskStandsStillGoesOnWhenNobodyElseCanLead(t *testing.T) {
 
 // The leader's writes are slow, and those of another voter are not. That voter takes over.
 func TestALeaderWithASlowDiskHandsOn(t *testing.T) {
+	testset.OnlyAll(t)
 	slow(t)
 	c, disks := slowDiskCluster(t)
 	lagging := c.leader()

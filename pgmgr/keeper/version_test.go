@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -244,7 +245,7 @@ func TestUpgradedAgentReconnectsAtOnce(t *testing.T) {
 	if int(pid) != st.PID || !armed {
 		t.Errorf("the new program found postmaster %d (armed: %v), want %d, armed", pid, armed, st.PID)
 	}
-	if time.Duration(took) > time.Second {
+	if time.Duration(took) > time.Second && testset.Timed() {
 		t.Errorf("it took %s from exec to the keeper's first answer", time.Duration(took))
 	}
 	w.eventually("the writer has gone on", func() error {

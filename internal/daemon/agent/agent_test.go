@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -215,6 +216,7 @@ func TestSwitchoverByRequest(t *testing.T) {
 }
 
 func TestReplicaFollowsTheReplicaThatItNames(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	w := newWorld(t)
 	primary := w.add("n1")

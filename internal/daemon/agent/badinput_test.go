@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -122,6 +123,7 @@ func locked(p *process) string {
 
 // The agent waits for its peers, and says which name doesn't resolve.
 func TestUnresolvablePeersAreNamedAtStart(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.edit(", password: secret}\nbootstrap", ", partner_addrs: [\"no-such-host.invalid:1\"], password: secret}\nbootstrap",
@@ -157,6 +159,7 @@ func TestAgentManagesARunningServerWhateverIsWrong(t *testing.T) {
 
 // Until the restart, the agent connects to the old port, and publishes that one.
 func TestAChangedPortCountsAfterTheRestart(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.start()
@@ -208,6 +211,7 @@ func TestAChangedPortCountsAfterTheRestart(t *testing.T) {
 // The agent ends with PostgreSQL's own message. It leaves neither a partial data directory nor its bootstrap claim
 // behind, so the next start can create the cluster once there is space.
 func TestAFullDiskDuringBootstrap(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	disk, _ := pgtest.SmallDisk(t) // smaller than a new cluster with segments of 16 MB
 	data := filepath.Join(disk, "data")
@@ -231,6 +235,7 @@ func TestAFullDiskDuringBootstrap(t *testing.T) {
 
 // The log is written asynchronously, and the check must flush it before it exits.
 func TestCheckPrintsAllItsWarnings(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.edit("scope: demo\n", "scope: demo\nno_such_key: 1\n", "  data_dir: "+p.data, "  callbacks: {on_start: /not/there}\n  data_dir: "+p.data)

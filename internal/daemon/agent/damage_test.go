@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // eventful writes a journal with every kind of record: a start, quiet stretches, edge events, changes of phase and a
@@ -111,7 +112,7 @@ func TestAJournalCutAtAnyByteIsALegalStart(t *testing.T) {
 	d := newDiary(t)
 	whole := eventful(d)
 	step := 1
-	if testing.Short() {
+	if testing.Short() || !testset.Extra(t, "every byte") {
 		step = 13
 	}
 	s := newStarts(d)
@@ -162,7 +163,7 @@ func TestAJournalWithAnyBitFlippedIsALegalStart(t *testing.T) {
 	for kind, v := range victims {
 		s := newStarts(d)
 		step := 1
-		if testing.Short() {
+		if testing.Short() || !testset.Extra(t, "every bit") {
 			step = 7
 		}
 		for bit := v.from * 8; bit < v.to*8; bit += step {

@@ -14,11 +14,13 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // The agent stays the leader throughout. Afterwards the journal continues with a fresh snapshot in a new epoch, and
 // replays.
 func TestJournalComesBackWhenItCanBeWritten(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	dir := filepath.Join(p.dir, "journal")

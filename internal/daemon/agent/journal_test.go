@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // diary runs a state machine and journals it as the loop does, on its own clock.
@@ -188,6 +189,7 @@ func (d *diary) size() int64 {
 }
 
 func TestAnIdleMemberJournalsNextToNothing(t *testing.T) {
+	testset.OnlyAll(t)
 	d := newDiary(t)
 	d.begin()
 	d.idle(time.Minute) // the first cycle's events are new, and are journaled
@@ -300,6 +302,7 @@ func TestAPanicIsJournaledWithItsFact(t *testing.T) {
 
 // An event that can't be encoded keeps its number, so that its actions' ids are not reused.
 func TestAFactThatCantBeJournaledKeepsItsNumber(t *testing.T) {
+	testset.OnlyAll(t)
 	d := newDiary(t)
 	d.begin()
 	lost := d.r.next()

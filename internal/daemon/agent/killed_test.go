@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -219,6 +220,7 @@ func TestDataThatBelongsElsewhere(t *testing.T) {
 
 // Both sides log that the secret differs, and the cluster continues without the member.
 func TestAnotherSecretIsNamed(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	all := partners(t, "pg01", "pg02", "pg03")
 	for _, p := range all {

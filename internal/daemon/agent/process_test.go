@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/daemon/agent"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -294,6 +295,7 @@ func TestReloadAndPatch(t *testing.T) {
 
 // A bad configuration locks out the agent and all clients, and a change of /config fixes that.
 func TestAConfigurationFixesWhatTheLastOneBroke(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.start()
@@ -342,6 +344,7 @@ func (p *process) patch(body string) {
 
 // Whenever the agent is asked to end, it does, and leaves no process and no running server behind.
 func TestSignalsDuringTheStart(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	data := filepath.Join(p.dir, "data")

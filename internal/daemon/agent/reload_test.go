@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -197,6 +198,7 @@ func both(checks ...string) string { return strings.Trim(strings.Join(checks, "\
 // file or in /config, while the agents and PostgreSQL keep running. For a key that takes effect later or elsewhere,
 // untouched names the test that covers it.
 func TestEverySettingIsTakenUpByAReload(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	t.Parallel()
 	all := partners(t, "pg01", "pg02")

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -51,6 +52,7 @@ postgresql:
 // Each setting of the reference, with each kind of value: either it is applied, or there are settings to start with and a way to
 // repair it. Synchronous mode and the standby cluster end only by a value that says so.
 func TestNoStoredValueLeavesAnAgentWithoutSettings(t *testing.T) {
+	testset.OnlyAll(t)
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}

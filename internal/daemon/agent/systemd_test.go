@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // notified collects what a service manager is told.
@@ -58,6 +60,7 @@ func (n *notified) await(prefix string) string {
 // The service is ready only when PostgreSQL is up. It sends keepalives as long as the loop runs, also after an upgrade,
 // and reports when it stops.
 func TestServiceManagerIsTold(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	manager := notify(t, filepath.Join(p.dir, "notify"))

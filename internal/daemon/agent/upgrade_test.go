@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -156,6 +157,7 @@ func (w *writer) end() {
 
 // The primary's agent is upgraded, then a replica's, then the primary's again. The writer never has to reconnect.
 func TestUpgradeIsNotNoticedByClients(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	t.Parallel()
 	all := partners(t, "pg01", "pg02", "pg03")
@@ -274,6 +276,7 @@ func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
 
 // The binary disappears between the check and the exec.
 func TestUpgradeWhoseProgramIsLostAtTheLastMoment(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.own()

@@ -10,6 +10,7 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/story"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // clocks are wall clocks that are wrong, each by its own amount.
@@ -24,6 +25,7 @@ const year = 365 * 24 * time.Hour
 // One member's clock is 25 years behind, another's is ten years ahead, and a third's is set back by an hour while it
 // leads. They join, lead, switch over and fail over as usual, and each explains itself by its own clock.
 func TestAWrongClockDecidesNothing(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	w := newWorld(t)
 	c := clocks{"pg01": {}, "pg02": {}, "pg03": {}}
