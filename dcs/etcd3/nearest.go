@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
@@ -24,9 +25,13 @@ const (
 	unreachable = time.Duration(math.MaxInt64)
 )
 
+// SetSite says which site this client is in. Only with a site does it look for the nearest server, and give up a write
+// as soon as etcd has a new leader. Both cost extra requests when etcd is slow.
+func (s *Store) SetSite(site events.Site) { s.hasSite.Store(site != "") }
+
 // noticeLatency requests a search for a nearer server if an answer was slow.
 func (s *Store) noticeLatency(took time.Duration) {
-	if took >= distant {
+	if took >= distant && s.hasSite.Load() {
 		signal(s.slow)
 	}
 }

@@ -33,6 +33,7 @@ func TestCallsMoveToTheNearestServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
+	s.SetSite("east")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*nearestPause)
 	defer cancel()
 	for {
@@ -44,6 +45,24 @@ func TestCallsMoveToTheNearestServer(t *testing.T) {
 			return
 		}
 	}
+}
+
+func TestWithoutASiteASlowServerGetsNoExtraRequests(t *testing.T) {
+	url := listen(t, &fake{read: func(int) (*pb.RangeResponse, error) {
+		t.Error("the server was probed")
+		return nil, rpctypes.ErrGRPCTimeout
+	}})
+	s, err := Open(Config{Endpoints: []string{url}, Fixed: true, Prefix: "/service/fake/"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	if s.noticeLatency(time.Second); len(s.slow) > 0 {
+		t.Error("a search was requested")
+	}
+	write, cancel := s.whileAnswerable(t.Context(), s.pool.ends[0])
+	defer cancel()
+	<-write.Done()
 }
 
 func TestCallsDoNotMoveToANearServerThatIsUnwell(t *testing.T) {

@@ -61,6 +61,9 @@ var errNewLeader = errors.New("etcd elected a new leader while the request was u
 // server does not notice that a write which it forwarded was lost with the old leader, and would wait for seconds.
 func (s *Store) whileAnswerable(ctx context.Context, e *endpoint) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, onceLimit)
+	if !s.hasSite.Load() {
+		return ctx, cancel
+	}
 	ctx, abandon := context.WithCancelCause(ctx)
 	term := e.term.Load()
 	s.calls.Start(func() {

@@ -16,6 +16,7 @@ func commitThrough(t *testing.T, f *fake) error {
 	t.Helper()
 	other := &fake{read: func(int) (*pb.RangeResponse, error) { return nil, rpctypes.ErrGRPCNoLeader }}
 	s := open(t, "/service/fake/", listen(t, f), listen(t, other))
+	s.SetSite("east")
 	_, err := s.Commit(t.Context(), dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte("{}"))}})
 	return err
 }

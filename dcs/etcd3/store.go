@@ -33,6 +33,7 @@ type Store struct {
 	following sync.Once
 	// trouble requests a refresh of etcd's member list, and slow a search for a nearer server.
 	trouble, slow chan struct{}
+	hasSite       atomic.Bool
 
 	// life ends when the store is closed. calls are the goroutines that Close waits for.
 	life  context.Context

@@ -47,6 +47,7 @@ func Dial(ctx context.Context, c *config.Config, base string, log *slog.Logger) 
 		if err != nil {
 			return nil, err
 		}
+		s.SetSite(c.Site)
 		return s, nil
 	case "consul":
 		s, err := consul.Open(ctx, consulConfig(c, base, log))
@@ -99,6 +100,7 @@ func Reload(store dcs.Store, next *config.Config) error {
 		}
 		s.SetSite(next.Site)
 	case *etcd3.Store:
+		s.SetSite(next.Site)
 		s.Login(next.Etcd3.Username, next.Etcd3.Password.Reveal())
 	case *consul.Store:
 		s.UseToken(next.Consul.Token.Reveal())
