@@ -222,7 +222,7 @@ timing: ## record again how late real etcd and Consul are, which the model's tim
 
 .PHONY: interop
 interop: ## clusters shared with Patroni, on etcd and Consul: who leads, what is done, what comes of it, as a table; all moves between stores
-	@scripts/setup.sh servers
+	@REGENT_TEST_ALL=yes scripts/setup.sh servers
 	@dir=$$(mktemp -d); mkdir -m 1777 "$$dir/interop"; chmod 755 "$$dir"; trap 'rm -rf "$$dir"' EXIT; code=0; \
 	REGENT_TEST_ALL=yes REGENT_INTEROP_TABLE="$$dir/interop" \
 		go test -count=1 -timeout 4h $(ARGS) ./chaos/e2e/interop || code=1; \

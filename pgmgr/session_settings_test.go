@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -41,9 +40,6 @@ var harmlessSettings = strings.Fields(`
 func TestEveryParameterOfASessionIsPinnedOrHarmless(t *testing.T) {
 	for _, major := range []int{12, 13, 15, 17, 18, 19} {
 		t.Run(strconv.Itoa(major), func(t *testing.T) {
-			if major != 15 && major != 17 {
-				testset.OnlyAll(t)
-			}
 			n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *Config) { c.BinDir = pgtest.BinDirOf(t, major) })
 			n.must("initdb", n.initdb(n.ctx(), n.config()))
 			n.startPrimary()

@@ -214,7 +214,7 @@ clusters() { # clusters PACKAGE TEST…
 	alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
 }
 
-section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul}; }
+section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul} TestASiteIsLost; }
 section_switchover() { clusters ./internal/daemon/agent/livetest TestASwitchoverWithAStuckWalsenderLosesNothing; }
 section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
 section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }

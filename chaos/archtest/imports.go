@@ -107,7 +107,7 @@ func arrows() []arrow {
 		},
 		{
 			who: []string{"pgmgr/pgtest"}, may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
-				"internal/lab/procs", "internal/lab/programs"},
+				"internal/lab/freeport", "internal/lab/procs", "internal/lab/programs", "internal/lab/testset"},
 			reason: "PostgreSQL's test kit knows what pgmgr knows, and runs the tests again as another user",
 		},
 		{

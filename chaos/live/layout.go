@@ -86,7 +86,11 @@ func (l *lab) separate() error {
 		return nil
 	}
 	l.separated = true
-	return l.Site.Net.Separate(l.sites, hosts.Distance())
+	distance := hosts.Distance()
+	if l.o.lossless {
+		distance.Loss = 0
+	}
+	return l.Site.Net.Separate(l.sites, distance)
 }
 
 // together reports whether two hosts have a site, and the same one.

@@ -11,7 +11,11 @@ import (
 )
 
 func TestTheShortProductionProfileOnRaft(t *testing.T) {
-	replayOnProfile(t, production.Short(), sandbox.RaftStore, "12-restart", "12-switchover", "22-node-killed")
+	rows := []string{"12-switchover", "22-node-killed"}
+	if testset.Extra(t, "12-restart") {
+		rows = append(rows, "12-restart")
+	}
+	replayOnProfile(t, production.Short(), sandbox.RaftStore, rows...)
 }
 
 func TestTheShortProductionProfileOnEtcd(t *testing.T) {

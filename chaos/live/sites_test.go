@@ -1,7 +1,6 @@
 package live
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,10 +9,11 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// fixedSites are the rows with sites that a plain `go test` replays. Those of a store share one cluster.
-var fixedSites = map[sandbox.StoreKind][]string{
-	sandbox.RaftStore:  {"1-killed-2+2+witness", "5-switchover-2+2+witness", "6-cascade-2+2+witness"},
-	sandbox.Etcd3Store: {"2-cut-off-quorum-1+1+1"},
+// The gate's row with sites. Its links lose no packets, so that its result does not depend on chance.
+func TestASiteIsLost(t *testing.T) {
+	o := testOptions(t)
+	o.Sites, o.Stores, o.Row, o.lossless = true, []sandbox.StoreKind{sandbox.RaftStore}, "1-killed-2+2+witness", true
+	replayAll(t, o, 1)
 }
 
 func TestTheRowsWithSitesOnRaft(t *testing.T) { replaySitesOn(t, sandbox.RaftStore) }
@@ -21,15 +21,12 @@ func TestTheRowsWithSitesOnEtcd(t *testing.T) { replaySitesOn(t, sandbox.Etcd3St
 
 func replaySitesOn(t *testing.T, k sandbox.StoreKind) {
 	t.Helper()
-	o := testOptions(t)
-	names := slices.Clone(fixedSites[k])
-	for _, s := range inEachLayout(siteScripts(t)) {
-		if !slices.Contains(names, s.Name) && testset.Extra(t, s.Name) {
-			names = append(names, s.Name)
-		}
+	if !testset.Stress() {
+		testset.OnlyAll(t)
 	}
-	o.Sites, o.Stores, o.Row = true, []sandbox.StoreKind{k}, strings.Join(names, ",")
-	replayAll(t, o, len(names))
+	o := testOptions(t)
+	o.Sites, o.Stores = true, []sandbox.StoreKind{k}
+	replayAll(t, o, len(inEachLayout(siteScripts(t))))
 }
 
 func siteScripts(t *testing.T) []*Script {

@@ -68,6 +68,8 @@ type Options struct {
 	grace time.Duration
 	// untimed leaves out the limits that depend on the host's speed.
 	untimed bool
+	// lossless gives the links between sites delay and jitter, but no packet loss.
+	lossless bool
 }
 
 // Report holds the results of all rows.

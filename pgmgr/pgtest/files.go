@@ -3,20 +3,19 @@ package pgtest
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/internal/lab/freeport"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/programs"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // templateConf is appended to the postgresql.conf of every DataDir. It only turns off syncing to disk, and does not
@@ -88,11 +87,18 @@ func BinDir(t testing.TB) string {
 	return dir
 }
 
+// stable are the versions of Debian's supported releases, which scripts/setup.sh gets for `make test`.
+var stable = []int{15, 17}
+
 // BinDirOf returns the directory of one major version's binaries: an installed one, or one that
-// scripts/postgres-server.sh has fetched.
+// scripts/postgres-server.sh has fetched. A test that asks for another version than 15 or 17 runs only in `make test-all`,
+// even if that version is here, because its packages can change or vanish any day.
 func BinDirOf(t testing.TB, major int) string {
 	t.Helper()
 	long(t)
+	if _, benchmark := t.(*testing.B); !benchmark && !slices.Contains(stable, major) {
+		testset.OnlyAll(t)
+	}
 	dirs := []string{fmt.Sprintf("/usr/lib/postgresql/%d/bin", major), fmt.Sprintf("/usr/pgsql-%d/bin", major)}
 	own, _ := os.UserCacheDir() // without one nothing is found there
 	for _, cache := range []string{"/var/cache", own} {
@@ -185,6 +191,7 @@ func SocketDir(t testing.TB) string {
 	}
 	t.Cleanup(func() {
 		KillIn(t, dir)
+		testset.KeepIfFailed(t, dir)
 		if err := os.RemoveAll(dir); err != nil {
 			t.Errorf("remove socket directory: %v", err)
 		}
@@ -192,33 +199,16 @@ func SocketDir(t testing.TB) string {
 	return dir
 }
 
-// FreePort returns a TCP port on which nothing listens on 127.0.0.1, never the
-// same twice in a run. It lies below the kernel's range for outgoing connections,
-// so that none of those takes it before the test's server does.
+// FreePort returns a TCP port on which nothing listens on 127.0.0.1, reserved as long as this process runs. It lies
+// below the kernel's range for outgoing connections, so that none of those takes it before the test's server does.
 func FreePort(t testing.TB) int {
 	t.Helper()
-	const low, high, tries = 11000, 32000, 200
-	for range tries {
-		port := low + rand.IntN(high-low)
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			t.Fatalf("release port %d: %v", port, err)
-		}
-		mark := filepath.Join(root(t), "ports", strconv.Itoa(port))
-		f, err := os.OpenFile(mark, os.O_CREATE|os.O_EXCL, 0o600)
-		if errors.Is(err, os.ErrExist) {
-			continue
-		}
-		if err := errors.Join(err, f.Close()); err != nil {
-			t.Fatalf("mark port %d: %v", port, err)
-		}
-		return port
+	long(t)
+	port, err := freeport.Take(11000, 31999)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatalf("no free port in %d tries", tries)
-	return 0
+	return port.Number
 }
 
 // root is the run's directory.

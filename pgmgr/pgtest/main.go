@@ -1,6 +1,7 @@
 package pgtest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // rootEnv names the directory of this run. It is set by the supervisor for the
@@ -89,6 +91,9 @@ func supervise(build []string, beside Service) (code int, err error) {
 		return 1, err
 	}
 	defer func() {
+		if code != 0 { // after a hang or a panic, no test has kept its logs
+			err = errors.Join(err, testset.Keep("unfinished", filepath.Join(dir, "s")), testset.Keep("unfinished", filepath.Join(dir, "tmp")))
+		}
 		if left := sweep(dir); len(left) > 0 && code == 0 {
 			code = 1
 			err = fmt.Errorf("the tests passed but left processes running:\n  %s", strings.Join(left, "\n  "))
@@ -122,7 +127,7 @@ func makeRoot(who procs.Account) (string, error) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return "", fmt.Errorf("open test directory: %w", err)
 	}
-	for _, sub := range []string{"bin", "home", "tmp", "s", "ports", "out", diskName} {
+	for _, sub := range []string{"bin", "home", "tmp", "s", "out", diskName} {
 		p := filepath.Join(dir, sub)
 		if err := os.Mkdir(p, 0o755); err != nil {
 			return "", fmt.Errorf("make test directory: %w", err)

@@ -79,7 +79,8 @@ func TestKilledInTheMiddle(t *testing.T) {
 	all := partners(t, "pg01", "pg02", "pg03")
 	for _, p := range all[1:] {
 		// Only the first member may create the cluster, so that the test knows which one to kill when.
-		p.edit("bootstrap:\n  dcs: {ttl: 3, loop_wait: 1, retry_timeout: 1}\n  initdb: [encoding: UTF8, locale: C]\n", "")
+		p.edit(fmt.Sprintf("bootstrap:\n  dcs: {ttl: %d, loop_wait: 1, retry_timeout: 1}\n  initdb: [encoding: UTF8, locale: C]\n",
+			ttlSeconds()), "")
 	}
 	all[0].edit("retry_timeout: 1}", "retry_timeout: 1, postgresql: {use_pg_rewind: true}}")
 	for _, p := range all {

@@ -42,7 +42,7 @@ name: %[1]s
 restapi: {listen: "127.0.0.1:%[2]d", connect_address: "127.0.0.1:%[2]d"}
 raft: {self_addr: "127.0.0.1:%[3]d", data_dir: %[5]s/raft, password: secret}
 bootstrap:
-  dcs: {ttl: 3, loop_wait: 1, retry_timeout: 1}
+  dcs: {ttl: `+fmt.Sprint(ttlSeconds())+`, loop_wait: 1, retry_timeout: 1}
   initdb: [encoding: UTF8, locale: C]
 postgresql:
   listen: 127.0.0.1:%[4]d
@@ -65,11 +65,19 @@ func (p *process) write(text string) {
 	}
 }
 
+// ttlSeconds is the ttl of these tests' clusters. In the gate, a busy host must not let a lease expire.
+func ttlSeconds() int {
+	if testset.All() || testset.Stress() {
+		return 3
+	}
+	return 10
+}
+
 // steady gives the cluster a longer ttl, for tests in which the primary must not change. With 3 s it is fenced 1.8 s
 // after a missed renewal, and a busy host can stall for that long.
 func (p *process) steady() {
 	p.t.Helper()
-	p.edit("dcs: {ttl: 3,", "dcs: {ttl: 10,")
+	p.edit(fmt.Sprintf("dcs: {ttl: %d,", ttlSeconds()), "dcs: {ttl: 10,")
 }
 
 // edit replaces text in the file, which must be there.

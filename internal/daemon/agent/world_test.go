@@ -174,11 +174,12 @@ func (n *node) settings([]byte, bool) (events.Settings, pgmgr.Config, error) {
 		panic("injected")
 	}
 	set := events.Settings{
-		TTL: 3 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second, PrimaryStartTimeout: 30 * time.Second,
+		TTL: time.Duration(ttlSeconds()) * time.Second, LoopWait: time.Second, RetryTimeout: time.Second,
+		PrimaryStartTimeout:  30 * time.Second,
 		MaximumLagOnFailover: 1 << 20, MemberSlotsTTL: 30 * time.Minute, UseSlots: true, UsePgRewind: true, RemoveDataDir: true,
 		StopWait: 10 * time.Second, MayBootstrap: true, Tags: events.Tags{FailoverPriority: 1},
 		ConnURL: fmt.Sprintf("postgres://127.0.0.1:%d/postgres", n.port), APIURL: n.api.URL + "/patroni",
-		BootstrapConfig: `{"ttl":3}`,
+		BootstrapConfig: fmt.Sprintf(`{"ttl":%d}`, ttlSeconds()),
 	}
 	cfg := pgmgr.Config{
 		DataDir: n.data, RunDir: n.run, BinDir: pgtest.BinDir(n.t), Scope: "demo", Name: string(n.name),
