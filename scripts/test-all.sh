@@ -10,10 +10,10 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly USAGE='usage: scripts/test-all.sh [--again] [--stalest MINUTES] [NAME…]
        scripts/test-all.sh --list [NAME…]
 
-Runs the parts that have not passed on this very tree: failed ones, then those that never ran, then the oldest passes.
+Runs the parts that have no result on this very tree: failed ones, then those that never ran, then the oldest passes.
 
   NAME               only the part of that name and those below it: chaos/live, chaos/live/TestTheMatrixOfModes, versions
-  --again            also the parts that have passed on this tree
+  --again            also the parts that have passed or failed on this tree
   --stalest MINUTES  for about that long, plus the build. A part that last took longer than what is left is skipped and named.
                      A part of unknown length starts if any time is left. No part is cut short.
   --list             when and on which commit each part last passed, and whether it has failed since.
@@ -80,13 +80,13 @@ choose() {
 		}'
 }
 
-# remember keeps a result. A pass ends a failure, but a failure leaves the last pass.
+# remember keeps a result. A pass ends a failure, but --list still shows it, because a rare bug passes most of the time.
 remember() { # remember NAME passed|FAILED WHEN SECONDS TREE
 	local file=$MEMORY/${1//\//.}
 	mkdir -p "$MEMORY"
 	echo "$3 $4 $5" >"$MEMORY/.new.$$"
 	mv -f "$MEMORY/.new.$$" "$file.$2"
-	if [[ $2 == passed ]]; then rm -f "$file.FAILED"; fi
+	if [[ $2 == passed && -f $file.FAILED ]]; then mv -f "$file.FAILED" "$file.failed-earlier"; fi
 }
 
 # recall sets when, took and on to what remember kept, and fails if there is no such result.
@@ -115,7 +115,7 @@ list() {
 	local state name result when took on
 	survey | while read -r state _ _ name _; do
 		printf '%-7s %s' "$state" "$name"
-		for result in FAILED passed; do
+		for result in FAILED passed failed-earlier; do
 			if recall "$name" $result; then printf '  (last %s on %s, %(%F %R)T, %d s)' "${result,,}" "$on" "$when" "$took"; fi
 		done
 		echo
@@ -200,11 +200,15 @@ run_part() { # run_part NAME SECTION VARIABLES…
 
 # run_parts names each part that a fresher one may have overtaken, or that never fits, so that none starves unnoticed.
 run_parts() { # run_parts AGAIN MINUTES
-	local again=$1 budget=$(($2 * 60)) queue state length name rest skipped=
+	local again=$1 budget=$(($2 * 60)) queue state length name rest when took on skipped=
 	local -a how
 	queue=$(survey | LC_ALL=C sort -s -k 1,1 -k 2,2n)
 	while read -r state _ length name rest; do
 		if [[ $state == passed && -z $again ]]; then continue; fi
+		if [[ -z $again ]] && recall "$name" FAILED && [[ $on == "$(tree)" ]]; then
+			echo "$name has failed on this very tree: fix it, or use --again"
+			continue
+		fi
 		if ((budget == 0 || (spent < budget && spent + length <= budget))); then
 			if ((budget > 0)) && [[ $state == new ]]; then echo "the next part is of unknown length, and may overrun the time"; fi
 			read -ra how <<<"$rest"

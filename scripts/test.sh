@@ -150,7 +150,7 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	local skips=$1 repeat flag
 	shift
 	[[ -x "$NOTES/testreport" ]] || CGO_ENABLED=0 go build -o "$NOTES/" ./scripts/testreport ./scripts/testwatch
-	repeat="$(tier)go test -count=1 -timeout $TIMEOUT"
+	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
 	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $NOTES/testwatch $SILENCE" "$@" |

@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -69,6 +70,7 @@ func raise(t *testing.T, o Options) (w *world, primary *sandbox.Node) {
 }
 
 func (w *world) close() {
+	testcluster.Inspect(w.T, w.Cluster)
 	if w.Failed() || os.Getenv("REGENT_HOSTS_LOGS") != "" {
 		for _, n := range w.Cluster.Nodes() {
 			w.Logf("log of %s:\n%s", n.Name(), n.Tail(400))

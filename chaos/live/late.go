@@ -36,7 +36,12 @@ func progressForms() []string {
 func (s Step) aboutProgress() bool {
 	switch s.verb.Form {
 	case "NODE is ROLE":
-		return s.args[1] == "primary"
+		// Only the first primary is demoted. The judge limits how long another member may be out of recovery.
+		return s.args[1] == "primary" || s.Kind == WaitFor && (s.args[0] == "replica" || s.args[0] == "other")
+	case "PART of NODE is gone":
+		return s.args[0] == "keeper"
+	case "journal of NODE says TEXT", "log of NODE says TEXT":
+		return s.Kind == WaitFor
 	case "NODE answers COUNT at PATH":
 		return s.args[1] == "200"
 	}

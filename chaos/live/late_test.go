@@ -61,6 +61,7 @@ func TestFencingStepsGetNoGrace(t *testing.T) {
 	for line, want := range map[string]bool{
 		"primary is replica": false, "primary is not primary": false, "postmaster of primary is gone": false,
 		"primary answers 503 at /primary": false, "replica answers 200 at /primary": true, "replica is primary": true, "other streams": true,
+		"keeper of replica is gone": true, "replica is replica": true,
 	} {
 		s, err := Parse("x", header+"wait for "+line+" within 1s\ndo wait 0s\nexpect lost rows at most 0\n")
 		if err != nil {

@@ -82,7 +82,7 @@ func tails(t *testing.T, r Result) {
 		}
 	}
 	slices.SortStableFunc(merged, func(a, b string) int { return cmp.Compare(a[:logTimeWidth], b[:logTimeWidth]) })
-	t.Logf("the end of the agents' logs:\n%s", strings.Join(merged[max(0, len(merged)-120):], ""))
+	_, _ = fmt.Fprintf(t.Output(), "the end of the agents' logs:\n%s", strings.Join(merged[max(0, len(merged)-120):], ""))
 }
 
 func scripts(t *testing.T) []*Script {

@@ -31,8 +31,8 @@ func replayAll(t *testing.T, o Options, want int) {
 			r, passed := byTheRules(t, func() Result {
 				r := session.play(ctx, p)
 				r.line(t.Output())
-				if r.Outcome != Kept {
-					if err := testset.Keep(t.Name(), session.dir); err != nil {
+				if r.Outcome != Kept { // also if a repeat passes
+					if err := testset.Keep(t.Name(), o.Dir); err != nil {
 						t.Log(err)
 					}
 				}

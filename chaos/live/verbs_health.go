@@ -110,7 +110,7 @@ func (r *run) outputsName(ctx context.Context, name string, p health.Problem) er
 			if err == nil {
 				err = cmd.Wait() // with the store down, list prints what it can and fails
 			}
-			return fmt.Sprint(&out, err)
+			return fmt.Sprint(r.lab.Cluster.Printed(out.Bytes()), " ", err)
 		}
 	}
 	code := "[" + string(p.Code) + "]"
@@ -156,8 +156,8 @@ func (r *run) checkNoFalseProblems(ctx context.Context) {
 	if r.lab.Profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
 		genuine = append(genuine, health.ArchiveGap, health.SlotLostChanges)
 	}
-	limit := problemsClearWithin + r.lab.slack()
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	began, limit := time.Now(), problemsClearWithin+r.lab.slack()
+	ctx, cancel := context.WithTimeout(ctx, limit+r.lab.o.grace)
 	defer cancel()
 	var last error
 	err := r.await(ctx, func(ctx context.Context) error {
@@ -174,6 +174,8 @@ func (r *run) checkNoFalseProblems(ctx context.Context) {
 		return err
 	})
 	if err != nil {
-		r.broken = append(r.broken, fmt.Sprintf("%s after it was whole again: %v", limit, errors.Join(last, err)))
+		r.broken = append(r.broken, fmt.Sprintf("%s after it was whole again: %v", limit+r.lab.o.grace, errors.Join(last, err)))
+	} else {
+		r.noteIfLate("healthy after it was whole again", began, limit)
 	}
 }

@@ -195,13 +195,14 @@ func (r *run) printed(ctx context.Context, args ...string) (string, error) {
 
 func (l *lab) regent(ctx context.Context, n *sandbox.Node, args ...string) (string, error) {
 	out, err := l.command(ctx, n, args...).CombinedOutput()
+	said := l.Cluster.Printed(out)
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("regent %s: %w: %s", args[0], context.Cause(ctx), out)
 	}
 	if err != nil {
-		return "", &refusal{command: args[0], said: string(out), cause: err}
+		return "", &refusal{command: args[0], said: said, cause: err}
 	}
-	return string(out), nil
+	return said, nil
 }
 
 // command builds a regent command that uses a node's configuration file.

@@ -219,7 +219,13 @@ func (f *testbed) close() error {
 		f.stop()
 		f.work.Wait()
 	}
-	return f.arena.Close(false)
+	var errs []error
+	if f.arena.Cluster != nil {
+		for _, bug := range f.arena.Cluster.Bugs() {
+			errs = append(errs, errors.New(bug))
+		}
+	}
+	return errors.Join(append(errs, f.arena.Close(false))...)
 }
 
 // keep copies the journals and logs to another directory.

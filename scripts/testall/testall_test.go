@@ -113,10 +113,11 @@ func TestAFailureShowsUntilThePartPasses(t *testing.T) {
 	r.write("bin/lint.sh", "take 5; echo WHY:; echo a reason; exit 1")
 	r.expect("--again lint", 1, "setup lint", "WHY:\na reason", "FAILED: lint")
 	r.expect("--list lint", 0, "", "FAILED  lint  (last failed on", "(last passed on")
-	r.expect("lint unit", 1, "setup lint unit")
+	r.expect("lint unit", 1, "setup unit", "has failed on this very tree")
 	r.expect("--stalest 1 lint", 1, "", "FAILED: lint")
 	r.write("bin/lint.sh", "")
-	r.expect("lint", 0, "setup lint", "0 failed")
+	r.expect("--again lint", 0, "setup lint", "0 failed")
+	r.expect("--list lint", 0, "", "failed-earlier")
 }
 
 func TestABrokenTreeFailsTheRunButNoPart(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -41,6 +42,11 @@ const (
 {"Action":"fail","Package":"m/e","Elapsed":0,"FailedBuild":"m/e"}
 `
 )
+
+func TestMain(m *testing.M) {
+	_ = os.Unsetenv("REGENT_TEST_KEEP") // the failures here are made up
+	m.Run()
+}
 
 func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 	cases := []struct {

@@ -169,7 +169,7 @@ func (c *cluster) metric(n *sandbox.Node, name string, want float64) {
 func (c *cluster) regent(args ...string) (string, error) {
 	out, err := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", c.primary.ConfigFile()}, args...)...).
 		CombinedOutput()
-	return string(out), err
+	return c.Printed(out), err
 }
 
 func (c *cluster) mustRegent(args ...string) {

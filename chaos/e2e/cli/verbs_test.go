@@ -97,7 +97,7 @@ func (l *live) typed(n *sandbox.Node, answers string, args ...string) (string, e
 	cmd := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
 	cmd.Stdin = strings.NewReader(answers)
 	out, err := cmd.CombinedOutput()
-	return string(out), err
+	return l.c.Printed(out), err
 }
 
 // member is GET /patroni of a node; nil when it doesn't answer.

@@ -20,6 +20,7 @@ import (
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -106,11 +107,7 @@ func (s *site) start(c cell, o sandbox.Options) {
 	s.must(err)
 	s.c = raised.Cluster
 	s.t.Cleanup(func() {
-		for _, n := range s.c.Nodes() {
-			if s.t.Failed() {
-				s.t.Logf("%s:\n%s", n.Name(), n.Tail(40))
-			}
-		}
+		testcluster.Inspect(s.t, s.c)
 		s.must(raised.Close())
 	})
 	mount, empty := filepath.Join(s.dir, "volume"), filepath.Join(s.dir, "empty")

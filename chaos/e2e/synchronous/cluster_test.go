@@ -255,7 +255,7 @@ func (c *cluster) run(program string, args ...string) {
 // regent runs a command with a member's file, and returns all that it printed.
 func (c *cluster) regent(n *sandbox.Node, args ...string) string {
 	out, _ := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
-	return strings.Join(strings.Fields(string(out)), " ")
+	return strings.Join(strings.Fields(c.Printed(out)), " ")
 }
 
 // awaitWords repeats a command until it prints the words.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/procs"
@@ -90,6 +91,8 @@ type Cluster struct {
 	ports  ports
 
 	witnesses []*Witness
+
+	crashedCommand atomic.Pointer[string] // see Printed
 
 	// closing stops the goroutines that supervise the nodes, and work waits for them.
 	closing context.Context

@@ -26,11 +26,23 @@ func (n *Node) LastLogged() (agent, postgres string) {
 }
 
 // bug matches what a Go program prints when it crashes, and what the agent logs about a bug of its own.
-var bug = regexp.MustCompile(`^(panic: |fatal error: |WARNING: DATA RACE)|panicked|invariant violated`)
+var bug = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE)|panicked|invariant violated`)
+
+// Printed returns a command's output as a string, and keeps it for Bugs if the command has crashed. A caller that polls,
+// or that expects a refusal, would not notice.
+func (c *Cluster) Printed(out []byte) string {
+	if at := bug.FindIndex(out); at != nil {
+		c.crashedCommand.CompareAndSwap(nil, new("a command: "+string(out[at[0]:])))
+	}
+	return string(out)
+}
 
 // Bugs returns the first panic, data race or violated invariant in each log of an agent, keeper or witness. A process
 // that crashes is restarted, so nothing else may show it.
 func (c *Cluster) Bugs() (found []string) {
+	if crash := c.crashedCommand.Load(); crash != nil {
+		found = append(found, *crash)
+	}
 	var files []string
 	for _, n := range c.nodes {
 		files = append(files, n.LogFile(), filepath.Join(n.RunDir(), "keeper.log"))

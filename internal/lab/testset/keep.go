@@ -13,7 +13,10 @@ import (
 // keepEnv names a directory that every user may write to. scripts/test.sh saves its content in bin/failed.
 const keepEnv = "REGENT_TEST_KEEP"
 
-var awkward = regexp.MustCompile(`[^\w.+-]+`)
+var (
+	worthKeeping = regexp.MustCompile(`[./]log$|\.yml$|/journal/`)
+	awkward      = regexp.MustCompile(`[^\w.+-]+`)
+)
 
 // KeepIfFailed calls Keep if the test has failed.
 func KeepIfFailed(tb testing.TB, dir string) {
@@ -31,10 +34,11 @@ func Keep(test, dir string) error {
 	if os.Getenv(keepEnv) == "" {
 		return nil
 	}
+	own := filepath.Base(filepath.Dir(dir)) + "-" + filepath.Base(dir) // a test can have several clusters
 	var errs []error
 	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error { // goes on after errors
-		name := filepath.Join(filepath.Base(dir), strings.TrimPrefix(path, dir))
-		if err == nil && entry.Type().IsRegular() && worthKeeping(name) {
+		name := filepath.Join(own, strings.TrimPrefix(path, dir))
+		if err == nil && entry.Type().IsRegular() && worthKeeping.MatchString(name) {
 			var content []byte
 			if content, err = os.ReadFile(path); err == nil {
 				err = KeepFile(test, name, content)
@@ -46,10 +50,6 @@ func Keep(test, dir string) error {
 		return nil
 	})
 	return errors.Join(errs...)
-}
-
-func worthKeeping(name string) bool {
-	return strings.HasSuffix(name, ".log") || strings.HasSuffix(name, ".yml") || strings.Contains(name, "/journal/")
 }
 
 // KeepFile is Keep for one file.

@@ -27,7 +27,7 @@ func TestARunHasTwoRepeats(t *testing.T) {
 }
 
 func TestLogsAndJournalsAreKeptButNoData(t *testing.T) {
-	from, to := filepath.Join(t.TempDir(), "c"), t.TempDir()
+	from, to := filepath.Join(t.TempDir(), "7", "c"), t.TempDir()
 	t.Setenv(keepEnv, to)
 	files := map[string]bool{"n1/agent.log": true, "n1/journal/0001": true, "n1/regent.yml": true, "n1/data/base/1/1259": false}
 	for name := range files {
@@ -40,7 +40,7 @@ func TestLogsAndJournalsAreKeptButNoData(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range files {
-		if text, _ := os.ReadFile(filepath.Join(to, "TestA.it.s.b/c", name)); (string(text) == name) != want {
+		if text, _ := os.ReadFile(filepath.Join(to, "TestA.it.s.b/7-c", name)); (string(text) == name) != want {
 			t.Errorf("%s was kept as %q", name, text)
 		}
 	}

@@ -109,7 +109,7 @@ func (c *cluster) await(what string, until func() bool) {
 // try runs a command with a node's configuration file.
 func (c *cluster) try(n *sandbox.Node, args ...string) (string, error) {
 	out, err := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
-	return string(out), err
+	return c.Printed(out), err
 }
 
 // regent runs a command that must succeed and say so.
