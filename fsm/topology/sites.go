@@ -23,6 +23,8 @@ func SiteUpstream(v events.ClusterView, me events.Member, current, avoid events.
 		case m.Name == me.Name || m.Name == avoid || m.Site != me.Site || !passesOn(m, leader, current):
 		case m.Tags.NoFailover && !me.Tags.NoFailover:
 			// It has no slot copies, and so need not send the feedback that protects those of the members behind it.
+		case neverSynchronous(m) && !neverSynchronous(me):
+			// The primary would have no standby in this site to replace a synchronous one with, and strict mode would block.
 		case m.Name == current:
 			return current
 		case compareUpstreams(v, m, best) < 0:
@@ -33,6 +35,10 @@ func SiteUpstream(v events.ClusterView, me events.Member, current, avoid events.
 		return ""
 	}
 	return best.Name
+}
+
+func neverSynchronous(m events.Member) bool {
+	return m.Tags.NoSync || events.WhyNeverSync(m.Name) != ""
 }
 
 // passesOn reports whether the member gets its WAL directly from the leader. While the leader's server is down the current
@@ -50,10 +56,12 @@ func compareUpstreams(v events.ClusterView, a, b events.Member) int {
 			return 0
 		case slices.ContainsFunc(v.Members, func(x events.Member) bool { return x.Tags.ReplicateFrom == m.Name }):
 			return 1
-		case !m.Tags.NoFailover:
-			return 2
-		default:
+		case m.Tags.NoFailover && neverSynchronous(m):
+			return 4
+		case m.Tags.NoFailover || neverSynchronous(m):
 			return 3
+		default:
+			return 2
 		}
 	}
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))

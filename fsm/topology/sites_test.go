@@ -56,6 +56,7 @@ func TestWhoPassesWALOnInARemoteSite(t *testing.T) {
 		"not an old timeline": {change: func(m []events.Member) { m[2].Timeline = 1 }, want: "- - - b2 "},
 		"not a stranded one":  {change: func(m []events.Member) { m[2].Stranded = "WAL is gone" }, want: "- - - b2 "},
 		"not nofailover":      {change: func(m []events.Member) { m[2].Tags.NoFailover = true }, current: "b1", want: "- b2 - b2 "},
+		"not nosync":          {change: func(m []events.Member) { m[2].Tags.NoSync = true }, current: "b1", want: "- b2 - b2 "},
 		"the leader has none": {change: func(m []events.Member) { m[0].Site = "" }, want: "- - - - "},
 	} {
 		v, got := twoSites(), ""
