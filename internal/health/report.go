@@ -30,6 +30,8 @@ type Report struct {
 	// Key is what the member publishes in the store, or would publish if it could.
 	Key   events.Member `json:"key"`
 	Rules Rules         `json:"rules"`
+	// ReplicateFrom is the tag as configured. Key has the one in effect, which the member may have chosen and would give up.
+	ReplicateFrom events.NodeName `json:"replicatefrom,omitempty"`
 	// Leads is set if the member holds the leader lock by its own clock. Failsafe is set if it does so without the store.
 	Leads    bool `json:"leads,omitempty"`
 	Failsafe bool `json:"failsafe,omitempty"`
@@ -108,6 +110,9 @@ func ReportOf(s *fsm.State, answers bool) Report {
 		Synchronous: set.Sync && set.Standby == nil, Strict: set.SyncStrict, Paused: set.Pause, Standby: set.Standby != nil,
 		CrossSite: set.CrossSite,
 	}}
+	if set.Site != "" { // only the outlook for sites needs it
+		r.ReplicateFrom = set.Tags.ReplicateFrom
+	}
 	for _, m := range Expected(s) {
 		if _, there := s.Store.View.Member(m.Name); !there {
 			r.Missing = append(r.Missing, Absent{m.Name, m.APIURL, m.Site})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/fsm/topology"
 )
 
 // SiteLoss is what would happen if a whole site were lost now.
@@ -85,7 +86,7 @@ func (a *assessor) without(lost func(Report) bool) Aftermath {
 	case m.Leader == "" || a.Rules.Standby:
 	case !a.Rules.Synchronous || a.leader.LocalCommit:
 		m.Commits = CommitsAsynchronous
-	case slices.ContainsFunc(a.Reports, func(r Report) bool { return !lost(r) && a.couldConfirm(r, m.Leader) && a.allows(m.Leader, r) }):
+	case slices.ContainsFunc(a.Reports, func(r Report) bool { return a.wouldConfirm(r, m.Leader, lost) }):
 		m.Commits = CommitsSynchronous
 	case a.Rules.Strict:
 		m.Commits = CommitsWait
@@ -93,6 +94,13 @@ func (a *assessor) without(lost func(Report) bool) Aftermath {
 		m.Commits = CommitsAsynchronous
 	}
 	return m
+}
+
+// wouldConfirm reports whether a member could be a synchronous standby of that primary after the loss. That takes a direct stream.
+func (a *assessor) wouldConfirm(r Report, primary events.NodeName, lost func(Report) bool) bool {
+	upstream := a.report(r.ReplicateFrom)
+	cascades := upstream.Answers && !lost(upstream) && upstream.Member != primary && topology.Bypassed(a.View, r.Key, a.Leader) == ""
+	return !lost(r) && !cascades && r.Key.Stranded == "" && a.couldConfirm(r, primary) && a.allows(primary, r)
 }
 
 // couldConfirm reports whether a member could be a synchronous standby of that primary, whatever their sites.

@@ -10,11 +10,11 @@ import (
 
 // voterSite is the site that a voter publishes, or else that of the members on its host. It is empty if neither is known.
 func (a *assessor) voterSite(v StoreVoter) events.Site {
-	if v.Site != "" {
-		return v.Site
+	if site := a.siteOf(events.NodeName(v.Name)); v.Embedded && site != "" {
+		return site // after a reload this is newer than the list of voters
 	}
-	if v.Embedded {
-		return a.siteOf(events.NodeName(v.Name))
+	if v.Site != "" || v.Embedded {
+		return v.Site
 	}
 	var site events.Site
 	for _, m := range a.membersBeside(v) {

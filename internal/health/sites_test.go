@@ -69,6 +69,13 @@ var layouts = []struct {
 		"outage; survives; outage", "site-commits-wait? site-commits-wait?", "No acknowledged commit would be lost. Commits would then wait"},
 	{"three sites, strict quorum", "e1 w1 n1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly, "n1", "w1"); c.strict() },
 		"survives; survives; survives", "", "n1 would take over. No acknowledged commit would be lost.\n"},
+	{"the third site cascades by its tag", "e1 e2 w1 n1", "e1 w1 n1", func(c spread) {
+		c.sync(remoteOnly, "w1")
+		c.strict()
+		c.of("n1").ReplicateFrom = "e2"
+	}, "survives; survives; outage", "site-commits-wait?", "Commits would then wait"},
+	{"a voter has just changed its site", "e1 w1 n1", "e1 w1 n1", func(c spread) { c.of("n1").Key.Site = "east" },
+		"outage; survives; survives", "site-store-majority", "east has 2 of its 3 voters"},
 	{"asynchronous", "e1 w1 n1", "e1 w1 n1", func(spread) {},
 		"survives, may lose commits; survives; survives", "", "The last commits could be lost."},
 	{"local commits", "e1 w1 n1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly, "w1"); c.of("e1").LocalCommit = true },
