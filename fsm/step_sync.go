@@ -241,12 +241,23 @@ func (s *State) leavesSync() (bool, string) {
 		return false, "no leader can remove this member from synchronous_standby_names"
 	case !s.standbyUp():
 		return false, "PostgreSQL is not up as a standby"
+	case s.staysNamed():
+		return false, "strict mode: this member stays in the sync key unless another standby replaces it, so that it may take over"
 	case s.Sync.LeaveUntil != 0 && s.Now >= s.Sync.LeaveUntil:
 		return false, fmt.Sprintf("%s did not remove this member from synchronous_standby_names in time", s.leader().Name)
 	default:
 		return true, fmt.Sprintf(
 			"commits wait for this member; asking %s to remove it from synchronous_standby_names before PostgreSQL is stopped", s.leader().Name)
 	}
+}
+
+// staysNamed reports whether this standby stops without asking to be removed. In strict mode the leader replaces it as
+// soon as its key says that it stops. If no standby can replace it, commits block anyway, and it keeps every
+// acknowledged one. That isn't so for data that is about to be deleted. A Patroni leader would notice the stop only in
+// its next loop.
+func (s *State) staysNamed() bool {
+	leader, _ := s.view().Member(s.leader().Name)
+	return s.Settings.SyncStrict && !s.Rejoin.Reinit && leader.Regent != ""
 }
 
 // keepSyncLeave withdraws the request to be removed, once the stop is over.

@@ -223,6 +223,27 @@ func TestASynchronousStandbyAsksToBeReleasedBeforeItStops(t *testing.T) {
 	}.check(t, trioWith(trioSynchronous, func(s *State) { s.Shutdown = "SIGTERM" }), trioApplies("leaving-sync"))
 }
 
+func TestInStrictModeAStandbyStopsWithoutAsking(t *testing.T) {
+	trioCases[bool]{
+		"the agent is to end":       {func(s *State) { s.Shutdown = "SIGTERM" }, false},
+		"a restart is asked for":    {func(s *State) { s.Requests = []Request{{ID: "r", Kind: "restart"}} }, false},
+		"its data is to be deleted": {func(s *State) { s.Rejoin.Reinit = true }, true},
+		"the leader is a Patroni":   {func(s *State) { s.Shutdown, s.Store.View.Members[0].Regent = "SIGTERM", "" }, true},
+	}.check(t, trioWith(trioSynchronous, func(s *State) { s.Settings.SyncStrict = true }), trioApplies("leaving-sync"))
+}
+
+// The standby's key says that it doesn't stream, and the primary lists a connection under its name.
+func TestInStrictModeOnlyALaterObservationShowsAnImpostor(t *testing.T) {
+	stopped := func(s *State) {
+		s.Settings.SyncStrict, s.Store.At = true, s.Now-1
+		s.Store.View.Members[1].State, s.Store.View.Members[1].ReplicationState = "stopping", ""
+	}
+	trioCases[string]{
+		"observed before the key was read": {func(s *State) { s.Postgres.At = s.Store.At - 1 }, "nothing"},
+		"observed since":                   {func(s *State) { s.Postgres.At = s.Store.At }, "write []"},
+	}.check(t, trioWith(trioSyncPrimary, stopped), trioSyncStep)
+}
+
 func TestAStandbyPublishesNosyncUntilItsRestartIsOver(t *testing.T) {
 	leaving := func(s *State) {
 		s.Sync.LeaveUntil, s.Settings.Tags.Raw = s.Now+1, json.RawMessage(`{"clonefrom":true}`)

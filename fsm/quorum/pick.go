@@ -74,7 +74,7 @@ func (s *Situation) mayAwaitReturn() bool {
 			return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
 		}
 		m := s.Members[i]
-		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || Impersonated(s.Standbys, m)
+		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || !s.Stale && Impersonated(s.Standbys, m)
 	}
 	return len(s.Key.Standbys) > 0 && OfNames(events.ReadSyncNames(s.InForce)).Implies(OfKey(s.Key)) &&
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)

@@ -48,6 +48,7 @@ func TestWhenStrictModeWaitsForAStandbyThatIsAway(t *testing.T) {
 		"it streams without its agent":     {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream} }, true},
 		"two stream under its name":        {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream, stream} }, false},
 		"another streams while it is down": {func(s *Situation) { s.Standbys = []events.StandbyState{stream} }, false},
+		"it streamed before it went down":  {func(s *Situation) { s.Standbys, s.Stale = []events.StandbyState{stream}, true }, true},
 		"it is tagged nosync":              {func(s *Situation) { s.Members[0].Tags.NoSync = true }, false},
 		"it runs, and does not stream":     {func(s *Situation) { s.Members[0].State = "running" }, true},
 		"it runs on other data":            {func(s *Situation) { s.Members[0].State, s.Members[0].DataID = "running", "restored" }, false},

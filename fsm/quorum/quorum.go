@@ -24,6 +24,8 @@ type Situation struct {
 	// Standbys are those connected to the primary, whose WAL goes up to Position.
 	Standbys []events.StandbyState
 	Position events.LSN
+	// Stale is set if Standbys were observed before Members. A standby may have disconnected since, and published that.
+	Stale bool
 	// Applied is set if commits wait until a standby has replayed them, and not only flushed them.
 	Applied bool
 	// Key is the sync key. Settled is set if no pending write of this member can still change it.
