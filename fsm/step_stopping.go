@@ -67,13 +67,18 @@ const leaveAfter = 10 * time.Second
 
 // storeDownRule lets the agent exit without releasing the leader key. The last voter of the embedded store to be
 // stopped has no majority, and its lease may last for an hour. PostgreSQL is down, so there is no need to wait for
-// that.
+// that. The final LSN is not published then, so the other members can't tell this stop from a failure (S27).
 func storeDownRule() rule {
 	return rule{
 		id: "store-silent", when: func(s *State) (bool, string) {
-			at := s.leaveAt()
-			return reasonFor(at != 0 && s.Now >= at, "the DCS does not answer; the leader lock is left to expire",
-				"the leader lock can be released, or the DCS may still answer")
+			if at := s.leaveAt(); at == 0 || s.Now < at {
+				return false, "the leader lock can be released, or the DCS may still answer"
+			}
+			why := "the DCS does not answer; the leader lock is left to expire"
+			if f := s.final(); f != nil && len(f.Holders) == 1 {
+				why += ". No standby is known to have this member's last WAL: start this member first, or its last commits may be lost"
+			}
+			return true, why
 		},
 		do: func(e *effects) {
 			e.Demote.Stage = demoteDone
