@@ -27,6 +27,8 @@ func Decode(v View) events.ClusterView {
 			out.History = decodeHistory(kv)
 		case KeyFailsafe:
 			out.Failsafe = decodeFailsafe(kv)
+		case KeyTerm:
+			out.Term = decodeTerm(kv)
 		default:
 			if name, ok := MemberName(kv.Key); ok {
 				out.Members = append(out.Members, decodeMember(name, kv))

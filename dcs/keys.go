@@ -6,8 +6,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// These are the keys below a cluster's base path. All but KeyBootstrap are Patroni's, so that Regent and Patroni can
-// share a cluster.
+// These are the keys below a cluster's base path. All but KeyBootstrap and KeyTerm are Patroni's, so that Regent and
+// Patroni can share a cluster.
 const (
 	// KeyLeader holds the leader's name as plain text.
 	KeyLeader = "leader"
@@ -34,6 +34,8 @@ const (
 	// wrote the empty initialize key (safety rule S17). It is valid only while it has the same version as that key, which
 	// means that one transaction wrote both (see ClaimInitialize).
 	KeyBootstrap = "regent/bootstrap"
+	// KeyTerm is Regent's own key too: {"term": N}, with "behind": true while the store is known to have lost later terms.
+	KeyTerm = "regent/term"
 )
 
 // MemberKey is the key of a member.

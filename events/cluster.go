@@ -23,6 +23,7 @@ type ClusterView struct {
 	Failover FailoverRequest `json:"failover"`
 	History  History         `json:"history"`
 	Failsafe Failsafe        `json:"failsafe,omitzero"`
+	Term     Term            `json:"term,omitzero"`
 	// Move is what the config key says about a DCS migration, or nil.
 	Move *StoreMove `json:"move,omitempty"`
 }
@@ -50,6 +51,16 @@ type Initialize struct {
 	SystemID SystemID `json:"system_id,omitempty"`
 	// By names the bootstrapper while SystemID is empty, when Regent wrote the key.
 	By NodeName `json:"by,omitempty"`
+}
+
+// Term is the "regent/term" key, which says how recent the other keys are (S29).
+type Term struct {
+	Version Revision `json:"version,omitempty"` // 0: the key is absent
+	// Number grows whenever the leader key, the sync key or the config key has changed. Unlike a revision it is part of a
+	// value, so every backup of the store brings its own back.
+	Number uint64 `json:"number,omitempty"`
+	// Behind is set by a member that remembered a later term than the store had. The next leader clears it.
+	Behind bool `json:"behind,omitempty"`
 }
 
 // Leader is the "leader" key; an absent key or an empty value is "unlocked".

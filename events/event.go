@@ -284,8 +284,9 @@ type Peer struct {
 	DataID DataID `json:"data_id,omitempty"`
 	// NoData is set if its data directory is empty.
 	NoData bool `json:"no_data,omitempty"`
-	// SyncSeen is the newest version of the sync key that it remembers. Arrived identifies the store of that version, by
-	// the DCS migration that led there.
+	// Term is the latest term that it remembers. A release without terms reports only SyncSeen, the newest version of the
+	// sync key that it remembers. Arrived identifies the store of both, by the DCS migration that led there.
+	Term     uint64   `json:"term,omitempty"`
 	SyncSeen Revision `json:"sync_seen,omitempty"`
 	Arrived  string   `json:"arrived,omitempty"`
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/pgregent/regent/events"
@@ -36,7 +35,7 @@ func absorb(e *effects) {
 		e.Store.DownSince, e.Store.Why = 0, ""
 		e.once(RefreshView{})
 	case events.DCSReplaced:
-		e.Store.ReplacedAt = cmp.Or(e.Store.ReplacedAt, e.Now)
+		e.noticeReplacement()
 	case events.LeaseAcquired, events.LeaseRenewed, events.RenewalFailed, events.LeaseLost:
 		absorbLease(e)
 	case events.PostgresObserved, events.PostgresUp, events.PostgresDown, events.UnexpectedPrimary,
@@ -92,6 +91,7 @@ func absorbPeer(e *effects, ev events.PeerObserved) {
 	if ev.ID == e.Race.Probe && !ev.ID.Zero() {
 		e.Race.addAnswer(ev.Peer)
 	}
+	e.absorbLockAnswer(ev)
 }
 
 // absorbStart begins a run of the agent. It keeps from the previous run only what prevents retry loops (S21). The lease
@@ -161,6 +161,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	old := e.leader()
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
+	e.noteEdit(e.view(), v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

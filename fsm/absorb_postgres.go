@@ -192,7 +192,6 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		return
 	}
 	e.operationEnded(ev)
-	done := ev.Class == events.Done
 	e.calledStore(ev)
 	switch ev.Action {
 	case GrantLease{}.Kind():
@@ -210,22 +209,24 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
 		e.outcomeRejoin(ev)
 		e.outcomeVote(ev)
-		if ev.Action == (Follow{}).Kind() && done && e.Phase == Following {
+		if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {
 			e.callReloaded()
 		}
 	case SeizeLeader{}.Kind():
 		e.outcomeSeize(ev)
 	case RetakeLeader{}.Kind():
 		e.refresh()
+	case WriteTerm{}.Kind(), WriteBack{}.Kind():
+		e.outcomeTerm(ev)
+	case ProbePeers{}.Kind():
+		e.outcomeLockCheck(ev)
 	case RevokeDeposed{}.Kind():
 		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():
 		e.Unfit.explain(ev.Why)
 		e.noteMadeWritable(ev.Class)
 	case PublishMember{}.Kind(), WriteStatus{}.Kind():
-		if !done {
-			e.Publish.failed(e.Now.Add(e.Settings.LoopWait))
-		}
+		e.outcomePublish(ev)
 	case WriteConfig{}.Kind():
 		e.outcomeConfig(ev)
 	case RevokeLease{}.Kind():
@@ -254,6 +255,13 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeMoving(ev)
 	case ExtendFence{}.Kind():
 		e.outcomeFence(ev)
+	}
+}
+
+// outcomePublish has the member key and the status key written again after a failure.
+func (e *effects) outcomePublish(ev events.ActionFinished) {
+	if ev.Class != events.Done {
+		e.Publish.failed(e.Now.Add(e.Settings.LoopWait))
 	}
 }
 
@@ -326,5 +334,6 @@ func (e *effects) outcomeGrant(ev events.ActionFinished) {
 func (s *State) recallForNewData(former events.SystemID) {
 	if s.Store.Known && s.pg().Data.SystemID != former {
 		s.Store.View = s.recalled(s.view())
+		s.remember(s.view())
 	}
 }

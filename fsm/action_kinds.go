@@ -216,6 +216,9 @@ func everyKind() []Action {
 		BeginAnew{},
 		AskFailsafe{},
 		WriteFailsafe{},
+		WriteTerm{},
+		WriteBack{},
+		RestoreInitialize{},
 		Configure{},
 		Call{},
 	}

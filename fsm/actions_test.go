@@ -45,6 +45,11 @@ func allActions() []Action {
 			Members: []PeerAddr{{Name: "a", APIURL: "u"}}, TTL: 1, Timeout: 2, ConnURL: "c", APIURL: "u", Slots: []SlotPosition{{Name: "s", LSN: 1}},
 		},
 		WriteFailsafe{Members: []events.FailsafeMember{{Name: "a", APIURL: "u"}}, Version: 1, Lease: "l"},
+		WriteTerm{Term: 1, Version: 2}, RestoreInitialize{SystemID: "1"},
+		WriteBack{
+			Term: events.Term{Version: 1, Number: 2, Behind: true}, Initialize: events.Initialize{Version: 3, SystemID: "1"}, JSON: "{}", Config: 4,
+			Leader: 5,
+		},
 		SwitchStore{Lease: "l", Config: 1, Sync: 2}, SettleMove{Config: 1}, ChangeStore{Epoch: "e"}, BeginAnew{},
 	}
 }

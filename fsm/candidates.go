@@ -18,26 +18,67 @@ func (s *State) situation() succession.Situation {
 	}
 }
 
-// mayRace reports whether this member may try for the leader lock now, or why not. It gathers many facts, so call it
-// only when a new leader is needed.
-func (s *State) mayRace() (bool, string) {
-	c := succession.Candidate{
+// candidate gathers what the table of all ways to leadership reads. That is many facts, so call it only when this member
+// is about to lead.
+func (s *State) candidate() *succession.Candidate {
+	c := &succession.Candidate{
 		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.Unfit.Until, FailedWhy: s.Unfit.Why,
 		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.backsOff(),
 		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replaying(),
-		Seeded: s.seeded(), Ending: s.Shutdown != "",
+		Seeded: s.seeded(), Ending: s.Shutdown != "", Holds: s.holds(), Armed: s.Keeper.Armed && s.primaryUp(),
+		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(),
 	}
 	if s.kindUnknown() {
 		c.KindUnknown = s.readOnly()
 	}
-	return c.MayRace()
+	if i := slices.IndexFunc(s.Memory.Members, func(m events.Member) bool { return !s.registered(m.Name) }); i >= 0 && s.behind() {
+		c.Absent = s.Memory.Members[i].Name
+	}
+	return c
+}
+
+// mayLead asks that table (S61).
+func (s *State) mayLead(way succession.Way) (succession.Verdict, string) {
+	return s.candidate().MayLead(way)
+}
+
+// admits reports whether the table lets this member lead in that way now.
+func (s *State) admits(way succession.Way) bool {
+	verdict, _ := s.mayLead(way)
+	return verdict == succession.Admit
+}
+
+// mayRace reports whether this member may try for the leader lock now, or why not.
+func (s *State) mayRace() (bool, string) { return s.candidate().MayRace() }
+
+// wayToLock returns the way in which this member would take a free leader lock now.
+func (s *State) wayToLock() succession.Way {
+	switch {
+	case s.Phase == Bootstrapping:
+		return succession.Creating
+	case s.holds():
+		return succession.Keeping
+	case s.Phase == Racing:
+		return succession.Racing
+	default:
+		return succession.Adopting
+	}
+}
+
+// wayToServe returns the way in which this member would make its server writable under the leader lock.
+func (s *State) wayToServe() succession.Way {
+	switch {
+	case s.Phase == Bootstrapping:
+		return succession.Creating
+	case s.standbyUp():
+		return succession.Named
+	default:
+		return succession.Restarting
+	}
 }
 
 // standsAside returns why this member never leads, whatever happens in the cluster, or "" if it may lead.
 func (s *State) standsAside() string { return s.situation().StandsAside(s.Configuration.Unusable) }
-
-// failsafeBars returns why failsafe mode keeps this member from taking the leader lock, or "" if it doesn't.
-func (s *State) failsafeBars() string { return s.situation().FailsafeBars(s.promises()) }
 
 func (s *State) promises() succession.Promises {
 	f := s.Failsafe
@@ -55,7 +96,7 @@ func (s *State) race() *succession.Race {
 		Last: succession.LastCluster{
 			Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed,
 		},
-		Forgotten: s.forgotten(), Arrived: s.Arrived, Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
+		Forgotten: s.behind(), Arrived: s.Arrived, Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
 	}
 }
 

@@ -102,7 +102,7 @@ func varies(path []string) bool {
 		"store.at", "store.read", "store.heard_at", "store.tended_at", "store.view.revision", "store.view.age",
 		"store.view.members.*.xlog_location", "store.view.members.*.receive_lsn", "store.view.members.*.replay_lsn",
 		"store.view.status.version", "store.view.status.optime",
-		"memory.position", "memory.newest", "memory.members.*.xlog_location", "memory.members.*.receive_lsn", "memory.members.*.replay_lsn",
+		"memory.position", "memory.members.*.xlog_location", "memory.members.*.receive_lsn", "memory.members.*.replay_lsn",
 		"lease.sent", "lease.tried", "keeper.sent",
 		"postgres.at", "postgres.look", "postgres.streamed_at", "postgres.lasts", "postgres.stream_end", "postgres.replayed_at",
 		"postgres.held_at",

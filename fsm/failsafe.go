@@ -233,9 +233,7 @@ func (e *effects) keepFailsafeKey() {
 	if slices.Equal(want, k.Members) && (want != nil || k.Version == 0) {
 		return
 	}
-	before := len(e.out)
-	e.once(WriteFailsafe{Members: want, Version: k.Version, Lease: e.Lease.ID})
-	if len(e.out) > before {
+	if e.once(WriteFailsafe{Members: want, Version: k.Version, Lease: e.Lease.ID}) {
 		f.Doubt, f.Deleted, f.At = union(f.Doubt, want), f.Deleted || want == nil, k.Version
 	}
 }
@@ -355,6 +353,12 @@ func (s *State) refusesPromise(from events.NodeName) string {
 	default:
 		return ""
 	}
+}
+
+// followsPromise reports whether the primary that has this member's promise takes the place of the leader, whose key
+// has expired. No histories are compared then, so this is only for a standby that can't have WAL of its own.
+func (s *State) followsPromise() bool {
+	return s.unlocked() && s.Now < s.Failsafe.Promise.Until && !s.Postgres.Wrote
 }
 
 // unprovenEnd returns until when a member must not lead if it can't know what it has promised.

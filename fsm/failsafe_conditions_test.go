@@ -266,7 +266,7 @@ func TestWhenFailsafeModeKeepsAMemberFromLeading(t *testing.T) {
 		"the same beside a Patroni":           {func(s *State) { outside(s); s.Store.View.Members[0].Regent = "" }, unnamed},
 		"a switchover does not override that": {asked("a"), unnamed},
 		"an operator's failover does":         {asked(""), free},
-	}.check(t, start, (*effects).failsafeBars)
+	}.check(t, start, func(e *effects) string { return e.situation().FailsafeBars(e.promises()) })
 }
 
 func TestWhichPromisesBindAfterARestart(t *testing.T) {

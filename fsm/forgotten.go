@@ -2,33 +2,107 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 
 	"github.com/pgregent/regent/events"
 )
 
-// A store may lose all its keys, or be restored from a backup. Its content then decides nothing. What the members
-// remember is binding until a leader has written it back.
+// The keys of a store that is behind decide nothing (S29). A member that knows more goes by what it remembers. It
+// writes back at once what keeps a second cluster from being created, and marks the store as behind for those that
+// don't know. The next leader rewrites the rest, and ends the mark.
 
-// forgets reports whether the view shows a store that has lost the cluster which this member remembers and has the data
-// of.
-func (s *State) forgets(v events.ClusterView) bool {
-	m := s.Memory
-	if v.Leader.Locked() || !m.System.Valid() || s.pg().Data.SystemID != m.System {
-		return false
-	}
-	return v.Initialize.Version == 0 || v.Initialize.SystemID == m.System && v.Revision < m.Newest
+// WriteBack marks the store as behind, and restores the initialize key and the config key, in one transaction. None of
+// the three may have changed since they were read, nor may the leader key.
+type WriteBack struct {
+	// Term is the new content of the term key, with the version that it replaces.
+	Term events.Term `json:"term"`
+	// Initialize is likewise.
+	Initialize events.Initialize `json:"initialize"`
+	// JSON is the dynamic configuration; empty: the key stays as it is.
+	JSON   string          `json:"json,omitempty"`
+	Config events.Revision `json:"config,omitempty"`
+	Leader events.Revision `json:"leader,omitempty"`
 }
 
-func (s *State) forgotten() bool { return s.Store.Known && s.forgets(s.view()) }
+// Kind implements Action.
+func (WriteBack) Kind() string   { return "write-back" }
+func (WriteBack) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
-// SyncSeen returns the version of the sync key that this member remembers, or 0 if it is not of this store. A member
-// that was down before the store was restored from a backup can learn of a newer key only from its peers.
-func (s *State) SyncSeen() events.Revision {
-	if s.Memory.Newest == 0 {
-		return 0
+// RestoreInitialize writes the system identifier into a different store that answers at the store's address, unless
+// that has one. This run reads nothing from that store.
+type RestoreInitialize struct {
+	SystemID events.SystemID `json:"system_id"`
+}
+
+// Kind implements Action.
+func (RestoreInitialize) Kind() string   { return "restore-initialize" }
+func (RestoreInitialize) traits() traits { return traits{laneFree, anyMember, noStore} }
+
+// keepMemory writes back what this member remembers, or gives it up for a leader that is alive.
+func (e *effects) keepMemory() {
+	v := e.view()
+	switch {
+	case !e.ahead() || e.Store.Read == 0:
+		e.Store.AheadSince = 0
+	case e.writesBack():
+		e.once(WriteBack{
+			Term:       events.Term{Version: v.Term.Version, Number: max(e.Memory.Term, v.Term.Number), Behind: true},
+			Initialize: events.Initialize{Version: v.Initialize.Version, SystemID: e.Memory.System},
+			JSON:       string(e.Recall(v)), Config: v.Config.Stored(), Leader: v.Leader.Version,
+		})
+	case e.Store.AheadSince == 0:
+		e.Store.AheadSince = e.Now
+	case e.leaderOutlivedBackup():
+		e.Memory.Term = v.Term.Number
+		e.refresh()
 	}
-	return s.Memory.Sync.Version
+}
+
+// writesBack reports whether a member that is ahead writes back now. It doesn't under another leader, who may be alive
+// and know better. In maintenance mode an operator may have removed the keys on purpose.
+func (s *State) writesBack() bool {
+	v := s.view()
+	switch {
+	case v.Revision < s.Store.Floor:
+		return false
+	case v.Leader.Locked():
+		return s.holds() && v.Leader.Name == s.Self || v.Initialize.By != ""
+	default:
+		return !s.Settings.Pause || v.Initialize.Version != 0
+	}
+}
+
+// leaderOutlivedBackup reports whether another member has kept the leader key for longer than a restored lease lasts.
+// It is alive then, and its term counts. A standby that gets no WAL from it keeps its doubt.
+func (s *State) leaderOutlivedBackup() bool {
+	since := max(s.Store.AheadSince, s.Store.LeaderSince)
+	return s.otherLeads() && s.view().Initialize.SystemID.Valid() && s.storeContact().Sub(since) >= 2*s.situation().ComebackWait() &&
+		(!s.standbyUp() || s.pg().Streaming)
+}
+
+// SyncSeen returns the version of the sync key that this member remembers, or 0 if it is not of this store. Releases
+// without terms compare it with the store's.
+func (s *State) SyncSeen() events.Revision { return s.Memory.Sync.Version }
+
+// outdates reports whether the remembered configuration counts instead of the config key. It doesn't if an operator has
+// written that key into an empty store, for example by `regent resume`. A backup would have an initialize key too.
+func (m *Memory) outdates(v events.ClusterView) bool {
+	return m.displacedIn(v) || m.aheadOf(v) && (v.Initialize.Version != 0 || v.Config.Version == 0)
+}
+
+// noteEdit remembers a configuration that an operator writes into a restored store, while this member waits for the end
+// of the restored leader key.
+func (s *State) noteEdit(before, now events.ClusterView) {
+	if s.Store.AheadSince != 0 && now.Term == before.Term && before.Config.Version != 0 && now.Config.Version > before.Config.Version {
+		s.Memory.Config = now.Config.Raw
+		s.Memory.rememberKind(now.Config)
+	}
+}
+
+// configOutdated reports whether the config key is gone, or older than what this member remembers.
+func (s *State) configOutdated() bool {
+	return s.view().Config.Version == 0 || s.remembersData() && s.Memory.outdates(s.view())
 }
 
 // Recall returns the remembered dynamic configuration, if the config key is gone or was restored from a backup. It
@@ -37,42 +111,57 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	if cached := s.Cached(v); cached != nil {
 		return cached
 	}
-	m := s.Memory
-	older := m.Older
-	if older == 0 && s.Store.Read != 0 && s.forgets(v) && !m.writtenSince(v) {
-		older = v.Config.Version
-	}
-	mine := v.Leader.Name == s.Self && m.System.Valid() && m.System == s.pg().Data.SystemID // until it is written back
-	if v.Config.Broken != 0 || v.Config.Version != older || !s.forgets(v) && !mine || bytes.Equal(m.Config, v.Config.Raw) {
+	m := &s.Memory
+	deleted := v.Config.Version == 0 && v.Leader.Name == s.Self // until it is written back
+	if !s.remembersData() || v.Config.Broken != 0 || !m.outdates(v) && !deleted || bytes.Equal(m.Config, v.Config.Raw) {
 		return nil
 	}
 	return m.Config
 }
 
-// writtenSince reports whether the config key was written after the store had lost its keys, for example by `regent
-// resume`. It can't come from a backup, because that would have an initialize key too.
-func (m Memory) writtenSince(v events.ClusterView) bool {
-	return v.Initialize.Version == 0 && (m.Returned != 0 || m.Newest != 0 && v.Config.Version > m.Newest)
-}
-
-// recalled returns the view with the last known sync key. An older key, or none, would let members lead that lack
-// acknowledged commits. The version stays the store's, because it guards writes.
+// recalled returns the view with the last known sync key, if the store is behind. An older key, or none, would let
+// members lead that lack acknowledged commits. The version stays the store's, because it guards writes.
 func (s *State) recalled(v events.ClusterView) events.ClusterView {
-	if k := s.Memory.Sync; k.Leader != "" && s.forgets(v) {
+	if k := s.Memory.Sync; k.Leader != "" && s.remembersData() && (s.Memory.aheadOf(v) || v.Term.Behind) {
 		k.Version = v.Sync.Version
 		v.Sync = k
 	}
 	return v
 }
 
+// rememberOwnSync remembers this leader's write of the sync key, since no view of a store that is behind will show it.
+func (s *State) rememberOwnSync() {
+	if s.behind() && s.remembersData() {
+		s.Memory.Sync = s.Sync.Wrote
+		s.Store.View = s.recalled(s.view())
+	}
+}
+
 // replacedUntil returns until when this run waits for the original store to come back.
 func (s *State) replacedUntil() events.Instant { return s.Store.ReplacedAt.Add(s.Settings.TTL) }
 
+// noticeReplacement handles the first answer of a different store.
+func (e *effects) noticeReplacement() {
+	e.Store.ReplacedAt = cmp.Or(e.Store.ReplacedAt, e.Now)
+	e.guardReplacement()
+}
+
+// guardReplacement keeps an empty member from creating a second cluster in that store, while this run waits.
+func (e *effects) guardReplacement() {
+	if e.Store.ReplacedAt != 0 && e.remembersData() && (!e.Settings.Pause || e.primaryUp()) {
+		e.once(RestoreInitialize{SystemID: e.Memory.System})
+	}
+}
+
 // keepStore ends the run when only a different store has answered for a ttl. A primary must have been stopped first,
-// because its lease came from the original store. In maintenance mode PostgreSQL is left as it is.
+// because its lease came from the original store. It keeps running in maintenance mode, and if it has the promises of
+// failsafe mode. These must be fresh, since the keeper's deadline is all the time that the next run has.
 func (e *effects) keepStore() {
-	writable := e.primaryUp() && !e.HeedsPause()
-	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.mayActAsLeader() || writable || e.busy() || e.Shutdown != "" {
+	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.busy() || e.Shutdown != "" {
+		return
+	}
+	promised := e.Phase == Leading && e.primaryUp() && e.onPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
+	if (e.mayActAsLeader() || e.primaryUp() && !e.HeedsPause()) && !promised {
 		return
 	}
 	e.Store.ReplacedAt = 0

@@ -12,7 +12,7 @@ import (
 func forgottenStore() *State {
 	s := raceSync()
 	v := &s.Store.View
-	s.Memory.System, s.Memory.Newest, s.Memory.Config = testSystemID, 50, json.RawMessage(`{"ttl":10}`)
+	s.Memory.System, s.Memory.Term, s.Memory.Config = testSystemID, 5, json.RawMessage(`{"ttl":10}`)
 	s.Memory.Sync, s.Memory.Members = v.Sync, v.Members
 	v.Revision, v.Initialize, v.Sync.Version, s.Race.Peers[0].SyncSeen = 3, events.Initialize{}, 0, 0
 	return s
@@ -23,6 +23,14 @@ func forgottenOlderCopy(s *State, _ *events.Peer) {
 	v := &s.Store.View
 	v.Revision, v.Initialize = 30, events.Initialize{Version: 1, SystemID: testSystemID}
 	v.Config = events.DynamicConfig{Version: 20, Raw: json.RawMessage(`{"ttl":30}`)}
+	v.Term = events.Term{Version: 20, Number: 4}
+}
+
+// failoverAfterMark marks the store as behind, and has an operator ask for b that many revisions later.
+func failoverAfterMark(s *State, revisions int) {
+	v := &s.Store.View
+	v.Initialize, v.Term = events.Initialize{Version: 20, SystemID: testSystemID}, events.Term{Version: 20, Number: 5, Behind: true}
+	v.Failover = events.FailoverRequest{Version: events.Revision(20 + revisions), Candidate: "b"}
 }
 
 // forgottenUpstream is a standby that remembers nothing, in an empty store. Its upstream does not answer.
@@ -33,18 +41,22 @@ func forgottenUpstream() *State {
 	return s
 }
 
-func TestWhenAStoreHasForgottenTheCluster(t *testing.T) {
+func TestWhenAStoreIsBehind(t *testing.T) {
+	copyWith := func(change func(*events.ClusterView)) func(*State, *events.Peer) {
+		return func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); change(&s.Store.View) }
+	}
 	raceCases{
-		"it is empty":           {raceUnchanged, true},
-		"it is an older copy":   {forgottenOlderCopy, true},
-		"it is as last seen":    {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.View.Revision = 50 }, false},
-		"it has not been read":  {func(s *State, _ *events.Peer) { s.Store = StoreState{} }, false},
-		"somebody leads":        {func(s *State, _ *events.Peer) { s.Store.View.Leader = events.Leader{Name: "c", Version: 2} }, false},
-		"b's data is another's": {func(s *State, _ *events.Peer) { s.Postgres.State.Data.SystemID = "7000000000000000002" }, false},
-		"it has another cluster": {func(s *State, _ *events.Peer) {
-			s.Store.View.Initialize = events.Initialize{Version: 1, SystemID: "7000000000000000002"}
-		}, false},
-	}.check(t, forgottenStore, "the cluster is forgotten", (*State).forgotten)
+		"it is empty":                {raceUnchanged, true},
+		"it is an older copy":        {forgottenOlderCopy, true},
+		"the same, at any revision":  {copyWith(func(v *events.ClusterView) { v.Revision = 1e9 }), true},
+		"the same, with a leader":    {copyWith(func(v *events.ClusterView) { v.Leader = events.Leader{Name: "c", Version: 2} }), true},
+		"it is as last seen":         {copyWith(func(v *events.ClusterView) { v.Term.Number = 5 }), false},
+		"another member marked it":   {copyWith(func(v *events.ClusterView) { v.Term.Number, v.Term.Behind = 6, true }), true},
+		"a cluster is being created": {func(s *State, _ *events.Peer) { s.Store.View.Initialize = events.Initialize{Version: 1, By: "c"} }, true},
+		"it has not been read":       {func(s *State, _ *events.Peer) { s.Store = StoreState{} }, false},
+		"b's data is another's":      {func(s *State, _ *events.Peer) { s.Postgres.State.Data.SystemID = "7000000000000000002" }, false},
+		"it has another cluster":     {copyWith(func(v *events.ClusterView) { v.Initialize.SystemID = "7000000000000000002" }), false},
+	}.check(t, forgottenStore, "it is behind", (*State).behind)
 }
 
 func TestASyncKeysVersionIsNotReportedInAnotherStore(t *testing.T) {
@@ -60,15 +72,23 @@ func TestASyncKeysVersionIsNotReportedInAnotherStore(t *testing.T) {
 func TestWhenTheRememberedConfigurationCounts(t *testing.T) {
 	leads := func(s *State, n events.NodeName) { s.Store.View.Leader = events.Leader{Name: n, Version: 2} }
 	raceCases{
-		"the store is empty":        {raceUnchanged, true},
-		"it is an older copy":       {forgottenOlderCopy, true},
-		"the same, by a local read": {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.Read = 0 }, false},
-		"the key was written since": {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Memory.Older = 19 }, false},
+		"the store is empty":  {raceUnchanged, true},
+		"it is an older copy": {forgottenOlderCopy, true},
+		"the key was written since": {func(s *State, c *events.Peer) {
+			forgottenOlderCopy(s, c)
+			before := s.view()
+			s.Store.AheadSince, s.Store.View.Config = s.Now, events.DynamicConfig{Version: 31, Raw: json.RawMessage(`{"ttl":20}`)}
+			s.noteEdit(before, s.view())
+		}, false},
+		"the backup has a key that is newer than its term": {func(s *State, c *events.Peer) {
+			forgottenOlderCopy(s, c)
+			s.Store.View.Config.Version = 21
+		}, true},
 		"the older key says the same": {func(s *State, c *events.Peer) { forgottenOlderCopy(s, c); s.Store.View.Config.Raw = s.Memory.Config },
 			false},
 		"the key is not a mapping":     {func(s *State, _ *events.Peer) { s.Store.View.Config.Broken = 2 }, false},
 		"b leads, and has to write it": {func(s *State, _ *events.Peer) { leads(s, "b") }, true},
-		"another member leads":         {func(s *State, _ *events.Peer) { leads(s, "c") }, false},
+		"another member leads":         {func(s *State, _ *events.Peer) { leads(s, "c") }, true},
 		"b leads with a new data directory": {func(s *State, _ *events.Peer) {
 			leads(s, "b")
 			s.Postgres.State.Data.SystemID = "7000000000000000002"
@@ -95,11 +115,13 @@ func TestAnOlderSyncKeyStaysUnlessANewerOneIsRemembered(t *testing.T) {
 
 func TestUnderALostSyncKeyNobodyLeadsWhileAPeerMayHaveMore(t *testing.T) {
 	raceCases{
-		"c has the same":              {raceUnchanged, false},
-		"c is ahead":                  {func(_ *State, c *events.Peer) { c.Position++ }, true},
-		"c is on a newer timeline":    {func(_ *State, c *events.Peer) { c.Timeline++ }, true},
-		"synchronous mode is off":     {func(s *State, c *events.Peer) { c.Position++; s.Settings.Sync = false }, false},
-		"an operator fails over to b": {func(s *State, c *events.Peer) { c.Position++; raceRequest(s, "", "b") }, false},
+		"c has the same":                 {raceUnchanged, false},
+		"c is ahead":                     {func(_ *State, c *events.Peer) { c.Position++ }, true},
+		"c is on a newer timeline":       {func(_ *State, c *events.Peer) { c.Timeline++ }, true},
+		"synchronous mode is off":        {func(s *State, c *events.Peer) { c.Position++; s.Settings.Sync = false }, false},
+		"an operator fails over to b":    {func(s *State, c *events.Peer) { c.Position++; failoverAfterMark(s, 1) }, false},
+		"that request may be a backup's": {func(s *State, c *events.Peer) { c.Position++; failoverAfterMark(s, -1) }, true},
+		"so it may, before the mark":     {func(s *State, c *events.Peer) { c.Position++; raceRequest(s, "", "b") }, true},
 	}.check(t, forgottenStore, "b is barred", raceVerdict((*succession.Race).OutdatedKey))
 }
 
@@ -181,13 +203,15 @@ func TestAConfigurationThatIsWrittenIntoAnEmptiedStoreCounts(t *testing.T) {
 		s.Store.View.Revision, s.Store.View.Config = at, events.DynamicConfig{Version: at, Raw: json.RawMessage(`{"ttl":30}`)}
 	}
 	raceCases{
-		"after the keys were removed":       {func(s *State, _ *events.Peer) { write(s, 51) }, true},
-		"into a store that was seen empty":  {func(s *State, _ *events.Peer) { s.Memory.Returned = 3; write(s, 4) }, true},
-		"the revisions are another store's": {func(s *State, _ *events.Peer) { s.Memory.Newest = 0; write(s, 51) }, false},
-		"it may be as old as the store":     {func(s *State, _ *events.Peer) { write(s, 50) }, false},
-		"a backup came after the empty one": {func(s *State, c *events.Peer) {
-			s.Memory.Returned = 3
+		"after the keys were removed": {func(s *State, _ *events.Peer) { write(s, 51) }, true},
+		"into a new store":            {func(s *State, _ *events.Peer) { write(s, 4) }, true},
+		"by a member that creates a cluster": {func(s *State, _ *events.Peer) {
+			write(s, 4)
+			s.Store.View.Initialize = events.Initialize{Version: 3, By: "c"}
+		}, false},
+		"a backup from before there were terms": {func(s *State, c *events.Peer) {
 			forgottenOlderCopy(s, c)
+			s.Store.View.Term = events.Term{}
 		}, false},
 	}.check(t, forgottenStore, "the key counts", func(s *State) bool { return s.Recall(s.view()) == nil })
 }

@@ -15,39 +15,11 @@ func Violations(before, after State, d Decision) []string {
 		bad("refused: %s in phase %s (%s)", d.Trigger, d.From, d.Reason.Text)
 	}
 	ops := 0
-	out = append(out, syncViolations(&before, &after, d)...)
 	for _, o := range d.Actions {
 		if Operation(o.Action) {
 			ops++
 		}
-		if o.Action.traits().lease == makesWritable && !after.mayActAsLeader() {
-			bad("%s is ordered without a valid lease", o.Action.Kind())
-		}
-		if why := after.readOnly(); why != "" && o.Action.traits().lease == makesWritable {
-			bad("%s is ordered although %s", o.Action.Kind(), why)
-		}
-		switch o.Action.(type) {
-		case StartPrimary, Promote:
-			if after.Postgres.Known && after.pg().Data.SystemID.Valid() && after.view().Initialize.SystemID.Valid() &&
-				after.pg().Data.SystemID != after.view().Initialize.SystemID {
-				bad("%s is ordered on another cluster's data", o.Action.Kind())
-			}
-		case AcquireLeader:
-			out = append(out, acquiredUnderMove(after, o.Action.(AcquireLeader))...)
-			if p := after.Failsafe.Promise; after.Now < p.Until && !after.holds() {
-				bad("acquire-leader is ordered although %s has this member's promise", p.To)
-			}
-		case HandOver, ReleaseLeader:
-			if h, ok := o.Action.(HandOver); ok && h.Config != after.view().Config.Stored() {
-				bad("hand-over is not guarded by the config key that was read")
-			}
-			if h, ok := o.Action.(HandOver); ok && (h.To == after.Self || after.Demote.Shut && after.doing(Stop{})) {
-				continue // to this member's own next lease; or only the server's last processes are left (S15)
-			}
-			if after.pg().Running && !after.Demote.Killed && after.pg().Data.Content != "empty" && !after.paused() {
-				bad("%s is ordered while PostgreSQL runs", o.Action.Kind())
-			}
-		}
+		out = append(out, Forbids(&before, &after, o.Action)...)
 	}
 	if ops > 1 {
 		bad("%d PostgreSQL operations are ordered in one step", ops)
@@ -73,10 +45,49 @@ func Violations(before, after State, d Decision) []string {
 	return out
 }
 
+// Forbids returns the safety invariants that an action of the step violates. The agent does not carry such an action
+// out (S61).
+func Forbids(before, after *State, action Action) []string {
+	out := syncViolations(before, after, action)
+	bad := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	if action.traits().lease == makesWritable {
+		if !after.mayActAsLeader() {
+			bad("%s is ordered without a valid lease", action.Kind())
+		}
+		if why := after.readOnly(); why != "" {
+			bad("%s is ordered although %s", action.Kind(), why)
+		}
+	}
+	switch a := action.(type) {
+	case StartPrimary, Promote:
+		if after.Postgres.Known && after.foreign() {
+			bad("%s is ordered on another cluster's data", action.Kind())
+		}
+	case AcquireLeader:
+		out = append(out, acquiredUnderMove(after, a)...)
+		if p := after.Failsafe.Promise; after.Now < p.Until && !after.holds() {
+			bad("acquire-leader is ordered although %s has this member's promise", p.To)
+		}
+	case HandOver, ReleaseLeader:
+		h, handsOver := action.(HandOver)
+		if handsOver && h.Config != after.view().Config.Stored() {
+			bad("hand-over is not guarded by the config key that was read")
+		}
+		// The key may go to this member's own next lease, or when only the server's last processes are left (S15). A standby
+		// may release a key that it has not used.
+		harmless := handsOver && (h.To == after.Self || after.Demote.Shut && after.doing(Stop{})) ||
+			after.lockOutdated() != "" && !after.primaryUp()
+		if !harmless && after.pg().Running && !after.Demote.Killed && !empty(after) && !after.paused() {
+			bad("%s is ordered while PostgreSQL runs", action.Kind())
+		}
+	}
+	return out
+}
+
 // acquiredUnderMove checks an AcquireLeader against ADR 0024. It must not be ordered while a DCS migration bars it, and
 // must be guarded by the config key that was read. If it relies on synchronous mode being off, the guard may instead be
 // the version that says so. If the two differ, the store refuses it.
-func acquiredUnderMove(s State, a AcquireLeader) []string {
+func acquiredUnderMove(s *State, a AcquireLeader) []string {
 	var out []string
 	off := s.view().Sync.Leader != "" && !s.Settings.Sync && a.Config == s.Settings.ConfigVersion
 	if a.Config != s.view().Config.Stored() && !off {

@@ -65,8 +65,7 @@ func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
 }
 
 func (e *effects) orderRelease(a Action) {
-	before := len(e.out)
-	if e.once(a); len(e.out) > before {
+	if e.once(a) {
 		e.Store.Given = e.keyVersion()
 	}
 }

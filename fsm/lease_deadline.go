@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // leaseDeadline returns the local lease deadline, D in the safety rules. Until then this member may act as the leader,
@@ -91,6 +92,7 @@ func (s *State) floor(rev events.Revision) {
 func (s *State) lose(cause events.LossCause) {
 	s.Lease.Leads = false
 	if s.holds() {
+		s.Check = LockCheck{Lost: s.keyVersion()}
 		s.Holder = Holder{Lost: cause}
 		s.resetPromises(0)
 	}
@@ -108,20 +110,30 @@ func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
 // it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
 func (s *State) reconcileLeadership() {
 	l := s.leader()
-	mine := l.Name == s.Self && l.Lease == s.Lease.ID && s.Lease.ID != ""
 	taken, _ := s.syncTaken()
 	switch {
 	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor:
-	case mine && s.Lease.Leads && !s.holds() && s.Store.Read != 0 && !s.unclaimedMove():
-		if s.gain(l.Version); s.Lease.Inherited {
-			s.Store.Given = l.Version // S33
-		}
+	case s.foundLock():
+		s.useLock()
 	case s.holds() && l.Locked() && l.Name != s.Self:
 		s.lose(events.LossTaken)
 	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
 		s.lose(events.LossRefused)
 	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlivedLease():
 		s.lose(events.LossRefused)
+	}
+}
+
+// useLock makes this member the leader, if the leader key is on its lease and nothing speaks against that key.
+func (s *State) useLock() {
+	if !s.foundLock() || s.unclaimedMove() {
+		return
+	}
+	if verdict, _ := s.lockVerdict(); verdict != succession.Admit {
+		return
+	}
+	if s.gain(s.leader().Version); s.Lease.Inherited {
+		s.Store.Given = s.leader().Version // S33
 	}
 }
 
@@ -160,6 +172,9 @@ func (s *State) lockUnconfirmed() (bool, string) {
 		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; " +
 			"waiting for the end of that lease"
 	case s.claimed():
+		if verdict, why := s.lockVerdict(); s.foundLock() && verdict != succession.Admit {
+			return true, "the leader lock names this member; " + why
+		}
 		return true, "the leader lock names this member; confirming its lease"
 	case s.InFlight(RefreshView{}):
 		return true, "the leader lock has expired with its lease; reading who leads now"

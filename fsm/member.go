@@ -44,6 +44,9 @@ func (s *State) Member() events.Member {
 	if s.stranded() {
 		m.Stranded = walGone
 	}
+	if s.displaced() && !s.holds() {
+		m.Barred, m.Stranded = s.displacement(), s.displacement()
+	}
 	if m.Stranded == "" || !p.Streaming {
 		m.ReplicationState = s.ReplicationState()
 	}

@@ -28,11 +28,10 @@ type Memory struct {
 	Free     events.Instant  `json:"free,omitempty"`
 	FreeWall int64           `json:"free_wall,omitempty"`
 	Status   events.Revision `json:"status,omitempty"`
-	// Newest is the revision of the last view that had a leader. An older view is of another store, or of a backup of this
-	// one.
-	Newest events.Revision `json:"newest,omitempty"`
-	// Returned is the revision at which a restored backup of the store was first seen, or 0. Older is the version of its
-	// config key at that time.
+	// Term is that of Config and Sync. A store with an earlier one has been emptied or restored (S29).
+	Term uint64 `json:"term,omitempty"`
+	// Newest, Returned and Older occur only in the journals of releases that had no terms. They are dropped at a start.
+	Newest   events.Revision `json:"newest,omitempty"`
 	Returned events.Revision `json:"returned,omitempty"`
 	Older    events.Revision `json:"older,omitempty"`
 	// Config and Sync are the last known contents of those keys, and System identifies their cluster.
@@ -50,30 +49,31 @@ type Memory struct {
 // maxDeparted limits how many departed members a race asks.
 const maxDeparted = 8
 
-// remember updates Memory from a view.
+// remember updates Memory from a view. Only the time without a leader is taken from a store that knows less than this
+// member, or has another cluster than its data.
 func (s *State) remember(v events.ClusterView) {
 	m := &s.Memory
-	switch {
-	case v.Revision >= m.Newest:
-		m.Returned = 0
-	case s.Store.Read == 0:
-		return // perhaps this node's own copy of the store, which is still catching up
-	case m.Returned == 0:
-		m.Returned, m.Older = v.Revision, v.Config.Version
+	if v.Initialize.By == s.Self { // a new cluster may begin with a copy of the former one
+		m.System, m.Term = "", 0
 	}
-	if !s.kindUnreadable(v.Config) {
+	switch {
+	case v.Leader.Locked():
+		m.Free, m.FreeWall, m.Status = 0, 0, 0
+	case m.Free == 0 || m.Status != v.Status.Version:
+		m.Free, m.FreeWall, m.Status = s.Now, s.Wall, v.Status.Version
+	}
+	mayBeOwn := s.remembersData() || !s.Postgres.Known
+	if !s.kindUnreadable(v.Config) && !(mayBeOwn && m.outdates(v)) {
 		m.rememberKind(v.Config)
 	}
-	if m.Returned != 0 && v.Leader.Locked() && max(v.Leader.Version, v.Status.Version) <= m.Returned {
-		return // it was the leader when the backup was made
+	if v.Leader.Locked() && !(mayBeOwn && (m.aheadOf(v) || m.displacedIn(v))) {
+		s.rememberLeadership(v)
 	}
-	if !v.Leader.Locked() {
-		if m.Free == 0 || m.Status != v.Status.Version {
-			m.Free, m.FreeWall, m.Status = s.Now, s.Wall, v.Status.Version
-		}
-		return
-	}
-	m.Free, m.FreeWall, m.Status, m.Newest = 0, 0, 0, v.Revision
+}
+
+// rememberLeadership updates Memory from a view that has a leader.
+func (s *State) rememberLeadership(v events.ClusterView) {
+	m := &s.Memory
 	if v.Leader.Name != m.Leader || v.Leader.Version != m.Version {
 		m.Leader, m.Version, m.Since, m.Position = v.Leader.Name, v.Leader.Version, s.Now, 0
 	}
@@ -90,12 +90,15 @@ func (s *State) remember(v events.ClusterView) {
 		m.LeftAt = s.Now
 	}
 	m.Members = others
-	if v.Initialize.SystemID.Valid() {
-		m.System, m.Sync = v.Initialize.SystemID, v.Sync
-		if v.Config.Version != m.Older { // otherwise the leader has yet to restore the newer one
-			m.keepUsable(s.Configuration.Unusable == "")
-			m.Config, m.Older, m.Cache.Config = v.Config.Raw, 0, nil
-		}
+	if !v.Initialize.SystemID.Valid() {
+		return
+	}
+	if !v.Term.Behind || m.System != v.Initialize.SystemID { // otherwise the leader has yet to rewrite the sync key
+		m.System, m.Sync, m.Term = v.Initialize.SystemID, v.Sync, v.Term.Number
+	}
+	if v.Config.Version != 0 {
+		m.keepUsable(s.Configuration.Unusable == "")
+		m.Config, m.Cache.Config = v.Config.Raw, nil
 	}
 }
 
@@ -121,10 +124,11 @@ func departed(known, there []events.Member) []events.Member {
 }
 
 // begun returns the memory with which a new run of the agent starts. Instants of another boot are void (S9), and so are
-// revisions of another store.
+// the revisions and terms of another store.
 func (m Memory) begun(sameBoot, sameStore bool) Memory {
+	m.Newest, m.Returned, m.Older = 0, 0, 0
 	if !sameStore {
-		m.Newest, m.Version, m.Status, m.Returned, m.Older = 0, 0, 0, 0, 0
+		m.Term, m.Version, m.Status, m.Sync.Version = 0, 0, 0, 0
 	}
 	if !sameBoot {
 		m.Since, m.Free, m.FreeWall, m.Status, m.LeftAt = 0, 0, 0, 0, 0

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/succession"
 )
 
 // This file migrates a running cluster to another store. Names call a DCS migration a "move", and the new store the
@@ -63,15 +62,12 @@ func (m *MoveWork) earlier(now, end events.Instant) events.Instant {
 	return end
 }
 
-// acquire takes the leader key, unless a migration or failsafe mode bars that. The write is guarded by the keys that
-// made this member eligible. The guard on the config key stops a member that has not yet heard of a migration (M1) or
-// of synchronous mode. For the latter, a member that considers the mode off uses the version of its current settings.
+// acquire takes the leader key, if this member may lead (S61). The write is guarded by the keys that made it eligible.
+// The guard on the config key stops a member that has not yet heard of a migration (M1) or of synchronous mode. For the
+// latter, a member that considers the mode off uses the version of its current settings.
 func (e *effects) acquire() {
-	if succession.MoveBars(e.view().Move) != "" && !(e.holds() && e.view().Move.Is(events.MoveBoth)) {
+	if !e.admits(e.wayToLock()) {
 		return
-	}
-	if e.failsafeBars() != "" && !e.holds() && !e.Keeper.Armed && e.Phase != Bootstrapping {
-		return // an armed primary is exempt: any promise was given to it
 	}
 	config := e.view().Config.Stored()
 	if e.view().Sync.Leader != "" && !e.Settings.Sync {

@@ -42,6 +42,7 @@ const (
 	InitializeClaimed  Trigger = "initialize_claimed"
 	Bootstrapped       Trigger = "bootstrapped"
 	BootstrapFailed    Trigger = "bootstrap_failed"
+	ClusterFound       Trigger = "cluster_found"
 	CloneNeeded        Trigger = "clone_needed"
 	Cloned             Trigger = "cloned"
 	CloneFailed        Trigger = "clone_failed"

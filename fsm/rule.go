@@ -44,16 +44,18 @@ func (e *effects) order(a Action) events.ActionID {
 }
 
 // once emits the action, unless one of its kind is in flight or a call to the store has just failed without an answer.
-// The write of a shared key also waits, for up to a loop_wait, for a view that shows the previous write.
-func (e *effects) once(a Action) {
+// The write of a shared key also waits, for up to a loop_wait, for a view that shows the previous write. It reports
+// whether the action was emitted.
+func (e *effects) once(a Action) bool {
 	if e.InFlight(a) || (Stored(a) && e.Now < e.Store.RetryAt) {
-		return
+		return false
 	}
 	old := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended
 	if a.traits().store == maintainsKey && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
-		return
+		return false
 	}
 	e.order(a)
+	return true
 }
 
 // operate emits a PostgreSQL operation. One that is under way is superseded: it is

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"sort"
 	"strings"
 	"time"
@@ -144,7 +145,7 @@ func standby(spec string, lsn events.LSN) events.StandbyState {
 //	leader=NAME/LEASE@VERSION  members=(NAME:ROLE[:lsn=N][:tl=N][:FLAG…],…)
 //	fresh | claimed-by=NAME | init=SYSID  optime=N  history=TIMELINE fork=N
 //	failover=FROM>TO [scheduled=TIME]  sync=VERSION[/LEADER[/STANDBY,…]]  config=VERSION
-//	failsafe=VERSION/NAME,…
+//	failsafe=VERSION/NAME,…  term=NUMBER@VERSION [behind]
 func (e *env) view(a args) events.ClusterView {
 	v := events.ClusterView{Revision: events.Revision(a.num("rev"))}
 	switch {
@@ -171,6 +172,9 @@ func (e *env) view(a args) events.ClusterView {
 		v.Members = append(v.Members, member(m, a))
 	}
 	sort.Slice(v.Members, func(i, j int) bool { return v.Members[i].Name < v.Members[j].Name })
+	if v.Initialize.SystemID.Valid() {
+		v.Term = a.term()
+	}
 	v.Status = events.Status{
 		Version: map[bool]events.Revision{false: 1}[a.has("fresh")], Optime: events.LSN(a.num("optime")), RetainSlots: a.list("retained"),
 	}
@@ -302,4 +306,11 @@ func (e *env) failingStarts(d *datadriven.TestData, n int) {
 		}
 	})
 	e.why()
+}
+
+// term is the term key. Unless the line has one, it is newer than any other key, so that no new term is due.
+func (a args) term() events.Term {
+	number, at, _ := strings.Cut(cmp.Or(a["term"], "0@1000000"), "@")
+	n := args{"number": number, "at": at}
+	return events.Term{Version: events.Revision(n.num("at")), Number: uint64(n.num("number")), Behind: a.has("behind")}
 }

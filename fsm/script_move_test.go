@@ -12,7 +12,7 @@ import (
 // A script describes a DCS migration by move=PHASE:EPOCH[:BY[:RUN]] on a line "cluster".
 
 // unremarkable removes the guard on the last seen config key from an action's description. Every race and hand-over has
-// it.
+// it. The same goes for the term that begins with a write of the sync key.
 func (e *env) unremarkable(action Action) Action {
 	seen := e.s.Store.View.Config.Stored()
 	switch a := action.(type) {
@@ -24,6 +24,11 @@ func (e *env) unremarkable(action Action) Action {
 	case HandOver:
 		if a.Config == seen {
 			a.Config = 0
+		}
+		return a
+	case WriteSync:
+		if a.Term == e.s.Store.SentTerm {
+			a.Term = 0
 		}
 		return a
 	default:

@@ -19,10 +19,10 @@ const (
 	kindStandby = "standby"
 )
 
-// rememberKind takes the kind of cluster from the config key, unless that key comes from a backup of the store.
+// rememberKind takes the kind of cluster from the config key.
 func (m *Memory) rememberKind(c events.DynamicConfig) {
 	switch {
-	case c.Version == 0 || c.Version == m.Older:
+	case c.Version == 0:
 	case events.SaysStandby(c.Raw):
 		m.Kind = kindStandby
 	default:
@@ -65,7 +65,7 @@ func (s *State) readOnly() string {
 		return "the current settings are those of a standby cluster"
 	case c.Broken != 0 && s.Memory.Kind == "" && s.Memory.Config == nil, s.Memory.Kind == "" && s.kindUnreadable(c):
 		return "the dynamic configuration can't be read, and may be that of a standby cluster"
-	case c.Version == 0 || c.Version == s.Memory.Older:
+	case s.configOutdated():
 		return s.standbyByPeers()
 	default:
 		return ""

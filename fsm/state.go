@@ -47,6 +47,7 @@ type State struct {
 	Store    StoreState    `json:"store"`
 	Lease    Lease         `json:"lease"`
 	Holder   Holder        `json:"holder"`
+	Check    LockCheck     `json:"lock_check,omitzero"`
 	Postgres Postgres      `json:"postgres"`
 	Keeper   Keeper        `json:"keeper"`
 	Pause    Pause         `json:"pause"`
@@ -145,6 +146,10 @@ type StoreState struct {
 	// ReplacedAt is since when only a different store, or a backup of this one, has answered. It is 0 while the original
 	// does.
 	ReplacedAt events.Instant `json:"replaced_at,omitempty"`
+	// AheadSince is since when this member has known more than the store, and has not written it back.
+	AheadSince events.Instant `json:"ahead_since,omitempty"`
+	// SentTerm is the latest term that this run has tried to begin.
+	SentTerm uint64 `json:"sent_term,omitempty"`
 }
 
 // Lease is this member's own lease, which carries its member key and, when it

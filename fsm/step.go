@@ -40,6 +40,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 		e.Chain = 0
 	}
 	absorb(e)
+	e.useLock()
 	e.reviewInherited()
 	e.reviewVote()
 	e.reviewHeartbeats()

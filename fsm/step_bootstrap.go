@@ -26,7 +26,7 @@ func bootstrappingRules() []rule {
 			return s.primaryUp() // this agent did not start it
 		}
 	}
-	rules := append([]rule{shutdownRule(), foreignRule()}, mustHold(writable)...)
+	rules := append([]rule{shutdownRule(), overtakenRule(), foreignRule()}, mustHold(writable)...)
 	return append(rules,
 		rule{
 			id: "failed", trigger: BootstrapFailed,
@@ -163,8 +163,12 @@ func (e *effects) outcomeConfig(ev events.ActionFinished) {
 	}
 }
 
-// startPrimary starts PostgreSQL writable under the lease.
+// startPrimary starts PostgreSQL writable under the lease, if this member may lead (S61). If not, the phase sees a start
+// that failed.
 func (e *effects) startPrimary() {
+	if !e.admits(e.wayToServe()) {
+		return
+	}
 	e.Postgres.Promoted, e.Keeper.Armed = true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	data := e.dataToServe()

@@ -81,7 +81,7 @@ const aloneGrace = 3 * time.Second
 // startingRules wait for a standby to come up.
 func startingRules() []rule {
 	return []rule{
-		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), reinitRule(),
+		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), reinitRule(),
 		{
 			id: "up", trigger: ReplicaStarted,
 			when: func(s *State) (bool, string) {
@@ -216,11 +216,17 @@ func (e *effects) beginClone() {
 
 // upstream returns the server that this member should follow, or nil.
 func (s *State) upstream() *events.Upstream {
-	if !s.otherLeads() || s.abstains() {
+	v, leader := s.view(), s.leader().Name
+	switch {
+	case s.abstains():
+		return nil
+	case s.followsPromise():
+		v.Members, leader = s.Peers(), s.Failsafe.Promise.To
+	case !s.otherLeads():
 		return nil
 	}
 	me := events.Member{Name: s.Self, Tags: s.routed(s.Settings.Tags)}
-	return topology.Address(s.view(), topology.Follows(s.view(), me, s.leader().Name))
+	return topology.Address(v, topology.Follows(v, me, leader))
 }
 
 // primary returns the address of the leader's PostgreSQL. It is nil unless another member leads and has published one,

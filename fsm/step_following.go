@@ -14,8 +14,8 @@ const waitLimit = 2 * time.Second
 
 // followingRules are those of a running standby.
 func followingRules() []rule {
-	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(),
-		postgresLostRule(), outgrownRule(), relayRule(),
+	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(),
+		rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(),
 		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {
@@ -320,8 +320,11 @@ func (s *State) resetWork() {
 	s.Revive.reset()
 }
 
-// promote leaves recovery under the lease.
+// promote leaves recovery under the lease, if this member may lead (S61). If not, the phase sees a promotion that failed.
 func (e *effects) promote() {
+	if !e.admits(e.wayToServe()) {
+		return
+	}
 	e.resetWork()
 	e.Failsafe.endPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true

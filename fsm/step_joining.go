@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // joiningRules decide how this member starts: it creates a cluster, copies one, or resumes its former role.
 func joiningRules() []rule {
-	rules := append([]rule{shutdownRule(), foreignRule(), pausedForeignRule()}, joiningRunningRules()...)
+	rules := append([]rule{shutdownRule(), foreignRule(), displacedRule(), pausedForeignRule()}, joiningRunningRules()...)
 	rules = append(rules, reinitRule(), pausedStoppedRule(), rule{
 		id: "data-broken", when: func(s *State) (bool, string) {
 			d := s.pg().Data
@@ -47,37 +48,6 @@ func joiningRules() []rule {
 		id: "waiting", when: always("nothing to do with what is known so far"),
 		status: func(*State) string { return "waiting for leader to bootstrap" },
 	})
-}
-
-// foreign reports whether the data directory belongs to another cluster than the one in the store.
-func (s *State) foreign() bool {
-	mine, theirs := s.pg().Data.SystemID, s.view().Initialize.SystemID
-	return mine.Valid() && theirs.Valid() && mine != theirs
-}
-
-// foreignRule ends an agent whose data belongs to another cluster. A primary that accepts writes under the lease is
-// left running, because then it is the store's key that is wrong.
-func foreignRule() rule {
-	text := func(s *State) string {
-		return fmt.Sprintf("system ID mismatch, node %s belongs to a different cluster: %s != %s",
-			s.Self, s.view().Initialize.SystemID, s.pg().Data.SystemID)
-	}
-	return rule{
-		id: "foreign-cluster", trigger: ForeignCluster,
-		when: func(s *State) (bool, string) {
-			switch {
-			case s.paused() && idlePhase(s.Phase):
-				return false, "maintenance mode is on"
-			case !s.foreign():
-				return false, "the data directory's system identifier does not conflict with the one in the DCS"
-			case s.primaryUp() && s.mayActAsLeader() && s.Phase != Joining:
-				return false, "the initialize key has another system identifier, but the leader's primary is left running"
-			default:
-				return true, text(s)
-			}
-		},
-		do: func(e *effects) { e.beginStop(1, text(e.State)) },
-	}
 }
 
 func empty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
@@ -211,9 +181,12 @@ func adoptRule() rule {
 				return false, "this member does not hold a confirmed leader lock"
 			case s.Phase != Joining && !s.Postgres.Promoted:
 				return false, "this agent did not promote it"
-			default:
-				return true, "a primary is running here, and this member holds the confirmed leader lock"
 			}
+			// An armed primary was admitted when its agent made it writable.
+			if verdict, why := s.mayLead(succession.Adopting); verdict != succession.Admit && !s.Keeper.Armed {
+				return false, why
+			}
+			return true, "a primary is running here, and this member holds the confirmed leader lock"
 		},
 		do: func(e *effects) {
 			e.resetWork()
@@ -239,19 +212,17 @@ func joiningRunningRules() []rule {
 					return false, "no primary runs here"
 				case !s.unlocked() || s.Store.DownSince != 0:
 					return false, "the leader lock is taken, or the DCS doesn't answer"
+				}
+				switch verdict, why := s.mayLead(succession.Adopting); {
+				case verdict == succession.Refuse:
+					return false, why
+				case verdict == succession.Wait:
+					return true, "a primary runs here and the leader lock is free; waiting, because " + why
 				case s.Lease.ID == "":
 					return true, "a primary runs here and the leader lock is free; waiting for a lease"
+				default:
+					return true, "a primary runs here and the leader lock is free"
 				}
-				if taken, text := s.syncTaken(); taken {
-					return false, text
-				}
-				if text := s.failsafeBars(); text != "" && !s.Keeper.Armed {
-					return false, text
-				}
-				if known := s.view().History.Timeline(); s.pg().Timeline < known {
-					return false, fmt.Sprintf("its timeline %d is behind the cluster's, %d", s.pg().Timeline, known)
-				}
-				return true, "a primary runs here and the leader lock is free"
 			},
 			do: func(e *effects) {
 				if e.Lease.ID != "" {
@@ -263,8 +234,13 @@ func joiningRunningRules() []rule {
 		{
 			id: "unclaimed-primary", trigger: PrimaryUnclaimed,
 			when: func(s *State) (bool, string) {
-				return reasonFor(s.primaryUp(), "PostgreSQL accepts writes, but this member does not hold the leader lock",
-					"PostgreSQL accepts no writes")
+				if !s.primaryUp() {
+					return false, "PostgreSQL accepts no writes"
+				}
+				if verdict, why := s.mayLead(succession.Adopting); verdict == succession.Refuse && !s.otherLeads() {
+					return true, "PostgreSQL accepts writes, but this member may not lead: " + why
+				}
+				return true, "PostgreSQL accepts writes, but this member does not hold the leader lock"
 			},
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "this primary does not hold the leader lock", Mode: "fast"})

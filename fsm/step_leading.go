@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"time"
+
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // needed is for mustHold in a phase that needs the lease from its first moment.
@@ -186,7 +188,7 @@ func (s *State) keyMissing() (bool, string) {
 	if !s.holds() || !s.unlocked() || s.Store.View.Revision < s.Store.Floor {
 		return false, "the leader lock exists"
 	}
-	if replaced, why := s.situation().Replaced(); replaced {
+	if verdict, why := s.mayLead(succession.Keeping); verdict == succession.Refuse {
 		return false, "the leader lock is not taken back: " + why
 	}
 	if s.Lease.ID == "" {

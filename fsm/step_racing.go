@@ -31,7 +31,7 @@ const (
 // who tries first, and the guarded write decides who wins (S14, S16).
 func racingRules() []rule {
 	return []rule{
-		shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(),
+		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(),
 		claimRule(needed),
 		{
 			id: "won", trigger: RaceWon,

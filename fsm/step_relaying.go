@@ -35,7 +35,7 @@ type RelayWork struct {
 // relayingRules are those of a standby leader. Nothing is writable, so the server is not stopped when the lease is
 // lost.
 func relayingRules() []rule {
-	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
+	rules := []rule{shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
 		id: "over", trigger: RelayEnded,
 		when: func(s *State) (bool, string) {
 			if !s.holds() {
@@ -283,7 +283,7 @@ func (s *State) seeRelay() {
 // keepRelay maintains the leader's keys in a standby cluster. The timelines are the remote's, so it writes no history
 // key.
 func (e *effects) keepRelay() {
-	if e.Phase != Relaying || !e.mayActAsLeader() || !e.standbyUp() {
+	if e.Phase != Relaying || !e.mayActAsLeader() || !e.standbyUp() || e.ahead() {
 		return
 	}
 	v, config := e.view(), e.Recall(e.view())

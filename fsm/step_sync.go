@@ -37,6 +37,8 @@ func (s *State) nextSyncStep() quorum.Step {
 			return step
 		case s.unrecorded():
 			again.Why = "recording in the sync key which data directories its members have"
+		case s.syncOutdated():
+			again.Why = "the DCS was emptied or restored: writing the sync key back"
 		case s.endsVotes():
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
 		default:

@@ -112,15 +112,17 @@ func (e *effects) writeSync(w WriteSync) {
 	if e.InFlight(WriteSync{}) {
 		return
 	}
-	before := len(e.out)
 	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID
 	if !w.Delete && w.Data == nil {
 		w.Data = e.syncData(events.Sync{Standbys: w.Standbys})
 	}
-	e.once(w)
-	if len(e.out) == before {
+	if !e.behind() {
+		w.Term = e.nextTerm()
+	}
+	if !e.once(w) {
 		return // not now
 	}
+	e.Store.SentTerm = max(e.Store.SentTerm, w.Term)
 	e.Sync.Settled, e.Sync.TriedAt = false, e.Now
 	e.Sync.Writing = events.Sync{}
 	if !w.Delete {
@@ -139,6 +141,7 @@ func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 			e.Sync.Wrote.Version = ev.Result.Revision
 		}
 		e.Sync.Settled, e.Sync.Lost = true, ""
+		e.rememberOwnSync()
 		return
 	}
 	e.Sync.At = 0 // only the store knows now

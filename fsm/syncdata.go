@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // The sync key vouches for data, not for a name (S36). With each name the leader records the identity of that member's
@@ -19,13 +20,10 @@ import (
 // inside a record, and a restarted server then reports the end of the previous record.
 const longRecord = 16 << 20
 
-// mustNotServe reports whether this leader's data was replaced, and no operator has accepted that by a failover or by
-// maintenance mode.
+// mustNotServe reports whether this leader's server must not be made writable, as when its data was replaced.
 func (s *State) mustNotServe() (bool, string) {
-	if s.Settings.Pause || s.situation().Chosen() {
-		return false, ""
-	}
-	return s.situation().Replaced()
+	verdict, why := s.mayLead(s.wayToServe())
+	return verdict == succession.Refuse, why
 }
 
 // replacedRule releases the leader key if the data was replaced, before that data is started as a primary or promoted.

@@ -40,6 +40,8 @@ func Table() []Edge {
 			"The new cluster is initialised, writable under the lease, and recorded in the DCS."},
 		{BootstrapFailed, []Phase{Bootstrapping}, Stopping,
 			"Creating the cluster failed; the claim is withdrawn and the agent ends with the reason."},
+		{ClusterFound, []Phase{Bootstrapping}, Joining,
+			"The DCS had only lost the cluster, and a member with its data has written it back."},
 		{Cloned, []Phase{Cloning}, Starting,
 			"The copy is complete."},
 		{CloneFailed, []Phase{Cloning}, Joining,

@@ -77,8 +77,8 @@ func (s *State) takeoverBars() string {
 		return "failsafe mode is on"
 	case succession.MoveBars(s.view().Move) != "":
 		return succession.MoveBars(s.view().Move)
-	case s.Memory.Returned != 0:
-		return "the DCS was restored from a backup"
+	case s.behind():
+		return "the DCS was emptied or restored from a backup"
 	case !leader.IsPrimary() || !quorum.Same(v.Sync.Leader, leader.Name):
 		return "no primary has written the sync key"
 	}

@@ -18,7 +18,7 @@ func (s *State) LastTimeline() events.Timeline {
 	}
 	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
 	// anyway, since a member is not promoted without that timeline's commits.
-	confirmed := s.Store.Read != 0 && v.Initialize.SystemID.Valid() && v.Status.Version != 0 && s.Memory.Returned == 0
+	confirmed := s.Store.Read != 0 && v.Initialize.SystemID.Valid() && v.Status.Version != 0 && !s.behind()
 	if v.History.Timeline() > last || s.pg().Data.Restored || !confirmed && s.Memory.Sync.Leader == "" {
 		return 0
 	}

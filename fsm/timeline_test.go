@@ -19,7 +19,7 @@ func TestWhenTheClustersLastTimelineIsKnown(t *testing.T) {
 		}, 2},
 		"the store is away":                 {func(s *State) { s.Store = StoreState{} }, 0},
 		"the same in synchronous mode":      {func(s *State) { s.Store, s.Memory.Sync.Leader = StoreState{}, "b" }, 1},
-		"the store is an older copy":        {func(s *State) { s.Memory.Returned = 4 }, 0},
+		"the store is an older copy":        {func(s *State) { s.Store.View.Term.Behind = true }, 0},
 		"the data is that of a base backup": {func(s *State) { s.Postgres.State.Data.Restored = true }, 0},
 	}.check(t, func() *effects {
 		e := leasedPrimary()

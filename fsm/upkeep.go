@@ -17,11 +17,14 @@ func upkeep(e *effects) {
 	if e.Phase == Stopped {
 		return
 	}
+	e.keepMemory()
+	e.keepTerm()
 	if e.Now >= e.NextTick {
 		e.heartbeat()
 	}
 	e.keepLease()
 	e.keepKey()
+	e.checkLock()
 	e.keepPause()
 	e.keepMove()
 	e.keepStore()
@@ -38,6 +41,9 @@ func upkeep(e *effects) {
 	}
 	e.keepMember()
 	e.keepConfigured()
+	if e.displaced() && !e.holds() {
+		return
+	}
 	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
 		e.keepCluster()
 		e.keepFailsafeKey()
@@ -63,6 +69,8 @@ func (e *effects) refuseRestarts() {
 		case r.Kind == "start":
 			e.settleStart(r)
 		case r.Kind != "restart" || r.ID == e.Restart.ID:
+		case e.displaced() && !e.holds():
+			e.settle(r.ID, false, "PostgreSQL can't be restarted: "+e.displacement())
 		case e.Phase == Restarting:
 			e.settle(r.ID, false, "restart already in progress")
 		case e.Phase == Leading && e.ReadOnly():
@@ -85,6 +93,7 @@ func (e *effects) heartbeat() {
 	if e.Store.Read == 0 || e.Settings.Pause && e.Pause.Revision == 0 {
 		e.refresh()
 	}
+	e.guardReplacement()
 	e.Publish.tick()
 }
 
@@ -201,6 +210,9 @@ func sameMember(a, b events.Member) bool {
 // keepCluster maintains the leader's keys.
 func (e *effects) keepCluster() {
 	v, p := e.view(), e.pg()
+	if e.ahead() {
+		return // keepMemory comes first
+	}
 	if !v.Initialize.SystemID.Valid() && p.Data.SystemID.Valid() {
 		e.once(WriteInitialize{SystemID: p.Data.SystemID, Version: v.Initialize.Version})
 	}

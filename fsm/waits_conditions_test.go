@@ -14,7 +14,7 @@ import (
 // published.
 func trioRacing(s *State) {
 	s.Memory = Memory{
-		Members: []events.Member{trioMember("a", "primary"), trioMember("c", "replica")}, System: s.pg().Data.SystemID, Newest: 9,
+		Members: []events.Member{trioMember("a", "primary"), trioMember("c", "replica")}, System: s.pg().Data.SystemID,
 		Leader: "a", Since: s.Since, Position: 100, Free: s.Now.Add(-time.Second),
 	}
 	s.Phase, s.Postgres.State.Streaming = Racing, false

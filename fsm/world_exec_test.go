@@ -192,6 +192,8 @@ func (n *node) execute(o Ordered) {
 			n.askFailsafe(o, a)
 		case PrepareStop:
 			n.prepareStop(o)
+		case RestoreInitialize:
+			n.restoreInitialize(o, a)
 		case Checkpoint, SyncSlots, Configure, Call:
 			n.finished(o, events.Done, events.Result{})
 		default:
@@ -364,7 +366,14 @@ func (n *node) transaction(action Action) dcs.Txn {
 		}
 		t := one(mine(a.Lease), w)
 		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
+		if a.Term != 0 {
+			t.Writes = append(t.Writes, dcs.PutTerm(a.Term))
+		}
 		return t
+	case WriteTerm:
+		return dcs.BeginTerm(a.Term, a.Version)
+	case WriteBack:
+		return dcs.WriteBack(a.Term, a.Initialize, a.JSON, a.Config, a.Leader)
 	case WriteFailsafe:
 		return n.failsafeWrite(a)
 	case RequestFailover:
@@ -374,6 +383,16 @@ func (n *node) transaction(action Action) dcs.Txn {
 		n.w.fail("no executor for %s", action.Kind())
 		return dcs.Txn{}
 	}
+}
+
+// restoreInitialize writes into the current store, whichever one this run has opened.
+func (n *node) restoreInitialize(o Ordered, a RestoreInitialize) {
+	client := n.home().Client(string(n.name))
+	v, err := client.View(context.Background(), dcs.Linearizable)
+	if t, missing := dcs.RestoreInitialize(v, a.SystemID); err == nil && missing {
+		_, err = client.Commit(context.Background(), t)
+	}
+	n.finished(o, dcs.ClassOf(err), events.Result{})
 }
 
 // disarm plays the keeper. It drops the deadline, and a fence from an older version of the config key doesn't bring it
@@ -398,7 +417,8 @@ func (n *node) extend(o Ordered, a ExtendFence) {
 		return
 	}
 	if !p.running || a.Fence.Revision < p.armed.Revision || n.w.now >= a.Fence.Deadline.Add(-a.Fence.Budget) {
-		n.finished(o, events.Refused, events.Result{})
+		marks := events.KeeperMarks{Leader: p.armed.Revision, Armed: p.armed.Revision != 0, Config: p.armed.Config}
+		n.finished(o, events.Refused, events.Result{Keeper: &marks})
 		return
 	}
 	if a.Fence.Revision > p.armed.Revision || a.Fence.Deadline > p.armed.Deadline {
@@ -422,8 +442,8 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 			continue
 		}
 		out = events.Peer{Name: name, Answered: true, Tags: events.Tags{FailoverPriority: 1, NoFailover: other.set.Tags.NoFailover}}
-		out.SyncSeen, out.Arrived = other.s.SyncSeen(), other.s.Arrived
-		if p.branch == nil {
+		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.Arrived
+		if p.branch == nil || p.fresh {
 			out.AtLeast, out.NoData = true, true
 			return out
 		}

@@ -176,7 +176,7 @@ func (n *node) configure(v events.ClusterView) {
 		v.Config.Raw = raw
 	} else if n.recalled && v.Config.Version != 0 {
 		n.recalled = false
-	} else if v.Config.Version == 0 || v.Config.Version <= n.set.ConfigVersion {
+	} else if v.Config.Version == 0 || v.Config.Version == n.set.ConfigVersion || v.Revision < n.s.view().Revision {
 		return
 	}
 	n.set.BootstrapConfig = string(v.Config.Raw)

@@ -97,6 +97,9 @@ func hedged[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpo
 		if settled(err) || errors.Is(err, dcs.ErrBroken) {
 			return r, e, err
 		}
+		if errors.Is(err, dcs.ErrReplaced) && pause >= pauseMax/2 && perhaps == nil {
+			return r, e, err // no server has caught up in several rounds, and the caller must act on a replaced store soon
+		}
 		if errors.Is(err, dcs.ErrUnknown) {
 			perhaps = err
 		}

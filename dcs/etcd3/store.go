@@ -169,6 +169,9 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 		}
 		tried = true
 		now, err := s.read(ctx)
+		if errors.Is(err, dcs.ErrReplaced) {
+			return dcs.Lease{}, fmt.Errorf("renew: %w: %w: not confirmed: %v", dcs.ErrUnknown, dcs.ErrReplaced, err)
+		}
 		if err != nil {
 			return dcs.Lease{}, fmt.Errorf("renew: %w: not confirmed: %v", dcs.ErrUnknown, err)
 		}

@@ -170,10 +170,14 @@ func (c *Cluster) Backup() Backup {
 
 // Restore replaces the content with a backup, as operators do after a disaster. Revisions go backwards, and the leases
 // that existed then start again with their full ttl.
-func (c *Cluster) Restore(b Backup) {
+func (c *Cluster) Restore(b Backup) { c.RestoreAt(b, 0) }
+
+// RestoreAt is Restore with at least that revision, as Consul and etcd's --bump-revision do it. The keys keep their
+// versions.
+func (c *Cluster) RestoreAt(b Backup, revision events.Revision) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.revision, c.keys, c.leases = b.revision, maps.Clone(b.keys), maps.Clone(b.leases)
+	c.revision, c.keys, c.leases = max(b.revision, revision), maps.Clone(b.keys), maps.Clone(b.leases)
 	for id, l := range c.leases {
 		l.deadline = c.now().Add(l.ttl + c.overtime(l.ttl))
 		c.leases[id] = l

@@ -4,7 +4,7 @@
 // The decisions are ordered tables. The first row that applies decides, so the order is part of the safety argument. Each row
 // names its rules in docs/dev/SAFETY.md.
 //
-//	eligible.go  May this member try for the leader lock at all?
+//	eligible.go  May this member lead at all? ways.go lists the ways to leadership, which all pass this table.
 //	race.go      The peers have answered. Must it leave the lock to another member, or wait?
 //	rank.go      Among equals, who goes first?
 //	handover.go  To whom can a leader hand over?

@@ -4,9 +4,10 @@ import (
 	"fmt"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// Candidate is what a member knows of itself before it has asked any peer.
+// Candidate is what a member knows of itself when it is about to lead, in whatever way.
 type Candidate struct {
 	Situation
 	// Unusable is why it can't apply the dynamic configuration; empty: it can.
@@ -32,56 +33,125 @@ type Candidate struct {
 	Seeded bool
 	// Ending is set once the agent has been asked to shut down.
 	Ending bool
+	// Holds is set if the leader lock is this member's already. Armed is set if its agent has made the server writable, and
+	// the keeper has had a deadline ever since.
+	Holds, Armed bool
+	// Outdated is why the leader lock that names it comes from a backup of the DCS. Unchecked is set while that may be so,
+	// and the peers have not answered.
+	Outdated  string
+	Unchecked bool
+	// Absent is a remembered member that has no key in a DCS that is behind.
+	Absent events.NodeName
 }
 
-// bars keep a member from trying for the leader lock.
-var bars = []row[func(*Candidate) (bool, string)]{
-	{"stands aside", "S53 S54", func(c *Candidate) (bool, string) { return barred(c.StandsAside(c.Unusable)) }},
-	{"negative priority", "S53", func(c *Candidate) (bool, string) {
+// bars is the one table that every way to leadership passes. A row applies to each way that it gives no reason to spare.
+var bars = []row[bar]{
+	{"lock from a backup", "S29", bar{Release, foundLocksOnly, func(c *Candidate) (bool, string) { return barred(c.Outdated) }}},
+	{"lock that may be from a backup", "S29", bar{Wait, foundLocksOnly, func(c *Candidate) (bool, string) {
+		return c.Unchecked, "asking the other members whether one of them has led since"
+	}}},
+	{"another cluster", "S54", bar{Refuse, spared{
+		Creating: "it writes the initialize key itself",
+		Keeping:  "under the leader's running primary it is the initialize key that is wrong",
+	}, func(c *Candidate) (bool, string) {
+		mine, theirs := c.Postgres.Data.SystemID, c.View.Initialize.SystemID
+		return mine.Valid() && theirs.Valid() && mine != theirs, "the data directory belongs to another cluster than the DCS's"
+	}}},
+	{"stands aside", "S53 S54", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.StandsAside(c.Unusable)) }}},
+	{"negative priority", "S53", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 		return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
-	}},
-	{"maintenance mode", "S11 S56", func(c *Candidate) (bool, string) {
+	}}},
+	{"maintenance mode", "S11 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 		return c.Settings.Pause && c.Request.Candidate != c.Self, "maintenance mode is on"
-	}},
-	{"failed promotion", "S54 S56", func(c *Candidate) (bool, string) {
+	}}},
+	{"failed promotion", "S54 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 		return c.Now < c.FailedUntil && c.Request.Candidate != c.Self,
 			"its last promotion failed (" + c.FailedWhy + "), and others may lead first"
-	}},
-	{"sync key", "S30 S36", func(c *Candidate) (bool, string) { return c.SyncBars() }},
-	{"may be a standby cluster", "S3", func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }},
-	{"DCS migration", "S59", func(c *Candidate) (bool, string) { return barred(MoveBars(c.View.Move)) }},
-	{"failsafe mode", "S12", func(c *Candidate) (bool, string) { return barred(c.FailsafeBars(c.Promises)) }},
-	{"resumed without the leader's agent", "S11", func(c *Candidate) (bool, string) {
+	}}},
+	{"sync key", "S30 S36", bar{Refuse, spared{
+		Creating:           noCommitsYet,
+		Named | Restarting: "the last leader has checked that it has all WAL, or it is that leader",
+		Adopting | Keeping: "a primary must be the key's leader, which the row on a later leader checks",
+	}, func(c *Candidate) (bool, string) { return c.SyncBars() }}},
+	{"replaced data", "S36", bar{Refuse, spared{Creating: noCommitsYet, Racing: "the row on the sync key includes it"},
+		func(c *Candidate) (bool, string) {
+			replaced, why := c.Replaced()
+			return replaced && !c.Settings.Pause && !c.Chosen(), why
+		}}},
+	{"a later leader", "S30", bar{Refuse, spared{
+		Racing | Named | Restarting: "a successor writes its own name into the sync key before its promotion, and a leader has done so",
+		Keeping:                     "it ceases to be the leader when it sees such a key",
+		Creating:                    noCommitsYet,
+	}, func(c *Candidate) (bool, string) {
+		k := c.View.Sync
+		return c.Sync && !quorum.Same(k.Leader, c.Self) && !c.Settings.Pause && !c.Holds,
+			fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
+	}}},
+	{"older timeline", "S55", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+		mine, known := c.Postgres.Timeline, c.View.History.Timeline()
+		return mine < known, fmt.Sprintf("its timeline %d is behind the cluster's, %d", mine, known)
+	}}},
+	{"older WAL", "S55", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+		sameTimeline := c.Postgres.Timeline == max(c.View.History.Timeline(), 1)
+		return sameTimeline && c.lag(c.Position) > 0 && !c.Armed && !c.Settings.Pause,
+			fmt.Sprintf("the last leader wrote WAL up to %s, and this primary has only %s", c.View.Status.Optime, c.Position)
+	}}},
+	{"may be a standby cluster", "S3", bar{Refuse, spared{
+		everyWay &^ Racing: "the lock then makes it the standby leader, and nothing is made writable",
+	}, func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }}},
+	{"failsafe mode", "S12", bar{Refuse, spared{
+		Creating:           "no primary exists that could have a promise",
+		Named | Restarting: "the leader that had the promise has handed over, or it is that leader",
+		Keeping:            "any promise was given to it",
+	}, func(c *Candidate) (bool, string) {
+		why := c.FailsafeBars(c.Promises)
+		return why != "" && !c.Holds && !c.Armed, why
+	}}},
+	{"DCS migration", "S59", bar{Wait, spared{Named | Restarting: "it takes no free lock"}, func(c *Candidate) (bool, string) {
+		why := MoveBars(c.View.Move)
+		return why != "" && !(c.Holds && (c.View.Leader.Locked() || c.View.Move.Is(events.MoveBoth))), why
+	}}},
+	{"members in another DCS", "S12 S29", bar{Wait, spared{
+		Racing | Creating:            "it asks the members, or there are none",
+		Named | Restarting | Keeping: "its lock is of the DCS that the members have used all along",
+	}, func(c *Candidate) (bool, string) {
+		return c.Absent != "" && c.Settings.Failsafe && c.Armed && !c.Holds,
+			"the DCS was replaced, and " + string(c.Absent) + " may still use the former one"
+	}}},
+	{"resumed without the leader's agent", "S11", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		if c.Now < c.ResumedUntil && c.Orphan != nil {
 			return true, string(c.Orphan.Name) + " was the last leader, and its agent may be about to take the leader lock again"
 		}
 		return false, ""
-	}},
-	{"resumed", "S11", func(c *Candidate) (bool, string) {
+	}}},
+	{"resumed", "S11", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		return c.Now < c.ResumedUntil, "maintenance mode has just ended, and not every member knows it yet"
-	}},
-	{"backoff", "S53", func(c *Candidate) (bool, string) {
+	}}},
+	{"backoff", "S53", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		return c.BacksOff, "the last leader is still streaming, and primary_race_backoff is not over"
-	}},
-	{"no lease", "S3", func(c *Candidate) (bool, string) { return !c.HasLease, "no lease yet" }},
-	{"store down", "S17", func(c *Candidate) (bool, string) { return c.StoreDown, "the DCS does not answer" }},
-	{"no standby", "S54", func(c *Candidate) (bool, string) { return !c.StandbyUp, "PostgreSQL does not answer in recovery" }},
-	{"replaying", "S25", func(c *Candidate) (bool, string) { return c.Replaying, "PostgreSQL is replaying the WAL that it has" }},
-	{"bootstrap", "S54", func(c *Candidate) (bool, string) {
+	}}},
+	{"no lease", "S3", bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return !c.HasLease, "no lease yet" }}},
+	{"store down", "S17", bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return c.StoreDown, "the DCS does not answer" }}},
+	{"no standby", "S54", bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
+		return !c.StandbyUp, "PostgreSQL does not answer in recovery"
+	}}},
+	{"replaying", "S25", bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
+		return c.Replaying, "PostgreSQL is replaying the WAL that it has"
+	}}},
+	{"bootstrap", "S54", bar{Refuse, spared{
+		everyWay &^ Racing: "it creates the cluster, or has led one and writes the initialize key back",
+	}, func(c *Candidate) (bool, string) {
 		k := c.View.Initialize
 		return !k.SystemID.Valid() && k.Version != 0 && !c.Seeded, "the cluster is still being created"
-	}},
-	{"ending", "S54", func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }},
+	}}},
+	{"ending", "S54", bar{Refuse, spared{everyWay &^ Racing: "a leader hands over when it shuts down"},
+		func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }}},
 }
 
 // MayRace reports whether this member may try for the leader lock now, or why not.
 func (c *Candidate) MayRace() (bool, string) {
-	for _, bar := range bars {
-		if applies, why := bar.check(c); applies {
-			return false, why
-		}
-	}
-	return true, ""
+	verdict, why := c.MayLead(Racing)
+	return verdict == Admit, why
 }
 
 func barred(why string) (bool, string) { return why != "", why }

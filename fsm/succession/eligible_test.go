@@ -13,14 +13,17 @@ func candidate() *Candidate {
 
 func barCases() []rowCase[func(*Candidate)] {
 	return []rowCase[func(*Candidate)]{
+		{"another cluster", func(c *Candidate) {
+			c.Postgres.Data.SystemID, c.View.Initialize.SystemID = "7000000000000000002", "7000000000000000001"
+		}, "another cluster"},
 		{"stands aside", func(c *Candidate) { c.Settings.Tags.NoFailover = true }, "tagged nofailover"},
 		{"negative priority", func(c *Candidate) { c.Settings.Tags.FailoverPriority = -1 }, "failover_priority"},
 		{"maintenance mode", func(c *Candidate) { c.Settings.Pause = true }, "maintenance mode is on"},
 		{"failed promotion", func(c *Candidate) { c.FailedUntil, c.FailedWhy = now+1, "disk full" }, "promotion failed (disk full)"},
 		{"sync key", func(c *Candidate) { c.synchronous("c") }, "only a or c may lead"},
 		{"may be a standby cluster", func(c *Candidate) { c.KindUnknown = "unreadable" }, "unreadable"},
-		{"DCS migration", func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, "is being migrated"},
 		{"failsafe mode", func(c *Candidate) { c.Promises = Promises{To: "a", Until: now + 1} }, "it promised a"},
+		{"DCS migration", func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, "is being migrated"},
 		{"resumed without the leader's agent", func(c *Candidate) { c.ResumedUntil, c.Orphan = now+1, new(key("a")) }, "a was the last leader"},
 		{"resumed", func(c *Candidate) { c.ResumedUntil = now + 1 }, "has just ended"},
 		{"backoff", func(c *Candidate) { c.BacksOff = true }, "primary_race_backoff"},
@@ -34,7 +37,7 @@ func barCases() []rowCase[func(*Candidate)] {
 }
 
 func TestEachBarKeepsAMemberOutAndComesBeforeThoseBelowIt(t *testing.T) {
-	checkRows(t, bars, barCases())
+	checkRows(t, slices.DeleteFunc(slices.Clone(bars), func(r row[bar]) bool { return r.check.spares.has(Racing) }), barCases())
 	withLater := candidate()
 	for _, c := range slices.Backward(barCases()) {
 		for _, member := range []*Candidate{candidate(), withLater} {

@@ -9,11 +9,40 @@ import (
 
 // A store may lose all its keys, or be restored from a backup. Its keys then prove nothing (S29).
 
+// KnowsLater reports whether the peer remembers a later term than the store has. arrived identifies this store.
+func (s Situation) KnowsLater(p events.Peer, arrived string) bool {
+	return p.Arrived == arrived && p.Term > s.View.Term.Number
+}
+
+// storeBehind reports whether the store's keys are outdated, as this member or a peer knows. A member that was down
+// before the store was restored can learn that only from the others.
+func (r *Race) storeBehind() bool {
+	return r.Forgotten || slices.ContainsFunc(r.Peers, func(p events.Peer) bool { return r.KnowsLater(p, r.Arrived) })
+}
+
 // keyDoubted reports whether the sync key is a remembered one, or comes from a backup of the store. There may have been
-// a newer one. So the key can bar a member, but proves nothing for those that it names.
+// a newer one. So the key can bar a member, but proves nothing for those that it names. A peer that keeps no terms
+// reports the key's version instead.
 func (r *Race) keyDoubted() bool {
-	sawNewer := func(p events.Peer) bool { return p.Arrived == r.Arrived && p.SyncSeen > r.View.Sync.Version }
-	return r.Settings.Sync && (r.Forgotten || slices.ContainsFunc(r.Peers, sawNewer))
+	sawNewer := func(p events.Peer) bool {
+		return p.Term == 0 && p.Arrived == r.Arrived && p.SyncSeen > r.View.Sync.Version
+	}
+	return r.Settings.Sync && (r.storeBehind() || slices.ContainsFunc(r.Peers, sawNewer))
+}
+
+// awaitsWriteBack reports whether a peer has yet to write back what it remembers. That may say that synchronous mode or
+// maintenance mode is on. The peer accepts a replaced store only after a ttl.
+func (r *Race) awaitsWriteBack() (bool, string) {
+	i := slices.IndexFunc(r.Peers, func(p events.Peer) bool { return r.KnowsLater(p, r.Arrived) })
+	if i < 0 || r.FreeFor >= 2*r.ComebackWait() {
+		return false, ""
+	}
+	return true, fmt.Sprintf("the DCS was emptied or restored, and %s has yet to write back what it remembers", r.Peers[i].Name)
+}
+
+// knowsCluster reports whether the store or this member knows the cluster and its members.
+func (r *Race) knowsCluster() bool {
+	return r.Last.Known || r.View.Initialize.Version != 0 && !r.storeBehind()
 }
 
 // OutdatedKey keeps a member from leading under such a key until every other member has reported its exact position,
@@ -47,7 +76,7 @@ func (r *Race) UnheardOf(p events.Peer) bool {
 // TooFewAnswer reports that the store has forgotten the cluster, and fewer than half of its members answer. The others may have
 // a primary.
 func (r *Race) TooFewAnswer() (bool, string) {
-	if !r.Forgotten {
+	if !r.storeBehind() {
 		return false, ""
 	}
 	there, all := 1, len(r.Last.Members)+1
@@ -68,7 +97,7 @@ func (r *Race) TooFewAnswer() (bool, string) {
 // Unproven reports that neither the store nor this member knows a cluster, and the data here follows the peer, which can't be
 // reached. That may be the primary of a cluster which another store knows.
 func (r *Race) Unproven(p events.Peer) (bool, string) {
-	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.View.Initialize.Version != 0 || r.Last.Known {
+	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.knowsCluster() {
 		return false, ""
 	}
 	return true, fmt.Sprintf("the DCS has no cluster, and the data here is a standby of %s, which may be a primary (its answer: %s); "+
@@ -78,7 +107,7 @@ func (r *Race) Unproven(p events.Peer) (bool, string) {
 // Stray is the same where not even the upstream's name is known: the standby lives on an archive, or the agent's directory was
 // lost after the agent had detached it.
 func (r *Race) Stray() (bool, string) {
-	if !r.UnnamedUpstream || r.StandbyCluster || r.View.Initialize.Version != 0 || r.Last.Known {
+	if !r.UnnamedUpstream || r.StandbyCluster || r.knowsCluster() {
 		return false, ""
 	}
 	return true, "the DCS has no cluster, and the data here is a standby of an unknown server; if that is gone for good, fail over to this " +

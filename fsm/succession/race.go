@@ -38,7 +38,7 @@ type Race struct {
 	Failures int
 
 	Last LastCluster
-	// Forgotten is set if the store has lost the cluster that this member remembers.
+	// Forgotten is set if this member knows that the store is behind: it has lost the cluster, or its later terms.
 	Forgotten bool
 	// Arrived is the DCS migration that led to this store. Versions of keys compare only within one store.
 	Arrived string
@@ -153,6 +153,7 @@ var betterPeer = []peerRow{
 // ownStanding is asked when no peer is better.
 var ownStanding = []raceRow{
 	{"requested", "S56", func(r *Race) (bool, string) { return r.Request.Candidate == r.Self, noObjection }},
+	{"write-back", "S29", (*Race).awaitsWriteBack},
 	{"too few answer", "S29", (*Race).TooFewAnswer},
 	{"unnamed upstream", "S29", (*Race).Stray},
 	{"maximum_lag_on_failover", "S53", func(r *Race) (bool, string) {

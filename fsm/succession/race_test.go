@@ -68,6 +68,7 @@ func TestEachRowAboutTheMemberItself(t *testing.T) {
 		{"planned stop", []raceChange{plannedStop}, "had a planned shutdown"},
 		{"outdated sync key", []raceChange{outdated}, "lost the newest sync key"},
 		{"requested", []raceChange{switchedToB, minority, unnamed, bLags, oldTimeline}, ""},
+		{"write-back", []raceChange{func(_ *Race, c *events.Peer) { c.Term = 1 }}, "c has yet to write back"},
 		{"too few answer", []raceChange{minority}, "only 1 of its 3 members"},
 		{"unnamed upstream", []raceChange{unnamed}, "of an unknown server"},
 		{"maximum_lag_on_failover", []raceChange{bLags}, "1001 bytes behind"},

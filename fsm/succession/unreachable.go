@@ -15,9 +15,10 @@ import (
 // has no timeout (S34).
 
 // Complete reports whether no member can have more acknowledged commits than this one. It has all WAL that the last
-// leader wrote before its clean shutdown, or all WAL that the leader's commits waited for.
+// leader wrote before its clean shutdown, or all WAL that the leader's commits waited for. A store that is behind
+// proves neither, since another member may have led since.
 func (r *Race) Complete() bool {
-	return r.hasFinal() || r.Sync && r.Elected() && !r.keyDoubted()
+	return r.hasFinal() && !r.storeBehind() || r.Sync && r.Elected() && !r.keyDoubted()
 }
 
 // hasFinal reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
@@ -45,7 +46,8 @@ func (r *Race) Awaits(p events.Peer) (bool, string) {
 func (r *Race) WaitsForSilence() bool {
 	few, _ := r.TooFewAnswer()
 	stray, _ := r.Stray()
-	return few || stray || slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
+	unwritten, _ := r.awaitsWriteBack()
+	return few || stray || unwritten || slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
 		waits, _ := r.Awaits(p)
 		unproven, _ := r.Unproven(p)
 		return waits || unproven
@@ -61,7 +63,7 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return 0, ""
 	case f != nil && quorum.Has(f.Holders, p.Name):
 		return r.RecoveryWait(), fmt.Sprintf("has all WAL of the last leader, up to %s, and this member doesn't", f.LSN)
-	case known && r.Forgotten:
+	case known && r.storeBehind():
 		return r.RecoveryWait(), "has not reported its WAL position, and the DCS has lost the cluster's keys"
 	case !p.Reachable && !p.Answered && r.Lasted && r.registered(p.Name) && slices.Contains(r.Awaited, p.Name):
 		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
@@ -115,7 +117,7 @@ func (r *Race) barredByTags(n events.NodeName) bool {
 // lead only after getting that WAL, or by an operator's failover to it.
 func (r *Race) LacksPlannedEnd() (bool, string) {
 	f := r.View.Status.Final
-	if f == nil || !f.Planned || r.Complete() || quorum.Has(f.Holders, r.Self) || r.Chosen() {
+	if f == nil || !f.Planned || r.hasFinal() || r.Complete() || quorum.Has(f.Holders, r.Self) || r.Chosen() {
 		return false, ""
 	}
 	if slices.ContainsFunc(r.AnsweringHolders(), func(p events.Peer) bool { return !r.Behind(p) }) {

@@ -226,6 +226,17 @@ func (d *daemon) openStore(ctx context.Context) error {
 	return nil
 }
 
+// reopenStore opens a second client of an external store. It gets no logger, since it lives for one write.
+func (d *daemon) reopenStore(ctx context.Context) (dcs.Store, error) {
+	d.mu.Lock()
+	local := d.local
+	d.mu.Unlock()
+	if local.Store == "raft" {
+		return nil, errors.New("the embedded store has only one client")
+	}
+	return stores.Open(ctx, local, slog.New(slog.DiscardHandler))
+}
+
 // settings is called by the agent whenever the dynamic configuration has changed.
 func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
 	d.mu.Lock()
@@ -281,7 +292,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.cutover.Passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold,
+		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold, Reopen: d.reopenStore,
 	})
 	asked, err := twin.early(ctx, signals)
 	if err != nil {

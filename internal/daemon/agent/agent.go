@@ -72,6 +72,8 @@ type Options struct {
 	// Arrived is the epoch of the migration that led to Store, or empty if none is known.
 	Target  func(to string) (dcs.Store, error)
 	Arrived string
+	// Reopen opens another client of Store's address. It may be nil.
+	Reopen func(context.Context) (dcs.Store, error)
 	// KeeperBase is added to the store's revisions before the keeper gets them. It is the revision that the earlier stores
 	// had reached.
 	KeeperBase events.Revision

@@ -81,6 +81,9 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 		a.finished(o, dcs.ClassOf(err), err, events.Result{})
 	case fsm.WriteHistory:
 		a.writeHistory(ctx, o, act)
+	case fsm.RestoreInitialize:
+		err := a.restoreInitialize(ctx, act.SystemID)
+		a.finished(o, dcs.ClassOf(err), err, events.Result{})
 	case fsm.ProbePeers:
 		a.probePeers(ctx, o, act)
 	case fsm.AskPosition:
@@ -263,6 +266,9 @@ func (a *Agent) commit(ctx context.Context, o fsm.Ordered) {
 	}
 	rev, err := a.opt.Store.Commit(ctx, t)
 	a.health.note(err)
+	if act, ok := o.Action.(fsm.WriteBack); ok && err == nil {
+		a.log.Warn("the DCS was emptied or restored from a backup; wrote back what this member remembers", "term", act.Term.Number)
+	}
 	a.finished(o, dcs.ClassOf(err), err, events.Result{Revision: rev})
 }
 
@@ -309,6 +315,10 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 			Guards: []dcs.Guard{versionGuard(dcs.KeyConfig, act.Version)},
 			Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(act.JSON))},
 		}, nil
+	case fsm.WriteTerm:
+		return dcs.BeginTerm(act.Term, act.Version), nil
+	case fsm.WriteBack:
+		return dcs.WriteBack(act.Term, act.Initialize, act.JSON, act.Config, act.Leader), nil
 	case fsm.WriteStatus:
 		return a.statusWrite(act), nil
 	case fsm.WriteSync:
@@ -361,7 +371,11 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	if !act.Delete {
 		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
 	}
-	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
+	t := dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
+	if act.Term != 0 {
+		t.Writes = append(t.Writes, dcs.PutTerm(act.Term))
+	}
+	return t
 }
 
 // statusWrite returns the transaction that sets all of Regent's fields in the status key. This member must hold the

@@ -111,7 +111,7 @@ func (d *diary) begin() {
 	d.take(time.Millisecond, events.PostgresObserved{State: d.standby(), Began: d.now})
 	d.take(time.Millisecond, events.ClusterObserved{Read: d.now, View: events.ClusterView{
 		Revision: 9, Initialize: events.Initialize{Version: 1, SystemID: "7000000000000000001"},
-		Leader: events.Leader{Name: "pg01", Lease: "L1", Created: 5, Version: 5},
+		Leader: events.Leader{Name: "pg01", Lease: "L1", Created: 5, Version: 5}, Term: events.Term{Version: 6, Number: 1},
 		Members: []events.Member{{
 			Name: "pg01", Role: "primary", State: "running", ConnURL: "postgres://h1:5432/postgres", APIURL: "http://h1:8008/patroni", Lease: "L1",
 		}},

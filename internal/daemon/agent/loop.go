@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // jumpLimit is how late a timer may fire before the loop concludes that the process or the host was suspended.
@@ -136,14 +137,11 @@ func (a *Agent) take(ctx context.Context, ev events.Event) {
 		if s := &a.state.Store; seen.View.Revision >= max(s.View.Revision, s.Floor) {
 			a.noticeConfig(ctx, &a.state, seen.View)
 		}
-		if a.state.Store.Read == 0 {
-			a.recallBefore(ctx, ev)
-		}
 		a.step(ctx, ev)
 		a.noticeConfig(ctx, &a.state, a.state.Store.View) // a restored store may have an older configuration
 	case events.PostgresObserved:
 		if seen.State.Data.SystemID != a.state.Postgres.State.Data.SystemID {
-			a.recallBefore(ctx, ev)
+			a.recallFor(ctx, seen.State.Data)
 		}
 		a.step(ctx, ev)
 	default:
@@ -193,7 +191,11 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 			a.Reload()
 		}
 		for _, o := range d.Actions {
-			a.carryOut(ctx, o)
+			if why := fsm.Forbids(&before, &a.state, o.Action); len(why) > 0 {
+				a.withhold(ctx, o, why[0])
+			} else {
+				a.carryOut(ctx, o)
+			}
 		}
 		a.measureOutage(ctx)
 		if !d.Fired() {
@@ -229,6 +231,17 @@ func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 	a.said = d.Status
 	a.tellSlots(&before)
 	a.tellImpostors(&before)
+}
+
+// withholdFor keeps a state machine that orders the same action again from looping.
+const withholdFor = time.Second
+
+// withhold reports an action as failed without carrying it out, because it violates a safety invariant (S61).
+func (a *Agent) withhold(ctx context.Context, o fsm.Ordered, why string) {
+	a.work.Go(func() {
+		routines.Pause(ctx, withholdFor)
+		a.finished(o, events.Unavailable, errors.New("not carried out, because it is unsafe: "+why), events.Result{})
+	})
 }
 
 // carryOut starts an action. It never blocks: slow actions run in other goroutines.

@@ -37,6 +37,7 @@ type peerStatus struct {
 		Blocked   string           `json:"replay_blocked_by"`
 		Detached  *events.Revision `json:"detached"`
 		DataID    events.DataID    `json:"data_id"`
+		Term      uint64           `json:"term"`
 		SyncSeen  events.Revision  `json:"sync_seen"`
 		Arrived   string           `json:"arrived"`
 		Calling   bool             `json:"calling"` // a callback runs
@@ -61,7 +62,7 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 	p.Answered = true
 	p.State, p.Timeline, p.Barred = st.State, st.Timeline, dcs.Flag(st.WatchdogFailed)
 	p.DataID, p.NoData = st.Regent.DataID, st.Role == "uninitialized"
-	p.SyncSeen, p.Arrived = st.Regent.SyncSeen, st.Regent.Arrived
+	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
 	p.Tags = dcs.DecodeTags(st.Tags)
 	p.Tags.Raw = nil // no decision reads it
 	if st.XLog == nil {

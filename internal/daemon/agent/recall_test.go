@@ -48,11 +48,11 @@ func restarted(t *testing.T, memory fsm.Memory) (*Agent, func(events.Event)) {
 func TestWhatIsRememberedCountsFromTheFirstDecision(t *testing.T) {
 	const system, other = "7000000000000000001", "7000000000000000002"
 	memory := fsm.Memory{
-		System: system, Newest: 50, Config: json.RawMessage(`{"pause":true,"synchronous_mode":true}`),
+		System: system, Term: 5, Config: json.RawMessage(`{"pause":true,"synchronous_mode":true}`),
 		Sync: events.Sync{Version: 40, Leader: "db2"},
 	}
 	backup := events.ClusterView{
-		Revision: 30, Initialize: events.Initialize{Version: 1, SystemID: system},
+		Revision: 30, Initialize: events.Initialize{Version: 1, SystemID: system}, Term: events.Term{Version: 22, Number: 4},
 		Config: events.DynamicConfig{Version: 20, Raw: json.RawMessage(`{"ttl":30}`)}, Sync: events.Sync{Version: 21, Leader: "db1"},
 	}
 	for name, c := range map[string]struct {

@@ -3,6 +3,7 @@ package agent
 import (
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/fsm"
 )
@@ -21,7 +22,7 @@ func severity(d fsm.Decision) slog.Level {
 		return slog.LevelInfo
 	}
 	switch {
-	case slices.Contains(needHuman(), d.Reason.Rule):
+	case slices.Contains(needHuman(), d.Reason.Rule), strings.HasSuffix(d.Reason.Rule, "/displaced"):
 		return slog.LevelError
 	case slices.Contains(degraded(), d.Reason.Rule):
 		return slog.LevelWarn

@@ -82,13 +82,13 @@ func (c *configWatch) changed(v events.ClusterView) bool {
 	return changed
 }
 
-// recallBefore applies the remembered configuration if the event will show that the store has lost it. That takes both
-// a linearizable read and the identity of the local data, and either can come last. The step here is only a preview: its
-// state and its actions are discarded.
-func (a *Agent) recallBefore(ctx context.Context, ev events.Event) {
-	next, _ := a.machine.Step(a.state, events.Entry{Seq: a.state.Seq + 1, At: a.state.Now, Wall: a.state.Wall, Event: ev})
-	if v := next.Store.View; next.Store.Read != 0 && next.Recall(v) != nil {
-		a.noticeConfig(ctx, &next, v)
+// recallFor applies the remembered configuration if the store has lost it and the data is that cluster's. It comes
+// before the state machine learns of the data, so that no decision is made under the wrong settings.
+func (a *Agent) recallFor(ctx context.Context, data events.DataDir) {
+	s := a.state
+	s.Postgres.Known, s.Postgres.State.Data = true, data
+	if s.Store.Known && s.Recall(s.Store.View) != nil {
+		a.noticeConfig(ctx, &s, s.Store.View)
 	}
 }
 
@@ -103,9 +103,10 @@ func (a *Agent) noticeConfig(ctx context.Context, s *fsm.State, v events.Cluster
 		}
 		a.applyConfig(ctx, v)
 	case raw != nil && a.config.recalled == nil: // if there is neither, the file's bootstrap.dcs is used
-		if s.Cached(v) != nil {
+		switch {
+		case s.Cached(v) != nil:
 			a.log.Info("the dynamic configuration in patroni.dynamic.json is used until the store has one")
-		} else {
+		case s.Store.Read != 0 || v.Initialize.Version == 0: // otherwise it may be this node's own copy, which is catching up
 			a.log.Error("the store has forgotten this cluster: its last known configuration stays in effect, and the leader writes it back",
 				"config", string(raw))
 		}

@@ -186,6 +186,9 @@ func describeTrust(o *object, st *fsm.State) {
 	if id := st.Postgres.State.Data.ID; id != "" {
 		o.text("data_id", string(id))
 	}
+	if term := st.Term(); term != 0 {
+		o.unsigned("term", term)
+	}
 	if seen := st.SyncSeen(); seen != 0 {
 		o.unsigned("sync_seen", uint64(seen))
 	}

@@ -1,0 +1,57 @@
+package dcs
+
+import (
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/pyjson"
+)
+
+// EncodeTerm writes the term key's value (safety rule S29).
+func EncodeTerm(t events.Term) []byte {
+	v := object().With("term", pyjson.Uint(t.Number))
+	withFlag(v, "behind", t.Behind)
+	return v.Compact()
+}
+
+// decodeTerm takes an unreadable value for term 0. Members that remember a term then write theirs back.
+func decodeTerm(kv KV) events.Term {
+	doc := ofRaw(kv.Value)
+	number, _ := doc.Get("term").Integer()
+	return events.Term{Version: kv.Version, Number: uint64(max(number, 0)), Behind: doc.Get("behind").Truthy()}
+}
+
+// BeginTerm returns the transaction that writes a new term, if the term key still has that version.
+func BeginTerm(number uint64, version events.Revision) Txn {
+	return Txn{Guards: []Guard{unchanged(KeyTerm, version)}, Writes: []Write{PutTerm(number)}}
+}
+
+// PutTerm is the write of a new term, for a transaction that changes what the term stands for.
+func PutTerm(number uint64) Write { return Put(KeyTerm, EncodeTerm(events.Term{Number: number})) }
+
+// WriteBack returns the transaction that restores the term, the system identifier and, unless it is empty, the dynamic
+// configuration. Each of the four versions must still be its key's.
+func WriteBack(term events.Term, initialize events.Initialize, config string, configVersion, leaderVersion events.Revision) Txn {
+	t := Txn{
+		Guards: []Guard{
+			unchanged(KeyTerm, term.Version), unchanged(KeyInitialize, initialize.Version), unchanged(KeyConfig, configVersion),
+			unchanged(KeyLeader, leaderVersion),
+		},
+		Writes: []Write{Put(KeyTerm, EncodeTerm(term)), Put(KeyInitialize, EncodeInitialize(initialize.SystemID))},
+	}
+	if config != "" {
+		t.Writes = append(t.Writes, Put(KeyConfig, []byte(config)))
+	}
+	return t
+}
+
+// RestoreInitialize returns the transaction that writes the system identifier into a store without a cluster, also over
+// a claim to create one. It reports false if the view has a cluster.
+func RestoreInitialize(v View, id events.SystemID) (Txn, bool) {
+	k := decodeInitialize(v)
+	t := Txn{Guards: []Guard{unchanged(KeyInitialize, k.Version)}, Writes: []Write{Put(KeyInitialize, EncodeInitialize(id))}}
+	return t, k.SystemID == ""
+}
+
+// unchanged requires that the key has that version. 0 means absent.
+func unchanged(key string, version events.Revision) Guard {
+	return Guard{Key: key, Absent: version == 0, Version: version}
+}

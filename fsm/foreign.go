@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+)
+
+// This file handles a data directory that belongs to another cluster than the one in the store.
+
+// foreign reports whether the data directory belongs to another cluster than the one in the store.
+func (s *State) foreign() bool {
+	mine, theirs := s.pg().Data.SystemID, s.view().Initialize.SystemID
+	return mine.Valid() && theirs.Valid() && mine != theirs
+}
+
+// foreignRule ends an agent whose data belongs to another cluster. A primary that accepts writes under the lease is
+// left running, because then it is the store's key that is wrong.
+func foreignRule() rule {
+	text := func(s *State) string {
+		return fmt.Sprintf("system ID mismatch, node %s belongs to a different cluster: %s != %s",
+			s.Self, s.view().Initialize.SystemID, s.pg().Data.SystemID)
+	}
+	return rule{
+		id: "foreign-cluster", trigger: ForeignCluster,
+		when: func(s *State) (bool, string) {
+			switch {
+			case s.paused() && idlePhase(s.Phase):
+				return false, "maintenance mode is on"
+			case !s.foreign():
+				return false, "the data directory's system identifier does not conflict with the one in the DCS"
+			case s.displaced() && !s.holds():
+				return false, "it is the DCS that has changed its cluster, not the data directory"
+			case s.primaryUp() && s.mayActAsLeader() && s.Phase != Joining:
+				return false, "the initialize key has another system identifier, but the leader's primary is left running"
+			default:
+				return true, text(s)
+			}
+		},
+		do: func(e *effects) { e.beginStop(1, text(e.State)) },
+	}
+}
+
+// displacedIn reports whether the store has another cluster than the remembered one.
+func (m *Memory) displacedIn(v events.ClusterView) bool {
+	return m.System.Valid() && v.Initialize.SystemID.Valid() && v.Initialize.SystemID != m.System
+}
+
+// displaced reports whether this member has the data of its cluster, and the store has another one in its place. That
+// happens if an empty member creates a cluster in a store that was emptied.
+func (s *State) displaced() bool { return s.remembersData() && s.foreign() }
+
+func (s *State) displacement() string {
+	return fmt.Sprintf("system ID mismatch: the DCS has the cluster %s in place of %s, whose data this member has",
+		s.view().Initialize.SystemID, s.pg().Data.SystemID)
+}
+
+// displacedRule keeps the agent running, and its data away from the other cluster. A primary is left to the rules that
+// stop it.
+func displacedRule() rule {
+	return rule{
+		id: "displaced", only: func(s *State) bool { return s.displaced() && !s.holds() },
+		when: func(s *State) (bool, string) {
+			return reasonFor(!s.primaryUp(), s.displacement()+". If that cluster was created by mistake, stop its agents, empty their "+
+				"data directories and run `regent remove`. Otherwise stop this agent and empty its data directory",
+				"the primary must be stopped first")
+		},
+	}
+}
+
+// overtakenRule ends a bootstrap before its server has run, if a member with data has written its cluster back. What
+// the bootstrap has left is replaced by a copy.
+func overtakenRule() rule {
+	return rule{
+		id: "overtaken", trigger: ClusterFound,
+		when: func(s *State) (bool, string) {
+			i := s.view().Initialize
+			unstarted := (s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire) && empty(s) && !s.pg().Running
+			return reasonFor(unstarted && i.SystemID.Valid() && i.Version > s.Boots.Claim,
+				"the DCS had lost the cluster "+string(i.SystemID)+", and a member with its data has written it back",
+				"no other cluster has replaced the claim")
+		},
+		do: func(e *effects) {
+			if e.busy() {
+				e.abandon()
+			}
+			e.Boots.reset()
+		},
+		status: func(*State) string { return claimFailed },
+	}
+}

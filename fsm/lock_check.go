@@ -1,0 +1,89 @@
+package fsm
+
+import (
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// A backup of the store brings its leader key back, on a lease that the member may still renew. To that member it looks
+// like a hand-over. So a key that this member did not just take counts only if nobody knows of a later term (S29). A
+// member that has been in touch with the store knows that itself. One that has lost the key or was restarted since may
+// have missed a leader, and asks the others once.
+
+// LockCheck is that question to the other members.
+type LockCheck struct {
+	// Lost is the version of the leader key that this member last held and lost.
+	Lost events.Revision `json:"lost,omitempty"`
+	// Version is that of the key for which they were asked. Probe is zero once all have answered or timed out.
+	Version events.Revision `json:"version,omitempty"`
+	Probe   events.ActionID `json:"probe,omitzero"`
+	// Later is a member that remembers a later term than the store has.
+	Later events.NodeName `json:"later,omitempty"`
+}
+
+// foundLock reports whether the leader key is on this member's lease, and this member has not made use of that yet.
+func (s *State) foundLock() bool {
+	return s.claimed() && s.leader().Lease == s.Lease.ID && s.Lease.Leads && s.Store.Read != 0 && s.view().Revision >= s.Store.Floor
+}
+
+// lockOutdated returns why that key comes from a backup of the store, or "".
+func (s *State) lockOutdated() string {
+	const from = "the leader lock comes from a backup of the DCS: "
+	switch {
+	case !s.foundLock():
+		return ""
+	case s.ahead():
+		return from + "this member remembers a later term"
+	case s.Check.Version == s.leader().Version && s.Check.Later != "":
+		return from + string(s.Check.Later) + " remembers a later term"
+	default:
+		return ""
+	}
+}
+
+// lockUnchecked reports whether the other members have yet to answer about that key.
+func (s *State) lockUnchecked() bool {
+	c, version := s.Check, s.leader().Version
+	return s.foundLock() && (s.Lease.Inherited || version <= c.Lost) && len(s.Peers()) > 0 && (c.Version != version || !c.Probe.Zero())
+}
+
+// lockVerdict says whether this member may use that key. A primary that runs is checked when it is adopted, and data
+// that must not serve when it is about to.
+func (s *State) lockVerdict() (succession.Verdict, string) {
+	switch {
+	case s.Keeper.Armed || s.primaryUp():
+		return succession.Admit, ""
+	case !s.Postgres.Known:
+		return succession.Wait, "PostgreSQL has not been observed yet"
+	}
+	if verdict, why := s.mayLead(s.wayToServe()); verdict != succession.Refuse {
+		return verdict, why
+	}
+	return succession.Admit, ""
+}
+
+// checkLock asks the other members about that key, or releases it.
+func (e *effects) checkLock() {
+	if !e.foundLock() || e.Phase == Demoting || e.Phase == Stopping {
+		return
+	}
+	switch verdict, _ := e.lockVerdict(); {
+	case verdict == succession.Release:
+		e.orderRelease(ReleaseLeader{Lease: e.Lease.ID, Version: e.leader().Version})
+	case verdict == succession.Wait && e.Postgres.Known && e.Check.Version != e.leader().Version:
+		probe := e.order(ProbePeers{Peers: addresses(e.Peers()), Timeout: e.forDistance(probeTimeout)})
+		e.Check = LockCheck{Lost: e.Check.Lost, Version: e.leader().Version, Probe: probe}
+	}
+}
+
+func (s *State) absorbLockAnswer(ev events.PeerObserved) {
+	if ev.ID == s.Check.Probe && !ev.ID.Zero() && s.situation().KnowsLater(ev.Peer, s.Arrived) {
+		s.Check.Later = ev.Peer.Name
+	}
+}
+
+func (s *State) outcomeLockCheck(ev events.ActionFinished) {
+	if ev.ID == s.Check.Probe {
+		s.Check.Probe = events.ActionID{}
+	}
+}

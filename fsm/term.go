@@ -1,0 +1,102 @@
+package fsm
+
+import (
+	"github.com/pgregent/regent/events"
+)
+
+// A store may lose its keys, or be restored from a backup. Its revision doesn't show that, because a restore may lower,
+// keep or raise it. So the cluster counts its own terms in a key, and members remember the latest (S29). This file
+// advances and compares terms. forgotten.go has what a member does about a store that is behind.
+
+// WriteTerm begins a new term, if the term key is still at Version. That also ends the mark of a store that was behind.
+type WriteTerm struct {
+	Term    uint64          `json:"term"`
+	Version events.Revision `json:"version,omitempty"` // 0: the key must be absent
+}
+
+// Kind implements Action.
+func (WriteTerm) Kind() string   { return "write-term" }
+func (WriteTerm) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
+
+// remembersData reports whether Memory is of the cluster whose data is here.
+func (s *State) remembersData() bool {
+	return s.Memory.System.Valid() && s.pg().Data.SystemID == s.Memory.System
+}
+
+// Term returns the latest term that this member remembers of its data's cluster, or 0.
+func (s *State) Term() uint64 {
+	if !s.remembersData() {
+		return 0
+	}
+	return s.Memory.Term
+}
+
+// aheadOf reports whether the store has lost the remembered cluster, or its later terms. A claim to create a cluster
+// counts as none.
+func (m *Memory) aheadOf(v events.ClusterView) bool {
+	theirs := v.Initialize.SystemID
+	return m.System.Valid() && (!theirs.Valid() || theirs == m.System && v.Term.Number < m.Term)
+}
+
+// ahead reports whether this member knows more of its cluster than the store does.
+func (s *State) ahead() bool { return s.Store.Known && s.remembersData() && s.Memory.aheadOf(s.view()) }
+
+// behind reports whether the store's keys are known to be outdated, to this member or to one that has marked them.
+func (s *State) behind() bool { return s.ahead() || s.view().Term.Behind }
+
+// nextTerm returns a term that neither the store nor a write of this run has.
+func (s *State) nextTerm() uint64 { return max(s.view().Term.Number, s.Store.SentTerm) + 1 }
+
+// keepTerm begins a new term once the keys have changed. The leader's writes of the sync key include one.
+func (e *effects) keepTerm() {
+	v := e.view()
+	changed := max(v.Leader.Version, v.Sync.Version, v.Config.Version) > v.Term.Version
+	if !changed && !v.Term.Behind || e.Store.Read == 0 || !v.Initialize.SystemID.Valid() || e.ahead() || e.foreign() {
+		return
+	}
+	if e.leadsTerm() || e.standsInForLeader() {
+		if a := (WriteTerm{Term: e.nextTerm(), Version: v.Term.Version}); e.once(a) {
+			e.Store.SentTerm = a.Term
+		}
+	}
+}
+
+// outcomeTerm reads the store after a write of the term key was refused, since the view is outdated then.
+func (e *effects) outcomeTerm(ev events.ActionFinished) {
+	if ev.Class == events.Refused {
+		e.refresh()
+	}
+}
+
+// leadsTerm reports whether this member is the leader, and may begin a term now. A store stays marked as behind until
+// the leader serves, and has rewritten the sync key.
+func (s *State) leadsTerm() bool {
+	switch {
+	case !s.mayActAsLeader() || !s.keepsLock() || s.leader().Name != s.Self || s.InFlight(WriteSync{}):
+		return false
+	case !s.behind():
+		return true
+	default:
+		return s.Phase == Relaying || s.Phase == Leading && s.primaryUp() && !s.syncOutdated()
+	}
+}
+
+// syncOutdated reports whether the store is behind, and this leader has not written the sync key since.
+func (s *State) syncOutdated() bool {
+	return s.Settings.Sync && s.behind() && (s.syncKey().Version == 0 || !s.settled())
+}
+
+// standsInForLeader reports whether this standby begins the term for a leader that keeps none: a Patroni, or an earlier
+// release. The latter can't be told from this one, so it is given until the next tick.
+func (s *State) standsInForLeader() bool {
+	v := s.view()
+	leader, _ := v.Member(v.Leader.Name)
+	switch {
+	case !s.otherLeads() || !s.serves(leader) || leader.Regent != "" && s.Now < s.NextTick:
+		return false
+	case v.Term.Behind:
+		return v.Leader.Version > v.Term.Version && s.Now >= s.Store.LeaderSince.Add(s.Settings.TTL)
+	default:
+		return s.pg().Streaming // otherwise the leader key may be a backup's, whose term must stay
+	}
+}

@@ -1,0 +1,211 @@
+package fsm
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// termFollower is the standby b. It streams from a, whose leader key is newer than the term, and its tick is due.
+func termFollower() *State {
+	s := raceAsync()
+	v := &s.Store.View
+	a := raceMember("a")
+	a.Role = "primary"
+	s.Phase, s.NextTick, s.Store.LeaderSince, s.Postgres.State.Streaming = Following, s.Now, s.Now, true
+	s.Memory.System, s.Memory.Term, s.Memory.Members = testSystemID, 5, []events.Member{a}
+	v.Revision, v.Members, v.Term = 30, []events.Member{a}, events.Term{Version: 19, Number: 5}
+	v.Leader, v.Config = events.Leader{Name: "a", Lease: "A", Version: 20}, events.DynamicConfig{Version: 2}
+	return s
+}
+
+// termLeader is b as the leader, with its primary running.
+func termLeader() *State {
+	s := termFollower()
+	s.Phase, s.Postgres.State.InRecovery, s.Postgres.State.Streaming = Leading, false, false
+	s.Lease = Lease{ID: "B", TTL: time.Hour, Sent: s.Now, Leads: true}
+	s.Store.View.Leader = events.Leader{Name: "b", Lease: "B", Version: 20}
+	s.gain(20)
+	return s
+}
+
+func beginsTerm(s *State) bool { return len(raceOrders[WriteTerm](s, (*effects).keepTerm)) > 0 }
+
+func termMarked(s *State, _ *events.Peer) { s.Store.View.Term.Behind = true }
+
+func TestWhenAStandbyBeginsATerm(t *testing.T) {
+	markedLongAgo := func(s *State, c *events.Peer) {
+		termMarked(s, c)
+		s.Store.LeaderSince, s.Postgres.State.Streaming = s.Now.Add(-s.Settings.TTL), false
+	}
+	recorded := func(s *State) *events.ClusterView { s.Store.View.Term.Version = 20; return &s.Store.View }
+	raceCases{
+		"the leader key is newer":   {raceUnchanged, true},
+		"no key is":                 {func(s *State, _ *events.Peer) { recorded(s) }, false},
+		"the sync key is":           {func(s *State, _ *events.Peer) { recorded(s).Sync.Version = 21 }, true},
+		"the config key is":         {func(s *State, _ *events.Peer) { recorded(s).Config.Version = 21 }, true},
+		"before its tick":           {func(s *State, _ *events.Peer) { s.NextTick++ }, false},
+		"the same under a Patroni":  {func(s *State, _ *events.Peer) { s.NextTick++; s.Store.View.Members[0].Regent = "" }, true},
+		"it gets no WAL":            {func(s *State, _ *events.Peer) { s.Postgres.State.Streaming = false }, false},
+		"the leader doesn't serve":  {func(s *State, _ *events.Peer) { s.Store.View.Members[0].Role = "replica" }, false},
+		"it remembers a later term": {func(s *State, _ *events.Peer) { s.Memory.Term++ }, false},
+		"its data is another's":     {func(s *State, _ *events.Peer) { s.Postgres.State.Data.SystemID = "7000000000000000002" }, false},
+		"no cluster is recorded":    {func(s *State, _ *events.Peer) { s.Memory.System, s.Store.View.Initialize.SystemID = "", "" }, false},
+		"the view may be stale":     {func(s *State, _ *events.Peer) { s.Store.Read = 0 }, false},
+		"a mark, and a new leader":  {termMarked, false},
+		"the same after a ttl":      {markedLongAgo, true},
+		"the leader's own mark":     {func(s *State, c *events.Peer) { markedLongAgo(s, c); recorded(s) }, false},
+	}.check(t, termFollower, "it begins a term", beginsTerm)
+}
+
+func TestWhenTheLeaderBeginsATerm(t *testing.T) {
+	synchronous := func(s *State, written bool) {
+		s.Settings.Sync, s.Store.View.Sync = true, events.Sync{Version: 10, Leader: "b"}
+		s.Sync.Wrote, s.Sync.Settled = s.Store.View.Sync, written
+	}
+	raceCases{
+		"its key is newer":            {raceUnchanged, true},
+		"while it is promoted":        {func(s *State, _ *events.Peer) { s.Phase = Promoting }, true},
+		"while it is demoted":         {func(s *State, _ *events.Peer) { s.Phase = Demoting }, false},
+		"its lease is ending":         {func(s *State, _ *events.Peer) { s.Lease.Sent -= events.Instant(time.Hour) }, false},
+		"its key is gone":             {func(s *State, c *events.Peer) { termMarked(s, c); s.Store.View.Leader = events.Leader{} }, false},
+		"the sync key is in flight":   {func(s *State, _ *events.Peer) { s.Flight = []Flight{{Kind: WriteSync{}.Kind()}} }, false},
+		"a mark":                      {func(s *State, c *events.Peer) { termMarked(s, c); s.Store.View.Term.Version = 21 }, true},
+		"a mark, while promoted":      {func(s *State, c *events.Peer) { termMarked(s, c); s.Phase = Promoting }, false},
+		"a mark, PostgreSQL is down":  {func(s *State, c *events.Peer) { termMarked(s, c); s.Postgres.State.Running = false }, false},
+		"a mark, as a standby leader": {func(s *State, c *events.Peer) { termMarked(s, c); s.Phase = Relaying }, true},
+		"a mark, an old sync key":     {func(s *State, c *events.Peer) { termMarked(s, c); synchronous(s, false) }, false},
+		"a mark, a rewritten one":     {func(s *State, c *events.Peer) { termMarked(s, c); synchronous(s, true) }, true},
+		"a mark, no sync key":         {func(s *State, c *events.Peer) { termMarked(s, c); s.Settings.Sync = true }, false},
+	}.check(t, termLeader, "it begins a term", beginsTerm)
+}
+
+func TestEachWriteOfTheSyncKeyBeginsATermUnlessTheStoreIsBehind(t *testing.T) {
+	s := termLeader()
+	write := func() uint64 {
+		s.Flight = nil
+		return raceOrders[WriteSync](s, func(e *effects) { e.writeSync(WriteSync{}) })[0].Term
+	}
+	if beginsTerm(s); write() != 7 || write() != 8 {
+		t.Errorf("after the term 5 and three writes, the last sent is %d", s.Store.SentTerm)
+	}
+	if termMarked(s, nil); write() != 0 {
+		t.Error("the write would end the mark")
+	}
+}
+
+func TestWhenAMemberWritesBack(t *testing.T) {
+	base := func() *State { s := termFollower(); s.Memory.Term, s.Store.View.Leader = 6, events.Leader{}; return s }
+	locked := func(s *State) { s.Store.View.Leader = events.Leader{Name: "a", Version: 20} }
+	raceCases{
+		"the leader key is free":      {raceUnchanged, true},
+		"the store is not behind":     {func(s *State, _ *events.Peer) { s.Memory.Term = 5 }, false},
+		"the view may be stale":       {func(s *State, _ *events.Peer) { s.Store.Read = 0 }, false},
+		"it is older than own writes": {func(s *State, _ *events.Peer) { s.Store.Floor = 31 }, false},
+		"another member leads":        {func(s *State, _ *events.Peer) { locked(s) }, false},
+		"that one creates a cluster": {func(s *State, _ *events.Peer) {
+			locked(s)
+			s.Store.View.Initialize = events.Initialize{Version: 1, By: "a"}
+		}, true},
+		"it leads":            {func(s *State, _ *events.Peer) { *s = *termLeader(); s.Memory.Term = 6 }, true},
+		"in maintenance mode": {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, true},
+		"the same, after the keys were removed": {func(s *State, _ *events.Peer) {
+			s.Settings.Pause, s.Store.View.Initialize = true, events.Initialize{}
+		}, false},
+	}.check(t, base, "it writes back", func(s *State) bool { return len(raceOrders[WriteBack](s, (*effects).keepMemory)) > 0 })
+
+	s := base()
+	s.Memory.Config = json.RawMessage(`{"ttl":5}`)
+	want := WriteBack{
+		Term: events.Term{Version: 19, Number: 6, Behind: true}, Initialize: s.view().Initialize, JSON: `{"ttl":5}`, Config: 2,
+	}
+	if got := raceOrders[WriteBack](s, (*effects).keepMemory)[0]; got != want {
+		t.Errorf("it writes %+v", got)
+	}
+}
+
+func TestWhenAMemberAcceptsALowerTerm(t *testing.T) {
+	base := func() *State {
+		s := termFollower()
+		long := s.Now.Add(-2 * s.situation().ComebackWait())
+		s.Memory.Term, s.Store.Read, s.Lease.Sent, s.Store.AheadSince, s.Store.LeaderSince = 6, s.Now, 0, long, long
+		return s
+	}
+	raceCases{
+		"the leader has outlived any restored lease": {raceUnchanged, true},
+		"the store went back later":                  {func(s *State, _ *events.Peer) { s.Store.AheadSince++ }, false},
+		"the leader key changed later":               {func(s *State, _ *events.Peer) { s.Store.LeaderSince++ }, false},
+		"the store has not answered since":           {func(s *State, _ *events.Peer) { s.Store.Read-- }, false},
+		"the standby gets no WAL":                    {func(s *State, _ *events.Peer) { s.Postgres.State.Streaming = false }, false},
+		"its server is down": {func(s *State, _ *events.Peer) {
+			s.Postgres.State.Running, s.Postgres.State.Streaming = false, false
+		}, true},
+	}.check(t, base, "it accepts", func(s *State) bool { raceOrders[WriteBack](s, (*effects).keepMemory); return s.Memory.Term == 5 })
+}
+
+func TestWhatALeaderKeyThatAMemberFindsIsWorth(t *testing.T) {
+	answered := func(s *State, later events.NodeName) {
+		s.Check = LockCheck{Lost: 20, Version: 20, Later: later}
+	}
+	for name, c := range map[string]struct {
+		change func(*State)
+		want   succession.Verdict
+	}{
+		"a hand-over":               {func(*State) {}, succession.Admit},
+		"the store is behind":       {func(s *State) { s.Memory.Term++ }, succession.Release},
+		"the same, under a primary": {func(s *State) { s.Memory.Term++; s.Postgres.State.InRecovery = false }, succession.Admit},
+		"the same, armed":           {func(s *State) { s.Memory.Term++; s.Keeper.Armed = true }, succession.Admit},
+		"PostgreSQL is not known":   {func(s *State) { s.Postgres.Known = false }, succession.Wait},
+		"a former run's lease":      {func(s *State) { s.Lease.Inherited = true }, succession.Wait},
+		"a key that it had lost":    {func(s *State) { s.Check.Lost = 20 }, succession.Wait},
+		"a later key than that":     {func(s *State) { s.Check.Lost = 19 }, succession.Admit},
+		"there is nobody to ask":    {func(s *State) { s.Check.Lost, s.Store.View.Members, s.Memory.Members = 20, nil, nil }, succession.Admit},
+		"the answers are due":       {func(s *State) { answered(s, ""); s.Check.Probe.Seq = 1 }, succession.Wait},
+		"nobody knows better":       {func(s *State) { answered(s, "") }, succession.Admit},
+		"a peer does":               {func(s *State) { answered(s, "c") }, succession.Release},
+		"that was of another key":   {func(s *State) { answered(s, "c"); s.Check.Version = 19 }, succession.Wait},
+	} {
+		s := termLeader()
+		s.Phase, s.Postgres.Known, s.Postgres.State.InRecovery, s.Holder = Following, true, true, Holder{}
+		c.change(s)
+		if got, why := s.lockVerdict(); got != c.want {
+			t.Errorf("%s: verdict %d (%s), want %d", name, got, why, c.want)
+		}
+		if s.useLock(); s.holds() != (c.want == succession.Admit) {
+			t.Errorf("%s: it leads: %v", name, s.holds())
+		}
+	}
+}
+
+func TestWhenAPrimaryInFailsafeModeStartsOverWithAReplacedStore(t *testing.T) {
+	base := func() *State {
+		s := termLeader()
+		s.Store.ReplacedAt, s.Failsafe.Since, s.Failsafe.Until = s.Now.Add(-s.Settings.TTL), s.Now, s.Now.Add(s.Settings.TTL*3/4+1)
+		return s
+	}
+	raceCases{
+		"its promises are fresh": {raceUnchanged, true},
+		"they are older":         {func(s *State, _ *events.Peer) { s.Failsafe.Until-- }, false},
+		"it relies on its lease": {func(s *State, _ *events.Peer) { s.Failsafe.Since = 0 }, false},
+		"it is being restarted":  {func(s *State, _ *events.Peer) { s.Phase = Restarting }, false},
+		"its server is down":     {func(s *State, _ *events.Peer) { s.Postgres.State.Running = false }, false},
+	}.check(t, base, "it starts over", func(s *State) bool { return len(raceOrders[BeginAnew](s, (*effects).keepStore)) > 0 })
+}
+
+func TestWhenAStandbyFollowsThePrimaryThatHasItsPromise(t *testing.T) {
+	base := func() *State {
+		s := termFollower()
+		s.Store.View.Leader, s.Store.View.Members, s.Failsafe.Promise = events.Leader{}, nil, FailsafePromise{To: "a", Until: s.Now + 1}
+		return s
+	}
+	raceCases{
+		"the leader key has expired": {raceUnchanged, true},
+		"so has the promise":         {func(s *State, _ *events.Peer) { s.Now++ }, false},
+		"it may have WAL of its own": {func(s *State, _ *events.Peer) { s.Postgres.Wrote = true }, false},
+		"it has voted":               {func(s *State, _ *events.Peer) { s.Vote.Stage = voteGiven }, false},
+		"another member leads":       {func(s *State, _ *events.Peer) { s.Store.View.Leader.Name = "c" }, false},
+	}.check(t, base, "it follows a", func(s *State) bool { up := s.upstream(); return up != nil && up.Name == "a" })
+}
