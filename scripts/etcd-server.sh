@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prints the path of the etcd 3.6 server that the tests use. If it is missing, builds it once into a directory outside
 # the clone, which takes about a minute on two cores. All other output goes to standard error. The module in
-# internal/tools/etcd pins the version.
+# internal/tools/etcd pins the version. For `make test-all`, etcdutl is built beside it.
 #
 #	etcd=$(scripts/etcd-server.sh)
 #
@@ -16,21 +16,25 @@ if [[ -n "${REGENT_ETCD_36:-}" ]]; then
 fi
 
 module=internal/tools/etcd
-version=$(awk '$1 == "go.etcd.io/etcd/server/v3" { print substr($2, 2); exit }' "$module/go.mod")
+version=$(awk '$1 == "go.etcd.io/etcd/server/v3" && NF > 1 { print substr($2, 2); exit }' "$module/go.mod")
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/regent/etcd-$version
-binary=$folder/etcd
-if [[ ! -x "$binary" ]]; then
+
+build() { # build NAME PACKAGE COMMAND-THAT-PRINTS-THE-VERSION
+	local binary=$folder/$1
+	if [[ -x "$binary" ]]; then return; fi
 	mkdir -p "$folder"
 	exec 9>"$folder/lock"
 	flock 9 # somebody else may be building it
-fi
-if [[ ! -x "$binary" ]]; then
-	echo "etcd-server: building etcd $version into $folder, which takes a minute or two" >&2
-	new=$(mktemp "$folder/etcd.XXXXXX")
+	if [[ -x "$binary" ]]; then return; fi
+	echo "etcd-server: building $1 $version into $folder, which takes a minute or two" >&2
+	new=$(mktemp "$binary.XXXXXX")
 	trap 'rm -f "$new"' EXIT
-	scripts/build-foreign.sh "$module" -mod=readonly -o "$new" go.etcd.io/etcd/server/v3 >&2
-	"$new" --version >&2
+	scripts/build-foreign.sh "$module" -mod=readonly -o "$new" "$2" >&2
+	"$new" "$3" >&2
 	chmod 755 "$new"
 	mv "$new" "$binary"
-fi
-printf '%s\n' "$binary"
+}
+
+build etcd go.etcd.io/etcd/server/v3 --version
+if [[ -n "${REGENT_TEST_ALL:-}" ]]; then build etcdutl go.etcd.io/etcd/etcdutl/v3 version; fi
+printf '%s\n' "$folder/etcd"

@@ -30,7 +30,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.MainIn(m, hosts.Run, "./cmd/regent", "./cmd/regent-keeper") }
+func TestMain(m *testing.M) {
+	pgtest.MainIn(m, hosts.Run, append([]string{"./cmd/regent", "./cmd/regent-keeper"}, storeTools()...)...)
+}
 
 const quorumMode = "synchronous_mode: quorum"
 
