@@ -178,7 +178,7 @@ readonly RACED=(./dcs/embedded ./internal/daemon/agent)
 # The long tests of these packages need no server and no real time.
 readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree)
 # skips says how a skipped test is treated.
-skips() { if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi; }
+skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo report; fi; }
 
 # except prints the packages of its standard input, without those that the arguments name.
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
@@ -201,7 +201,7 @@ section_race() { CGO_ENABLED=1 alone -race "${RACED[@]}"; }
 section_keeper() { alone ./pgmgr/keeper; }
 section_postgres() { alone ./pgmgr; }
 
-# clusters runs the named tests, one cluster at a time.
+# clusters runs the named tests, one cluster at a time. In CI each of them must run.
 clusters() { # clusters PACKAGE TEST…
 	local package=$1 name
 	shift
@@ -211,7 +211,7 @@ clusters() { # clusters PACKAGE TEST…
 			return 1
 		fi
 	done
-	alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
+	SKIPS_IN_CI=named alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
 }
 
 section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul} TestASiteIsLost; }

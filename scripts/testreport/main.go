@@ -4,12 +4,13 @@
 // the packages and tests that took long, and last, each failed test with its complaints alone. Whoever
 // sees only the end of a long output sees why it failed.
 //
-//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|hide] [-failures FILE] [-repeat 'go test FLAGS']
+//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|named|hide] [-failures FILE] [-repeat 'go test FLAGS']
 //
 // With -repeat each complaint ends with the command that runs just that test.
 // With -failures the complaints are also appended to a file, for whoever runs it several times.
 // It exits with 1 when anything failed, when nothing ran, or, with -skips fail, when
-// a test was skipped for another reason than that only `make test-all` runs it.
+// a test was skipped for another reason than that only `make test-all` runs it. -skips named is for tests
+// that were chosen by name. It accepts that reason only from subtests.
 package main
 
 import (
@@ -22,7 +23,7 @@ import (
 )
 
 func main() {
-	skips := flag.String("skips", "report", "skipped tests: report, fail or hide")
+	skips := flag.String("skips", "report", "skipped tests: report, fail, named or hide")
 	failures := flag.String("failures", "", "append why tests failed to this file")
 	repeat := flag.String("repeat", "", "the command that repeats a test, without -run and the package")
 	flag.Parse()
@@ -37,6 +38,7 @@ func main() {
 // run returns the exit code, and why tests failed, if any did.
 func run(in io.Reader, out io.Writer, skips, repeat string) (code int, complaints string) {
 	r := newReport(out)
+	r.named = skips == "named"
 	if err := r.read(in); err != nil {
 		complaints = fmt.Sprintf("testreport: %v\n", err)
 		fmt.Fprint(out, complaints)
@@ -50,7 +52,7 @@ func run(in io.Reader, out io.Writer, skips, repeat string) (code int, complaint
 	switch {
 	case r.failed > 0 || r.broken > 0:
 		code = 1
-	case skips == "fail" && len(r.skipped) > 0:
+	case (skips == "fail" || r.named) && len(r.skipped) > 0:
 		code = 1
 		complaints = "skipped tests fail here: install what they need, or delete them\n" + strings.Join(r.skipped, "\n") + "\n"
 	case r.packages == 0:

@@ -38,6 +38,7 @@ type report struct {
 	builds                    map[string][]string // build output by import path
 	skipped                   []string
 	onlyAll                   []string // skipped because only `make test-all` runs them
+	named                     bool     // only subtests may be skipped for that reason
 	failures                  []failure
 	times, tests              []duration
 	passed, failed            int
@@ -83,14 +84,15 @@ func (r *report) add(e event) {
 }
 
 func (r *report) endTest(e event, key string) {
-	if !strings.Contains(e.Test, "/") {
+	subtest := strings.Contains(e.Test, "/")
+	if !subtest {
 		r.tests = append(r.tests, duration{e.Package + " " + e.Test, e.Elapsed})
 	}
 	switch e.Action {
 	case "pass":
 		r.passed++
 	case "skip":
-		if why := reason(r.output[key]); strings.HasSuffix(why, ": "+testset.Skipped) {
+		if why := reason(r.output[key]); strings.HasSuffix(why, ": "+testset.Skipped) && (subtest || !r.named) {
 			r.onlyAll = append(r.onlyAll, key)
 		} else {
 			r.skipped = append(r.skipped, key+": "+why)
