@@ -38,6 +38,8 @@ readonly GATE=(setup build architecture generated lint mutants unit pure compati
 # scripts/test-all.sh runs these, in parts.
 readonly BEYOND_THE_GATE=(live versions)
 started=$SECONDS
+# The sections that passed although some of their tests could not run on this host.
+incomplete=
 
 if [[ ${1:-} == --stress ]]; then
 	shift
@@ -289,6 +291,7 @@ run_section() {
 		sleep 0.1
 	done
 	if ((code == 0)); then
+		if grep -q '^skipped: ' "$OUTPUT"; then incomplete+=" $name"; fi
 		printf '== %s: ok, %d s\n' "$name" $((SECONDS - begun))
 		return
 	fi
@@ -321,6 +324,7 @@ main() {
 		if [[ $name == build ]]; then export REGENT_TEST_PROGRAMS=$PWD/bin; fi
 	done
 	summarize
+	if [[ -n $incomplete ]]; then printf '\nSKIPPED tests, which CI runs, are listed above in:%s\n' "$incomplete"; fi
 	printf '\nall passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
 }
 
