@@ -148,10 +148,12 @@ trap 'exit 143' TERM
 # tier prints the variables that a test needs to run as it does here.
 tier() { env | sed -nE '/^(CI|RAPID_SEED|REGENT_TEST_ALL|REGENT_TEST_STRESS|REGENT_POSTGRES)=./p' | sort | tr '\n' ' '; }
 
+build_tools() { [[ -x "$NOTES/testreport" ]] || CGO_ENABLED=0 go build -o "$NOTES/" ./scripts/testreport ./scripts/testwatch; }
+
 tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	local skips=$1 repeat flag
 	shift
-	[[ -x "$NOTES/testreport" ]] || CGO_ENABLED=0 go build -o "$NOTES/" ./scripts/testreport ./scripts/testwatch
+	build_tools
 	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
@@ -244,22 +246,36 @@ live_packages() {
 readonly ALONE='TestTheShortProductionProfile.*'
 # scripts/test-all.sh narrows this section to one part: a package, and perhaps one test of it.
 section_live() {
-	local -a packages
+	local -a packages raced=()
 	read -ra packages <<<"${REGENT_TEST_PACKAGE:-}"
 	if ((${#packages[@]} == 0)); then
 		mapfile -t packages < <(live_packages && if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then go list "${RACED[@]}" "${PURE[@]}"; fi)
 	fi
-	local code=0 later=$ALONE
+	local code=0 later=$ALONE chosen detector=''
 	if [[ -n "${REGENT_TEST_NAME:-}" ]] || ! grep -q '/chaos/live$' < <(printf '%s\n' "${packages[@]}"); then later=''; fi
 	# Linux shares CPU time between sessions. Each package gets its own session, so that it does not share the compiler's,
 	# unless that would keep a terminal's Ctrl-C from reaching it.
 	local WRAPPER='setsid --wait'
 	if (: </dev/tty) 2>/dev/null; then WRAPPER=''; fi
 	local -a load=(-p 1 -parallel 1)
-	if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then load=(-p "$LIVE"); fi
-	REGENT_CONFORMANCE="$TABLES/conformance" REGENT_INTEROP_TABLE="$TABLES/interop" \
+	local -x REGENT_CONFORMANCE=$TABLES/conformance REGENT_INTEROP_TABLE=$TABLES/interop
+	if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then
+		load=(-p "$LIVE")
+		# As in the gate, RACED runs under the race detector. Here it does so beside the other packages.
+		chosen=$(go list "${packages[@]}")
+		mapfile -t raced < <(grep -xF "$(go list "${RACED[@]}")" <<<"$chosen")
+		mapfile -t packages < <(except "${RACED[@]}" <<<"$chosen")
+	fi
+	build_tools # before two runs need them at once
+	if ((${#raced[@]} > 0)); then
+		CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$LIVE_TIMEOUT" "${raced[@]}" &
+		detector=$!
+	fi
+	if ((${#packages[@]} > 0)); then
 		tests "$(skips)" -count=1 "${load[@]}" -timeout "$LIVE_TIMEOUT" \
-		-run "^${REGENT_TEST_NAME:-.*}\$" -skip "^(TestEveryVersion|$later)\$" "${packages[@]}" || code=1
+			-run "^${REGENT_TEST_NAME:-.*}\$" -skip "^(TestEveryVersion|$later)\$" "${packages[@]}" || code=1
+	fi
+	if [[ -n $detector ]]; then wait "$detector" || code=1; fi
 	if [[ -n "$later" ]]; then alone -run "^$later\$" ./chaos/live || code=1; fi
 	scripts/tables.sh "$TABLES" && return "$code"
 }
