@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -122,7 +123,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	}
 	r := newRun(l, s)
 	if err := r.settle(ctx); err != nil {
-		result.Why = []string{fmt.Sprintf("before it began: %v", err)}
+		result.Why = slices.Concat([]string{fmt.Sprintf("before it began: %v", err)}, l.Cluster.Bugs(), l.lastLogged())
 		return result
 	}
 	r.play(ctx)
@@ -151,11 +152,8 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	if !v.OK() && !v.Inconclusive() {
 		result.severity = severityOf(e, r.severities)
 	}
-	if len(r.broken) > len(r.severities) && l.key.program != sandbox.Patroni {
-		for _, n := range l.Cluster.Nodes() {
-			agent, postgres := n.LastLogged()
-			result.Why = append(result.Why, n.Name()+" decided last: "+agent, n.Name()+"'s PostgreSQL logged last: "+postgres)
-		}
+	if len(r.broken) > len(r.severities) {
+		result.Why = append(result.Why, l.lastLogged()...)
 	}
 	result.Slept, result.Pressed = r.frozenPrimaries, len(r.stale)
 	if v.Inconclusive() {
@@ -167,6 +165,18 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 		}
 	}
 	return result
+}
+
+// lastLogged tells where each member is stuck.
+func (l *lab) lastLogged() (lines []string) {
+	if l.key.program == sandbox.Patroni {
+		return nil
+	}
+	for _, n := range l.Cluster.Nodes() {
+		agent, postgres := n.LastLogged()
+		lines = append(lines, n.Name()+" decided last: "+agent, n.Name()+"'s PostgreSQL logged last: "+postgres)
+	}
+	return lines
 }
 
 func (res *Result) take(v judge.Verdict, e judge.Evidence) {
