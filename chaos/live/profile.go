@@ -85,11 +85,15 @@ func (r *run) agents() (count int) {
 	return count
 }
 
-// verify adds the profile's checks to the evidence. It skips a cluster that has not recovered, because the row has
-// failed anyway.
+// verify adds the profile's checks to the evidence. A row whose cluster has not recovered gets none of them, so it
+// must not count as merely late.
 func (r *run) verify(ctx context.Context, e *judge.Evidence) *production.Report {
 	p := r.lab.Profile
-	if p == nil || r.wholeSince == 0 {
+	if p == nil {
+		return nil
+	}
+	if r.wholeSince == 0 {
+		e.Broken = append(e.Broken, "the archive, the restore and the subscriber were not checked, because the row did not get that far")
 		return nil
 	}
 	// If a step stopped or crashed the primary and it restarted in place, it had to write or replay all dirty pages. No

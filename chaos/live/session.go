@@ -63,6 +63,7 @@ func (s *Session) play(ctx context.Context, p pair) Result {
 		result.Folder = s.dir
 		if err := s.Close(true); err != nil {
 			result.Why = append(result.Why, err.Error())
+			result.Outcome, result.Unwatched, result.severity = Broken, false, unsafe
 		}
 	}
 	return result
