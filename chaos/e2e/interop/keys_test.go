@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
@@ -377,7 +378,7 @@ func compare(t *testing.T, want, got map[string]map[string]string) {
 			}
 		}
 		for key, value := range got[m.name] {
-			if _, ok := want[m.name][key]; !ok {
+			if _, ok := want[m.name][key]; !ok && key != dcs.KeyTerm { // that key is Regent's own
 				t.Errorf("%s: %s is %s, and should not have changed", m.name, key, value)
 			}
 		}
