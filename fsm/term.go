@@ -55,8 +55,9 @@ func (e *effects) keepTerm() {
 		return
 	}
 	if e.leadsTerm() || e.standsInForLeader() {
-		if a := (WriteTerm{Term: e.nextTerm(), Version: v.Term.Version}); e.once(a) {
-			e.Store.SentTerm = a.Term
+		// It counts only one up, so that the leader's next write of the sync key, which has no guard on the term, can't lower it.
+		if a := (WriteTerm{Term: v.Term.Number + 1, Version: v.Term.Version}); e.once(a) {
+			e.Store.SentTerm = max(e.Store.SentTerm, a.Term)
 		}
 	}
 }

@@ -92,6 +92,10 @@ func TestEachWriteOfTheSyncKeyBeginsATermUnlessTheStoreIsBehind(t *testing.T) {
 	if beginsTerm(s); write() != 7 || write() != 8 {
 		t.Errorf("after the term 5 and three writes, the last sent is %d", s.Store.SentTerm)
 	}
+	s.Flight = nil
+	if again := raceOrders[WriteTerm](s, (*effects).keepTerm)[0]; again.Term != 6 || write() != 9 {
+		t.Errorf("a repeated write of the term key has the term %d, and the last sent is %d", again.Term, s.Store.SentTerm)
+	}
 	if termMarked(s, nil); write() != 0 {
 		t.Error("the write would end the mark")
 	}
