@@ -59,6 +59,17 @@ type Bounds struct {
 	Patience time.Duration
 	// Storm is how long the random workload under faults lasts; 4 s when zero.
 	Storm time.Duration
+	// Untimed gives a slow store until Patience, in place of Late, LateAfterFault and Failover. A lease that ends early
+	// fails all the same.
+	Untimed bool
+}
+
+// limit returns the time after which a store is too slow.
+func (b Bounds) limit(promised time.Duration) time.Duration {
+	if b.Untimed {
+		return max(promised, b.Patience)
+	}
+	return promised
 }
 
 // Kind is a kind of fault.

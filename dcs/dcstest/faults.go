@@ -31,7 +31,7 @@ func (s *suite) leaderKilled() {
 	began := time.Now()
 	s.insist(out[0], "k", "1")
 	took := time.Since(began)
-	if took > s.Failover {
+	if took > s.limit(s.Failover) {
 		s.Errorf("writable again %v after the leader was killed, the bound is %v", took, s.Failover)
 	}
 	for i, w := range watches {
@@ -87,7 +87,7 @@ func (s *suite) leasesOutliveLeaders() {
 				time.Since(left.until).Round(time.Millisecond), s.LateAfterFault)
 			break
 		}
-		if !back.IsZero() && time.Since(due) > s.LateAfterFault {
+		if !back.IsZero() && time.Since(due) > s.limit(s.LateAfterFault) {
 			s.Errorf("a lease of %v still lives %v after its TTL", ttl, time.Since(left.until))
 			break
 		}
@@ -170,7 +170,7 @@ func (s *suite) minority() {
 		heal := s.inflict(IsolateServer, victim)
 		began := time.Now()
 		s.insist(out[0], "k", fresh)
-		if took := time.Since(began); took > s.Failover {
+		if took := time.Since(began); took > s.limit(s.Failover) {
 			s.Errorf("writable again after %v, the bound is %v", took, s.Failover)
 		}
 		written := time.Now()
@@ -259,7 +259,7 @@ func (s *suite) noMajority() {
 	for !held.gone {
 		v := s.view(s.store(0))
 		held.seenIn(s, v)
-		if since := time.Since(healed); !held.gone && since > s.LateAfterFault+s.Failover {
+		if since := time.Since(healed); !held.gone && since > s.limit(s.LateAfterFault+s.Failover) {
 			s.Fatalf("a lease that ended in the dark still lives, %v after there was a majority again", since)
 		}
 		s.wait(s.TTL / 40)

@@ -35,7 +35,7 @@ func (s *suite) expiry() {
 			s.Errorf("client %d: a lease of %v ended after %v", i, lease.TTL, lived)
 		}
 		late := time.Since(granted) - lease.TTL
-		if late > s.Late {
+		if late > s.limit(s.Late) {
 			s.Errorf("client %d: a lease of %v ended %v late", i, lease.TTL, late)
 		}
 		least, most = min(least, late), max(most, late)

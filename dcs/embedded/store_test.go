@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // storeBounds are what the store promises with its default timings, with a margin for a host that is busy with other
@@ -22,7 +23,7 @@ func storeBounds() dcstest.Bounds {
 	return dcstest.Bounds{
 		TTL: 500 * time.Millisecond, Late: 3 * time.Second, LateAfterFault: 1500 * time.Millisecond,
 		Failover: 5 * time.Second, Overrun: time.Second, Transit: 400 * time.Millisecond,
-		Storm: 6 * time.Second,
+		Storm: 6 * time.Second, Untimed: !testset.Timed(),
 	}
 }
 
