@@ -34,10 +34,10 @@ type monitor struct {
 	pending  changes
 	// reads are the configuration files that the server was started with, by the names of their settings.
 	reads map[string]string
-	// received is the highest timeline that any walreceiver has had since the server started at startedAt. It is needed
-	// after the walreceiver has exited.
-	startedAt string
-	received  events.Timeline
+	// timeline is the highest that the standby is known to have received or replayed since its start. It is current only
+	// while replay stays at timelineAt, because WAL from pg_wal or the archive may lead to a later timeline.
+	timeline   events.Timeline
+	timelineAt replayPlace
 }
 
 // login holds the configured settings with which the agent connects.
@@ -281,26 +281,25 @@ func (mo *monitor) read(ctx context.Context) (r monitorRow, err error) {
 	return r, err
 }
 
-// timelineOf is the timeline of a standby: that of the WAL it receives, or after
-// its walreceiver ended, the highest it had received. known is false when no
-// walreceiver was seen since the server's start.
-func (mo *monitor) timelineOf(r monitorRow) (tl events.Timeline, known bool) {
+// timelineOf returns the highest timeline that a standby is known to have received or replayed. current is false if
+// replay may have reached a later one. The control file can lag behind until the next restartpoint.
+func (mo *monitor) timelineOf(r monitorRow) (tl events.Timeline, current bool) {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
-	if mo.startedAt != r.StartedAt {
-		mo.startedAt, mo.received = r.StartedAt, 0
+	if mo.timelineAt.startedAt == r.StartedAt {
+		tl = mo.timeline
 	}
-	if r.Receiver != nil && r.Receiver.ReceivedTLI != nil {
-		mo.received = max(mo.received, *r.Receiver.ReceivedTLI)
-	}
-	return max(mo.received, r.RecoveryTimeline, r.CheckpointTimeline), mo.received != 0
+	return max(tl, r.RecoveryTimeline, r.CheckpointTimeline), mo.timelineAt == r.place()
 }
 
-// learn records a timeline that was found by other means.
-func (mo *monitor) learn(tl events.Timeline) {
+// learn records a timeline that the server has named no earlier than it gave the row.
+func (mo *monitor) learn(r monitorRow, tl events.Timeline) {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
-	mo.received = max(mo.received, tl)
+	if mo.timelineAt.startedAt == r.StartedAt {
+		tl = max(tl, mo.timeline)
+	}
+	mo.timeline, mo.timelineAt = tl, r.place()
 }
 
 // pendingChanges returns the changes that need a restart, and the files that the server reads. Both maps are replaced

@@ -129,11 +129,14 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 }
 
-// standbyTimeline finds the timeline of a standby. If the standby has received nothing since its start, this takes a
-// second request over a replication connection, because no SQL function returns the replayed timeline.
+// standbyTimeline finds the timeline of a standby. If it has replayed WAL without a walreceiver, this takes a second
+// request over a replication connection, because no SQL function returns the replayed timeline.
 func (m *Manager) standbyTimeline(ctx context.Context, cfg Config, r monitorRow) events.Timeline {
-	tl, known := m.monitor.timelineOf(r)
-	if known {
+	if r.Receiver != nil && deref(r.Receiver.ReceivedTLI) != 0 {
+		m.monitor.learn(r, *r.Receiver.ReceivedTLI)
+	}
+	tl, current := m.monitor.timelineOf(r)
+	if current {
 		return tl
 	}
 	id, err := m.identifyLocal(ctx, cfg)
@@ -141,7 +144,7 @@ func (m *Manager) standbyTimeline(ctx context.Context, cfg Config, r monitorRow)
 		m.log.Debug("the standby's replayed timeline is taken from the control file", "err", err)
 		return tl
 	}
-	m.monitor.learn(id.timeline)
+	m.monitor.learn(r, id.timeline)
 	return max(tl, id.timeline)
 }
 

@@ -277,3 +277,31 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 		t.Error("the log doesn't say that a login was refused")
 	}
 }
+
+// The control file names the new timeline only after a restartpoint, or once a changed page was written.
+func TestAStandbysTimelineFollowsItsReplayWithoutAWalReceiver(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	streamed, restarted, next := replicaOf(t, "streamed", a), replicaOf(t, "restarted", a), replicaOf(t, "next", a)
+	a.stop()
+	restarted.stop()
+	restarted.must("start detached", restarted.Start(restarted.ctx(), StartOptions{Standby: true}))
+	streamed.detach()
+	for _, n := range []*node{streamed, restarted} {
+		if st := n.observe(); st.Timeline != 1 {
+			t.Fatalf("%s begins on timeline %d", n.name, st.Timeline)
+		}
+	}
+	next.promote()
+	next.sql("SELECT pg_create_restore_point('later')")
+	segment := next.sql("SELECT pg_walfile_name(pg_switch_wal())")
+	for _, n := range []*node{streamed, restarted} {
+		for _, name := range []string{segment, "00000002.history"} {
+			n.must("copy WAL", replaceFile(next.config().dataPath("pg_wal/"+name), n.config().dataPath("pg_wal/"+name)))
+		}
+		n.awaitReplayed(next)
+		if st := n.observe(); st.Timeline != 2 {
+			t.Errorf("%s has replayed timeline 2, and reports %d", n.name, st.Timeline)
+		}
+	}
+}

@@ -26,6 +26,8 @@ type replayPlace struct {
 	replayed  lsnText
 }
 
+func (r monitorRow) place() replayPlace { return replayPlace{r.StartedAt, r.Replayed} }
+
 // fruitless is how many runs of restore_command at one position show that the standby is cycling. A few are normal: one
 // for each timeline that begins in a segment may precede reading that segment from pg_wal.
 const fruitless = 8
@@ -38,7 +40,7 @@ var historyName = regexp.MustCompile(`[0-9A-F]{8}\.history`)
 func (e *replayEnd) outOfWAL(r monitorRow, dataDir string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if now := (replayPlace{r.StartedAt, r.Replayed}); now != e.place {
+	if now := r.place(); now != e.place {
 		e.place, e.reached, e.commands = now, false, nil
 	}
 	if e.reached = e.reached || r.waitsForWAL(); e.reached {
