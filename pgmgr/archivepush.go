@@ -156,12 +156,8 @@ func (m *Manager) archiveSetting(ctx context.Context, cfg Config, name string) (
 			return value, nil
 		}
 	}
-	out, err := m.run(ctx, tool{name: "postgres", args: []string{"-D", cfg.DataDir, "--config-file=" + cfg.confFile(), "-C", name}})
-	if err != nil {
-		return "", fmt.Errorf("read %s: %w", name, err)
-	}
-	lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n") // warnings come before it
-	return strings.TrimPrefix(lines[len(lines)-1], "(disabled)"), nil
+	value, err := m.settingInFiles(ctx, cfg, name)
+	return strings.TrimPrefix(value, "(disabled)"), err
 }
 
 // plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.

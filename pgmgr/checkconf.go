@@ -87,6 +87,16 @@ func (m *Manager) askPostgres(ctx context.Context, cfg Config, params map[string
 	}
 }
 
+// settingInFiles returns the value that the configuration files give a parameter. No server needs to run.
+func (m *Manager) settingInFiles(ctx context.Context, cfg Config, name string) (string, error) {
+	out, err := m.run(ctx, tool{name: "postgres", args: []string{"-D", cfg.DataDir, "--config-file=" + cfg.confFile(), "-C", name}})
+	if err != nil {
+		return "", fmt.Errorf("read %s: %w", name, err)
+	}
+	lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n") // warnings come before it
+	return lines[len(lines)-1], nil
+}
+
 // complaints finds the parameters that postgres's messages name.
 func complaints(out string, params map[string]string) map[string]string {
 	names := regexp.MustCompile(quoted)

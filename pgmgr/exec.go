@@ -87,7 +87,7 @@ func (m *Manager) runOnce(ctx context.Context, t tool) (string, error) {
 	}
 	cfg := m.config()
 	out := &tail{max: outputKept}
-	cmd := exec.CommandContext(ctx, cfg.tool(t.name), cfg.singleUserArgs(t.args)...)
+	cmd := exec.CommandContext(ctx, cfg.tool(t.name), withoutWorkers(t.name, cfg.singleUserArgs(t.args))...)
 	cmd.Dir = cfg.RunDir
 	cmd.Env = t.environment(options)
 	cmd.Stdin, cmd.Stdout = t.stdin, io.Writer(out)

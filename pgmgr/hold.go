@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -18,7 +19,7 @@ import (
 )
 
 // With Config.Held a server runs only for the operator, and has no outside effects. Applications cannot log in, no WAL
-// is archived, and no subscription or pg_cron job runs. So its data can be discarded without a trace.
+// is archived, and no subscription or scheduler runs. So its data can be discarded without a trace.
 
 // ControlSum returns a checksum of a data directory's control file, or "" if it cannot be read. PostgreSQL changes that
 // file before it accepts the first session.
@@ -31,20 +32,11 @@ func ControlSum(dataDir string) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// MayHaveSubscriptions is false if the file of pg_subscription is known to be empty.
-func MayHaveSubscriptions(dataDir string) bool {
-	info, err := os.Stat(Config{DataDir: dataDir}.dataPath("global/6100")) // after VACUUM FULL it has another name
-	return err != nil || info.Size() > 0
-}
-
 // heldParameters are those that a held server gets, whatever is configured.
 func (c Config) heldParameters() map[string]string {
-	held := map[string]string{"archive_command": "", "cron.launch_active_jobs": "off"}
+	held := map[string]string{"archive_command": ""}
 	if c.dataVersion() >= 15 {
 		held["archive_library"] = ""
-	}
-	if MayHaveSubscriptions(c.DataDir) { // changing it needs a restart, so set it only where needed
-		held["max_logical_replication_workers"] = "0"
 	}
 	return held
 }
@@ -61,6 +53,18 @@ func (c Config) withHeldParameters() Config {
 	}
 	c.Parameters = params
 	return c
+}
+
+// holdWorkers turns a held server's workers off, in the parameters of its command line and by the returned options. Only
+// a restart undoes that, so it does nothing if no worker would run. It applies to standbys too, which may be promoted.
+func (m *Manager) holdWorkers(ctx context.Context, params map[string]string) (options []string) {
+	if !m.config().Held || !m.mayRunWorkers(ctx) {
+		return nil
+	}
+	settings := noWorkers()
+	params[gucWorkers] = settings[gucWorkers] // commandLine raises it if a standby's WAL requires that
+	delete(settings, gucWorkers)
+	return asOptions(settings)
 }
 
 func (c Config) hbaFile() string {

@@ -40,15 +40,10 @@ func TestAHoldLeavesTheOperatorsRulesAsTheyWere(t *testing.T) {
 func TestNothingLeavesAHeldServer(t *testing.T) {
 	cfg := Config{DataDir: t.TempDir(), Held: true, Parameters: map[string]string{"Archive_Command": "cp", "work_mem": "1MB"}}
 	cfg.Primary.Parameters = map[string]string{"archive_library": "basic_archive"}
-	for catalog, workers := range map[string]string{"": "", "a row": "0"} {
-		writeAll(t, cfg.DataDir,
-			map[string]string{"PG_VERSION": "15\n", "global/6100": catalog, hbaConf: "", autoConf: "archive_command = 'cp'\n"})
-		p := cfg.of(RolePrimary).Parameters
-		if _, set := p["archive_command"]; !set ||
-			p["archive_command"]+p["Archive_Command"]+p["archive_library"] != "" || p["work_mem"] != "1MB" ||
-			p["max_logical_replication_workers"] != workers {
-			t.Errorf("with pg_subscription %q: %v", catalog, p)
-		}
+	writeAll(t, cfg.DataDir, map[string]string{"PG_VERSION": "15\n", hbaConf: "", autoConf: "archive_command = 'cp'\n"})
+	p := cfg.of(RolePrimary).Parameters
+	if _, set := p["archive_command"]; !set || p["archive_command"]+p["Archive_Command"]+p["archive_library"] != "" || p["work_mem"] != "1MB" {
+		t.Errorf("the parameters are %v", p)
 	}
 	var found events.Findings
 	if (&Manager{cfg: cfg}).CheckHold(&found); len(found.Problems) != 1 ||

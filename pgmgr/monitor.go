@@ -64,6 +64,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN r.recovering THEN (SELECT COALESCE(wait_event, 'nothing') FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_waits,
   CASE WHEN r.recovering THEN (SELECT pg_catalog.max(pid) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_pid,
   pg_catalog.current_setting('archive_mode') AS archive_mode,
+  pg_catalog.current_setting('` + gucWorkers + `') = '0' AS no_workers,
   CASE WHEN r.recovering AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
   pg_catalog.pg_last_xact_replay_timestamp()::pg_catalog.text AS replayed_at,
   (SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()) AS checkpoint_timeline,
@@ -106,6 +107,7 @@ type monitorRow struct {
 	StartupWaits       *string         `json:"startup_waits"`
 	StartupPID         *int            `json:"startup_pid"`
 	ArchiveMode        string          `json:"archive_mode"`
+	NoWorkers          bool            `json:"no_workers"`
 	Limits             map[string]int  `json:"limits"`
 	ReplayedAt         *string         `json:"replayed_at"`
 	CheckpointTimeline events.Timeline `json:"checkpoint_timeline"`

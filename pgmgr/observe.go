@@ -87,7 +87,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	pending, reads := m.monitor.pendingChanges()
 	others := cfg.readsOthers(reads)
 	m.warnOtherFiles(*st, others)
-	pending = pending.and(m.raisedNow()).and(others)
+	pending = pending.and(m.raisedNow()).and(others).and(cfg.missingWorkers(r))
 	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.document()
 	st.ClientBackends = r.Clients
 	for _, s := range r.Standbys {

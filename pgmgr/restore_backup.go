@@ -121,9 +121,7 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events
 	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
 		return made, err
 	}
-	// The restored data may still be discarded, so it must not affect other systems. A publisher does not resend what a
-	// subscriber has confirmed.
-	result, gap, err := m.recoverBackup(ctx, cfg, recovery, o, g, "max_logical_replication_workers=0", "cron.launch_active_jobs=off")
+	result, gap, err := m.recoverBackup(ctx, cfg, recovery, o, g)
 	if err != nil {
 		return made, err
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -56,6 +57,10 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
 	if err == nil && len(failing) > 0 {
 		f.Note("archiving fails at %s: what was written since can't be restored", failing[0])
+	}
+	if names, err := m.askIn(ctx, cfg.database(), subscriptionsSQL); err == nil && len(names) > 0 {
+		f.Note("publishers don't resend what subscriptions have received after the target, so copy their tables again afterwards: %s",
+			strings.Join(names, ", "))
 	}
 	return f
 }

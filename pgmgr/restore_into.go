@@ -256,7 +256,7 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 		"listen_addresses": "", "port": strconv.Itoa(cfg.Port), "unix_socket_directories": cfg.RunDir, "unix_socket_permissions": "0700",
 		"cluster_name": cfg.Scope + "-restored", "archive_mode": "off",
 		"wal_level": "replica", "hot_standby": "off", "max_wal_senders": "0",
-		"max_worker_processes": "0", "max_logical_replication_workers": "0", "autovacuum": "off", "allow_in_place_tablespaces": "on",
+		"autovacuum": "off", "allow_in_place_tablespaces": "on",
 		"shared_buffers": "128MB", "huge_pages": "off", "max_connections": "25",
 		"min_wal_size": strconv.Itoa(max(80, control.WALSegmentSize>>19)),
 		"max_wal_size": strconv.Itoa(max(1024, control.WALSegmentSize>>19)),
@@ -266,12 +266,11 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 		"max_active_replication_origins": atLeast("max_active_replication_origins", 200),
 		pgconf.MaxLocks:                  atLeast(pgconf.MaxLocks, control.MaxLocksPerXact, 1024), // pg_dump locks every table
 	}
+	maps.Copy(settings, noWorkers()) // in the file, they also apply when the operator starts the copy
 	for _, name := range []string{"shared_preload_libraries", "dynamic_library_path"} {
-		value := real.Parameters[name]
-		if out, err := production.run(ctx,
-			tool{name: "postgres", args: []string{"-D", real.DataDir, "--config-file=" + real.confFile(), "-C", name}}); err == nil {
-			lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n")
-			value = lines[len(lines)-1]
+		value, err := production.settingInFiles(ctx, real, name)
+		if err != nil {
+			value = real.Parameters[name]
 		}
 		if value != "" {
 			settings[name] = value

@@ -131,6 +131,7 @@ func (n *node) wantSound(want string) {
 		n.t.Errorf("the unlogged table has %s rows", got)
 	}
 	n.sql(`SELECT bt_index_parent_check(c.oid, true) FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE amname = 'btree' AND relkind = 'i'`)
+	n.amcheck()
 	n.stop()
 	mustRun(n.t, n.config().tool("pg_checksums"), "--check", "-D", n.config().DataDir)
 }

@@ -116,9 +116,5 @@ func (c Config) singleUserArgs(args []string) []string {
 	}
 	own := session{version: c.dataVersion(), superuser: true}.own()
 	delete(own, "role") // a single-user session has no role to reset
-	out := []string{args[0]}
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		out = append(out, "-c", name+"="+own[name])
-	}
-	return append(out, args[1:]...)
+	return slices.Concat(args[:1], asOptions(own), args[1:])
 }

@@ -183,7 +183,9 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	if o.Standby && cfg.SyncsSlots && cfg.Standby == nil {
 		m.yieldSlots()
 	}
+	held := m.holdWorkers(ctx, params)
 	args, raised := cfg.commandLine(params, control, o.Standby)
+	args = append(args, held...)
 	if len(raised) > 0 {
 		m.log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised",
 			string(raised.document()))

@@ -61,6 +61,10 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	if err := m.shutDownCleanly(ctx); err != nil {
 		return Made{}, err
 	}
+	subscriptions, err := m.saveSubscriptions(ctx, next)
+	if err != nil {
+		return Made{}, fmt.Errorf("read the state of the subscriptions: %w", err)
+	}
 	said, total := &liveOutput{}, cfg.DataBytes()
 	g.follow(func() Headway {
 		step, _, _ := strings.Cut(strings.TrimSpace(lastLines(said.String(), 1)), "  ")
@@ -71,6 +75,9 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	})
 	if err := m.pgUpgrade(ctx, next, o, tool{log: said}); err != nil {
 		return Made{}, err
+	}
+	if err := m.restoreSubscriptions(ctx, next, subscriptions); err != nil {
+		return Made{}, fmt.Errorf("restore the state of the subscriptions: %w", err)
 	}
 	if err := cfg.carryFiles(next.cfg); err != nil {
 		return Made{}, fmt.Errorf("copy the configuration: %w", err)

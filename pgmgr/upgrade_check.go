@@ -226,18 +226,17 @@ func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f
 	for sql, into := range map[string]*[]string{
 		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1":  &logical,
 		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1": &f.Slots,
-		"SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1":                                                       &subscriptions,
-		"SELECT 1 WHERE pg_catalog.current_setting('archive_mode') <> 'off'":                                              &archives,
+		subscriptionsSQL: &subscriptions,
+		"SELECT 1 WHERE pg_catalog.current_setting('archive_mode') <> 'off'": &archives,
 	} {
 		var err error
 		if *into, err = m.askIn(ctx, m.config().database(), sql); err != nil {
 			return err
 		}
 	}
-	const carries = 17 // the first version whose logical replication state pg_upgrade preserves
 	switch names := strings.Join(logical, ", "); {
 	case names == "":
-	case f.From >= carries:
+	case f.From >= keepsLogicalState:
 		f.Note("logical slots are preserved if their consumers have read everything at the stop; otherwise the upgrade is rolled back: %s", names)
 	case o.DropSlots:
 		f.Note("logical slots are lost, with the changes that their consumers have not read: %s", names)
@@ -245,8 +244,8 @@ func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f
 		f.Refuse("pg_upgrade can't preserve logical slots of PostgreSQL %d (%s): let their consumers catch up, and give --drop-slots",
 			f.From, names)
 	}
-	if len(subscriptions) > 0 && f.From < carries {
-		f.Note("subscriptions will be disabled, and have to be refreshed: %s", strings.Join(subscriptions, ", "))
+	if len(subscriptions) > 0 {
+		m.checkSubscriptions(ctx, subscriptions, f)
 	}
 	if len(archives) > 0 {
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +

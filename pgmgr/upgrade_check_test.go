@@ -153,6 +153,7 @@ func TestAnUpgradeTo19GetsItsDefaultsAndAllStatistics(t *testing.T) {
 	if got := n.sql("SELECT n_live_tup FROM pg_stat_user_tables WHERE relname = 't'"); got != "100" {
 		t.Errorf("autovacuum knows of %s rows", got)
 	}
+	n.amcheck()
 	n.sql("DELETE FROM spaced")
 	n.stop()
 	n.must("go back", errors.Join(n.Shelve(n.ctx(), "new"), n.Unshelve(""), n.ClearShelves()))

@@ -138,8 +138,9 @@ func (t *trial) start(ctx context.Context) error {
 }
 
 var (
-	logLevel     = regexp.MustCompile(`(LOG|WARNING|FATAL|PANIC|DETAIL|HINT|CONTEXT): +`)
-	routineLines = regexp.MustCompile(`starting PostgreSQL|listening on|database system`)
+	logLevel = regexp.MustCompile(`(LOG|WARNING|FATAL|PANIC|DETAIL|HINT|CONTEXT): +`)
+	// routineLines includes what a library's worker causes under noWorkers.
+	routineLines = regexp.MustCompile(`starting PostgreSQL|listening on|database system|background workers|increasing .*` + gucWorkers)
 )
 
 // startFailure extracts the messages of a server that did not start, without the routine ones.

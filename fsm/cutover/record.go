@@ -116,8 +116,6 @@ type Options struct {
 	Imminent bool `json:"imminent,omitempty"`
 	// Control is a checksum of the new data's control file as it was made. While it is unchanged the data has never run.
 	Control string `json:"control,omitempty"`
-	// Subscriptions is set if the new data may have any. After --hold they don't run until PostgreSQL is restarted.
-	Subscriptions bool `json:"subscriptions,omitempty"`
 }
 
 // Report is what one member says.

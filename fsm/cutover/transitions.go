@@ -9,13 +9,12 @@ import (
 
 // Made describes new data that is shut down and has never run.
 type Made struct {
-	System        events.SystemID `json:"system"`
-	Timeline      events.Timeline `json:"timeline"`
-	Bytes         int64           `json:"bytes,omitempty"`
-	Result        string          `json:"result,omitempty"`
-	Gap           string          `json:"gap,omitempty"`
-	Control       string          `json:"control,omitempty"`
-	Subscriptions bool            `json:"subscriptions,omitempty"`
+	System   events.SystemID `json:"system"`
+	Timeline events.Timeline `json:"timeline"`
+	Bytes    int64           `json:"bytes,omitempty"`
+	Result   string          `json:"result,omitempty"`
+	Gap      string          `json:"gap,omitempty"`
+	Control  string          `json:"control,omitempty"`
 }
 
 // enter begins a phase. The serial is based on the time, so that it keeps growing even if the store has lost the
@@ -44,7 +43,7 @@ func (r *Record) Stopped(describing map[string]string, timeline events.Timeline,
 func (r *Record) Built(m Made, now time.Time) {
 	c := &r.Change
 	c.To.System, c.Timeline, c.Bytes, c.Result, c.Gap, c.Served = m.System, m.Timeline, m.Bytes, m.Result, m.Gap, true
-	c.Control, c.Subscriptions = m.Control, m.Subscriptions
+	c.Control = m.Control
 	if c.Reuse {
 		c.Fallback = c.wholeStandby()
 		c.Reuse = c.Fallback != "" // S51

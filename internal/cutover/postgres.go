@@ -150,7 +150,7 @@ func (s *server) Restore(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge)
 func described(m pgmgr.Made, dataDir string) cutover.Made {
 	return cutover.Made{
 		System: m.System, Timeline: m.Timeline, Bytes: m.Bytes, Result: m.Result, Gap: m.Gap,
-		Control: pgmgr.ControlSum(dataDir), Subscriptions: pgmgr.MayHaveSubscriptions(dataDir),
+		Control: pgmgr.ControlSum(dataDir),
 	}
 }
 

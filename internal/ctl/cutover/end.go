@@ -137,10 +137,16 @@ func openChange(ctx context.Context, s *session.Session, c session.Cluster) erro
 	if c.Record.Change.Kind == cutover.Upgrade {
 		s.App.Println(newArchive)
 	}
-	if c.Record.Change.Subscriptions {
-		s.App.Printf("Subscriptions were kept from running. They start with `regent restart %s --pending`.\n", s.Name)
+	if slices.ContainsFunc(c.All, lacksWorkers) {
+		s.App.Printf("Subscriptions, schedulers and parallel queries stay off until PostgreSQL is restarted: "+
+			"run `regent restart %s --pending`.\n", s.Name)
 	}
 	return nil
+}
+
+// lacksWorkers reports whether a member's server was started without background workers, as a hold does.
+func lacksWorkers(m session.Member) bool {
+	return m.Doc.Get("pending_restart_reason").Get("max_worker_processes").Get("old_value").Text() == "0"
 }
 
 func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o options) error {
