@@ -40,6 +40,7 @@ func (l *live) standbysAreSound(bin string) {
 			"SELECT bt_index_parent_check(c.oid, true) FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE amname = 'btree' AND relkind = 'i'")
 		l.allAnswer("SELECT count(*) FROM verify_heapam('stock')", "0")
 	}
+	l.amcheck(bin)
 	for _, n := range append(l.replicas(), l.primary) {
 		l.must(n.StopAgent(l.ctx))
 		if out, err := exec.CommandContext(l.ctx, bin+"/pg_checksums", "-D", n.DataDir()).CombinedOutput(); err != nil {
@@ -131,6 +132,7 @@ func TestAStandbyWithPausedReplayIsCopiedAndIsStillTheWayBack(t *testing.T) {
 		l.must(n.AwaitAnswer(l.ctx, "SELECT concat_ws(' ', sum(n), (SELECT sum(id) FROM t), left(version(), 13)) FROM stock",
 			"0 10 PostgreSQL 15"))
 	}
+	l.amcheck(pgtest.BinDirOf(t, 15))
 }
 
 // The archive has the history of the old data's second timeline, and the new data begins at the first again.
@@ -152,4 +154,5 @@ func TestAnUpgradeAfterASwitchoverIsNotMisledByTheOldArchive(t *testing.T) {
 	l.whole()
 	l.onPrimary("INSERT INTO t VALUES (1000)")
 	l.allAnswer(sumOfRows, "1111")
+	l.amcheck(to)
 }

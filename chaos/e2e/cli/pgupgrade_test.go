@@ -68,6 +68,19 @@ func (l *live) allRun(major int) {
 	l.allAnswer("SELECT current_setting('server_version_num')::int / 10000", strconv.Itoa(major))
 }
 
+// amcheck checks the tables and indexes of all members with the pg_amcheck in bin.
+func (l *live) amcheck(bin string) {
+	l.t.Helper()
+	l.whole()
+	l.onPrimary("CREATE EXTENSION IF NOT EXISTS amcheck")
+	for _, n := range l.c.Nodes() {
+		l.must(n.AwaitAnswer(l.ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
+		if out, err := exec.CommandContext(l.ctx, bin+"/pg_amcheck", "--heapallindexed", n.DSN()).CombinedOutput(); err != nil {
+			l.t.Errorf("pg_amcheck on %s: %v\n%s", n.Name(), err, out)
+		}
+	}
+}
+
 func (l *live) keeps(folders int) {
 	l.t.Helper()
 	if found, err := filepath.Glob(filepath.Join(l.c.Dir(), "*", "*.kept-*")); err != nil || len(found) != folders {
@@ -193,6 +206,7 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 		l.must(n.PowerOn())
 		l.allRun(17)
 	}
+	l.amcheck(to)
 }
 
 // The cluster has a tablespace, and WAL outside the data directory. A member that was down lacks a row, so a revert
@@ -225,6 +239,7 @@ func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 	l.onPrimary("INSERT INTO t VALUES (100)")
 	l.must(late.PowerOn())
 	l.allAnswer("SELECT sum(id) FROM t", "111")
+	l.amcheck(to)
 	l.dialogue("", 1, "would lose all that was written since the pg-upgrade", "pg-upgrade", "--revert", "--force")
 	l.dialogue("", 1, "is no longer usable", "pg-upgrade", "--revert", "--discard-writes", "--member", old.Name())
 	l.dialogue("y\n", 0, whole.Name()+" leads with a replica's data\nOutage:\nis back at its data", "pg-upgrade", "--revert",
@@ -281,6 +296,7 @@ func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
 	})
 	l.allRun(18)
 	l.keeps(3)
+	l.amcheck(to)
 }
 
 // Both happen after the links were made, when pg_upgrade has disabled the old data.
@@ -300,6 +316,7 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 	})
 	l.allRun(15)
 	l.keeps(0)
+	l.amcheck(pgtest.BinDirOf(t, 15))
 }
 
 func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
@@ -327,6 +344,7 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 	})
 	l.allRun(15)
 	l.keeps(0)
+	l.amcheck(pgtest.BinDirOf(t, 15))
 }
 
 // The procedure in docs/troubleshoot.md for "system ID mismatch" after a manual pg_upgrade keeps the upgraded data and

@@ -50,6 +50,7 @@ func (s *site) opensAnUpgrade(to string) {
 	s.lostNothing()
 	s.reportsOneOutage(s.primary, since, held, "regent pg-upgrade --hold\n* **Lost**: nothing")
 	s.must(s.profile.Upgraded(s.ctx, to))
+	s.amcheck(s.primary, to)
 	for _, n := range s.standbys() {
 		s.isSound(n, to)
 	}
@@ -127,14 +128,19 @@ func (s *site) tableFiles(n *sandbox.Node) []string {
 	}
 }
 
-// isSound runs amcheck on a standby, and pg_checksums, for which it is stopped and started again.
-func (s *site) isSound(n *sandbox.Node, pgBin string) {
+func (s *site) amcheck(n *sandbox.Node, pgBin string) {
 	s.t.Helper()
 	s.ask(s.primary, "CREATE EXTENSION IF NOT EXISTS amcheck")
 	s.must(n.AwaitAnswer(s.ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
 	if out, code := s.run(n, filepath.Join(pgBin, "pg_amcheck"), "--heapallindexed", n.DSN()); code != 0 {
 		s.t.Errorf("pg_amcheck on %s: exit code %d\n%s", n.Name(), code, out)
 	}
+}
+
+// isSound runs amcheck on a standby, and pg_checksums, for which it is stopped and started again.
+func (s *site) isSound(n *sandbox.Node, pgBin string) {
+	s.t.Helper()
+	s.amcheck(n, pgBin)
 	s.must(n.StopAgent(s.ctx))
 	out, code := s.run(n, filepath.Join(pgBin, "pg_checksums"), "--check", "-D", n.DataDir())
 	s.note("pg_checksums on %s:\n%s", n.Name(), out)
