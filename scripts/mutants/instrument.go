@@ -38,6 +38,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"reflect"
 	"strconv"
 	"sync/atomic"
 )
@@ -65,9 +66,37 @@ func mutantShift[T cmp.Ordered](n int, a T, op string, b T) bool {
 	v := op[0] == '<' && a < b || op[0] == '>' && a > b || len(op) == 2 && a == b
 	return mutantIs(n, v != (a == b), v)
 }
+
+func mutantRun(n int, statement func()) {
+	if mutantIs(n, false, true) {
+		statement()
+	}
+}
+
+// mutantValue is what a variable or field has if it is not set. It takes its type from there, so that any value that can be
+// assigned is a valid argument of or.
+type mutantValue[T any] struct {
+	n     int
+	unset T
+}
+
+func mutantUnset[T any](n int, unset T) mutantValue[T] { return mutantValue[T]{n, unset} }
+
+func (m mutantValue[T]) or(set T) T {
+	if mutantLog != nil && !mutantReached[m.n].Load() {
+		mutantIs(m.n, mutantSame(m.unset, set), true)
+	}
+	if m.n == mutantOn {
+		return m.unset
+	}
+	return set
+}
+
+func mutantSame(a, b any) bool { return (a == nil || reflect.ValueOf(a).Comparable()) && a == b }
 `
 
-// instrument returns all mutants, numbered from 1, and the files that have them, by the paths that they replace or add.
+// instrument returns all mutants, numbered from 1, and the files that have them, by the paths that they replace or add. If some
+// are expected, only those are put into the files.
 func (t target) instrument() (all []mutant, overlay map[string]string, err error) {
 	overlay = map[string]string{}
 	names := map[string]string{} // of the packages, by directory
@@ -76,7 +105,7 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 		if err != nil {
 			return nil, nil, err
 		}
-		r := rewriter{file: file, text: string(text), set: token.NewFileSet(), mutants: all, seen: map[string]int{}}
+		r := rewriter{file: file, text: string(text), set: token.NewFileSet(), mutants: all, seen: map[string]int{}, only: t.expected}
 		tree, err := parser.ParseFile(r.set, file, text, parser.SkipObjectResolution)
 		if err != nil {
 			return nil, nil, err
@@ -84,7 +113,9 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 		for _, d := range tree.Decls {
 			r.declaration(d)
 		}
-		all, overlay[file], names[path.Dir(file)] = r.mutants, r.result(), tree.Name.Name
+		if all = r.mutants; len(r.edits) > 0 {
+			overlay[file], names[path.Dir(file)] = r.result(), tree.Name.Name
+		}
 	}
 	for dir, name := range names {
 		overlay[path.Join(dir, "mutants.go")] = fmt.Sprintf(switches, name, len(all)+1)
@@ -92,19 +123,21 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 	return all, overlay, nil
 }
 
-// rewriter wraps the expressions of one file in calls that can change their values.
+// rewriter wraps the expressions and assignments of one file in calls that can change their values.
 type rewriter struct {
 	file, text, function string
 	set                  *token.FileSet
 	mutants              []mutant
 	seen                 map[string]int
 	edits                []edit
+	// only has the names of the mutants that are put into the file; nil: all are.
+	only map[string]string
 }
 
-// edit replaces length bytes at an offset.
+// edit replaces length bytes at an offset. Edits at the same offset are made by their rank.
 type edit struct {
-	at, length int
-	text       string
+	at, length, rank int
+	text             string
 }
 
 // declaration mutates a function, or the functions in a package variable: a table of rules.
@@ -124,24 +157,94 @@ func (r *rewriter) declaration(d ast.Decl) {
 }
 
 func (r *rewriter) visit(n ast.Node, parents []ast.Node) bool {
-	e, ok := n.(ast.Expr)
-	if !ok {
-		return true
+	switch n := n.(type) {
+	case *ast.AssignStmt:
+		r.assignment(n, parents)
+	case *ast.IncDecStmt:
+		r.statement(n, parents)
+	case *ast.KeyValueExpr:
+		r.field(n, parents)
+	case ast.Expr:
+		r.expression(n, parents)
 	}
+	return true
+}
+
+func (r *rewriter) expression(e ast.Expr, parents []ast.Node) {
 	own, outer := operator(e), operator(parents[len(parents)-1])
 	switch {
 	case isCondition(e, parents) || isRowCondition(e, parents):
-		r.wrap(e, "negate", "mutantNot(%d, ")
+		r.wrap(e, "negate", "mutantNot")
+		if own != token.LOR { // each of its operands is dropped instead
+			r.wrap(e, "remove", "mutantIs", "false")
+		}
 	case outer == token.LAND && own != outer:
-		r.wrap(e, "drop", "mutantIs(%d, true, ")
+		r.wrap(e, "drop", "mutantIs", "true")
 	case outer == token.LOR && own != outer:
-		r.wrap(e, "drop", "mutantIs(%d, false, ")
+		r.wrap(e, "drop", "mutantIs", "false")
 	}
-	if slices.Contains([]token.Token{token.LSS, token.LEQ, token.GTR, token.GEQ}, own) {
-		r.wrap(e, "shift", "mutantShift(%d, ")
-		r.edits = append(r.edits, edit{r.offset(e.(*ast.BinaryExpr).OpPos), len(own.String()), fmt.Sprintf(", %q,", own)})
+	if slices.Contains([]token.Token{token.LSS, token.LEQ, token.GTR, token.GEQ}, own) && r.wrap(e, "shift", "mutantShift") {
+		r.edits = append(r.edits, edit{at: r.offset(e.(*ast.BinaryExpr).OpPos), length: len(own.String()), text: fmt.Sprintf(", %q,", own)})
 	}
-	return true
+}
+
+// assignment omits each variable of an assignment by itself, if it has a value of its own. Declarations stay.
+func (r *rewriter) assignment(a *ast.AssignStmt, parents []ast.Node) {
+	switch {
+	case a.Tok == token.DEFINE:
+	case a.Tok != token.ASSIGN || len(a.Lhs) != len(a.Rhs):
+		r.statement(a, parents)
+	default:
+		for i, value := range a.Rhs {
+			if variable := r.source(a.Lhs[i]); variable != "_" {
+				r.unset(value, variable+" = "+r.brief(value), variable)
+			}
+		}
+	}
+}
+
+// statement omits a whole statement, unless a loop needs it to end.
+func (r *rewriter) statement(s ast.Stmt, parents []ast.Node) {
+	if loop, ok := parents[len(parents)-1].(*ast.ForStmt); !ok || loop.Post != s {
+		r.add(s, "omit "+r.source(s), "mutantRun", "func() { ", " })")
+	}
+}
+
+// field omits a named field of a struct literal.
+func (r *rewriter) field(f *ast.KeyValueExpr, parents []ast.Node) {
+	name, named := f.Key.(*ast.Ident)
+	switch t := literalType(parents).(type) {
+	case nil, *ast.MapType, *ast.ArrayType:
+	default:
+		if named {
+			r.unset(f.Value, fmt.Sprintf("%s{%s: %s}", r.source(t), name, r.brief(f.Value)), r.source(t)+"{}."+name.Name)
+		}
+	}
+}
+
+// literalType returns the type of the composite literal that ends the path, or nil if the source doesn't show it.
+func literalType(path []ast.Node) ast.Expr {
+	literal, outer := path[len(path)-1].(*ast.CompositeLit), path[:len(path)-1]
+	if literal.Type != nil {
+		return literal.Type
+	}
+	pair, keyed := outer[len(outer)-1].(*ast.KeyValueExpr)
+	if keyed {
+		outer = outer[:len(outer)-1]
+	}
+	var element ast.Expr
+	switch t := literalType(outer).(type) {
+	case *ast.ArrayType:
+		element = t.Elt
+	case *ast.MapType:
+		if element = t.Value; pair.Key == literal {
+			element = t.Key
+		}
+	}
+	if pointer, ok := element.(*ast.StarExpr); ok {
+		return pointer.X
+	}
+	return element
 }
 
 func operator(n ast.Node) token.Token {
@@ -185,20 +288,45 @@ func isRowCondition(e ast.Expr, parents []ast.Node) bool {
 
 func (r *rewriter) offset(p token.Pos) int { return r.set.Position(p).Offset }
 
-// wrap adds a mutant. call is the beginning of the call around the expression, with a place for the mutant's number.
-func (r *rewriter) wrap(e ast.Expr, kind, call string) {
-	from, to := r.offset(e.Pos()), r.offset(e.End())
-	name := fmt.Sprintf("%s %s: %s %s", r.file, r.function, kind, strings.Join(strings.Fields(r.text[from:to]), " "))
+func (r *rewriter) source(n ast.Node) string { return r.text[r.offset(n.Pos()):r.offset(n.End())] }
+
+// brief is a value as it appears in a mutant's name.
+func (r *rewriter) brief(e ast.Expr) string {
+	if _, long := e.(*ast.FuncLit); long {
+		return "func"
+	}
+	return r.source(e)
+}
+
+// wrap adds a mutant that passes the expression to a function, after its number and the other arguments.
+func (r *rewriter) wrap(e ast.Expr, kind, function string, arguments ...string) bool {
+	return r.add(e, kind+" "+r.source(e), function, strings.Join(append(arguments, ""), ", "), ")")
+}
+
+// unset adds a mutant that replaces the value by what its variable or field has without it.
+func (r *rewriter) unset(value ast.Expr, what, without string) {
+	r.add(value, "omit "+what, "mutantUnset", without+").or(", ")")
+}
+
+// add adds a mutant, and reports whether it is put into the file. The node becomes function(NUMBER, before NODE after.
+func (r *rewriter) add(n ast.Node, change, function, before, after string) bool {
+	name := fmt.Sprintf("%s %s: %s", r.file, r.function, strings.Join(strings.Fields(change), " "))
 	if r.seen[name]++; r.seen[name] > 1 {
 		name += fmt.Sprintf(" (%d)", r.seen[name])
 	}
-	m := mutant{number: len(r.mutants) + 1, name: name, file: r.file, line: r.set.Position(e.Pos()).Line}
+	m := mutant{number: len(r.mutants) + 1, name: name, file: r.file, line: r.set.Position(n.Pos()).Line}
 	r.mutants = append(r.mutants, m)
-	r.edits = append(r.edits, edit{at: from, text: fmt.Sprintf(call, m.number)}, edit{at: to, text: ")"})
+	if r.only != nil && r.only[name] == "" {
+		return false
+	}
+	r.edits = append(r.edits,
+		edit{at: r.offset(n.Pos()), rank: m.number, text: fmt.Sprintf("%s(%d, %s", function, m.number, before)},
+		edit{at: r.offset(n.End()), rank: -m.number, text: after})
+	return true
 }
 
 func (r *rewriter) result() string {
-	slices.SortStableFunc(r.edits, func(a, b edit) int { return cmp.Or(a.at-b.at, a.length-b.length) })
+	slices.SortStableFunc(r.edits, func(a, b edit) int { return cmp.Or(a.at-b.at, a.length-b.length, a.rank-b.rank) })
 	var out strings.Builder
 	done := 0
 	for _, e := range r.edits {

@@ -1,7 +1,12 @@
-// Mutants checks that the short tests notice a wrong condition in the code that decides who may lead, when a lease
-// ends, which standbys commits wait for, and when data or a slot is removed. Each condition is negated, each operand of
-// && and || is dropped, and each comparison is shifted (< becomes <=, and so on). It fails if a mutant survives that is
-// not listed as equivalent.
+// Mutants checks that the short tests notice a mistake in the code that decides who may lead, when a lease ends, which
+// standbys commits wait for, and when data or a slot is removed. It fails if a mutant survives that is not listed as
+// equivalent. These are the kinds of mutants:
+//
+//	negate   a condition is negated
+//	remove   a condition is never true, so that the branch that it guards is never taken
+//	drop     an operand of && or || is left out
+//	shift    < becomes <=, and so on
+//	omit     an assignment, or a named field of a struct literal, is left out
 //
 // All mutants are compiled into one test binary, through Go's -overlay, and an environment variable chooses one. A
 // mutant is tried only with the tests in which it changes a value, the quickest first. Results are kept in bin/mutants
@@ -17,6 +22,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -32,19 +38,24 @@ const samples = "scripts/mutants/sample.txt"
 // generated page.
 const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 
+// deciding are the packages whose files are mutated. A new file there needs no entry.
+var deciding = []string{"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover", "fsm"}
+
+// describing are the files of those packages that only describe decisions.
+var describing = []string{"fsm/graph.go", "fsm/report.go"}
+
 func project() target {
-	t := target{packages: []string{"fsm/quorum", "fsm/succession", "fsm/slots", "fsm"}, skip: unused}
-	for name := range strings.FieldsSeq(`
-		quorum/claim quorum/next quorum/pick quorum/quorum quorum/sites quorum/streams sync step_sync syncdata
-		vote takeover cutoff step_racing step_following waits forgotten cache catchup candidates
-		succession/situation succession/eligible succession/race succession/rank succession/handover succession/sync
-		succession/unreachable succession/forgotten succession/catchup succession/request succession/remote succession/rolling
-		lease_deadline fence lease_ttl late_release failsafe
-		state_race state_rejoin step_rejoining evidence step_clone reinit
-		slots/situation slots/plan slots/members slots/permanent slots/copies slots/stuck slots/report`) {
-		t.files = append(t.files, "fsm/"+name+".go")
+	// The simulated upgrades and restores test fsm/cutover too.
+	return target{files: sources(deciding, describing), packages: append(slices.Clone(deciding), "internal/cutover"), skip: unused}
+}
+
+// sources returns the files of the packages, without tests and without the exceptions.
+func sources(packages, except []string) (files []string) {
+	for _, pkg := range packages {
+		all, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
+		files = append(files, all...)
 	}
-	return t
+	return slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") || slices.Contains(except, f) })
 }
 
 func main() {
@@ -68,6 +79,12 @@ func run(ctx context.Context) error {
 			return fmt.Errorf("%s is not among the files that are mutated: %s", file, strings.Join(t.files, " "))
 		}
 	}
+	var err error
+	if *sample {
+		if t.expected, err = readList(samples); err != nil {
+			return err
+		}
+	}
 	all, overlay, err := t.instrument()
 	if err != nil {
 		return err
@@ -75,11 +92,6 @@ func run(ctx context.Context) error {
 	reasons, err := readEquivalents(equivalents, all)
 	if err != nil {
 		return err
-	}
-	if *sample {
-		if t.expected, err = readList(samples); err != nil {
-			return err
-		}
 	}
 	chosen := slices.DeleteFunc(slices.Clone(all), func(m mutant) bool {
 		return *sample && t.expected[m.name] == "" || flag.NArg() > 0 && !slices.Contains(flag.Args(), m.file)
@@ -156,7 +168,7 @@ func report(tried []mutant, killers, reasons map[string]string, all int) error {
 	}
 	fmt.Printf("%d of %d mutants tried: %d killed, %d equivalent, %d unexplained\n", len(tried), all, killed, equivalent, wrong)
 	if wrong > 0 {
-		return errors.New("for each survivor write a test, delete the condition, or give the reason why it is equivalent in " + equivalents)
+		return errors.New("for each survivor write a test, delete the code, or give the reason why it is equivalent in " + equivalents)
 	}
 	return nil
 }

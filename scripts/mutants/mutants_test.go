@@ -65,23 +65,120 @@ func TestLeads(t *testing.T) {
 	for _, m := range all {
 		got = append(got, strings.TrimPrefix(m.name, "lease/lease.go leads: ")+map[bool]string{true: ": survives"}[killers[m.name] == ""])
 	}
-	want := []string{"negate end == 0", "negate holds && now < end", "drop holds: survives", "drop now < end", "shift now < end: survives"}
+	want := []string{
+		"negate end == 0", "remove end == 0: survives",
+		"negate holds && now < end", "remove holds && now < end", "drop holds: survives", "drop now < end", "shift now < end: survives",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if report(all, killers, map[string]string{all[2].name: "why"}, len(all)) == nil {
+	if report(all, killers, map[string]string{all[1].name: "why", all[4].name: "why"}, len(all)) == nil {
 		t.Error("an unexplained survivor passes")
 	}
-	if err := report(all, killers, map[string]string{all[2].name: "why", all[4].name: "why"}, len(all)); err != nil {
+	if err := report(all, killers, map[string]string{all[1].name: "why", all[4].name: "why", all[6].name: "why"}, len(all)); err != nil {
 		t.Errorf("explained survivors fail: %v", err)
 	}
 	for _, expected := range []string{"lease TestLeads/too_late", "lease TestRenamed"} {
-		example.expected = map[string]string{all[3].name: expected, all[4].name: expected}
-		for _, tried := range [][]mutant{all[3:4], all[3:5]} {
+		example.expected = map[string]string{all[5].name: expected, all[6].name: expected}
+		_, overlay, err := example.instrument()
+		if n := strings.Count(overlay["lease/lease.go"], "mutant"); err != nil || n != 2 {
+			t.Errorf("%d mutants are compiled for a sample of 2: %v", n, err)
+		}
+		for _, tried := range [][]mutant{all[5:6], all[5:7]} {
 			killers, err := example.try(t.Context(), "out", overlay, tried, 2)
-			if err != nil || killers[all[3].name] != "TestLeads/too_late" || killers[all[4].name] != "" {
+			if err != nil || killers[all[5].name] != "TestLeads/too_late" || killers[all[6].name] != "" {
 				t.Errorf("expecting %s changes the result: %q, %v", expected, killers, err)
 			}
+		}
+	}
+}
+
+const vote = `package vote
+
+type stage string
+
+type vote struct {
+	stage stage
+	by    *vote
+	err   error
+	n     int
+	seen  []int
+}
+
+type refusal struct{}
+
+func (refusal) Error() string { return "refused" }
+
+func two() (int, bool) { return 2, true }
+
+func (v *vote) give(at int) (ok bool) {
+	v.stage, v.by, _ = "given", nil, 0
+	if v.err = (refusal{}); at == 1 {
+		v.n, ok = two()
+	}
+	for i := 0; i != 1; i++ {
+		v.n++
+	}
+	v.n += at
+	v.seen = append(v.seen, at)
+	return ok
+}
+
+func votes(key string) map[string][]*vote {
+	return map[string][]*vote{key: {{stage: "given", by: &vote{n: 1}}}}
+}
+`
+
+func TestAssignmentsAndFieldsAreOmittedOneByOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it compiles a test program")
+	}
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "vote/vote.go": vote, "vote/vote_test.go": `package vote
+
+import "testing"
+
+func TestVote(t *testing.T) {
+	v := vote{by: &vote{}}
+	if v.give(1); v.stage != "given" || v.n != 4 || len(v.seen) != 1 || votes("a")["a"][0].by.n != 1 {
+		t.Fail()
+	}
+}
+`})
+	example := target{files: sources([]string{"vote"}, nil), packages: []string{"vote"}, skip: "^$"}
+	all, overlay, err := example.instrument()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all = slices.DeleteFunc(all, func(m mutant) bool { return !strings.Contains(m.name, ": omit ") })
+	killers, err := example.try(t.Context(), "out", overlay, all, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, m := range all {
+		_, what, _ := strings.Cut(m.name, ": omit ")
+		got = append(got, what+map[bool]string{true: ": survives"}[killers[m.name] == ""])
+	}
+	want := []string{
+		`v.stage = "given"`, "v.by = nil: survives", "v.err = (refusal{}): survives", "v.n, ok = two()", "v.n++", "v.n += at",
+		"v.seen = append(v.seen, at)", `vote{stage: "given"}: survives`, "vote{by: &vote{n: 1}}", "vote{n: 1}",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestEveryFileThatDecidesIsMutated(t *testing.T) {
+	t.Chdir("../..")
+	files := project().files
+	for _, file := range []string{"fsm/stop.go", "fsm/succession/race.go", "fsm/quorum/next.go", "fsm/cutover/next.go"} {
+		if !slices.Contains(files, file) {
+			t.Errorf("%s is not mutated", file)
+		}
+	}
+	for _, file := range describing {
+		if _, err := os.Stat(file); err != nil || slices.Contains(files, file) {
+			t.Errorf("the exception for %s has no effect: %v", file, err)
 		}
 	}
 }
@@ -100,7 +197,10 @@ var bars = []func(member) (bool, string){
 	for _, m := range all {
 		got = append(got, strings.TrimPrefix(m.name, "bars/bars.go bars: "))
 	}
-	if want := []string{"negate m.down", "negate m.paused && m.idle", "drop m.paused", "drop m.idle"}; err != nil || !slices.Equal(got, want) {
+	want := []string{
+		"negate m.down", "remove m.down", "negate m.paused && m.idle", "remove m.paused && m.idle", "drop m.paused", "drop m.idle",
+	}
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }

@@ -36,8 +36,8 @@ func (s suite) program(pkg string) string {
 	return filepath.Join(s.dir, strings.ReplaceAll(pkg, "/", "-")+".test")
 }
 
-// build compiles the test binaries into dir.
-func (t target) build(ctx context.Context, dir string, overlay map[string]string) (s suite, err error) {
+// build compiles the test binaries of the packages into dir.
+func build(ctx context.Context, dir string, overlay map[string]string, packages []string) (s suite, err error) {
 	if s.dir, err = filepath.Abs(dir); err != nil {
 		return s, err
 	}
@@ -52,7 +52,7 @@ func (t target) build(ctx context.Context, dir string, overlay map[string]string
 		return s, err
 	}
 	sum := sha256.New()
-	for _, pkg := range t.packages {
+	for _, pkg := range packages {
 		out, err := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay", list, "-o", s.program(pkg), "./"+pkg).CombinedOutput()
 		if err != nil {
 			return s, fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)

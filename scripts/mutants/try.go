@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -25,12 +26,15 @@ type progress struct {
 
 // try returns the killers of the mutants. It keeps its files in dir.
 func (t target) try(ctx context.Context, dir string, overlay map[string]string, mutants []mutant, jobs int) (map[string]string, error) {
-	s, err := t.build(ctx, dir, overlay)
+	s, err := build(ctx, dir, overlay, t.expectedIn())
 	if err != nil {
 		return nil, err
 	}
 	if killers, ok := s.asExpected(ctx, t.expected, mutants); ok {
 		return killers, nil
+	}
+	if s, err = build(ctx, dir, overlay, t.packages); err != nil {
+		return nil, err
 	}
 	file, p := filepath.Join(dir, "progress.json"), progress{Hints: map[string]string{}}
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &p) != nil {
@@ -61,6 +65,14 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 		return writeJSON(file, p)
 	})
 	return p.Killers, err
+}
+
+// expectedIn returns the packages of the expected tests.
+func (t target) expectedIn() []string {
+	tests := slices.Collect(maps.Values(t.expected))
+	return slices.DeleteFunc(slices.Clone(t.packages), func(pkg string) bool {
+		return !slices.ContainsFunc(tests, func(test string) bool { return strings.HasPrefix(test, pkg+" ") })
+	})
 }
 
 // asExpected reports whether each mutant's expected test fails with it and passes without it. That spares finding out
