@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -64,6 +65,18 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 		"it is heard again": {func(s *State, _ *events.Peer) {
 			s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
 		}, false},
+		"synchronous mode is off": {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
+		"maintenance mode is on":  {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, false},
+		"takeovers are off":       {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, false},
+		"c does not support them": {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Takeover = false }, false},
+		"commits don't wait for b": {func(s *State, _ *events.Peer) {
+			s.Store.View.Sync.Standbys[0], s.Now = "d", s.Now.Add(s.aloneAfter())
+		}, false},
+		"the store does not answer": {func(s *State, _ *events.Peer) { s.Store.DownSince = s.Now }, false},
+		"c still hears it":          {func(s *State, _ *events.Peer) { s.Takeover.Heard[1].Last.Misses = "" }, false},
+		"it refuses connections": {func(s *State, _ *events.Peer) {
+			s.Takeover.Heard[0].Last.Pulse, s.Takeover.Heard[0].Since = events.PulseGone, s.Now
+		}, true},
 		"failsafe mode is on":    {func(s *State, _ *events.Peer) { s.Settings.Failsafe = true }, false},
 		"a failsafe key is left": {func(s *State, _ *events.Peer) { s.Store.View.Failsafe.Version = 4 }, false},
 		"the store is being changed": {func(s *State, _ *events.Peer) { s.Store.View.Move = &events.StoreMove{Phase: events.MoveBoth} },
@@ -87,6 +100,18 @@ func TestATakeoverIsRememberedOnlyIfItWasSent(t *testing.T) {
 		"it is sent":                          {raceUnchanged, true},
 		"a call to the store has just failed": {func(s *State, _ *events.Peer) { s.Store.RetryAt = s.Now + 1 }, false},
 	}.check(t, takeoverDue, "it is remembered", func(s *State) bool { (&effects{State: s}).seize(); return s.Takeover.Sent != nil })
+}
+
+func TestWhatATakeoverRequiresAndWrites(t *testing.T) {
+	s := takeoverDue()
+	s.Store.View.Config.Version = 4
+	want := SeizeLeader{From: s.leader(), Lease: "L", Config: 4, Sync: events.Sync{
+		Version: 9, Leader: "b", Standbys: []events.NodeName{"a", "c"}, Quorum: 1,
+		Data: []events.SyncData{{Member: "a", ID: "A", LSN: 80}, {Member: "b", ID: "B", LSN: 100}, {Member: "c", ID: "C", LSN: 80}},
+	}}
+	if got := raceOrders[SeizeLeader](s, (*effects).seize); !reflect.DeepEqual(got, []SeizeLeader{want}) {
+		t.Errorf("it sends %+v, want %+v", got, want)
+	}
 }
 
 func TestALateConfirmationOfASupersededTakeoverMakesNoLeader(t *testing.T) {
@@ -132,6 +157,17 @@ func TestOnlyAConfirmedRevocationEndsATakeover(t *testing.T) {
 		if e.outcomeRevokeDeposed(events.ActionFinished{Class: class}); e.unrevoked() == (class == events.Done) {
 			t.Errorf("after the outcome %q the deposed leader may have its lease: %v", class, e.unrevoked())
 		}
+		if pauses := e.Takeover.Again > e.Now; pauses == (class == events.Done) {
+			t.Errorf("after the outcome %q the next revocation is delayed: %v", class, pauses)
+		}
+	}
+}
+
+func TestTheBeginningOfATakeoverIsReported(t *testing.T) {
+	s := takeoverDue()
+	s.Phase = Following
+	if got := trioStatus("leader-dead")(s); got != "the leader is dead, taking over before its lease ends" {
+		t.Errorf("the status is %q", got)
 	}
 }
 

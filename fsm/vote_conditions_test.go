@@ -29,7 +29,7 @@ func TestOnlyAMemberOfAQuorumAssumesAVoteAfterAStart(t *testing.T) {
 		"commits wait for any of b and c": {raceUnchanged, true},
 		"they wait for both":              {func(s *State, _ *events.Peer) { s.Store.View.Sync.Quorum = 0 }, false},
 		"they wait for any of two others": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Standbys[0] = "d" }, false},
-	}.check(t, voteNotGiven, "b assumes a vote", func(s *State) bool { s.assumeVote(); return s.abstains() })
+	}.check(t, voteNotGiven, "b assumes a vote", func(s *State) bool { s.assumeVote(); s.reviewVote(); return s.abstains() })
 }
 
 func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
@@ -99,6 +99,17 @@ func TestWhenAStandbyIsDetachedForAVote(t *testing.T) {
 		"an attempt has just failed":  {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now + 1} }, false},
 		"the next attempt is due":     {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now} }, true},
 	}.check(t, voteNotGiven, "b is detached", raceAnswer(voteRule().when))
+}
+
+// Only a certain detachment proves that the standby confirms no more WAL.
+func TestAVoteBeginsWithACertainDetachment(t *testing.T) {
+	s := voteNotGiven()
+	if got := raceOrders[Follow](s, voteRule().do); len(got) != 1 || !got[0].Certain || got[0].Upstream != nil {
+		t.Fatalf("it orders %+v", got)
+	}
+	if want := (Vote{Stage: voteLeaving, Sync: 9, By: s.Op.ID}); s.Vote != want {
+		t.Errorf("the vote is %+v, want %+v", s.Vote, want)
+	}
 }
 
 func TestOnlyTheOutcomeOfItsOwnDetachingGivesAVote(t *testing.T) {
