@@ -104,10 +104,19 @@ func TestCommitsWaitForAStandbyThroughoutAMoveBetweenStores(t *testing.T) {
 
 // Nothing is acknowledged without the standby, so it has every row however long it was down.
 func TestInStrictModeTheStandbyThatDiedFirstMayLead(t *testing.T) {
+	takesOverInStrictMode(t, func(c *cluster, n *sandbox.Node) { c.kill(n) })
+}
+
+func TestInStrictModeTheStandbyThatWasShutDownMayLead(t *testing.T) {
+	takesOverInStrictMode(t, func(c *cluster, n *sandbox.Node) { c.must(n.StopAgent(t.Context())) })
+}
+
+// takesOverInStrictMode stops the only standby in that way, kills the primary, and starts the standby.
+func takesOverInStrictMode(t *testing.T, stop func(*cluster, *sandbox.Node)) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2, Shared: "synchronous_mode_strict: true"}))
 	leader, named, _ := c.roles()
-	c.kill(named)
+	stop(c, named)
 	c.await("its member key is gone", func() bool { return len(c.view().Members) == 1 })
 	acked := c.writers[leader].Acked()
 	c.throughout(c.TTL()/2, "commits wait", func() bool { return c.writers[leader].Acked() == acked })
