@@ -65,10 +65,6 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 		"it is heard again": {func(s *State, _ *events.Peer) {
 			s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
 		}, false},
-		"synchronous mode is off": {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
-		"maintenance mode is on":  {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, false},
-		"takeovers are off":       {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, false},
-		"c does not support them": {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Takeover = false }, false},
 		"commits don't wait for b": {func(s *State, _ *events.Peer) {
 			s.Store.View.Sync.Standbys[0], s.Now = "d", s.Now.Add(s.aloneAfter())
 		}, false},
@@ -84,6 +80,30 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 		"it is not promoted yet":         {func(s *State, _ *events.Peer) { s.Store.View.Members[0].Role = "replica" }, false},
 		"the sync key is another's work": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Leader = "d" }, false},
 	}.check(t, takeoverDue, "the leader counts as dead", raceAnswer((*State).leaderDead))
+}
+
+func TestWhatBarsEveryTakeover(t *testing.T) {
+	raceCases{
+		"nothing does":            {raceUnchanged, false},
+		"synchronous mode is off": {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, true},
+		"takeovers are off":       {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, true},
+		"maintenance mode is on":  {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, true},
+		"the store is behind":     {func(s *State, _ *events.Peer) { s.Store.View.Term.Behind = true }, true},
+		"c does not support them": {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Takeover = false }, true},
+	}.check(t, takeoverDue, "takeovers are barred", func(s *State) bool { return s.takeoverBars() != "" })
+}
+
+func TestAStandbyThatHearsNobodyWaitsLonger(t *testing.T) {
+	alone := func() *State {
+		s := takeoverDue()
+		s.Takeover.Heard[1].Last.Pulse, s.Now = events.PulseSilent, s.Takeover.Heard[0].Since.Add(s.aloneAfter())
+		return s
+	}
+	raceCases{
+		"after 5/3 of takeover_after": {raceUnchanged, true},
+		"just before":                 {func(s *State, _ *events.Peer) { s.Now-- }, false},
+		"nothing is known of c yet":   {func(s *State, _ *events.Peer) { s.Takeover.Heard = s.Takeover.Heard[:1] }, false},
+	}.check(t, alone, "the leader counts as dead", raceAnswer((*State).leaderDead))
 }
 
 func TestWhoKeepsItsDataAsItIsForASuccessor(t *testing.T) {
@@ -163,11 +183,14 @@ func TestOnlyAConfirmedRevocationEndsATakeover(t *testing.T) {
 	}
 }
 
-func TestTheBeginningOfATakeoverIsReported(t *testing.T) {
+func TestATakeoverBeginsWithADetachment(t *testing.T) {
 	s := takeoverDue()
 	s.Phase = Following
 	if got := trioStatus("leader-dead")(s); got != "the leader is dead, taking over before its lease ends" {
 		t.Errorf("the status is %q", got)
+	}
+	if got := raceOrders[Follow](s, leaderDeadRule().do); len(got) != 1 || got[0].Upstream != nil {
+		t.Errorf("it orders %+v", got)
 	}
 }
 

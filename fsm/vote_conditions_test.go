@@ -76,7 +76,8 @@ func TestNobodyVotesWhileAPrimaryMayServeWithoutTheLeaderKey(t *testing.T) {
 			s.Phase, s.Settings.RaceBackoff, s.Postgres.State.Streaming = Following, time.Second, true
 		}, false},
 		"a primary without an agent is gone": {leftGone, true},
-		"the same, but it is still followed": {func(s *State, p *events.Peer) { leftGone(s, p); s.Race.Kept = true }, false},
+		"it answers as a primary":            {func(s *State, p *events.Peer) { leftGone(s, p); p.Reachable, p.Primary = true, true }, false},
+		"it is gone, but still followed":     {func(s *State, p *events.Peer) { leftGone(s, p); s.Race.Kept = true }, false},
 	}.check(t, voteNotGiven, "b's vote is called for", (*State).voteNeeded)
 }
 
@@ -85,6 +86,13 @@ func TestAStandbyThatMayNotLeadVotesInATakeoverOnlyForAQuorum(t *testing.T) {
 		"commits wait for any of b and c": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover = true }, true},
 		"they wait for both": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover, s.Store.View.Sync.Quorum = true, 0 },
 			false},
+	}.check(t, takeoverDue, "b's vote is called for", (*State).voteNeeded)
+}
+
+func TestUnderALeaderOnlyATakeoverCallsForAVote(t *testing.T) {
+	raceCases{
+		"the leader is heard":                         {func(s *State, _ *events.Peer) { s.Takeover.Heard = nil }, false},
+		"it is dead, and b may lead without a quorum": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Quorum = 0 }, true},
 	}.check(t, takeoverDue, "b's vote is called for", (*State).voteNeeded)
 }
 
@@ -104,11 +112,15 @@ func TestWhenAStandbyIsDetachedForAVote(t *testing.T) {
 // Only a certain detachment proves that the standby confirms no more WAL.
 func TestAVoteBeginsWithACertainDetachment(t *testing.T) {
 	s := voteNotGiven()
+	raceUnderWay(s, Checkpoint{}) // so that the next action has an id that is not zero
 	if got := raceOrders[Follow](s, voteRule().do); len(got) != 1 || !got[0].Certain || got[0].Upstream != nil {
 		t.Fatalf("it orders %+v", got)
 	}
 	if want := (Vote{Stage: voteLeaving, Sync: 9, By: s.Op.ID}); s.Vote != want {
 		t.Errorf("the vote is %+v, want %+v", s.Vote, want)
+	}
+	if r := voteRule(); r.id != "vote" || r.status(s) != raceStatus(s) {
+		t.Errorf("it is reported as %s: %s", r.id, r.status(s))
 	}
 }
 
@@ -149,9 +161,13 @@ func TestWhoHasAllAcknowledgedCommitsByTheSyncKey(t *testing.T) {
 
 func TestAFreeLeaderKeyDoesNotReplaceVotes(t *testing.T) {
 	raceCases{
-		"c has voted":                         {raceUnchanged, false},
-		"c has not":                           {func(_ *State, c *events.Peer) { c.Detached = nil }, true},
-		"the same, with synchronous mode off": {func(s *State, c *events.Peer) { c.Detached, s.Settings.Sync = nil, false }, false},
+		"c has voted": {raceUnchanged, false},
+		"c has not":   {func(_ *State, c *events.Peer) { c.Detached = nil }, true},
+		"c has not, and b has the leader's final position": {func(s *State, c *events.Peer) {
+			c.Detached, s.Store.View.Status.Final = nil, &events.FinalPosition{LSN: 100, End: 100, Timeline: 1}
+		}, false},
+		"c has voted, and the leader key is still held": {func(s *State, _ *events.Peer) { s.Store.View.Leader = takeoverDue().leader() }, false},
+		"c has not, and the mode is off":                {func(s *State, c *events.Peer) { c.Detached, s.Settings.Sync = nil, false }, false},
 	}.check(t, raceQuorum, "b lacks votes", raceVerdict((*succession.Race).LacksVotes))
 }
 
