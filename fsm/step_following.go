@@ -25,10 +25,10 @@ func followingRules() []rule {
 				return true, "the leader lock is attached to this member's lease, as a renewal has confirmed"
 			},
 			do: func(e *effects) {
+				e.promote() // first, because an operator's request may be what admits this member
 				if e.view().Failover.Leader != e.Self {
 					e.answerRequest()
 				}
-				e.promote()
 			},
 			status: func(*State) string { return "promoted self to leader because I had the session lock" },
 		}, {

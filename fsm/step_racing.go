@@ -31,8 +31,8 @@ const (
 // who tries first, and the guarded write decides who wins (S14, S16).
 func racingRules() []rule {
 	return []rule{
-		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), postgresLostRule(), outgrownRule(), relayRule(),
-		claimRule(needed),
+		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(),
+		postgresLostRule(), outgrownRule(), relayRule(), claimRule(needed),
 		{
 			id: "won", trigger: RaceWon,
 			when: func(s *State) (bool, string) {
@@ -42,8 +42,8 @@ func racingRules() []rule {
 				return true, "this member holds the leader lock"
 			},
 			do: func(e *effects) {
+				e.promote() // first, because an operator's request may be what admits this member
 				e.answerRequest()
-				e.promote()
 			},
 			status: func(*State) string { return "promoted self to leader by acquiring session lock" },
 		},

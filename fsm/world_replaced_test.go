@@ -163,20 +163,27 @@ func TestALeaderDoesNotStartReplacedData(t *testing.T) {
 
 // Where no member has the data any more, an operator's failover decides.
 func TestAnOperatorMayPromoteReplacedData(t *testing.T) {
-	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
-	old, standby := w.primary(), w.named()[0]
-	w.takeBackup()
-	w.run(2*time.Second, nil)
-	old.powerOff()
-	standby.powerOff()
-	old.pg.wipe()
-	old.start()
-	w.staysLeaderless(8 * time.Second)
-	w.safe = nil
-	old.take(events.FailoverRequested{ID: "f", To: old.name})
-	w.expect("the promotion", old.pg.writable)
-	if w.run(5*time.Second, nil); !old.pg.writable() {
-		w.fail("%s does not stay the primary", old.name)
+	for _, way := range waysToReplace {
+		t.Run(way, func(t *testing.T) {
+			w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
+			old, standby := w.primary(), w.named()[0]
+			w.takeBackup()
+			before := old.snapshot()
+			w.run(3*time.Second, nil)
+			old.powerOff()
+			standby.powerOff()
+			old.replace(way, before)
+			old.start()
+			w.staysLeaderless(8 * time.Second)
+			w.safe = nil
+			old.take(events.FailoverRequested{ID: "f", To: old.name})
+			if !w.run(10*time.Second, old.pg.writable) {
+				w.fail("%s is not promoted", old.name)
+			}
+			if w.run(5*time.Second, nil); !old.pg.writable() {
+				w.fail("%s does not stay the primary", old.name)
+			}
+		})
 	}
 }
 
