@@ -26,7 +26,7 @@ const walGone = "the WAL that this replica needs is gone from the primary"
 // compare the timeline histories (S23), and then follow, rewind or clone. If the standby does not stream after a step,
 // the next one is tried.
 func rejoiningRules() []rule {
-	rules := []rule{shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
+	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
 			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader && !(s.avoidsLeader() && s.standbyUp() && !s.Rejoin.Reinit) {
 				return false, "no comparison with a former leader is under way"
@@ -39,7 +39,7 @@ func rejoiningRules() []rule {
 			e.Rejoin.dropVerdict()
 		},
 		status: rejoinStatus,
-	}, {
+	}, displacedRule(), {
 		id: "busy", when: func(s *State) (bool, string) {
 			switch {
 			case s.Op != nil:

@@ -15,7 +15,9 @@ import (
 
 // waysBack are the ways in which a store goes back. Clients notice a new server, and accept it only in a new run. They
 // notice nothing of a restore in place.
-var waysBack = []string{"new server, lower revision", "new server, higher revision", "in place, equal revision", "in place, higher revision"}
+var waysBack = []string{
+	"new server, lower revision", "new server, higher revision", "in place, equal revision", "in place, higher revision",
+}
 
 // goBack puts a backup, with its leases, in the store's place.
 func (w *world) goBack(way string, to mem.Backup) {

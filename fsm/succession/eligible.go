@@ -57,7 +57,9 @@ var bars = []row[bar]{
 		mine, theirs := c.Postgres.Data.SystemID, c.View.Initialize.SystemID
 		return mine.Valid() && theirs.Valid() && mine != theirs, "the data directory belongs to another cluster than the DCS's"
 	}}},
-	{"stands aside", "S53 S54", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.StandsAside(c.Unusable)) }}},
+	{"stands aside", "S53 S54", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
+		return barred(c.StandsAside(c.Unusable))
+	}}},
 	{"negative priority", "S53", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 		return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
 	}}},
