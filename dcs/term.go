@@ -19,13 +19,12 @@ func decodeTerm(kv KV) events.Term {
 	return events.Term{Version: kv.Version, Number: uint64(max(number, 0)), Behind: doc.Get("behind").Truthy()}
 }
 
-// BeginTerm returns the transaction that writes a new term, if the term key still has that version.
-func BeginTerm(number uint64, version events.Revision) Txn {
-	return Txn{Guards: []Guard{unchanged(KeyTerm, version)}, Writes: []Write{PutTerm(number)}}
+// BeginTerm adds the write of a new term to a transaction, which then requires that the term key still has that version.
+func BeginTerm(t Txn, number uint64, version events.Revision) Txn {
+	t.Guards = append(t.Guards, unchanged(KeyTerm, version))
+	t.Writes = append(t.Writes, Put(KeyTerm, EncodeTerm(events.Term{Number: number})))
+	return t
 }
-
-// PutTerm is the write of a new term, for a transaction that changes what the term stands for.
-func PutTerm(number uint64) Write { return Put(KeyTerm, EncodeTerm(events.Term{Number: number})) }
 
 // WriteBack returns the transaction that restores the term, the system identifier and, unless it is empty, the dynamic
 // configuration. Each of the four versions must still be its key's.

@@ -157,11 +157,11 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 		}
 		e.Store.Floor = 0
 	}
+	e.noteWrites(e.view(), v)
 	v = e.recalled(v)
 	old := e.leader()
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
-	e.noteEdit(e.view(), v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

@@ -229,8 +229,8 @@ type WriteSync struct {
 	Delete   bool              `json:"delete,omitempty"`
 	Version  events.Revision   `json:"version,omitempty"` // 0: sync must be absent
 	Lease    events.LeaseID    `json:"lease"`
-	// Term, unless it is 0, begins in the same transaction. So no backup has the former key under the new term (S29).
-	Term uint64 `json:"term,omitempty"`
+	// Term, unless it is zero, is part of the transaction. So no backup has the former key under the new term (S29).
+	Term WriteTerm `json:"term,omitzero"`
 }
 
 // RevokeLease ends a lease of this member, and deletes its keys with it.

@@ -26,12 +26,12 @@ func (s *State) candidate() *succession.Candidate {
 		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.backsOff(),
 		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replaying(),
 		Seeded: s.seeded(), Ending: s.Shutdown != "", Holds: s.holds(), Armed: s.Keeper.Armed && s.primaryUp(),
-		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(),
+		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(), StoreBehind: s.behind(),
 	}
 	if s.kindUnknown() {
 		c.KindUnknown = s.readOnly()
 	}
-	if i := slices.IndexFunc(s.Memory.Members, func(m events.Member) bool { return !s.registered(m.Name) }); i >= 0 && s.behind() {
+	if i := slices.IndexFunc(s.Memory.Members, func(m events.Member) bool { return !s.registered(m.Name) }); i >= 0 && c.StoreBehind {
 		c.Absent = s.Memory.Members[i].Name
 	}
 	return c
@@ -96,7 +96,7 @@ func (s *State) race() *succession.Race {
 		Last: succession.LastCluster{
 			Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed,
 		},
-		Forgotten: s.behind(), Arrived: s.Arrived, Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
+		Forgotten: s.behind(), Arrived: s.StoreEpoch(), Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
 	}
 }
 

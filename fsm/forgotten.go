@@ -74,7 +74,7 @@ func (s *State) writesBack() bool {
 }
 
 // leaderOutlivedBackup reports whether another member has kept the leader key for longer than a restored lease lasts.
-// It is alive then, and its term counts. A standby that gets no WAL from it keeps its doubt.
+// It is alive then, even if it is idle, and its term counts. A standby that gets no WAL from it keeps its doubt.
 func (s *State) leaderOutlivedBackup() bool {
 	since := max(s.Store.AheadSince, s.Store.LeaderSince)
 	return s.otherLeads() && s.view().Initialize.SystemID.Valid() && s.storeContact().Sub(since) >= 2*s.situation().ComebackWait() &&
@@ -91,12 +91,19 @@ func (m *Memory) outdates(v events.ClusterView) bool {
 	return m.displacedIn(v) || m.aheadOf(v) && (v.Initialize.Version != 0 || v.Config.Version == 0)
 }
 
-// noteEdit remembers a configuration that an operator writes into a restored store, while this member waits for the end
-// of the restored leader key.
-func (s *State) noteEdit(before, now events.ClusterView) {
-	if s.Store.AheadSince != 0 && now.Term == before.Term && before.Config.Version != 0 && now.Config.Version > before.Config.Version {
+// noteWrites handles what others write into a restored store, while this member waits for the end of its leader key. An
+// operator's configuration counts. A leader that publishes its position is alive and knows no later term, or it would
+// have marked the store first.
+func (s *State) noteWrites(before, now events.ClusterView) {
+	if s.Store.AheadSince == 0 || now.Term != before.Term {
+		return
+	}
+	if before.Config.Version != 0 && now.Config.Version > before.Config.Version {
 		s.Memory.Config = now.Config.Raw
 		s.Memory.rememberKind(now.Config)
+	}
+	if s.otherLeads() && now.Leader == before.Leader && now.Status.Version > before.Status.Version {
+		s.Memory.Term = now.Term.Number
 	}
 }
 
@@ -119,14 +126,24 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	return m.Config
 }
 
-// recalled returns the view with the last known sync key, if the store is behind. An older key, or none, would let
-// members lead that lack acknowledged commits. The version stays the store's, because it guards writes.
+// recalled returns the view of a store that is behind with the last known sync key. An older key, or none, would let
+// members lead that lack acknowledged commits. A request that may have come back with a backup is left out. The versions
+// stay the store's, because they guard writes.
 func (s *State) recalled(v events.ClusterView) events.ClusterView {
-	if k := s.Memory.Sync; k.Leader != "" && s.remembersData() && (s.Memory.aheadOf(v) || v.Term.Behind) {
+	ahead := s.remembersData() && s.Memory.aheadOf(v)
+	if k := s.Memory.Sync; k.Leader != "" && (ahead || s.remembersData() && v.Term.Behind) {
 		k.Version = v.Sync.Version
 		v.Sync = k
 	}
+	if ahead && v.Initialize.Version != 0 || predatesMark(v) {
+		v.Failover = events.FailoverRequest{Version: v.Failover.Version}
+	}
 	return v
+}
+
+// predatesMark reports whether the store is marked as behind, and its failover key was written before that.
+func predatesMark(v events.ClusterView) bool {
+	return v.Term.Behind && v.Failover.Version != 0 && v.Failover.Version < v.Term.Version
 }
 
 // rememberOwnSync remembers this leader's write of the sync key, since no view of a store that is behind will show it.
@@ -148,7 +165,7 @@ func (e *effects) noticeReplacement() {
 
 // guardReplacement keeps an empty member from creating a second cluster in that store, while this run waits.
 func (e *effects) guardReplacement() {
-	if e.Store.ReplacedAt != 0 && e.remembersData() && (!e.Settings.Pause || e.primaryUp()) {
+	if e.Store.ReplacedAt != 0 && e.remembersData() {
 		e.once(RestoreInitialize{SystemID: e.Memory.System})
 	}
 }

@@ -31,6 +31,7 @@ func failoverAfterMark(s *State, revisions int) {
 	v := &s.Store.View
 	v.Initialize, v.Term = events.Initialize{Version: 20, SystemID: testSystemID}, events.Term{Version: 20, Number: 5, Behind: true}
 	v.Failover = events.FailoverRequest{Version: events.Revision(20 + revisions), Candidate: "b"}
+	*v = s.recalled(*v)
 }
 
 // forgottenUpstream is a standby that remembers nothing, in an empty store. Its upstream does not answer.
@@ -78,7 +79,7 @@ func TestWhenTheRememberedConfigurationCounts(t *testing.T) {
 			forgottenOlderCopy(s, c)
 			before := s.view()
 			s.Store.AheadSince, s.Store.View.Config = s.Now, events.DynamicConfig{Version: 31, Raw: json.RawMessage(`{"ttl":20}`)}
-			s.noteEdit(before, s.view())
+			s.noteWrites(before, s.view())
 		}, false},
 		"the backup has a key that is newer than its term": {func(s *State, c *events.Peer) {
 			forgottenOlderCopy(s, c)
@@ -121,7 +122,6 @@ func TestUnderALostSyncKeyNobodyLeadsWhileAPeerMayHaveMore(t *testing.T) {
 		"synchronous mode is off":        {func(s *State, c *events.Peer) { c.Position++; s.Settings.Sync = false }, false},
 		"an operator fails over to b":    {func(s *State, c *events.Peer) { c.Position++; failoverAfterMark(s, 1) }, false},
 		"that request may be a backup's": {func(s *State, c *events.Peer) { c.Position++; failoverAfterMark(s, -1) }, true},
-		"so it may, before the mark":     {func(s *State, c *events.Peer) { c.Position++; raceRequest(s, "", "b") }, true},
 	}.check(t, forgottenStore, "b is barred", raceVerdict((*succession.Race).OutdatedKey))
 }
 

@@ -77,7 +77,7 @@ func (e *effects) checkLock() {
 }
 
 func (s *State) absorbLockAnswer(ev events.PeerObserved) {
-	if ev.ID == s.Check.Probe && !ev.ID.Zero() && s.situation().KnowsLater(ev.Peer, s.Arrived) {
+	if ev.ID == s.Check.Probe && !ev.ID.Zero() && s.situation().KnowsLater(ev.Peer, s.StoreEpoch()) {
 		s.Check.Later = ev.Peer.Name
 	}
 }

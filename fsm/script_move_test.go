@@ -27,8 +27,8 @@ func (e *env) unremarkable(action Action) Action {
 		}
 		return a
 	case WriteSync:
-		if a.Term == e.s.Store.SentTerm {
-			a.Term = 0
+		if term := e.s.view().Term; a.Term == (WriteTerm{Term: term.Number + 1, Version: term.Version}) {
+			a.Term = WriteTerm{}
 		}
 		return a
 	default:

@@ -148,8 +148,6 @@ type StoreState struct {
 	ReplacedAt events.Instant `json:"replaced_at,omitempty"`
 	// AheadSince is since when this member has known more than the store, and has not written it back.
 	AheadSince events.Instant `json:"ahead_since,omitempty"`
-	// SentTerm is the latest term that this run has tried to begin.
-	SentTerm uint64 `json:"sent_term,omitempty"`
 }
 
 // Lease is this member's own lease, which carries its member key and, when it

@@ -328,14 +328,10 @@ func leavingRule() rule {
 	}
 }
 
-// request returns the switchover or failover request that is due now. A scheduled one doesn't count, nor one that
-// may have come back with a backup of the store.
+// request returns the switchover or failover request that is due now. A scheduled one doesn't count.
 func (s *State) request() events.FailoverRequest {
-	f, term := s.view().Failover, s.view().Term
+	f := s.view().Failover
 	if !f.Pending() || f.ScheduledAt != "" || f.Version == s.Store.Answered {
-		return events.FailoverRequest{}
-	}
-	if s.ahead() && s.writesBack() || term.Behind && f.Version < term.Version {
 		return events.FailoverRequest{}
 	}
 	return f

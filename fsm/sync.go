@@ -109,7 +109,7 @@ func (s *State) beforePromotion() *events.SyncNames {
 
 // writeSync begins a write of the key.
 func (e *effects) writeSync(w WriteSync) {
-	if e.InFlight(WriteSync{}) {
+	if e.InFlight(WriteSync{}) || e.InFlight(WriteTerm{}) {
 		return
 	}
 	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID
@@ -117,12 +117,11 @@ func (e *effects) writeSync(w WriteSync) {
 		w.Data = e.syncData(events.Sync{Standbys: w.Standbys})
 	}
 	if !e.behind() {
-		w.Term = e.nextTerm()
+		w.Term = WriteTerm{Term: e.view().Term.Number + 1, Version: e.view().Term.Version}
 	}
 	if !e.once(w) {
 		return // not now
 	}
-	e.Store.SentTerm = max(e.Store.SentTerm, w.Term)
 	e.Sync.Settled, e.Sync.TriedAt = false, e.Now
 	e.Sync.Writing = events.Sync{}
 	if !w.Delete {

@@ -31,6 +31,15 @@ func (s *State) Term() uint64 {
 	return s.Memory.Term
 }
 
+// StoreEpoch identifies the store whose terms this member counts, by the DCS migration that led there. A member that has
+// joined since reads it from the store.
+func (s *State) StoreEpoch() string {
+	if m := s.view().Move; s.Arrived == "" && m.Is(events.MoveSettled) {
+		return m.Epoch
+	}
+	return s.Arrived
+}
+
 // aheadOf reports whether the store has lost the remembered cluster, or its later terms. A claim to create a cluster
 // counts as none.
 func (m *Memory) aheadOf(v events.ClusterView) bool {
@@ -44,9 +53,6 @@ func (s *State) ahead() bool { return s.Store.Known && s.remembersData() && s.Me
 // behind reports whether the store's keys are known to be outdated, to this member or to one that has marked them.
 func (s *State) behind() bool { return s.ahead() || s.view().Term.Behind }
 
-// nextTerm returns a term that neither the store nor a write of this run has.
-func (s *State) nextTerm() uint64 { return max(s.view().Term.Number, s.Store.SentTerm) + 1 }
-
 // keepTerm begins a new term once the keys have changed. The leader's writes of the sync key include one.
 func (e *effects) keepTerm() {
 	v := e.view()
@@ -54,11 +60,11 @@ func (e *effects) keepTerm() {
 	if !changed && !v.Term.Behind || e.Store.Read == 0 || !v.Initialize.SystemID.Valid() || e.ahead() || e.foreign() {
 		return
 	}
-	if e.leadsTerm() || e.standsInForLeader() {
-		// It counts only one up, so that the leader's next write of the sync key, which has no guard on the term, can't lower it.
-		if a := (WriteTerm{Term: v.Term.Number + 1, Version: v.Term.Version}); e.once(a) {
-			e.Store.SentTerm = max(e.Store.SentTerm, a.Term)
-		}
+	switch {
+	case e.mayActAsLeader() && predatesMark(v):
+		e.once(ClearFailover{Version: v.Failover.Version}) // it would count again after the mark
+	case e.leadsTerm() || e.standsInForLeader():
+		e.once(WriteTerm{Term: v.Term.Number + 1, Version: v.Term.Version})
 	}
 }
 

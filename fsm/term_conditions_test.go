@@ -85,19 +85,27 @@ func TestWhenTheLeaderBeginsATerm(t *testing.T) {
 
 func TestEachWriteOfTheSyncKeyBeginsATermUnlessTheStoreIsBehind(t *testing.T) {
 	s := termLeader()
-	write := func() uint64 {
-		s.Flight = nil
-		return raceOrders[WriteSync](s, func(e *effects) { e.writeSync(WriteSync{}) })[0].Term
+	write := func() []WriteSync { return raceOrders[WriteSync](s, func(e *effects) { e.writeSync(WriteSync{}) }) }
+	if beginsTerm(s); len(write()) > 0 {
+		t.Error("it is sent beside a write of the term key, and one of them would be refused")
 	}
-	if beginsTerm(s); write() != 7 || write() != 8 {
-		t.Errorf("after the term 5 and three writes, the last sent is %d", s.Store.SentTerm)
+	if s.Flight = nil; write()[0].Term != (WriteTerm{Term: 6, Version: 19}) {
+		t.Error("it doesn't begin the next term")
 	}
 	s.Flight = nil
-	if again := raceOrders[WriteTerm](s, (*effects).keepTerm)[0]; again.Term != 6 || write() != 9 {
-		t.Errorf("a repeated write of the term key has the term %d, and the last sent is %d", again.Term, s.Store.SentTerm)
-	}
-	if termMarked(s, nil); write() != 0 {
+	if termMarked(s, nil); write()[0].Term != (WriteTerm{}) {
 		t.Error("the write would end the mark")
+	}
+}
+
+func TestAMemberThatJoinedAfterAMigrationComparesTermsWithTheOthers(t *testing.T) {
+	s := termFollower()
+	s.Store.View.Move, s.Race.Peers[0].Term, s.Race.Peers[0].Arrived = &events.StoreMove{Epoch: "e", Phase: events.MoveSettled}, 6, "e"
+	if defers, _ := s.race().MustDefer(); s.StoreEpoch() != "e" || !defers {
+		t.Errorf("its store is %q, and it waits for the peer: %v", s.StoreEpoch(), defers)
+	}
+	if s.Store.View.Move.Phase = events.MoveBoth; s.StoreEpoch() != "" {
+		t.Error("the store that is being left counts as the target")
 	}
 }
 

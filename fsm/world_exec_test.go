@@ -366,12 +366,12 @@ func (n *node) transaction(action Action) dcs.Txn {
 		}
 		t := one(mine(a.Lease), w)
 		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
-		if a.Term != 0 {
-			t.Writes = append(t.Writes, dcs.PutTerm(a.Term))
+		if a.Term.Term != 0 {
+			t = dcs.BeginTerm(t, a.Term.Term, a.Term.Version)
 		}
 		return t
 	case WriteTerm:
-		return dcs.BeginTerm(a.Term, a.Version)
+		return dcs.BeginTerm(dcs.Txn{}, a.Term, a.Version)
 	case WriteBack:
 		return dcs.WriteBack(a.Term, a.Initialize, a.JSON, a.Config, a.Leader)
 	case WriteFailsafe:
@@ -442,7 +442,7 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 			continue
 		}
 		out = events.Peer{Name: name, Answered: true, Tags: events.Tags{FailoverPriority: 1, NoFailover: other.set.Tags.NoFailover}}
-		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.Arrived
+		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.StoreEpoch()
 		if p.branch == nil || p.fresh {
 			out.AtLeast, out.NoData = true, true
 			return out

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 )
@@ -215,11 +216,86 @@ func TestAMemberThatKnewBetterJoinsTheClusterThatWentOn(t *testing.T) {
 	late.s.Memory.Term += 100
 	late.start()
 	w.expect("its stream", w.healthy)
-	if w.run(5*time.Second, nil); !late.s.ahead() {
-		w.fail("it gives up its memory while the leader key could still be a backup's")
-	}
-	if w.run(10*time.Second, nil); late.s.behind() {
+	if w.run(2*late.set.LoopWait, nil); late.s.behind() {
 		w.fail("it keeps its doubt")
+	}
+}
+
+// Standbys begin terms while the leader's watch stalls. The leader's next write of the sync key must not lower the term.
+func TestALeaderWithAnOldViewLowersNoTerm(t *testing.T) {
+	w := syncWorld(t, 1, 4, modes{count: 1}, "10s", 0)
+	old, standby := w.primary(), w.named()[0]
+	old.deaf = w.now.Add(time.Minute)
+	for range 3 {
+		was := w.keys().Term.Number
+		w.write(dcs.Put(dcs.KeyConfig, []byte(w.config(false))))
+		w.expect("a new term", func() bool { return w.keys().Term.Number > was })
+		w.run(100*time.Millisecond, nil)
+	}
+	high := w.keys().Term.Number
+	standby.powerOff()
+	if w.run(5*time.Second, func() bool { return w.keys().Term.Number < high }) || slices.Contains(w.named(), standby) {
+		w.fail("the term was lowered, or the standby is not replaced")
+	}
+}
+
+func TestABackupsFailoverRequestIsNotCarriedOut(t *testing.T) {
+	inEachWay(t, func(w *world, way string) {
+		first, second := w.primary(), w.named()[0]
+		w.write(dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{Candidate: second.name})))
+		backup := w.store.Backup()
+		w.expect("the failover", func() bool { return w.primary() == second && w.inSync() })
+		w.write(dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{Candidate: first.name})))
+		w.expect("the way back", func() bool { return w.primary() == first && w.inSync() })
+		w.run(time.Second, nil)
+		w.goBack(way, backup)
+		w.stepped = func(n *node, _, after State, _ events.Entry, _ Decision) {
+			if after.request().Pending() {
+				w.fail("%s acts on the backup's request", n.name)
+			}
+		}
+		w.run(10*time.Second, nil)
+		w.keepsAll()
+	})
+}
+
+func TestAnEmptyMemberCreatesNoSecondClusterInMaintenanceMode(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1}, "10s", 0)
+	old := w.primary()
+	system := old.pg.system
+	w.maintenance(true)
+	w.run(3*time.Second, nil)
+	old.rebuild()
+	w.goBack(waysBack[0], emptyBackup())
+	w.after(4*time.Second, old.start)
+	w.keepsCluster(system, 15*time.Second)
+}
+
+// startByHand starts a primary without an agent.
+func (n *node) startByHand() {
+	n.pg.start(false)
+	n.pg.ready, n.pg.rogue, n.pg.upstream = true, n.w.now, nil
+}
+
+// The leader's successor has died too, and the store knows of neither.
+func TestAFormerPrimaryIsNotAdoptedInAStoreThatIsBehind(t *testing.T) {
+	for i, way := range waysBack {
+		t.Run(way, func(t *testing.T) {
+			w := syncWorld(t, i, 3, modes{count: 1}, "2s", 0)
+			old, backup := w.primary(), []mem.Backup{w.store.Backup(), emptyBackup()}[i%2]
+			old.powerOff()
+			next := w.successor(old, 20*time.Second)
+			w.expect("a synchronous standby", func() bool { return len(w.named()) == 1 && w.named()[0] != old })
+			w.run(time.Second, nil)
+			next.powerOff()
+			w.goBack(way, backup)
+			w.run(8*time.Second, nil)
+			old.startByHand()
+			old.start()
+			w.run(8*time.Second, nil)
+			next.start()
+			w.keepsAll()
+		})
 	}
 }
 
@@ -299,8 +375,7 @@ func TestOlderDataThatIsStartedByHandDoesNotLead(t *testing.T) {
 				}
 				w.run(5*time.Second, nil)
 				old.replace(way, before)
-				old.pg.start(false)
-				old.pg.ready, old.pg.rogue, old.pg.upstream = true, w.now, nil
+				old.startByHand()
 				for _, n := range w.nodes {
 					n.start()
 				}

@@ -40,8 +40,9 @@ type Candidate struct {
 	// and the peers have not answered.
 	Outdated  string
 	Unchecked bool
-	// Absent is a remembered member that has no key in a DCS that is behind.
-	Absent events.NodeName
+	// StoreBehind is set if the DCS is known to be behind. Absent is then a remembered member that has no key in it.
+	StoreBehind bool
+	Absent      events.NodeName
 }
 
 // bars is the one table that every way to leadership passes. A row applies to each way that it gives no reason to spare.
@@ -88,6 +89,9 @@ var bars = []row[bar]{
 		k := c.View.Sync
 		return c.Sync && !quorum.Same(k.Leader, c.Self) && !c.Settings.Pause && !c.Holds,
 			fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
+	}}},
+	{"DCS behind", "S29", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+		return c.StoreBehind && !c.Armed && !c.Settings.Pause, "the DCS was emptied or restored, and can't show that no member has led since"
 	}}},
 	{"older timeline", "S55", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
 		mine, known := c.Postgres.Timeline, c.View.History.Timeline()

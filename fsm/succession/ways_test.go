@@ -34,6 +34,7 @@ func TestWhichWaysEachObstacleStops(t *testing.T) {
 		return func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: phase} }
 	}
 	elsewhere := func(c *Candidate) { c.Absent, c.Settings.Failsafe, c.Armed = "c", true, true }
+	behind := func(c *Candidate) { c.StoreBehind = true }
 	holds := func(c *Candidate) { c.Holds = true }
 	locked := func(c *Candidate) { c.View.Leader.Name = "b" }
 	armed := func(c *Candidate) { c.Armed = true }
@@ -54,6 +55,9 @@ func TestWhichWaysEachObstacleStops(t *testing.T) {
 		"a later leader":              {changes{func(c *Candidate) { c.synchronous("b") }}, Refuse, Adopting},
 		"the same, paused for a swap": {changes{func(c *Candidate) { c.synchronous("b") }, paused}, Refuse, Racing},
 		"the same, under its lock":    {changes{func(c *Candidate) { c.synchronous("b") }, holds}, Admit, 0},
+		"a store that is behind":      {changes{behind}, Refuse, Adopting},
+		"that store, armed":           {changes{behind, armed}, Admit, 0},
+		"that store, paused":          {changes{behind, paused}, Refuse, Racing},
 		"older WAL":                   {changes{olderWAL}, Refuse, Adopting},
 		"all published WAL":           {changes{func(c *Candidate) { c.View.Status.Optime = c.Position }}, Admit, 0},
 		"older WAL, armed":            {changes{olderWAL, armed}, Admit, 0},

@@ -316,7 +316,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 			Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(act.JSON))},
 		}, nil
 	case fsm.WriteTerm:
-		return dcs.BeginTerm(act.Term, act.Version), nil
+		return dcs.BeginTerm(dcs.Txn{}, act.Term, act.Version), nil
 	case fsm.WriteBack:
 		return dcs.WriteBack(act.Term, act.Initialize, act.JSON, act.Config, act.Leader), nil
 	case fsm.WriteStatus:
@@ -372,8 +372,8 @@ func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
 	}
 	t := dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
-	if act.Term != 0 {
-		t.Writes = append(t.Writes, dcs.PutTerm(act.Term))
+	if act.Term.Term != 0 {
+		t = dcs.BeginTerm(t, act.Term.Term, act.Term.Version)
 	}
 	return t
 }

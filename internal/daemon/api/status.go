@@ -192,8 +192,8 @@ func describeTrust(o *object, st *fsm.State) {
 	if seen := st.SyncSeen(); seen != 0 {
 		o.unsigned("sync_seen", uint64(seen))
 	}
-	if st.Arrived != "" {
-		o.text("arrived", st.Arrived)
+	if epoch := st.StoreEpoch(); epoch != "" {
+		o.text("arrived", epoch)
 	}
 }
 
