@@ -54,7 +54,14 @@ func (c *cluster) backUpStore() (restore func()) {
 	c.goesOn(c.primary) // etcd writes its database in batches
 	c.must(c.store().Snapshot(c.ctx, file))
 	return func() {
+		var links []*hosts.Link // Consul restores only while it runs, and would serve its current keys until then
+		for _, n := range c.Nodes() {
+			links = append(links, c.cut(hosts.Partition{Hosts: []string{n.Name()}, Traffic: hosts.Store}))
+		}
 		c.must(c.store().RestoreSnapshot(c.ctx, file, "--bump-revision", "1000000000", "--mark-compacted"))
+		for _, link := range links {
+			c.must(link.Heal())
+		}
 	}
 }
 
