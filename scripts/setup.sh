@@ -125,6 +125,10 @@ has_patroni() {
 
 has_pgbackrest() { command -v pgbackrest >/dev/null; }
 
+has_barman() { command -v barman >/dev/null && command -v barman-wal-restore >/dev/null; }
+
+has_pg_cron() { [[ -e /usr/lib/postgresql/15/lib/pg_cron.so ]]; }
+
 has_haproxy() { command -v haproxy >/dev/null; }
 
 has_pgbouncer() { command -v pgbouncer >/dev/null; }
@@ -152,6 +156,8 @@ readonly servers=(
 	'has_haproxy|haproxy|HAProxy, which clients use'
 	'has_pgbouncer|pgbouncer|PgBouncer, which the manual puts before a cluster'
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
+	'has_barman|barman barman-cli|Barman, which streams WAL and makes backups'
+	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
 	'has_system|systemd curl util-linux procps|systemd, curl, nsenter or kill, for machines on which the manual is followed'
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
