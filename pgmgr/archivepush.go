@@ -1,27 +1,15 @@
 package pgmgr
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
-	"runtime"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
-	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -30,11 +18,11 @@ import (
 // retried later.
 const archiveTimeout = 10 * time.Minute
 
-// ArchiveQueued archives the files in the spool, oldest first, and returns how many it archived. A file that fails does
+// ArchiveQueued archives the queued files, oldest first, and returns how many it archived. A file that fails does
 // not hold up the others. After three failures the archive is assumed to be down.
 func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
 	cfg := m.config()
-	names, err := archivableIn(cfg.spool(spoolQueue))
+	names, err := cfg.queued()
 	if err != nil || len(names) == 0 {
 		return 0, err
 	}
@@ -71,260 +59,196 @@ func (a *archiving) failedLast(names []string) []string {
 	return names
 }
 
-// pushQueued archives a file of the spool, and removes it there.
+// pushQueued archives a queued file, and removes it from the queue.
 func (m *Manager) pushQueued(ctx context.Context, cfg Config, name string, waitLimit time.Duration) error {
-	path := cfg.spool(spoolQueue, name)
-	if !exists(path) {
+	path := cfg.queuedPath(name)
+	if path == "" {
 		return nil // another member has archived it
 	}
-	// Some tools archive all files that are marked as ready in the same directory, and some archive only marked files.
-	status := cfg.spool(spoolQueue, "archive_status", name)
-	if err := errors.Join(cfg.makeSpool(), os.WriteFile(status+statusReady, nil, 0o600)); err != nil {
+	if err := m.push(ctx, cfg, path, waitLimit); err != nil {
 		return err
 	}
-	err := m.push(ctx, cfg, path, waitLimit)
-	if err == nil {
-		err = os.RemoveAll(path)
-	}
-	return errors.Join(err, os.RemoveAll(status+statusReady), os.RemoveAll(status+statusDone))
+	return cfg.dequeue(name)
 }
 
 // push archives one file. It succeeds if archive_command does, or if the archive already has the same file (S42).
 func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit time.Duration) error {
 	name := filepath.Base(path)
+	if recycled(path) {
+		return fmt.Errorf("archive %s: PostgreSQL ran with wal_recycle on, and overwrote it; take a new base backup, and delete %s", name, path)
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
 	defer cancel()
 	m.archive.pushing.Lock()
 	defer m.archive.pushing.Unlock()
-	if library, _ := m.archiveSetting(ctx, cfg, "archive_library"); library != "" { // unknown before PostgreSQL 15
-		return m.pushByServer(ctx, cfg, path)
-	}
-	command, err := m.archiveSetting(ctx, cfg, "archive_command")
-	switch {
-	case err != nil:
+	command, err := m.archiveCommand(ctx, cfg)
+	if err != nil {
 		return fmt.Errorf("archive %s: %w", name, err)
-	case command == "":
-		return fmt.Errorf("archive %s: archive_command is empty", name)
-	case pgdata.IsHistory(name) && m.archivedAlready(ctx, cfg, path):
-		return nil // a copy rebuilt from the DCS differs from the original in its comments
 	}
-	if err := cfg.runOnWAL(ctx, command, name, path); err != nil && !m.archivedAlready(ctx, cfg, path) {
+	// The archiver must not get a duplicate. A history file that was rebuilt from the DCS differs in its comments.
+	archiver := m.hasArchiver()
+	if (archiver || command == "" || pgdata.IsHistory(name)) && m.archivedAlready(ctx, cfg, path) {
+		return nil
+	}
+	switch {
+	case archiver:
+		err = m.staged(ctx, cfg, path, func() error { return m.awaitArchiver(ctx, cfg, command, name) })
+	case command == "":
+		return fmt.Errorf("archive %s: with archive_library only a running primary can archive", name)
+	default:
+		err = m.staged(ctx, cfg, path, func() error { return m.runArchiveCommand(ctx, cfg, command, name) })
+	}
+	if err != nil && !m.archivedAlready(ctx, cfg, path) {
 		return fmt.Errorf("archive %s: %w", name, err)
 	}
 	return nil
 }
 
-// pushByServer hands a file to PostgreSQL's archiver, because only the archiver can call archive_library.
-func (m *Manager) pushByServer(ctx context.Context, cfg Config, path string) error {
-	name := filepath.Base(path)
-	serves := func() bool { return m.foreignPostmaster() != 0 && !m.isStandbyDir() }
-	switch {
-	case m.archivedAlready(ctx, cfg, path):
-		return nil
-	case !serves():
-		return fmt.Errorf("archive %s: with archive_library only a running primary can archive", name)
+func (m *Manager) runsAsPrimary() bool { return m.foreignPostmaster() != 0 && !m.isStandbyDir() }
+
+func (m *Manager) hasArchiver() bool {
+	mode := deref(m.archive.seen.Load()).mode
+	return mode != "off" && m.foreignPostmaster() != 0 && (mode == "always" || !m.isStandbyDir())
+}
+
+// archiveCommand returns archive_command, or "" if there is an archive_library.
+func (m *Manager) archiveCommand(ctx context.Context, cfg Config) (string, error) {
+	if cfg.Held {
+		return "", errors.New("nothing is archived during a hold")
 	}
+	if cfg.dataVersion() >= 15 {
+		if library, err := m.archiveSetting(ctx, cfg, "archive_library"); err != nil || library != "" {
+			return "", err
+		}
+	}
+	command, err := m.archiveSetting(ctx, cfg, "archive_command")
+	if err == nil && command == "" {
+		err = errors.New("archive_command is empty")
+	}
+	return command, err
+}
+
+// runArchiveCommand archives a file of pg_wal.
+func (m *Manager) runArchiveCommand(ctx context.Context, cfg Config, command, name string) error {
+	lock, err := m.enterDataDir(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
+	return walCommand{line: command, name: name, path: "pg_wal/" + name, dir: cfg.DataDir, lock: lock}.run(ctx)
+}
+
+// staged calls archive while the file is in pg_wal and marked as ready, which is where tools look for it.
+func (m *Manager) staged(ctx context.Context, cfg Config, path string, archive func() error) error {
+	name := filepath.Base(path)
+	if path == cfg.walPath(name) {
+		return archive()
+	}
+	lock, err := m.enterDataDir(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
 	// The order matters. A checkpoint removes an old segment that is marked as done, and the archiver removes a .ready
 	// mark that has no file.
-	err := errors.Join(os.RemoveAll(cfg.statusPath(name, statusDone)), cfg.copyWALFile(ctx, path, cfg.walPath(name)))
-	if err == nil {
-		err = os.WriteFile(cfg.statusPath(name, statusReady), nil, 0o600)
+	if err := os.RemoveAll(cfg.statusPath(name, statusDone)); err != nil {
+		return err
 	}
+	temporary, err := m.place(ctx, cfg, path)
 	if err != nil {
-		return fmt.Errorf("archive %s: %w", name, err)
+		return err
 	}
-	cfg.signalProcess(pgproc.KindArchiver, syscall.SIGUSR1)
-	for serves() && pause(ctx, 20*time.Millisecond) == nil {
-		if exists(cfg.statusPath(name, statusDone)) {
-			return nil
+	if err = os.WriteFile(cfg.statusPath(name, statusReady), nil, 0o600); err == nil {
+		err = archive()
+	}
+	if temporary || !exists(cfg.walPath(name)) {
+		return errors.Join(err, os.RemoveAll(cfg.statusPath(name, statusReady)), os.RemoveAll(cfg.statusPath(name, statusDone)),
+			removeIf(temporary, cfg.walPath(name)))
+	}
+	return errors.Join(err, cfg.markDone(name))
+}
+
+func removeIf(wanted bool, path string) error {
+	if !wanted {
+		return nil
+	}
+	return os.RemoveAll(path)
+}
+
+// place makes sure that pg_wal has a queued file. temporary is true if the server has no use for it.
+//
+// A standby that was restored from a backup may still be behind that segment. It may then be writing a file of that
+// name, or be about to, or it may wait for this very segment.
+func (m *Manager) place(ctx context.Context, cfg Config, path string) (temporary bool, err error) {
+	name := filepath.Base(path)
+	if there := cfg.walPath(name); exists(there) {
+		if sameFile(path, there) || sameWALFile(path, there) {
+			return false, nil
 		}
-		if !exists(cfg.statusPath(name, statusReady)) && !exists(cfg.statusPath(name, statusDone)) {
+		return false, errStillReceived
+	}
+	temporary = true
+	if pgdata.SegmentName.MatchString(name) && !m.runsAsPrimary() {
+		c, err := m.Control(ctx)
+		if err != nil {
+			return false, err
+		}
+		start, _ := c.SegmentStart(name) // the name has been matched
+		temporary = start+events.LSN(c.WALSegmentSize) <= c.RedoLSN
+	}
+	switch {
+	case !temporary && m.foreignPostmaster() != 0 && deref(m.archive.seen.Load()).streaming:
+		return false, errStillReceived
+	case path == cfg.linkPath(name):
+		return temporary, os.Link(path, cfg.walPath(name))
+	}
+	return temporary, cfg.copyWALFile(ctx, path, cfg.walPath(name))
+}
+
+var errStillReceived = errors.New("it waits until this standby has received that segment")
+
+// archiverPoll is how often a wait for PostgreSQL's archiver asks whether it has failed.
+const archiverPoll = 500 * time.Millisecond
+
+// awaitArchiver lets PostgreSQL's archiver take a staged file. It would do so in any case, and only it can call an
+// archive_library.
+func (m *Manager) awaitArchiver(ctx context.Context, cfg Config, command, name string) error {
+	cfg.signalProcess(pgproc.KindArchiver, syscall.SIGUSR1)
+	began := time.Now()
+	for asked := began; m.hasArchiver() && pause(ctx, 20*time.Millisecond) == nil; {
+		if ready := exists(cfg.statusPath(name, statusReady)); !ready && exists(cfg.statusPath(name, statusDone)) {
+			return nil
+		} else if !ready {
 			break // a checkpoint removed the mark, so it is unknown whether the file was archived
 		}
-	}
-	return fmt.Errorf("archive %s: PostgreSQL's archiver has not archived it", name)
-}
-
-// archiveSetting returns the value that a parameter has when this member is a primary. No server needs to run.
-func (m *Manager) archiveSetting(ctx context.Context, cfg Config, name string) (string, error) {
-	auto, _ := os.ReadFile(cfg.dataPath(autoConf)) // there is none during a reinitialization
-	if value, ok := pgconf.LastSetting(string(auto), name); ok {
-		return value, nil
-	}
-	for given, value := range cfg.of(RolePrimary).Parameters {
-		if strings.EqualFold(given, name) {
-			return value, nil
+		if time.Since(asked) >= archiverPoll {
+			if asked = time.Now(); m.archiverFailed(ctx, cfg, time.Since(began)) != "" {
+				return m.afterArchiver(ctx, cfg, command, name)
+			}
 		}
 	}
-	value, err := m.settingInFiles(ctx, cfg, name)
-	return strings.TrimPrefix(value, "(disabled)"), err
+	return errors.Join(errors.New("PostgreSQL's archiver has not archived it"), context.Cause(ctx))
 }
 
-// plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.
-var plainPath = regexp.MustCompile(`^[\w./+@:,=-]+$`)
-
-// runOnWAL runs archive_command or restore_command as PostgreSQL does, but with the spool as its working directory, so
-// %p is an absolute path. It avoids the data directory for two reasons: a process that runs there counts as part of the
-// server (S1), and the directory may be replaced meanwhile.
-func (c Config) runOnWAL(ctx context.Context, command, name, path string) error {
-	if err := c.makeSpool(); err != nil {
-		return err
+// archiverFailed returns the file at which the archiver's latest attempt failed, if that was within the given time.
+// This is not part of the monitoring query, because before PostgreSQL 15 it waits for the statistics collector.
+func (m *Manager) archiverFailed(ctx context.Context, cfg Config, within time.Duration) string {
+	failed, err := m.askIn(ctx, cfg.database(), fmt.Sprintf(`SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver
+		WHERE last_failed_time > greatest(last_archived_time, pg_catalog.now() - interval '%d ms')`, within.Milliseconds()))
+	if err != nil || len(failed) == 0 {
+		return ""
 	}
-	if !plainPath.MatchString(path) {
-		dir, err := os.Open(filepath.Dir(path))
-		if err != nil {
-			return err
-		}
-		defer func() { _ = dir.Close() }()
-		path = fmt.Sprintf("/proc/%d/fd/%d/%s", os.Getpid(), dir.Fd(), filepath.Base(path))
-	}
-	out := &tail{max: logKept}
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", expandWAL(command, name, path))
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.spool(), cleanEnv(), out, out
-	if !strings.Contains(command, "--spool-path") {
-		// pgBackRest runs one asynchronous process per stanza, and that one serves the running server's pg_wal.
-		cmd.Env = append(cmd.Env, "PGBACKREST_ARCHIVE_ASYNC=n")
-	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = 200 * time.Millisecond // background processes that it starts may keep its output open
-	runtime.LockOSThread()                 // the parent-death signal follows the thread
-	defer runtime.UnlockOSThread()
-	switch err := cmd.Run(); {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay):
-		return nil
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case len(out.buf) == 0:
-		return err
-	default:
-		return fmt.Errorf("%w: %.300s", err, complaint(out.String()))
-	}
+	return failed[0]
 }
 
-func expandWAL(command, name, path string) string {
-	return strings.NewReplacer("%%", "%", "%f", name, "%p", path, "%r", strings.Repeat("0", 24)).Replace(command)
+// afterArchiver tries a file itself while the archiver fails, because the tool's error is only in PostgreSQL's log,
+// wherever that goes. It returns nil if the file could be archived after all.
+func (m *Manager) afterArchiver(ctx context.Context, cfg Config, command, name string) error {
+	archivers := pgproc.OfKind(pgproc.OfServer(cfg.DataDir), pgproc.KindArchiver)
+	if command == "" || len(archivers) > 0 && archivers[0].HasChildren() {
+		return errArchiverFails
+	}
+	return m.runArchiveCommand(ctx, cfg, command, name)
 }
 
-// noOverwriteTest matches the "test ! -f" with which a command avoids overwriting a file. The match shows where the
-// archive keeps the file.
-var noOverwriteTest = regexp.MustCompile(`(?:^|[;&|]\s*)(?:test|\[) +! +-[fe] +["']?([\w./+@:,=-]*%f[\w.]*)["']? `)
-
-// archivedAlready reports whether the archive has an identical file. It checks the path that archive_command tests, and
-// then asks restore_command.
-func (m *Manager) archivedAlready(ctx context.Context, cfg Config, path string) bool {
-	name := filepath.Base(path)
-	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // if it is unknown, restore_command is still tried
-	if found := noOverwriteTest.FindStringSubmatch(command); found != nil {
-		there := expandWAL(found[1], name, "")
-		if !filepath.IsAbs(there) {
-			there = cfg.dataPath(there)
-		}
-		copies := regexp.MustCompile(`&& +cp +["']?%p["']? +["']?` + regexp.QuoteMeta(found[1]) + `["']?\s*(&&|$)`).MatchString(command)
-		if copies && completeCopy(path, there) {
-			m.log.Warn("completed a file in the archive whose copy had been interrupted", "file", there)
-		}
-		if sameWALFile(path, there) {
-			return atomicfile.SyncDir(there) == nil
-		}
-	}
-	fetched, ok := m.fetchArchived(ctx, cfg, name)
-	defer func() { _ = os.Remove(fetched) }()
-	return ok && sameWALFile(path, fetched)
-}
-
-// fetchArchived fetches a file with restore_command. The caller removes it. It fetches nothing in a standby cluster,
-// where the command reads another cluster's archive.
-func (m *Manager) fetchArchived(ctx context.Context, cfg Config, name string) (path string, ok bool) {
-	path = cfg.spool("RECOVERYXLOG")
-	command := cfg.standbyRestoreCommand()
-	if command == "" || cfg.Standby != nil || os.RemoveAll(path) != nil {
-		return path, false
-	}
-	return path, cfg.runOnWAL(ctx, command, name, path) == nil && exists(path)
-}
-
-// standbyRestoreCommand returns the configured restore_command, or else the one in the file that postgresql.conf
-// includes.
-func (c Config) standbyRestoreCommand() string {
-	if command, set := c.of(RoleReplica).recovery(0, RoleReplica, nil)["restore_command"]; set {
-		return command
-	}
-	base, _ := os.ReadFile(orDefault(c.CustomConf, c.baseConf())) // no file means no command
-	command, _ := pgconf.LastSetting(string(base), "restore_command")
-	return command
-}
-
-// sameWALFile compares a file with its copy in the archive. For a partial segment any copy will do. Recovery never
-// reads one, and two members that were promoted within the same segment have different ones.
-func sameWALFile(path, archived string) bool {
-	switch {
-	case strings.HasSuffix(path, ".partial"):
-		return fileSize(archived) > 0
-	case pgdata.IsHistory(path) && !strings.HasSuffix(archived, ".gz"):
-		ours, _ := os.ReadFile(path) // unreadable: no lines
-		theirs, _ := os.ReadFile(archived)
-		a, _ := pgdata.ParseHistory(string(ours))
-		b, _ := pgdata.ParseHistory(string(theirs))
-		return len(a) > 0 && pgdata.SameSwitches(a, b)
-	}
-	ours, err := digestOf(path, -1)
-	theirs, unread := digestOf(archived, -1)
-	return err == nil && unread == nil && bytes.Equal(ours, theirs)
-}
-
-// digestOf hashes a file's content, or its first bytes if limit isn't negative.
-func digestOf(path string, limit int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	var content io.Reader = f
-	if strings.HasSuffix(path, ".gz") {
-		if content, err = gzip.NewReader(f); err != nil {
-			return nil, err
-		}
-	}
-	if limit >= 0 {
-		content = io.LimitReader(content, limit)
-	}
-	sum := sha256.New()
-	_, err = io.Copy(sum, content)
-	return sum.Sum(nil), err
-}
-
-// completeCopy finishes a copy that a killed cp left incomplete. The command would refuse forever to replace that file.
-// completeCopy writes the same bytes as cp would, so it does no harm if cp is still running.
-func completeCopy(path, archived string) bool {
-	have := fileSize(archived)
-	if have >= fileSize(path) {
-		return false
-	}
-	ours, err := digestOf(path, have)
-	theirs, unread := digestOf(archived, have)
-	if err != nil || unread != nil || !bytes.Equal(ours, theirs) {
-		return false
-	}
-	in, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = in.Close() }()
-	out, err := os.OpenFile(archived, os.O_WRONLY, 0)
-	if err != nil {
-		return false
-	}
-	_, err = io.Copy(io.NewOffsetWriter(out, have), io.NewSectionReader(in, have, fileSize(path)-have))
-	return errors.Join(err, out.Sync(), out.Close()) == nil
-}
-
-// segmentHeader reads the system identifier and the WAL sizes from the first page of a segment.
-func segmentHeader(path string) (pgdata.Control, error) {
-	head := make([]byte, pgdata.WALLongHeader)
-	err := pgdata.ReadAt(path, head, 0)
-	return pgdata.Control{
-		SystemID:       events.SystemID(strconv.FormatUint(binary.NativeEndian.Uint64(head[24:]), 10)),
-		WALSegmentSize: int(binary.NativeEndian.Uint32(head[32:])), WALBlockSize: int(binary.NativeEndian.Uint32(head[36:])),
-	}, err
-}
+var errArchiverFails = errors.New("PostgreSQL's archiver is failing; see PostgreSQL's log")

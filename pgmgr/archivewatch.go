@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
-	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // ArchivePeers is what the caller knows of the cluster.
@@ -35,6 +32,8 @@ type archiveWatch struct {
 	head    string
 	ask     time.Time
 	failing string
+	// explained is when the agent last ran archive_command on it.
+	explained time.Time
 	// gapAt is when to ask the archive for a gap again.
 	gapAt time.Time
 	// full is set once it was logged that this standby has no room to keep more segments.
@@ -57,6 +56,8 @@ type survey struct {
 	ledger  ledger
 	// at is how far WAL is on disk.
 	at events.LSN
+	// supplied counts the files that this survey has copied to the queue.
+	supplied int
 }
 
 // ArchiveReport returns the last survey's result, which the next observation will include.
@@ -68,12 +69,15 @@ type archiveInput struct {
 	mode       string
 	pid        int
 	recovering bool
+	streaming  bool
 	timeline   events.Timeline
 	flushed    events.LSN
 }
 
 func archiveInputOf(st events.PostgresState, mode string) *archiveInput {
-	return &archiveInput{mode: mode, pid: st.PID, recovering: st.InRecovery, timeline: st.Timeline, flushed: FlushedLSN(st)}
+	return &archiveInput{
+		mode: mode, pid: st.PID, recovering: st.InRecovery, streaming: st.Streaming, timeline: st.Timeline, flushed: FlushedLSN(st),
+	}
 }
 
 // SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be archived,
@@ -99,9 +103,8 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	}
 	var l ledger
 	var g gap
-	names, unlisted := archivableIn(cfg.spool(spoolQueue))
-	ready, unready := cfg.readyFiles()
-	err = errors.Join(err, unlisted, unready, cfg.readSpooled(spoolLedger, &l), cfg.readSpooled(spoolGap, &g))
+	names, ready, unlisted := cfg.waiting()
+	err = errors.Join(err, unlisted, cfg.readSpooled(spoolLedger, &l), cfg.readSpooled(spoolGap, &g))
 	if mode == "off" {
 		ready = nil
 	}
@@ -110,7 +113,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 		m.archive.failure.Store(nil)
 	} else {
 		r.Failing = orDefault(deref(m.archive.failure.Load()), stuck)
-		r.Since = min(oldestOf(names, func(name string) string { return cfg.spool(spoolQueue, name) }),
+		r.Since = min(oldestOf(names, cfg.queuedPath),
 			oldestOf(ready, func(name string) string { return cfg.statusPath(name, statusReady) }))
 	}
 	m.archive.report.Store(&r)
@@ -156,7 +159,15 @@ func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePee
 	default:
 		err = s.asPrimary(ctx, peers, seen.mode == "always")
 	}
-	return errors.Join(err, s.checkGap(ctx), cfg.writeSpooled(spoolLedger, s.ledger))
+	// With an archiver, the .ready mark protects a file while it is archived.
+	shared := holdsWAL(cfg.linkPath("")) || !m.hasArchiver() && holdsWAL(cfg.spool(spoolQueue))
+	return errors.Join(err, m.stopRecycling(ctx, cfg, shared), s.checkGap(ctx), cfg.writeSpooled(spoolLedger, s.ledger))
+}
+
+// holdsWAL is true for a directory that cannot be listed, too.
+func holdsWAL(dir string) bool {
+	names, err := archivableIn(dir)
+	return err != nil || len(names) > 0
 }
 
 func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool) error {
@@ -190,7 +201,7 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 
 // queueLeftovers queues the unarchived WAL of a former primary that was started without an upstream.
 func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
-	ready, err := s.cfg.readyFiles()
+	_, ready, err := s.cfg.waiting()
 	if err == nil && !always {
 		err = s.queue(ctx, s.cfg, ready)
 	}
@@ -219,7 +230,7 @@ func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 
 // learn adds what other members know to be archived, and removes those files from the queue.
 func (s *survey) learn(others []events.Archived) error {
-	queued, err := archivableIn(s.cfg.spool(spoolQueue))
+	queued, err := s.cfg.queued()
 	if err != nil {
 		return err
 	}
@@ -237,7 +248,7 @@ func (s *survey) learn(others []events.Archived) error {
 		}
 		for _, name := range queued {
 			if s.history.covers(other, name) {
-				err = errors.Join(err, os.RemoveAll(s.cfg.spool(spoolQueue, name)))
+				err = errors.Join(err, s.cfg.dequeue(name))
 			}
 		}
 	}
@@ -249,7 +260,7 @@ func (s *survey) learn(others []events.Archived) error {
 // the timeline is queued, waits for the archiver, or is archived.
 func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 	known := s.history.within(s.ledger.Known)
-	queued, err := archivableIn(s.cfg.spool(spoolQueue))
+	queued, err := s.cfg.queued()
 	if err != nil || known.Timeline == 0 || known.Timeline > led {
 		return err
 	}
@@ -276,59 +287,11 @@ func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 	return nil
 }
 
-// dropReceived removes the kept segments before a position.
-func (s *survey) dropReceived(before events.LSN) error {
-	names, err := archivableIn(s.cfg.spool(spoolReceived))
-	for _, name := range names {
-		if at, _ := s.history.start(name); at < before && name != s.ledger.Last {
-			err = errors.Join(err, os.Remove(s.cfg.spool(spoolReceived, name)))
-		}
-	}
-	return err
-}
-
-// keepReceived copies the segments from a position on to the spool, before a restartpoint can remove them. It keeps at
-// most Config.ArchiveKeep. PostgreSQL retains wal_keep_size anyway, so nothing is copied while the archive lags by less
-// than half of that.
-func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
-	params, _ := s.cfg.serverParameters(130000)
-	mb, _ := pgconf.ParseMB(params["wal_keep_size"])
-	safe := events.LSN(mb) << 20 / 2
-	if s.at <= from+safe {
-		s.archive.watch.full = false
-		return nil
-	}
-	kept, err := archivableIn(s.cfg.spool(spoolReceived))
-	if err != nil {
-		return err
-	}
-	complete, err := listWAL(s.cfg.dataPath("pg_wal/archive_status"), statusDone)
-	room := s.cfg.ArchiveKeep/int64(s.history.size) - int64(len(kept))
-	for _, name := range complete {
-		at, ok := s.history.start(name)
-		if !ok || at < from || at+s.history.size > s.at-safe || name != s.history.segment(at) || slices.Contains(kept, name) {
-			continue
-		}
-		if room--; room < 0 {
-			if !s.archive.watch.full && s.cfg.ArchiveKeep > 0 {
-				s.log.Warn("the primary's archiving lags by more than regent.archive_keep_size; if the primary is lost now, the archive may get a gap")
-			}
-			s.archive.watch.full = true
-			break
-		}
-		if err := s.cfg.copyWALFile(ctx, s.cfg.walPath(name),
-			s.cfg.spool(spoolReceived, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("keep %s until it is archived: %w", name, err)
-		}
-	}
-	return err
-}
-
 func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool) error {
 	if err := s.learn(peers.Known); err != nil {
 		return err
 	}
-	ready, err := s.cfg.readyFiles()
+	_, ready, err := s.cfg.waiting()
 	if err != nil {
 		return err
 	}
@@ -360,123 +323,4 @@ func (s *survey) firstKnown(ready []string) events.Archived {
 	}
 	first.From = first.To
 	return first
-}
-
-// inherit queues the WAL from before a new primary's timeline that is not known to be archived, as far as this member
-// has it.
-func (s *survey) inherit(ctx context.Context, known events.Archived) error {
-	h := s.history
-	for tl := known.Timeline + 1; tl < h.timeline; tl++ {
-		if fileSize(s.cfg.walPath(pgdata.HistoryFile(tl))) > 0 {
-			if _, err := s.supply(ctx, pgdata.HistoryFile(tl)); err != nil {
-				return err
-			}
-		}
-	}
-	var missing gap
-	for at := known.To; at < h.begins(); at += h.size {
-		name := h.segment(at)
-		if pgdata.ParseTimelineHex(name[:8]) == s.ledger.Led {
-			continue // written here: archived, queued, or waiting for the archiver
-		}
-		switch there, err := s.supply(ctx, name); {
-		case err != nil:
-			return err
-		case !there && missing.To == 0:
-			missing = gap{From: at, To: at + h.size}
-		case !there:
-			missing.To = at + h.size
-		}
-	}
-	if missing.To == 0 {
-		return nil
-	}
-	s.ledger.Known = events.Archived{Timeline: known.Timeline, From: missing.To, To: missing.To}
-	var earlier gap
-	if err := s.cfg.readSpooled(spoolGap, &earlier); err == nil && earlier.To != 0 {
-		missing.From = min(missing.From, earlier.From)
-	}
-	s.archive.watch.gapAt = time.Time{}
-	return s.cfg.writeSpooled(spoolGap, missing)
-}
-
-// supply queues a file, and reports whether this member has it.
-func (s *survey) supply(ctx context.Context, name string) (bool, error) {
-	to := s.cfg.spool(spoolQueue, name)
-	if exists(s.cfg.statusPath(name, statusReady)) || os.Rename(s.cfg.spool(spoolReceived, name), to) == nil {
-		return true, atomicfile.SyncDir(s.cfg.spool(spoolQueue))
-	}
-	err := s.cfg.copyWALFile(ctx, s.cfg.walPath(name), to)
-	if errors.Is(err, os.ErrNotExist) {
-		return false, nil
-	}
-	if err == nil {
-		err = s.cfg.markDone(name) // without a status a checkpoint would hand it to the archiver as well
-	}
-	return true, err
-}
-
-const (
-	// gapEvery is how often the archive is checked for the segments of a gap. evidenceWithin limits each check.
-	gapEvery       = time.Minute
-	evidenceWithin = 30 * time.Second
-	// stuckAfter is how long a file may be first in the archiver's queue before the agent checks whether the archiver is
-	// failing.
-	stuckAfter = 3 * time.Second
-)
-
-// unblock helps PostgreSQL's archiver past a file that is already in the archive. That happens if the server stopped
-// after copying the file but before marking it as done. A command that refuses to overwrite then fails forever.
-func (s *survey) unblock(ctx context.Context, ready []string) error {
-	w := &s.archive.watch
-	if len(ready) == 0 || ready[0] != w.head {
-		w.head, w.ask, w.failing = "", time.Now().Add(stuckAfter), ""
-		if len(ready) > 0 {
-			w.head = ready[0]
-		}
-		return nil
-	}
-	if time.Now().Before(w.ask) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
-	defer cancel()
-	defer func() { w.ask = time.Now().Add(3 * stuckAfter) }()
-	// This is not part of the monitoring query, because before PostgreSQL 15 it waits for the statistics collector.
-	failed, err := s.askIn(ctx, s.cfg.database(),
-		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
-	if err != nil || len(failed) == 0 || !slices.Contains(ready, failed[0]) {
-		return nil
-	}
-	w.failing = "archive " + failed[0] + ": PostgreSQL's archiver is failing; see PostgreSQL's log"
-	if !s.archive.pushing.TryLock() {
-		return nil
-	}
-	defer s.archive.pushing.Unlock()
-	for _, name := range ready[slices.Index(ready, failed[0]):] {
-		if !s.archivedAlready(ctx, s.cfg, s.cfg.walPath(name)) {
-			break
-		}
-		s.log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
-		if err := s.cfg.markDone(name); err != nil {
-			return err
-		}
-		w.failing = ""
-		s.cfg.signalProcess(pgproc.KindArchiver, syscall.SIGUSR1) // after three failures it sleeps for a minute
-	}
-	return nil
-}
-
-// unblockStandby is unblock for a standby with archive_mode=always. If the members share an archive, the primary
-// usually archives a file first. Other standbys run no archiver.
-func (s *survey) unblockStandby(ctx context.Context, always bool) error {
-	if !always {
-		s.archive.watch.failing = ""
-		return nil
-	}
-	ready, err := s.cfg.readyFiles()
-	if err != nil {
-		return err
-	}
-	return s.unblock(ctx, ready)
 }

@@ -16,8 +16,8 @@ import (
 )
 
 // The backlog is the WAL that a former primary has not archived. With archive_mode=on a standby archives nothing, and
-// removes such files like any others. pg_rewind and a reinitialization remove them too. So the backlog is copied to the
-// spool first (S40).
+// removes such files like any others. pg_rewind and a reinitialization remove them too. So the backlog is queued first
+// (S40).
 
 // ErrBacklog means that an operation was not started, because the backlog could be neither saved nor archived.
 var ErrBacklog = errors.New("WAL that is not archived yet would be lost")
@@ -33,18 +33,29 @@ func (m *Manager) SaveBacklog(ctx context.Context) error { return m.saveBacklog(
 func (m *Manager) saveBacklog(ctx context.Context, survivor *events.Upstream) error {
 	cfg := m.config()
 	var l ledger
-	ready, err := cfg.readyFiles()
+	_, ready, err := cfg.waiting()
 	if err == nil && cfg.readSpooled(spoolLedger, &l) == nil && len(ready) == 0 &&
 		(l.Led == 0 || l.Saved) && (survivor == nil || l.Cluster == "") {
 		return nil
 	}
-	m.archive.mu.Lock()
+	if !m.archive.mu.TryLock() {
+		_ = m.withoutCommands(ctx, func() error { return nil }) // the survey may be waiting for the archive; else it just takes longer
+		m.archive.mu.Lock()
+	}
 	defer m.archive.mu.Unlock()
 	if err = m.queueBacklog(ctx, cfg, survivor); err == nil {
 		return nil
 	}
 	if ready, unlisted := cfg.readyFiles(); unlisted == nil && len(ready) == 0 && ctx.Err() == nil {
 		m.log.Warn("no local WAL is waiting to be archived, but that could not be recorded", "err", errors.Join(err, cfg.forgetUnsaved()))
+		return nil
+	}
+	return m.backlogError(err)
+}
+
+// backlogError publishes and classifies a failure to save the backlog.
+func (m *Manager) backlogError(err error) error {
+	if err == nil {
 		return nil
 	}
 	m.archive.failure.Store(new(err.Error()))
@@ -121,13 +132,14 @@ func (c Config) forgetUnsaved() error {
 // backlog lists the files that wait for the archiver. It adds complete segments that have no status file, because a
 // power failure can lose a .ready file.
 func (c Config) backlog(control pgdata.Control, l ledger) ([]string, error) {
-	names, err := c.readyFiles()
+	_, names, err := c.waiting()
 	if err != nil || l.Led == 0 || l.Saved {
 		return names, err
 	}
 	written, err := c.walFrom(control, l.Known.To)
 	for _, name := range written[:max(len(written)-1, 0)] {
-		if pgdata.ParseTimelineHex(name[:8]) == l.Led && !exists(c.statusPath(name, statusDone)) && !slices.Contains(names, name) {
+		if pgdata.ParseTimelineHex(name[:8]) == l.Led && !exists(c.statusPath(name, statusDone)) &&
+			!exists(c.statusPath(name, statusReady)) {
 			names = append(names, name)
 		}
 	}
@@ -185,40 +197,14 @@ func (m *Manager) sharesTimeline(
 	return why == "", err
 }
 
-// queue copies files from pg_wal to the spool. A file that cannot be copied is archived directly from pg_wal.
-func (m *Manager) queue(ctx context.Context, cfg Config, names []string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	m.log.Info("copying unarchived WAL to the spool, from where it will be archived", "files", len(names), "directory", cfg.spool(spoolQueue))
-	defer m.gauge.begin("saving unarchived WAL")()
-	var done, total int64
-	for _, name := range names {
-		total += fileSize(cfg.walPath(name))
-	}
-	for _, name := range names {
-		if err := cfg.copyWALFile(ctx, cfg.walPath(name), cfg.spool(spoolQueue, name)); err != nil {
-			if failed := m.push(ctx, cfg, cfg.walPath(name), archiveTimeout); failed != nil {
-				return fmt.Errorf("%s can't be copied to %s (%w), nor archived: %w", name, cfg.spool(), err, failed)
-			}
-		}
-		if err := cfg.markDone(name); err != nil {
-			return err
-		}
-		done += fileSize(cfg.walPath(name))
-		m.gauge.set(done, total)
-	}
-	return nil
-}
-
-// disownBacklog marks all waiting files as archived. It runs after pg_rewind, which copies the source's .ready files.
-// The source archives those, and this server would archive them again after a promotion.
+// disownBacklog marks all waiting files as archived. It runs after pg_rewind, which copies the source's .ready files
+// and links. The source archives those, and this member would archive them again.
 func (c Config) disownBacklog() error {
 	names, err := c.readyFiles()
 	for _, name := range names {
 		err = errors.Join(err, c.markDone(name))
 	}
-	return err
+	return errors.Join(err, os.RemoveAll(c.linkPath("")))
 }
 
 // HoldLastSegment must be called before a start as a standby. It applies to a primary that was shut down because its
@@ -264,11 +250,7 @@ const finalArchiveTimeout = 30 * time.Second
 // rest for the next start. It does nothing while a server runs, because that server needs its next agent at once.
 func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 	cfg := m.config()
-	queued, err := archivableIn(cfg.spool(spoolQueue))
-	if err != nil {
-		return err
-	}
-	ready, err := cfg.readyFiles()
+	queued, ready, err := cfg.waiting()
 	if err != nil || len(queued)+len(ready) == 0 {
 		return err
 	}

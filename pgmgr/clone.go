@@ -66,6 +66,9 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if !empty && (!marked || k.foreign || k.Verb == verbRecover) {
 		m.keepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
 	}
+	if err := m.moveQueueOut(ctx, ^events.LSN(0)); err != nil {
+		return err
+	}
 	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
 }
 

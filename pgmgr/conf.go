@@ -157,6 +157,7 @@ func (c Config) conf(params map[string]string, version int, role Role, up *event
 	fmt.Fprintf(&b, "data_directory = %s\n", pgconf.Quote(c.DataDir)) // the included file may name another
 	fmt.Fprintf(&b, "hba_file = %s\n", pgconf.Quote(orDefault(params["hba_file"], c.confPath(hbaConf))))
 	fmt.Fprintf(&b, "ident_file = %s\n", pgconf.Quote(orDefault(params["ident_file"], c.confPath(identConf))))
+	b.WriteString(c.includeSpool())
 	b.WriteString("\n# recovery.conf\n")
 	recovery := c.recovery(version, role, up)
 	for _, name := range slices.Sorted(maps.Keys(recovery)) {

@@ -133,10 +133,13 @@ func (m *Manager) mustBeDown(ctx context.Context, op string) error {
 	if err := m.endLeftovers(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if pids := pgproc.WorkingIn(m.config().DataDir); len(pids) > 0 {
-		return classed(ErrRefused, op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
-	}
-	return nil
+	return m.withoutCommands(ctx, func() error {
+		pids := pgproc.WorkingIn(m.config().DataDir)
+		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {
+			return classed(ErrRefused, op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
+		}
+		return nil
+	})
 }
 
 // foreignPostmaster returns the pid of the postmaster that runs in the data directory, without asking the keeper. It

@@ -121,7 +121,10 @@ func (m *Manager) runOnce(ctx context.Context, t tool) (string, error) {
 	err = cmd.Run()
 	m.log.Debug("tool ended", "tool", t.name, "args", t.args, "took", time.Since(began), "err", err, "output", out.String())
 	switch {
-	case err == nil:
+	case err == nil || errors.Is(err, exec.ErrWaitDelay): // the latter: a restore_command has left a prefetch running
+		if t.writes && !t.commands {
+			_ = unix.Flock(int(cmd.ExtraFiles[0].Fd()), unix.LOCK_UN) // else the next tool waits for that prefetch
+		}
 		return out.String(), nil
 	case ctx.Err() != nil:
 		return out.String(), fmt.Errorf("%s: %w", t.name, context.Cause(ctx))
@@ -138,14 +141,19 @@ func (m *Manager) lockWork(ctx context.Context) (*os.File, error) {
 	return m.lock(ctx, "work.lock", m.config().isWriter)
 }
 
-// lockMethod is lockWork for a custom method. Any binary that holds this lock counts as a leftover, except the agent's
-// own, because an agent holds the file briefly too.
+// lockMethod is lockWork for a custom method.
 func (m *Manager) lockMethod(ctx context.Context) (*os.File, error) {
+	return m.lockAgainstAll(ctx, "method.lock")
+}
+
+// lockAgainstAll takes a lock that the operator's commands inherit. Any binary that holds it is killed, except the
+// agent's own, because an agent holds the file briefly too.
+func (m *Manager) lockAgainstAll(ctx context.Context, name string) (*os.File, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, classed(ErrUnavailable, "find the agent's binary", err)
 	}
-	return m.lock(ctx, "method.lock", func(executable string) bool { return executable != filepath.Base(self) })
+	return m.lock(ctx, name, func(executable string) bool { return executable != filepath.Base(self) })
 }
 
 func (m *Manager) lock(ctx context.Context, name string, worker func(executable string) bool) (*os.File, error) {
@@ -165,7 +173,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(executable 
 			return nil, classed(ErrUnavailable, "take work lock "+path, err)
 		}
 		if n := killLeftovers(path, worker); n > 0 {
-			m.log.Warn("killed tools left over from an earlier run", "count", n)
+			m.log.Warn("killed tools left over from an earlier run", "count", n, "lock", name)
 		}
 		select {
 		case <-ctx.Done():
@@ -260,7 +268,7 @@ func complaint(s string) string {
 }
 
 // anError matches the prefixes with which PostgreSQL and its tools mark an error.
-var anError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|error|fatal): `)
+var anError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|ASSERT|error|fatal): `)
 
 // lastLines joins the last n lines of a tool's output for an error message.
 func lastLines(s string, n int) string {

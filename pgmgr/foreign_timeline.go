@@ -42,9 +42,9 @@ func (m *Manager) pinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 	}
 	within, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
-	path := cfg.spool("RECOVERYHISTORY")
+	path, there := m.fetchArchived(within, cfg, pgdata.HistoryFile(pin+1))
 	defer func() { _ = os.Remove(path) }()
-	if err := cfg.runOnWAL(within, command, pgdata.HistoryFile(pin+1), path); (err != nil || !exists(path)) && within.Err() == nil {
+	if !there && within.Err() == nil {
 		return 0
 	}
 	if history, _ := os.ReadFile(path); o.Upstream == nil && continues(history, pin, o.Position) {

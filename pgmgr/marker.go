@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -105,9 +106,11 @@ func (m *Manager) marked() (k marker, ok bool) {
 	return k, true
 }
 
-// mark writes the marker durably, before the operation touches the directory.
+// mark writes the marker durably, before the operation touches the directory. No archive_command runs there afterwards.
 func (m *Manager) mark(verb string, tablespaces ...string) error {
-	return m.writeMarker(marker{Verb: verb, DataDir: m.config().DataDir, Started: time.Now().UTC(), Tablespaces: tablespaces})
+	return m.withoutCommands(context.Background(), func() error {
+		return m.writeMarker(marker{Verb: verb, DataDir: m.config().DataDir, Started: time.Now().UTC(), Tablespaces: tablespaces})
+	})
 }
 
 func (m *Manager) writeMarker(k marker) error {

@@ -59,6 +59,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 			return 0, fmt.Errorf("%s: %w", op, err)
 		}
 		m.sortTimelines(ctx)
+		m.keepThroughPromotion()
 	}
 	if err := m.askPromotion(ctx, grant, recovering); err != nil {
 		return 0, fromKeeper("ask the keeper", err)

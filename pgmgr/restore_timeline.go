@@ -27,16 +27,15 @@ func choosesTimeline(o events.RestoreOptions, method Method) bool {
 // checkTimeline requires an explicit timeline if the archive has a later one than the cluster.
 func (m *Manager) checkTimeline(ctx context.Context, f *events.Findings) {
 	cfg := m.config()
-	command, path := cfg.standbyRestoreCommand(), cfg.spool("RECOVERYHISTORY")
 	now, err := m.askIn(ctx, cfg.database(), liveTimeline)
-	if err != nil || len(now) == 0 || now[0] == "" || command == "" || os.RemoveAll(path) != nil {
+	if err != nil || len(now) == 0 || now[0] == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 	own := pgdata.ParseTimelineHex(now[0])
-	failed := cfg.runOnWAL(ctx, command, pgdata.HistoryFile(own+1), path)
-	if os.Remove(path) == nil && failed == nil {
+	path, there := m.fetchArchived(ctx, cfg, pgdata.HistoryFile(own+1))
+	if os.Remove(path) == nil && there {
 		f.Refuse("the cluster is on timeline %[1]d, and the archive has a timeline %[2]d, perhaps from a test restore, which the recovery "+
 			"would follow: "+
 			"give --timeline %[1]d for the cluster's own history, or --timeline latest", own, own+1)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -86,7 +87,22 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return m.dropStaleHistories(ctx, upstream)
 	}
 	m.keepDiverged(ctx, d)
+	if err := m.moveQueueOut(ctx, commonCheckpoint(out)); err != nil {
+		return err
+	}
 	return m.rewindForReal(ctx, rewind, upstream)
+}
+
+var rewindsFrom = regexp.MustCompile(`last common checkpoint at ([0-9A-F]+/[0-9A-F]+)`)
+
+// commonCheckpoint returns from where pg_rewind reads WAL, according to its output, or 0 if that doesn't say.
+func commonCheckpoint(out string) events.LSN {
+	found := rewindsFrom.FindStringSubmatch(out)
+	if found == nil {
+		return 0
+	}
+	at, _ := events.ParseLSN(found[1]) // 0 on failure
+	return at
 }
 
 // unreplayedBeyond reports whether a stopped standby has received WAL beyond the fork and not replayed it. pg_rewind

@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,11 +20,10 @@ import (
 )
 
 // The spool is a directory next to the data directory, so pg_rewind and a reinitialization do not touch it. It holds
-// WAL that the archive may lack, and what this member knows about the archive. Its files are copies and not hard links,
-// because PostgreSQL overwrites a segment in place when it recycles it.
+// WAL that the archive may lack, and what this member knows about the archive. It shares no file with pg_wal.
 const (
 	spoolSuffix = ".unarchived"
-	// spoolQueue holds the files that the agent archives. Tools expect the names pg_wal and archive_status.
+	// spoolQueue holds files that the agent archives.
 	spoolQueue = "pg_wal"
 	// spoolReceived holds segments that a standby keeps in case it is promoted.
 	spoolReceived = "received"
@@ -59,7 +59,7 @@ type archiving struct {
 	// mu is held while the ledger is changed, and while WAL is copied out of the data directory.
 	mu    sync.Mutex
 	watch archiveWatch
-	// pushing is held while a command runs for a file.
+	// pushing is held while a file is archived, or looked up in the archive.
 	pushing sync.Mutex
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
@@ -79,7 +79,7 @@ func (c Config) spool(parts ...string) string {
 }
 
 func (c Config) makeSpool() error {
-	return errors.Join(os.MkdirAll(c.spool(spoolQueue, "archive_status"), 0o700), os.MkdirAll(c.spool(spoolReceived), 0o700))
+	return errors.Join(os.MkdirAll(c.spool(spoolQueue), 0o700), os.MkdirAll(c.spool(spoolReceived), 0o700))
 }
 
 // readSpooled reads one of the spool's JSON files. If the file is missing, into is unchanged.
@@ -194,6 +194,21 @@ func (c Config) markDone(name string) error {
 	return err
 }
 
+// tempWAL begins the names that PostgreSQL removes from pg_wal after a crash.
+const tempWAL = "xlogtemp."
+
+func tempWALName() string { return tempWAL + rand.Text() }
+
+// copyToSpool copies a file into a directory of the spool that has so many files already. All of them together take at
+// most half of the space that was free.
+func (c Config) copyToSpool(ctx context.Context, from, dir string, has int) error {
+	to := c.spool(dir, filepath.Base(from))
+	if err := c.room(c.spool(dir), int64(has+2)*fileSize(from)/2); err != nil && !exists(to) {
+		return err
+	}
+	return c.copyWALFile(ctx, from, to)
+}
+
 // copyWALFile copies a file atomically and durably. It returns os.ErrNotExist if the file is missing, or if PostgreSQL
 // recycled it meanwhile.
 func (c Config) copyWALFile(ctx context.Context, from, to string) error {
@@ -204,7 +219,7 @@ func (c Config) copyWALFile(ctx context.Context, from, to string) error {
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(filepath.Dir(to), "xlogtemp.0") // a name that PostgreSQL removes from pg_wal after a crash
+	tmp := filepath.Join(filepath.Dir(to), tempWAL+"0")
 	if err := errors.Join(context.Cause(ctx), os.RemoveAll(tmp), c.room(filepath.Dir(to), before.Size())); err != nil {
 		return err
 	}

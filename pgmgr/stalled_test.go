@@ -85,7 +85,7 @@ func TestABacklogThatCannotBeSavedIsArchivedOrKept(t *testing.T) {
 	for verb, err := range map[string]error{
 		"rewind": a.Rewind(a.ctx(), b.upstream()), "clone": a.Clone(a.ctx(), b.upstream(), CloneOptions{Replace: true}),
 	} {
-		if !errors.Is(err, ErrBacklog) || !exists(a.config().statusPath(segment, statusReady)) {
+		if !errors.Is(err, ErrBacklog) || a.config().queuedPath(segment) == "" {
 			t.Fatalf("%s with a backlog that can go nowhere: %v", verb, err)
 		}
 	}

@@ -32,12 +32,12 @@ type archive struct {
 }
 
 // gate is a script that runs before archive_command. It can also fail only for the server's own archiver, which it
-// recognizes by its working directory.
+// recognizes among its ancestors.
 const gate = `#!/bin/sh
-cd_was=$PWD; cd "$(dirname "$0")"
+cd "$(dirname "$0")"
 while [ -e "hangs.$MEMBER" ]; do touch "hung.$MEMBER"; sleep 0.2; done
 [ ! -e "closed.$MEMBER" ] || { echo the archive is closed >&2; exit 1; }
-[ ! -e closed.servers ] || [ ! -e "$cd_was/PG_VERSION" ]
+[ ! -e closed.servers ] || ! grep -qa 'postgres: .*archiver' "/proc/$(cut -d' ' -f4 /proc/$PPID/stat)/cmdline"
 `
 
 // archived lays out a cluster that archives. With restores, its members have a restore_command and can restore a backup.

@@ -103,7 +103,8 @@ func TestHeldDataThatChangedItsPrimaryIsArchivedWhenItIsOpened(t *testing.T) {
 	l.await("the new data archives", fileHas(filepath.Join(archive, last), ""))
 	l.await("the spools are empty", func() bool {
 		queued, _ := filepath.Glob(l.c.Dir() + "/*/data.unarchived/pg_wal/0*")
-		return len(queued) == 0
+		linked, _ := filepath.Glob(l.c.Dir() + "/*/data/pg_wal/unarchived/0*")
+		return len(queued)+len(linked) == 0
 	})
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
 	l.dialogue("", 0, "is restored", "restore", "--force")

@@ -14,6 +14,8 @@ import (
 
 const (
 	surveyEvery = time.Second
+	// A survey reads every waiting file's name. So each adds surveyPerFile to the interval, up to longestSurvey.
+	surveyPerFile, longestSurvey = 3 * time.Millisecond, 20 * time.Second
 	// longestRetry is the longest pause after archiving a file has failed.
 	longestRetry = 10 * time.Second
 	// peerTimeout is how long a new primary waits for another member that makes no progress in archiving the WAL of
@@ -29,8 +31,12 @@ func (a *Agent) watchArchive(ctx context.Context) {
 	defer pushing.Wait()
 	pushing.Go(func() { a.guarded(func() { a.archiveQueued(ctx, due) }) })
 	var turn archiveTurn
+	var pace surveyPace
 	for said := ""; ctx.Err() == nil; routines.Pause(ctx, surveyEvery) {
 		s := a.Snapshot()
+		if !pace.due(s, a.opt.Postgres.ArchiveReport().Waiting, time.Now()) {
+			continue
+		}
 		queued, err := a.opt.Postgres.SurveyArchive(ctx, archivePeers(s))
 		switch {
 		case err == nil:
@@ -49,6 +55,25 @@ func (a *Agent) watchArchive(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// surveyPace makes surveys rare while the backlog is large, except after a change of the server or its role.
+type surveyPace struct {
+	last, changed time.Time
+	pid           int
+	timeline      events.Timeline
+	phase         fsm.Phase
+}
+
+func (p *surveyPace) due(s *fsm.State, waiting int, now time.Time) bool {
+	if pg := s.Postgres.State; pg.PID != p.pid || pg.Timeline != p.timeline || s.Phase != p.phase {
+		p.changed, p.pid, p.timeline, p.phase = now, pg.PID, pg.Timeline, s.Phase
+	}
+	if now.Sub(p.changed) > 3*surveyEvery && now.Sub(p.last) < min(time.Duration(waiting)*surveyPerFile, longestSurvey) {
+		return false
+	}
+	p.last = now
+	return true
 }
 
 func (a *Agent) archiveQueued(ctx context.Context, due <-chan struct{}) {
@@ -122,7 +147,7 @@ func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
 }
 
 // protectBacklog saves unarchived WAL before an operation that makes this member a standby. A start without an upstream
-// doesn't wait for the copy: that server may be the next primary, and it removes no WAL until it receives more.
+// leaves it alone: that server may be the next primary, and it removes no WAL until it receives more.
 func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 	pg := a.opt.Postgres
 	switch act := action.(type) {

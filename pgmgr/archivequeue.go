@@ -1,0 +1,215 @@
+package pgmgr
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// The queue is the WAL that the agent has to archive. It lies in two directories:
+//
+//   - pg_wal/unarchived has hard links to the backlog of a former primary. They take no time and no space, and are always
+//     on the right volume. PostgreSQL must not recycle their files, which it would then overwrite.
+//   - The spool has files that PostgreSQL can't reach. The links move there before a rewind or a reinitialization.
+
+const (
+	linkDir = "unarchived"
+	// spoolConf is included by postgresql.conf. It is a file of its own, because it changes between operations.
+	spoolConf  = "postgresql.conf"
+	gucRecycle = "wal_recycle"
+)
+
+func (c Config) linkPath(name string) string { return filepath.Join(c.walPath(linkDir), name) }
+
+// queued lists the queue in the order in which it is archived.
+func (c Config) queued() ([]string, error) {
+	names, err := archivableIn(c.linkPath("")) // first, because files move from here to the spool
+	spooled, unlisted := archivableIn(c.spool(spoolQueue))
+	if len(names) == 0 || len(spooled) == 0 {
+		return append(names, spooled...), errors.Join(err, unlisted)
+	}
+	names = append(names, spooled...)
+	slices.SortFunc(names, func(a, b string) int {
+		if pgdata.IsHistory(a) != pgdata.IsHistory(b) {
+			return len(a) - len(b)
+		}
+		return strings.Compare(a, b)
+	})
+	return slices.Compact(names), errors.Join(err, unlisted)
+}
+
+// queuedPath returns where a queued file is, or "" if it is not queued.
+func (c Config) queuedPath(name string) string {
+	for _, path := range []string{c.linkPath(name), c.spool(spoolQueue, name)} {
+		if exists(path) {
+			return path
+		}
+	}
+	return ""
+}
+
+func (c Config) dequeue(name string) error {
+	return errors.Join(os.RemoveAll(c.linkPath(name)), os.RemoveAll(c.spool(spoolQueue, name)))
+}
+
+// waiting returns the queue, and the other files that are marked as ready. A queued file has that mark only while it is
+// being archived.
+func (c Config) waiting() (queued, ready []string, err error) {
+	queued, err = c.queued()
+	ready, unlisted := c.readyFiles()
+	if len(queued) > 0 && len(ready) > 0 {
+		sorted := slices.Sorted(slices.Values(queued))
+		ready = slices.DeleteFunc(ready, func(name string) bool { _, found := slices.BinarySearch(sorted, name); return found })
+	}
+	return queued, ready, errors.Join(err, unlisted)
+}
+
+// queue takes files of pg_wal over from PostgreSQL's archiver. No restartpoint may be running.
+func (m *Manager) queue(ctx context.Context, cfg Config, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	m.log.Info("keeping unarchived WAL until the agent has archived it", "files", len(names), "directory", cfg.linkPath(""))
+	readable := cfg.modeFor(cfg.linkPath(""))
+	unlinkable := errors.Join(m.stopRecycling(ctx, cfg, true), os.MkdirAll(cfg.linkPath(""), readable|readable&0o440>>2))
+	auto, _ := os.ReadFile(cfg.dataPath(autoConf)) // there may be none
+	if value, set := pgconf.LastSetting(string(auto), gucRecycle); set {
+		if on, _ := pgconf.ParseBool(value); on {
+			unlinkable = errors.New("ALTER SYSTEM has turned " + gucRecycle + " on")
+		}
+	}
+	var rest []string
+	for _, name := range names {
+		if cfg.queuedPath(name) == "" && (unlinkable != nil || os.Link(cfg.walPath(name), cfg.linkPath(name)) != nil) {
+			rest = append(rest, name)
+		}
+	}
+	if len(rest) < len(names) && unlinkable == nil {
+		if err := errors.Join(atomicfile.SyncDir(cfg.linkPath("")), atomicfile.SyncDir(cfg.walPath(""))); err != nil {
+			return err
+		}
+	}
+	err := m.saveEach(ctx, cfg, rest, cfg.walPath, func(name string, saved int) error {
+		return cfg.copyToSpool(ctx, cfg.walPath(name), spoolQueue, saved)
+	})
+	for _, name := range names {
+		if err == nil {
+			err = cfg.markDone(name)
+		}
+	}
+	return err
+}
+
+// saveEach calls save for each file, with the number of files that the spool has queued. A file that cannot be saved is
+// archived at once.
+func (m *Manager) saveEach(
+	ctx context.Context, cfg Config, names []string, path func(string) string, save func(name string, saved int) error,
+) error {
+	if len(names) == 0 {
+		return nil
+	}
+	defer m.gauge.begin("saving unarchived WAL")()
+	spooled, _ := archivableIn(cfg.spool(spoolQueue)) // save fails too, then
+	saved, size := len(spooled), fileSize(path(names[len(names)-1]))
+	for i, name := range names {
+		if err := save(name, saved); err == nil {
+			saved++
+		} else if failed := m.push(ctx, cfg, path(name), archiveTimeout); failed != nil {
+			return fmt.Errorf("%s can't be saved in %s (%w), nor archived: %w", name, cfg.spool(), err, failed)
+		} else if err := errors.Join(cfg.markDone(name), os.RemoveAll(cfg.linkPath(name))); err != nil {
+			return err
+		}
+		m.gauge.set(int64(i+1)*size, int64(len(names))*size)
+	}
+	return nil
+}
+
+// moveQueueOut moves the links to the spool, before the data directory is rewound or replaced. pg_wal loses the segments
+// before keep. The others are copied, because pg_rewind reads them, and then writes into them.
+func (m *Manager) moveQueueOut(ctx context.Context, keep events.LSN) error {
+	cfg := m.config()
+	names, err := archivableIn(cfg.linkPath(""))
+	if err == nil && len(names) > 0 {
+		m.archive.mu.Lock()
+		defer m.archive.mu.Unlock()
+		err = errors.Join(cfg.makeSpool(), m.saveEach(ctx, cfg, names, cfg.linkPath, func(name string, saved int) error {
+			return m.withoutCommands(ctx, func() error { return cfg.moveOut(ctx, name, keep, saved) })
+		}))
+	}
+	return m.backlogError(err)
+}
+
+func (c Config) moveOut(ctx context.Context, name string, keep events.LSN, saved int) error {
+	from, to := c.linkPath(name), c.spool(spoolQueue, name)
+	header, start, err := segmentPlace(from)
+	if !exists(from) {
+		return nil // it has been archived meanwhile
+	}
+	unneeded := pgdata.SegmentName.MatchString(name) && err == nil && start+events.LSN(header.WALSegmentSize) <= keep
+	if unneeded && os.Link(from, to) == nil {
+		err = atomicfile.SyncDir(filepath.Dir(to))
+	} else {
+		err = c.copyToSpool(ctx, from, spoolQueue, saved)
+	}
+	if err == nil && (unneeded || sameFile(to, c.walPath(name))) {
+		err = os.RemoveAll(c.walPath(name))
+	}
+	if err != nil {
+		return err
+	}
+	return os.Remove(from)
+}
+
+// segmentPlace reads a segment's header, and the position at which the header says that the segment starts.
+func segmentPlace(path string) (header pgdata.Control, start events.LSN, err error) {
+	var address [8]byte
+	header, err = segmentHeader(path)
+	err = errors.Join(err, pgdata.ReadAt(path, address[:], 8))
+	return header, events.LSN(binary.NativeEndian.Uint64(address[:])), err
+}
+
+// recycled reports whether PostgreSQL has reused a linked segment. It writes the first page first.
+func recycled(path string) bool {
+	name := filepath.Base(path)
+	header, start, err := segmentPlace(path)
+	if err != nil || !pgdata.SegmentName.MatchString(name) || header.WALSegmentSize <= 0 {
+		return false
+	}
+	named, ok := header.SegmentStart(name)
+	return ok && named != start
+}
+
+// stopRecycling turns wal_recycle off, or leaves it to the configuration again. PostgreSQL then deletes old segments
+// instead of reusing their files, so neither a link nor a file that a command is reading can change.
+func (m *Manager) stopRecycling(ctx context.Context, cfg Config, stop bool) error {
+	content := "# Written by Regent. It turns wal_recycle off while this member has WAL to archive.\n"
+	if stop {
+		content += gucRecycle + " = off\n"
+	}
+	was, _ := os.ReadFile(cfg.spool(spoolConf)) // a missing file sets nothing
+	if string(was) == content {
+		return nil
+	}
+	if err := writePrivate(cfg.spool(spoolConf), []byte(content)); err != nil || len(was) == 0 && !stop || m.foreignPostmaster() == 0 {
+		return err
+	}
+	return m.signalReload(ctx)
+}
+
+// includeSpool returns the line of postgresql.conf that reads spoolConf. The first survey creates that file.
+func (c Config) includeSpool() string {
+	if !exists(c.spool(spoolConf)) {
+		return ""
+	}
+	return "include_if_exists " + pgconf.Quote(c.spool(spoolConf)) + "\n"
+}
