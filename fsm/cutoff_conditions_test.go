@@ -98,11 +98,18 @@ func TestAStandbyThatIsHeardAgainGetsTimeToStream(t *testing.T) {
 		cutOffHearsC(e.State)
 		return e
 	}
+	stream := func(state string, flushed events.LSN) func(*State) {
+		return func(s *State) {
+			s.Postgres.State.Standbys = []events.StandbyState{{Name: "c", State: state, Flushed: flushed}}
+		}
+	}
 	leasedCases[bool]{
 		"it has just returned":  {func(*State) {}, true},
 		"almost 2 s ago":        {func(s *State) { s.Now = s.Now.Add(2*time.Second - 1) }, true},
 		"2 s ago":               {func(s *State) { s.Now = s.Now.Add(2 * time.Second) }, false},
-		"it streams":            {func(s *State) { s.Postgres.State.Standbys = []events.StandbyState{{Name: "c", Flushed: 1}} }, false},
+		"it streams":            {stream("streaming", 1), false},
+		"it catches up":         {stream("catchup", 1), true},
+		"it confirmed nothing":  {stream("streaming", 0), true},
 		"it was never silent":   {func(s *State) { s.Takeover.Heard[1].Sure = 0 }, false},
 		"it is not synchronous": {func(s *State) { s.Store.View.Sync.Standbys = []events.NodeName{"b"} }, false},
 	}.check(t, returned, (*effects).streamsMayReturn)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // Heartbeats between members decide when a takeover is tried. Its safety never depends on them.
@@ -146,10 +147,12 @@ func (s *State) resetHeartbeats() {
 }
 
 // streamsMayReturn reports whether a synchronous standby is back from a silence, but its stream has timed out.
-// Its walreceiver connects again within seconds, and until then commits had better wait than go without a standby.
+// It connects and catches up within seconds, and until then commits had better wait than go without a standby.
 func (s *State) streamsMayReturn() bool {
 	return slices.ContainsFunc(s.syncKey().Standbys, func(n events.NodeName) bool {
 		h := s.Hears(n)
-		return h.Since == 0 && h.Sure != 0 && s.Now.Sub(h.Sure) < s.Settings.TakeoverAfter*2/3 && s.streamAt(s.pg(), n) == 0
+		caughtUp := func(st events.StandbyState) bool { return st.State == "streaming" && st.Flushed != 0 }
+		return h.Since == 0 && h.Sure != 0 && s.Now.Sub(h.Sure) < s.Settings.TakeoverAfter*2/3 &&
+			!slices.ContainsFunc(quorum.Streams(s.pg().Standbys, n), caughtUp)
 	})
 }

@@ -48,10 +48,10 @@ func TestSinceWhenTheLeaderKeyIsFree(t *testing.T) {
 	}
 }
 
-func TestEachLeadershipIsRememberedAnew(t *testing.T) {
+func TestEachLeadershipIsRememberedOnItsOwn(t *testing.T) {
 	for name, c := range map[string]struct {
-		next events.Leader
-		anew bool
+		next  events.Leader
+		fresh bool
 	}{
 		"the same key":                  {events.Leader{Name: "a", Version: 20}, false},
 		"the same member, a later key":  {events.Leader{Name: "a", Version: 21}, true},
@@ -60,7 +60,7 @@ func TestEachLeadershipIsRememberedAnew(t *testing.T) {
 		s := termFollower()
 		sees(s, func(v *events.ClusterView) { v.Status.Optime = 500 })
 		m := sees(s, func(v *events.ClusterView) { v.Leader, v.Status.Optime = c.next, 400 })
-		if m.Leader != c.next.Name || m.Version != c.next.Version || m.Since == s.Now != c.anew || m.Position == 400 != c.anew {
+		if m.Leader != c.next.Name || m.Version != c.next.Version || m.Since == s.Now != c.fresh || m.Position == 400 != c.fresh {
 			t.Errorf("%s: %+v", name, m)
 		}
 	}

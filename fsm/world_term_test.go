@@ -121,7 +121,7 @@ func TestMembersWithDataOutlastASecondCluster(t *testing.T) {
 	})
 }
 
-// The cluster is created anew on purpose. A member of the former one returns with its data, and with a higher term.
+// The cluster is re-created on purpose. A member of the former one returns with its data, and with a higher term.
 func TestAMemberOfAFormerClusterBlocksNoFailover(t *testing.T) {
 	w := syncWorld(t, 1, 3, modes{count: 1}, "2s", 0)
 	r := w.byRole()

@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"crypto/tls"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/dial"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/internal/config"
 )
@@ -260,21 +260,16 @@ func resolve(entry string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-var errNoAddress = errors.New("it has no address")
-
-func lookUp(ctx context.Context, host string) ([]netip.Addr, error) {
-	if addr, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-		return []netip.Addr{addr.Unmap().WithZone("")}, nil
-	}
-	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err == nil && len(found) == 0 {
-		err = errNoAddress
+// lookUp keeps a host's last addresses while name servers fail, because failsafe mode depends on such requests.
+func lookUp(ctx context.Context, host string) (found []netip.Addr, err error) {
+	addresses, err := dial.Lookup(ctx, strings.Trim(host, "[]"))
+	for _, address := range addresses {
+		if addr, err := netip.ParseAddr(address); err == nil {
+			found = append(found, addr.Unmap().WithZone(""))
+		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("resolve %s: %w", host, err)
-	}
-	for i := range found {
-		found[i] = found[i].Unmap().WithZone("")
+		return nil, fmt.Errorf("resolve %w", err)
 	}
 	return found, nil
 }

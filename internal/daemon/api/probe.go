@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// probeTimeout is how long a request waits for PostgreSQL. Members that compare WAL positions wait 300 ms for each
-	// other (safety rule S16).
+	// probeTimeout is how long a request waits for PostgreSQL. Members that compare WAL positions wait longer than that
+	// for each other (safety rule S16).
 	probeTimeout = 250 * time.Millisecond
 	// probeLimit cancels a hanging probe, whether or not a request still waits for it.
 	probeLimit = 5 * time.Second
