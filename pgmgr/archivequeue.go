@@ -206,6 +206,14 @@ func (m *Manager) stopRecycling(ctx context.Context, cfg Config, stop bool) erro
 	return m.signalReload(ctx)
 }
 
+// protectLinks covers data that comes back without its spool, as after a reverted restore.
+func (m *Manager) protectLinks(ctx context.Context, cfg Config) error {
+	if !exists(cfg.linkPath("")) || m.foreignPostmaster() != 0 || !holdsWAL(cfg.linkPath("")) {
+		return nil
+	}
+	return errors.Join(cfg.makeSpool(), m.stopRecycling(ctx, cfg, true))
+}
+
 // includeSpool returns the line of postgresql.conf that reads spoolConf. The first survey creates that file.
 func (c Config) includeSpool() string {
 	if !exists(c.spool(spoolConf)) {

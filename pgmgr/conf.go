@@ -66,7 +66,7 @@ func (m *Manager) writeFiles(
 	if !exists(cfg.dataPath("PG_VERSION")) {
 		return false, classed(ErrRefused, op, fmt.Errorf("%s holds no cluster", cfg.DataDir))
 	}
-	if err := errors.Join(m.fillConfigDir(cfg), m.keepOriginalConf(cfg)); err != nil {
+	if err := errors.Join(m.fillConfigDir(cfg), m.keepOriginalConf(cfg), m.protectLinks(ctx, cfg)); err != nil {
 		return false, classed(ErrUnavailable, op, err)
 	}
 	if upstream != nil {
