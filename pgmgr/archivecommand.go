@@ -24,7 +24,7 @@ import (
 
 const commandLock = "archive.lock"
 
-var errNoDataDir = errors.New("it waits until the data directory has been rewound or reinitialized")
+var errNoDataDir = errors.New("it waits for an operation on the data directory")
 
 // enterDataDir returns the lock under which commands may run in the data directory. The caller closes it.
 func (m *Manager) enterDataDir(cfg Config) (*os.File, error) {
@@ -41,6 +41,7 @@ func (m *Manager) enterDataDir(cfg Config) (*os.File, error) {
 
 // withoutCommands kills the commands that run in the data directory, and lets none start until do returns.
 func (m *Manager) withoutCommands(ctx context.Context, do func() error) error {
+	m.archive.interruptions.Add(1)
 	lock, err := m.lockAgainstAll(ctx, commandLock)
 	if err != nil {
 		return err

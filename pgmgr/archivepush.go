@@ -32,8 +32,11 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 	}
 	var failures []error
 	for _, name := range m.archive.failedLast(names) {
+		before := m.archive.interruptions.Load()
 		if err := m.pushQueued(ctx, cfg, name, archiveTimeout); err == nil {
 			archived++
+		} else if errors.Is(err, errNoDataDir) || m.archive.interruptions.Load() != before {
+			return archived, fmt.Errorf("archive %s: %w", name, errNoDataDir) // no failure of the archive
 		} else if failures = append(failures, err); len(failures) == 3 || ctx.Err() != nil {
 			m.archive.resume.Store(&name)
 			break

@@ -61,6 +61,8 @@ type archiving struct {
 	watch archiveWatch
 	// pushing is held while a file is archived, or looked up in the archive.
 	pushing sync.Mutex
+	// interruptions counts how often operations have ended the running commands.
+	interruptions atomic.Int64
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveInput]
