@@ -86,22 +86,20 @@ func (m *Manager) writeFiles(
 	if err != nil {
 		return false, err
 	}
-	type file struct{ path, content string }
-	var files []file
+	if changed, err = cfg.holdAutoConf(); err != nil {
+		return changed, classed(ErrUnavailable, op, err)
+	}
+	var files []fileText
 	if signal {
 		// Write it first, in case of an interruption: with a replica's configuration a primary would wait for no standby.
-		files = append(files, file{cfg.dataPath(standbySignal), ""})
+		files = append(files, fileText{cfg.dataPath(standbySignal), ""})
 	}
-	files = append(files, file{cfg.confFile(), content})
-	if rules, write, err := cfg.rulesToWrite(); err != nil {
-		return false, classed(ErrUnavailable, op, err)
-	} else if write {
-		files = append(files, file{cfg.hbaFile(), rules})
+	files = append(files, fileText{cfg.confFile(), content})
+	access, err := cfg.accessFiles()
+	if err != nil {
+		return changed, classed(ErrUnavailable, op, err)
 	}
-	if len(cfg.PgIdent) > 0 && cfg.Parameters["ident_file"] == "" {
-		files = append(files, file{cfg.confPath(identConf), confHeader + lines(cfg.PgIdent)})
-	}
-	for _, f := range files {
+	for _, f := range append(files, access...) {
 		wrote, err := cfg.update(f.path, []byte(f.content))
 		if err != nil {
 			return changed, classed(ErrUnavailable, op, err)
@@ -118,6 +116,24 @@ func (m *Manager) writeFiles(
 		m.wrote(given)
 	}
 	return changed || wrote, classed(ErrUnavailable, op, err)
+}
+
+// fileText is a file with the content that it is to have.
+type fileText struct{ path, content string }
+
+// accessFiles returns the pg_hba.conf and pg_ident.conf that Regent has to write.
+func (c Config) accessFiles() (files []fileText, err error) {
+	for _, path := range slices.Compact([]string{c.hbaFile(), c.hbaInUse()}) {
+		if rules, write, err := c.rulesToWrite(path); err != nil {
+			return nil, err
+		} else if write {
+			files = append(files, fileText{path, rules})
+		}
+	}
+	if len(c.PgIdent) > 0 && c.Parameters["ident_file"] == "" {
+		files = append(files, fileText{c.confPath(identConf), confHeader + lines(c.PgIdent)})
+	}
+	return files, nil
 }
 
 func lines(ls []string) string { return strings.Join(ls, "\n") + "\n" }

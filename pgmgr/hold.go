@@ -6,16 +6,18 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // With Config.Held a server runs only for the operator, and has no outside effects. Applications cannot log in, no WAL
@@ -57,14 +59,64 @@ func (c Config) withHeldParameters() Config {
 
 // holdWorkers turns a held server's workers off, in the parameters of its command line and by the returned options. Only
 // a restart undoes that, so it does nothing if no worker would run. It applies to standbys too, which may be promoted.
-func (m *Manager) holdWorkers(ctx context.Context, params map[string]string) (options []string) {
-	if !m.config().Held || !m.mayRunWorkers(ctx) {
+func (m *Manager) holdWorkers(ctx context.Context, params map[string]string, control pgdata.Control, standby bool) (options []string) {
+	cfg := m.config()
+	if !cfg.Held {
+		return nil
+	}
+	list, err := m.settingInFiles(ctx, cfg, gucPreload)
+	harmless, all := workerlessOf(list)
+	if err == nil && all && !cfg.mayHaveSubscriptions() {
 		return nil
 	}
 	settings := noWorkers()
-	params[gucWorkers] = settings[gucWorkers] // commandLine raises it if a standby's WAL requires that
+	params[gucWorkers] = settings[gucWorkers]
 	delete(settings, gucWorkers)
+	// A standby needs as many workers as its primary. A held primary that has some runs without the other libraries.
+	if _, raised := cfg.commandLine(params, control, standby); raised[gucWorkers].Old != "" && !all {
+		settings[gucPreload] = harmless
+	}
 	return asOptions(settings)
+}
+
+// overridesHold matches the lines of postgresql.auto.conf that could set one of the heldParameters.
+var overridesHold = regexp.MustCompile(`(?im)^\s*(archive_command|archive_library|include)`)
+
+// holdAutoConf keeps postgresql.auto.conf from overriding a hold, and undoes that afterwards. The command line would win too,
+// but only a restart could then resume archiving.
+func (c Config) holdAutoConf() (changed bool, err error) {
+	if err := c.barAlterSystem(); err != nil {
+		return false, err
+	}
+	path := c.dataPath(autoConf)
+	b, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return false, err
+	}
+	conf := pgconf.WithoutHold(string(b))
+	if c.Held && overridesHold.MatchString(conf) {
+		settings := c.heldParameters()
+		settings["hba_file"] = c.hbaInUse() // an included file may name another
+		conf = pgconf.WithHold(conf, settings)
+	}
+	if conf == string(b) {
+		return false, nil
+	}
+	return c.update(path, []byte(conf))
+}
+
+// barAlterSystem makes ALTER SYSTEM fail during a hold, because the archiver would act on a new command before the agent could notice
+// it. It fails while a directory has the name of its temporary file, which pg_basebackup and pg_rewind do not copy.
+func (c Config) barAlterSystem() error {
+	bar := c.dataPath(autoConf + ".tmp")
+	info, err := os.Lstat(bar)
+	switch barred := err == nil && info.IsDir(); {
+	case c.Held && !barred:
+		return errors.Join(os.RemoveAll(bar), os.Mkdir(bar, 0o700))
+	case !c.Held && barred:
+		return os.Remove(bar)
+	}
+	return nil
 }
 
 func (c Config) hbaFile() string {
@@ -74,6 +126,15 @@ func (c Config) hbaFile() string {
 	return c.confPath(hbaConf)
 }
 
+// hbaInUse is the file that the server reads. It differs from hbaFile if ALTER SYSTEM has named another.
+func (c Config) hbaInUse() string {
+	auto, _ := os.ReadFile(c.dataPath(autoConf)) // there may be none
+	if path, _ := pgconf.LastSetting(pgconf.WithoutHold(string(auto)), "hba_file"); path != "" {
+		return pgconf.RelativeTo(c.DataDir, path)
+	}
+	return c.hbaFile()
+}
+
 // agentsRoles may log in to a held server.
 func (c Config) agentsRoles() []string {
 	return slices.Compact(slices.Sorted(slices.Values([]string{
@@ -81,13 +142,13 @@ func (c Config) agentsRoles() []string {
 	})))
 }
 
-// rulesToWrite returns the content that pg_hba.conf must have, and whether Regent should write it. A file that the
+// rulesToWrite returns the content that a pg_hba.conf must have, and whether Regent should write it. A file that the
 // operator maintains is changed only to add or remove the rules of a hold.
-func (c Config) rulesToWrite() (content string, write bool, err error) {
-	if len(c.PgHBA) > 0 && c.Parameters["hba_file"] == "" {
+func (c Config) rulesToWrite(path string) (content string, write bool, err error) {
+	if len(c.PgHBA) > 0 && c.Parameters["hba_file"] == "" && path == c.hbaFile() {
 		content, write = confHeader+lines(c.PgHBA), true
 	} else {
-		b, err := os.ReadFile(c.hbaFile())
+		b, err := os.ReadFile(path)
 		if err != nil && c.Held {
 			return "", false, fmt.Errorf("block application logins: %w", err)
 		}
@@ -95,7 +156,7 @@ func (c Config) rulesToWrite() (content string, write bool, err error) {
 		write = c.Held || content != string(b)
 	}
 	if c.Held {
-		block, _ := pgconf.HoldRules(content, c.hbaFile(), c.agentsRoles())
+		block, _ := pgconf.HoldRules(content, path, c.agentsRoles())
 		content = block + content
 	}
 	return content, write, nil
@@ -103,16 +164,16 @@ func (c Config) rulesToWrite() (content string, write bool, err error) {
 
 // HoldsClients reports whether pg_hba.conf has the rules of a hold.
 func (m *Manager) HoldsClients() bool {
-	b, _ := os.ReadFile(m.config().of(RolePrimary).hbaFile()) // an unreadable file has none
+	b, _ := os.ReadFile(m.config().of(RolePrimary).hbaInUse()) // an unreadable file has none
 	return pgconf.HasHold(string(b))
 }
 
 // CheckHold finds what would keep a hold from working on this member.
 func (m *Manager) CheckHold(f *events.Findings) {
 	cfg := m.config().of(RolePrimary)
-	path := cfg.hbaFile()
+	path := cfg.hbaInUse()
 	cfg.Held = true
-	rules, _, err := cfg.rulesToWrite()
+	rules, _, err := cfg.rulesToWrite(path)
 	if !within(path, cfg.DataDir) {
 		if err = errors.Join(err, unix.Access(filepath.Dir(path), unix.W_OK)); err != nil {
 			f.Refuse("--hold has to add rules to %s: let the agent's user write to its directory (%v)", path, err)
@@ -122,10 +183,26 @@ func (m *Manager) CheckHold(f *events.Findings) {
 		f.Note("pg_hba.conf rules for %s don't apply during the hold: %s need rules that name them, or rules for all",
 			strings.Join(groups, ", "), strings.Join(cfg.agentsRoles(), ", "))
 	}
-	auto, _ := os.ReadFile(cfg.dataPath(autoConf)) // there may be none
-	for _, name := range slices.Sorted(maps.Keys(cfg.heldParameters())) {
-		if _, set := pgconf.LastSetting(string(auto), name); set {
-			f.Refuse("--hold can't override %s, which was set by ALTER SYSTEM: move it to the dynamic configuration", name)
+}
+
+// VerifyHold asks the running server whether it is held.
+func (m *Manager) VerifyHold(ctx context.Context) error {
+	return m.withLocal(ctx, "verify the hold", func(conn *pgconn.PgConn) error {
+		r, err := row(ctx, conn, `SELECT current_setting('hba_file'), current_setting('`+gucPreload+`'), current_setting('`+gucWorkers+`'),
+			current_setting('archive_mode') <> 'off' AND concat(current_setting('archive_command'), current_setting('archive_library', true)) <> '',
+			EXISTS (SELECT FROM pg_subscription WHERE subenabled)`)
+		if err != nil {
+			return err
 		}
-	}
+		rules, _ := os.ReadFile(r[0]) // an unreadable file has no hold
+		switch _, all := workerlessOf(r[1]); {
+		case !pgconf.HasHold(string(rules)):
+			return fmt.Errorf("PostgreSQL reads %s, which lets applications in", r[0])
+		case r[3] == "t":
+			return errors.New("PostgreSQL archives WAL")
+		case r[2] != "0" && (!all || r[4] == "t"):
+			return errors.New("PostgreSQL may run background workers")
+		}
+		return nil
+	})
 }

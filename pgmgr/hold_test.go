@@ -28,7 +28,7 @@ func TestAHoldLeavesTheOperatorsRulesAsTheyWere(t *testing.T) {
 	writeAll(t, cfg.DataDir, map[string]string{hbaConf: own})
 	for i, held := range []bool{false, true, true, false, false} {
 		cfg.Held = held
-		rules, write, err := cfg.rulesToWrite()
+		rules, write, err := cfg.rulesToWrite(cfg.hbaFile())
 		if err != nil || write != (held || i == 3) || !strings.HasSuffix(rules, own) ||
 			held != (strings.Count(rules, "# BEGIN regent --hold") == 1) || !held && rules != own {
 			t.Fatalf("step %d: write %t, %v:\n%s", i, write, err, rules)
@@ -46,8 +46,7 @@ func TestNothingLeavesAHeldServer(t *testing.T) {
 		t.Errorf("the parameters are %v", p)
 	}
 	var found events.Findings
-	if (&Manager{cfg: cfg}).CheckHold(&found); len(found.Problems) != 1 ||
-		!strings.Contains(found.Problems[0], "archive_command, which was set by ALTER SYSTEM") {
+	if (&Manager{cfg: cfg}).CheckHold(&found); len(found.Problems) > 0 {
 		t.Errorf("the check finds %q", found.Problems)
 	}
 }

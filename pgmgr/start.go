@@ -186,7 +186,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		m.yieldSlots()
 	}
 	cfg.shareWithGroup()
-	held := m.holdWorkers(ctx, params)
+	held := m.holdWorkers(ctx, params, control, o.Standby)
 	args, raised := cfg.commandLine(params, control, o.Standby)
 	args = append(args, held...)
 	if len(raised) > 0 {

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -321,5 +323,28 @@ func (m *Manager) Analyze(ctx context.Context, g *Gauge) error {
 			return err
 		}
 	}
+	g.setStep("statistics: partitioned tables")
+	for _, database := range databases {
+		if err := m.analyzePartitioned(ctx, database); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// analyzePartitioned runs ANALYZE on the partitioned tables that have no statistics. Autovacuum never does, nor does vacuumdb before
+// PostgreSQL 19. It goes on after an error, which may come from the server of a foreign partition.
+func (m *Manager) analyzePartitioned(ctx context.Context, database string) error {
+	return m.withDatabase(ctx, "analyze partitioned tables", database, func(conn *pgconn.PgConn) error {
+		tables, err := column(ctx, conn, `SELECT c.oid::regclass FROM pg_class c WHERE relkind = 'p' AND NOT relispartition
+			AND relpersistence <> 't' AND NOT EXISTS (SELECT FROM pg_statistic WHERE starelid = c.oid)`)
+		for _, table := range tables {
+			if _, err := conn.Exec(ctx, "SET synchronous_commit = local; ANALYZE "+table).ReadAll(); err != nil && conn.IsClosed() {
+				return err
+			} else if err != nil {
+				m.log.Warn("cannot analyze a partitioned table; run ANALYZE on it", "database", database, "table", table, "err", err)
+			}
+		}
+		return err
+	})
 }

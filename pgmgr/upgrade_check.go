@@ -43,6 +43,9 @@ func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.
 	if err := m.checkUpgrade(ctx, generation, o, primary, &f); err != nil {
 		f.Refuse("%v", err)
 	}
+	if warning := m.DebianWarning(); warning != "" {
+		f.Note("%s", warning)
+	}
 	return f
 }
 

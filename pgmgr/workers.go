@@ -1,7 +1,6 @@
 package pgmgr
 
 import (
-	"context"
 	"maps"
 	"os"
 	"path/filepath"
@@ -15,7 +14,10 @@ import (
 // corrupts an upgrade, and a publisher never resends what a subscription has confirmed. Single-user mode has no workers,
 // and pg_rewind is told to start no server.
 
-const gucWorkers = "max_worker_processes"
+const (
+	gucWorkers = "max_worker_processes"
+	gucPreload = "shared_preload_libraries"
+)
 
 // noWorkers returns the settings under which no subscription, scheduler or other background worker runs. Preloaded
 // libraries still load, because the schema and the WAL may need them. A hot standby accepts these settings only if its
@@ -52,16 +54,13 @@ var workerless = []string{
 	"auth_delay", "auto_explain", "passwordcheck", "pg_hint_plan", "pg_stat_kcache", "pg_stat_statements", "pgaudit",
 }
 
-// mayRunWorkers reports whether the data or the configuration files may give a server a subscription or a library's worker.
-func (m *Manager) mayRunWorkers(ctx context.Context) bool {
-	cfg := m.config()
-	if cfg.mayHaveSubscriptions() {
-		return true
-	}
-	list, err := m.settingInFiles(ctx, cfg, "shared_preload_libraries")
-	return err != nil || slices.ContainsFunc(pgconf.LibraryList(list), func(library string) bool {
+// workerlessOf returns those of a list of libraries that start no worker, and whether that is all of them.
+func workerlessOf(list string) (harmless string, all bool) {
+	libraries := pgconf.LibraryList(list)
+	kept := slices.DeleteFunc(slices.Clone(libraries), func(library string) bool {
 		return !slices.Contains(workerless, strings.TrimSuffix(filepath.Base(library), ".so"))
 	})
+	return strings.Join(kept, ","), len(kept) == len(libraries)
 }
 
 // mayHaveSubscriptions is false if the file of pg_subscription is known to be empty.

@@ -207,22 +207,20 @@ func TestAHeldClusterRunsNoWorkerUntilItIsOpenedAndRestarted(t *testing.T) {
 	t.Parallel()
 	const workers = "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'logical replication launcher'"
 	a, b := newNode(t, "a"), emptyNode(t, "b")
-	hold := func(n *node, held bool) *node { return n.with(func(c *Config) { c.Held = held }) }
 	a.param("shared_preload_libraries", `pg_stat_statements, "$libdir/auto_explain"`)
-	if hold(a, true).startPrimary(); a.observe().PendingRestart {
+	if a.hold(true).startPrimary(); a.observe().PendingRestart {
 		t.Error("a library without workers costs a restart")
 	}
 	a.stop()
 	a.appendTo(a.config().dataPath(autoConf), "shared_preload_libraries = 'pg_stat_statements, pg_prewarm'\nmax_worker_processes = 8")
 	a.startPrimary()
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
-	hold(b, true).startReplica(a).awaitStreaming(a)
+	b.hold(true).startReplica(a).awaitStreaming(a)
 	a.stop()
 	b.promote()
-	hold(a, true).startReplica(b).awaitStreaming(b)
+	a.hold(true).startReplica(b).awaitStreaming(b)
 	for _, n := range []*node{a, b} { // the standby first
-		_, err := hold(n, false).Configure(n.ctx())
-		n.must("open", err)
+		n.open()
 		if got := string(n.observe().PendingReason); got != `{"max_worker_processes":{"old_value":"0","new_value":"8"}}` {
 			t.Errorf("%s waits for a restart because of %q", n.name, got)
 		}

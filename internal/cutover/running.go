@@ -115,6 +115,11 @@ func (j *job) giveUp(context.Context) error {
 
 func (j *job) announce(ctx context.Context) error {
 	up := time.Now()
+	if j.change.Held() {
+		if err := j.pg.VerifyHold(ctx); err != nil {
+			return err
+		}
+	}
 	if j.change.Kind == cutover.Restore && !j.change.Back {
 		if err := j.pg.EnsureRoles(ctx); err != nil {
 			return err
@@ -144,8 +149,9 @@ func (j *job) tidy(ctx context.Context) error {
 		return err
 	}
 	_, usable := j.pg.Shelf(j.change.From.ID)
+	warning := j.pg.DebianWarning()
 	return j.report(ctx, func(r *cutover.Report) {
-		r.Kept, r.Lacks, r.Tidied = kept, j.change.Open() && !usable, j.situation.Record.Serial
+		r.Kept, r.Lacks, r.Tidied, r.Warning = kept, j.change.Open() && !usable, j.situation.Record.Serial, warning
 	})
 }
 

@@ -59,5 +59,9 @@ type Server interface {
 	Analyze(ctx context.Context, g *pgmgr.Gauge) error
 	// HoldsClients reports whether pg_hba.conf keeps applications out.
 	HoldsClients() bool
+	// VerifyHold fails unless the running server is held.
+	VerifyHold(ctx context.Context) error
+	// DebianWarning is empty unless Debian's tools could delete the data directory.
+	DebianWarning() string
 	DataBytes() int64
 }

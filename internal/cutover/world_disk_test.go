@@ -302,4 +302,8 @@ func (n *node) HoldsClients() (held bool) {
 	return held
 }
 
+func (n *node) VerifyHold(context.Context) error { return nil }
+
+func (n *node) DebianWarning() string { return "" }
+
 func (n *node) DataBytes() int64 { return 0 }

@@ -36,6 +36,9 @@ func Quote(v string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`).Replace(v) + "'"
 }
 
+// commented matches a value that a comment follows.
+var commented = regexp.MustCompile(`^('(?:[^'\\]|\\.|'')*'|[^'#\s]+)\s*#`)
+
 // parameterName matches a valid name in postgresql.conf. PostgreSQL treats non-ASCII bytes as letters.
 var parameterName = regexp.MustCompile(
 	`^[A-Za-z_\x80-\x{10FFFF}][A-Za-z_0-9$\x80-\x{10FFFF}]*(\.[A-Za-z_\x80-\x{10FFFF}][A-Za-z_0-9$\x80-\x{10FFFF}]*)?$`)
@@ -60,6 +63,9 @@ func BadParameter(name, value string) string {
 
 // unquote reads what Quote wrote.
 func unquote(v string) string {
+	if found := commented.FindStringSubmatch(v); found != nil {
+		v = found[1]
+	}
 	v = strings.TrimSuffix(strings.TrimPrefix(v, "'"), "'")
 	return strings.NewReplacer(`\\`, `\`, `''`, `'`, `\n`, "\n", `\r`, "\r").Replace(v)
 }

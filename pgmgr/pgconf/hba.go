@@ -31,6 +31,11 @@ func WithoutHold(rules string) string {
 	return rules
 }
 
+// WithHold appends a block with these settings to the text of a configuration file. They win over all earlier lines.
+func WithHold(conf string, settings map[string]string) string {
+	return strings.TrimSuffix(conf, "\n") + "\n" + holdBegin + Format(settings) + holdEnd
+}
+
 // HoldRules builds the block for the rules of the file at path. Membership in a +group cannot be checked without a
 // server, so rules that admit groups are left out, and the groups are returned.
 func HoldRules(rules, path string, roles []string) (block string, groups []string) {

@@ -339,7 +339,8 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 			out, _ := l.typed(l.primary, "n\n", "pg-upgrade", "--revert")
 			return strings.Contains(out, "Aborted")
 		})
-		l.dialogue("", 0, "It loses nothing.\nis back at its data", "pg-upgrade", "--revert", "--member", l.primary.Name(), "--force")
+		l.dialogue("", 0, "It loses the rows of unlogged tables, because\nis back at its data",
+			"pg-upgrade", "--revert", "--member", l.primary.Name(), "--force")
 		l.must(lost.PowerOn())
 	})
 	l.allRun(15)

@@ -31,8 +31,8 @@ func (s *site) revertsAnUpgrade(to string) {
 	former, since := s.primary, time.Now()
 	fallback, _ := s.upgradeAndHold(to)
 	held := time.Now()
-	s.regent(s.primary, 0, "It loses nothing.…"+fallback.Name()+" leads with a replica's data…is back at its data", "pg-upgrade",
-		"--revert", "--force")
+	s.regent(s.primary, 0, "It loses the rows of unlogged tables, because "+fallback.Name()+" leads with a replica's data…is back at its data",
+		"pg-upgrade", "--revert", "--force")
 	s.lostNothing()
 	s.expect(s.primary, majorVersion, strconv.Itoa(oldMajor))
 	s.expect(s.primary, "SELECT to_regclass('during_the_hold') IS NULL", "t")

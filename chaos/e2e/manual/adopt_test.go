@@ -137,3 +137,42 @@ func TestASynchronousDebianServerIsAdopted(t *testing.T) {
 	n.answers("pg1", "SELECT application_name, sync_state FROM pg_stat_replication WHERE replay_lsn IS NOT NULL", "pg2|sync")
 	n.answers("pg1", "INSERT INTO orders VALUES ('back')", "")
 }
+
+// The package is purged on a simulated host, whose changes to the files are its own.
+func TestAnAdoptedServerSurvivesThePurgeOfItsFormerVersion(t *testing.T) {
+	testset.OnlyAll(t)
+	n := newNetwork(t)
+	n.debian("random_page_cost = 1.5")
+	const unregister = "adopt#8-unregister-debians-cluster"
+	for _, b := range blocksIn(t, "adopt") {
+		if b.in(unregister) {
+			break
+		} else if err := n.do(b); err != nil {
+			t.Fatalf("%s: %v", b, err)
+		}
+	}
+	for _, name := range []string{"pg1", "pg2"} {
+		if err := n.download("postgres 17", n.machine(name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const (
+		upgrade = "regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --drop-slots "
+		warning = "Debian knows the data directory by /etc/postgresql/15/main, …DELETES THE LIVE DATA…step 8 of docs/adopt.md"
+	)
+	n.must("pg1", upgrade+"--check", "…Note: "+warning+"…[pg1, pg2]…")
+	n.say("pg1", upgrade+"--force")
+	n.must("pg1", "regent pg-upgrade --finish --force",
+		"…PostgreSQL 17 has no backup…Warning for pg1: "+warning+"…Warning for pg2: "+warning+"…")
+	n.must("pg1", "pg_lsclusters", "…/var/lib/postgresql/15/main…")
+
+	n.play(unregister)
+	n.must("pg1", "! pg_lsclusters | grep main", "")
+	n.say("pg1", `systemctl stop regent
+DEBIAN_FRONTEND=noninteractive dpkg --purge --force-depends postgresql-15
+test ! -e /usr/lib/postgresql/15/bin/postgres
+grep -x 17 /var/lib/postgresql/15/main/PG_VERSION
+systemctl start regent`)
+	n.must("pg1", "regent list", "…| pg1 … | streaming …")
+	n.answers("pg1", "SELECT what FROM orders", "before")
+}

@@ -74,14 +74,12 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	if lost != "" && !o.discard {
 		return session.Fail("The cluster would lose %s. Give --discard-writes to accept that. Nothing was changed", lost)
 	}
+	if why := emptiesUnlogged(ch, primary); why != "" { // any failover does that too, so it needs no --discard-writes
+		lost = strings.Join(append(losses, "the rows of unlogged tables, because "+why), ", and ")
+	}
 	s.App.Printf("Cluster %s stops, and goes back to its data from before the %s. It loses %s.\n", s.Name, ch.Kind, cmp.Or(lost, "nothing"))
 	if ch.Held() {
 		s.App.Println("What you have changed as the superuser during the hold stays in the new data.")
-	}
-	if ch.Former != "" && primary != ch.Former {
-		s.App.Printf("%s leads with a replica's data, in which unlogged tables are empty.\n", primary)
-	} else if ch.Kind == cutover.Restore && ch.Served && !ch.Hold {
-		s.App.Println("The old data begins a new timeline by a recovery, which empties unlogged tables.")
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to go back?"); err != nil {
 		return err
@@ -99,6 +97,17 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		return decided(ch.Kind, err)
 	}
 	return watchChange(ctx, s, true)
+}
+
+// emptiesUnlogged says why a revert to that primary empties the unlogged tables, or returns "" if it doesn't.
+func emptiesUnlogged(ch cutover.Change, primary events.NodeName) string {
+	switch {
+	case ch.Former != "" && primary != ch.Former:
+		return string(primary) + " leads with a replica's data"
+	case ch.Kind == cutover.Restore && ch.Served && !ch.Hold:
+		return "the old data begins a new timeline by a recovery"
+	}
+	return ""
 }
 
 // openChange ends a hold, and returns when applications can connect.
@@ -166,6 +175,11 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	if kept := keptData(ch, here); kept != "" {
 		s.App.Printf("This permanently deletes:\n%s", kept)
 	}
+	upgraded := ch.Kind == cutover.Upgrade && !ch.Back
+	if upgraded {
+		s.App.Printf("PostgreSQL %d has no backup, unless you have made one since the upgrade. Older backups can't be restored into it.\n",
+			ch.To.Major)
+	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to finish? You cannot roll back afterwards."); err != nil {
 		return err
 	}
@@ -177,8 +191,9 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	}
 	err = pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		all := true
+		ch.Reports = c.Record.Change.Reports
 		for _, name := range here {
-			r := c.Record.Change.Reports[name]
+			r := ch.Reports[name]
 			if _, there := c.Find(name); r.Tidied != c.Record.Serial && (r.Problem != "" || !there) {
 				return false, session.Fail("%s will delete it when it can: %s", name, cmp.Or(session.Printable(r.Problem), "its agent is down"))
 			}
@@ -188,6 +203,11 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	})
 	if err == nil {
 		s.App.Printf("Finished on %s. A member that is down keeps its data until --finish is given again.\n", cutover.Names(here))
+	}
+	for _, name := range here {
+		if warning := ch.Reports[name].Warning; upgraded && warning != "" {
+			s.App.Printf("Warning for %s: %s.\n", name, session.Printable(warning))
+		}
 	}
 	return err
 }

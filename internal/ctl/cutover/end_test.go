@@ -36,3 +36,22 @@ func TestAChangeIsEndedOnlyIfThatIsStillRightAfterTheAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatIsLostIsSaidBeforeThePrompt(t *testing.T) {
+	for _, c := range []struct{ option, change, told string }{
+		{"--revert", `"phase":"building","former":"pg00"`, "It loses nothing."},
+		{"--revert --member pg01", `"phase":"stopping","former":"pg00"`, "It loses the rows of unlogged tables, because pg01 leads with"},
+		{"--finish", `"phase":"serving","former":"pg00","to":{"major":17}`, "PostgreSQL 17 has no backup"},
+	} {
+		w := ctltest.New(t)
+		w.Set(`members/pg00 {"state":"running","role":"primary","regent":"1"}`)
+		w.Set(`members/pg01 {"state":"running","replication_state":"streaming","regent":"1"}`)
+		w.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade",` + c.change +
+			`,"members":["pg00","pg01"],"reports":{"pg00":{"tidied":1},"pg01":{"tidied":1}}}}`)
+		var out bytes.Buffer
+		ctltest.Execute(t.Context(), w.Env(strings.NewReader("n\n"), &out, &out), strings.Fields("pg-upgrade "+c.option))
+		if before, _, asked := strings.Cut(out.String(), "[y/N]"); !asked || !strings.Contains(before, c.told) {
+			t.Errorf("%s:\n%s", c.option, &out)
+		}
+	}
+}

@@ -155,6 +155,9 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	case ch.Held():
 		s.App.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
 			s.Name)
+		if ch.Kind == cutover.Upgrade {
+			s.App.Println("If you archive WAL, give the new version its own archive before --open: it begins at timeline 1 again.")
+		}
 	case ch.Kind == cutover.Upgrade:
 		s.App.Printf("Cluster %s runs PostgreSQL %d. Make a new backup, and write bin_dir: %s into the members' files.\n",
 			s.Name, ch.To.Major, ch.To.BinDir)
