@@ -56,7 +56,7 @@ type MemberData struct {
 	GivenUp string
 	// Outage is how long clients could not write when the member took over.
 	Outage time.Duration
-	// StuckSlots are logical slots that retain WAL on a standby without serving a consumer.
+	// StuckSlots are slots that retain WAL on a standby without serving a consumer.
 	StuckSlots string
 	// RestartDue is true if the standby is about to be restarted to install its copies of logical slots.
 	RestartDue bool

@@ -130,7 +130,7 @@ type Member struct {
 	// Outage is how long clients could not write when this member took over. It is 0 if it has not taken over, or doesn't
 	// know yet.
 	Outage time.Duration `json:"outage,omitempty"`
-	// StuckSlots are the logical slots that retain WAL on this standby without a reader, separated by commas.
+	// StuckSlots are the slots that retain WAL on this standby without a reader, separated by commas.
 	StuckSlots string `json:"stuck_slots,omitempty"`
 	// Slots are the permanent slots, as this member has them. Patroni and older releases publish none.
 	Slots []SlotReport `json:"slots,omitempty"`
@@ -197,7 +197,7 @@ type FailoverRequest struct {
 	Candidate NodeName `json:"candidate,omitempty"` // "member" in the key
 	// ScheduledAt is the request's time as written, RFC 3339; empty: now.
 	ScheduledAt string `json:"scheduled_at,omitempty"`
-	// DropSlots allows a switchover to a member that lacks logical slots.
+	// DropSlots allows a switchover to a member that lacks permanent slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
 	// Site limits a switchover without a candidate to the members of that site. It is empty if there is a candidate.
 	Site Site `json:"site,omitempty"`

@@ -330,7 +330,7 @@ type SwitchoverRequested struct {
 	Site Site `json:"site,omitempty"`
 	// ScheduledAt is when, RFC 3339; empty: now.
 	ScheduledAt string `json:"scheduled_at,omitempty"`
-	// DropSlots allows a candidate that lacks logical slots.
+	// DropSlots allows a candidate that lacks permanent slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
 	// By identifies the client, for display.
 	By string `json:"by,omitempty"`

@@ -128,6 +128,8 @@ type DataDir struct {
 	MinRecoveryTL      Timeline `json:"min_recovery_tl,omitempty"`
 	// RedoLSN is where the last checkpoint began: pages changed since may still be dirty.
 	RedoLSN LSN `json:"redo_lsn,omitempty"`
+	// SegmentBytes is the size of a WAL segment, or 0 if it isn't known.
+	SegmentBytes int `json:"segment_bytes,omitempty"`
 	// CanRewind is set if wal_log_hints or data checksums are on.
 	CanRewind bool `json:"can_rewind,omitempty"`
 	// GivenUp is the diverged WAL that the last rewind or reinitialization discarded, if the agent has seen one.

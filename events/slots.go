@@ -88,7 +88,7 @@ type SlotReport struct {
 	Failover bool `json:"failover,omitempty"`
 }
 
-// SlotLoss records that the consumer of a logical slot has missed changes, or has some that the cluster lost.
+// SlotLoss records that the consumer of a permanent slot has missed changes, or has some that the cluster lost.
 type SlotLoss struct {
 	Name string `json:"name"`
 	Why  string `json:"why"`
@@ -96,6 +96,8 @@ type SlotLoss struct {
 	At string `json:"at"`
 	// Unsure is set if the cluster has lost changes, and it isn't known whether the consumer had read them.
 	Unsure bool `json:"unsure,omitempty"`
+	// Physical is set for a physical slot. Its loss is always Unsure, because the consumer may get the WAL elsewhere.
+	Physical bool `json:"physical,omitempty"`
 }
 
 // Finding says what happened, as the rest of a sentence that begins with "the".
@@ -108,6 +110,9 @@ func (l SlotLoss) Finding() string {
 
 // Remedy says what to do before the loss is acknowledged, as a sentence without its full stop.
 func (l SlotLoss) Remedy() string {
+	if l.Physical {
+		return "Check its WAL for a gap, and make a new base backup if there is one"
+	}
 	if l.Unsure {
 		return "Compare its data with the cluster's"
 	}

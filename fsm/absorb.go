@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/slots"
 )
 
 // absorb applies one event to the state. It decides nothing.
@@ -128,7 +129,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	if ev.Boot != old.Boot {
 		s.Unfit.barUntil(0)
 	}
-	s.Slots = slices.Clone(old.Slots)
+	s.Slots, s.Stuck = slices.Clone(old.Slots), slots.Restarted(old.Stuck, s.Now)
 	for i := range s.Slots {
 		s.Slots[i].At = s.Now // nothing was observed meanwhile, and instants of another boot are void (S9)
 	}

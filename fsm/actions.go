@@ -216,7 +216,7 @@ type RequestFailover struct {
 	Site events.Site     `json:"site,omitempty"`
 	// At is the scheduled time in the key's format, or empty for now.
 	At string `json:"at,omitempty"`
-	// DropSlots allows a candidate that lacks logical slots.
+	// DropSlots allows a candidate that lacks permanent slots.
 	DropSlots bool `json:"drop_slots,omitempty"`
 }
 

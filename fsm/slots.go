@@ -136,11 +136,11 @@ func (s *State) SlotReports() []events.SlotReport { return s.slotSituation().Rep
 // RelaysFeedback reports whether this member needs hot_standby_feedback only for the standbys that stream through it.
 func (s *State) RelaysFeedback() bool { return s.slotSituation().RelaysFeedback() }
 
-// StuckSlots names the logical slots that retain WAL on this standby, although nothing reads or advances them.
+// StuckSlots names the slots that retain WAL on this standby, although nothing reads or advances them.
 func (s *State) StuckSlots() string {
 	var names []string
 	for _, slot := range s.Stuck {
-		if !slot.Moved {
+		if !slot.Moved && slot.LSN != 0 {
 			names = append(names, slot.Name)
 		}
 	}

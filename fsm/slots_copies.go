@@ -42,7 +42,9 @@ func (s *State) inheritCopies() {
 	}
 	// A missing slot is noted before the promotion, because some consumers then create it themselves.
 	for _, r := range s.SlotReports() {
-		if have := local.Slot(r.Name); (have == nil || have.Lost) && !slices.Contains(s.pg().SlotCopies, r.Name) && local.LastKnown(r.Name) != 0 {
+		have := local.Slot(r.Name)
+		lacks := have == nil || have.Lost || !r.Logical && local.Gap(r.Name)
+		if lacks && !slices.Contains(s.pg().SlotCopies, r.Name) && local.LastKnown(r.Name) != 0 {
 			s.addLoss(events.SlotLoss{Name: r.Name, Why: "the cluster had it, and " + string(s.Self) + " took over without a usable copy"})
 		}
 	}

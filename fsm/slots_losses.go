@@ -9,8 +9,7 @@ import (
 	"github.com/pgregent/regent/fsm/slots"
 )
 
-// The primary records in the status key which consumers have missed changes. The reader of a physical slot needs no record:
-// it gets an error.
+// The primary records in the status key which consumers have missed changes.
 
 // SlotLosses are the losses that no operator has acknowledged yet.
 func (s *State) SlotLosses() []events.SlotLoss {
@@ -29,8 +28,17 @@ func covers(all []events.SlotLoss, loss events.SlotLoss) bool {
 }
 
 func (s *State) addLoss(loss events.SlotLoss) {
-	logical := slices.ContainsFunc(s.Settings.Slots, func(p events.PermanentSlot) bool { return p.Name == loss.Name && p.Logical() })
-	if logical && !covers(s.SlotLosses(), loss) {
+	i := slices.IndexFunc(s.Settings.Slots, func(p events.PermanentSlot) bool { return p.Name == loss.Name })
+	if i < 0 {
+		return
+	}
+	if local := s.slotSituation(); !s.Settings.Slots[i].Logical() {
+		if local.OfMember(loss.Name) || !local.Gap(loss.Name) { // a member that lacks WAL says so itself
+			return
+		}
+		loss.Physical, loss.Unsure = true, true
+	}
+	if !covers(s.SlotLosses(), loss) {
 		loss.At = time.Unix(0, s.Wall).UTC().Format(time.RFC3339)
 		s.Permanent.Unrecorded = append(slices.Clone(s.Permanent.Unrecorded), loss)
 		s.Publish.hurryStatus()
@@ -94,7 +102,7 @@ func (s *State) noteDivergedWAL(members []events.Member) {
 		w.GaveUp[i].What = m.GivenUp
 		for _, p := range s.slotSituation().Permanent() {
 			have := s.slotSituation().Slot(p.Name)
-			if held := have != nil && have.Failover && s.holdsConsumers() && s.Settings.Sync; s.holds() && !held {
+			if held := have != nil && have.Failover && s.holdsConsumers() && s.Settings.Sync; s.holds() && !held && p.Logical() {
 				why := fmt.Sprintf("it may have read the diverged WAL that %s discarded when it rejoined", m.Name)
 				s.addLoss(events.SlotLoss{Name: p.Name, Why: why, Unsure: true})
 			}

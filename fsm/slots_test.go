@@ -106,8 +106,8 @@ func TestAdvancingSlotsIsQuiet(t *testing.T) {
 }
 
 func TestAFailoverPrefersAMemberWithTheSlots(t *testing.T) {
-	lacking := []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
-	for _, lacks := range []events.NodeName{"b", "c"} {
+	for i, lacks := range []events.NodeName{"b", "c", "b", "c"} {
+		lacking := []events.SlotReport{{Name: "cdc", Logical: i < 2, Lacks: "it has no copy yet"}}
 		s := election()
 		s.Race.Peers[0].Position, s.Race.Peers[0].Timeline = s.position(), s.pg().Timeline
 		s.Store.View.Members = []events.Member{{Name: lacks, Slots: lacking}}
@@ -303,6 +303,26 @@ func TestARestartForCopiesIsAnnouncedForALimitedTime(t *testing.T) {
 	} {
 		if got := played(t, script).s.Member().RestartDue; got != want {
 			t.Errorf("%s: %v, want %v", script, got, want)
+		}
+	}
+}
+
+func TestTheLossOfAPhysicalSlotIsRecorded(t *testing.T) {
+	for _, c := range []struct {
+		name, slot, has string
+		lost            bool
+	}{
+		{"the copy has the reader's WAL", "backup", "idle=backup:800", false},
+		{"the copy begins later", "backup", "idle=backup:5000000", true},
+		{"the copy was invalidated", "backup", "lost=backup", true},
+		{"a new slot would begin later", "backup", "redo=5000000", true},
+		{"a new slot would have the WAL", "backup", "redo=900", false},
+		{"it is a member's", "pg03", "redo=5000000", false},
+	} {
+		s := played(t, "replica slots permanent="+c.slot+" positions="+c.slot+":800; postgres standby upstream=pg01 lsn=9000000 "+c.has).s
+		s.inheritSlots()
+		if got := s.SlotLosses(); (len(got) == 1 && got[0].Physical && got[0].Unsure) != c.lost {
+			t.Errorf("%s: %+v", c.name, got)
 		}
 	}
 }

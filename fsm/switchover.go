@@ -132,10 +132,10 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	case len(keeping) > 0 || len(able) == 0:
 		return s.chooseSuccessor(keeping)
 	case s.Now < s.requestedAt().Add(streamWait):
-		return false, fmt.Sprintf("%s: waiting for %s to copy the logical slots", word, able[0]), able[0]
+		return false, fmt.Sprintf("%s: waiting for %s to copy the slots", word, able[0]), able[0]
 	}
 	return false, fmt.Sprintf(
-		"%s: %s lacks the logical slot %s, whose consumer would miss changes; `regent slots` shows who has it, and --drop-slots overrides this",
+		"%s: %s lacks the slot %s, whose consumer would miss changes; `regent slots` shows who has it, and --drop-slots overrides this",
 		word, able[0], s.wouldLoseSlots(able[0])), ""
 }
 
@@ -146,7 +146,7 @@ func (s *State) requested(n events.NodeName) bool {
 	return (f.Candidate == "" || f.Candidate == n) && (f.Site == "" || f.Site == m.Site)
 }
 
-// wouldLoseSlots names the logical slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by
+// wouldLoseSlots names the slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by
 // asking for a failover.
 func (s *State) wouldLoseSlots(n events.NodeName) string {
 	if f := s.view().Failover; f.DropSlots || f.Leader == "" {

@@ -55,7 +55,7 @@ func (m *Manager) observeData(ctx context.Context) events.DataDir {
 	d.SystemID, d.ControlState = c.SystemID, c.State
 	d.CheckpointLSN, d.CheckpointTimeline, d.RedoLSN = c.CheckpointLSN, c.CheckpointTL, c.RedoLSN
 	d.MinRecoveryLSN, d.MinRecoveryTL = c.MinRecoveryLSN, c.MinRecoveryTL
-	d.CanRewind = c.CanRewind()
+	d.CanRewind, d.SegmentBytes = c.CanRewind(), c.WALSegmentSize
 	d.Standby, d.Restored = m.isStandbyDir(), exists(cfg.dataPath(backupLabel))
 	d.Recovering = exists(cfg.dataPath(recoverySignal)) && !exists(cfg.dataPath(standbySignal))
 	if conninfo, err := cfg.written("primary_conninfo"); d.Standby && err == nil {

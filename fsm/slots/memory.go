@@ -32,7 +32,7 @@ type Seen struct {
 	Removed bool `json:"removed,omitempty"`
 }
 
-// Stuck is a logical slot on a standby that has no reader.
+// Stuck is a slot on a standby that has no reader.
 type Stuck struct {
 	Name string `json:"name"`
 	// LSN is where it stands, since At.
@@ -40,6 +40,8 @@ type Stuck struct {
 	At  events.Instant `json:"at"`
 	// Moved is set if something advances it anyway.
 	Moved bool `json:"moved,omitempty"`
+	// Physical is set for a physical slot. It is recorded without an LSN while this member leads.
+	Physical bool `json:"physical,omitempty"`
 }
 
 // Copy is a permanent logical slot that a standby should have. Since is when it last stopped being Safe.

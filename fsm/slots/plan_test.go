@@ -272,3 +272,60 @@ func TestFailsafeModeAdvancesOnlyTheAgentsSlotsAndNotBeyondReplay(t *testing.T) 
 		t.Error(got)
 	}
 }
+
+func TestPhysicalSlotsThatAreLeftOnAFormerPrimary(t *testing.T) {
+	stood := func(at events.LSN, since time.Duration) change {
+		return func(s *Situation) { s.Stuck = []Stuck{{Name: "barman", LSN: at, At: now.Add(-since), Physical: true}} }
+	}
+	over := stood(mb, ttl+1)
+	expect(t, "the leader notes it", leader(), "watched:barman -watched:c -drop", idle("barman"), over)
+	expect(t, "also while it is read", leader(), "watched:barman", slot("barman", func(have *events.SlotState) { have.Active = true }))
+	for name, c := range map[string]struct {
+		want    string
+		changes []change
+	}{
+		"it was made on the standby": {"-watched -drop", nil},
+		"the member has just led":    {"watched:barman -drop", []change{stood(0, ttl+1)}},
+		"for member_slots_ttl":       {"watched:barman -drop", []change{stood(mb, ttl)}},
+		"for longer":                 {"drop:barman", []change{over}},
+		"it was read meanwhile":      {"-watched -drop", []change{stood(mb-1, ttl+1)}},
+		"it is being read":           {"-watched -drop", []change{over, slot("barman", func(have *events.SlotState) { have.Active = true })}},
+		"it retains no WAL":          {"-watched -drop", []change{over, noWAL("barman")}},
+		"in maintenance mode":        {"watched:barman -drop", []change{over, paused}},
+		"ignore_slots isn't known":   {"watched:barman -drop", []change{over, unshared}},
+		"it is in ignore_slots": {"-watched -drop", []change{over, func(s *Situation) {
+			s.Settings.IgnoreSlots = []events.SlotMatch{{Name: "barman"}}
+		}}},
+		"it has become permanent": {"-watched -drop", []change{over, func(s *Situation) {
+			s.Settings.Slots = []events.PermanentSlot{{Name: "barman"}}
+		}}},
+		"use_slots is off": {"-watched -drop:barman", []change{over, func(s *Situation) { s.Settings.UseSlots = false }}},
+	} {
+		expect(t, name, standby(), c.want, append([]change{idle("barman")}, c.changes...)...)
+	}
+	got := Restarted([]Stuck{{Name: "cdc", LSN: mb}, {Name: "barman", LSN: mb, Physical: true}}, now)
+	if want := []Stuck{{Name: "barman", LSN: mb, At: now, Physical: true}}; !slices.Equal(got, want) {
+		t.Errorf("a restart of the agent leaves %+v", got)
+	}
+}
+
+func TestWhetherThePhysicalSlotOfAStandbyHasItsReadersWAL(t *testing.T) {
+	begins := func(at events.LSN) change {
+		return slot("backup", func(have *events.SlotState) { have.RestartLSN = at })
+	}
+	for name, c := range map[string]struct {
+		lacks   bool
+		changes []change
+	}{
+		"it begins in the reader's segment": {false, []change{begins(31 * mb)}},
+		"it begins in the next":             {true, []change{begins(32 * mb)}},
+		"the leader is gone":                {true, []change{begins(32 * mb), func(s *Situation) { s.OtherLeads = false }}},
+		"the reader has moved on here":      {false, []change{begins(32 * mb), func(s *Situation) { s.Holds = true }}},
+	} {
+		s := with(standby(), append(c.changes, wantsBackup, told("backup", 16*mb))...)
+		s.Postgres.Data.SegmentBytes = 16 << 20
+		if got := s.Reports()[0].Lacks; (got != "") != c.lacks {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}

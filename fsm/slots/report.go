@@ -25,7 +25,7 @@ func (s *Situation) Reports() (out []events.SlotReport) {
 func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 	r := events.SlotReport{Name: p.Name, Logical: p.Logical()}
 	original, known := s.original(p.Name)
-	switch have, reader := s.Slot(p.Name), s.LeaderSlot(p.Name); {
+	switch have := s.Slot(p.Name); {
 	case !s.Postgres.Ready:
 		r.Lacks = "its PostgreSQL does not answer"
 	case slices.Contains(s.Postgres.SlotCopies, p.Name) && s.Postgres.ServerVersion >= 160000: // which may invalidate it at once
@@ -38,7 +38,7 @@ func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 		r.Lacks = "PostgreSQL has invalidated it"
 	case have == nil || have.Position() == 0 || !s.fits(p, *have):
 		r.Lacks = "it has no copy yet"
-	case !p.Logical() && reader != 0 && LaterSegment(have.RestartLSN, reader):
+	case !p.Logical() && !s.Holds && s.Gap(p.Name):
 		r.Lacks = "its copy begins after the position of the reader"
 	case known && original.TwoPhase != have.TwoPhase:
 		r.Lacks = succession.OtherTwoPhase
@@ -46,6 +46,26 @@ func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 		r.TwoPhase, r.Failover = have.TwoPhase, have.Failover
 	}
 	return r
+}
+
+// Gap reports whether the reader of a physical slot needs WAL that this server doesn't retain for it. It goes by the last published
+// position, which outlasts the leader. A missing slot would be created at the last checkpoint or restartpoint.
+func (s *Situation) Gap(name string) bool {
+	have, begins, reader := s.Slot(name), s.Postgres.Data.RedoLSN, s.View.Status.Slot(name)
+	if have != nil && (have.Lost || have.Active) {
+		return have.Lost
+	}
+	if have != nil && have.RestartLSN != 0 {
+		begins = have.RestartLSN
+	}
+	size := max(events.LSN(s.Postgres.Data.SegmentBytes), 1<<20) // a slot retains whole segments
+	return reader != 0 && begins/size > reader/size
+}
+
+// OfMember reports whether a slot is a member's, even if that member is down.
+func (s *Situation) OfMember(name string) bool {
+	_, present := s.SlotMember(name)
+	return present || name == events.SlotName(s.Self) || slices.Contains(s.View.Status.RetainSlots, name)
 }
 
 // original is a slot as the leader has it, if another member leads and says so.

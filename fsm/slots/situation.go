@@ -2,8 +2,8 @@
 // returns the work to do, and the state machine decides when to order it.
 //
 // There are three kinds of slots: those of the other members (members.go), the permanent slots of the dynamic configuration
-// (permanent.go), and a standby's copies of the logical ones among these (copies.go). No other slot is touched, except for a logical
-// one that is stuck on a standby (stuck.go).
+// (permanent.go), and a standby's copies of the logical ones among these (copies.go). No other slot is touched, except for one that
+// is stuck on a standby (stuck.go).
 package slots
 
 import (

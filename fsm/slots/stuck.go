@@ -28,12 +28,53 @@ func (e *planner) stuckSlots() (over []string) {
 			}
 		}
 		stuck = append(stuck, now)
-		if e.Now.Sub(now.At) > max(e.Settings.MemberSlotsTTL, time.Minute) {
+		if e.expired(now) {
 			over = append(over, now.Name)
 		}
 	}
 	e.Stuck = stuck
 	return over
+}
+
+func (s *Situation) expired(slot Stuck) bool {
+	return s.Now.Sub(slot.At) > max(s.Settings.MemberSlotsTTL, time.Minute)
+}
+
+// planLeftovers does the same for physical slots that are neither a member's nor permanent. A consumer may read from a standby on
+// purpose, and may pause for any time. So a slot expires only if it was there while this member led, and nobody has read it since.
+func (e *planner) planLeftovers(before []Stuck) {
+	for _, have := range e.Postgres.Slots {
+		managed := e.OfMember(have.Name) || e.SeenSlot(have.Name).Name != "" || Named(e.Settings.Slots, have.Name)
+		if have.Type != events.SlotPhysical || have.RestartLSN == 0 || managed || e.Ignores(have) || !e.Settings.UseSlots {
+			continue
+		}
+		now := Stuck{Name: have.Name, Physical: true}
+		if !e.Holds {
+			i := slices.IndexFunc(before, func(s Stuck) bool { return s.Name == have.Name && s.Physical })
+			if i < 0 || have.Active || before[i].LSN != 0 && before[i].LSN != have.RestartLSN {
+				continue
+			}
+			now.LSN, now.At = have.RestartLSN, e.Now
+			if before[i].LSN != 0 && e.Shared && !e.Settings.Pause {
+				now.At = before[i].At
+			}
+			if e.expired(now) {
+				e.planDrop(have)
+			}
+		}
+		e.Stuck = append(e.Stuck, now)
+	}
+}
+
+// Restarted returns what an agent keeps of its stuck slots when it starts: which physical ones are left from its time as the leader.
+func Restarted(stuck []Stuck, now events.Instant) (kept []Stuck) {
+	for _, s := range stuck {
+		if s.Physical {
+			s.At = now
+			kept = append(kept, s)
+		}
+	}
+	return kept
 }
 
 // maintained reports whether a logical slot is a permanent one that the agent advances. That ends when no leader has

@@ -19,21 +19,21 @@ func Lacks(m events.Member, original events.SlotReport) (why string, known bool)
 	return r.Lacks, known
 }
 
-// LostSlots names the logical slots of the primary that a member is known to lack, with the reasons; empty: none.
+// LostSlots names the permanent slots of the primary that a member is known to lack, with the reasons; empty: none.
 func LostSlots(primary []events.SlotReport, m events.Member) string {
 	var lost []string
 	for _, original := range primary {
-		if why, _ := Lacks(m, original); original.Logical && original.Lacks == "" && why != "" {
+		if why, _ := Lacks(m, original); original.Lacks == "" && why != "" {
 			lost = append(lost, original.Name+" ("+why+")")
 		}
 	}
 	return strings.Join(lost, ", ")
 }
 
-// MissingSlots counts the logical slots that a member says it lacks. It ranks candidates, also when no primary is left to compare with.
+// MissingSlots counts the permanent slots that a member says it lacks. It ranks candidates, also when no primary is left to compare with.
 func MissingSlots(m events.Member) (n int) {
 	for _, r := range m.Slots {
-		if r.Logical && r.Lacks != "" {
+		if r.Lacks != "" {
 			n++
 		}
 	}

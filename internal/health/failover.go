@@ -26,7 +26,7 @@ type Failover struct {
 	// now.
 	KeepsCommits bool  `json:"keeps_commits"`
 	LagBytes     int64 `json:"lag_bytes,omitempty"`
-	// LostSlots names the logical slots that the successor lacks, with the reasons.
+	// LostSlots names the permanent slots that the successor lacks, with the reasons.
 	LostSlots string `json:"lost_slots,omitempty"`
 	// Unarchived counts the WAL files that the primary has yet to archive.
 	Unarchived int `json:"unarchived_files,omitempty"`
@@ -50,7 +50,7 @@ func (f Failover) String() string {
 		text += ". Replication is asynchronous, so the last commits could be lost."
 	}
 	if f.LostSlots != "" {
-		text += " These logical slots would be lost: " + f.LostSlots + "."
+		text += " These slots would be lost: " + f.LostSlots + "."
 	}
 	if f.Unarchived > 0 {
 		text += fmt.Sprintf(" WAL files not yet archived: %d.", f.Unarchived)

@@ -146,7 +146,7 @@ func (a *assessor) checkReplication(r Report) {
 			"Look at its disk, its network and its long queries.")
 	}
 	if lost := succession.LostSlots(a.leader.Key.Slots, r.Key); lost != "" && !r.Key.Tags.NoFailover && r.settled() {
-		a.add(SlotWouldBeLost, Warning, name, fmt.Sprintf("A failover to %s would lose logical slots.", name), lost,
+		a.add(SlotWouldBeLost, Warning, name, fmt.Sprintf("A failover to %s would lose slots.", name), lost,
 			"`regent slots` says what each copy waits for.")
 	}
 }
@@ -231,6 +231,6 @@ func (a *assessor) checkConsumers() {
 	}
 	if r, found := a.troubled(SlotLostChanges); found &&
 		!slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == SlotLostChanges }) {
-		a.add(SlotLostChanges, Critical, "", "A consumer of a logical slot may have missed changes.", r.Trouble.Cause, r.Trouble.Remedy)
+		a.add(SlotLostChanges, Critical, "", "A consumer of a slot may have missed changes.", r.Trouble.Cause, r.Trouble.Remedy)
 	}
 }

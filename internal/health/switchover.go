@@ -39,10 +39,10 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 		candidate, why = able[0], "no other member can take over"
 	case candidate == "" && a.siteOf(a.Leader) != "":
 		candidate, why = able[0],
-			fmt.Sprintf("it comes first of %s, by logical slots, site, WAL left to replay, WAL received and failover_priority", join(able))
+			fmt.Sprintf("it comes first of %s, by permanent slots, site, WAL left to replay, WAL received and failover_priority", join(able))
 	case candidate == "":
 		candidate, why = able[0],
-			fmt.Sprintf("it comes first of %s, by logical slots, WAL left to replay, WAL received and failover_priority", join(able))
+			fmt.Sprintf("it comes first of %s, by permanent slots, WAL left to replay, WAL received and failover_priority", join(able))
 	}
 	next := a.report(candidate)
 	plan := []string{fmt.Sprintf("%s would hand over to %s: %s.", a.Leader, candidate, why)}
@@ -57,7 +57,7 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 			fmt.Sprintf("The last change of primary, planned or not, stopped writes for %s.", l.Key.Outage.Round(10*time.Millisecond)))
 	}
 	if lost := succession.LostSlots(l.Key.Slots, next.Key); lost != "" {
-		plan = append(plan, "These logical slots would be lost: "+lost+".")
+		plan = append(plan, "These slots would be lost: "+lost+".")
 	}
 	for _, p := range a.Problems {
 		if p.Severity >= Warning {
@@ -84,7 +84,7 @@ func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName,
 		case blocked:
 			passed[name] = "can't run its pre_promote script"
 		case lost != "" && !dropSlots:
-			passed[name] = "lacks logical slots: " + lost
+			passed[name] = "lacks slots: " + lost
 		default:
 			able = append(able, name)
 		}

@@ -103,7 +103,7 @@ func TestASwitchoverThatWouldLoseASlotIsRefused(t *testing.T) {
 	w.ready()
 	w.prints(leader, "A failover to "+lacking.Name()+" would lose cdc: it has no copy yet", true, "slots")
 	out, err := w.Regent(w.ctx, leader, "switchover", "--force", "--candidate", lacking.Name())
-	if text := fmt.Sprint(out, err); err == nil || !strings.Contains(text, "lacks the logical slot cdc") ||
+	if text := fmt.Sprint(out, err); err == nil || !strings.Contains(text, "lacks the slot cdc") ||
 		!strings.Contains(text, "--drop-slots") {
 		t.Fatalf("the switchover was not refused with the reason and the flag: %s", text)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// consumers checks what logical replication from this cluster has missed, or would in a failover.
+// consumers checks what the consumers of permanent slots have missed, or would in a failover.
 func (e *exam) consumers() {
 	for _, l := range e.view.Status.SlotLosses {
 		e.say(Critical, "the %s (%s): %s", l.Finding(), l.At, l.Why).
@@ -17,7 +17,7 @@ func (e *exam) consumers() {
 	leader, _ := e.view.Member(e.view.Leader.Name)
 	for _, m := range e.view.Members {
 		if lost := succession.LostSlots(leader.Slots, m); lost != "" && !m.Tags.NoFailover {
-			e.say(Warning, "a failover to %s would lose the logical slot %s",
+			e.say(Warning, "a failover to %s would lose the slot %s",
 				m.Name, lost).then("if this persists, see that member's log and docs/slots.md")
 		}
 	}

@@ -199,7 +199,7 @@ var troubles = []struct {
 	{"slots", Warning, "can be ahead", func(w fixture) {
 		w.members[0].Slots, w.shared.HoldConsumers = []events.SlotReport{{Name: "cdc", Logical: true}}, true
 	}},
-	{"slots", Warning, "a failover to pg2 would lose the logical slot cdc", func(w fixture) {
+	{"slots", Warning, "a failover to pg2 would lose the slot cdc", func(w fixture) {
 		w.view.Members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
 		w.view.Members[1].Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 	}},

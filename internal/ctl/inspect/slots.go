@@ -63,11 +63,14 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 		s.App.Printf("%s\n", text)
 		return err
 	}
-	s.App.Printf("%s%s", slotTable(o), session.SlotLossFooter(o.Losses))
+	s.App.Printf("%s%s", slotTable(o, c), session.SlotLossFooter(o.Losses))
+	for _, m := range c.All {
+		s.App.Printf("%s", session.StuckSlotsFooter(m))
+	}
 	return nil
 }
 
-func slotTable(o slots.Overview) string {
+func slotTable(o slots.Overview, c session.Cluster) string {
 	size := func(n *uint64) string {
 		if n == nil {
 			return ""
@@ -92,10 +95,12 @@ func slotTable(o slots.Overview) string {
 				keeping = append(keeping, string(next.Member))
 			}
 		}
+		ofMember := slices.Contains(c.Status.RetainSlots, slot.Name) ||
+			slices.ContainsFunc(c.All, func(m session.Member) bool { return events.SlotName(m.Name) == slot.Name })
 		switch {
 		case slot.Permanent && len(keeping) == 0:
 			keeping = []string{"no member"}
-		case !slot.Permanent && slot.Type == events.SlotLogical:
+		case !slot.Permanent && !ofMember:
 			keeping = []string{"(not in slots)"}
 		}
 		t.Rows = append(t.Rows, []string{

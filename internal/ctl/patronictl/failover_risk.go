@@ -21,11 +21,11 @@ func warnOfLoss(s *session.Session, c session.Cluster, m leaderChange) {
 	}
 }
 
-// warnOfSlots names the logical slots that a failover loses. A switchover is refused for them.
+// warnOfSlots names the slots that a failover loses. A switchover is refused for them.
 func warnOfSlots(s *session.Session, c session.Cluster, m leaderChange) {
 	candidate, _ := c.Find(events.NodeName(m.candidate))
 	for _, slot := range candidate.Slots {
-		if m.leader == "" && slot.Logical && slot.Lacks != "" {
+		if m.leader == "" && slot.Lacks != "" {
 			s.App.Errorf("Warning: the consumer of the slot %s may miss changes on %s: %s.\n",
 				session.Printable(slot.Name), session.Printable(m.candidate), session.Printable(slot.Lacks))
 		}

@@ -50,10 +50,7 @@ func footers(c session.Cluster) string {
 		}
 	}
 	for _, m := range c.All {
-		if m.StuckSlots != "" {
-			b.WriteString(" Unused logical slots that retain WAL on the standby " + string(m.Name) + ": " + m.StuckSlots +
-				"; dropped after member_slots_ttl\n")
-		}
+		b.WriteString(session.StuckSlotsFooter(m))
 		if m.Impostors != "" {
 			b.WriteString(" Another replication client uses the name " + m.Impostors + ": find it in pg_stat_replication on " + string(m.Name) +
 				", and give it another application_name\n")

@@ -289,3 +289,12 @@ func SlotLossFooter(losses []events.SlotLoss) string {
 	}
 	return b.String()
 }
+
+// StuckSlotsFooter is the line about a standby's slots that are about to expire, or "" if it has none.
+func StuckSlotsFooter(m Member) string {
+	if m.StuckSlots == "" {
+		return ""
+	}
+	return Printable(" Unused slots that retain WAL on the standby "+string(m.Name)+": "+m.StuckSlots) +
+		"; dropped after member_slots_ttl\n"
+}

@@ -83,7 +83,7 @@ func failoverSlots(act fsm.SyncSlots) pgmgr.FailoverSlots {
 // a log line.
 func (a *Agent) tellSlots(before *fsm.State) {
 	if stuck := a.state.StuckSlots(); stuck != "" && stuck != before.StuckSlots() {
-		a.log.Warn("logical slots retain WAL on this standby and are not advancing: they are dropped after member_slots_ttl, "+
+		a.log.Warn("slots retain WAL on this standby and are not advancing: they are dropped after member_slots_ttl, "+
 			"unless ignore_slots names them", "slots", stuck, "member_slots_ttl", a.state.Settings.MemberSlotsTTL)
 	}
 	for _, n := range a.state.Permanent.Notes {

@@ -3,7 +3,6 @@ package metrics
 import (
 	"slices"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health/slots"
 )
 
@@ -22,12 +21,12 @@ func writeSlots(p *Page, o slots.Overview) {
 	each("regent_slot_retained_bytes", "WAL that a slot keeps on this member.", func(s slots.Slot) *uint64 { return s.Retained })
 	var risked uint64
 	for _, slot := range o.Slots {
-		if slot.Type == events.SlotLogical && slices.ContainsFunc(slot.Successors, slots.Successor.Loses) {
+		if slices.ContainsFunc(slot.Successors, slots.Successor.Loses) {
 			risked++
 		}
 	}
-	p.Add(Gauge, "regent_slot_risks", "Permanent logical slots that are missing on another member which may become the primary.",
+	p.Add(Gauge, "regent_slot_risks", "Permanent slots that are missing on another member which may become the primary.",
 		Whole(risked))
-	p.Add(Gauge, "regent_slot_losses", "Logical slots whose consumers have missed changes, until an operator acknowledges that.",
+	p.Add(Gauge, "regent_slot_losses", "Permanent slots whose consumers have missed changes, until an operator acknowledges that.",
 		Whole(uint64(len(o.Losses))))
 }
