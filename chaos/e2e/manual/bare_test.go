@@ -22,7 +22,7 @@ unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbu
 cp -r /etc/apt "$BARE/etc/" # where packages are had from here
 chroot "$BARE" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
 apt-get update
-apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages procps postgresql haproxy pgbouncer pgbackrest prometheus curl iproute2 iputils-arping
+apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages procps postgresql haproxy pgbouncer pgbackrest barman prometheus curl iproute2 iputils-arping
 apt-ftparchive packages . >Packages
 echo "deb [trusted=yes] file:/srv/packages ./" >/etc/apt/sources.list.d/own.list'`, "BARE="+*bare)
 	return *bare

@@ -30,7 +30,7 @@ type network struct {
 
 // addresses are those that the manual uses.
 var addresses = map[string]string{
-	"pg1": "10.0.0.11", "pg2": "10.0.0.12", "pg3": "10.0.0.13", "pg4": "10.0.0.14", "app": "10.0.0.20",
+	"pg1": "10.0.0.11", "pg2": "10.0.0.12", "pg3": "10.0.0.13", "pg4": "10.0.0.14", "app": "10.0.0.20", "backup": "10.0.0.30",
 }
 
 func newNetwork(t *testing.T) *network {
