@@ -16,15 +16,36 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // The agent runs archive_command and restore_command as PostgreSQL does: in the data directory, on a file in pg_wal, with
 // the server's environment and umask. Tools rely on each of these. The commands share a lock, by which an operation
 // ends them before it replaces the directory.
 
-const commandLock = "archive.lock"
+const (
+	commandLock = "archive.lock"
+	// commandMark is in the environment, for processes that a command leaves behind without the lock.
+	commandMark = "REGENT_WAL_COMMAND=1"
+	// commandGrace is how long an operation lets a command finish. A killed one may leave half a file in the archive.
+	commandGrace = 5 * time.Second
+)
+
+// pause keeps the queue from being archived until resume is called.
+func (a *archiving) pause() (resume func()) {
+	a.replacing.Store(true)
+	return func() { a.replacing.Store(false) }
+}
 
 var errNoDataDir = errors.New("it waits for an operation on the data directory")
+
+func (a *archiving) isPushing() bool {
+	free := a.pushing.TryLock()
+	if free {
+		a.pushing.Unlock()
+	}
+	return !free
+}
 
 // enterDataDir returns the lock under which commands may run in the data directory. The caller closes it.
 func (m *Manager) enterDataDir(cfg Config) (*os.File, error) {
@@ -39,15 +60,24 @@ func (m *Manager) enterDataDir(cfg Config) (*os.File, error) {
 	return lock, nil
 }
 
-// withoutCommands kills the commands that run in the data directory, and lets none start until do returns.
+// withoutCommands ends the commands that run in the data directory, and lets none start until do returns.
 func (m *Manager) withoutCommands(ctx context.Context, do func() error) error {
 	m.archive.interruptions.Add(1)
+	for began := time.Now(); m.archive.isPushing() && time.Since(began) < commandGrace && pause(ctx, lockRetry) == nil; {
+	}
 	lock, err := m.lockAgainstAll(ctx, commandLock)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }()
 	return do()
+}
+
+// killLeftByCommand kills a process if one of the agent's commands has left it behind, such as a shared ssh connection.
+func killLeftByCommand(pid int) {
+	if strings.Contains("\x00"+pgproc.Process{PID: pid}.Read("environ"), "\x00"+commandMark+"\x00") {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // fine if it is gone
+	}
 }
 
 // walCommand is one call of archive_command or restore_command. name is %f, and path is %p.
@@ -66,7 +96,7 @@ func (w walCommand) run(ctx context.Context) error {
 	}
 	out := &tail{max: outputKept}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", fmt.Sprintf("umask %03o; %s", mask, expandWAL(w.line, w.name, w.path)))
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.dir, append(cleanEnv(), w.env...), out, out
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.dir, append(append(cleanEnv(), commandMark), w.env...), out, out
 	if w.lock != nil {
 		cmd.ExtraFiles = []*os.File{w.lock}
 	}

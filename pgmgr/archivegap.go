@@ -2,8 +2,12 @@ package pgmgr
 
 import (
 	"context"
+	"errors"
 	"os"
+	"path/filepath"
 	"time"
+
+	"github.com/pgregent/regent/events"
 )
 
 // checkGap shrinks the recorded archive gap by what has been archived since, by a former primary that came back or by
@@ -40,4 +44,24 @@ func (s *survey) checkGap(ctx context.Context) error {
 	}
 	g.Segments = segments
 	return s.cfg.writeSpooled(spoolGap, g)
+}
+
+// recordLoss takes an overwritten segment out of the queue, and adds it to the gap. Another member may still have it.
+func (m *Manager) recordLoss(cfg Config, path string) error {
+	m.archive.mu.Lock()
+	defer m.archive.mu.Unlock()
+	var g gap
+	header, err := segmentHeader(path)
+	if err = errors.Join(err, cfg.readSpooled(spoolGap, &g)); err != nil {
+		return err
+	}
+	from, _ := header.SegmentStart(filepath.Base(path)) // only segments are recycled
+	if g.To == 0 {
+		g.From = from
+	}
+	g.From, g.To = min(g.From, from), max(g.To, from+events.LSN(header.WALSegmentSize))
+	if err := cfg.writeSpooled(spoolGap, g); err != nil {
+		return err
+	}
+	return cfg.dequeue(filepath.Base(path))
 }

@@ -48,7 +48,8 @@ func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
 	complete, err := listWAL(s.cfg.dataPath("pg_wal/archive_status"), statusDone)
 	for _, name := range complete {
 		at, ok := s.history.start(name)
-		if !ok || at < from || at+s.history.size > s.at-safe || name != s.history.segment(at) || slices.Contains(kept, name) {
+		if !ok || at < from || at+s.history.size > s.at-safe || name != s.history.segment(at) || slices.Contains(kept, name) ||
+			s.cfg.queuedPath(name) != "" {
 			continue
 		}
 		if room--; room < 0 {
@@ -74,15 +75,15 @@ func (c Config) keptAnyway() events.LSN {
 
 // keepThroughPromotion marks as ready the segments that keepReceived has not copied yet. Otherwise the first checkpoint
 // after the promotion could remove them before they are queued. It normally finds none, and never copies.
-func (m *Manager) keepThroughPromotion() {
+func (m *Manager) keepThroughPromotion() (marked []string) {
 	cfg, seen := m.config(), deref(m.archive.seen.Load())
 	var l ledger
 	if seen.mode != "on" || cfg.readSpooled(spoolLedger, &l) != nil {
-		return
+		return nil
 	}
 	h, err := cfg.walHistory(seen.timeline, m.knownControl())
 	if err != nil || h.within(l.Known).Timeline == 0 {
-		return
+		return nil
 	}
 	end := h.floor(seen.flushed)
 	for exists(cfg.statusPath(h.segment(end), statusDone)) {
@@ -91,9 +92,12 @@ func (m *Manager) keepThroughPromotion() {
 	for at, safe := h.within(l.Known).To, h.floor(cfg.keptAnyway()); at+safe < end; at += h.size {
 		name := h.segment(at)
 		if pgdata.ParseTimelineHex(name[:8]) != l.Led && !exists(cfg.spool(spoolReceived, name)) && cfg.queuedPath(name) == "" {
-			_ = os.Rename(cfg.statusPath(name, statusDone), cfg.statusPath(name, statusReady)) // one that is gone is reported as a gap
+			if os.Rename(cfg.statusPath(name, statusDone), cfg.statusPath(name, statusReady)) == nil { // else it is reported as a gap
+				marked = append(marked, name)
+			}
 		}
 	}
+	return marked
 }
 
 // inherit queues the WAL from before a new primary's timeline that is not known to be archived, as far as this member

@@ -22,7 +22,7 @@ const archiveTimeout = 10 * time.Minute
 // not hold up the others. After three failures the archive is assumed to be down.
 func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
 	cfg := m.config()
-	names, err := cfg.queued()
+	names, ready, err := cfg.waiting()
 	if err != nil || len(names) == 0 {
 		return 0, err
 	}
@@ -30,12 +30,22 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 		m.archive.failure.Store(new(err.Error()))
 		return 0, err
 	}
+	archiver, interruptions := m.hasArchiver(), m.archive.interruptions.Load()
+	if !archiver && len(ready) > 0 {
+		return 0, errUnchecked
+	}
+	interrupted := func() bool {
+		return m.archive.replacing.Load() || m.archive.interruptions.Load() != interruptions || m.hasArchiver() != archiver
+	}
 	var failures []error
 	for _, name := range m.archive.failedLast(names) {
-		before := m.archive.interruptions.Load()
-		if err := m.pushQueued(ctx, cfg, name, archiveTimeout); err == nil {
+		err := errNoDataDir
+		if !interrupted() {
+			err = m.pushQueued(ctx, cfg, name, archiveTimeout)
+		}
+		if err == nil {
 			archived++
-		} else if errors.Is(err, errNoDataDir) || m.archive.interruptions.Load() != before {
+		} else if errors.Is(err, errNoDataDir) || interrupted() {
 			return archived, fmt.Errorf("archive %s: %w", name, errNoDataDir) // no failure of the archive
 		} else if failures = append(failures, err); len(failures) == 3 || ctx.Err() != nil {
 			m.archive.resume.Store(&name)
@@ -50,6 +60,10 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 	m.archive.failure.Store(new(failures[0].Error()))
 	return archived, failures[0]
 }
+
+// errUnchecked keeps the command from running beside files that may have diverged. Some tools archive all files that are
+// marked as ready (S41).
+var errUnchecked = errors.New("archiving waits until this member's WAL has been compared with the primary's")
 
 // failedLast rotates names to start after the file at which the last round stopped, so that every file gets its turn.
 func (a *archiving) failedLast(names []string) []string {
@@ -68,7 +82,10 @@ func (m *Manager) pushQueued(ctx context.Context, cfg Config, name string, waitL
 	if path == "" {
 		return nil // another member has archived it
 	}
-	if err := m.push(ctx, cfg, path, waitLimit); err != nil {
+	switch err := m.push(ctx, cfg, path, waitLimit); {
+	case errors.Is(err, errRecycled):
+		return errors.Join(err, m.recordLoss(cfg, path))
+	case err != nil:
 		return err
 	}
 	return cfg.dequeue(name)
@@ -78,7 +95,7 @@ func (m *Manager) pushQueued(ctx context.Context, cfg Config, name string, waitL
 func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit time.Duration) error {
 	name := filepath.Base(path)
 	if recycled(path) {
-		return fmt.Errorf("archive %s: PostgreSQL ran with wal_recycle on, and overwrote it; take a new base backup, and delete %s", name, path)
+		return fmt.Errorf("archive %s: %w", name, errRecycled)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
 	defer cancel()

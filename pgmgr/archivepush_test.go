@@ -249,19 +249,20 @@ func TestAFailingArchiverIsExplainedByItsTool(t *testing.T) {
 	})
 }
 
-// Somebody starts the server with another configuration.
 func TestARecycledSegmentIsNeverArchived(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	c := withBacklog(t, standIn(t), 3)
-	c.a.stop()
-	c.b.promote()
-	c.a.must("save the backlog", errors.Join(c.a.SaveBacklog(c.a.ctx()), os.Remove(c.a.config().spool(spoolConf))))
-	c.a.rejoin(c.b)
+	c.switchesOver()
+	c.a.sql("ALTER SYSTEM SET wal_recycle = on")
+	c.a.sql("SELECT pg_reload_conf()")
 	c.churn()
 	c.a.must("open the archive", os.Remove(c.dir+"/closed"))
 	if _, err := c.a.ArchiveQueued(c.a.ctx(), c.a.observe().Data.SystemID); err == nil || !strings.Contains(err.Error(), "overwrote") {
 		t.Errorf("got %v", err)
+	}
+	if r := c.a.surveyed(); r.Gap == "" {
+		t.Errorf("no gap is reported: %+v", r)
 	}
 	for name, want := range c.segments {
 		if got, err := os.ReadFile(filepath.Join(c.dir, name)); err == nil && !bytes.Equal(got, want) {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
@@ -121,30 +122,58 @@ func (m *Manager) saveEach(
 	defer m.gauge.begin("saving unarchived WAL")()
 	spooled, _ := archivableIn(cfg.spool(spoolQueue)) // save fails too, then
 	saved, size := len(spooled), fileSize(path(names[len(names)-1]))
+	var hidden []string
+	defer func() {
+		for _, name := range hidden {
+			_ = os.WriteFile(cfg.statusPath(name, statusReady), nil, 0o600) // a checkpoint marks it too
+		}
+	}()
+	hide := sync.OnceFunc(func() { hidden = cfg.unmarkOthers(names) })
 	for i, name := range names {
-		if err := save(name, saved); err == nil {
+		if unsaved := save(name, saved); unsaved == nil {
 			saved++
-		} else if failed := m.push(ctx, cfg, path(name), archiveTimeout); failed != nil {
-			return fmt.Errorf("%s can't be saved in %s (%w), nor archived: %w", name, cfg.spool(), err, failed)
-		} else if err := errors.Join(cfg.markDone(name), os.RemoveAll(cfg.linkPath(name))); err != nil {
-			return err
+		} else {
+			hide()
+			if err := m.push(ctx, cfg, path(name), archiveTimeout); err != nil {
+				return fmt.Errorf("%s can't be saved in %s (%w), nor archived: %w", name, cfg.spool(), unsaved, err)
+			}
+			if err := errors.Join(cfg.markDone(name), os.RemoveAll(cfg.linkPath(name))); err != nil {
+				return err
+			}
 		}
 		m.gauge.set(int64(i+1)*size, int64(len(names))*size)
 	}
 	return nil
 }
 
+// unmarkOthers removes the .ready marks of all other files, which may have diverged, and returns their names. See
+// errUnchecked.
+func (c Config) unmarkOthers(names []string) []string {
+	ready, _ := c.readyFiles() // a tool can't list them either, then
+	sorted := slices.Sorted(slices.Values(names))
+	return slices.DeleteFunc(ready, func(name string) bool {
+		_, own := slices.BinarySearch(sorted, name)
+		return own || os.Remove(c.statusPath(name, statusReady)) != nil
+	})
+}
+
 // moveQueueOut moves the links to the spool, before the data directory is rewound or replaced. pg_wal loses the segments
-// before keep. The others are copied, because pg_rewind reads them, and then writes into them.
+// before keep. The others are copied, because pg_rewind or a crash recovery reads them, and may write into them.
 func (m *Manager) moveQueueOut(ctx context.Context, keep events.LSN) error {
 	cfg := m.config()
 	names, err := archivableIn(cfg.linkPath(""))
-	if err == nil && len(names) > 0 {
-		m.archive.mu.Lock()
-		defer m.archive.mu.Unlock()
-		err = errors.Join(cfg.makeSpool(), m.saveEach(ctx, cfg, names, cfg.linkPath, func(name string, saved int) error {
-			return m.withoutCommands(ctx, func() error { return cfg.moveOut(ctx, name, keep, saved) })
-		}))
+	if err != nil || !exists(cfg.linkPath("")) {
+		return m.backlogError(err)
+	}
+	m.archive.mu.Lock()
+	defer m.archive.mu.Unlock()
+	err = errors.Join(cfg.makeSpool(), m.saveEach(ctx, cfg, names, cfg.linkPath, func(name string, saved int) error {
+		return m.withoutCommands(ctx, func() error { return cfg.moveOut(ctx, name, keep, saved) })
+	}))
+	var l ledger
+	if err == nil && cfg.readSpooled(spoolLedger, &l) == nil && l.Linked {
+		l.Linked = false
+		_ = cfg.writeSpooled(spoolLedger, l) // else this member merely publishes less
 	}
 	return m.backlogError(err)
 }
@@ -177,6 +206,8 @@ func segmentPlace(path string) (header pgdata.Control, start events.LSN, err err
 	err = errors.Join(err, pgdata.ReadAt(path, address[:], 8))
 	return header, events.LSN(binary.NativeEndian.Uint64(address[:])), err
 }
+
+var errRecycled = errors.New("PostgreSQL ran with wal_recycle on, and overwrote it")
 
 // recycled reports whether PostgreSQL has reused a linked segment. It writes the first page first.
 func recycled(path string) bool {
@@ -216,7 +247,7 @@ func (m *Manager) protectLinks(ctx context.Context, cfg Config) error {
 
 // includeSpool returns the line of postgresql.conf that reads spoolConf. The first survey creates that file.
 func (c Config) includeSpool() string {
-	if !exists(c.spool(spoolConf)) {
+	if mode := c.Parameters["archive_mode"]; (mode == "" || mode == "off") && !exists(c.spool()) {
 		return ""
 	}
 	return "include_if_exists " + pgconf.Quote(c.spool(spoolConf)) + "\n"

@@ -160,7 +160,8 @@ func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePee
 		err = s.asPrimary(ctx, peers, seen.mode == "always")
 	}
 	// With an archiver, the .ready mark protects a file while it is archived.
-	shared := holdsWAL(cfg.linkPath("")) || !m.hasArchiver() && holdsWAL(cfg.spool(spoolQueue))
+	s.ledger.Linked = holdsWAL(cfg.linkPath(""))
+	shared := s.ledger.Linked || !m.hasArchiver() && holdsWAL(cfg.spool(spoolQueue))
 	return errors.Join(err, m.stopRecycling(ctx, cfg, shared), s.checkGap(ctx), cfg.writeSpooled(spoolLedger, s.ledger))
 }
 

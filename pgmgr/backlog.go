@@ -96,7 +96,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg Config, survivor *events
 	if err := m.queue(ctx, cfg, names); err != nil {
 		return err
 	}
-	l.Saved = l.Led != 0
+	l.Saved, l.Linked = l.Led != 0, holdsWAL(cfg.linkPath(""))
 	return cfg.writeSpooled(spoolLedger, l)
 }
 
@@ -258,8 +258,8 @@ func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 	if err != nil || m.foreignPostmaster() != 0 {
 		return err
 	}
-	if !led || c.State != pgdata.StateShutDown {
-		ready = nil
+	if len(ready) > 0 && (!led || c.State != pgdata.StateShutDown) {
+		return nil // see errUnchecked
 	}
 	if cfg.spooledFor(c.SystemID) != nil {
 		queued = nil

@@ -31,6 +31,7 @@ type CloneOptions struct {
 // another cluster than upstream. An operator must then remove the directory.
 func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
 	const op = "clone"
+	defer m.archive.pause()()
 	cfg := m.config()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
@@ -66,7 +67,11 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if !empty && (!marked || k.foreign || k.Verb == verbRecover) {
 		m.keepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
 	}
-	if err := m.moveQueueOut(ctx, ^events.LSN(0)); err != nil {
+	keep := ^events.LSN(0)
+	if c, err := m.Control(ctx); err == nil {
+		keep = c.RedoLSN // the data must be able to start until it is marked
+	}
+	if err := m.moveQueueOut(ctx, keep); err != nil {
 		return err
 	}
 	return m.fill(ctx, cfg, copying{upstream: upstream, systemID: id.systemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})

@@ -135,6 +135,9 @@ func (m *Manager) mustBeDown(ctx context.Context, op string) error {
 	}
 	return m.withoutCommands(ctx, func() error {
 		pids := pgproc.WorkingIn(m.config().DataDir)
+		for _, pid := range pids {
+			killLeftByCommand(pid)
+		}
 		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {
 			return classed(ErrRefused, op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
 		}

@@ -172,7 +172,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(executable 
 			_ = f.Close()
 			return nil, classed(ErrUnavailable, "take work lock "+path, err)
 		}
-		if n := killLeftovers(path, worker); n > 0 {
+		if n := killLeftovers(realPath(path), worker); n > 0 {
 			m.log.Warn("killed tools left over from an earlier run", "count", n, "lock", name)
 		}
 		select {

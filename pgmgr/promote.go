@@ -54,14 +54,20 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	}
 	// Writers are waiting, so only what safety requires may come before the promotion.
 	recovering := m.isStandbyDir()
+	var marked []string
 	if recovering {
 		if err := m.mayReplay(ctx); err != nil {
 			return 0, fmt.Errorf("%s: %w", op, err)
 		}
 		m.sortTimelines(ctx)
-		m.keepThroughPromotion()
+		marked = m.keepThroughPromotion()
 	}
 	if err := m.askPromotion(ctx, grant, recovering); err != nil {
+		for _, name := range marked {
+			if errors.Is(err, keeper.ErrRefused) {
+				_ = m.config().markDone(name) // else the survey queues it
+			}
+		}
 		return 0, fromKeeper("ask the keeper", err)
 	}
 	tl, err := m.promoted(ctx)

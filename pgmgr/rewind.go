@@ -31,6 +31,7 @@ const nothingToDo = "no rewind required"
 //   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	const op = "rewind"
+	defer m.archive.pause()()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
 	}

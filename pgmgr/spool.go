@@ -48,6 +48,8 @@ type ledger struct {
 	Led events.Timeline `json:"led,omitempty"`
 	// Saved is true once the WAL of that timeline that PostgreSQL had not archived has been queued too.
 	Saved bool `json:"saved,omitempty"`
+	// Linked is true while part of the queue is in the data directory, and would be lost with it.
+	Linked bool `json:"linked,omitempty"`
 	// Last is the segment with the shutdown checkpoint of a primary whose cluster became a standby cluster. End is where
 	// its WAL ends. The segment is kept in spoolReceived.
 	Last string     `json:"last,omitempty"`
@@ -61,8 +63,10 @@ type archiving struct {
 	watch archiveWatch
 	// pushing is held while a file is archived, or looked up in the archive.
 	pushing sync.Mutex
-	// interruptions counts how often operations have ended the running commands.
+	// interruptions counts how often operations have ended the running commands. replacing is true during a rewind or a
+	// reinitialization.
 	interruptions atomic.Int64
+	replacing     atomic.Bool
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveInput]
@@ -150,6 +154,10 @@ func (m *Manager) openLedger(cfg Config, c pgdata.Control) (l ledger, err error)
 			return l, err
 		}
 	}
+	if l.Linked && !exists(cfg.linkPath("")) {
+		m.log.Warn("WAL that this member had yet to archive was deleted with its data directory")
+		l.Led, l.Saved, l.Linked = 0, false, false // an empty queue no longer proves anything
+	}
 	l.Cluster = cluster
 	return l, cfg.makeSpool()
 }
@@ -230,7 +238,7 @@ func (c Config) copyWALFile(ctx context.Context, from, to string) error {
 		err = os.ErrNotExist
 	}
 	if err == nil {
-		err = errors.Join(os.Chtimes(tmp, before.ModTime(), before.ModTime()), os.Rename(tmp, to))
+		err = errors.Join(os.Chmod(tmp, c.modeFor(to)), os.Chtimes(tmp, before.ModTime(), before.ModTime()), os.Rename(tmp, to))
 	}
 	if err != nil {
 		_ = os.Remove(tmp) // the next copy removes it too
