@@ -76,7 +76,8 @@ func TestASlotBeyondMaxSlotWALKeepSizeRaisesALastingAlarm(t *testing.T) {
 	w := newSlotStory(t, threeRegents(0))
 	leader := w.copied()
 	w.stopped.Store(true)
-	w.must(leader.PatchConfig(w.ctx, `{"postgresql":{"parameters":{"max_slot_wal_keep_size":"64MB","wal_keep_size":"16MB"}}}`))
+	w.must(leader.PatchConfig(w.ctx,
+		`{"slots":{"backup":null},"postgresql":{"parameters":{"max_slot_wal_keep_size":"64MB","wal_keep_size":"16MB"}}}`))
 	w.await("the slot is invalidated", func() error {
 		if w.recycleWAL(leader, 1, w.others(leader)...); w.said(leader,
 			"has to be re-created: its consumer misses the changes that it had not read, and must copy its data again slot=cdc") == 0 {
@@ -152,6 +153,9 @@ func TestAStoppedReaderOfAPhysicalSlotKeepsItsWAL(t *testing.T) {
 	w := newSlotStory(t, threeRegents(0))
 	first := w.copied()
 	second := w.others(first)[0]
+	w.stop()
+	w.unread = true
+	w.work()
 	w.must(first.PatchConfig(w.ctx, `{"postgresql":{"parameters":{"wal_keep_size":"16MB"}}}`))
 	at := w.value(first, "SELECT pg_current_wal_flush_lsn()")
 	file := w.value(first, "SELECT pg_walfile_name('"+at+"')")
@@ -312,7 +316,7 @@ func TestAnInvalidSlotOfAFormerPrimaryDoesNotStopSynchronization(t *testing.T) {
 	w.run(leader.DSN(), "SELECT pg_create_logical_replication_slot('idle', 'test_decoding', failover => true)")
 	w.must(leader.PatchConfig(w.ctx, `{"postgresql":{"parameters":{"max_slot_wal_keep_size":"128MB"}}}`))
 	w.await("the slot is invalidated", func() error {
-		w.run(leader.DSN(), "SELECT pg_replication_slot_advance('backup', pg_current_wal_lsn())", "SELECT pg_switch_wal()")
+		w.run(leader.DSN(), "SELECT pg_switch_wal()")
 		w.copied()
 		return w.isTrue(leader.DSN(), "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = 'idle'")
 	})

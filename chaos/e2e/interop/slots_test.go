@@ -108,6 +108,8 @@ type slotStory struct {
 	stop func()
 	// stopped makes the consumer read nothing. slow makes it read more slowly than the writers write.
 	stopped, slow atomic.Bool
+	// unread leaves the slot backup where it is. Otherwise it follows the WAL, as it would with a reader.
+	unread bool
 
 	mu   sync.Mutex
 	seen map[string]int
@@ -181,6 +183,9 @@ func (w *slotStory) work() {
 	repeat(time.Millisecond, run(insert+"; SELECT pg_sleep(0.3)"))
 	repeat(time.Second, run("CREATE TABLE brief AS SELECT 1 AS n", "DROP TABLE brief", "VACUUM pg_class, pg_attribute", "CHECKPOINT"))
 	repeat(200*time.Millisecond, func(conn *pgconn.PgConn) error { return w.consume(ctx, conn) })
+	if !w.unread {
+		repeat(500*time.Millisecond, run("SELECT pg_replication_slot_advance('backup', pg_current_wal_lsn())"))
+	}
 }
 
 // consume reads changes, and confirms only those that it has processed.
