@@ -26,21 +26,32 @@ type UpgradeOptions struct {
 // TargetTimeLayout is the form of a time in RestoreOptions.
 const TargetTimeLayout = "2006-01-02 15:04:05.999999-07"
 
+// BeforeXID is the value of RestoreOptions.By that stops just before a transaction commits.
+const BeforeXID = "before-xid"
+
+// ResultWarning separates the description of a restore's result from a warning about it. They are one text, because an
+// older agent drops the fields that it doesn't know.
+const ResultWarning = "; warning: "
+
 // RestoreOptions describe the restore of a whole cluster.
 type RestoreOptions struct {
 	// Method names a configured one; empty: the first. Args are added to its command.
 	Method string   `json:"method,omitempty"`
 	Args   []string `json:"args,omitempty"`
-	// By is time, name, lsn or xid, and Target is that; empty: the end of the archive.
+	// By is time, name, lsn, xid or BeforeXID, and Target is that; empty: the end of the archive.
 	By     string `json:"by,omitempty"`
 	Target string `json:"target,omitempty"`
-	// Timeline is recovery_target_timeline; empty: the method's, or the latest.
+	// Timeline is recovery_target_timeline; empty: the method's, or that which the cluster's history gives.
 	Timeline string `json:"timeline,omitempty"`
 	// Bytes and End are the size of the old data and the end of its WAL, by which progress is estimated; 0: not known.
 	Bytes int64 `json:"-"`
 	End   LSN   `json:"-"`
 	// System is the old data's system identifier.
 	System SystemID `json:"-"`
+	// OldData is the directory that the old data was moved to; empty: it is in the data directory. OldTimeline is the
+	// timeline of the primary that was stopped for the restore; 0: none was running.
+	OldData     string   `json:"-"`
+	OldTimeline Timeline `json:"-"`
 }
 
 // Findings are what a member has found before an upgrade or a restore.

@@ -94,22 +94,11 @@ func (m *Manager) settle(ctx context.Context, cfg Config, recovery map[string]st
 			return fmt.Errorf("prepare the recovery: %w", err)
 		}
 	}
-	rules := filepath.Join(cfg.RunDir, "restore.hba")
-	defer func() { _ = os.Remove(rules) }()
-	if _, err := atomicfile.Update(rules, []byte("local all all trust\n"), 0o600); err != nil {
-		return err
-	}
-	params, _ := cfg.serverParameters(version)
-	line, _ := cfg.commandLine(params, control, true)
-	args := line[1:]
-	for _, set := range append([]string{
-		"listen_addresses=", "unix_socket_directories=" + cfg.RunDir, "unix_socket_permissions=0700", "hba_file=" + rules,
-		"archive_mode=off", "hot_standby=off", "recovery_target_action=promote", "synchronous_standby_names=",
-		"logging_collector=off", "log_destination=stderr", "restart_after_crash=off", "lc_messages=C",
-	}, settings...) {
-		args = append(args, "-c", set)
-	}
-	if err := m.runAlone(ctx, cfg, args); err != nil {
+	m.log.Info("starting the new cluster privately to finish its recovery; see its log file", "file", cfg.logFile())
+	err = m.runAlone(ctx, cfg, version, control, settings, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return settleSuperuser(ctx, conn, cfg.Superuser)
+	})
+	if err != nil {
 		return err
 	}
 	m.forgetControl()
@@ -155,14 +144,30 @@ func (c Config) askForRecovery(version int, recovery map[string]string) error {
 	return nil
 }
 
-// runAlone starts the private server, waits until it accepts writes, sets up the superuser, and shuts it down.
-func (m *Manager) runAlone(ctx context.Context, cfg Config, args []string) error {
+// runAlone starts the private server, waits until it accepts writes, runs work as the superuser, and shuts it down.
+func (m *Manager) runAlone(
+	ctx context.Context, cfg Config, version int, control pgdata.Control, settings []string, work func(context.Context, *pgconn.PgConn) error,
+) error {
+	rules := filepath.Join(cfg.RunDir, "restore.hba")
+	defer func() { _ = os.Remove(rules) }()
+	if _, err := atomicfile.Update(rules, []byte("local all all trust\n"), 0o600); err != nil {
+		return err
+	}
+	params, _ := cfg.serverParameters(version)
+	line, _ := cfg.commandLine(params, control, true)
+	args := line[1:]
+	for _, set := range append([]string{
+		"listen_addresses=", "unix_socket_directories=" + cfg.RunDir, "unix_socket_permissions=0700", "hba_file=" + rules,
+		"archive_mode=off", "hot_standby=off", "recovery_target_action=promote", "synchronous_standby_names=",
+		"logging_collector=off", "log_destination=stderr", "restart_after_crash=off", "lc_messages=C",
+	}, settings...) {
+		args = append(args, "-c", set)
+	}
 	log, err := os.OpenFile(cfg.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	m.log.Info("starting the new cluster privately to finish its recovery; see its log file", "file", cfg.logFile())
 	run, kill := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {
@@ -171,7 +176,7 @@ func (m *Manager) runAlone(ctx context.Context, cfg Config, args []string) error
 	}()
 	conn, err := cfg.awaitAlone(run, ended)
 	if err == nil {
-		err = settleSuperuser(run, conn, cfg.Superuser)
+		err = work(run, conn)
 		hangUp(conn)
 		if pid := pidFile(cfg.DataDir); err == nil && pid > 0 {
 			err = syscall.Kill(pid, syscall.SIGINT)

@@ -15,7 +15,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/script"
@@ -62,6 +61,11 @@ type restorePlan struct {
 	locations []string
 	// partial is true if some databases are left out.
 	partial bool
+	// course is nil if it can be chosen only when the backup is there.
+	course *course
+	own    ownData
+	// live is set if the archive keeps growing during the recovery.
+	live bool
 }
 
 // planRestore chooses the method and the backup. had lists the external directories of this member's data.
@@ -70,6 +74,7 @@ func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had 
 	if plan.method, err = cfg.restoreMethod(o); err != nil {
 		return plan, err
 	}
+	plan.own = m.readOwn(ctx, o)
 	line, ok := asBackRest(plan.method)
 	if !ok {
 		return plan, nil
@@ -78,14 +83,25 @@ func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had 
 	if err != nil {
 		return plan, err
 	}
-	chosen, err := line.choose(ctx, version/10000, o)
+	all, err := line.backups(ctx)
 	if errors.Is(err, errNotAsked) {
 		return plan, nil
 	} else if err != nil {
 		return plan, err
 	}
+	named := namedTimeline(o, line.value("target-timeline"), plan.method.RecoveryConf["recovery_target_timeline"])
+	if plan.course, err = line.course(ctx, all, version/10000, plan.own, o, named); err != nil {
+		return plan, err
+	}
+	chosen, err := line.choose(ctx, all, version/10000, o, plan.course)
+	if err != nil {
+		return plan, err
+	}
 	if line, ok = line.pinned(chosen, o); ok {
 		plan.backup = chosen
+	}
+	if plan.course != nil { // pgBackRest would check the backup against the latest timeline
+		line = line.along(plan.course.setting(plan.backup.timeline()))
 	}
 	line, plan.locations = line.placed(cfg, plan.backup, had)
 	plan.method, plan.partial = line.into(plan.method), slices.ContainsFunc(line.options, optionNamed("db-include|db-exclude"))
@@ -121,14 +137,17 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events
 	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
 		return made, err
 	}
-	result, gap, err := m.recoverBackup(ctx, cfg, recovery, o, g)
+	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
+		return made, err
+	}
+	if err := m.recordRestore(ctx, cfg, r.course.head, plan.own); err != nil {
 		return made, err
 	}
 	if made, err = m.made(ctx, generation); err != nil {
 		return made, err
 	}
-	made.Result, made.Gap = result, gap
+	made.Result, made.Gap = r.text, r.gap
 	return made, m.unmark()
 }
 
@@ -161,64 +180,19 @@ func (m *Manager) clearForRestore(ctx context.Context, cfg Config, generation st
 	return nil
 }
 
-// recoverBackup replays WAL up to the target. It describes where the recovery ended, and which WAL was missing.
-// settings override the server's.
-func (m *Manager) recoverBackup(
-	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, g *Gauge, settings ...string,
-) (result, gap string, err error) {
-	if err := m.aim(ctx, recovery, o); err != nil {
-		return "", "", err
-	}
-	began, err := m.Control(ctx)
+// recordRestore writes into the new timeline's history what the cluster has left. own is the old data.
+func (m *Manager) recordRestore(ctx context.Context, cfg Config, left events.Timeline, own ownData) error {
+	control, nextXID, _, err := m.checkpointOf(ctx, cfg.DataDir)
 	if err != nil {
-		return "", "", err
+		return err
 	}
-	var logged int64
-	if info, err := os.Stat(cfg.logFile()); err == nil {
-		logged = info.Size()
+	d := departure{left: left, entered: control.Timeline(), at: time.Now()}
+	// Only after a primary's clean shutdown is the last checkpoint the end of the timeline.
+	if own = own.of(control.SystemID); own.control.CheckpointTL == left && own.control.State == pgdata.StateShutDown {
+		d.end, d.nextXID = own.control.CheckpointLSN, own.nextXID
+		d.firstXID = nextXID - 1 // setting up the superuser has used one since the fork
 	}
-	g.follow(m.replayed(ctx, o))
-	var ended pgdata.Control
-	if err = m.settle(ctx, cfg, recovery, settings...); err == nil {
-		ended, err = m.Control(ctx)
-	}
-	if err == nil {
-		result, err = cfg.recoveryEnd(ended.Timeline())
-	}
-	if err != nil {
-		return "", "", fmt.Errorf("recover the backup: %w", m.explainMissed(ctx, cfg, recovery, began, logged, err))
-	}
-	gap, err = m.findGap(ctx, cfg, recovery, o, began.CheckpointLSN)
-	return result, gap, err
-}
-
-var checkpointTime = regexp.MustCompile(`Time of latest checkpoint: +(.*)`)
-
-// aim replaces a configured recovery target with the operator's. It refuses a backup that was taken after the target
-// time, because PostgreSQL would stop at the first commit and report success.
-func (m *Manager) aim(ctx context.Context, recovery map[string]string, o events.RestoreOptions) error {
-	for _, name := range pgconf.RecoveryTargets() {
-		delete(recovery, name)
-	}
-	recovery["recovery_target_timeline"] = orDefault(o.Timeline, orDefault(recovery["recovery_target_timeline"], "latest"))
-	if o.By != "" {
-		recovery["recovery_target_"+o.By] = o.Target
-	}
-	if o.By != "time" {
-		return nil
-	}
-	out, err := m.run(ctx, tool{name: "pg_controldata", args: []string{"-D", m.config().DataDir}, env: []string{"TZ=UTC"}})
-	found := checkpointTime.FindStringSubmatch(out)
-	if found == nil {
-		return errors.Join(errors.New("cannot determine when the backup was taken"), err)
-	}
-	taken, err := time.Parse(time.ANSIC, found[1])
-	target, unread := time.Parse(events.TargetTimeLayout, o.Target)
-	if err = errors.Join(err, unread); err == nil && taken.After(target) {
-		err = fmt.Errorf("the backup was taken at %s, which is after the target: have the method restore an older one (--arg)",
-			taken.Format(events.TargetTimeLayout))
-	}
-	return err
+	return cfg.recordDeparture(d)
 }
 
 // replayed returns a function that reports how much WAL a recovery has replayed, from the startup process's title.
@@ -239,23 +213,6 @@ func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() 
 		}
 		return h
 	}
-}
-
-// unreached matches how PostgreSQL 12 describes a target that it did not find. That version does not fail in this case.
-var unreached = regexp.MustCompile(`^(before (transaction 0$|LSN 0/0$|2000-01-01|1999-12-31)|at restore point ""$)`)
-
-// recoveryEnd describes where the timeline began, according to its history file.
-func (c Config) recoveryEnd(tl events.Timeline) (string, error) {
-	b, err := os.ReadFile(c.dataPath("pg_wal/" + pgdata.HistoryFile(tl)))
-	fields := strings.SplitN(lastLines(string(b), 1), "\t", 3)
-	switch {
-	case len(fields) < 3:
-		return "", errors.Join(errors.New("the recovery wrote no timeline history"), err)
-	case unreached.MatchString(fields[2]):
-		return "", errors.New(missedTarget)
-	}
-	why := strings.Replace(fields[2], "no recovery target specified", "the end of the archive", 1)
-	return fmt.Sprintf("recovery ended at %s of timeline %s (%s); timeline %d begins there", fields[1], fields[0], why, tl), nil
 }
 
 // EnsureRoles sets up the replication and rewind roles on the running primary, because a backup may have other
@@ -304,5 +261,8 @@ func (m *Manager) branchBeyond(ctx context.Context, cfg Config, beyond events.Ti
 		}
 	}
 	err := m.settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"})
+	if err == nil {
+		err = m.recordRestore(ctx, cfg, beyond, ownData{})
+	}
 	return errors.Join(err, cfg.dropBridges(beyond))
 }

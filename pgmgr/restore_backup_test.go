@@ -139,11 +139,14 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 	f = s.CheckRestore(s.ctx(),
 		events.RestoreOptions{By: "time", Target: time.Now().Add(time.Hour).UTC().Format(events.TargetTimeLayout)}, true)
 	if wantFinding(t, f.Notes, "will be restored",
-		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 1 || f.Bytes < 10<<20 || f.Bytes > s.config().DataBytes()-5<<20 {
+		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > s.config().DataBytes()-5<<20 {
 		t.Errorf("with %d bytes of data: %+v", s.config().DataBytes(), f)
 	}
+	wantFinding(t, f.Notes, "the recovery will follow timeline 1")
 	line, _ := asBackRest(s.config().Copies[0])
-	_, err := line.choose(s.ctx(), 99, events.RestoreOptions{})
+	all, err := line.backups(s.ctx())
+	s.must("list the backups", err)
+	_, err = line.choose(s.ctx(), all, 99, events.RestoreOptions{}, nil)
 	wantFinding(t, []string{fmt.Sprint(err)}, "is from PostgreSQL", "runs 99")
 
 	s.with(func(c *Config) {

@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // CheckRestore checks whether this member can take part in a restore. Its server need not run. On the member that
@@ -43,15 +45,15 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 			"size and PostgreSQL version, and where it puts tablespaces", f.Way)
 	default:
 		f.Bytes = plan.backup.Info.Size
-		f.Note("backup %s (%s) will be restored, which ended at %s; not checked: its files, and the WAL after it",
-			plan.backup.Label, events.Size(f.Bytes), plan.backup.ended())
-		if o.By == "name" || o.By == "xid" {
+		f.Note("backup %s (%s) will be restored, which ended at %s on timeline %d; not checked: its files, and the WAL after it",
+			plan.backup.Label, events.Size(f.Bytes), plan.backup.ended(), plan.backup.timeline())
+		if o.By == "name" || o.By == "xid" || o.By == events.BeforeXID {
 			f.Note("not checked: whether the target comes after that backup; if it doesn't, name an earlier one with --arg=--set=LABEL")
 		}
 		cfg.checkLocations(plan, &f)
 	}
-	if !choosesTimeline(o, plan.method) {
-		m.checkTimeline(ctx, &f)
+	if err == nil {
+		m.checkCourse(ctx, plan, o, &f)
 	}
 	failing, err := m.askIn(ctx, cfg.database(),
 		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")
@@ -63,6 +65,45 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 			strings.Join(names, ", "))
 	}
 	return f
+}
+
+// checkCourse names the timeline. If the backup is not known yet, it assumes one of this cluster.
+func (m *Manager) checkCourse(ctx context.Context, plan restorePlan, o events.RestoreOptions, f *events.Findings) {
+	if plan.course != nil {
+		f.Note("the recovery will follow %s", plan.course)
+		f.Notes = append(f.Notes, plan.course.notes()...)
+		return
+	}
+	line, _ := asBackRest(plan.method)
+	named := namedTimeline(o, line.value("target-timeline"), plan.method.RecoveryConf["recovery_target_timeline"])
+	if plan.own.timeline == 0 && named == "" {
+		f.Note("this member has no data, so the timeline is chosen by the archive's history when the backup is there")
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	c, err := chronology{
+		own: plan.own, backups: []sighting{{plan.own.timeline, time.Now()}},
+		archived: func(tl events.Timeline) (pgdata.Lineage, bool) {
+			return takeHistory(m.fetchArchived(ctx, m.config(), pgdata.HistoryFile(tl)))
+		},
+	}.choose(o, named)
+	switch {
+	case err != nil:
+		f.Refuse("%v", err)
+		return
+	case named == "latest":
+		f.Note("the recovery will follow the archive's latest timeline")
+	case named != "":
+		f.Note("the recovery will follow %s", c)
+	default:
+		f.Note("the recovery will follow %s; with another cluster's backup, it follows that cluster's history", c)
+	}
+	if _, restored := lastDeparture(c.timeline, c.lineage); restored || c.timeline != 0 && c.timeline != c.head {
+		f.Note("the method must restore a backup from the history of timeline %d; one from abandoned WAL fails after the cluster has stopped",
+			c.timeline)
+	}
+	f.Notes = append(f.Notes, c.notes()...)
 }
 
 // checkRoom compares the backup with the free space of all disks that it goes to. It refuses only what can't fit.

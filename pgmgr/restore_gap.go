@@ -1,14 +1,9 @@
 package pgmgr
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
-	"os"
-	"regexp"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -24,19 +19,34 @@ const missedTarget = "recovery ended before configured recovery target was reach
 
 // stoppedShort explains why a recovery to the end of the archive missed some WAL, or returns "" if there is no sign of
 // that. PostgreSQL treats the first missing segment as the end.
-func (m *Manager) stoppedShort(ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions) (string, error) {
+// live is set if the archive has kept growing.
+func (m *Manager) stoppedShort(
+	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, live bool, log recoveryLog,
+) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
 		return "", err
 	}
 	lacks := "the archive lacks segment " + h.segment(end)
-	if later, err := m.laterSegment(ctx, cfg, command, h, end); err != nil || later != "" {
+	later, err := m.laterSegment(ctx, cfg, command, h, end)
+	if log.lastSegment == h.segment(end) {
+		lacks = fmt.Sprintf("the archive lacks valid WAL from %s on, in segment %s", end, h.segment(end))
+	} else if err == nil && later != "" && live {
+		var since bool // both were archived after the recovery had ended
+		if since, err = m.inArchive(ctx, cfg, command, h.segment(end)); since {
+			later = ""
+		}
+	}
+	if err != nil || later != "" {
 		return fmt.Sprintf("%s, and has the later %s", lacks, later), err
 	}
 	switch {
 	case len(h.lineage) > 0 && h.lineage[len(h.lineage)-1].LSN > end:
 		return fmt.Sprintf("%s, and its timeline %d begins later, at %s", lacks, h.timeline, h.lineage[len(h.lineage)-1].LSN), nil
 	case o.Timeline == "" && o.System == m.knownControl().SystemID && h.floor(o.End) > end:
+		if live {
+			return fmt.Sprintf("%s, and this member has WAL up to %s", lacks, o.End), nil
+		}
 		return fmt.Sprintf("%s, and the old data has WAL up to %s", lacks, o.End), nil
 	}
 	return "", nil
@@ -46,14 +56,14 @@ func (m *Manager) stoppedShort(ctx context.Context, cfg Config, recovery map[str
 // where the recovery began. With a target the only possible gap is a missed fork. That is an error, because the data is
 // not what the cluster had at the target.
 func (m *Manager) findGap(
-	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, from events.LSN,
+	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, from events.LSN, live bool, log recoveryLog,
 ) (string, error) {
 	gap, err := m.missedFork(ctx, cfg, recovery, from)
 	switch {
 	case err == nil && gap != "" && o.By != "":
 		return "", errors.New(gap)
 	case err == nil && gap == "" && o.By == "":
-		gap, err = m.stoppedShort(ctx, cfg, recovery, o)
+		gap, err = m.stoppedShort(ctx, cfg, recovery, o, live, log)
 	}
 	if err != nil {
 		return "", fmt.Errorf("check for a gap in the archive: %w", err)
@@ -100,7 +110,7 @@ func (m *Manager) recovered(
 	}
 	// The last line has the timeline that recovery was heading for, whether it got there or not.
 	last := made.lineage[len(made.lineage)-1]
-	return walHistory{timeline: last.Timeline, lineage: made.lineage.Before(last.Timeline), size: made.size},
+	return walHistory{timeline: last.Timeline, lineage: straightened(made.lineage.Before(last.Timeline)), size: made.size},
 		last.LSN, cfg.restoreCommand(version, recovery), nil
 }
 
@@ -115,28 +125,17 @@ func (m *Manager) laterSegment(ctx context.Context, cfg Config, command string, 
 	return "", nil
 }
 
-var restoredSegment = regexp.MustCompile(`restored log file "([0-9A-F]{24})"`)
-
-// explainMissed adds the missing segment to the error of a recovery that did not reach its target. It reads the
-// server's log from offset on. began is the control data of the backup.
+// explainMissed adds the missing segment to the error of a recovery that did not reach its target. began is the control
+// data of the backup.
 func (m *Manager) explainMissed(
-	ctx context.Context, cfg Config, recovery map[string]string, began pgdata.Control, offset int64, failure error,
+	ctx context.Context, cfg Config, recovery map[string]string, began pgdata.Control, log recoveryLog, failure error,
 ) error {
-	log, err := os.Open(cfg.logFile())
-	if err != nil {
-		return failure
-	}
-	defer func() { _ = log.Close() }()
-	next, missed := began.RedoLSN, strings.Contains(failure.Error(), missedTarget)
-	for lines := bufio.NewScanner(io.NewSectionReader(log, offset, math.MaxInt64-offset)); lines.Scan(); {
-		missed = missed || strings.Contains(lines.Text(), missedTarget) || strings.Contains(lines.Text(), "WAL ends before")
-		if found := restoredSegment.FindStringSubmatch(lines.Text()); found != nil {
-			start, _ := began.SegmentStart(found[1]) // the pattern lets only segments' names through
-			next = max(next, start+events.LSN(began.WALSegmentSize))
-		}
+	next := began.RedoLSN
+	if start, ok := began.SegmentStart(log.lastSegment); ok {
+		next = max(next, start+events.LSN(began.WALSegmentSize))
 	}
 	version, err := m.ServerVersion(ctx)
-	if !missed || err != nil {
+	if !log.missed || err != nil {
 		return failure
 	}
 	if strings.Contains(failure.Error(), missedTarget) {
@@ -146,6 +145,7 @@ func (m *Manager) explainMissed(
 	if err != nil {
 		return failure
 	}
+	h.lineage = straightened(h.lineage)
 	command := cfg.restoreCommand(version, recovery)
 	for exists(cfg.walPath(h.segment(next))) { // it came with the backup
 		next += h.size
@@ -156,8 +156,8 @@ func (m *Manager) explainMissed(
 	if h.begins() > next {
 		return fmt.Errorf("%w: the archive lacks segment %s, and its timeline %d begins later", failure, h.segment(next), h.timeline)
 	}
-	return fmt.Errorf("%w: the WAL ends before segment %s, which the archive lacks. "+
-		"If the target is later than the last archived commit, restore without a target", failure, h.segment(next))
+	return fmt.Errorf("%w: the WAL ends before segment %s, which the archive lacks. If the target is later than the last archived "+
+		"commit, restore without a target, on timeline %d", failure, h.segment(next), h.timeline)
 }
 
 // headedFor returns the timeline that a recovery was heading for, according to the history files that it fetched.

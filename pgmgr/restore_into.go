@@ -37,6 +37,8 @@ type SideServer struct {
 	DataDir, SocketDir, LogFile, BinDir string
 	// Backup is the label of the backup, if the tool reports it. Result and Gap are as in Made.
 	Backup, Result, Gap string
+	// Notes are what the operator should know about the timeline.
+	Notes []string
 }
 
 // unquotedPath matches a path that can stand in commands and settings without quoting.
@@ -46,10 +48,42 @@ var unquotedPath = regexp.MustCompile(`^/[\pL\d_./+@:-]+$`)
 // without a DataDir is a refusal, and nothing was restored.
 // After another error the directory stays, for its logs, and no server runs in it.
 func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *slog.Logger) (SideServer, error) {
+	s, err := c.planSide(ctx, o, log)
+	if err == nil {
+		err = s.claim()
+	}
+	if err != nil {
+		return SideServer{}, err
+	}
+	server, _, err := s.restore(ctx, g)
+	if err != nil {
+		return server, err
+	}
+	g.setStep("starting")
+	if _, err = s.run(ctx,
+		tool{name: "pg_ctl", args: []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600"}}); err != nil {
+		// the server may not be running
+		_, _ = s.run(context.WithoutCancel(ctx), tool{name: "pg_ctl", args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
+	}
+	return server, err
+}
+
+// sideCopy is one side restore. Its Manager is that of the copy. production is only read.
+type sideCopy struct {
+	*Manager
+	production *Manager
+	options    SideRestore
+	plan       restorePlan
+	// created are the directories that had to be made to hold it, outermost first.
+	created []string
+}
+
+// planSide makes all checks, and writes nothing.
+func (c Config) planSide(ctx context.Context, o SideRestore, log *slog.Logger) (*sideCopy, error) {
 	c = c.of(RolePrimary)
 	c.RunDir = cmp.Or(c.RunDir, filepath.Clean(c.DataDir)+".regent")
 	if err := c.maySideRestore(o); err != nil {
-		return SideServer{}, err
+		return nil, err
 	}
 	o.Dir = resolved(o.Dir)
 	side := Config{
@@ -69,32 +103,35 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 			err = errors.New(f.Problems[0])
 		}
 	}
-	if err != nil {
-		return SideServer{}, err
+	return &sideCopy{Manager: &Manager{cfg: side, log: log}, production: asker, options: o, plan: plan}, err
+}
+
+// claim creates the copy's directories. Of two restores into the same directory, only one succeeds.
+func (s *sideCopy) claim() error {
+	for dir := s.options.Dir; dir != nearestExisting(dir); dir = filepath.Dir(dir) {
+		s.created = slices.Insert(s.created, 0, dir)
 	}
-	if err := errors.Join(os.MkdirAll(side.DataDir, 0o700), os.MkdirAll(side.RunDir, 0o700)); err != nil {
-		return SideServer{}, err
+	if err := os.MkdirAll(s.options.Dir, 0o700); err != nil {
+		return err
 	}
-	server := SideServer{
-		DataDir: side.DataDir, SocketDir: side.RunDir, LogFile: side.logFile(), BinDir: side.BinDir, Backup: plan.backup.Label,
+	if err := os.Mkdir(s.config().RunDir, 0o700); err != nil {
+		return err
 	}
-	m := &Manager{cfg: side, log: log}
+	return os.Mkdir(s.config().DataDir, 0o700)
+}
+
+// restore restores and recovers, and leaves the server shut down.
+func (s *sideCopy) restore(ctx context.Context, g *Gauge) (SideServer, recoveryResult, error) {
+	cfg := s.config()
 	g.follow(func() Headway {
-		return Headway{Step: "method " + plan.method.Name, Bytes: treeBytes(o.Dir), Of: plan.backup.Info.Size}
+		return Headway{Step: "method " + s.plan.method.Name, Bytes: treeBytes(s.options.Dir), Of: s.plan.backup.Info.Size}
 	})
-	if server.Result, server.Gap, err = m.fillSide(ctx, asker, o.RestoreOptions, g); err != nil {
-		return server, err
-	}
-	if !choosesTimeline(o.RestoreOptions, plan.method) {
-		server.Gap = cmp.Or(m.followedLaterTimeline(ctx, asker), server.Gap)
-	}
-	g.setStep("starting")
-	if _, err = m.run(ctx,
-		tool{name: "pg_ctl", args: []string{"start", "-D", side.DataDir, "-l", side.logFile(), "-t", "3600"}}); err != nil {
-		// the server may not be running
-		_, _ = m.run(context.WithoutCancel(ctx), tool{name: "pg_ctl", args: []string{"stop", "-D", side.DataDir, "-m", "immediate"}})
-	}
-	return server, err
+	r, err := s.fillSide(ctx, s.production, s.plan, s.options.RestoreOptions, g)
+	r.course.doubt = "" // the result has it
+	return SideServer{
+		DataDir: cfg.DataDir, SocketDir: cfg.RunDir, LogFile: cfg.logFile(), BinDir: cfg.BinDir,
+		Backup: s.plan.backup.Label, Result: r.text, Gap: r.gap, Notes: r.course.notes(),
+	}, r, err
 }
 
 // resolved is the path without links, as far as it exists.
@@ -154,8 +191,10 @@ func (c Config) sideMethod(m Method, dir string) (Method, error) {
 	return m, nil
 }
 
-// fillSide restores and recovers, and leaves the server shut down. production is asked for its configuration only.
-func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.RestoreOptions, g *Gauge) (result, gap string, err error) {
+// fillSide runs the method and the recovery. production is asked for its configuration only.
+func (m *Manager) fillSide(
+	ctx context.Context, production *Manager, plan restorePlan, o events.RestoreOptions, g *Gauge,
+) (r recoveryResult, err error) {
 	cfg := m.config()
 	// pgBackRest must not use production's spool, whether the method or restore_command calls it. A restore even empties
 	// the spool.
@@ -165,34 +204,34 @@ func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.Re
 	}
 	left, err := m.fillByMethod(ctx, cfg, env...)
 	if err = errors.Join(err, cfg.isolate()); err != nil {
-		return "", "", err
+		return r, err
 	}
 	settings, err := m.sideSettings(ctx, production)
 	if err != nil {
-		return "", "", err
+		return r, err
 	}
 	const header = "# Written by `regent restore --into`. The backup's own files are in ../run/original.\n"
 	err = errors.Join(writePrivate(cfg.confFile(), []byte(header+pgconf.Format(settings))),
 		writePrivate(cfg.dataPath(hbaConf), []byte("local all all trust\n")), writePrivate(cfg.dataPath(identConf), nil))
 	if err != nil {
-		return "", "", err
+		return r, err
 	}
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
-		return "", "", err
+		return r, err
 	}
 	var filter pgdata.WALFilter
 	command, stop, err := serveFilteredWAL(&filter, cfg,
 		"export "+strings.Join(env, " ")+"; "+orDefault(production.config().restoreCommand(version, left), "false"))
 	if err != nil {
-		return "", "", fmt.Errorf("prepare the recovery: %w", err)
+		return r, fmt.Errorf("prepare the recovery: %w", err)
 	}
 	var overrides []string
 	for name, value := range settings {
 		overrides = append(overrides, name+"="+value)
 	}
 	recovery := map[string]string{"restore_command": command, "recovery_target_timeline": left["recovery_target_timeline"]}
-	result, gap, err = m.recoverBackup(ctx, cfg, recovery, o, g, overrides...)
+	r, err = m.recoverBackup(ctx, cfg, plan, recovery, o, g, overrides...)
 	if cut := filter.WhyCut(); cut != nil && (err != nil || o.By == "") {
 		err = cut
 	}
@@ -200,7 +239,7 @@ func (m *Manager) fillSide(ctx context.Context, production *Manager, o events.Re
 		err = errors.New("the WAL creates a tablespace, and this minor release of PostgreSQL can't keep it inside the copy: " +
 			"update PostgreSQL, or choose a target before that or a later backup")
 	}
-	return result, gap, errors.Join(err, stop(), os.RemoveAll(cfg.dataPath("pg_wal/archive_status")),
+	return r, errors.Join(err, stop(), os.RemoveAll(cfg.dataPath("pg_wal/archive_status")),
 		os.MkdirAll(cfg.dataPath("pg_wal/archive_status"), 0o700))
 }
 
@@ -258,8 +297,9 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 		"wal_level": "replica", "hot_standby": "off", "max_wal_senders": "0",
 		"autovacuum": "off", "allow_in_place_tablespaces": "on",
 		"shared_buffers": "128MB", "huge_pages": "off", "max_connections": "25",
-		"min_wal_size": strconv.Itoa(max(80, control.WALSegmentSize>>19)),
-		"max_wal_size": strconv.Itoa(max(1024, control.WALSegmentSize>>19)),
+		"dynamic_shared_memory_type": "mmap", // a killed copy leaves nothing in /dev/shm
+		"min_wal_size":               strconv.Itoa(max(80, control.WALSegmentSize>>19)),
+		"max_wal_size":               strconv.Itoa(max(1024, control.WALSegmentSize>>19)),
 		// Replay needs room for the primary's prepared transactions and replication origins.
 		"max_prepared_transactions":      atLeast("max_prepared_transactions", control.MaxPreparedXacts),
 		"max_replication_slots":          atLeast("max_replication_slots", 200),

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -89,10 +90,15 @@ func (b backRestLine) aimed(o events.RestoreOptions) backRestLine {
 	if o.Timeline == "" {
 		return b
 	}
+	return b.along(o.Timeline)
+}
+
+// along sets the timeline.
+func (b backRestLine) along(timeline string) backRestLine {
 	if slices.Contains([]string{"immediate", "none", "preserve"}, b.value("type")) { // these take no timeline
 		b = b.with("type|target-action")
 	}
-	return b.with("target-timeline", "--target-timeline="+o.Timeline)
+	return b.with("target-timeline", "--target-timeline="+timeline)
 }
 
 // backup is one backup as `pgbackrest info` reports it. Tablespace is reported only if the backup is requested by its
@@ -112,7 +118,15 @@ type backup struct {
 		Name, Destination string
 	}
 
-	major int
+	major  int
+	system events.SystemID
+	// archive is the directory of its WAL in the repository.
+	archive string
+}
+
+// timeline is the one on which the backup ended, or 0 if that is unknown.
+func (k backup) timeline() events.Timeline {
+	return pgdata.ParseTimelineHex(k.Archive.Stop[:min(8, len(k.Archive.Stop))])
 }
 
 func (k backup) ended() string {
@@ -122,19 +136,28 @@ func (k backup) ended() string {
 // errNotAsked means that the answer cannot be parsed, so nothing is known that speaks against the restore.
 var errNotAsked = errors.New("the answer of `pgbackrest info` can't be read")
 
-// backups lists the backups in the method's repositories. It fails if there are none.
-func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, error) {
+// ask runs a command that only reads the method's repositories.
+func (b backRestLine) ask(ctx context.Context, command string, more ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 	shared := optionNamed(`stanza|config.*|repo.*|cmd-ssh|(io|protocol)-timeout|sck-.*|tcp-.*`)
 	args := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !shared(o) })
 	cmd := exec.CommandContext(ctx, b.executable,
-		slices.Concat(args, more, []string{"--log-level-console=off", "--log-level-stderr=error", "--output=json", "info"})...)
+		slices.Concat(args, []string{"--log-level-console=off", "--log-level-stderr=error", command}, more)...)
 	var said bytes.Buffer
 	cmd.Stderr, cmd.WaitDelay = &said, reapDelay
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("pgbackrest info: %w: %s", cmp.Or(context.Cause(ctx), err), complaint(said.String()))
+		return nil, fmt.Errorf("pgbackrest %s: %w: %s", command, cmp.Or(context.Cause(ctx), err), complaint(said.String()))
+	}
+	return out, nil
+}
+
+// backups lists the backups in the method's repositories, oldest first. It fails if there are none.
+func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, error) {
+	out, err := b.ask(ctx, "info", append(more, "--output=json")...)
+	if err != nil {
+		return nil, err
 	}
 	type status struct{ Message string }
 	var stanzas []struct {
@@ -146,6 +169,7 @@ func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, er
 			ID      int
 			Repo    int `json:"repo-key"`
 			Version string
+			System  json.Number `json:"system-id"`
 		}
 	}
 	switch err := json.Unmarshal(out, &stanzas); {
@@ -165,22 +189,65 @@ func (b backRestLine) backups(ctx context.Context, more ...string) ([]backup, er
 	for i, k := range s.Backup {
 		for _, db := range s.DB {
 			if db.ID == k.Database.ID && db.Repo == k.Database.Repo {
-				s.Backup[i].major = atoi(db.Version)
+				s.Backup[i].major, s.Backup[i].system = atoi(db.Version), events.SystemID(db.System)
+				s.Backup[i].archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
 			}
 		}
 	}
 	return s.Backup, nil
 }
 
+// course chooses the timeline by the history files in the repositories. archive-get can't fetch them, because it needs the
+// cluster's data directory. The result is nil if the repositories can't be read in this way, as with a release before 2.33.
+func (b backRestLine) course(
+	ctx context.Context, all []backup, major int, own ownData, o events.RestoreOptions, named string,
+) (*course, error) {
+	all = slices.DeleteFunc(slices.Clone(all), func(k backup) bool { return k.major != major || k.timeline() == 0 })
+	if len(all) == 0 {
+		return nil, nil
+	}
+	system := all[len(all)-1].system
+	if i := slices.IndexFunc(all, func(k backup) bool { return k.Label == b.value("set") }); i >= 0 {
+		system = all[i].system
+	}
+	all = slices.DeleteFunc(all, func(k backup) bool { return k.system != system })
+	h, archives := chronology{own: own.of(system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int]string{}
+	for _, k := range all {
+		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archive
+	}
+	unreadable := false
+	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
+		const missing = 1 // the exit code with --ignore-missing
+		for _, repo := range slices.Sorted(maps.Keys(archives)) {
+			out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing",
+				archives[repo]+"/"+pgdata.HistoryFile(tl))
+			if l, unread := pgdata.ParseHistory(string(out)); err == nil && unread == nil {
+				return l, true
+			}
+			exit := new(exec.ExitError)
+			unreadable = unreadable || !errors.As(err, &exit) || exit.ExitCode() != missing
+		}
+		return nil, false
+	}
+	c, err := h.choose(o, named)
+	if unreadable {
+		return nil, context.Cause(ctx)
+	}
+	c.system = system
+	return &c, err
+}
+
 // unfit explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.
-func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions) string {
+func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions, c *course) string {
 	if k.major != 0 && k.major != major {
 		return fmt.Sprintf("is from PostgreSQL %d, and this member runs %d", k.major, major)
 	}
-	if wanted, err := strconv.ParseUint(b.value("target-timeline"), 10, 32); err == nil && len(k.Archive.Stop) == 24 {
-		if tl := pgdata.ParseTimelineHex(k.Archive.Stop[:8]); uint64(tl) > wanted {
-			return fmt.Sprintf("is on timeline %d, which comes after timeline %d", tl, wanted)
-		}
+	if wanted := atoi(b.value("target-timeline")); wanted > 0 && int(k.timeline()) > wanted {
+		return fmt.Sprintf("is on timeline %d, which comes after timeline %d", k.timeline(), wanted)
+	}
+	stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
+	if c != nil && (k.system != c.system || !c.includes(k.timeline(), stop)) {
+		return fmt.Sprintf("is on timeline %d, and not in the history of %s", k.timeline(), c)
 	}
 	switch o.By {
 	case "time":
@@ -189,8 +256,7 @@ func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions) string
 			return "ended at " + k.ended() + ", which is not before the target"
 		}
 	case "lsn":
-		target, unread := events.ParseLSN(o.Target)
-		if stop, err := events.ParseLSN(k.LSN.Stop); err == nil && unread == nil && stop > target {
+		if target, err := events.ParseLSN(o.Target); err == nil && unknown == nil && stop > target {
 			return "ended at " + stop.String() + ", which is after the target"
 		}
 	}
@@ -198,11 +264,8 @@ func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions) string
 }
 
 // choose finds the backup to restore: that of --set, else the newest that fits in the first repository that has one.
-func (b backRestLine) choose(ctx context.Context, major int, o events.RestoreOptions) (backup, error) {
-	all, err := b.backups(ctx)
-	if err != nil {
-		return backup{}, err
-	}
+func (b backRestLine) choose(ctx context.Context, all []backup, major int, o events.RestoreOptions, c *course) (backup, error) {
+	all = slices.Clone(all)
 	if set := b.value("set"); set != "" && set != "latest" {
 		if all = slices.DeleteFunc(all, func(k backup) bool { return k.Label != set }); len(all) == 0 {
 			return backup{}, fmt.Errorf("pgBackRest has no backup %s: `pgbackrest info` lists them", set)
@@ -210,13 +273,13 @@ func (b backRestLine) choose(ctx context.Context, major int, o events.RestoreOpt
 	}
 	slices.Reverse(all)
 	slices.SortStableFunc(all, func(x, y backup) int { return x.Database.Repo - y.Database.Repo })
-	i := slices.IndexFunc(all, func(k backup) bool { return b.unfit(k, major, o) == "" })
+	i := slices.IndexFunc(all, func(k backup) bool { return b.unfit(k, major, o, c) == "" })
 	if i < 0 {
 		k := slices.MinFunc(all, func(x, y backup) int { return cmp.Compare(x.Timestamp.Stop, y.Timestamp.Stop) })
 		if j := slices.IndexFunc(all, func(k backup) bool { return k.major == major }); k.major != major && j >= 0 {
 			k = all[j]
 		}
-		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s", k.Label, b.unfit(k, major, o))
+		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s", k.Label, b.unfit(k, major, o, c))
 	}
 	k := all[i]
 	if details, err := b.backups(ctx, "--set="+k.Label); err == nil { // older releases report no details
@@ -246,17 +309,17 @@ func (b backRestLine) placed(cfg Config, k backup, had []externalDir) (line back
 	for _, o := range had {
 		own[filepath.Base(o.link)] = o.place
 	}
-	maps := func(option, key string) bool {
+	mapped := func(option, key string) bool {
 		return slices.ContainsFunc(b.options, func(o string) bool { return strings.HasPrefix(o, "--"+option+"="+key+"=") })
 	}
 	b.options = slices.Clone(b.options)
-	if wal := own["pg_wal"]; wal != "" && !maps("link-map", "pg_wal") {
+	if wal := own["pg_wal"]; wal != "" && !mapped("link-map", "pg_wal") {
 		b.options = append(b.options, "--link-map=pg_wal="+wal)
 	}
 	for _, space := range k.Tablespace {
 		oid := strconv.FormatInt(space.OID, 10)
-		if b.value("tablespace-map-all") != "" || maps("tablespace-map", oid) ||
-			maps("tablespace-map", space.Name) || !filepath.IsAbs(space.Destination) {
+		if b.value("tablespace-map-all") != "" || mapped("tablespace-map", oid) ||
+			mapped("tablespace-map", space.Name) || !filepath.IsAbs(space.Destination) {
 			continue
 		}
 		to := cmp.Or(own[oid], cfg.mapTablespace(filepath.Clean(space.Destination)))

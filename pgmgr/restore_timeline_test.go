@@ -25,7 +25,7 @@ func (n *node) restoresFrom(backup, archive string) {
 	})
 }
 
-func TestARestoreDoesNotSilentlyFollowATimelineThatTheClusterNeverHad(t *testing.T) {
+func TestARestoreIgnoresATimelineThatTheClusterNeverHad(t *testing.T) {
 	testset.OnlyAll(t)
 	p, archive, backup := archived(t)
 	p.restoresFrom(backup, archive)
@@ -33,8 +33,13 @@ func TestARestoreDoesNotSilentlyFollowATimelineThatTheClusterNeverHad(t *testing
 	if f := p.CheckRestore(p.ctx(), events.RestoreOptions{}, true); len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
+	p.insert(1)
 	otherTimeline.awaitReplayed(p)
+	streaming := otherTimeline.readOwn(p.ctx(), events.RestoreOptions{})
 	otherTimeline.stop()
+	if stopped := otherTimeline.readOwn(p.ctx(), events.RestoreOptions{}); !streaming.current || stopped.current {
+		t.Errorf("only a standby that streams knows the cluster's timeline: %+v, %+v", streaming, stopped)
+	}
 	otherTimeline.param("archive_mode", "on")
 	otherTimeline.param("archive_command", "cp %p "+archive+"/%f")
 	otherTimeline.must("start", otherTimeline.Start(otherTimeline.ctx(), StartOptions{Standby: true}))
@@ -44,9 +49,9 @@ func TestARestoreDoesNotSilentlyFollowATimelineThatTheClusterNeverHad(t *testing
 		n.sql("SELECT pg_create_restore_point('mark')")
 		n.archiveAll(archive)
 	}
-	for timeline, whose := range map[string]string{"": "stray", "1": "origin"} {
+	for timeline, whose := range map[string]string{"": "origin", "1": "origin", "latest": "stray", "2": "stray"} {
 		o := events.RestoreOptions{By: "name", Target: "mark", Timeline: timeline}
-		problems := strings.Join(p.CheckRestore(p.ctx(), o, true).Problems, "")
+		f := p.CheckRestore(p.ctx(), o, true)
 		dir, cfg := pgtest.SocketDir(t)+"/copy", p.config()
 		t.Cleanup(func() { pgtest.KillIn(t, dir+"/data") })
 		server, err := cfg.RestoreInto(p.ctx(), SideRestore{RestoreOptions: o, Dir: dir, Port: cfg.Port%65535 + 1}, &Gauge{}, p.log)
@@ -57,10 +62,13 @@ func TestARestoreDoesNotSilentlyFollowATimelineThatTheClusterNeverHad(t *testing
 		if got := side.sql("TABLE whose"); got != whose {
 			t.Errorf("timeline %q has the table of %s", timeline, got)
 		}
-		for _, said := range []string{problems, server.Gap} {
-			if warned := strings.Contains(said, "give --timeline 1"); warned != (whose == "stray") || !warned && said != "" {
-				t.Errorf("timeline %q: %q", timeline, said)
+		for _, notes := range [][]string{f.Notes, server.Notes} {
+			if strings.Contains(strings.Join(notes, ""), "timeline 2 is not the cluster's") != (timeline == "") {
+				t.Errorf("timeline %q: %q", timeline, notes)
 			}
+		}
+		if len(f.Problems) > 0 || server.Gap != "" {
+			t.Errorf("timeline %q: %q, %q", timeline, f.Problems, server.Gap)
 		}
 		p.tool("pg_ctl", "stop", "-D", server.DataDir)
 	}

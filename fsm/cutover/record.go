@@ -37,6 +37,9 @@ const Closed events.SystemID = "1000000000000000000"
 // record drops both the mark and the options, and the other agents put them back.
 const Format = 2
 
+// HistoryFormat marks the report of an agent that also restores by the cluster's history, and knows events.BeforeXID.
+const HistoryFormat = 3
+
 // Generation is one version of the cluster's data, between two upgrades or restores. The first one has no ID.
 type Generation struct {
 	ID     string          `json:"id,omitempty"`

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/pgmgr"
@@ -142,6 +143,14 @@ func (s *server) Restore(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge)
 	o.Bytes, o.System = c.Bytes, c.From.System
 	if old := c.Reports[c.Primary].Reached; old != nil {
 		o.End = old.End
+	}
+	o.OldData, _ = s.Shelf(c.From.ID)
+	if c.Former != "" {
+		history := dcs.Decode(dcs.View{KVs: []dcs.KV{{Key: dcs.KeyHistory, Value: []byte(c.Saved[dcs.KeyHistory]), Version: 1}}}).History
+		o.OldTimeline = max(1, history.Timeline())
+		if last := c.Reports[c.Former].Reached; last != nil { // it may come later
+			o.OldTimeline = max(o.OldTimeline, last.Timeline)
+		}
 	}
 	made, err := s.RestoreBackup(ctx, c.To.ID, o, g)
 	return described(made, s.cfg.DataDir), err

@@ -76,9 +76,11 @@ func planChange(s *session.Session, c session.Cluster, p *cutover.Change) error 
 		return session.Fail("--hold needs this release of Regent on all members, and these have an older one: %s. Nothing was changed",
 			cutover.Names(older))
 	}
+	plan := planUpgrade
 	if p.Kind == cutover.Restore {
-		planRestore(s, c, p)
-	} else if err := planUpgrade(s, c, p); err != nil {
+		plan = planRestore
+	}
+	if err := plan(s, c, p); err != nil {
 		return err
 	}
 	if p.Hold {

@@ -26,7 +26,9 @@ import (
 
 const intoHelp = "With --into, the cluster keeps running and does not change. The backup is restored into a directory on this\n" +
 	"host, and started there as a private server, for example to fetch one table. Run this on a member's host, as\n" +
-	"the owner of its data directory."
+	"the owner of its data directory.\n\n" +
+	"With --into and --verify, the copy is checked with pg_checksums and pg_amcheck, and then removed. The exit code\n" +
+	"is 1 if the backup does not restore, the archive has a gap, or the data is damaged."
 
 // validateInto refuses the options that concern the cluster.
 func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (err error) {
@@ -34,6 +36,8 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 	switch {
 	case !f.Changed("into") && f.Changed("port"):
 		return session.Usage(cmd, "--port goes with --into.")
+	case !f.Changed("into") && f.Changed("verify"):
+		return session.Usage(cmd, "--verify goes with --into.")
 	case !f.Changed("into"):
 		return nil
 	case side.Dir == "":
@@ -41,8 +45,9 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 	case f.Changed("port") && (side.Port < 1 || side.Port > 65535):
 		return session.Usage(cmd, "Invalid value for '--port': %d is not between 1 and 65535.", side.Port)
 	}
+	const allowed = "into port verify to-time to-name to-lsn to-xid before-xid timeline method arg force config-file"
 	f.Visit(func(given *pflag.Flag) {
-		if !slices.Contains(strings.Fields("into port to-time to-name to-lsn to-xid timeline method arg force config-file"), given.Name) {
+		if !slices.Contains(strings.Fields(allowed), given.Name) {
 			err = session.Usage(cmd, "--into and --%s can't be given together.", given.Name)
 		}
 	})
@@ -50,7 +55,7 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 }
 
 // restoreInto works on this host, without the store or an agent.
-func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.SideRestore) error {
+func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.SideRestore, verify bool) error {
 	cfg, err := localServer(ctx, a)
 	if err != nil {
 		return err
@@ -66,6 +71,9 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 		return err
 	}
 	o.Port = cmp.Or(o.Port, cfg.Port%65535+1)
+	if verify {
+		return verifyBackup(ctx, a, cfg, o)
+	}
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
 	s, err := cfg.RestoreInto(ctx, o, &g, a.Env.Log)
@@ -79,11 +87,16 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	if s.Backup != "" {
 		a.Printf("Backup %s is restored.\n", s.Backup)
 	}
+	result, _, _ := strings.Cut(s.Result, events.ResultWarning)
 	login := "-h " + s.SocketDir + " -p " + strconv.Itoa(o.Port) + " -U " + cfg.Superuser.Username
 	a.Printf("The copy runs in %[1]s: %[2]s.\n"+
 		"It listens on a Unix socket only, archives nothing, and runs no subscriptions or background jobs.\n"+
 		"Connect:\n  %[3]s/psql %[4]s -d postgres\nFetch a table:\n  %[3]s/pg_dump %[4]s -d DATABASE -t TABLE -f TABLE.sql\n"+
-		"Stop and delete the copy:\n  %[3]s/pg_ctl stop -D %[5]s && rm -r %[1]s\n", o.Dir, s.Result, s.BinDir, login, s.DataDir)
+		"Stop and delete the copy:\n  %[3]s/pg_ctl stop -D %[5]s && rm -r %[1]s\n", o.Dir, result, s.BinDir, login, s.DataDir)
+	for _, note := range s.Notes {
+		a.Printf("Note: %s.\n", note)
+	}
+	printWarning(a, s.Result)
 	if s.Gap != "" {
 		return session.Fail("The copy lacks the latest transactions: %s", s.Gap)
 	}

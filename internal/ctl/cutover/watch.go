@@ -64,7 +64,8 @@ func (l *changeLog) tell(c session.Cluster) bool {
 		l.say("failure", "the new data could not be made or started, so the cluster goes back", 0)
 	}
 	if ch.Result != "" && !ch.Back {
-		l.say("result", ch.Result, 0)
+		result, _, _ := strings.Cut(ch.Result, events.ResultWarning) // the warning comes last, where it is seen
+		l.say("result", result, 0)
 		if old := ch.Reports[cmp.Or(ch.Former, ch.Primary)].Reached; old != nil && old.End != 0 {
 			l.say("old end", fmt.Sprintf("the old data goes up to %s of timeline %d", old.End, old.Timeline), 0)
 		}
@@ -170,6 +171,9 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	if kept := keptData(ch, ch.Members); kept != "" {
 		s.App.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
 	}
+	if !ch.Back {
+		printWarning(s.App, ch.Result)
+	}
 	if ch.Back && !back {
 		return session.Fail("The %s was rolled back: %s", ch.Kind, cmp.Or(session.Printable(story.Gist(ch.Failure)), "--revert was requested"))
 	}
@@ -177,6 +181,13 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		return session.Fail("The restore is incomplete: %s. `regent restore --revert` goes back to the old data.", session.Printable(ch.Gap))
 	}
 	return nil
+}
+
+// printWarning prints the warning in a restore's result, if it has one.
+func printWarning(a *session.App, result string) {
+	if _, warning, found := strings.Cut(result, events.ResultWarning); found {
+		a.Printf("Warning: %s.\n", session.Printable(warning))
+	}
 }
 
 // newArchive is printed when an upgraded cluster begins to archive.

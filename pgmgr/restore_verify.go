@@ -1,0 +1,205 @@
+package pgmgr
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// firstWithAmcheck is the first version of PostgreSQL that has pg_amcheck.
+const firstWithAmcheck = 140000
+
+// Verification is what VerifyBackup has found out, as far as it got.
+type Verification struct {
+	// Backup, Result and Notes are as in SideServer.
+	Backup, Result string
+	Notes          []string
+	// Recent is the time of the last replayed commit, or of the backup if there was none.
+	Recent time.Time
+	// Restoring is how long the method and the recovery took.
+	Restoring time.Duration
+	// Passed describes the checks that found nothing.
+	Passed []string
+}
+
+// VerifyBackup makes a side restore, checks the copy for corruption, and removes it, also after a failure or when ctx
+// ends. Every fault is an error, including a gap in the archive. No log is left, so the error quotes what matters.
+func (c Config) VerifyBackup(ctx context.Context, o SideRestore, g *Gauge, log *slog.Logger) (v Verification, err error) {
+	began := time.Now()
+	s, err := c.planSide(ctx, o, log)
+	if err != nil {
+		return v, err
+	}
+	version, err := s.production.ServerVersion(ctx)
+	if err == nil && version >= firstWithAmcheck {
+		_, err = exec.LookPath(s.config().tool("pg_amcheck"))
+	}
+	if err == nil {
+		err = s.claim()
+	}
+	if err != nil {
+		return v, err
+	}
+	defer func() { err = errors.Join(err, s.remove(context.WithoutCancel(ctx))) }()
+	// The segments before the member's last checkpoint are complete, so an archive that works has them.
+	own := s.plan.own.control
+	s.plan.live, s.options.System, s.options.End = true, own.SystemID, own.RedoLSN
+	server, r, err := s.restore(ctx, g)
+	v = Verification{Backup: server.Backup, Result: server.Result, Notes: server.Notes, Recent: r.recent, Restoring: time.Since(began)}
+	if err != nil {
+		return v, err
+	}
+	switch system := s.knownControl().SystemID; {
+	case server.Gap != "":
+		err = errors.New(server.Gap)
+	case s.plan.own.timeline == 0:
+		v.Notes = append(v.Notes, "this member has no data, so nothing shows whether the archive is up to date")
+	case system != own.SystemID:
+		err = fmt.Errorf("the backup is of another cluster: its system identifier is %s, and this member's is %s", system, own.SystemID)
+	case r.course.unarchived:
+		err = fmt.Errorf("the archive lacks this member's timeline %d", s.plan.own.timeline)
+	}
+	return v, errors.Join(err, s.checkChecksums(ctx, &v, g), s.checkRelations(ctx, &v, version >= firstWithAmcheck, g))
+}
+
+// remove deletes the copy. A directory that was made to hold it stays if somebody has put something else there.
+func (s *sideCopy) remove(ctx context.Context) error {
+	err := s.endLeftovers(ctx)
+	for _, name := range []string{"data", "tablespaces", "run"} {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.options.Dir, name)))
+	}
+	for _, dir := range slices.Backward(s.created) {
+		_ = os.Remove(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the copy in %s: %w", s.options.Dir, err)
+	}
+	return nil
+}
+
+// checkChecksums reads every page of the stopped copy. That includes the kinds of indexes that amcheck can't check.
+func (s *sideCopy) checkChecksums(ctx context.Context, v *Verification, g *Gauge) error {
+	control, err := s.Control(ctx)
+	if err != nil {
+		return err
+	}
+	if control.ChecksumVersion == 0 {
+		v.Notes = append(v.Notes, "the cluster has no data checksums, so damage that leaves a page well-formed is not detected")
+		return nil
+	}
+	g.setStep("checking data checksums")
+	if out, err := s.run(ctx, tool{name: "pg_checksums", args: []string{"--check", "-D", s.config().DataDir}}); err != nil {
+		return quoting("pg_checksums", out, err)
+	}
+	v.Passed = append(v.Passed, "pg_checksums found no damaged page")
+	return nil
+}
+
+// checkRelations starts the copy, and checks the tables and B-tree indexes of every database.
+func (s *sideCopy) checkRelations(ctx context.Context, v *Verification, withTool bool, g *Gauge) error {
+	cfg := s.config()
+	version, unknown := s.ServerVersion(ctx)
+	control, err := s.Control(ctx)
+	if err = cmp.Or(unknown, err); err != nil {
+		return err
+	}
+	var databases []string
+	var faults error
+	err = s.runAlone(ctx, cfg, version, control, nil, func(ctx context.Context, conn *pgconn.PgConn) (err error) {
+		if databases, faults = unlockDatabases(ctx, conn); faults != nil {
+			return nil
+		}
+		for _, name := range databases {
+			g.setStep("checking database " + name)
+			if err := s.checkDatabase(ctx, version, name, withTool); err != nil && ctx.Err() == nil {
+				faults = errors.Join(faults, fmt.Errorf("database %s: %w", name, err))
+			}
+		}
+		return context.Cause(ctx) // after a fault the server is still shut down cleanly
+	})
+	if err = errors.Join(faults, err); err != nil {
+		return err
+	}
+	how := "pg_amcheck found"
+	if !withTool {
+		how = "amcheck and a read of every table found"
+	}
+	v.Passed = append(v.Passed, fmt.Sprintf("%s no corruption in %d databases", how, len(databases)))
+	return nil
+}
+
+// unlockDatabases lists the copy's databases, and lifts what would keep a check out of them or hide damage from it.
+// template0 never changes, and a connection limit of -2 marks a database that is half dropped.
+func unlockDatabases(ctx context.Context, conn *pgconn.PgConn) ([]string, error) {
+	const which = " WHERE datname <> 'template0' AND datconnlimit <> -2"
+	_, err := conn.Exec(ctx, "BEGIN READ WRITE; DELETE FROM pg_catalog.pg_db_role_setting; "+
+		"UPDATE pg_catalog.pg_database SET datallowconn = true"+which+" AND NOT datallowconn; COMMIT").ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	return column(ctx, conn, "SELECT datname FROM pg_catalog.pg_database"+which+" ORDER BY 1")
+}
+
+// relationChecksSQL generates the statements that stand in for pg_amcheck. The cast to text reads the TOAST data too.
+const relationChecksSQL = `SELECT CASE c.relkind
+		WHEN 'i' THEN format('SELECT pg_catalog.bt_index_check(%L::regclass, true)', c.oid::regclass)
+		ELSE format('SELECT count(ROW(t.*)::text) FROM ONLY %s t', c.oid::regclass) END
+	FROM pg_class c LEFT JOIN pg_index i ON i.indexrelid = c.oid LEFT JOIN pg_am a ON a.oid = c.relam
+	WHERE c.relpersistence <> 't' AND (c.relkind IN ('r', 'm') AND c.relispopulated
+		OR c.relkind = 'i' AND a.amname = 'btree' AND i.indisvalid AND i.indisready)`
+
+func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, withTool bool) error {
+	cfg := s.config()
+	conn, err := session{
+		host: cfg.RunDir, port: cfg.Port, database: name, app: appVerb, version: version / 10000, superuser: true,
+		as: Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},
+	}.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	// An installed amcheck may be too old. Event triggers must not fire, because they could reach out of the copy.
+	if _, err := conn.Exec(ctx, "SET session_replication_role = replica; SET statement_timeout = 0; SET search_path = pg_catalog; "+
+		"DROP EXTENSION IF EXISTS amcheck CASCADE; CREATE EXTENSION amcheck SCHEMA pg_catalog").ReadAll(); err != nil {
+		return fmt.Errorf("install amcheck in the copy: %w", err)
+	}
+	if withTool {
+		// A bare name could be taken for a connection string.
+		out, err := s.run(ctx, tool{name: "pg_amcheck", args: []string{
+			"--host=" + cfg.RunDir, "--port=" + strconv.Itoa(cfg.Port), "--username=" + cfg.Superuser.Username, "--no-password",
+			"--heapallindexed", "dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name) + "'",
+		}})
+		return quoting("pg_amcheck", out, err)
+	}
+	checks, err := column(ctx, conn, relationChecksSQL)
+	for _, sql := range checks {
+		if _, err := conn.Exec(ctx, sql).ReadAll(); err != nil {
+			return fmt.Errorf("%s: %w", sql, err)
+		}
+	}
+	return err
+}
+
+// quoting returns the error of a check with the first lines of its output, which name the damaged relations.
+func quoting(check, out string, err error) error {
+	const most = 10
+	if exit := new(exec.ExitError); !errors.As(err, &exit) || strings.TrimSpace(out) == "" {
+		return err
+	}
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	if len(lines) > most {
+		lines = append(lines[:most], "...")
+	}
+	return fmt.Errorf("%s has failed:\n  %s", check, strings.Join(lines, "\n  "))
+}
