@@ -160,7 +160,7 @@ func (a *Agent) killHungKeeper(ctx context.Context) {
 		a.log.Error("the keeper does not answer and could not be killed; end it by hand", "pid", pid, "err", err)
 		return
 	}
-	a.log.Error("the keeper did not answer and was killed, because it could not have fenced; a PostgreSQL that it started ends with it", "pid", pid)
+	a.log.Error("the keeper did not answer and was killed: it could not have fenced; a PostgreSQL that it started ends with it", "pid", pid)
 }
 
 // serveKeeper listens to one keeper until the connection ends, and reports whether
