@@ -82,7 +82,7 @@ func (m *Manager) keepThroughPromotion() (marked []string) {
 		return nil
 	}
 	h, err := cfg.walHistory(seen.timeline, m.knownControl())
-	if err != nil || h.within(l.Known).Timeline == 0 {
+	if h.lineage = straightened(h.lineage); err != nil || h.within(l.Known).Timeline == 0 {
 		return nil
 	}
 	end := h.floor(seen.flushed)

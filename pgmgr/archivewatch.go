@@ -144,6 +144,7 @@ func (m *Manager) surveyServer(ctx context.Context, cfg Config, peers ArchivePee
 	if s.history, err = cfg.walHistory(seen.timeline, c); err != nil {
 		return err
 	}
+	s.history.lineage = straightened(s.history.lineage)
 	for exists(cfg.statusPath(s.history.segment(s.at), statusDone)) { // segments that were completed since
 		s.at = s.history.floor(s.at) + s.history.size
 	}
