@@ -201,6 +201,10 @@ func (c Config) awaitAlone(ctx context.Context, ended <-chan error) (*pgconn.PgC
 			if err == nil {
 				return conn, nil
 			}
+			const allowsNoConnections = "55000"
+			if code := sqlCode(err); code == allowsNoConnections || code == codeNoSuchDatabase {
+				s.database = "postgres"
+			}
 			try++
 		}
 		select {

@@ -19,19 +19,24 @@ const missedTarget = "recovery ended before configured recovery target was reach
 
 // stoppedShort explains why a recovery to the end of the archive missed some WAL, or returns "" if there is no sign of
 // that. PostgreSQL treats the first missing segment as the end.
-// live is set if the archive has kept growing.
 func (m *Manager) stoppedShort(
-	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, live bool, log recoveryLog,
+	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, plan restorePlan, log recoveryLog,
 ) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
 		return "", err
 	}
+	// A full segment usually ends within a record. The recovery then ends before the segment that it was missing.
+	if missing, ok := m.knownControl().SegmentStart(log.lastMissing); ok {
+		end = max(end, missing)
+	}
+	// The member has been writing the segments from its checkpoint on, so the archive need not have had them.
+	recent := plan.live && h.floor(plan.own.of(m.knownControl().SystemID).control.RedoLSN) <= end
 	lacks := "the archive lacks segment " + h.segment(end)
 	later, err := m.laterSegment(ctx, cfg, command, h, end)
-	if log.lastSegment == h.segment(end) {
+	if read, _ := m.knownControl().SegmentStart(log.lastSegment); log.lastSegment == h.segment(end) || read > end {
 		lacks = fmt.Sprintf("the archive lacks valid WAL from %s on, in segment %s", end, h.segment(end))
-	} else if err == nil && later != "" && live {
+	} else if err == nil && later != "" && recent {
 		var since bool // both were archived after the recovery had ended
 		if since, err = m.inArchive(ctx, cfg, command, h.segment(end)); since {
 			later = ""
@@ -41,10 +46,12 @@ func (m *Manager) stoppedShort(
 		return fmt.Sprintf("%s, and has the later %s", lacks, later), err
 	}
 	switch {
+	case recent && h.begins() <= end: // also if the timeline's first segment is not full yet
+		return "", nil
 	case len(h.lineage) > 0 && h.lineage[len(h.lineage)-1].LSN > end:
 		return fmt.Sprintf("%s, and its timeline %d begins later, at %s", lacks, h.timeline, h.lineage[len(h.lineage)-1].LSN), nil
 	case o.Timeline == "" && o.System == m.knownControl().SystemID && h.floor(o.End) > end:
-		if live {
+		if plan.live {
 			return fmt.Sprintf("%s, and this member has WAL up to %s", lacks, o.End), nil
 		}
 		return fmt.Sprintf("%s, and the old data has WAL up to %s", lacks, o.End), nil
@@ -56,14 +63,15 @@ func (m *Manager) stoppedShort(
 // where the recovery began. With a target the only possible gap is a missed fork. That is an error, because the data is
 // not what the cluster had at the target.
 func (m *Manager) findGap(
-	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, from events.LSN, live bool, log recoveryLog,
+	ctx context.Context, cfg Config, recovery map[string]string, o events.RestoreOptions, from events.LSN, plan restorePlan,
+	log recoveryLog,
 ) (string, error) {
 	gap, err := m.missedFork(ctx, cfg, recovery, from)
 	switch {
 	case err == nil && gap != "" && o.By != "":
 		return "", errors.New(gap)
 	case err == nil && gap == "" && o.By == "":
-		gap, err = m.stoppedShort(ctx, cfg, recovery, o, live, log)
+		gap, err = m.stoppedShort(ctx, cfg, recovery, o, plan, log)
 	}
 	if err != nil {
 		return "", fmt.Errorf("check for a gap in the archive: %w", err)

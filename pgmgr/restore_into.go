@@ -226,12 +226,9 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, fmt.Errorf("prepare the recovery: %w", err)
 	}
-	var overrides []string
-	for name, value := range settings {
-		overrides = append(overrides, name+"="+value)
-	}
+	plan.live = plan.live || plan.own.of(m.knownControl().SystemID).timeline != 0
 	recovery := map[string]string{"restore_command": command, "recovery_target_timeline": left["recovery_target_timeline"]}
-	r, err = m.recoverBackup(ctx, cfg, plan, recovery, o, g, overrides...)
+	r, err = m.recoverBackup(ctx, cfg, plan, recovery, o, g, assignments(settings)...)
 	if cut := filter.WhyCut(); cut != nil && (err != nil || o.By == "") {
 		err = cut
 	}
@@ -241,6 +238,14 @@ func (m *Manager) fillSide(
 	}
 	return r, errors.Join(err, stop(), os.RemoveAll(cfg.dataPath("pg_wal/archive_status")),
 		os.MkdirAll(cfg.dataPath("pg_wal/archive_status"), 0o700))
+}
+
+// assignments renders the copy's settings for runAlone, whose command line would otherwise replace some with defaults.
+func assignments(settings map[string]string) (all []string) {
+	for name, value := range settings {
+		all = append(all, name+"="+value)
+	}
+	return all
 }
 
 // isolate removes everything in the restored files that refers to production: configuration, slots and links. It

@@ -15,6 +15,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
+// notFetched precedes the name of a file in the server's log, if restore_command has failed. PostgreSQL doesn't log that.
+const notFetched = "restore_command has not delivered"
+
 // filterFile rewrites a segment on disk.
 func filterFile(w *pgdata.WALFilter, path string) error {
 	segment, err := os.ReadFile(path)
@@ -76,5 +79,6 @@ func serveFilteredWAL(w *pgdata.WALFilter, cfg Config, command string) (wrapped 
 		serving.Wait()
 		return errors.Join(failed, err, pipes[1].Close(), os.Remove(pipes[0].Name()), os.Remove(pipes[1].Name()))
 	}
-	return fmt.Sprintf("(%s\n) && echo %%f %%p > %s && read ok < %s && $ok", command, pipes[0].Name(), pipes[1].Name()), stop, nil
+	return fmt.Sprintf("(%s\n) || { code=$?; echo %s %%f >&2; exit $code; }; echo %%f %%p > %s && read ok < %s && $ok",
+		command, notFetched, pipes[0].Name(), pipes[1].Name()), stop, nil
 }

@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,7 +65,7 @@ func (m *Manager) recoverBackup(
 		}
 		return r, fmt.Errorf("recover the backup: %w", err)
 	}
-	if r.gap, err = m.findGap(ctx, cfg, recovery, o, began.CheckpointLSN, plan.live, log); err == nil && pastEnd {
+	if r.gap, err = m.findGap(ctx, cfg, recovery, o, began.CheckpointLSN, plan, log); err == nil && pastEnd {
 		err = m.reachedEnd(ctx, cfg, recovery, *r.course.ended)
 	}
 	r.describe(o, taken, log.lastCommit)
@@ -112,7 +113,11 @@ func aim(recovery map[string]string, o events.RestoreOptions) {
 	for _, name := range pgconf.RecoveryTargets() {
 		delete(recovery, name)
 	}
-	switch recovery["recovery_target_inclusive"] = "on"; o.By {
+	recovery["recovery_target_inclusive"] = "on"
+	if slices.Contains(o.Args, "--target-exclusive") { // pgBackRest's option, and part of the operator's target
+		recovery["recovery_target_inclusive"] = "off"
+	}
+	switch o.By {
 	case "":
 	case events.BeforeXID:
 		recovery["recovery_target_xid"], recovery["recovery_target_inclusive"] = o.Target, "off"
@@ -198,13 +203,14 @@ func (r *recoveryResult) describe(o events.RestoreOptions, taken, lastCommit tim
 type recoveryLog struct {
 	// missed is set if the WAL ended before the target.
 	missed bool
-	// lastSegment is the latest that came from the archive.
-	lastSegment string
-	lastCommit  time.Time
+	// lastSegment is the latest that came from the archive. lastMissing is the latest that did not, in a side restore.
+	lastSegment, lastMissing string
+	lastCommit               time.Time
 }
 
 var (
 	restoredSegment = regexp.MustCompile(`restored log file "([0-9A-F]{24})"`)
+	missingSegment  = regexp.MustCompile(notFetched + ` ([0-9A-F]{24})`)
 	lastTransaction = regexp.MustCompile(`last completed transaction was at log time (.*)`)
 )
 
@@ -219,12 +225,18 @@ func (c Config) readRecoveryLog(offset int64, failure error) (l recoveryLog) {
 	for lines := bufio.NewScanner(io.NewSectionReader(log, offset, math.MaxInt64-offset)); lines.Scan(); {
 		line := lines.Text()
 		l.missed = l.missed || strings.Contains(line, missedTarget) || strings.Contains(line, "WAL ends before")
-		if found := restoredSegment.FindStringSubmatch(line); found != nil && (l.lastSegment == "" || found[1][8:] > l.lastSegment[8:]) {
-			l.lastSegment = found[1]
-		}
+		l.lastSegment, l.lastMissing = furthest(l.lastSegment, restoredSegment, line), furthest(l.lastMissing, missingSegment, line)
 		if found := lastTransaction.FindStringSubmatch(line); found != nil {
 			l.lastCommit = parseLogTime(found[1])
 		}
 	}
 	return l
+}
+
+// furthest returns the segment that a line of the log names, if its position is after that of last. Otherwise it returns last.
+func furthest(last string, pattern *regexp.Regexp, line string) string {
+	if found := pattern.FindStringSubmatch(line); found != nil && (last == "" || found[1][8:] > last[8:]) {
+		return found[1]
+	}
+	return last
 }

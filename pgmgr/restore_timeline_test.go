@@ -106,3 +106,31 @@ func TestARestoreRunsNoSubscriptionBeforeItsDataCounts(t *testing.T) {
 		t.Errorf("the subscription has called its publisher %d times", calls.Load())
 	}
 }
+
+func TestPgBackRestIgnoresTheTimelineAndTheBackupOfATestRestore(t *testing.T) {
+	testset.OnlyAll(t)
+	s := newShop(t, "")
+	s.backRest("stanza-create", "backup")
+	d, cfg := &diary{node: s.node}, s.config()
+	d.sql("CREATE TABLE diary (letter text)")
+	d.write("a")
+	d.archiveSettles()
+	o := SideRestore{Dir: pgtest.SocketDir(t), Port: cfg.Port%65535 + 1}
+	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
+	server, err := cfg.RestoreInto(d.ctx(), o, &Gauge{}, d.log)
+	d.must("restore beside", err)
+	stray := s
+	stray.call += " --pg1-path=" + server.DataDir
+	d.tool("pg_ctl", "restart", "-D", server.DataDir, "-l", server.LogFile,
+		"-o", "-c archive_mode=on -c archive_command='"+stray.call+" archive-push %p'")
+	stray.backRest("archive-push "+server.DataDir+"/pg_wal/00000002.history",
+		"backup --type=full --pg1-socket-path="+server.SocketDir+" --pg1-port="+strconv.Itoa(o.Port))
+	d.tool("pg_ctl", "stop", "-D", server.DataDir)
+	d.write("b")
+	lsn := d.sql("SELECT pg_current_wal_insert_lsn()")
+	d.sql("SELECT pg_create_restore_point('at the LSN')")
+	d.write("c")
+	said := d.restore(events.RestoreOptions{By: "lsn", Target: lsn, Args: []string{"--target-exclusive"}}, "ab")
+	wantFinding(t, said, "timeline 2 is not the cluster's")
+	wantFinding(t, said, "(before LSN "+lsn+"); timeline 3 begins")
+}

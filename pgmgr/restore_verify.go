@@ -114,9 +114,13 @@ func (s *sideCopy) checkRelations(ctx context.Context, v *Verification, withTool
 	if err = cmp.Or(unknown, err); err != nil {
 		return err
 	}
+	settings, err := s.sideSettings(ctx, s.production)
+	if err != nil {
+		return err
+	}
 	var databases []string
 	var faults error
-	err = s.runAlone(ctx, cfg, version, control, nil, func(ctx context.Context, conn *pgconn.PgConn) (err error) {
+	err = s.runAlone(ctx, cfg, version, control, assignments(settings), func(ctx context.Context, conn *pgconn.PgConn) (err error) {
 		if databases, faults = unlockDatabases(ctx, conn); faults != nil {
 			return nil
 		}
@@ -169,6 +173,12 @@ func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, 
 		return err
 	}
 	defer hangUp(conn)
+	// Nobody will finish the copy's prepared transactions, and a check would wait for their locks forever.
+	open, err := column(ctx, conn, "SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts "+
+		"WHERE database = pg_catalog.current_database()")
+	if err = cmp.Or(err, execEach(ctx, conn, open)); err != nil {
+		return err
+	}
 	// An installed amcheck may be too old. Event triggers must not fire, because they could reach out of the copy.
 	if _, err := conn.Exec(ctx, "SET session_replication_role = replica; SET statement_timeout = 0; SET search_path = pg_catalog; "+
 		"DROP EXTENSION IF EXISTS amcheck CASCADE; CREATE EXTENSION amcheck SCHEMA pg_catalog").ReadAll(); err != nil {
@@ -183,12 +193,16 @@ func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, 
 		return quoting("pg_amcheck", out, err)
 	}
 	checks, err := column(ctx, conn, relationChecksSQL)
-	for _, sql := range checks {
+	return cmp.Or(err, execEach(ctx, conn, checks))
+}
+
+func execEach(ctx context.Context, conn *pgconn.PgConn, statements []string) error {
+	for _, sql := range statements {
 		if _, err := conn.Exec(ctx, sql).ReadAll(); err != nil {
 			return fmt.Errorf("%s: %w", sql, err)
 		}
 	}
-	return err
+	return nil
 }
 
 // quoting returns the error of a check with the first lines of its output, which name the damaged relations.

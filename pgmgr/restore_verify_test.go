@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -160,4 +162,94 @@ func TestVerifyFailsIfTheArchiveIsNotThisMembers(t *testing.T) {
 		_, err := n.verify(n.ctx())
 		wantFinding(t, []string{fmt.Sprint(err)}, says)
 	}
+}
+
+// A segment that fills up by itself ends within a record, and a switchover begins its timeline within a segment.
+func TestTheSegmentThatIsStillWrittenIsNoGap(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	p.sql("SELECT pg_logical_emit_message(false, 'x', repeat('x', setting::int)) FROM pg_settings WHERE name = 'wal_segment_size'")
+	p.insert(1)
+	current := p.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+	p.eventually("archives the full segment", func() error {
+		if ready, err := p.config().readyFiles(); err != nil || len(ready) > 0 {
+			return fmt.Errorf("%v, %v", ready, err)
+		}
+		return nil
+	})
+	p.sql("CHECKPOINT")
+	if _, err := p.verify(p.ctx()); err != nil {
+		t.Errorf("after a full segment: %v", err)
+	}
+
+	p.archiveAll(archive)
+	p.insert(1)
+	next := replicaOf(t, "next", p)
+	next.restoresFrom(backup, archive)
+	next.awaitReplayed(p)
+	p.stop()
+	next.promote()
+	p.must("archive the history", exec.CommandContext(p.ctx(), "cp", next.config().walPath("00000002.history"), archive).Run())
+	if _, err := next.verify(p.ctx()); err != nil {
+		t.Errorf("after a switchover: %v", err)
+	}
+
+	p.overwrite(filepath.Join(archive, current), 1000, "rot")
+	_, err := next.verify(p.ctx())
+	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks valid WAL")
+	p.must("lose a segment", os.Remove(filepath.Join(archive, current)))
+	_, err = next.verify(p.ctx())
+	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks segment "+current)
+}
+
+func TestWALThatIsArchivedAfterTheRecoveryIsNoGap(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	p.sql("SELECT pg_logical_emit_message(false, 'x', repeat('x', setting::int)) FROM pg_settings WHERE name = 'wal_segment_size'")
+	late := p.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+	p.archiveAll(archive)
+	p.archiveAll(archive)
+	p.with(func(c *Config) {
+		c.RecoveryConf["restore_command"] = "if [ %f = " + late + " -a -e recovery.signal ]; then exit 1; fi; cp " + archive + "/%f %p"
+	})
+	gaps := func() []string {
+		_, err := p.verify(p.ctx())
+		o := SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1}
+		t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
+		server, failed := p.config().RestoreInto(p.ctx(), o, &Gauge{}, p.log)
+		p.must("restore", failed)
+		p.tool("pg_ctl", "stop", "-D", server.DataDir)
+		return []string{fmt.Sprint(err), server.Gap}
+	}
+	if found := gaps(); !slices.Equal(found, []string{"<nil>", ""}) {
+		t.Errorf("the archive has only grown: %q", found)
+	}
+	// The segment is older than the checkpoint, so it was restore_command that failed.
+	p.sql("CHECKPOINT")
+	for _, gap := range gaps() {
+		wantFinding(t, []string{gap}, "the archive lacks segment "+late)
+	}
+}
+
+func TestVerifyPassesAnUnusualClusterThatIsSound(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	p.param("max_replication_slots", "20")
+	p.param("max_prepared_transactions", "5")
+	p.param("shared_preload_libraries", "pg_stat_statements,pg_prewarm")
+	p.stop()
+	p.startPrimary()
+	p.sql("SELECT pg_replication_origin_create('o' || i), pg_replication_origin_advance('o' || i, '0/1') FROM generate_series(1, 12) i")
+	p.sql("CREATE UNLOGGED TABLE fleeting (i int PRIMARY KEY); INSERT INTO fleeting VALUES (1); CREATE EXTENSION amcheck")
+	p.sql("CREATE TABLE locked (i int PRIMARY KEY)")
+	p.sql("BEGIN; LOCK locked; PREPARE TRANSACTION 'open'")
+	p.sql("ALTER DATABASE template1 ALLOW_CONNECTIONS false")
+	p.archiveAll(archive)
+	ctx, cancel := context.WithTimeout(p.ctx(), 25*time.Second)
+	defer cancel()
+	_, err := p.verify(ctx)
+	p.must("verify", err)
 }
