@@ -86,6 +86,8 @@ type SlotReport struct {
 	// TwoPhase and Failover are the properties that a consumer can change after the slot was copied.
 	TwoPhase bool `json:"two_phase,omitempty"`
 	Failover bool `json:"failover,omitempty"`
+	// Read is set for a physical slot that is known to have had a reader. Any other has no consumer to protect.
+	Read bool `json:"read,omitempty"`
 }
 
 // SlotLoss records that the consumer of a permanent slot has missed changes, or has some that the cluster lost.

@@ -273,7 +273,7 @@ func member(spec string, a args) events.Member {
 		case "noslot":
 			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 		case "gap":
-			m.Slots = []events.SlotReport{{Name: "backup", Lacks: "its copy begins after the position of the reader"}}
+			m.Slots = []events.SlotReport{{Name: "backup", Read: true, Lacks: "its copy begins after the position of the reader"}}
 		case "pending":
 			m.PendingRestart = true
 		case "stopped", "starting", "stopping":

@@ -107,7 +107,7 @@ func TestAdvancingSlotsIsQuiet(t *testing.T) {
 
 func TestAFailoverPrefersAMemberWithTheSlots(t *testing.T) {
 	for i, lacks := range []events.NodeName{"b", "c", "b", "c"} {
-		lacking := []events.SlotReport{{Name: "cdc", Logical: i < 2, Lacks: "it has no copy yet"}}
+		lacking := []events.SlotReport{{Name: "cdc", Logical: i < 2, Read: i >= 2, Lacks: "it has no copy yet"}}
 		s := election()
 		s.Race.Peers[0].Position, s.Race.Peers[0].Timeline = s.position(), s.pg().Timeline
 		s.Store.View.Members = []events.Member{{Name: lacks, Slots: lacking}}
@@ -320,6 +320,10 @@ func TestTheLossOfAPhysicalSlotIsRecorded(t *testing.T) {
 		{"it is a member's", "pg03", "redo=5000000", false},
 	} {
 		s := played(t, "replica slots permanent="+c.slot+" positions="+c.slot+":800; postgres standby upstream=pg01 lsn=9000000 "+c.has).s
+		if s.inheritSlots(); len(s.SlotLosses()) > 0 {
+			t.Errorf("%s, and nobody has read the slot: %+v", c.name, s.SlotLosses())
+		}
+		s.Store.View.Members[0].Slots = []events.SlotReport{{Name: c.slot, Read: true}}
 		s.inheritSlots()
 		if got := s.SlotLosses(); (len(got) == 1 && got[0].Physical && got[0].Unsure) != c.lost {
 			t.Errorf("%s: %+v", c.name, got)

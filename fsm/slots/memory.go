@@ -30,6 +30,9 @@ type Seen struct {
 	Database string `json:"database,omitempty"`
 	// Removed is set if its member is gone for good. The slot is then dropped without waiting for member_slots_ttl.
 	Removed bool `json:"removed,omitempty"`
+	// Read is set once a permanent physical slot has had a reader. Until then, Stood is its position while this member leads.
+	Read  bool       `json:"read,omitempty"`
+	Stood events.LSN `json:"stood,omitempty"`
 }
 
 // Stuck is a slot on a standby that has no reader.

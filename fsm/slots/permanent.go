@@ -122,8 +122,32 @@ func (e *planner) seePermanent() {
 		if have != nil && slices.ContainsFunc(e.Settings.Slots, func(p events.PermanentSlot) bool { return p.Fits(*have) }) {
 			seen[i].Database = have.Database
 		}
+		seen[i].Read, seen[i].Stood = e.seeReader(s, have)
 	}
 	e.Seen = seen
+}
+
+// seeReader returns the new Read and Stood of a slot. Only the leader can tell a reader, because the agents advance the copies.
+func (s *Situation) seeReader(seen Seen, have *events.SlotState) (read bool, stood events.LSN) {
+	switch {
+	case !seen.Permanent:
+		return false, 0
+	case s.wasRead(seen.Name):
+		return true, 0
+	case !s.Holds || have == nil || have.Type != events.SlotPhysical || s.OfMember(seen.Name):
+		return false, 0
+	case have.Consumer != "" || seen.Stood != 0 && have.Position() > seen.Stood:
+		return true, 0
+	}
+	return false, have.Position()
+}
+
+// wasRead reports whether this member or another knows that a permanent physical slot has had a reader.
+func (s *Situation) wasRead(name string) bool {
+	return s.SeenSlot(name).Read || slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
+		r, _ := m.Slot(name)
+		return r.Read
+	})
 }
 
 // planPermanent creates missing permanent slots and drops unwanted ones. The copies of logical slots are left to

@@ -321,11 +321,43 @@ func TestWhetherThePhysicalSlotOfAStandbyHasItsReadersWAL(t *testing.T) {
 		"it begins in the next":             {true, []change{begins(32 * mb)}},
 		"the leader is gone":                {true, []change{begins(32 * mb), func(s *Situation) { s.OtherLeads = false }}},
 		"the reader has moved on here":      {false, []change{begins(32 * mb), func(s *Situation) { s.Holds = true }}},
+		"nobody has ever read it":           {false, []change{begins(32 * mb), func(s *Situation) { s.View.Members[0].Slots = nil }}},
 	} {
-		s := with(standby(), append(c.changes, wantsBackup, told("backup", 16*mb))...)
+		s := with(with(standby(), wantsBackup, told("backup", 16*mb), leaderSawReader), c.changes...)
 		s.Postgres.Data.SegmentBytes = 16 << 20
 		if got := s.Reports()[0].Lacks; (got != "") != c.lacks {
 			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+func leaderSawReader(s *Situation) {
+	s.View.Members[0].Slots = []events.SlotReport{{Name: "backup", Read: true}}
+}
+
+func TestAPhysicalSlotCountsOnceItWasRead(t *testing.T) {
+	moved := slot("backup", func(have *events.SlotState) { have.RestartLSN += mb })
+	retained := func(s *Situation) { s.View.Status.RetainSlots = []string{"backup"} }
+	streams := slot("backup", func(have *events.SlotState) { have.Active, have.Consumer = true, "barman" })
+	for name, c := range map[string]struct {
+		s     *Situation
+		steps []change
+		read  bool
+	}{
+		"it stands still":          {leader(), []change{idle("backup")}, false},
+		"a consumer has connected": {leader(), []change{streams, without("backup")}, true},
+		"it has advanced":          {leader(), []change{moved}, true},
+		"it was re-created":        {leader(), []change{lost("backup"), without("backup"), moved}, false},
+		"it is a member's":         {with(leader(), retained), []change{streams}, false},
+		"a copy has advanced":      {standby(), []change{moved, func(s *Situation) { s.Holds = true }}, false},
+		"a leader has said so":     {standby(), []change{leaderSawReader, func(s *Situation) { s.View.Members = nil }}, true},
+	} {
+		for _, step := range slices.Concat([]change{idle("backup")}, c.steps) {
+			c.s.Settings.Slots = []events.PermanentSlot{{Name: "backup"}}
+			c.s.Memory = with(c.s, step).Plan().Memory
+		}
+		if got := c.s.Reports()[0].Read; got != c.read {
+			t.Errorf("%s: read is %t", name, got)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (s *Situation) Reports() (out []events.SlotReport) {
 }
 
 func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
-	r := events.SlotReport{Name: p.Name, Logical: p.Logical()}
+	r := events.SlotReport{Name: p.Name, Logical: p.Logical(), Read: !p.Logical() && s.wasRead(p.Name)}
 	original, known := s.original(p.Name)
 	switch have := s.Slot(p.Name); {
 	case !s.Postgres.Ready:
@@ -51,6 +51,9 @@ func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 // Gap reports whether the reader of a physical slot needs WAL that this server doesn't retain for it. It goes by the last published
 // position, which outlasts the leader. A missing slot would be created at the last checkpoint or restartpoint.
 func (s *Situation) Gap(name string) bool {
+	if !s.wasRead(name) {
+		return false
+	}
 	have, begins, reader := s.Slot(name), s.Postgres.Data.RedoLSN, s.View.Status.Slot(name)
 	if have != nil && (have.Lost || have.Active) {
 		return have.Lost

@@ -19,11 +19,14 @@ func Lacks(m events.Member, original events.SlotReport) (why string, known bool)
 	return r.Lacks, known
 }
 
+// hasConsumer is false for a physical slot that nobody has read. A new standby never gets that slot's WAL, so it must not count.
+func hasConsumer(r events.SlotReport) bool { return r.Logical || r.Read }
+
 // LostSlots names the permanent slots of the primary that a member is known to lack, with the reasons; empty: none.
 func LostSlots(primary []events.SlotReport, m events.Member) string {
 	var lost []string
 	for _, original := range primary {
-		if why, _ := Lacks(m, original); original.Lacks == "" && why != "" {
+		if why, _ := Lacks(m, original); hasConsumer(original) && original.Lacks == "" && why != "" {
 			lost = append(lost, original.Name+" ("+why+")")
 		}
 	}
@@ -33,7 +36,7 @@ func LostSlots(primary []events.SlotReport, m events.Member) string {
 // MissingSlots counts the permanent slots that a member says it lacks. It ranks candidates, also when no primary is left to compare with.
 func MissingSlots(m events.Member) (n int) {
 	for _, r := range m.Slots {
-		if r.Lacks != "" {
+		if hasConsumer(r) && r.Lacks != "" {
 			n++
 		}
 	}

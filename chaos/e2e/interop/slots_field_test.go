@@ -172,6 +172,22 @@ func TestAStoppedReaderOfAPhysicalSlotKeepsItsWAL(t *testing.T) {
 	}
 }
 
+func TestAPhysicalSlotThatNobodyHasReadStopsNoSwitchover(t *testing.T) {
+	testset.OnlyAll(t)
+	w := newSlotStory(t, threeRegents(0))
+	leader := w.copied()
+	fresh := w.others(leader)[0]
+	w.stop()
+	w.must(leader.PatchConfig(w.ctx, `{"slots":{"cdc":null,"backup":null,"spare":{"type":"physical"}}}`))
+	w.holds(leader, "SELECT true FROM pg_replication_slots WHERE slot_name = 'spare'")
+	w.run(leader.DSN(), "CREATE TABLE later ()", "SELECT pg_switch_wal()")
+	at := w.value(leader, "SELECT pg_current_wal_lsn()")
+	w.must(fresh.Reinitialize(w.ctx))
+	w.holds(fresh, "SELECT restart_lsn >= '"+at+"' FROM pg_replication_slots WHERE slot_name = 'spare'")
+	_, err := w.ready().Switchover(w.ctx, leader.Name(), fresh.Name())
+	w.must(err)
+}
+
 // delayedStory has n3 as a delayed replica that has yet to replay the deletion of a row, and no permanent slot that would keep WAL for it.
 func delayedStory(t *testing.T, o Options, delay, config string) (w *slotStory, leader, next, late *sandbox.Node) {
 	t.Helper()
