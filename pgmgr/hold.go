@@ -85,8 +85,11 @@ var overridesHold = regexp.MustCompile(`(?im)^\s*(archive_command|archive_librar
 // holdAutoConf keeps postgresql.auto.conf from overriding a hold, and undoes that afterwards. The command line would win too,
 // but only a restart could then resume archiving.
 func (c Config) holdAutoConf() (changed bool, err error) {
-	if err := c.barAlterSystem(); err != nil {
-		return false, err
+	// ALTER SYSTEM must never find the block. It would drop the marks, which are comments, and keep the settings for good.
+	if c.Held {
+		if err := c.barAlterSystem(); err != nil {
+			return false, err
+		}
 	}
 	path := c.dataPath(autoConf)
 	b, err := os.ReadFile(path)
@@ -99,10 +102,12 @@ func (c Config) holdAutoConf() (changed bool, err error) {
 		settings["hba_file"] = c.hbaInUse() // an included file may name another
 		conf = pgconf.WithHold(conf, settings)
 	}
-	if conf == string(b) {
-		return false, nil
+	if conf != string(b) {
+		if changed, err = c.update(path, []byte(conf)); err != nil {
+			return changed, err
+		}
 	}
-	return c.update(path, []byte(conf))
+	return changed, c.barAlterSystem()
 }
 
 // barAlterSystem makes ALTER SYSTEM fail during a hold, because the archiver would act on a new command before the agent could notice
@@ -114,7 +119,7 @@ func (c Config) barAlterSystem() error {
 	case c.Held && !barred:
 		return errors.Join(os.RemoveAll(bar), os.Mkdir(bar, 0o700))
 	case !c.Held && barred:
-		return os.Remove(bar)
+		return os.RemoveAll(bar)
 	}
 	return nil
 }

@@ -122,6 +122,24 @@ func holdAndOpen(t *testing.T, a *node, archive string) {
 	}
 }
 
+func TestACopyOfAHeldServerKeepsNothingOfTheHold(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, b := newNode(t, "a").startPrimary(), emptyNode(t, "b")
+	a.sql("ALTER SYSTEM SET archive_command = 'true'")
+	a.stop()
+	a.hold(true).startPrimary()
+	b.param("archive_mode", "on")
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	b.startReplica(a).awaitStreaming(a)
+	a.stop()
+	for _, n := range []*node{b, a.hold(false).startPrimary()} { // a has missed the end of the hold
+		n.sql("ALTER SYSTEM SET work_mem = '5MB'")
+		n.awaitAnswer("SELECT string_agg(name || '=' || setting, ' ') FROM pg_file_settings WHERE sourcefile ~ 'auto.conf'",
+			"archive_command=true work_mem=5MB")
+	}
+}
+
 // pg_cron's scheduler shows in pg_stat_activity, and runs a job for @reboot as soon as it starts.
 func TestPgCronPurgesNothingDuringAHold(t *testing.T) {
 	testset.OnlyAll(t)

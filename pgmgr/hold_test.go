@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,5 +49,29 @@ func TestNothingLeavesAHeldServer(t *testing.T) {
 	var found events.Findings
 	if (&Manager{cfg: cfg}).CheckHold(&found); len(found.Problems) > 0 {
 		t.Errorf("the check finds %q", found.Problems)
+	}
+}
+
+func TestAlterSystemStaysBarredUntilTheHoldsSettingsAreGone(t *testing.T) {
+	const own = "archive_command = 'cp'\n"
+	cfg := Config{DataDir: t.TempDir(), Held: true}
+	auto := cfg.dataPath(autoConf)
+	writeAll(t, cfg.DataDir, map[string]string{autoConf: own})
+	if _, err := cfg.holdAutoConf(); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Held = false
+	if err := errors.Join(os.Rename(auto, auto+".away"), os.Mkdir(auto, 0o700)); err != nil { // so that the file can't be replaced
+		t.Fatal(err)
+	}
+	if _, err := cfg.holdAutoConf(); err == nil || !exists(auto+".tmp") {
+		t.Errorf("ALTER SYSTEM works again after %v", err)
+	}
+	if err := errors.Join(os.Remove(auto), os.Rename(auto+".away", auto)); err != nil {
+		t.Fatal(err)
+	}
+	changed, err := cfg.holdAutoConf()
+	if left, _ := os.ReadFile(auto); err != nil || !changed || exists(auto+".tmp") || string(left) != own {
+		t.Errorf("changed %t, %v:\n%s", changed, err, left)
 	}
 }
