@@ -33,6 +33,7 @@ func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 			}
 		}
 		m := &Manager{log: slog.New(slog.DiscardHandler), cfg: Config{
+			RunDir:  t.TempDir(),
 			DataDir: filepath.Join(dir, "data"), RecoveryConf: map[string]string{"restore_command": "cp '" + dir + "/%f' %p"},
 		}}
 		if got := m.pinBeforeStart(t.Context(), StartOptions{Standby: true, Timeline: 1, Position: 0x200}); got != c.pin {

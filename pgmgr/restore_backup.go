@@ -89,7 +89,7 @@ func (m *Manager) planRestore(ctx context.Context, o events.RestoreOptions, had 
 	} else if err != nil {
 		return plan, err
 	}
-	named := namedTimeline(o, line.value("target-timeline"), plan.method.RecoveryConf["recovery_target_timeline"])
+	named := namedTimeline(o, line.timeline(), plan.method.RecoveryConf["recovery_target_timeline"])
 	if plan.course, err = line.course(ctx, all, version/10000, plan.own, o, named); err != nil {
 		return plan, err
 	}

@@ -75,7 +75,7 @@ func (m *Manager) checkCourse(ctx context.Context, plan restorePlan, o events.Re
 		return
 	}
 	line, _ := asBackRest(plan.method)
-	named := namedTimeline(o, line.value("target-timeline"), plan.method.RecoveryConf["recovery_target_timeline"])
+	named := namedTimeline(o, line.timeline(), plan.method.RecoveryConf["recovery_target_timeline"])
 	if plan.own.timeline == 0 && named == "" {
 		f.Note("this member has no data, so the timeline is chosen by the archive's history when the backup is there")
 		return
@@ -103,7 +103,9 @@ func (m *Manager) checkCourse(ctx context.Context, plan restorePlan, o events.Re
 		f.Note("the method must restore a backup from the history of timeline %d; one from abandoned WAL fails after the cluster has stopped",
 			c.timeline)
 	}
-	f.Notes = append(f.Notes, c.notes()...)
+	for _, text := range c.notes() {
+		f.Note("with a backup of this cluster: %s", text)
+	}
 }
 
 // checkRoom compares the backup with the free space of all disks that it goes to. It refuses only what can't fit.

@@ -266,3 +266,13 @@ func TestARestoreStopsBeforeATransactionAndARevertCountsAsHistory(t *testing.T) 
 	_, err = d.config().RestoreInto(d.ctx(), o, &Gauge{}, d.log)
 	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks segment "+segment, "timeline 1 went on")
 }
+
+func TestATimelineInPgBackRestsOptionsCounts(t *testing.T) {
+	for option, want := range map[string]string{
+		"--target-timeline 3": "3", "--recovery-option recovery_target_timeline=4": "4", "--recovery-option=recovery_target=immediate": "",
+	} {
+		if line, ok := asBackRest(Method{Command: "pgbackrest " + option + " restore"}); !ok || line.timeline() != want {
+			t.Errorf("%s: %q, want %q", option, line.timeline(), want)
+		}
+	}
+}

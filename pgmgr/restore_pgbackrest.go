@@ -76,6 +76,12 @@ func (b backRestLine) value(name string) string {
 	return ""
 }
 
+// timeline returns the recovery_target_timeline that the options name, or "".
+func (b backRestLine) timeline() string {
+	return cmp.Or(b.value("target-timeline"), b.value("recovery-option=recovery_target_timeline"),
+		b.value("recovery-option=recovery-target-timeline"))
+}
+
 // with replaces the options whose names match: pgBackRest refuses one that is given twice.
 func (b backRestLine) with(names string, options ...string) backRestLine {
 	b.options = append(slices.DeleteFunc(slices.Clone(b.options), optionNamed(names)), options...)
