@@ -92,8 +92,8 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 	for _, n := range l.c.Nodes() {
 		l.must(os.Rename(n.DataDir()+".elsewhere", n.DataDir()+".kept-original"))
 	}
-	l.dialogue("", 0, "It loses all that was written since the restore.\nis back at its data", "restore", "--revert",
-		"--discard-writes", "--force")
+	l.dialogue("", 0, "It loses all that was written since the restore, and the rows of unlogged tables\nis back at its data",
+		"restore", "--revert", "--discard-writes", "--force")
 	l.allAnswer(sumOfRows, "1111")
 	// The restore point is not on the abandoned timeline.
 	l.dialogue("", 0, "is restored", "restore", "--to-name", "it's here", "--member", l.replica().Name(), "--force")
