@@ -82,11 +82,11 @@ func (r Report) calmCell(s *Script, p sandbox.Program, k sandbox.StoreKind) stri
 	}
 	switch i := slices.IndexFunc(s.Steps, func(step Step) bool { return step.verb.Form == demanded }); {
 	case len(what) > 0 && x.Outcome == Kept && i >= 0:
-		return fmt.Sprintf("**%s**, because %s<br>%s", strings.Join(what, ", "), s.Steps[i].args[0], chaos.Seconds(x.Outage))
+		return fmt.Sprintf("**%s**, because %s", strings.Join(what, ", "), s.Steps[i].args[0])
 	case len(what) > 0:
-		return "**" + strings.Join(what, ", ") + "**<br>" + chaos.Seconds(x.Outage)
+		return "**" + strings.Join(what, ", ") + "**"
 	case x.Outcome == Broken:
-		return "**failed**<br>" + chaos.Seconds(x.Outage)
+		return "**failed**"
 	}
-	return "nothing<br>" + chaos.Seconds(x.Outage)
+	return "nothing"
 }

@@ -105,8 +105,8 @@ func TestTheTableOfDisturbances(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| nothing<br>1.00 s | **PostgreSQL stopped, sessions ended**<br>1.00 s | **not run** |\n",
-		"| **failed**<br>1.00 s | does not apply | **not run** |\n",
+		"| nothing | **PostgreSQL stopped, sessions ended** | **not run** |\n",
+		"| **failed** | does not apply | **not run** |\n",
 	} {
 		if !strings.Contains(table.String(), want) {
 			t.Errorf("no %q in\n%s", want, &table)

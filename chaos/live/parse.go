@@ -96,6 +96,8 @@ func (p *parser) header(word string) func(string) {
 		return text(&p.s.Chinese.Action)
 	case "asserts":
 		return text(&p.s.Asserts)
+	case "outage":
+		return text(&p.s.outage)
 	case "fencing":
 		return func(v string) {
 			if p.s.Fencing = v; v != "keeper" && v != "off" {

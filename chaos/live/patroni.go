@@ -57,7 +57,7 @@ func (r Report) Beside(w io.Writer, patroni string) error {
 	chaos.Printf(w, "A cell: outage · acknowledged rows lost · time with two primaries · time until all members stream again. **Not kept**: "+
 		"what the row\n"+
 		"asserts didn't come; **not run**: nobody can say. The list below the table says more.\n\n"+
-		"| # | scenario · 场景 | what is asserted | Regent | Patroni |\n|---|---|---|---|---|\n")
+		"| script | scenario | what is asserted | Regent | Patroni |\n|---|---|---|---|---|\n")
 	var failed []Result
 	for _, s := range scripts {
 		cells, any := "", false
@@ -79,7 +79,7 @@ func (r Report) Beside(w io.Writer, patroni string) error {
 			any = true
 		}
 		if any {
-			chaos.Printf(w, "| %s | %s | %s |%s\n", s.Row, both(s.English.Scenario, s.Chinese.Scenario), s.Asserts, cells)
+			chaos.Printf(w, "| %s | %s | %s |%s\n", s.Name, s.English.Scenario, s.Asserts, cells)
 		}
 	}
 	if len(failed) > 0 {

@@ -129,7 +129,7 @@ func (r Report) Markdown(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	stores, head := r.stores(), "| Row | Where | Fault | What must happen |"
+	stores, head := r.stores(), "| Script | Where | Fault | What must happen |"
 	if r.Pace == Modes {
 		head = "| Fault | Mode |"
 	}
@@ -141,9 +141,7 @@ func (r Report) Markdown(w io.Writer) error {
 		if r.Pace == Modes {
 			chaos.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
 		} else {
-			number, _, _ := strings.Cut(s.Name, "-")
-			chaos.Printf(w, "| %s | %s | %s | %s |", strings.TrimPrefix(number, "0"), s.English.Where,
-				both(s.English.Scenario, s.Chinese.Scenario), s.Asserts)
+			chaos.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
 		}
 		for _, k := range stores {
 			chaos.Printf(w, " %s |", r.cell(s, k))
@@ -154,12 +152,8 @@ func (r Report) Markdown(w io.Writer) error {
 	return nil
 }
 
-func both(english, chinese string) string {
-	if chinese == "" || chinese == english {
-		return english
-	}
-	return english + "<br>" + chinese
-}
+// seePerformance stands for an outage that the page on performance has, from several trials on an empty database.
+const seePerformance = "see Performance"
 
 func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Script == s.Name && x.Store == k })
@@ -171,6 +165,9 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	}
 	x := r.Results[i]
 	lines := []string{chaos.Seconds(x.Outage)}
+	if s.outage != "" && (r.Profile == nil || s.outage != seePerformance) {
+		lines[0] = s.outage
+	}
 	add := func(wanted bool, line string) {
 		if wanted {
 			lines = append(lines, line)
@@ -182,7 +179,6 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	add(x.Two > 0, "two primaries: "+chaos.Seconds(x.Two))
 	add(x.Deposed > 0, "old primary ran on: "+chaos.Seconds(x.Deposed))
 	add(x.Window > 0, "primary after the thaw: "+chaos.Seconds(x.Window))
-	add(x.Streaming > 0, "all stream: "+chaos.Seconds(x.Streaming))
 	return strings.Join(lines, "<br>")
 }
 

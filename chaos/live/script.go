@@ -56,6 +56,9 @@ type Script struct {
 	// Settings is the dynamic configuration that the script needs, as NAME=VALUE.
 	Settings []string
 	Steps    []Step
+
+	// outage is what the failure table says in place of the measured outage, if that would mislead.
+	outage string
 }
 
 // Step is one line.

@@ -80,7 +80,8 @@ func liveCommand() *cobra.Command {
 		"rerun only the rows that failed in the run whose --json wrote this `file`; reuse the other results")
 	cmd.Flags().StringVar(&f.patroni, "beside", "",
 		"run the rows on etcd with both Regent and this Patroni `executable`, with Patroni's shortest timings")
-	cmd.Flags().IntVar(&f.rotation, "rotation", 0, "which sixth --ci replays, and on which stores")
+	cmd.Flags().IntVar(&f.rotation, "rotation", int(time.Now().Unix()/86400),
+		"which sixth --ci replays, and on which stores; the default is the day's number")
 	cmd.Flags().DurationVar(&f.budget, "budget", 0, "time limit; rows that have not begun by then fail")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage+". A whole file is written only for all rows, on an empty database")
 	for _, other := range []string{"ci", "modes", "beside"} {

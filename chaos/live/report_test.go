@@ -1,0 +1,38 @@
+package live
+
+import (
+	"strings"
+	"testing"
+	"time"
+	"unicode"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+func TestTheFailureTableIsEnglishAndCountsNoWaitingOfTheScripts(t *testing.T) {
+	var r Report
+	for _, s := range scripts(t) {
+		r.Results = append(r.Results,
+			Result{Script: s.Name, Store: sandbox.Etcd3Store, Outcome: Kept, Outage: time.Second, Streaming: time.Minute})
+	}
+	var table strings.Builder
+	if err := r.Markdown(&table); err != nil {
+		t.Fatal(err)
+	}
+	cells := map[string]string{}
+	for line := range strings.Lines(table.String()) {
+		if strings.ContainsFunc(line, func(r rune) bool { return unicode.Is(unicode.Han, r) }) {
+			t.Errorf("Chinese in %s", line)
+		}
+		if row := strings.Split(strings.Trim(line, "| \n"), " | "); len(row) == 5 {
+			cells[row[0]] = row[4]
+		}
+	}
+	for name, want := range map[string]string{
+		"12-failover": "until the operator acts", "12-switchover": seePerformance, "12-restart": "1.00 s",
+	} {
+		if cells[name] != want {
+			t.Errorf("%s: %q, want %q", name, cells[name], want)
+		}
+	}
+}
