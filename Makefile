@@ -143,22 +143,22 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk bench bench-why bench-rest bench-pooler bench-sites
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
-	@$(call failures,table)
+	@$(call failures,table,,docs/reference/failures.md)
 chaos-disturbances: build ## what must cause no failover, by Regent and by Patroni, into docs/reference/disturbances.md (as root)
 	@scripts/setup.sh servers
 	@disturb=(bin/regent-chaos disturb --agent regent,patroni --server etcd3="$$(scripts/etcd-server.sh)" \
 		--server consul="$$(scripts/consul-server.sh)" --json bin/disturbances.json); code=0; rm -f bin/disturbances.json; \
 	"$${disturb[@]}" --volumes || code=1; \
 	"$${disturb[@]}" --add-to bin/disturbances.json --report 'docs/reference/disturbances.md#table' $(ARGS) && exit "$$code"
-chaos-modes: build ## each mode of replication under each fault, on etcd, into the same page
+chaos-modes: build ## each mode of replication under each fault, on etcd, into bin/failures-modes.md
 	@$(call failures,modes,--modes --store etcd3)
-chaos-production: build ## the failure table on the short production profile, on etcd, into the same page
+chaos-production: build ## the failure table on the short production profile, on etcd, into bin/failures-production.md
 	@$(call failures,production,--profile production-short --store etcd3)
-chaos-sites: build ## the loss of a site, over links with delay and loss, on the embedded store and etcd, into the same page
+chaos-sites: build ## the loss of a site, over links with delay and loss, on the embedded store and etcd, into bin/failures-sites.md
 	@$(call failures,sites,--sites --store raft --store etcd3)
 chaos-slow: build ## the failure table with Patroni's default timeouts, ttl 30: hours, into bin/failure-table-slow.md
 	@scripts/setup.sh servers
@@ -185,11 +185,14 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	etcd3) server=(--server "$$(scripts/etcd-server.sh)");; \
 	consul) server=(--server "$$(scripts/consul-server.sh)");; \
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
-bench: setup build ## outage and loss of every kind of failover, measured, into docs/reference/performance.md
-	@$(call have,regent-chaos); exec bin/regent-chaos bench --report 'docs/reference/performance.md#bench' $(ARGS)
-bench-sites: setup build ## 30 minutes of the production profile across sites without a fault, into docs/reference/failures.md
+figures: build ## Regent, Patroni and bare PostgreSQL, in under 30 minutes, into docs/reference/performance.md and the README (ARGS=--render)
+	@scripts/setup.sh servers
+	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . $(ARGS)
+bench: setup build ## outage and loss of every kind of failover, and an idle agent's memory and CPU, beside their goals, into bin/bench.md
+	@$(call have,regent-chaos); exec bin/regent-chaos bench --report bin/bench.md $(ARGS)
+bench-sites: setup build ## 30 minutes of the production profile across sites without a fault, into bin/bench-sites-production.md
 	@$(call have,regent-chaos); exec bin/regent-chaos bench --profile production --only sites --runs 1 \
-		--report 'docs/reference/failures.md#sites' $(ARGS)
+		--report bin/bench-sites.md $(ARGS)
 bench-rest: setup ## health checks a second, beside their goal of 20,000 with a p99 of 5 ms
 	@go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web
 bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s
@@ -198,15 +201,15 @@ bench-why: ## what an answer of `regent why` takes among a million events, besid
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 
 .PHONY: compare
-compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul), into docs/reference/performance.md
+compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul), into bin/compare-STORE.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); \
 	case '$(STORE)' in consul) server=$$(scripts/consul-server.sh);; *) server=$$(scripts/etcd-server.sh);; esac; \
-	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'docs/reference/performance.md#compare-$(STORE)' $(ARGS)
+	exec bin/regent-chaos compare --store '$(STORE)' --server "$$server" --report 'bin/compare-$(STORE).md' $(ARGS)
 
 .PHONY: compare-takeover
-compare-takeover: ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into the same page
-	@$(MAKE) compare ARGS='--takeover --report docs/reference/performance.md#takeover $(ARGS)'
+compare-takeover: ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into bin/compare-takeover.md
+	@$(MAKE) compare ARGS='--takeover --report bin/compare-takeover.md $(ARGS)'
 
 .PHONY: versions
 versions: setup build ## an operator's story on every PostgreSQL from 12 on that can be had, into docs/reference/versions.md (ARGS="12 17": these, printed)
@@ -243,10 +246,10 @@ clean: ## remove what the build wrote
 .PHONY: FORCE
 FORCE:
 
-# failures: play rows with the flags $(2), and put the figures into the section $(1) of the page on failures.
+# failures: play rows with the flags $(2), and put the figures into the section $(1) of the page $(3), or of one in bin/.
 failures = scripts/setup.sh servers; etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
 	exec bin/regent-chaos live $(2) --server etcd3="$$etcd" --server consul="$$consul" \
-	--report 'docs/reference/failures.md\#$(1)' --json bin/failures-$(1).json $(ARGS)
+	--report '$(or $(3),bin/failures-$(1).md)\#$(1)' --json bin/failures-$(1).json $(ARGS)
 
 # have: fail with a sentence when a command hasn't been written yet.
 have = [[ -x bin/$(1) ]] || { echo 'cmd/$(1) is not part of this tree yet' >&2; exit 1; }

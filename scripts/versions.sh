@@ -74,12 +74,12 @@ write_page() {
 
 		# Versions of PostgreSQL
 
-		An operator's steps on three members with real servers of each version, and then the demo. A time means that the step passed, and is what
-		its test took, not an outage. \`make test-all\` plays the steps on every version, and nearly everything else on 15.
+		An operator's steps on three members with real servers of each version, and then the demo.
+		\`make test-all\` plays the steps on every version, and nearly everything else on 15.
 
-		Measured on $(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo), $(nproc) cores, load average $(cut -d ' ' -f 1-3 /proc/loadavg); $(bin/regent --version); $(date -u +%F).
+		Tested with $(bin/regent --version) on $(date -u +%F).
 
-		$(table)
+		$(table | sed -E 's/\| [0-9]+ s /| passed /g')
 	EOF
 }
 

@@ -32,7 +32,7 @@ var pure = []string{
 
 // testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.
 var testMachinery = []string{
-	"chaos/...", "internal/lab/...", "scripts/...", "cmd/regent-chaos", "cmd/regent",
+	"chaos/...", "internal/lab/...", "scripts/...", "cmd/regent-chaos/...", "cmd/regent",
 	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest",
 }
 

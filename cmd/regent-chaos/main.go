@@ -44,7 +44,7 @@ func run(ctx context.Context) int {
 		Version: version, SilenceErrors: true, SilenceUsage: true,
 	}
 	root.AddCommand(soakCommand(), benchCommand(), compareCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
-		disturbCommand(), scenariosCommand())
+		figuresCommand(), disturbCommand(), scenariosCommand())
 	err := root.ExecuteContext(ctx)
 	if code, ok := errors.AsType[exitError](err); ok {
 		return int(code)

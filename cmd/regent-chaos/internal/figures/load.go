@@ -1,0 +1,79 @@
+package figures
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// The busy database. The rate leaves room on two cores that run three members.
+const (
+	scale, clients, rate = 5, 4, 300
+	// transactions is how many of them pgbench commits between the checkpoint and the event.
+	transactions = 1000
+)
+
+func (s *series) pgbench(ctx context.Context, dsn string, args ...string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(s.PGBin, "pgbench"), append(args, dsn)...)
+	cmd.Dir = s.Dir
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "PG") })
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("pgbench: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// fill creates pgbench's tables.
+func (s *series) fill(ctx context.Context) error {
+	return s.pgbench(ctx, s.servers.DSN(), "-i", "-q", "-s", strconv.Itoa(scale))
+}
+
+// prime gives every trial the same start: a checkpoint, and on the busy database a fixed amount of work after it. pgbench then runs
+// until the event ends its sessions. Call stop also after an error.
+func (s *series) prime(ctx context.Context) (stop func(), err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var running sync.WaitGroup
+	stop = func() {
+		cancel(nil)
+		running.Wait()
+	}
+	dsn := s.servers.DSN()
+	conn, err := pgx.Connect(ctx, dsn)
+	if err != nil {
+		return stop, fmt.Errorf("connect to the primary: %w", err)
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // nothing is in progress
+	if _, err := conn.Exec(ctx, "CHECKPOINT"); err != nil {
+		return stop, fmt.Errorf("take a checkpoint: %w", err)
+	}
+	if s.database != busy {
+		return stop, sandbox.Pause(ctx, 500*time.Millisecond)
+	}
+	if _, err := conn.Exec(ctx, "TRUNCATE pgbench_history"); err != nil {
+		return stop, fmt.Errorf("empty pgbench's history: %w", err)
+	}
+	running.Go(func() {
+		cancel(s.pgbench(ctx, dsn, "-n", "-M", "prepared", "-c", strconv.Itoa(clients), "-R", strconv.Itoa(rate), "-T", "3600"))
+	})
+	for done := 0; done < transactions; {
+		if sandbox.Pause(ctx, 50*time.Millisecond) != nil {
+			return stop, fmt.Errorf("wait for the load: %w", context.Cause(ctx))
+		}
+		if err := conn.QueryRow(ctx, "SELECT count(*) FROM pgbench_history").Scan(&done); err != nil {
+			return stop, fmt.Errorf("count pgbench's transactions: %w", err)
+		}
+	}
+	return stop, nil
+}
