@@ -37,8 +37,8 @@ type SideServer struct {
 	DataDir, SocketDir, LogFile, BinDir string
 	// Backup is the label of the backup, if the tool reports it. Result and Gap are as in Made.
 	Backup, Result, Gap string
-	// Notes are what the operator should know about the timeline.
-	Notes []string
+	// Notes are what the operator should know about the timeline, one a line.
+	Notes string
 }
 
 // unquotedPath matches a path that can stand in commands and settings without quoting.
@@ -130,7 +130,7 @@ func (s *sideCopy) restore(ctx context.Context, g *Gauge) (SideServer, recoveryR
 	r.course.doubt = "" // the result has it
 	return SideServer{
 		DataDir: cfg.DataDir, SocketDir: cfg.RunDir, LogFile: cfg.logFile(), BinDir: cfg.BinDir,
-		Backup: s.plan.backup.Label, Result: r.text, Gap: r.gap, Notes: r.course.notes(),
+		Backup: s.plan.backup.Label, Result: r.text, Gap: r.gap, Notes: strings.Join(r.course.notes(), "\n"),
 	}, r, err
 }
 

@@ -62,7 +62,7 @@ func TestARestoreIgnoresATimelineThatTheClusterNeverHad(t *testing.T) {
 		if got := side.sql("TABLE whose"); got != whose {
 			t.Errorf("timeline %q has the table of %s", timeline, got)
 		}
-		for _, notes := range [][]string{f.Notes, server.Notes} {
+		for _, notes := range [][]string{f.Notes, {server.Notes}} {
 			if strings.Contains(strings.Join(notes, ""), "timeline 2 is not the cluster's") != (timeline == "") {
 				t.Errorf("timeline %q: %q", timeline, notes)
 			}

@@ -22,7 +22,7 @@ const firstWithAmcheck = 140000
 
 // Verification is what VerifyBackup has found out, as far as it got.
 type Verification struct {
-	// Backup, Result and Notes are as in SideServer.
+	// Backup and Result are as in SideServer. Notes are what the operator should know.
 	Backup, Result string
 	Notes          []string
 	// Recent is the time of the last replayed commit, or of the backup if there was none.
@@ -56,7 +56,7 @@ func (c Config) VerifyBackup(ctx context.Context, o SideRestore, g *Gauge, log *
 	own := s.plan.own.control
 	s.plan.live, s.options.System, s.options.End = true, own.SystemID, own.RedoLSN
 	server, r, err := s.restore(ctx, g)
-	v = Verification{Backup: server.Backup, Result: server.Result, Notes: server.Notes, Recent: r.recent, Restoring: time.Since(began)}
+	v = Verification{Backup: server.Backup, Result: server.Result, Notes: r.course.notes(), Recent: r.recent, Restoring: time.Since(began)}
 	if err != nil {
 		return v, err
 	}

@@ -33,7 +33,7 @@ var pure = []string{
 // testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.
 var testMachinery = []string{
 	"chaos/...", "internal/lab/...", "scripts/...", "cmd/regent-chaos/...", "cmd/regent",
-	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest",
+	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest", "pgmgr/programs",
 }
 
 // arrows returns the import rules of docs/dev/ARCHITECTURE.md, section 2.
@@ -89,7 +89,7 @@ func arrows() []arrow {
 			reason: "the journal keeps records without knowing what they mean, so that an old one can always be read",
 		},
 		{
-			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest"},
+			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest", "pgmgr/programs"},
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
 				"pgmgr/...",
@@ -109,7 +109,8 @@ func arrows() []arrow {
 			reason: "the stores share these with the layers above them, so they depend on nothing",
 		},
 		{
-			who: []string{"pgmgr/pgtest"}, may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
+			who: []string{"pgmgr/pgtest", "pgmgr/programs"},
+			may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
 				"internal/lab/freeport", "internal/lab/procs", "internal/lab/programs", "internal/lab/testset"},
 			reason: "PostgreSQL's test kit knows what pgmgr knows, and runs the tests again as another user",
 		},

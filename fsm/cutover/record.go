@@ -119,6 +119,8 @@ type Options struct {
 	Imminent bool `json:"imminent,omitempty"`
 	// Control is a checksum of the new data's control file as it was made. While it is unchanged the data has never run.
 	Control string `json:"control,omitempty"`
+	// Subscriptions is set by agents of an earlier release if the new data may have any. Their command reads it.
+	Subscriptions bool `json:"subscriptions,omitempty"`
 }
 
 // Report is what one member says.

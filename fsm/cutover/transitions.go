@@ -15,6 +15,8 @@ type Made struct {
 	Result   string          `json:"result,omitempty"`
 	Gap      string          `json:"gap,omitempty"`
 	Control  string          `json:"control,omitempty"`
+	// Subscriptions is as in Options.
+	Subscriptions bool `json:"subscriptions,omitempty"`
 }
 
 // enter begins a phase. The serial is based on the time, so that it keeps growing even if the store has lost the
@@ -43,7 +45,7 @@ func (r *Record) Stopped(describing map[string]string, timeline events.Timeline,
 func (r *Record) Built(m Made, now time.Time) {
 	c := &r.Change
 	c.To.System, c.Timeline, c.Bytes, c.Result, c.Gap, c.Served = m.System, m.Timeline, m.Bytes, m.Result, m.Gap, true
-	c.Control = m.Control
+	c.Control, c.Subscriptions = m.Control, m.Subscriptions
 	if c.Reuse {
 		c.Fallback = c.wholeStandby()
 		c.Reuse = c.Fallback != "" // S51

@@ -93,8 +93,8 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 		"It listens on a Unix socket only, archives nothing, and runs no subscriptions or background jobs.\n"+
 		"Connect:\n  %[3]s/psql %[4]s -d postgres\nFetch a table:\n  %[3]s/pg_dump %[4]s -d DATABASE -t TABLE -f TABLE.sql\n"+
 		"Stop and delete the copy:\n  %[3]s/pg_ctl stop -D %[5]s && rm -r %[1]s\n", o.Dir, result, s.BinDir, login, s.DataDir)
-	for _, note := range s.Notes {
-		a.Printf("Note: %s.\n", note)
+	for note := range strings.Lines(s.Notes) {
+		a.Printf("Note: %s.\n", strings.TrimSpace(note))
 	}
 	printWarning(a, s.Result)
 	if s.Gap != "" {

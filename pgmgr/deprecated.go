@@ -1,0 +1,82 @@
+package pgmgr
+
+import (
+	"context"
+	"os"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// ControlData is what pg_controldata says about a data directory.
+//
+// Deprecated: Use [pgdata.Control].
+type ControlData = pgdata.Control
+
+// Findings are the result of the check before an upgrade or a restore.
+//
+// Deprecated: Use [events.Findings].
+type Findings = events.Findings
+
+// RestoreOptions describe the restore of a whole cluster.
+//
+// Deprecated: Use [events.RestoreOptions].
+type RestoreOptions = events.RestoreOptions
+
+// UpgradeOptions describe a major upgrade.
+//
+// Deprecated: Use [events.UpgradeOptions].
+type UpgradeOptions = events.UpgradeOptions
+
+// The form of a time in RestoreOptions, and the transfer modes of pg_upgrade.
+//
+// Deprecated: Use the constants with the same names in package events.
+const (
+	TargetTimeLayout = events.TargetTimeLayout
+	TransferClone    = events.TransferClone
+	TransferCopy     = events.TransferCopy
+	TransferLink     = events.TransferLink
+)
+
+// BadParameter says why a line of postgresql.conf can't set the parameter to the value, or "" if it can.
+//
+// Deprecated: Use [pgconf.BadParameter].
+func BadParameter(name, value string) string { return pgconf.BadParameter(name, value) }
+
+// CommandLineGUCs names the parameters that only the dynamic configuration may set.
+//
+// Deprecated: Use [pgconf.CommandLineNames].
+func CommandLineGUCs() []string { return pgconf.CommandLineNames() }
+
+// SlotName returns the name of a member's replication slot.
+//
+// Deprecated: Use [events.SlotName].
+func SlotName(member events.NodeName) string { return events.SlotName(member) }
+
+// Reapply applies the current configuration to the running server.
+//
+// Deprecated: Use [Manager.Configure].
+func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) { return m.Configure(ctx) }
+
+// WriteDurably replaces a private file in one step.
+//
+// Deprecated: It is not about PostgreSQL, and Regent doesn't use it.
+func WriteDurably(path string, content []byte) error {
+	_, err := atomicfile.Update(path, content, 0o600)
+	return err
+}
+
+// ServerPort returns the port in a data directory's pid file, or 0 if there is none.
+//
+// Deprecated: Regent doesn't use it.
+func ServerPort(dir string) int { return listensAt(dir).port }
+
+// MayHaveSubscriptions is false if the file of pg_subscription is known to be empty.
+//
+// Deprecated: Regent keeps subscriptions from running whether there are any or not.
+func MayHaveSubscriptions(dataDir string) bool {
+	info, err := os.Stat(Config{DataDir: dataDir}.dataPath("global/6100")) // after VACUUM FULL it has another name
+	return err != nil || info.Size() > 0
+}
