@@ -8,11 +8,10 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 commit=$(git rev-parse --verify "$1^{commit}")
 readonly target=$PWD/chaos/e2e/surface/testdata/${commit:0:7}
-readonly work=/tmp/regent-release # apidiff writes the paths of sources into its files, so always the same
-mkdir "$work"
+work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$target" "$work/source"
-scripts/build-foreign.sh internal/tools/apidiff -mod=readonly -o "$work/" tool
+scripts/build-foreign.sh internal/tools/apidiff -mod=readonly -o "$work/apidiff" .
 git archive "$commit" | tar x -C "$work/source"
 
 # Today's tests read the release, so that both sides are read in the same way.
@@ -22,7 +21,5 @@ cp chaos/e2e/surface/{surface,values}_test.go "$work/source/chaos/e2e/surface/"
 cd "$work/source"
 export GOFLAGS='-trimpath -buildvcs=false -gcflags=all=-dwarf=false'
 go test ./chaos/e2e/surface -count=1 -run 'Still' -snapshot "$target"
-for package in dcs events events/journal fsm; do
-	"$work/apidiff" -w "$target/${package//\//-}.api" "./$package"
-done
+"$work/apidiff" write "$target/names.gz"
 chmod 644 "$target"/*

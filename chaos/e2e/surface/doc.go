@@ -5,7 +5,7 @@
 //
 //	surface.txt   commands, flags, routes, JSON fields, metrics, settings and variables, one per line
 //	values.txt    for each setting, the values of a fixed sample that the release accepted
-//	*.api         the exported Go names, as apidiff writes them
+//	names.gz      the exported Go names of every importable package, as internal/tools/apidiff writes them
 //
 // The current surface is read from the source, from the generated reference, and from the responses that the API's
 // tests have recorded. Other tests keep the last two up to date. Additions always pass. The meaning of a name is not

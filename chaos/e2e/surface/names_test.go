@@ -2,6 +2,7 @@ package surface
 
 import (
 	"bytes"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -9,48 +10,59 @@ import (
 	"testing"
 )
 
-const module = "github.com/pgregent/regent/"
+// latest is the release that wins where two releases conflict.
+const latest = "testdata/567c756"
 
-// The exported names of dcs, events and events/journal must stay, as must the functions of fsm and the methods of its
-// Machine. The other types of fsm may change.
-func TestPromisedGoNamesAreCompatible(t *testing.T) {
+// A program that imports any package of a release still compiles. The exceptions are in conflicts.txt.
+func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds apidiff")
 	}
-	tools := t.TempDir()
-	run(t, root, "scripts/build-foreign.sh", "internal/tools/apidiff", "-mod=readonly", "-o", tools+"/", "tool")
-	apidiff := filepath.Join(tools, "apidiff")
-	for _, pkg := range []string{"dcs", "events", "events/journal", "fsm"} {
-		name := strings.ReplaceAll(pkg, "/", "-") + ".api"
-		today := filepath.Join(tools, name)
-		run(t, root, apidiff, "-w", today, module+pkg)
-		for _, release := range releases(t) {
-			for _, change := range breaks(t, release, pkg, run(t, ".", apidiff, "-incompatible", filepath.Join(release, name), today)) {
-				t.Errorf("%s, since %s: %s", pkg, filepath.Base(release), change)
+	today := t.TempDir()
+	apidiff := filepath.Join(today, "apidiff")
+	run(t, root, "scripts/build-foreign.sh", "internal/tools/apidiff", "-mod=readonly", "-o", apidiff, ".")
+	run(t, root, apidiff, "write", filepath.Join(today, "names.gz"))
+	breaks := func(from, to string) []string {
+		report := run(t, ".", apidiff, "compare", filepath.Join(from, "names.gz"), filepath.Join(to, "names.gz"))
+		return strings.FieldsFunc(report, func(r rune) bool { return r == '\n' })
+	}
+	conflicts, unused := conflicts(t), conflicts(t)
+	for _, release := range releases(t) {
+		inLatest := breaks(release, latest)
+		for _, change := range breaks(release, today) {
+			name, _, _ := strings.Cut(change, ": ")
+			if delete(unused, name); !conflicts[name] || !slices.Contains(inLatest, change) {
+				t.Errorf("since %s: %s", filepath.Base(release), change)
 			}
 		}
 	}
+	for name := range unused {
+		t.Errorf("conflicts.txt lists %s, which is compatible", name)
+	}
 
-	// From a later release to an earlier one, names are removed.
-	back := run(t, ".", apidiff, "-incompatible", "testdata/722baba/events.api", "testdata/c631cde/events.api")
-	if len(breaks(t, "testdata/722baba", "events", back)) == 0 {
-		t.Errorf("a removal is not noticed in\n%s", back)
+	// Going back in time removes a package, a name, and a field of a type that has moved.
+	back := breaks(today, "testdata/722baba")
+	for _, want := range []string{"fsm/cutover: removed", "events.Findings: removed", "pgmgr.ControlData.RedoLSN: removed"} {
+		if !slices.Contains(back, want) {
+			t.Errorf("%q is not noticed", want)
+		}
 	}
 }
 
-// breaks returns the lines of apidiff's report that concern guaranteed names.
-func breaks(t *testing.T, release, pkg, report string) []string {
+// conflicts returns the names in conflicts.txt.
+func conflicts(t *testing.T) map[string]bool {
 	t.Helper()
-	released := lines(t, release, "surface.txt")
-	var found []string
-	for line := range strings.Lines(report) {
-		change := strings.TrimSpace(strings.TrimPrefix(line, "- "))
-		name, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(change, "(*Machine)."), "Machine."), ":")
-		if pkg != "fsm" || slices.Contains(released, "function fsm "+name) {
-			found = append(found, change)
+	text, err := os.ReadFile("conflicts.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	names := map[string]bool{}
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			names[line] = true
 		}
 	}
-	return found
+	return names
 }
 
 func run(t *testing.T, dir, program string, args ...string) string {
