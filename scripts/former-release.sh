@@ -1,13 +1,22 @@
 #!/usr/bin/env bash
-# Prints the directory with regent and regent-keeper of the previous release, which tests run in one cluster with the
-# current code. If they are missing, builds them once from git's history into a directory outside the clone, which
-# takes a minute on two cores. A shallow clone fetches that commit from its origin.
+# Prints the directory with regent and regent-keeper of a release, by default the latest. Tests run them in one cluster
+# with the current code.
+# If they are missing, builds them once from git's history into a directory outside the clone, which takes a minute on
+# two cores. A shallow clone fetches that commit from its origin.
 #
-#	folder=$(scripts/former-release.sh)
+#	folder=$(scripts/former-release.sh [COMMIT])
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly release=c631cde0ee3e1107475c8a59dd7faf4024dbd825
+release=
+for commit in 567c7564bc50a350b29813f06eb9e3d68c434cbe 722baba9967d95ad07ac3001912f5d2f472ba9ab \
+	c631cde0ee3e1107475c8a59dd7faf4024dbd825; do
+	if [[ -z $release && $commit == "${1:-}"* ]]; then release=$commit; fi
+done
+if [[ -z $release ]]; then
+	echo "former-release: $1 is not a release" >&2
+	exit 2
+fi
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/regent/release-${release:0:7}
 if [[ ! -x "$folder/regent" ]]; then
 	mkdir -p "$folder"

@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ type Options struct {
 	Store string
 	// Members lists what runs as n1, n2, and so on.
 	Members []sandbox.Program
+	// Release is the commit that members of the kind sandbox.Former run. Empty means the latest release.
+	Release string
 	// TTL, LoopWait and RetryTimeout default to Patroni's minimums: 20, 1 and 3 s.
 	TTL, LoopWait, RetryTimeout time.Duration
 	// Postgres is the major version. Zero means the tests' default.
@@ -77,7 +80,7 @@ func Start(tb testing.TB, o Options) *Cluster {
 	}
 	c.Cluster = testcluster.New(tb, sandbox.Options{
 		PGBin:   postgres,
-		Former:  former(tb, bin, o.Members),
+		Former:  former(tb, bin, o),
 		Patroni: program, Nodes: len(o.Members), Store: section, Twin: o.Twin, Shared: o.Shared, Sites: o.Sites,
 		TTL: o.TTL, LoopWait: o.LoopWait, RetryTimeout: o.RetryTimeout,
 	})
@@ -88,18 +91,20 @@ func Start(tb testing.TB, o Options) *Cluster {
 	return c
 }
 
-// former returns the directory of the previous release's binaries, if a member runs them.
-func former(tb testing.TB, bin string, members []sandbox.Program) string {
+// releases are the released commits, the latest first.
+var releases = []string{"567c756", "722baba", "c631cde"}
+
+// former returns the directory of the earlier release's binaries, if a member runs them.
+func former(tb testing.TB, bin string, o Options) string {
 	tb.Helper()
-	if !slices.Contains(members, sandbox.Former) {
+	if !slices.Contains(o.Members, sandbox.Former) {
 		return ""
 	}
-	found, err := filepath.Glob(filepath.Join(bin, "release-*"))
-	if err != nil || len(found) != 1 {
-		tb.Fatalf("the release before this one isn't here (%v, %v): scripts/former-release.sh builds it from git's history, "+
-			"and says why if it can't", found, err)
+	dir := filepath.Join(bin, "release-"+cmp.Or(o.Release, releases[0]))
+	if _, err := os.Stat(dir); err != nil {
+		tb.Fatalf("%v: scripts/former-release.sh builds that release from git's history, and says why if it can't", err)
 	}
-	return found[0]
+	return dir
 }
 
 // end shows the store's keys if the test failed. REGENT_INTEROP_LOGS names a directory for the members' logs, failed or not.

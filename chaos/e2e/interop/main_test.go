@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/storetest"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -19,14 +20,17 @@ func TestMain(m *testing.M) {
 	}
 	flag.Parse()
 	var former []string
-	if !testing.Short() && !pgtest.Inside() {
-		cmd := exec.Command("../../../scripts/former-release.sh")
+	for i, release := range releases {
+		if testing.Short() || pgtest.Inside() || i > 0 && !testset.All() {
+			break
+		}
+		cmd := exec.Command("../../../scripts/former-release.sh", release)
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		if err == nil {
-			former = []string{strings.TrimSpace(string(out))}
+			former = append(former, strings.TrimSpace(string(out)))
 		} else {
-			fmt.Fprintln(os.Stderr, "the release before this one can't be had:", err) // its tests fail
+			fmt.Fprintf(os.Stderr, "release %s can't be built: %v\n", release, err) // its tests fail
 		}
 	}
 	storetest.Main(m, former...)

@@ -21,7 +21,7 @@ type Options struct {
 	Dir string
 	// Bin is the directory of regent and regent-keeper, and PGBin that of PostgreSQL's binaries. Both are required.
 	Bin, PGBin string
-	// Former holds regent and regent-keeper of the release before this one, for nodes that run it.
+	// Former holds regent and regent-keeper of an earlier release, for nodes that run it.
 	Former string
 	// Patroni is the path of Patroni's executable, for nodes that run it (Node.RunAs). If it is set, each configuration
 	// also names the files that several Patronis on one host would otherwise share.

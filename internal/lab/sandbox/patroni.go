@@ -13,7 +13,7 @@ type Program string
 const (
 	Regent  Program = "regent"
 	Patroni Program = "patroni"
-	// Former is the Regent of the release before this one.
+	// Former is the Regent of an earlier release.
 	Former Program = "former"
 )
 
