@@ -21,7 +21,7 @@ FUZZTIME ?= 10s
 MINUTES ?= 60
 SEEDS ?= 100
 # The tests of the simulator that take seeds.
-SIMULATIONS := ^Test(TheClusterSurvives.*|MovesSurvive|NothingAcknowledgedIsLost.*|AStandbyCluster.*|APromotedClusterStaysOne|PlannedChangesOfALargeDatabaseLoseNothing|AnyStoryIsHandled)$$
+SIMULATIONS := ^Test(TheClusterSurvives.*|MovesSurvive|NothingAcknowledgedIsLost.*|AStandbyCluster.*|APromotedClusterStaysOne|PlannedChangesOfALargeDatabaseLoseNothing|TheForecastIsWhatHappens|AnyStoryIsHandled)$$
 
 BASE := 0.1.0-dev
 COMMIT := $(shell git rev-parse --short=10 HEAD 2>/dev/null || true)

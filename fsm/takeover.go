@@ -95,6 +95,15 @@ func (s *State) takeoverBars() string {
 // aloneAfter returns takeover_after for when no other member can confirm that the leader is unreachable.
 func (s *State) aloneAfter() time.Duration { return s.Settings.TakeoverAfter * 5 / 3 }
 
+// TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms
+// that, and if none can. Both are 0 if it would wait for the end of the lease.
+func (s *State) TakeoverWaits() (confirmed, alone time.Duration) {
+	if s.takeoverBars() != "" || !quorum.Has(s.view().Sync.Standbys, s.Self) {
+		return 0, 0
+	}
+	return s.Settings.TakeoverAfter, s.aloneAfter()
+}
+
 // leaderDead reports whether this standby considers the leader dead.
 func (s *State) leaderDead() (bool, string) {
 	leader := s.Misses()

@@ -31,6 +31,7 @@ func newTrio() trio {
 		})
 	}
 	w := trio{c, &c.Reports[0], &c.Reports[1], &c.Reports[2]}
+	w.c.Key.Tags.FailoverPriority = 2
 	w.a.Phase, w.a.Primary, w.a.Leads, w.a.Streaming, w.a.Successors = fsm.Leading, true, true, false, []events.NodeName{"c", "b"}
 	return w
 }
@@ -78,8 +79,10 @@ var verdicts = []verdictCase{
 	{"synchronous", func(w trio) { w.synchronous("b") }, "", Yes, "b", "No acknowledged commit would be lost"},
 	{"all nofailover", func(w trio) { w.b.Key.Tags.NoFailover, w.c.Key.Tags.NoFailover = true, true }, NoSuccessor, Yes, "",
 		"c is tagged nofailover"},
-	{"replay paused", func(w trio) { w.c.ReplayPaused, w.c.Replayed = true, w.c.Position-107<<20 }, ReplayPaused, Yes, "c",
-		"the replay of 107"},
+	{"replay paused", func(w trio) { w.c.ReplayPaused, w.c.Replayed = true, w.c.Position-107<<20 }, ReplayPaused, Yes, "b",
+		"has yet to replay 107"},
+	{"much to replay", func(w trio) { w.synchronous("c"); w.c.ReplayPaused, w.c.Replayed = true, w.c.Position-107<<20 }, ReplayPaused, Yes,
+		"c", "the replay of 107"},
 	{"far behind", func(w trio) { w.c.Position -= 1 << 30 }, Lagging, Yes, "b", "c is behind"},
 	{"all behind the published position", func(w trio) { w.View.Status.Optime = w.a.Position + 9<<20 }, Lagging, Yes, "",
 		"maximum_lag_on_failover"},
@@ -100,9 +103,9 @@ var verdicts = []verdictCase{
 		w.a.Trouble, w.b.Trouble, w.c.Trouble = noStore, noStore, noStore
 	}, StoreUnreachable, No, "", "Clients cannot write. a can't reach the store"},
 	{"one standby without the store", func(w trio) { w.c.Trouble = noStore }, StoreUnreachable, Yes, "b", "reached from c"},
-	{"dead leader", func(w trio) { lose(w.a) }, LeaderUnreachable, Unknown, "b", "within 30s"},
-	{"dead for a while", func(w trio) { lose(w.a); w.LeaderMissed = 12 * time.Second }, LeaderUnreachable, Unknown, "b", "within 18s"},
-	{"a leader behind a firewall", func(w trio) { lose(w.a); w.LeaderMissed = 2 * time.Minute }, LeaderUnreachable, Unknown, "b",
+	{"dead leader", func(w trio) { lose(w.a) }, LeaderUnreachable, Unknown, "c", "within 30s"},
+	{"dead for a while", func(w trio) { lose(w.a); w.LeaderMissed = 12 * time.Second }, LeaderUnreachable, Unknown, "c", "within 18s"},
+	{"a leader behind a firewall", func(w trio) { lose(w.a); w.LeaderMissed = 2 * time.Minute }, LeaderUnreachable, Unknown, "c",
 		"still renewed"},
 	{"a server of the store is down", func(w trio) {
 		w.a.StoreDown = []StoreServer{{"e2", "e2:2380", "refused"}}
@@ -122,7 +125,7 @@ var verdicts = []verdictCase{
 		w.voters(false, "c", "a", "b")
 		w.View.Members[1].APIURL = "http://a:8009/patroni"
 	}, StoreDegraded, Yes, "c", "c would take over"},
-	{"replay stands", func(w trio) { w.c.ReplayStands, w.c.Replayed = true, w.c.Position-37<<20 }, Lagging, Yes, "c",
+	{"replay stands", func(w trio) { w.c.ReplayStands, w.c.Replayed = true, w.c.Position-37<<20 }, Lagging, Yes, "b",
 		"Replay doesn't advance on c"},
 	{"room on the disk", func(w trio) { w.a.Disks = []Disk{{Dir: "/pg", Free: 90 << 30, Size: 4 << 40}} }, "", Yes, "c", "all is well"},
 	{"disk nearly full", func(w trio) { w.a.Disks = []Disk{{Dir: "/pg", Free: 70 << 30, Size: 4 << 40}} }, DiskFull, Yes, "c", "nearly full"},
@@ -130,8 +133,8 @@ var verdicts = []verdictCase{
 	{"disk read-only", func(w trio) { w.b.Disks = []Disk{{Dir: "/pg", ReadOnly: true}} }, DiskReadOnly, Yes, "c", "dmesg"},
 	{"dead leader without a successor", func(w trio) { lose(w.a); lose(w.b); lose(w.c) }, LeaderUnreachable, Unknown, "", "Bring it back"},
 	{"nobody asked", func(w trio) { w.Reports = nil }, LeaderUnreachable, Unknown, "", "not asked"},
-	{"no leader", func(w trio) { w.View.Leader.Name = ""; lose(w.a) }, NoPrimary, No, "b", "Nobody leads"},
-	{"two primaries", func(w trio) { w.b.Primary, w.b.Key.Tags.NoFailover = true, true }, TwoPrimaries, Yes, "c", "a, b"},
+	{"no leader", func(w trio) { w.View.Leader.Name = ""; lose(w.a) }, NoPrimary, No, "c", "Nobody leads"},
+	{"two primaries", func(w trio) { w.b.Primary, w.b.Key.Tags.NoFailover = true, true }, TwoPrimaries, Yes, "", "a, b"},
 	{"a key has expired", func(w trio) { w.a.Missing = []Absent{{Name: "d"}} }, MemberUnreachable, Yes, "c", "d is missing"},
 	{"paused", func(w trio) { w.a.Rules.Paused = true }, MaintenanceMode, Yes, "", "regent resume"},
 	{"read only", func(w trio) { find(w.a, ReadOnlyDefault) }, ReadOnlyDefault, No, "c", "Change it."},
@@ -142,7 +145,7 @@ var verdicts = []verdictCase{
 		"not yet archived: 7"},
 	{"a short query holds replay", func(w trio) { w.c.Trouble = blocked }, ReplayBlocked, Yes, "c", "NOTE [replay-blocked]"},
 	{"a short query hides no lag", func(w trio) { w.c.Trouble = blocked; w.c.Position -= 1 << 30 }, Lagging, Yes, "b", "c is behind"},
-	{"a long query holds replay", func(w trio) { w.c.Trouble, w.c.Replayed = blocked, 1<<31 }, ReplayBlocked, Yes, "c",
+	{"a long query holds replay", func(w trio) { w.c.Trouble, w.c.Replayed = blocked, 1<<31 }, ReplayBlocked, Yes, "b",
 		"WARNING [replay-blocked]"},
 	{"a wrong password", func(w trio) { find(w.c, LoginRefused); w.c.Streaming = false }, LoginRefused, Yes, "c",
 		"c doesn't stream.\n  -> Change it."},
@@ -154,7 +157,21 @@ var verdicts = []verdictCase{
 		w.View.Leader.Name, w.b.Unusable, w.c.Unusable = "", "ttl: abc", "ttl: abc"
 		lose(w.a)
 	}, NoPrimary, No, "", "no member can apply the configuration: ttl: abc"},
-	{"held", func(w trio) { w.a.Trouble = Trouble{Suspended, "on hold", "Open it."} }, Suspended, No, "", "Open it."},
+	{"held", func(w trio) { w.a.Trouble = Trouble{Suspended, "on hold", "Open it."} }, Suspended, No, "c", "Open it."},
+	{"being upgraded", func(w trio) {
+		for _, r := range []*Report{w.a, w.b, w.c} {
+			r.Phase, r.Answers, r.Trouble = events.PhaseAside, false, Trouble{Suspended, "upgrading", "Wait."}
+		}
+	}, Suspended, No, "", "Wait."},
+	{"a dead voter that the leader has not noticed yet", func(w trio) {
+		w.voters(true, "c", "a", "b")
+		w.a.StoreDown = nil
+		lose(w.c)
+	}, MemberUnreachable, Yes, "", "the store would lose its majority together with a"},
+	{"two voters", func(w trio) { w.voters(true, "b", "a"); w.a.StoreDown = nil }, NoSuccessor, Yes, "", "three voters"},
+	{"left out of the failsafe key", func(w trio) {
+		w.a.Rules.Failsafe, w.View.Failsafe.Members = true, []events.FailsafeMember{{Name: "a"}, {Name: "b"}}
+	}, "", Yes, "b", "b would take over"},
 	{"standby cluster", func(w trio) { w.a.Rules.Standby, w.a.Primary, w.a.Phase = true, false, fsm.Relaying }, "", No, "c",
 		"standby leader, and all is well"},
 }

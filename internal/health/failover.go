@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -19,7 +18,8 @@ type Failover struct {
 	Successor events.NodeName `json:"successor,omitempty"`
 	// Obstacle is why there is none.
 	Obstacle string `json:"obstacle,omitempty"`
-	// Seconds is how long a dead host can go unnoticed. The replay of ReplayBytes and the promotion come on top.
+	// Seconds is how long a dead host can go unnoticed, plus the successor's wait for other members. An election in the store,
+	// the replay of ReplayBytes and the promotion come on top.
 	Seconds     float64 `json:"seconds,omitempty"`
 	ReplayBytes int64   `json:"replay_bytes,omitempty"`
 	// KeepsCommits is set if no acknowledged commit would be lost. Otherwise LagBytes is the WAL that the successor lacks
@@ -59,34 +59,34 @@ func (f Failover) String() string {
 }
 
 func (a *assessor) checkFailover() {
-	able, obstacles := a.candidates()
 	f, stable := &a.Failover, a.leader.settled() && !a.has(Suspended, "")
-	switch {
-	case a.has(Suspended, ""):
+	e, remedy := a.successor(), ""
+	switch down, majorityLost := a.majorityNeedsLeader(); {
+	case slices.ContainsFunc(a.Reports, func(r Report) bool { return r.Phase == events.PhaseAside }) && e.winner.Member == "":
 		f.Obstacle = "an upgrade or restore is under way"
 	case a.Rules.Paused:
 		f.Obstacle = "maintenance mode is on"
 		a.add(MaintenanceMode, Warning, "", "Maintenance mode is on.", "nothing fails over, and no primary is fenced",
 			"Run `regent resume` when the work is done.")
-	case len(able) > 0 && a.majorityNeedsLeader():
-		if f.Obstacle = "the store would lose its majority together with " + string(a.Leader); stable {
-			a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, "Bring back the store's voters that are down.")
-		}
-	case len(able) > 0:
-		a.forecast(able[0])
-	case len(obstacles) == 0:
-		f.Obstacle = "the cluster has no standby"
-		if stable {
-			a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, "Add a member.")
-		}
-	default:
-		remedy := "Remove what keeps a standby from taking over, or add a member."
+	case e.winner.Member == "" && len(e.obstacles) == 0:
+		f.Obstacle, remedy = "the cluster has no standby", "Add a member."
+	case e.winner.Member == "":
+		f.Obstacle, remedy = strings.Join(e.obstacles, "; "), "Remove what keeps a standby from taking over, or add a member."
 		if _, cut := a.troubled(StoreUnreachable); cut {
 			remedy = restoreStore
 		}
-		if f.Obstacle = strings.Join(obstacles, "; "); stable {
-			a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, remedy)
+	case majorityLost:
+		f.Obstacle = "the store would lose its majority together with " + string(a.Leader)
+		if down {
+			remedy = "Bring back the store's voters that are down."
+		} else if !a.has(SiteStoreMajority, "") { // which says the same
+			remedy = "Give the store three voters on three hosts. A witness can be one of them."
 		}
+	default:
+		a.forecast(e)
+	}
+	if remedy != "" && stable {
+		a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, remedy)
 	}
 	if l := a.leader; a.Rules.Synchronous && l.LocalCommit {
 		a.add(NotSynchronous, Warning, "", "Synchronous mode is on, and commits wait for no standby.",
@@ -98,74 +98,20 @@ func (a *assessor) checkFailover() {
 	}
 }
 
-func (a *assessor) forecast(next Report) {
-	f := &a.Failover
-	wait := a.Rules.TTL
+func (a *assessor) forecast(e election) {
+	f, next := &a.Failover, e.winner
 	if f.KeepsCommits = a.Rules.Standby || a.inSync(next.Member) && !a.leader.LocalCommit; !f.KeepsCommits {
 		f.LagBytes = a.behind(next)
-	} else if a.Rules.TakeoverAfter > 0 && len(a.members(func(r Report) bool { return !r.Key.Takeover })) == 0 && !a.Rules.Standby {
-		wait = a.Rules.TakeoverAfter
 	}
-	f.Successor, f.Seconds, f.ReplayBytes = next.Member, wait.Seconds(), unreplayed(next)
+	f.Successor, f.Seconds, f.ReplayBytes = next.Member, (a.unnoticed(next) + e.waits).Seconds(), unreplayed(next)
 	f.LostSlots, f.Unarchived = succession.LostSlots(a.leader.Key.Slots, next.Key), a.leader.Key.Archive.Waiting
 }
 
-func (a *assessor) inSync(name events.NodeName) bool {
-	return a.Rules.Synchronous && quorum.Has(a.View.Sync.Standbys, name)
-}
-
-// candidates are the members that could take over, in the leader's order if it has one, and why the others could not.
-func (a *assessor) candidates() (able []Report, obstacles []string) {
-	for _, r := range a.Reports {
-		if r.Member == a.Leader {
-			continue
-		}
-		if why := a.obstacle(r); why != "" {
-			obstacles = append(obstacles, string(r.Member)+" "+why)
-		} else {
-			able = append(able, r)
-		}
+// unnoticed is how long a leader can be dead before this member begins a race.
+func (a *assessor) unnoticed(next Report) time.Duration {
+	wait := next.TakesOver.Alone
+	if slices.ContainsFunc(a.Reports, func(r Report) bool { return r.Member != a.Leader && r.Member != next.Member && r.Answers }) {
+		wait = next.TakesOver.Confirmed
 	}
-	rank := func(r Report) uint { return uint(slices.Index(a.leader.Successors, r.Member)) } // -1 comes last
-	slices.SortStableFunc(able, func(x, y Report) int {
-		return cmp.Or(cmp.Compare(rank(x), rank(y)), cmp.Compare(y.Position, x.Position),
-			cmp.Compare(y.Key.Tags.FailoverPriority, x.Key.Tags.FailoverPriority))
-	})
-	return able, obstacles
-}
-
-// obstacle says why a member would not take over, as a phrase to follow its name. It returns "" if no reason is known.
-func (a *assessor) obstacle(r Report) string {
-	_, blocked := r.finding(PromotionBlocked)
-	switch behind := a.behind(r); {
-	case r.Unreachable != "":
-		return "doesn't answer"
-	case r.Key.Tags.NoFailover:
-		return "is tagged nofailover"
-	case !r.Answers:
-		return "has no PostgreSQL that answers"
-	case r.Trouble.Code == StoreUnreachable:
-		return "can't reach the store"
-	case r.Unusable != "":
-		return "can't apply the configuration"
-	case r.Key.Barred != "":
-		return "needs a watchdog, which doesn't work"
-	case blocked:
-		return "can't run its pre_promote script"
-	case a.inSync(r.Member):
-		return a.missingVotes()
-	case a.Rules.Synchronous && a.View.Sync.Leader != "":
-		return "is not a synchronous standby"
-	case !a.Rules.Standby && a.lags(r):
-		return "is " + events.Size(behind) + " behind, more than maximum_lag_on_failover"
-	}
-	return ""
-}
-
-// missingVotes reports whether too few quorum standbys answer. If N standbys may lack a commit, N+1 must answer.
-func (a *assessor) missingVotes() string {
-	if voters := a.members(func(r Report) bool { return r.Answers && a.inSync(r.Member) }); len(voters) <= a.View.Sync.Quorum {
-		return fmt.Sprintf("needs the answers of %d quorum standbys, and only %d answer", a.View.Sync.Quorum+1, len(voters))
-	}
-	return ""
+	return min(cmp.Or(wait, a.Rules.TTL), a.Rules.TTL)
 }

@@ -60,6 +60,8 @@ type Report struct {
 	// Successors and Excluded are set by the leader only; see fsm.State.Successors.
 	Successors []events.NodeName          `json:"successors,omitempty"`
 	Excluded   map[events.NodeName]string `json:"excluded,omitempty"`
+	// TakesOver is zero if this standby would wait for the end of a dead leader's lease.
+	TakesOver Takeover `json:"takes_over,omitzero"`
 	// Missing are the members that it remembers, and that have no key in the store.
 	Missing []Absent `json:"missing,omitempty"`
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.
@@ -67,10 +69,17 @@ type Report struct {
 	Disks       []Disk        `json:"disks,omitempty"`
 	// StoreDown is set by the leader only.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
-	// StoreVoters is set by the leader only, and only if there are sites or a server of the store is down.
+	// StoreVoters is set by the leader only.
 	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`
+}
+
+// Takeover is how long a leader must be unreachable before a standby takes over: if another member confirms that, and if
+// none can.
+type Takeover struct {
+	Confirmed time.Duration `json:"confirmed"`
+	Alone     time.Duration `json:"alone"`
 }
 
 // UnreadSlot is a replication slot without a consumer, and the bytes of WAL that it retains.
@@ -95,6 +104,10 @@ type Rules struct {
 	Synchronous   bool          `json:"synchronous,omitempty"`
 	Strict        bool          `json:"strict,omitempty"`
 	Paused        bool          `json:"paused,omitempty"`
+	// StartTimeout is primary_start_timeout.
+	StartTimeout  time.Duration `json:"start_timeout,omitempty"`
+	Failsafe      bool          `json:"failsafe,omitempty"`
+	CheckTimeline bool          `json:"check_timeline,omitempty"`
 	// Standby is set in a standby cluster.
 	Standby bool `json:"standby,omitempty"`
 	// CrossSite is synchronous_cross_site, and empty for any.
@@ -108,8 +121,9 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	r := Report{Member: s.Self, Phase: s.Phase, Key: s.Member(), Answers: answers, Unusable: s.Configuration.Unusable, Rules: Rules{
 		TTL: set.TTL, TakeoverAfter: set.TakeoverAfter, MaximumLag: set.MaximumLagOnFailover,
 		Synchronous: set.Sync && set.Standby == nil, Strict: set.SyncStrict, Paused: set.Pause, Standby: set.Standby != nil,
-		CrossSite: set.CrossSite,
+		CrossSite: set.CrossSite, StartTimeout: set.PrimaryStartTimeout, Failsafe: set.Failsafe, CheckTimeline: set.CheckTimeline,
 	}}
+	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom
 	}

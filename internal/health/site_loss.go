@@ -80,7 +80,7 @@ func (a *assessor) without(lost func(Report) bool) Aftermath {
 	if lost(a.leader) {
 		elected := quorum.Elects(a.View.Sync, a.members(func(r Report) bool { return r.Answers && !lost(r) }))
 		m.KeepsCommits = a.Rules.Standby || a.Rules.Synchronous && elected && !a.leader.LocalCommit
-		m.Leader, m.Obstacle = a.successorWithout(lost, elected)
+		m.Leader, m.Obstacle = a.successorWithout(lost)
 	}
 	switch {
 	case m.Leader == "" || a.Rules.Standby:
@@ -113,23 +113,17 @@ func (a *assessor) allows(primary events.NodeName, standby Report) bool {
 }
 
 // successorWithout returns who takes over among the remaining members, or why nobody does.
-func (a *assessor) successorWithout(lost func(Report) bool, elected bool) (events.NodeName, string) {
-	var obstacles []string
-	for _, r := range slices.DeleteFunc(slices.Clone(a.Reports), lost) {
-		obstacles = append(obstacles, string(r.Member)+" "+a.obstacle(r))
-	}
-	able, _ := a.candidates()
-	switch able = slices.DeleteFunc(able, lost); {
-	case len(obstacles) == 0:
+func (a *assessor) successorWithout(lost func(Report) bool) (events.NodeName, string) {
+	switch e := a.elect(lost); {
+	case e.winner.Member != "":
+		return e.winner.Member, ""
+	case len(e.obstacles) == 0:
 		return "", "no member is left"
 	case a.Rules.Paused:
 		return "", "maintenance mode is on"
-	case len(able) == 0:
-		return "", strings.Join(obstacles, "; ")
-	case a.Rules.Synchronous && a.View.Sync.Leader != "" && !elected:
-		return "", fmt.Sprintf("a failover needs the answers of %d quorum standbys, and fewer are left", a.View.Sync.Quorum+1)
+	default:
+		return "", strings.Join(e.obstacles, "; ")
 	}
-	return able[0].Member, ""
 }
 
 func (a *assessor) describeLoss(l SiteLoss) string {

@@ -125,7 +125,7 @@ func (a *assessor) checkPrimarySite() {
 			fmt.Sprintf("%s can confirm them in the primary's own site, so no other site would take over by itself", join(local)), remedy)
 		return
 	}
-	if able, _ := a.candidates(); len(able) == 0 { // reported as NoSuccessor
+	if a.successor().winner.Member == "" { // reported as NoSuccessor
 		return
 	}
 	if after := a.without(atHome); after.Leader == "" {

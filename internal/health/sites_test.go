@@ -89,7 +89,7 @@ var layouts = []struct {
 	{"a local synchronous standby", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync("", "e2") },
 		"outage; survives; survives", "site-commits-local", "Nobody would take over: w1 is not a synchronous standby."},
 	{"a local standby in the quorum", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync("", "e2", "w1") },
-		"outage; survives; survives", "site-commits-local", "needs the answers of 2 quorum standbys, and fewer are left"},
+		"outage; survives; survives", "site-commits-local", "needs the answers of 2 quorum standbys, and only 1 answer"},
 	{"commits wait for both sites", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync("", "e2", "w1"); c.View.Sync.Quorum = 0 },
 		"survives; survives; survives", "", "all is well"},
 	{"local by choice", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync(events.CrossSiteLocalOnly, "e2") },

@@ -47,13 +47,19 @@ func (a *assessor) diesWithLeader(v StoreVoter) bool {
 	return len(beside) == 1 && beside[0].Name == a.Leader
 }
 
-// majorityNeedsLeader reports whether voters are down, and the rest would be no majority without the leader. While all
-// voters work, their list is refreshed too seldom to judge a store that is still growing.
-func (a *assessor) majorityNeedsLeader() bool {
+// isDown reports whether the leader has found a voter down. That takes some seconds, so a voter also counts if it is the
+// agent of a member that doesn't answer.
+func (a *assessor) isDown(v StoreVoter) bool {
+	return v.among(a.leader.StoreDown) || v.Embedded && a.report(events.NodeName(v.Name)).Unreachable != ""
+}
+
+// majorityNeedsLeader reports whether a voter is down, and whether the store would have no majority without the leader's
+// host.
+func (a *assessor) majorityNeedsLeader() (someDown, needs bool) {
 	down, lost, left := 0, 0, 0
 	for _, v := range a.leader.StoreVoters {
 		switch {
-		case v.among(a.leader.StoreDown):
+		case a.isDown(v):
 			down++
 		case a.diesWithLeader(v):
 			lost++
@@ -61,5 +67,5 @@ func (a *assessor) majorityNeedsLeader() bool {
 			left++
 		}
 	}
-	return down > 0 && lost > 0 && left <= down+lost
+	return down > 0, lost > 0 && left <= down+lost
 }

@@ -69,14 +69,14 @@ func (a *assessor) checkUnreachableLeader() {
 	remedy := fmt.Sprintf(
 		"Wait: if it is dead, another member takes over when its lease ends, within %s. If it runs, check its agent and the network to it.",
 		max(a.Rules.TTL-a.LeaderMissed, time.Second).Round(time.Second))
-	switch able, _ := a.candidates(); {
+	switch {
 	case a.Rules.Paused:
 		remedy = "Maintenance mode is on, so nobody takes over: bring it back, or run `regent resume`."
 	case a.StoreError != "":
 		remedy = "Nobody can take over without the store. " + restoreStore
 	case a.LeaderMissed > 2*a.Rules.TTL:
 		remedy = "Its lease is still renewed, so its agent runs and nobody takes over. Check the network to its REST API."
-	case len(able) == 0:
+	case a.successor().winner.Member == "":
 		remedy = "Bring it back: no other member is known to be able to take over."
 	}
 	a.add(LeaderUnreachable, Critical, a.Leader, fmt.Sprintf("The leader %s doesn't answer.", a.Leader), cause, remedy)

@@ -18,6 +18,8 @@ const (
 	serversEvery = 10 * time.Second
 	// serversTimeout bounds one check.
 	serversTimeout = 5 * time.Second
+	// eagerChecks is how many checks follow each other quickly when a member has come or gone. It may be a voter, or become one.
+	eagerChecks = 5
 )
 
 // StoreChecker finds servers of the store that are down while a majority still works. Normal requests to the store
@@ -29,6 +31,8 @@ type StoreChecker struct {
 	voters   atomic.Pointer[[]health.StoreVoter]
 	// suspects were down at the last check. They belong to the loop.
 	suspects []string
+	// members is how many the cluster had at the last check, and eager how many quick checks are left.
+	members, eager int
 }
 
 // NewStoreChecker returns a checker without findings. It never finds anything if the store can't list its servers.
@@ -43,16 +47,8 @@ func NewStoreChecker(store dcs.Store, snapshot func() *fsm.State) *StoreChecker 
 // Down are the servers that were down at the last two checks. It never blocks.
 func (c *StoreChecker) Down() []health.StoreServer { return slices.Clone(*c.latest.Load()) }
 
-// Voters are the store's voters at the last check. It returns nil unless a server is down, or a member or a voter has a
-// site. It never blocks.
-func (c *StoreChecker) Voters() []health.StoreVoter {
-	voters, s := *c.voters.Load(), c.snapshot()
-	if len(c.Down()) > 0 || slices.ContainsFunc(voters, func(v health.StoreVoter) bool { return v.Site != "" }) ||
-		s != nil && slices.ContainsFunc(s.Store.View.Members, func(m events.Member) bool { return m.Site != "" }) {
-		return slices.Clone(voters)
-	}
-	return nil
-}
+// Voters are the store's voters at the last check. It never blocks.
+func (c *StoreChecker) Voters() []health.StoreVoter { return slices.Clone(*c.voters.Load()) }
 
 // siteTeller is a store whose servers tell their sites: the embedded one.
 type siteTeller interface {
@@ -76,9 +72,20 @@ func (c *StoreChecker) noteVoters(servers []dcs.Server) {
 
 // Run checks until ctx ends.
 func (c *StoreChecker) Run(ctx context.Context) {
-	for wait := settle; c.store != nil && routines.Pause(ctx, wait); {
-		wait = c.check(ctx)
+	for wait := settle; c.store != nil && routines.Pause(ctx, settle); {
+		if wait -= settle; c.membersChanged() || wait <= 0 {
+			wait = c.check(ctx)
+		}
 	}
+}
+
+// membersChanged reports whether a member has come or gone within the last few calls.
+func (c *StoreChecker) membersChanged() bool {
+	if s := c.snapshot(); s != nil && len(s.Store.View.Members) != c.members {
+		c.members, c.eager = len(s.Store.View.Members), eagerChecks+1
+	}
+	c.eager = max(c.eager-1, 0)
+	return c.eager > 0
 }
 
 // check runs one check, and returns the time until the next.

@@ -47,7 +47,7 @@ func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
 		if got := c.Down(); len(got) != step.down {
 			t.Errorf("%s: down are %v", step.name, got)
 		}
-		if got := c.Voters(); (len(got) > 0) != (step.down > 0) {
+		if got := c.Voters(); (len(got) > 0) != (state.Phase == fsm.Leading) {
 			t.Errorf("%s: the reported voters are %v", step.name, got)
 		}
 	}
@@ -63,15 +63,15 @@ type sited struct {
 
 func (s *sited) Sites() map[string]events.Site { return map[string]events.Site{"a": s.site} }
 
-func TestTheVotersOfAWorkingStoreAreReportedOnlyWithSites(t *testing.T) {
+func TestTheLeaderReportsTheVotersOfAWorkingStore(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		store  dcs.Store
 		member events.Site
 		want   []health.StoreVoter
 	}{
-		{"no sites", &surveyed{}, "", nil},
-		{"no sites in the embedded store", &sited{}, "", nil},
+		{"no sites", &surveyed{}, "", []health.StoreVoter{{Name: "a"}}},
+		{"no sites in the embedded store", &sited{}, "", []health.StoreVoter{{Name: "a", Embedded: true}}},
 		{"a member has one", &surveyed{}, "east", []health.StoreVoter{{Name: "a"}}},
 		{"a voter has one", &sited{site: "north"}, "", []health.StoreVoter{{Name: "a", Embedded: true, Site: "north"}}},
 	} {
@@ -89,3 +89,20 @@ func TestTheVotersOfAWorkingStoreAreReportedOnlyWithSites(t *testing.T) {
 }
 
 var _ siteTeller = (*embedded.Store)(nil)
+
+func TestTheStoreIsCheckedSoonAfterAMemberHasComeOrGone(t *testing.T) {
+	state := &fsm.State{Phase: fsm.Leading}
+	c := NewStoreChecker(&surveyed{}, func() *fsm.State { return state })
+	for _, members := range []int{1, 3, 2} {
+		state.Store.View.Members = make([]events.Member, members)
+		checks := 0
+		for range 20 {
+			if c.membersChanged() {
+				checks++
+			}
+		}
+		if checks != eagerChecks {
+			t.Errorf("%d members: %d quick checks", members, checks)
+		}
+	}
+}

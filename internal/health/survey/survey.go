@@ -68,7 +68,8 @@ func Cluster(scope string, view events.ClusterView, reports []health.Report) hea
 	standby := events.SaysStandby(view.Config.Raw)
 	return health.Cluster{Scope: scope, View: view, Reports: reports, Rules: health.Rules{
 		TTL: timings.TTL, MaximumLag: shared.MaximumLagOnFailover, Synchronous: view.Sync.Leader != "" && !standby, Paused: shared.Pause,
-		Standby: standby, CrossSite: shared.CrossSite,
+		Standby: standby, CrossSite: shared.CrossSite, Failsafe: shared.FailsafeMode, CheckTimeline: shared.CheckTimeline,
+		StartTimeout: shared.PrimaryStartTimeout,
 	}}
 }
 
