@@ -13,10 +13,10 @@ import (
 )
 
 // openStored opens the raft directory that a node of a former release has left, at its address.
-func openStored(t *testing.T, archive string, name events.NodeName, addr string) *Store {
+func openStored(t *testing.T, dir string, name events.NodeName, addr string) *Store {
 	t.Helper()
 	s, err := Open(t.Context(), Config{
-		Name: name, SelfAddr: addr, DataDir: filepath.Join(recorded.Unpack(t, archive), "raft"),
+		Name: name, SelfAddr: addr, DataDir: filepath.Join(dir, "raft"),
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), network: &pipes{listeners: map[string]*pipeListener{}},
 		now: func() events.Instant { return events.Instant(time.Now().UnixNano()) },
 	})
@@ -33,7 +33,7 @@ func openStored(t *testing.T, archive string, name events.NodeName, addr string)
 
 // The sample has a snapshot, and entries after it.
 func TestAFormerReleasesSnapshotOpens(t *testing.T) {
-	s := openStored(t, "testdata/snapshot-c631cde.tar.gz", "pg01", "10.0.0.1:2380")
+	s := openStored(t, recorded.Unpack(t, "testdata/snapshot-c631cde.tar.gz"), "pg01", "10.0.0.1:2380")
 	v, err := s.View(t.Context(), dcs.Linearizable)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,8 @@ func TestAFormerReleasesSnapshotOpens(t *testing.T) {
 
 // The sample has the keys of a whole cluster, as its agent wrote them.
 func TestAFormerReleasesClusterIsRead(t *testing.T) {
-	v, err := openStored(t, "testdata/cluster-c631cde.tar.gz", "n1", "127.0.0.1:18222").View(t.Context(), dcs.Linearizable)
+	dir := recorded.Unpack(t, "testdata/cluster-c631cde.tar.gz")
+	v, err := openStored(t, dir, "n1", "127.0.0.1:18222").View(t.Context(), dcs.Linearizable)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,5 +60,31 @@ func TestAFormerReleasesClusterIsRead(t *testing.T) {
 	if c.Initialize.SystemID != "7722871357132514118" || c.History.Timeline() != 2 || c.Status.Optime == 0 || c.Config.Broken != 0 ||
 		len(c.Config.Raw) == 0 || !c.Failsafe.Has("n1") {
 		t.Errorf("%+v", c)
+	}
+}
+
+// The sample is one voter's copy of three, so it is recovered first.
+func TestTheKeysOf567c756AreRead(t *testing.T) {
+	dir := recorded.Member(t)
+	if _, err := Recover(filepath.Join(dir, "raft"), recorded.Name, recorded.Addr); err != nil {
+		t.Fatal(err)
+	}
+	v, err := openStored(t, dir, recorded.Name, recorded.Addr).View(t.Context(), dcs.Linearizable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := dcs.Decode(v)
+	pg1, _ := c.Member("pg1")
+	for what, read := range map[string]bool{
+		"cluster": c.Initialize.SystemID == recorded.System && c.Leader.Name == "pg1" && c.History.Timeline() == 2 && c.Failsafe.Has("pg3"),
+		"member":  pg1.Takeover && pg1.DataID == "UECGTG3QVUOIHDQ6" && pg1.HandOff == c.Leader.Lease && pg1.Outage == 355069221,
+		"slots":   len(pg1.Slots) == 2 && pg1.Slots[1] == events.SlotReport{Name: "cdc", Logical: true},
+		"archive": pg1.Archive.On && pg1.Archive.Waiting == 5 && pg1.Archive.Known.To == 27262976 && pg1.Archive.Failing != "",
+		"status":  len(c.Status.SyncData) == 2 && c.Status.SyncData[1].LSN == 30433888,
+		"sync":    len(c.Sync.Data) == 2 && c.Sync.Data[1].ID == "ORPO3GIDJNNCMCBI" && c.Sync.Data[1].LSN == 30420520,
+	} {
+		if !read {
+			t.Errorf("%s: %+v", what, c)
+		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/lab/recorded"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -187,6 +188,18 @@ func TestWhatTheFormerReleaseStoredOpensWhole(t *testing.T) {
 	}
 	if d := cutover.Next(cutover.Situation{Self: "pg2", Record: n.Record, Note: n}); d.Step != cutover.Exchange {
 		t.Errorf("the interrupted exchange goes on with %v", d)
+	}
+}
+
+func TestTheRecordOf567c756OpensWhole(t *testing.T) {
+	from := Postgres{RunDir: filepath.Join(recorded.Member(t), "run")}
+	n, err := from.ReadNote()
+	must(t, err)
+	was, err := os.ReadFile(filepath.Join(from.RunDir, noteName))
+	must(t, err)
+	recorded.Whole(t, was, n)
+	if c := n.Record.Change; c.Format != 2 || !c.Reuse || c.To.Major != 17 || c.Phase != cutover.Serving {
+		t.Errorf("%+v", c)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,7 +18,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/lab/recorded"
 )
 
 type idleMember struct{}
@@ -131,4 +134,22 @@ func TestAFileOfSomebodyElsesIsLeftAlone(t *testing.T) {
 	if text, err := render(nil, &notice{Host: "two words", Port: 1}); err == nil {
 		t.Errorf("for a host that is none: %q", text)
 	}
+}
+
+func TestAPauseOf722babaIsRead(t *testing.T) {
+	stored, err := os.ReadFile("testdata/722baba/databases.ini.paused-1c291ca3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A pause counts only in the boot in which it began.
+	stored = regexp.MustCompile(`"boot":"[^"]+"`).ReplaceAll(stored, fmt.Appendf(nil, `"boot":%q`, mono.BootID()))
+	path := filepath.Join(t.TempDir(), "note")
+	if err := os.WriteFile(path, stored, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n, err := readNote(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded.Whole(t, stored, n)
 }

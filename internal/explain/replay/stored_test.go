@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -44,5 +45,50 @@ func TestAFormerReleasesJournalOpens(t *testing.T) {
 	if m := state.Memory; !errors.Is(err, ErrOtherRules) || state.Boot != "" || m.Leader != "n1" || m.System != "7722871357132514118" ||
 		len(m.Config) == 0 {
 		t.Errorf("%v; remembered is %+v", err, state.Memory)
+	}
+}
+
+func TestTheJournalsOf567c756OpenWhole(t *testing.T) {
+	dir := filepath.Join(recorded.Member(t), "run/journal")
+	kinds := map[events.Kind]bool{}
+	for e, err := range journal.Read(dir) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r := e.Record; !r.Derived && r.Kind != journal.KindSnapshot && r.Kind != KindQuiet {
+			fact, err := Entry(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			recorded.Whole(t, r.Payload, fact.Event)
+			kinds[fact.Event.Kind()] = true
+		}
+	}
+	if len(kinds) < 15 {
+		t.Errorf("facts read: %v", kinds)
+	}
+
+	steps, err := Steps(dir)
+	for e := range journal.Read(StepsDir(dir)) {
+		if i := slices.IndexFunc(steps, func(s Taken) bool { return s.Seq == e.Seq }); i >= 0 {
+			recorded.Whole(t, e.Payload, steps[i].Step)
+		} else if e.Kind == KindStep {
+			t.Errorf("step %d is not read", e.Seq)
+		}
+	}
+	if err != nil || len(steps) < 10 {
+		t.Errorf("%d steps of the upgrade: %v", len(steps), err)
+	}
+
+	j, found, err := journal.Open(dir, journal.Options{})
+	if err != nil || len(found.Problems) > 0 {
+		t.Fatalf("%v, %v", found.Problems, err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	defer func() { _ = j.Run(ctx) }()
+	state, err := Resume(found)
+	if m := state.Memory; !errors.Is(err, ErrOtherRules) || m.Leader != "pg1" || m.System != recorded.System || len(m.Members) != 2 {
+		t.Errorf("%v; remembered is %+v", err, m)
 	}
 }

@@ -1,0 +1,84 @@
+package recorded
+
+import (
+	"bytes"
+	_ "embed" // the sample
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+)
+
+//go:embed testdata/member-567c756.tar.gz
+var member []byte
+
+// The member of the sample, its address in the embedded store, and its cluster's system identifier.
+const (
+	Name   = "pg2"
+	Addr   = "127.0.0.1:28222"
+	System = "7725359685996873036"
+)
+
+// Member unpacks what an agent of 567c756 has stored, and returns the directory. It has run, raft, data.unarchived, and
+// the agent's files in data.
+//
+// The member is one of three, in synchronous and failsafe mode, with the permanent slots barman and cdc. As the primary
+// it went through `pg-upgrade --link --hold` from 15 to 17 and `--open`. Then the archive failed, and it handed over to
+// pg1. The first of three queued WAL segments is left out for its size.
+func Member(tb testing.TB) string {
+	tb.Helper()
+	archive := filepath.Join(tb.TempDir(), "member.tar.gz")
+	if err := os.WriteFile(archive, member, 0o600); err != nil {
+		tb.Fatal(err)
+	}
+	return Unpack(tb, archive)
+}
+
+// Whole fails the test unless a value that was read from stored JSON still has all of it when it is encoded again.
+func Whole(tb testing.TB, stored []byte, read any) {
+	tb.Helper()
+	again, err := json.Marshal(read)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	if path := lost(decode(tb, stored), decode(tb, again), "$"); path != "" {
+		tb.Errorf("%s is lost from %s", path, stored)
+	}
+}
+
+func decode(tb testing.TB, text []byte) (value any) {
+	tb.Helper()
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&value); err != nil {
+		tb.Fatalf("%v: %s", err, text)
+	}
+	return value
+}
+
+// lost returns the path of something in was that is no longer there, or "".
+func lost(was, is any, path string) string {
+	switch was := was.(type) {
+	case map[string]any:
+		is, _ := is.(map[string]any)
+		for name, value := range was {
+			if path := lost(value, is[name], path+"."+name); path != "" {
+				return path
+			}
+		}
+	case []any:
+		is, _ := is.([]any)
+		for i, value := range was {
+			if i >= len(is) || lost(value, is[i], path) != "" {
+				return fmt.Sprintf("%s[%d]", path, i)
+			}
+		}
+	default:
+		if !reflect.DeepEqual(was, is) {
+			return path
+		}
+	}
+	return ""
+}
