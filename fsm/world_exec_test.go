@@ -441,7 +441,8 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 			}
 			continue
 		}
-		out = events.Peer{Name: name, Answered: true, Tags: events.Tags{FailoverPriority: 1, NoFailover: other.set.Tags.NoFailover}}
+		out = events.Peer{Name: name, Answered: true}
+		out.Tags = events.Tags{FailoverPriority: max(other.set.Tags.FailoverPriority, 1), NoFailover: other.set.Tags.NoFailover}
 		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.StoreEpoch()
 		if p.branch == nil || p.fresh {
 			out.AtLeast, out.NoData = true, true

@@ -155,7 +155,8 @@ func (w *world) compareForecast(embedded bool) string {
 	old.powerOff()
 	w.keepMajority(embedded)
 	const promotion = 1500 * time.Millisecond
-	began, next := w.now, w.successor(old, time.Minute)
+	began := w.now
+	next := w.successor(old, time.Minute)
 	took := w.now.Sub(began)
 	switch {
 	case next == nil && f.Successor == "":
