@@ -8,43 +8,39 @@
 //	walk    plays every sensible sequence of an operator's steps
 //	judge   decides from what the clients saw whether a guarantee was broken
 //
-// This package has what their reports share.
+// This package has what their reports share, and the deprecated names from before they were split off.
 package chaos
 
 import (
-	"errors"
-	"fmt"
 	"io"
 	"time"
+
+	"github.com/pgregent/regent/chaos/internal/reporting"
 )
 
 // ErrViolation is wrapped by the error of a run that saw a guarantee broken or a budget exceeded. The cluster's directory
 // is kept then.
-var ErrViolation = errors.New("a guarantee was broken")
+var ErrViolation = reporting.ErrViolation
 
-// Printf writes a report or progress. A reader that has gone away is no reason to stop, so errors are dropped.
-func Printf(w io.Writer, format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) }
+// Machine describes the host on which something was measured.
+type Machine = reporting.Machine
+
+// ThisMachine describes this host. Call it before the run, so that the load is that of other work.
+func ThisMachine(postgres, regent string) Machine { return reporting.ThisMachine(postgres, regent) }
+
+// LoadAverage returns this host's one-minute load average, or zero if it can't be read.
+func LoadAverage() float64 { return reporting.LoadAverage() }
+
+// ProcessUsage returns a process's resident and anonymous memory in MiB, and its CPU time.
+func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error) {
+	return reporting.ProcessUsage(pid)
+}
+
+// Printf writes a report or progress, and drops errors.
+func Printf(w io.Writer, format string, args ...any) { reporting.Printf(w, format, args...) }
 
 // Seconds formats a duration for a table.
-func Seconds(d time.Duration) string {
-	if d < 10*time.Second {
-		return fmt.Sprintf("%.2f s", d.Seconds())
-	}
-	return fmt.Sprintf("%.1f s", d.Seconds())
-}
+func Seconds(d time.Duration) string { return reporting.Seconds(d) }
 
 // Quantity formats a value with its unit.
-func Quantity(v float64, unit string) string {
-	switch {
-	case unit == "ms" && v >= 10_000:
-		return fmt.Sprintf("%.1f s", v/1000)
-	case unit == "ms":
-		return fmt.Sprintf("%.0f ms", v)
-	case unit == "MB":
-		return fmt.Sprintf("%.1f MB", v)
-	case unit == "":
-		return fmt.Sprintf("%.0f", v)
-	default:
-		return fmt.Sprintf("%.2f %s", v, unit)
-	}
-}
+func Quantity(v float64, unit string) string { return reporting.Quantity(v, unit) }

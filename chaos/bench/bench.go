@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -59,7 +59,7 @@ type Line struct {
 
 // busy records the load average. It is called at the start and at the end of a line.
 func (l *Line) busy() {
-	l.Load = max(l.Load, chaos.LoadAverage())
+	l.Load = max(l.Load, reporting.LoadAverage())
 }
 
 // MetFurther reports whether the median meets the further goal. On a host whose floor is above the first goal, it can
@@ -166,7 +166,7 @@ func Run(ctx context.Context, o Options) ([]Line, error) {
 
 // say prints the result of one run, with the host's load.
 func (o Options) say(name string, run int, format string, args ...any) {
-	chaos.Printf(o.Out, "%-52s run %d: %s; load %.2f\n", name, run, fmt.Sprintf(format, args...), chaos.LoadAverage())
+	reporting.Printf(o.Out, "%-52s run %d: %s; load %.2f\n", name, run, fmt.Sprintf(format, args...), reporting.LoadAverage())
 }
 
 func (o Options) wanted(name string) bool { return strings.Contains(name, o.Only) }
@@ -226,13 +226,13 @@ func (o Options) trials(ctx context.Context, s *live.Session, l outageLine) (lin
 		}
 		line.add(millis(r.Outage))
 		line.Lost, redo = line.Lost+r.Lost, max(redo, r.Redo)
-		o.say(l.name, i+1, "outage %s, lost %d, all stream after %s", chaos.Seconds(r.Outage), r.Lost, chaos.Seconds(r.Streaming))
+		o.say(l.name, i+1, "outage %s, lost %d, all stream after %s", reporting.Seconds(r.Outage), r.Lost, reporting.Seconds(r.Streaming))
 		if r.Unwatched {
 			line.Notes = append(line.Notes, fmt.Sprintf("in run %d the host was too busy to watch closely", i+1))
 		}
 		if r.Outcome == live.Broken {
 			line.Broken = r.Why
-			chaos.Printf(o.Out, "%s\nThe cluster's directory is kept: %s\n", strings.Join(r.Why, "\n"), r.Folder)
+			reporting.Printf(o.Out, "%s\nThe cluster's directory is kept: %s\n", strings.Join(r.Why, "\n"), r.Folder)
 			break
 		}
 	}

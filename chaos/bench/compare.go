@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -166,7 +166,7 @@ func (o CompareOptions) play(ctx context.Context, contestant int, all []outageLi
 			out[i].Cells[contestant].add(r)
 			var one Cell
 			one.add(r)
-			chaos.Printf(o.Out, "%-24s %-54s %s\n", c.Name, l.name, strings.Join(slices.Concat(one.lines(), r.Why), "; "))
+			reporting.Printf(o.Out, "%-24s %-54s %s\n", c.Name, l.name, strings.Join(slices.Concat(one.lines(), r.Why), "; "))
 		}
 	}
 	return nil
@@ -223,18 +223,18 @@ func (c Cell) lines() []string {
 	if len(c.Outage) == 0 {
 		return nil
 	}
-	lines := []string{chaos.Seconds(median(c.Outage))}
+	lines := []string{reporting.Seconds(median(c.Outage))}
 	add := func(wanted bool, line string) {
 		if wanted {
 			lines = append(lines, line)
 		}
 	}
-	add(len(c.Outage) > 1, "max: "+chaos.Seconds(slices.Max(c.Outage)))
+	add(len(c.Outage) > 1, "max: "+reporting.Seconds(slices.Max(c.Outage)))
 	add(c.Lost > 0, fmt.Sprintf("rows lost: %d", c.Lost))
-	add(c.Two > 0, "two primaries: "+chaos.Seconds(c.Two))
-	add(c.Deposed > 0, "old primary ran on: "+chaos.Seconds(c.Deposed))
+	add(c.Two > 0, "two primaries: "+reporting.Seconds(c.Two))
+	add(c.Deposed > 0, "old primary ran on: "+reporting.Seconds(c.Deposed))
 	add(c.Trouble != "", "**"+c.Trouble+"**")
-	add(c.Trouble == "" && c.Whole > 0, "all stream: "+chaos.Seconds(c.Whole))
+	add(c.Trouble == "" && c.Whole > 0, "all stream: "+reporting.Seconds(c.Whole))
 	return lines
 }
 
@@ -243,21 +243,21 @@ func (c Cell) String() string { return strings.Join(c.lines(), "<br>") }
 
 // ComparisonTable writes the comparison as Markdown.
 func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, traffic Traffic) {
-	chaos.Printf(w, "| Fault | Regent's goal | Bare PostgreSQL |")
+	reporting.Printf(w, "| Fault | Regent's goal | Bare PostgreSQL |")
 	for _, c := range contestants {
-		chaos.Printf(w, " %s |", c.Name)
+		reporting.Printf(w, " %s |", c.Name)
 	}
-	chaos.Printf(w, "\n|---|---|---|%s\n", strings.Repeat("---|", len(contestants)))
+	reporting.Printf(w, "\n|---|---|---|%s\n", strings.Repeat("---|", len(contestants)))
 	for _, r := range rows {
 		floor := ""
 		if r.Floor != 0 {
-			floor = chaos.Seconds(r.Floor)
+			floor = reporting.Seconds(r.Floor)
 		}
-		chaos.Printf(w, "| %s | %s | %s |", r.Fault, r.Goal, floor)
+		reporting.Printf(w, "| %s | %s | %s |", r.Fault, r.Goal, floor)
 		for _, c := range r.Cells {
-			chaos.Printf(w, " %s |", c)
+			reporting.Printf(w, " %s |", c)
 		}
-		chaos.Printf(w, "\n")
+		reporting.Printf(w, "\n")
 	}
 	var kinds []string
 	for kind := range traffic {
@@ -265,10 +265,10 @@ func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, t
 	}
 	slices.Sort(kinds)
 	for _, kind := range kinds {
-		chaos.Printf(w, "| idle: %s a second, three members | | |", kind)
+		reporting.Printf(w, "| idle: %s a second, three members | | |", kind)
 		for _, v := range traffic[kind] {
-			chaos.Printf(w, " %.2f |", v)
+			reporting.Printf(w, " %.2f |", v)
 		}
-		chaos.Printf(w, "\n")
+		reporting.Printf(w, "\n")
 	}
 }

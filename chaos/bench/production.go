@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -66,7 +66,7 @@ func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
 				result.Violations = append(result.Violations, err.Error())
 			}
 			for _, text := range result.Violations {
-				chaos.Printf(o.Out, "%-22s %-8s %s\n", row.name, program, text)
+				reporting.Printf(o.Out, "%-22s %-8s %s\n", row.name, program, text)
 			}
 			results = append(results, result)
 		}
@@ -94,15 +94,15 @@ func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox
 			return result, errors.New("the cluster did not recover")
 		}
 		stopped := cmp.Or(r.AfterPowerOn, r.Outage)
-		result.Stopped, result.Load = append(result.Stopped, stopped), max(result.Load, chaos.LoadAverage())
+		result.Stopped, result.Load = append(result.Stopped, stopped), max(result.Load, reporting.LoadAverage())
 		if r.Recovery > 0 {
 			result.Recovery = append(result.Recovery, r.Recovery)
 		}
 		if row.faultless {
 			result.Failovers = r.Failovers
 		}
-		chaos.Printf(o.Out, "%-22s %-8s trial %d: writes stopped for %s, %d rows lost, load %.1f · %s\n",
-			row.name, program, i+1, chaos.Seconds(stopped), r.Lost, result.Load, r.Production)
+		reporting.Printf(o.Out, "%-22s %-8s trial %d: writes stopped for %s, %d rows lost, load %.1f · %s\n",
+			row.name, program, i+1, reporting.Seconds(stopped), r.Lost, result.Load, r.Production)
 	}
 	return result, nil
 }
@@ -120,12 +120,12 @@ func (r SpeedResult) cell() string {
 	if len(r.Stopped) == 0 {
 		return "not measured"
 	}
-	text := fmt.Sprintf("%s (%s)", chaos.Seconds(median(r.Stopped)), chaos.Seconds(slices.Max(r.Stopped)))
+	text := fmt.Sprintf("%s (%s)", reporting.Seconds(median(r.Stopped)), reporting.Seconds(slices.Max(r.Stopped)))
 	if len(r.Recovery) > 0 {
-		text += ", crash recovery " + chaos.Seconds(median(r.Recovery))
+		text += ", crash recovery " + reporting.Seconds(median(r.Recovery))
 	}
 	if r.Row == BusyRow || r.Row == SitesRow {
-		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, chaos.Seconds(r.Stopped[0]))
+		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, reporting.Seconds(r.Stopped[0]))
 	}
 	if len(r.Violations) > 0 {
 		text += fmt.Sprintf(", **%d violations**", len(r.Violations))
@@ -166,7 +166,7 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		}
 		return nil
 	}
-	chaos.Printf(w,
+	reporting.Printf(w,
 		"| Production profile | Goal: writes stop for at most | Regent: median (max) | Met | Patroni: median (max) | Load average |\n"+
 			"|---|---|---|---|---|---|\n")
 	for _, row := range speedRows(0) {
@@ -180,12 +180,12 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		} else if patroni != nil {
 			other = patroni.cell()
 		}
-		chaos.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other,
+		reporting.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other,
 			regent.Load)
 	}
 	for _, r := range results {
 		if len(r.Violations) > 0 {
-			chaos.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
+			reporting.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -59,9 +59,9 @@ func (r Report) Disturbances(w io.Writer, patroni string) error {
 	if err != nil {
 		return err
 	}
-	chaos.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
+	reporting.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
 	for _, s := range scripts {
-		chaos.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
+		reporting.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
 			r.calmCell(s, sandbox.Regent, s.Stores[0]), r.calmCell(s, sandbox.Patroni, s.Stores[0]),
 			r.calmCell(s, sandbox.Regent, sandbox.RaftStore))
 	}

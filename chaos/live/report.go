@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -27,20 +27,20 @@ func short(d time.Duration) string {
 
 // line prints a result in one line, and why it failed below it.
 func (r Result) line(w io.Writer) {
-	chaos.Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
-	chaos.Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
+	reporting.Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
+	reporting.Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
 	if r.Tries > 1 {
-		chaos.Printf(w, ", try %d", r.Tries)
+		reporting.Printf(w, ", try %d", r.Tries)
 	}
-	chaos.Printf(w, ")\n")
+	reporting.Printf(w, ")\n")
 	if r.Production != nil {
-		chaos.Printf(w, "         %s\n", r.Production)
+		reporting.Printf(w, "         %s\n", r.Production)
 	}
 	for _, why := range r.Why {
-		chaos.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
+		reporting.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
 	}
 	if r.Folder != "" {
-		chaos.Printf(w, "         kept: %s\n", r.Folder)
+		reporting.Printf(w, "         kept: %s\n", r.Folder)
 	}
 }
 
@@ -95,7 +95,7 @@ func (r Report) Text(w io.Writer) {
 	for _, x := range r.Results {
 		counts[x.Outcome]++
 	}
-	chaos.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
+	reporting.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
 		counts[Broken],
 		counts[NotRun])
 }
@@ -109,15 +109,15 @@ func (r Report) stores() []sandbox.StoreKind {
 
 // markdownHead describes the host, and begins a table with these columns and one for each store.
 func (r Report) markdownHead(w io.Writer, head string) {
-	chaos.Printf(w, "%s\n", r.Machine)
+	reporting.Printf(w, "%s\n", r.Machine)
 	if r.Again > 0 {
-		chaos.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
+		reporting.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
 	}
 	for _, k := range r.stores() {
 		i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Store == k })
 		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.Results[i].TTL.Seconds())
 	}
-	chaos.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
+	reporting.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
 }
 
 // Markdown writes the failure table, with a column for each store that was used.
@@ -139,14 +139,14 @@ func (r Report) Markdown(w io.Writer) error {
 			continue
 		}
 		if r.Pace == Modes {
-			chaos.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
+			reporting.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
 		} else {
-			chaos.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
+			reporting.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
 		}
 		for _, k := range stores {
-			chaos.Printf(w, " %s |", r.cell(s, k))
+			reporting.Printf(w, " %s |", r.cell(s, k))
 		}
-		chaos.Printf(w, "\n")
+		reporting.Printf(w, "\n")
 	}
 	r.markdownTrouble(w)
 	return nil
@@ -164,7 +164,7 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 		return "**not run**"
 	}
 	x := r.Results[i]
-	lines := []string{chaos.Seconds(x.Outage)}
+	lines := []string{reporting.Seconds(x.Outage)}
 	if s.outage != "" && (r.Profile == nil || s.outage != seePerformance) {
 		lines[0] = s.outage
 	}
@@ -176,9 +176,9 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	add(x.Outcome == Broken, "**failed**")
 	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))
-	add(x.Two > 0, "two primaries: "+chaos.Seconds(x.Two))
-	add(x.Deposed > 0, "old primary ran on: "+chaos.Seconds(x.Deposed))
-	add(x.Window > 0, "primary after the thaw: "+chaos.Seconds(x.Window))
+	add(x.Two > 0, "two primaries: "+reporting.Seconds(x.Two))
+	add(x.Deposed > 0, "old primary ran on: "+reporting.Seconds(x.Deposed))
+	add(x.Window > 0, "primary after the thaw: "+reporting.Seconds(x.Window))
 	return strings.Join(lines, "<br>")
 }
 
@@ -186,11 +186,11 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 func (r Report) markdownTrouble(w io.Writer) {
 	failed := r.Failed()
 	if len(failed) == 0 {
-		chaos.Printf(w, "\nEvery row passed.\n")
+		reporting.Printf(w, "\nEvery row passed.\n")
 		return
 	}
-	chaos.Printf(w, "\nThese rows failed:\n\n")
+	reporting.Printf(w, "\nThese rows failed:\n\n")
 	for _, x := range failed {
-		chaos.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.Store, x.Outcome, strings.Join(x.Why, "; "))
+		reporting.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.Store, x.Outcome, strings.Join(x.Why, "; "))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/journals"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/events/journal"
@@ -138,7 +139,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	result.Decisions = r.journals(&e)
 	for _, n := range r.lab.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = r.lab.loggedTakeovers(n, r.began)
+			e.Takeovers = journals.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
 		}
 	}
 	result.Production = r.verify(ctx, &e)
@@ -284,7 +285,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
-			e.Takeovers = append(e.Takeovers, r.lab.takeovers(after, d)...)
+			e.Takeovers = append(e.Takeovers, journals.Takeovers(r.lab.load.Origin, after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

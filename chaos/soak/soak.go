@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/internal/journals"
+	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -47,13 +47,13 @@ func Run(ctx context.Context, o Options) (result Result, err error) {
 	}
 	o.OneWriter, o.Once, o.KeepSettings = true, true, true
 	session := live.NewSession(o.Options)
-	defer func() { err = errors.Join(err, session.Close(errors.Is(err, chaos.ErrViolation))) }()
-	chaos.Printf(o.Out, "seed %d, ttl %s, directory %s\n", o.Seed, o.TTL, o.Dir)
+	defer func() { err = errors.Join(err, session.Close(errors.Is(err, reporting.ErrViolation))) }()
+	reporting.Printf(o.Out, "seed %d, ttl %s, directory %s\n", o.Seed, o.TTL, o.Dir)
 	err = o.strikes(ctx, session, &result)
 	result.Took = time.Since(result.Began)
 	if err == nil && session.Cluster() != nil {
-		if result.Replays, err = replayJournals(ctx, session.Cluster()); err != nil {
-			err = fmt.Errorf("%w: %w", chaos.ErrViolation, err)
+		if result.Replays, err = journals.Replay(ctx, session.Cluster()); err != nil {
+			err = fmt.Errorf("%w: %w", reporting.ErrViolation, err)
 		}
 	}
 	if ctx.Err() != nil {
@@ -86,49 +86,27 @@ func (o Options) strikes(ctx context.Context, session *live.Session, result *Res
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		chaos.Printf(o.Out, "%4d  %s  %s\n", result.Strikes+1, clock(time.Since(result.Began)), describe(f, r))
+		reporting.Printf(o.Out, "%4d  %s  %s\n", result.Strikes+1, clock(time.Since(result.Began)), describe(f, r))
 		switch why := strings.Join(r.Why, "\n"); {
 		case r.Outcome == live.Kept:
 			result.add(r)
 			f = next()
 		case r.Unwatched:
-			chaos.Printf(o.Out, "      doesn't count: %s\n", why)
+			reporting.Printf(o.Out, "      doesn't count: %s\n", why)
 			if result.Uncounted++; result.Uncounted > maxUncounted {
 				return fmt.Errorf("this host is too busy to watch the cluster: %s", why)
 			}
 		default:
-			return fmt.Errorf("%w by `%s`:\n%s\nThe cluster's directory is kept in %s", chaos.ErrViolation, f.steps, why, o.Dir)
+			return fmt.Errorf("%w by `%s`:\n%s\nThe cluster's directory is kept in %s", reporting.ErrViolation, f.steps, why, o.Dir)
 		}
 		grown.sample(ctx, session.Cluster())
 	}
 	return nil
 }
 
-// replayJournals stops all agents and recomputes every decision in their journals. It returns one sentence for each member.
-func replayJournals(ctx context.Context, c *sandbox.Cluster) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	if err := c.StopAll(ctx); err != nil {
-		return nil, err
-	}
-	var out []string
-	for _, n := range c.Nodes() {
-		report, err := replay.Check(n.JournalDir(), replay.AnyProgram)
-		if err != nil {
-			return out, fmt.Errorf("replay the journal of %s: %w", n.Name(), err)
-		}
-		if report.Compared == 0 {
-			return out, fmt.Errorf("replay the journal of %s: it holds no decision to compare", n.Name())
-		}
-		out = append(out, fmt.Sprintf("%s: %d decisions recomputed and equal, %d epochs, %d gaps, %d not comparable",
-			n.Name(), report.Compared, report.Epochs, report.Gaps, report.Uncounted))
-	}
-	return out, nil
-}
-
 func describe(f fault, r live.Result) string {
-	text := fmt.Sprintf("%-58s outage %7s  lost %d  all stream after %s", f.kind+" ("+f.target+")", chaos.Seconds(r.Outage), r.Lost,
-		chaos.Seconds(r.Streaming))
+	text := fmt.Sprintf("%-58s outage %7s  lost %d  all stream after %s", f.kind+" ("+f.target+")", reporting.Seconds(r.Outage), r.Lost,
+		reporting.Seconds(r.Streaming))
 	if r.Window > 0 {
 		text += fmt.Sprintf("  still primary for %s after the thaw", r.Window.Round(100*time.Microsecond))
 	}

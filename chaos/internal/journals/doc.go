@@ -1,0 +1,66 @@
+// Package journals reads the journals of a cluster under test.
+package journals
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// Takeovers returns the early takeovers that a decision starts. Their times count from origin.
+func Takeovers(origin time.Time, after fsm.State, d fsm.Decision) (out []judge.Takeover) {
+	for _, o := range d.Actions {
+		if seize, ok := o.Action.(fsm.SeizeLeader); ok {
+			at := time.Unix(0, after.Wall).Sub(origin)
+			out = append(out, judge.Takeover{From: string(seize.From.Name), At: at, Until: at + after.Settings.TTL})
+		}
+	}
+	return out
+}
+
+var loggedTakeover = regexp.MustCompile(`(?m)^(\S+ \S+) .* trigger=leader_dead reason="(?:no member has heard of )?(\w+)`)
+
+// LoggedTakeovers reads from a member's log the takeovers that it began after since. It does so only if the journal has
+// lost records, as on a full disk.
+func LoggedTakeovers(origin time.Time, ttl time.Duration, n *sandbox.Node, since time.Time) (out []judge.Takeover) {
+	log, err := os.ReadFile(n.LogFile())
+	if err != nil || !strings.Contains(string(log), "journal degraded") {
+		return nil
+	}
+	for _, line := range loggedTakeover.FindAllStringSubmatch(string(log), -1) {
+		if at, err := time.ParseInLocation("2006-01-02 15:04:05,000", line[1], time.Local); err == nil && at.After(since) {
+			out = append(out, judge.Takeover{From: line[2], At: at.Sub(origin), Until: at.Sub(origin) + ttl})
+		}
+	}
+	return out
+}
+
+// Replay stops all agents and recomputes every decision in their journals. It returns one sentence for each member.
+func Replay(ctx context.Context, c *sandbox.Cluster) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if err := c.StopAll(ctx); err != nil {
+		return nil, err
+	}
+	var out []string
+	for _, n := range c.Nodes() {
+		report, err := replay.Check(n.JournalDir(), replay.AnyProgram)
+		if err != nil {
+			return out, fmt.Errorf("replay the journal of %s: %w", n.Name(), err)
+		}
+		if report.Compared == 0 {
+			return out, fmt.Errorf("replay the journal of %s: it holds no decision to compare", n.Name())
+		}
+		out = append(out, fmt.Sprintf("%s: %d decisions recomputed and equal, %d epochs, %d gaps, %d not comparable",
+			n.Name(), report.Compared, report.Epochs, report.Gaps, report.Uncounted))
+	}
+	return out, nil
+}
