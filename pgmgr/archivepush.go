@@ -271,4 +271,4 @@ func (m *Manager) afterArchiver(ctx context.Context, cfg Config, command, name s
 	return m.runArchiveCommand(ctx, cfg, command, name)
 }
 
-var errArchiverFails = errors.New("PostgreSQL's archiver is failing; see PostgreSQL's log")
+var errArchiverFails = errors.New("PostgreSQL's archiver is failing")

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -41,7 +45,9 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 	if !slices.Contains(ready, failed) {
 		return nil
 	}
-	w.failing = orDefault(w.failing, fmt.Sprintf("archive %s: %v", failed, errArchiverFails))
+	if w.explained.IsZero() {
+		w.failing = s.archiverFailure(ctx, failed, nil)
+	}
 	if !s.archive.pushing.TryLock() {
 		return nil
 	}
@@ -73,9 +79,46 @@ func (s *survey) explainFailure(ctx context.Context, name string) (archived bool
 		err = s.afterArchiver(ctx, s.cfg, command, name)
 	}
 	if err != nil && !errors.Is(err, errArchiverFails) {
-		w.failing, w.explained = fmt.Sprintf("archive %s: %v", name, err), time.Now()
+		w.failing, w.explained = s.archiverFailure(ctx, name, err), time.Now()
 	}
 	return err == nil
+}
+
+// archiverFailure describes the archiver's failure at a file, with the path of PostgreSQL's log. If the agent has no
+// error of its own, it takes the one in that log.
+func (s *survey) archiverFailure(ctx context.Context, name string, err error) string {
+	log := s.cfg.logFile()
+	if found, _ := s.askIn(ctx, s.cfg.database(), "SELECT pg_catalog.pg_current_logfile()"); len(found) > 0 && found[0] != "" {
+		log = pgconf.RelativeTo(s.cfg.DataDir, found[0]) // logging_collector is on
+	}
+	if err == nil {
+		err = errors.New(orDefault(lastArchiveError(endOf(log)), errArchiverFails.Error()))
+	}
+	return fmt.Sprintf("archive %s: %v; PostgreSQL's log is %s", name, err, log)
+}
+
+// endOf returns the last part of a file, or "" if it can't be read.
+func endOf(path string) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	end := make([]byte, min(info.Size(), 64<<10))
+	if pgdata.ReadAt(path, end, info.Size()-int64(len(end))) != nil {
+		return ""
+	}
+	return string(end)
+}
+
+var archiveCommandFailed = regexp.MustCompile(`archive command (failed with exit code \d+|was terminated by signal \d+)`)
+
+// lastArchiveError finds the last failure of archive_command in PostgreSQL's log. It takes only PostgreSQL's own words,
+// because the lines around them may be anybody's, and hold data.
+func lastArchiveError(log string) string {
+	if all := archiveCommandFailed.FindAllString(log, -1); len(all) > 0 {
+		return all[len(all)-1]
+	}
+	return ""
 }
 
 // unblockStandby is unblock for a standby with archive_mode=always. If the members share an archive, the primary
