@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// rejectedKept bounds how many answers are remembered: one for each role, before and after a change.
-const rejectedKept = 4
+// rejectedKept bounds how many answers are remembered: two for each role, before and after a change.
+const rejectedKept = 8
 
 // quoted matches the names that PostgreSQL's messages put in quotes.
 const quoted = `"([^"]+)"`
@@ -38,7 +38,7 @@ func (m *Manager) rejectedIn(ctx context.Context, cfg Config, params map[string]
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(answer)) {
-		m.log.Warn("removing invalid parameter from postgresql.parameters", "parameter", name, "reason", answer[name])
+		m.log.Warn("PostgreSQL rejects a parameter; it keeps its former value, or is left out", "parameter", name, "reason", answer[name])
 	}
 	m.mu.Lock()
 	if len(m.rejected) >= rejectedKept || m.rejected == nil {
@@ -97,15 +97,31 @@ func (m *Manager) settingInFiles(ctx context.Context, cfg Config, name string) (
 	return lines[len(lines)-1], nil
 }
 
-// complaints finds the parameters that postgres's messages name.
+// logLine splits a line of postgres's output into its level and its message. The place in the file is left out.
+var logLine = regexp.MustCompile(`\b([A-Z]+):  (.*?)(?: in file "[^"]*" line \d+)?$`)
+
+// complaints finds the parameters that postgres's messages name. Each gets its message, with the details and hints.
 func complaints(out string, params map[string]string) map[string]string {
 	names := regexp.MustCompile(quoted)
-	found := map[string]string{}
+	found, last := map[string]string{}, ""
 	for line := range strings.Lines(out) {
-		for _, match := range names.FindAllStringSubmatch(line, -1) {
+		level, text := "", strings.TrimSpace(line)
+		if parts := logLine.FindStringSubmatch(text); parts != nil {
+			level, text = parts[1], parts[2]
+		}
+		if level == "HINT" || level == "DETAIL" {
+			if last != "" {
+				found[last] = strings.TrimSuffix(found[last], ".") + ". " + text
+			}
+			continue
+		}
+		last = ""
+		for _, match := range names.FindAllStringSubmatch(text, -1) {
 			name := strings.ToLower(match[1])
-			if _, ok := params[name]; ok && found[name] == "" {
-				found[name] = strings.TrimSpace(line)
+			if _, ok := params[name]; ok {
+				if found[name] == "" {
+					found[name], last = text, name
+				}
 				break // a value in quotes may be another parameter's name
 			}
 		}

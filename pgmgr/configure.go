@@ -39,6 +39,7 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 		return changed, fmt.Errorf("%s: %w", op, err)
 	}
 	m.checkHBARules(ctx)
+	m.completeRejections(ctx)
 	return changed, nil
 }
 

@@ -63,6 +63,9 @@ type Manager struct {
 	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
 	methodRunning bool
 
+	// rejections are those of the configuration that was written last.
+	rejections atomic.Pointer[[]Rejection]
+
 	standbyLeader atomic.Bool
 	// keeperSlow is set while the keeper doesn't answer in time.
 	keeperSlow atomic.Bool

@@ -59,6 +59,7 @@ type readyCheck struct {
 func (m *Manager) CheckReady(ctx context.Context, peers []Peer) []Flaw {
 	c := &readyCheck{m: m, cfg: m.configFor(nil)}
 	c.scripts()
+	m.completeRejections(ctx)
 	if s, err := c.askServer(ctx); err != nil {
 		c.unchecked("its configuration files", err)
 	} else {

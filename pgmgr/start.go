@@ -174,11 +174,10 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	if err := m.clearStalePID(); err != nil {
 		return none, classed(ErrUnavailable, op, err)
 	}
-	version, err := m.ServerVersion(ctx)
+	params, err := m.startParameters(ctx, cfg)
 	if err != nil {
 		return none, err
 	}
-	params, _ := cfg.serverParameters(version)
 	if o.Standby && control.WasStandby() {
 		m.installSlots(control, params)
 	}
