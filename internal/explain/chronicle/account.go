@@ -17,7 +17,7 @@ import (
 // Account is one member's record of a period. It is the answer to GET /chronicle.
 type Account struct {
 	Member events.NodeName `json:"member"`
-	// Entries and Sightings are sorted oldest first. The first sighting may be from before the period.
+	// Entries and Sightings are sorted oldest first. The first of each may be from before the period.
 	Entries   []Entry    `json:"entries,omitempty"`
 	Sightings []Sighting `json:"sightings,omitempty"`
 	Spans     []Span     `json:"spans,omitempty"`

@@ -82,6 +82,12 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 		since = a.Entries[0].Time
 	}
 	a.Spans = slices.DeleteFunc(all.spans, func(s Span) bool { return s.To.Before(since) || s.From.After(until) })
+	for _, e := range slices.Backward(steps) { // a hold that began earlier may last into the period
+		if e.ends() && e.Time.Before(since) {
+			a.Entries = slices.Insert(a.Entries, 0, e)
+			break
+		}
+	}
 	for _, s := range all.sightings {
 		if s.Time.Before(since) {
 			a.Sightings = a.Sightings[:0]

@@ -41,7 +41,11 @@ type Outage struct {
 	// Lost is set if data was lost. Held is set if the outage continues because To is closed to applications.
 	Lost, Held bool
 	// AtLeast is set if writes may have stopped before Began, because no journal says when the primary died.
-	AtLeast bool
+	// EndUnknown is set with it if no journal says when a hold ended.
+	AtLeast, EndUnknown bool
+	// Change is "major upgrade" or "restore" if one of those was the cause. Back is set if it was reverted.
+	Change string
+	Back   bool
 }
 
 // Length is how long it took.
@@ -167,7 +171,7 @@ func (h *History) findOutages() {
 		o.Cause = h.cause(*o)
 		o.Loss, o.Lost = h.loss(*o)
 		if r := h.replacement(*o); r != nil {
-			o.Cause, o.Loss, o.Lost = r.Cause, r.Loss, r.Lost
+			r.explain(o)
 		}
 	}
 }
@@ -256,6 +260,8 @@ func (h History) loss(o Outage) (text string, lost bool) {
 	text = fmt.Sprintf("not known yet: any WAL that only %s has is still on its disk", o.From)
 	for _, e := range h.Entries {
 		switch {
+		case e.Replacement != nil && e.Time.After(o.Ended): // later comparisons are of other data
+			return text, lost
 		case e.Member != o.From || e.Time.Before(o.Began):
 		case e.GivenUp != nil:
 			return e.loss(), true
@@ -304,8 +310,13 @@ func (h History) Doubts() (out []string) {
 
 // String names the primaries before and after the outage.
 func (o Outage) String() string {
-	if o.Held {
-		return string(o.To) + " is closed to applications"
+	switch {
+	case o.Held:
+		return "a " + o.Change + " is on hold"
+	case o.Back:
+		return "the " + o.Change + " was reverted"
+	case o.Change != "" && o.To != "":
+		return "the cluster went through a " + o.Change
 	}
 	switch o.To {
 	case "":

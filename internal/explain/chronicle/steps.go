@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -22,6 +23,8 @@ type Replacement struct {
 	Down time.Time       `json:"down,omitzero"`
 	From events.NodeName `json:"from,omitempty"`
 	To   events.NodeName `json:"to,omitempty"`
+	// Up is when To began to serve, if that was before this step.
+	Up time.Time `json:"up,omitzero"`
 	// Held is set if applications are still kept out.
 	Held bool `json:"held,omitempty"`
 }
@@ -33,6 +36,7 @@ func stepEntries(dir string) (entries []Entry, err error) {
 	steps, err := replay.Steps(dir)
 	for _, t := range steps {
 		c, d := t.Change(), t.Decision
+		noted, stored := t.Situation.Note.Record.Change, t.Situation.Record.Change
 		e := Entry{Time: t.Began.UTC(), What: fmt.Sprintf("%s: %s", c.Kind, d.Step), Why: clip(d.Why), Failure: d.Step == cutover.GoBack}
 		switch {
 		case story.Failed(t):
@@ -41,7 +45,12 @@ func stepEntries(dir string) (entries []Entry, err error) {
 			e.Replacement = replacementOf(c)
 		case d.Step == cutover.Announce:
 			e.Replacement = servedBy(c, c.Primary)
-		case d.Step == cutover.Remember && t.Situation.Note.Record.Change.Held() && !c.Hold:
+		case d.Step == cutover.Remember && noted.Halts() && ran(&stored):
+			// The primary's own account may be missing, so every member records when the cluster ran again.
+			e.What, e.Why = fmt.Sprintf("%s: see the cluster run again", stored.Kind), ""
+			e.Replacement = servedBy(&stored, stored.Primary)
+			e.Replacement.Up = stored.Up
+		case d.Step == cutover.Remember && noted.Held() && !c.Hold && !c.Back && c.Down.Equal(noted.Down):
 			e.What, e.Why = fmt.Sprintf("%s: let applications in", c.Kind), "an operator has given --open"
 			e.Replacement = servedBy(c, cmp.Or(t.Situation.Cluster.Leader, c.Primary))
 		case d.Step == cutover.Tidy && c.Phase == cutover.Finished:
@@ -54,9 +63,29 @@ func stepEntries(dir string) (entries []Entry, err error) {
 	return entries, err
 }
 
+// ran reports whether the cluster has been stopped for a change, and serves again.
+func ran(c *cutover.Change) bool {
+	return !c.Halts() && !c.Down.IsZero() && (!c.Up.IsZero() || c.Served)
+}
+
+// ranCommand begins each cause. The kind of change is read from the cause, which the accounts of all releases have.
+const ranCommand = "an operator ran regent "
+
+func (r *Replacement) reverts() bool {
+	return strings.HasSuffix(r.Cause, "--revert") || strings.Contains(r.Cause, "failed and went back")
+}
+
+// explain makes the upgrade or restore the cause of an outage.
+func (r *Replacement) explain(o *Outage) {
+	o.Cause, o.Loss, o.Lost, o.Change, o.Back = r.Cause, r.Loss, r.Lost, "restore", r.reverts()
+	if strings.HasPrefix(r.Cause, ranCommand+string(cutover.Upgrade)) {
+		o.Change = "major upgrade"
+	}
+}
+
 func replacementOf(c *cutover.Change) *Replacement {
 	const kept = ", which is kept in DATA_DIR.kept-* until --finish"
-	r := &Replacement{Cause: "an operator ran regent " + string(c.Kind), Loss: "nothing"}
+	r := &Replacement{Cause: ranCommand + string(c.Kind), Loss: "nothing"}
 	switch {
 	case c.Back && c.Failure != "":
 		r.Cause += ", which failed and went back: " + clip(c.Failure)
@@ -83,7 +112,7 @@ func replacementOf(c *cutover.Change) *Replacement {
 // replacement returns the upgrade or restore that ended an outage, or nil.
 func (h History) replacement(o Outage) (found *Replacement) {
 	for _, e := range h.Entries {
-		if e.Replacement != nil && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew)) {
+		if r := e.Replacement; r != nil && r.Up.IsZero() && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew)) {
 			found = e.Replacement
 		}
 	}
@@ -96,36 +125,56 @@ func servedBy(c *cutover.Change, primary events.NodeName) *Replacement {
 	return r
 }
 
-// findReplacements derives the outages of upgrades and restores from their steps. No state machine runs during them, so
-// possibly no member saw the leader key free. A hold is part of the outage, which then ends with --open or after
-// --revert.
-func (h *History) findReplacements() {
-	var found []Outage
-	for _, e := range h.Entries {
+// ends reports whether an entry is the end of an outage for an upgrade or restore, or the beginning of its hold.
+func (e Entry) ends() bool { return e.Replacement != nil && !e.Replacement.Down.IsZero() }
+
+// replacements derives the outages of upgrades and restores from their steps. A hold is part of the outage, which then
+// ends with --open or after --revert. Several members may record the same step, and any of them may be missing.
+func (h History) replacements() (found []Outage) {
+	var steps []Entry
+	for _, a := range h.Accounts { // with those from before the period
+		steps = append(steps, slices.DeleteFunc(slices.Clone(a.Entries), func(e Entry) bool { return !e.ends() })...)
+	}
+	slices.SortStableFunc(steps, func(a, b Entry) int {
+		return cmp.Or(a.Replacement.Down.Compare(b.Replacement.Down), a.Time.Compare(b.Time))
+	})
+	var down, heldAt time.Time // of the last step that counted
+	for _, e := range steps {
 		r := e.Replacement
-		if r == nil || r.Down.IsZero() {
+		o := Outage{Began: r.Down, Ended: cmp.Or(r.Up, e.Time), From: r.From, To: r.To, Held: r.Held,
+			Basis: "from the stop of the primary until applications were let in again"}
+		r.explain(&o)
+		var hold *Outage
+		if n := len(found); n > 0 && found[n-1].Held {
+			hold = &found[n-1]
+		}
+		switch same := r.Down.Equal(down); {
+		case same && (hold == nil || r.Held):
 			continue
+		case hold != nil && (same || o.Back && strings.Contains(o.Cause, "--hold")):
+			if !o.Back {
+				o.Cause = hold.Cause // after --open the record doesn't show the hold any more
+			}
+			o.Began, o.From = hold.Began, hold.From
+			found = found[:len(found)-1]
+		case hold != nil: // something else followed, so the hold had ended
+			hold.Ended, hold.Held, hold.AtLeast, hold.EndUnknown = heldAt, false, true, true
+			hold.Basis = "from the stop of the primary until the hold began. It is not known when the hold ended"
+		case o.Back && strings.Contains(o.Cause, "--hold"):
+			o.AtLeast, o.Basis = true, "from the revert until applications were let in again. It is not known when the hold began"
 		}
-		o := Outage{
-			Began: r.Down, Ended: e.Time, From: r.From, To: r.To, Cause: r.Cause, Loss: r.Loss, Lost: r.Lost, Held: r.Held,
-			Basis: "from the stop of the primary until applications were let in again",
-		}
-		if r.Held {
+		if down, heldAt = r.Down, o.Ended; o.Held {
 			o.Ended, o.Basis = h.Until, "since the stop of the primary; applications are kept out until --open"
 		}
-		switch n := len(found); {
-		case n > 0 && found[n-1].Held:
-			before := found[n-1]
-			if o.Began.Equal(before.Began) {
-				o.Cause = before.Cause // after --open the record doesn't show the hold any more
-			}
-			o.Began, o.From = before.Began, before.From
-			found[n-1] = o
-		case n == 0 || !o.Began.Equal(found[n-1].Began): // otherwise this is another member's entry for the same --open
-			found = append(found, o)
-		}
+		found = append(found, o)
 	}
-	for _, o := range found {
+	return slices.DeleteFunc(found, func(o Outage) bool { return o.Ended.Before(h.Since) })
+}
+
+// findReplacements puts those outages in the place of what the leader key shows of them. No state machine runs during an
+// upgrade or restore, so possibly no member saw the key free.
+func (h *History) findReplacements() {
+	for _, o := range h.replacements() {
 		h.Outages = slices.DeleteFunc(h.Outages, func(seen Outage) bool {
 			same := seen.Began.Before(o.Ended) && seen.Ended.After(o.Began)
 			if same && seen.Began.Before(o.Began.Add(-skew)) { // the cluster was down already
