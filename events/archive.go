@@ -18,7 +18,7 @@ type Archiving struct {
 	Since   int64 `json:"since,omitempty"`
 	// Failing says which file can't be archived, and why.
 	Failing string `json:"failing,omitempty"`
-	// Gap names segments that are not known to be archived, and that this member didn't have when it was promoted.
+	// Gap names segments that are not known to be archived, and that this member doesn't have.
 	Gap string `json:"gap,omitempty"`
 }
 

@@ -43,6 +43,7 @@ func (m *Member) Standing() (s Standing) {
 		}
 	} else if c.Held() && !m.Note().Suspended {
 		s.What = fmt.Sprintf("The cluster is closed to applications by regent %s --hold.", c.Kind)
+		s.Why = "the new data runs for your checks, and its WAL is archived only after --open"
 		s.Do = fmt.Sprintf("Look at the data as the superuser. Then run `regent %s --open`, or `--revert` to go back.", c.Kind)
 	}
 	report := c.Reports[who]

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/cutover"
 )
 
 // Cluster is all that an assessment is made from.
@@ -16,6 +17,10 @@ type Cluster struct {
 	// View is the store's keys. With StoreError they are the last that were seen, if any.
 	View       events.ClusterView
 	StoreError string
+	// StoreWaited is how long a command has waited for the store in vain, without an error.
+	StoreWaited time.Duration
+	// Change is the store's record of an upgrade or restore, during which members may have no key.
+	Change cutover.Change
 	// Rules apply if no member reports its own.
 	Rules Rules
 	// LeaderMissed is how long the leader is known to have been unreachable.
@@ -72,6 +77,7 @@ func assess(c Cluster) *assessor {
 	for _, r := range a.Reports {
 		a.checkMember(r)
 	}
+	a.Problems = append(a.Problems, RejectedParameters(a.Reports)...)
 	a.checkConsumers()
 	a.checkSites()
 	a.checkFailover()

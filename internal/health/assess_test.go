@@ -101,7 +101,7 @@ var verdicts = []verdictCase{
 	{"demoted without the store", func(w trio) {
 		w.StoreError, w.a.Phase, w.a.Primary, w.a.Leads = "no majority", fsm.Following, false, false
 		w.a.Trouble, w.b.Trouble, w.c.Trouble = noStore, noStore, noStore
-	}, StoreUnreachable, No, "", "Clients cannot write. a can't reach the store"},
+	}, StoreUnreachable, No, "", "Clients cannot write.\nCRITICAL [store-unreachable] a can't reach the store"},
 	{"one standby without the store", func(w trio) { w.c.Trouble = noStore }, StoreUnreachable, Yes, "b", "reached from c"},
 	{"dead leader", func(w trio) { lose(w.a) }, LeaderUnreachable, Unknown, "c", "within 30s"},
 	{"dead for a while", func(w trio) { lose(w.a); w.LeaderMissed = 12 * time.Second }, LeaderUnreachable, Unknown, "c", "within 18s"},
@@ -157,6 +157,26 @@ var verdicts = []verdictCase{
 		w.View.Leader.Name, w.b.Unusable, w.c.Unusable = "", "ttl: abc", "ttl: abc"
 		lose(w.a)
 	}, NoPrimary, No, "", "no member can apply the configuration: ttl: abc"},
+	{"a rejected value", func(w trio) {
+		for _, r := range []*Report{w.a, w.b, w.c} {
+			r.Rejected = []Rejection{{"work_mem", "64mb", "invalid unit", new("9MB")}}
+		}
+	}, ParameterRejected, Yes, "c", "work_mem = '64mb' is rejected on a, b, c: '9MB' applies instead. Cause: invalid unit."},
+	{"different values apply instead", func(w trio) {
+		w.a.Rejected, w.c.Rejected = []Rejection{{"work_mem", "x", "", new("9MB")}}, []Rejection{{"work_mem", "x", "", new("4MB")}}
+	}, ParameterRejected, Yes, "c", "'9MB' on a and '4MB' on c applies"},
+	{"an unknown parameter", func(w trio) { w.b.Rejected = []Rejection{{Name: "wrok_mem"}} }, ParameterRejected, Yes, "c",
+		"wrok_mem is rejected on b: it is ignored"},
+	{"a slow consumer", func(w trio) { w.a.AddSlot("cdc", true, 5<<30); w.b.AddSlot("cdc", false, 5<<30) }, SlotRetainsWAL, Yes, "c",
+		"The slot cdc on a retains 5.0 GB"},
+	{"a long transaction", func(w trio) { w.a.AddSlot("cdc", true, 3<<30) }, "", Yes, "c", "all is well"},
+	{"a consumer may have read lost WAL", func(w trio) {
+		w.View.Status.SlotLosses = []events.SlotLoss{{Name: "cdc", Why: "b discarded WAL", Unsure: true}}
+	}, SlotLostChanges, Yes, "c", "WARNING [slot-lost-changes] The consumer of the slot cdc may have missed changes. Cause: b discarded"},
+	{"a slot was lost", func(w trio) { w.View.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }, SlotLostChanges, Yes, "c", "CRITICAL"},
+	{"a slow store", func(w trio) { w.StoreWaited = 2 * time.Second }, StoreSlow, Yes, "c", "has not answered within 2s"},
+	{"a member rejoins", func(w trio) { w.b.Phase, w.b.Doing = fsm.Rejoining, "b is rejoining; a leads." },
+		MemberNotReady, Yes, "c", "[member-not-ready] b is rejoining.\n"},
 	{"held", func(w trio) { w.a.Trouble = Trouble{Suspended, "on hold", "Open it."} }, Suspended, No, "c", "Open it."},
 	{"being upgraded", func(w trio) {
 		for _, r := range []*Report{w.a, w.b, w.c} {
@@ -189,6 +209,11 @@ func TestTheVerdictNamesTheCause(t *testing.T) {
 		if worst != tc.worst || a.Writable != tc.writable || a.Failover.Successor != tc.successor || !strings.Contains(text, tc.words) {
 			t.Errorf("%s: writable %s, successor %q:\n%s", tc.name, a.Writable, a.Failover.Successor, text)
 		}
+		for _, p := range a.Problems {
+			if strings.Count(text, p.Title) > 1 && p.Member == "" || strings.Contains(a.Overall(), p.Title) {
+				t.Errorf("%s: %q is repeated:\n%s", tc.name, p.Title, text)
+			}
+		}
 		var back Assessment
 		if raw, err := json.Marshal(a); err != nil || json.Unmarshal(raw, &back) != nil || back.Severity != a.Severity ||
 			!slices.Equal(back.Problems, a.Problems) {
@@ -215,6 +240,15 @@ func TestNoPairOfFaultsIsWell(t *testing.T) {
 				t.Errorf("%s, then %s: %+v", first.name, second.name, a)
 			}
 		}
+	}
+}
+
+func TestADeadLeaderIsOneProblem(t *testing.T) {
+	w := newTrio()
+	lose(w.a)
+	w.b.Streaming, w.b.Trouble = false, Trouble{NotStreaming, "", "Wait."}
+	if a := Assess(*w.Cluster); slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == NotStreaming }) {
+		t.Errorf("%+v", a.Problems)
 	}
 }
 

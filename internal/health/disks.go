@@ -28,23 +28,31 @@ const (
 
 // checkDisks comes before the other checks, since a full disk is the cause of whatever else fails on that member.
 func (a *assessor) checkDisks(r Report) {
-	severity := Warning
-	if r.Member == a.Leader {
-		severity = Critical
-	}
 	for _, d := range r.Disks {
-		left := fmt.Sprintf("%s of %s are free", events.Size(d.Free), events.Size(d.Size))
-		switch title := fmt.Sprintf("The disk of %s on %s", d.Dir, r.Member); {
-		case d.ReadOnly:
-			a.add(DiskReadOnly, severity, r.Member, title+" is read-only.", "",
-				"Look for its errors in `dmesg`, repair it, and mount it for writing.")
-		case d.NoInodes:
-			a.add(DiskFull, severity, r.Member, title+" is full.", "it has no free inode",
-				"Find the many small files with `du --inodes -x`, and remove what you can.")
-		case d.Free < noRoom:
-			a.add(DiskFull, severity, r.Member, title+" is full.", left, makeRoom)
-		case float64(d.Free) < float64(d.Size)*nearlyFull:
-			a.add(DiskFull, Warning, r.Member, title+" is nearly full.", left, makeRoom)
+		if p, found := d.Problem(r.Member, r.Member == a.Leader); found {
+			a.add(p.Code, p.Severity, p.Member, p.Title, p.Cause, p.Remedy)
 		}
 	}
+}
+
+// Problem returns what is wrong with a member's disk, if anything. primary says whether the primary writes to it.
+func (d Disk) Problem(member events.NodeName, primary bool) (Problem, bool) {
+	severity := Warning
+	if primary {
+		severity = Critical
+	}
+	left := fmt.Sprintf("%s of %s are free", events.Size(d.Free), events.Size(d.Size))
+	switch title := fmt.Sprintf("The disk of %s on %s", d.Dir, member); {
+	case d.ReadOnly:
+		return Problem{DiskReadOnly, severity, member, title + " is read-only.", "",
+			"Look for its errors in `dmesg`, repair it, and mount it for writing."}, true
+	case d.NoInodes:
+		return Problem{DiskFull, severity, member, title + " is full.", "it has no free inode",
+			"Find the many small files with `du --inodes -x`, and remove what you can."}, true
+	case d.Free < noRoom:
+		return Problem{DiskFull, severity, member, title + " is full.", left, makeRoom}, true
+	case float64(d.Free) < float64(d.Size)*nearlyFull:
+		return Problem{DiskFull, Warning, member, title + " is nearly full.", left, makeRoom}, true
+	}
+	return Problem{}, false
 }

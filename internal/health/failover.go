@@ -66,7 +66,7 @@ func (a *assessor) checkFailover() {
 		f.Obstacle = "an upgrade or restore is under way"
 	case a.Rules.Paused:
 		f.Obstacle = "maintenance mode is on"
-		a.add(MaintenanceMode, Warning, "", "Maintenance mode is on.", "nothing fails over, and no primary is fenced",
+		a.add(MaintenanceMode, Warning, "", "Maintenance mode is on: nothing fails over, and no primary is fenced.", "",
 			"Run `regent resume` when the work is done.")
 	case e.winner.Member == "" && len(e.obstacles) == 0:
 		f.Obstacle, remedy = "the cluster has no standby", "Add a member."

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -46,6 +47,7 @@ func (a *assessor) checkMember(r Report) {
 	}
 	a.checkArchive(r)
 	a.checkUnreadSlots(r)
+	a.checkRetainingSlots(r)
 	if r.Key.Unfenced == events.WaivedFencingOff {
 		a.add(FencingOff, Warning, r.Member, fmt.Sprintf("Fencing is off on %s.", r.Member), "if its agent dies, there will be two primaries",
 			"Remove regent.fencing from its file and from the dynamic configuration.")
@@ -80,6 +82,12 @@ func (a *assessor) checkTrouble(r Report) bool {
 			return false
 		}
 	case NotStreaming:
+		if r.Key.Stranded == "" && a.leader.Unreachable != "" { // an effect of the leader's problem
+			return true
+		}
+		if strings.HasPrefix(t.Cause, "streaming from") { // its last decision is older than its report
+			t.Cause = ""
+		}
 		if r.Key.Stranded == "" && a.leader.settled() {
 			t.Remedy = r.streamRemedy() // the member alone can't tell that the leader lives
 		}
@@ -112,7 +120,7 @@ func (r Report) troubleTitle() string {
 	if format, known := troubleTitles[r.Trouble.Code]; known {
 		return fmt.Sprintf(format, r.Member)
 	}
-	return r.Doing
+	return r.doing()
 }
 
 func (a *assessor) checkReplication(r Report) {
@@ -125,7 +133,7 @@ func (a *assessor) checkReplication(r Report) {
 		a.add(MemberNotReady, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't run.", name), "maintenance mode is on",
 			"Start it, or run `regent resume`.")
 	case !r.settled():
-		a.add(MemberNotReady, Warning, name, r.Doing, r.Reason, waitRemedy(r))
+		a.add(MemberNotReady, Warning, name, r.doing(), r.Reason, waitRemedy(r))
 	case r.Primary:
 	case r.ReplayPaused:
 		a.add(ReplayPaused, Warning, name, fmt.Sprintf("Replay is paused on %s.", name),
@@ -175,11 +183,13 @@ func (a *assessor) checkArchive(r Report) {
 	const keep = " Keep this member until its WAL is archived."
 	name, archive := r.Member, r.Key.Archive
 	if archive.Gap != "" {
-		a.add(ArchiveGap, Critical, name, "The WAL archive may have a gap.", fmt.Sprintf("%s was promoted without %s", name, archive.Gap),
-			"Start the former primary, which archives that WAL. If it is lost, take a new base backup.")
+		a.add(ArchiveGap, Critical, name, "The WAL archive may have a gap, at which a restore would stop.",
+			fmt.Sprintf("the segments %s are not known to be archived, and %s doesn't have them", archive.Gap, name),
+			"Start any member that is down: a former primary archives the WAL that it has. If the gap remains, take a new base backup, "+
+				fmt.Sprintf("and then remove DATA_DIR.unarchived/gap.json on %s.", name))
 	}
 	if archive.Failing != "" {
-		a.add(ArchiveFailing, Warning, name, fmt.Sprintf("Archiving fails on %s.", name), archive.Failing,
+		a.add(ArchiveFailing, Critical, name, fmt.Sprintf("Archiving fails on %s.", name), archive.Failing,
 			"Fix archive_command or its destination."+keep)
 	} else if r.ArchiveWait > archiveLate {
 		a.add(ArchiveBacklog, Warning, name, fmt.Sprintf("Archiving is late on %s.", name),
@@ -204,22 +214,46 @@ func (a *assessor) checkReadiness(r Report) {
 	}
 }
 
-// muchRetained is the WAL that a slot without a consumer may retain before that is a warning. It is the default of max_wal_size.
-const muchRetained = 1 << 30
+const (
+	// muchRetained is the WAL that a slot without a consumer may retain before that is a warning. It is the default of max_wal_size.
+	muchRetained = 1 << 30
+	// veryMuchRetained is that limit for any other slot. A long transaction makes even a fast consumer retain much.
+	veryMuchRetained = 4 << 30
+)
+
+// checkRetainingSlots reports the slots that fill the disk and are not reported as unread. A standby's copy of a slot
+// follows the leader's, so it is reported only if the leader's is not.
+func (a *assessor) checkRetainingSlots(r Report) {
+	for _, s := range r.Retaining {
+		same := func(other UnreadSlot) bool { return other.Name == s.Name }
+		if slices.ContainsFunc(r.Unread, same) && !a.isMembersSlot(s.Name) ||
+			r.Member != a.Leader && slices.ContainsFunc(a.leader.Retaining, same) {
+			continue
+		}
+		a.add(SlotRetainsWAL, Warning, r.Member, fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, r.Member, events.Size(s.Retains)),
+			"its consumer is down, or doesn't keep up", "Find what holds up the consumer. max_slot_wal_keep_size limits what a slot retains.")
+	}
+}
+
+// UnreadTitle is the title of the problem SlotUnread.
+func UnreadTitle(slot string) string { return "Nobody reads the slot " + slot + "." }
+
+func (a *assessor) isMembersSlot(slot string) bool {
+	return slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == slot })
+}
 
 // checkUnreadSlots reports slots without a consumer. It leaves out the slots of members, because a missing member is
 // already reported.
 func (a *assessor) checkUnreadSlots(r Report) {
 	for _, s := range r.Unread {
-		if slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == s.Name }) {
+		if a.isMembersSlot(s.Name) {
 			continue
 		}
 		severity := Note
 		if s.Retains > muchRetained || slices.ContainsFunc(r.Disks, func(d Disk) bool { return s.Retains > d.Free }) {
 			severity = Warning
 		}
-		a.add(SlotUnread, severity, r.Member, fmt.Sprintf("Nobody reads the slot %s.", s.Name),
-			fmt.Sprintf("it retains %s of WAL", events.Size(s.Retains)),
+		a.add(SlotUnread, severity, r.Member, UnreadTitle(s.Name), fmt.Sprintf("it retains %s of WAL", events.Size(s.Retains)),
 			"Start its consumer, or drop the slot before the disk is full: `regent doctor` says how.")
 	}
 }
@@ -227,10 +261,16 @@ func (a *assessor) checkUnreadSlots(r Report) {
 // checkConsumers reports the losses that no operator has acknowledged.
 func (a *assessor) checkConsumers() {
 	for _, loss := range a.View.Status.SlotLosses {
-		a.add(SlotLostChanges, Critical, "", "The "+loss.Finding()+".", "", loss.Remedy()+", then `regent slots --acknowledge "+loss.Name+"`.")
+		severity := Critical
+		if loss.Unsure { // often the consumer had not read that far, but only its own data can show that
+			severity = Warning
+		}
+		a.add(SlotLostChanges, severity, "", "The "+loss.Finding()+".", loss.Why,
+			loss.Remedy()+", then `regent slots --acknowledge "+loss.Name+"`.")
 	}
 	if r, found := a.troubled(SlotLostChanges); found &&
 		!slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == SlotLostChanges }) {
-		a.add(SlotLostChanges, Critical, "", "A consumer of a slot may have missed changes.", r.Trouble.Cause, r.Trouble.Remedy)
+		a.add(SlotLostChanges, Warning, "", fmt.Sprintf("%s has an alarm for a slot that is not in the store yet.", r.Member), r.Trouble.Cause,
+			r.Trouble.Remedy)
 	}
 }

@@ -30,7 +30,7 @@ const (
 	Note
 	// Warning means that the problem will matter in the next failure, or that something could not be checked.
 	Warning
-	// Critical means that clients can't write, or may not be able to, or that data is lost.
+	// Critical means that clients can't write, or may not be able to, or that data is lost or not being archived.
 	Critical
 )
 
@@ -61,6 +61,7 @@ const (
 	TwoPrimaries      Code = "two-primaries"
 	OrphanedPrimary   Code = "orphaned-primary"
 	StoreUnreachable  Code = "store-unreachable"
+	StoreSlow         Code = "store-slow"
 	StoreDegraded     Code = "store-degraded"
 	CommitsBlocked    Code = "commits-blocked"
 	NoSuccessor       Code = "no-successor"
@@ -96,6 +97,7 @@ const (
 	OperationFailing  Code = "operation-failing"
 	PromotionSlow     Code = "promotion-slow"
 	ConfigInvalid     Code = "config-invalid"
+	ParameterRejected Code = "parameter-rejected"
 	NotStreaming      Code = "not-streaming"
 	ReplayPaused      Code = "replay-paused"
 	ReplayBlocked     Code = "replay-blocked"
@@ -109,6 +111,7 @@ const (
 	ArchiveGap        Code = "archive-gap"
 	SlotWouldBeLost   Code = "slot-would-be-lost"
 	SlotUnread        Code = "slot-unread"
+	SlotRetainsWAL    Code = "slot-retains-wal"
 	WALLost           Code = "wal-lost"
 	RestartPending    Code = "restart-pending"
 )

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -27,6 +28,11 @@ type Report struct {
 	Trouble Trouble `json:"trouble,omitzero"`
 	// Unusable is why it can't apply the configuration.
 	Unusable string `json:"unusable,omitempty"`
+	// Rejected are the configured parameters that PostgreSQL doesn't get.
+	Rejected []Rejection `json:"rejected_parameters,omitempty"`
+	// Applied is the version of the dynamic configuration that PostgreSQL has, or 0 while one is being applied. Older
+	// agents leave it out.
+	Applied *events.Revision `json:"applied_config,omitempty"`
 	// Key is what the member publishes in the store, or would publish if it could.
 	Key   events.Member `json:"key"`
 	Rules Rules         `json:"rules"`
@@ -56,6 +62,8 @@ type Report struct {
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// Unread are a primary's slots without a consumer.
 	Unread []UnreadSlot `json:"unread_slots,omitempty"`
+	// Retaining are the slots that retain very much WAL, with or without a consumer.
+	Retaining []UnreadSlot `json:"retaining_slots,omitempty"`
 
 	// Successors and Excluded are set by the leader only; see fsm.State.Successors.
 	Successors []events.NodeName          `json:"successors,omitempty"`
@@ -67,6 +75,8 @@ type Report struct {
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.
 	ArchiveWait time.Duration `json:"archive_wait,omitempty"`
 	Disks       []Disk        `json:"disks,omitempty"`
+	// StoreHeard is how long ago the store last answered it, or 0 if that is not known.
+	StoreHeard time.Duration `json:"store_heard,omitempty"`
 	// StoreDown is set by the leader only.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
 	// StoreVoters is set by the leader only.
@@ -123,6 +133,9 @@ func ReportOf(s *fsm.State, answers bool) Report {
 		Synchronous: set.Sync && set.Standby == nil, Strict: set.SyncStrict, Paused: set.Pause, Standby: set.Standby != nil,
 		CrossSite: set.CrossSite, StartTimeout: set.PrimaryStartTimeout, Failsafe: set.Failsafe, CheckTimeline: set.CheckTimeline,
 	}}
+	if r.Applied = new(events.Revision); s.Configuration.Done == s.Configuration.Ready {
+		r.Applied = &set.ConfigVersion
+	}
 	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom
@@ -145,13 +158,31 @@ func ReportOf(s *fsm.State, answers bool) Report {
 		for _, standby := range synchronous(pg) {
 			r.Synchronous = append(r.Synchronous, standby.Name)
 		}
-		for _, slot := range pg.Slots {
-			if !slot.Active && !slot.Lost && slot.RestartLSN != 0 {
-				r.Unread = append(r.Unread, UnreadSlot{slot.Name, max(int64(pg.Position)-int64(slot.RestartLSN), 0)})
-			}
+	}
+	for _, slot := range pg.Slots {
+		if answers && !slot.Lost && slot.RestartLSN != 0 {
+			r.AddSlot(slot.Name, slot.Active, max(int64(r.Position)-int64(slot.RestartLSN), 0))
 		}
 	}
 	return r
+}
+
+// AddSlot records one of the member's slots and the bytes of WAL that it retains, if an assessment needs them.
+func (r *Report) AddSlot(name string, active bool, retains int64) {
+	if r.Primary && !active {
+		r.Unread = append(r.Unread, UnreadSlot{name, retains})
+	}
+	if retains > veryMuchRetained {
+		r.Retaining = append(r.Retaining, UnreadSlot{name, retains})
+	}
+}
+
+// doing is Doing without the remark on who leads, which an assessment makes itself.
+func (r Report) doing() string {
+	if what, rest, _ := strings.Cut(r.Doing, "; "); strings.HasSuffix(rest, " leads.") {
+		return what + "."
+	}
+	return r.Doing
 }
 
 func synchronous(pg events.PostgresState) []events.StandbyState {

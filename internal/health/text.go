@@ -8,7 +8,11 @@ import (
 
 // Lines formats a problem for a terminal: what and why, then the remedy.
 func (p Problem) Lines() []string {
-	return []string{fmt.Sprintf("%s [%s] %s", strings.ToUpper(p.Severity.String()), p.Code, p.Finding()), "  -> " + p.Remedy}
+	lines := []string{fmt.Sprintf("%s [%s] %s", strings.ToUpper(p.Severity.String()), p.Code, p.Finding())}
+	if p.Remedy != "" {
+		lines = append(lines, "  -> "+p.Remedy)
+	}
+	return lines
 }
 
 // Finding is the title with its cause.
@@ -19,16 +23,38 @@ func (p Problem) Finding() string {
 	return fmt.Sprintf("%s Cause: %s.", p.Title, strings.TrimSuffix(p.Cause, "."))
 }
 
+// Overall is the headline without the worst problem's title, for a text that goes on to list the problems.
+func (a Assessment) Overall() string {
+	switch {
+	case a.Severity < Warning:
+		return a.Headline
+	case a.Writable == Unknown:
+		return "It is not known whether clients can write."
+	case a.Writable == Yes:
+		return fmt.Sprintf("%s is the primary, and clients can write.", a.Leader)
+	case a.Severity == Warning:
+		return fmt.Sprintf("%s is the standby leader.", a.Leader)
+	default:
+		return "Clients cannot write."
+	}
+}
+
+// TellsOutlook reports whether a problem already says that nobody would take over, and why.
+func (a Assessment) TellsOutlook() bool {
+	return a.Failover.Successor == "" && slices.ContainsFunc(a.Problems, func(p Problem) bool {
+		return slices.Contains([]Code{NoSuccessor, LeaderUnreachable, MaintenanceMode, Suspended}, p.Code)
+	})
+}
+
 // Lines formats the verdict for a terminal, with the problems that show selects.
 func (a Assessment) Lines(show func(Problem) bool) []string {
-	lines := []string{"Health: " + a.Headline}
+	lines := []string{"Health: " + a.Overall()}
 	for _, p := range a.Problems {
 		if show(p) {
 			lines = append(lines, p.Lines()...)
 		}
 	}
-	told := slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == NoSuccessor || p.Code == LeaderUnreachable })
-	if outlook := a.Outlook(); outlook != "" && (!told || a.Failover.Successor != "") {
+	if outlook := a.Outlook(); outlook != "" && !a.TellsOutlook() {
 		lines = append(lines, "If the leader died now: "+outlook)
 	}
 	for _, l := range a.Sites {

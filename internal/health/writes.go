@@ -21,6 +21,9 @@ func (a *assessor) checkWrites() {
 	switch suspended, is := a.troubled(Suspended); {
 	case is:
 		a.add(Suspended, Critical, "", suspended.Doing, suspended.Trouble.Cause, suspended.Trouble.Remedy)
+	case a.Change.Halts():
+		a.add(Suspended, Critical, "", fmt.Sprintf("The cluster is stopped for regent %s.", a.Change.Kind), a.Change.Progress(),
+			fmt.Sprintf("`regent %s --resume` shows its progress, and `--revert` undoes it.", a.Change.Kind))
 	case a.Leader == "":
 		a.checkLeaderless(primaries)
 	case a.leader.Unreachable != "":
@@ -104,7 +107,7 @@ func (a *assessor) checkUnsettledLeader() {
 		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("The leader %s has no running primary.", l.Member), "maintenance mode is on",
 			"Start PostgreSQL there, or end maintenance mode: `regent resume`.")
 	default:
-		a.add(NoPrimary, Critical, l.Member, l.Doing, l.Reason, waitRemedy(l))
+		a.add(NoPrimary, Critical, l.Member, l.doing(), l.Reason, waitRemedy(l))
 	}
 }
 
@@ -176,6 +179,10 @@ const restoreStore = "Bring back a majority of the store's servers, or the netwo
 // checkStore reports the members that can't reach the store, in a single problem.
 func (a *assessor) checkStore() {
 	cut := a.members(func(r Report) bool { return r.Trouble.Code == StoreUnreachable })
+	if len(cut) == 0 && a.StoreError == "" && a.StoreWaited > 0 {
+		a.add(StoreSlow, Warning, "", fmt.Sprintf("The store has not answered within %s.", a.StoreWaited),
+			"it is slow, or it is unreachable and no member has noticed that yet", "Try again, or run `regent doctor`, which waits longer.")
+	}
 	if len(cut) == 0 && a.StoreError == "" || a.has(StoreUnreachable, "") || a.has(StoreUnreachable, a.Leader) {
 		return
 	}

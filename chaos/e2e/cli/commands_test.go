@@ -89,8 +89,8 @@ func (l *live) diagnoses() {
 	for range 3 {
 		l.regent("", "query", "-c", "INSERT INTO t VALUES (3); SELECT pg_switch_wal()")
 	}
-	l.comesToSay("archiving fails on "+p+"…fencing is off…full_page_writes is off…slot forgotten on "+p+
-		" retains…you don't survive the loss of 127.0.0.1 (n1, n2, n3)", "doctor")
+	l.comesToSay("Archiving fails on "+p+"…full_page_writes is off…Fencing is off…"+
+		"you don't survive the loss of 127.0.0.1 (n1, n2, n3)…Nobody reads the slot forgotten", "doctor")
 	var report struct {
 		Status   string
 		Findings []map[string]string
@@ -112,7 +112,7 @@ func (l *live) removesAMember() {
 	l.comesToSay("n\n1\n", "query", "-m", other.Name(), "-c", slots)
 	gone.PowerOff()
 	l.must(gone.KillNode())
-	l.comesToSay("the agent of "+name+" can't be asked…its server "+name+"…2 of its 3 voters", "doctor")
+	l.comesToSay(name+" is missing…2 of its 3 voters", "doctor")
 	l.comesToSay("n\n0\n", "query", "-c", slots+" AND active")
 	l.says(0, "no place in the store…is dropped…is dropped…Success", "remove", "--member", name, "--force")
 	for _, n := range []*sandbox.Node{l.primary, other} {

@@ -108,7 +108,7 @@ func (s *site) isHeld(command string) {
 	}
 	s.regent(s.primary, 0, "Closed to applications until `regent "+command+" --open`", "list")
 	advice := s.regent(s.primary, 2, "regent "+command+" --open", "doctor")
-	for _, wrong := range []string{"set archive_command", "--finish", "nobody reads slot"} {
+	for _, wrong := range []string{"set archive_command", "--finish", "Nobody reads the slot", "keeps up"} {
 		if strings.Contains(advice, wrong) {
 			s.t.Errorf("during the hold `regent doctor` says %q", wrong)
 		}

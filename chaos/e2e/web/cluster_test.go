@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testcluster"
@@ -18,7 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper") }
+func TestMain(m *testing.M) { storetest.Main(m) }
 
 const password = "grüße-by-night"
 

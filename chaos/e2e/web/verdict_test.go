@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -141,4 +142,31 @@ func TestEverySurfaceNamesWhatIsWrong(t *testing.T) {
 	if still, _ := l.whole(); still != primary {
 		t.Errorf("the primary has changed to %s", still.Name())
 	}
+}
+
+func TestARejectedParameterIsOneFindingEverywhere(t *testing.T) {
+	testset.OnlyAll(t)
+	l := start(t, unhurried())
+	primary, replicas := l.whole()
+	set := func(pair string) string { return l.regent(primary, "edit-config", "--force", "-q", "-p", pair) }
+	if out := set("work_mem=9MB"); out != "Configuration changed\n" {
+		t.Error(out)
+	}
+	for _, value := range []string{"64mb", "lots"} {
+		says(t, set("work_mem="+value), "work_mem = '"+value+"' is rejected on n1, n2, n3: '9MB' applies instead. Cause: invalid value")
+		l.allName(replicas[0], health.ParameterRejected, "is rejected on n1, n2, n3")
+		must(t, primary.AwaitAnswer(l.ctx, "SHOW work_mem", "9MB"))
+	}
+	for _, command := range []string{"list", "why", "doctor"} {
+		if out := l.typed(primary, command); strings.Count(out, "is rejected") != 1 {
+			t.Errorf("%s doesn't say it once:\n%s", command, out)
+		}
+	}
+	set("work_mem=64MB")
+	l.allIsWell(primary)
+	says(t, set("wal_level=logic"), "wal_level = 'logic' is rejected on n1, n2, n3: 'replica' applies")
+	set("wal_level=null")
+	must(t, primary.AmendConfig("\npostgresql:\n", "\npostgresql:\n  parameters_primary: {wrok_mem: 1MB}\n"))
+	l.regent(primary, "reload", "demo", primary.Name(), "--force")
+	l.allName(replicas[0], health.ParameterRejected, "wrok_mem is rejected on "+primary.Name()+": it is ignored")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // clusterKnown reports whether the store could be read, and adds a finding if not.
@@ -20,18 +21,18 @@ func (e *exam) clusterKnown() bool {
 }
 
 func (e *exam) membership() string {
-	if c := e.change; c.Halts() {
-		e.say(Critical, "the cluster is stopped by `regent %s`: %s",
-			c.Kind, c.Progress()).then("`regent %s --resume` watches it, --revert goes back", c.Kind)
+	if e.change.Halts() {
 		return ""
-	} else if c.Held() {
-		e.say(Critical, "the cluster is closed to applications by `regent %s --hold`, and archives no WAL", c.Kind).
-			then("`regent %s --open` lets them in, --revert goes back", c.Kind)
 	}
 	for _, m := range e.members {
-		if m.agentErr != nil {
-			e.say(Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
+		if e.told(m.Name, health.MemberUnreachable, health.LeaderUnreachable) {
+			continue
+		}
+		if _, listed := e.view.Member(m.Name); m.agentErr != nil {
+			e.say(Warning, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
 				then("`systemctl status regent` there; members need each other's REST API to choose a leader")
+		} else if !listed && e.StoreErr == nil {
+			e.say(Warning, "%s has no key in the store", m.Name).then("`regent why` says what it waits for")
 		}
 		if m.serverErr != nil && m.local {
 			e.say(Warning, "PostgreSQL here can't be asked: %v", m.serverErr).then("if it runs, run this as %s; if not, `regent why` says why",
@@ -39,69 +40,25 @@ func (e *exam) membership() string {
 		} else if m.serverErr != nil {
 			e.say(Note, "PostgreSQL on %s can't be asked from here: %v", m.Name, m.serverErr).then("run `regent doctor` there too")
 		}
-	}
-	if !e.clusterKnown() {
-		return ""
-	}
-	if !e.view.Leader.Locked() {
-		e.say(Critical, "nobody leads cluster %s", e.Config.Scope).then("`regent why` on a member says what it waits for")
-	}
-	for _, m := range e.members {
-		_, listed := e.view.Member(m.Name)
-		switch why := e.unwell(m.Member); {
-		case !listed:
-			e.say(Critical, "%s has no key in the store", m.Name).then("start its agent; `journalctl -u regent` says what it waits for")
-		case why != "" && m.Name == e.view.Leader.Name:
-			e.say(Critical, "the leader %s %s", m.Name, why).then("regent why --member %s", m.Name)
-		case why != "":
-			e.say(Warning, "%s %s", m.Name, why).then("regent why --member %s", m.Name)
-		}
 		if m.Impostors != "" {
 			e.say(Warning, "another replication client uses the name %s, so that member can't be a synchronous standby", m.Impostors).
 				then("find it in pg_stat_replication on %s, and give it another application_name", m.Name)
 		}
 	}
+	if !e.clusterKnown() {
+		return ""
+	}
 	for _, slot := range e.view.Status.RetainSlots {
-		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) {
-			e.say(Warning, "the member with the slot %s is down, and WAL is retained for it", slot).
+		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) &&
+			!slices.ContainsFunc(e.verdict.Problems, func(p health.Problem) bool { return events.SlotName(p.Member) == slot }) {
+			e.say(Note, "the member with the slot %s is down, and WAL is retained for it", slot).
 				then("start it; if it is gone for good: regent remove --member NAME")
 		}
 	}
+	if slices.ContainsFunc(e.reports, func(r health.Report) bool { return r.Member != e.verdict.Leader && !r.Streaming }) {
+		return string(e.view.Leader.Name) + " leads, and all agents answer"
+	}
 	return string(e.view.Leader.Name) + " leads, and all others follow"
-}
-
-// unwell says what keeps a member from doing its job, or returns "" if nothing does.
-func (f *facts) unwell(m events.Member) string {
-	behind := int64(f.view.Status.Optime) - int64(m.XLogLocation)
-	if sent, ok := f.behind(m.Name); ok {
-		behind = sent
-	}
-	switch {
-	case m.State != "running":
-		return "is " + m.State
-	case m.Barred != "":
-		return "cannot be the primary: " + m.Barred
-	case m.Name == f.view.Leader.Name:
-		return ""
-	case m.Stranded != "":
-		return "doesn't replicate: " + m.Stranded
-	case m.Regent != "" && m.ReplicationState != "streaming" && !m.Tags.NoStream && !m.AwaitsDelay: // older Patronis omit it
-		return "doesn't stream"
-	case behind > f.shared.MaximumLagOnFailover && !m.Tags.NoFailover:
-		return "is " + events.Size(behind) + " behind, more than maximum_lag_on_failover"
-	}
-	return ""
-}
-
-// behind returns the lag as the leader race computes it: the member's current position against the leader's published
-// one. The member's own key may be one loop_wait old.
-func (f *facts) behind(name events.NodeName) (int64, bool) {
-	for _, m := range f.members {
-		if at := max(m.agent.XLog.Received, m.agent.XLog.Replayed); m.Name == name && at > 0 {
-			return int64(f.view.Status.Optime) - at, true
-		}
-	}
-	return 0, false
 }
 
 // poolers checks what the sidecars report to the leader, because the leader is the one that asks them to pause.
@@ -128,6 +85,7 @@ func (e *exam) storeHealth() string {
 	took := e.latency.Round(10 * time.Microsecond)
 	const faster = "give the store faster disks or a faster network, or raise ttl"
 	switch {
+	case e.StoreErr != nil && e.told("", health.StoreUnreachable):
 	case e.StoreErr != nil:
 		e.say(Critical, "the store can't be read: %v",
 			e.StoreErr).then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
@@ -151,6 +109,11 @@ func (e *exam) storeHealth() string {
 	}
 	for _, s := range e.servers {
 		switch {
+		case s.Down != "" && slices.ContainsFunc(e.verdict.Problems, func(p health.Problem) bool {
+			missing := p.Code == health.MemberUnreachable || p.Code == health.LeaderUnreachable
+			return p.Code == health.StoreDegraded && strings.Contains(p.Title, " "+s.Name+" at ") ||
+				missing && e.Config.Store == "raft" && string(p.Member) == s.Name
+		}):
 		case s.Down != "":
 			e.say(Warning, "its server %s at %s doesn't work: %s", s.Name, s.Addr, s.Down).then("start or fix it; if it is gone for good: %s", gone)
 		case s.Flaw != "":
@@ -222,13 +185,12 @@ func (e *exam) clock() string {
 }
 
 func (e *exam) fencing() string {
-	if e.clusterKnown() && e.shared.Pause {
-		e.say(Warning, "maintenance mode is on: nobody fails over, and no primary is fenced").then("regent resume")
-	}
+	e.clusterKnown()
 	for _, m := range e.members {
 		switch word := m.agent.Regent.Fencing; {
+		case e.told(m.Name, health.FencingOff):
 		case word == "off" || m.local && e.shared.Fencing(e.Config) == config.FencingOff:
-			e.say(Critical, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
+			e.say(Warning, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
 				then("remove regent.fencing from its file and from the dynamic configuration")
 		case m.agentErr != nil:
 			e.say(Note, "not checked on %s, whose agent can't be asked", m.Name).then("see the check members")

@@ -2,26 +2,9 @@ package doctor
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/succession"
 )
-
-// consumers checks what the consumers of permanent slots have missed, or would in a failover.
-func (e *exam) consumers() {
-	for _, l := range e.view.Status.SlotLosses {
-		e.say(Critical, "the %s (%s): %s", l.Finding(), l.At, l.Why).
-			then("%s, then: regent slots --acknowledge %s", strings.ToLower(l.Remedy()), l.Name)
-	}
-	leader, _ := e.view.Member(e.view.Leader.Name)
-	for _, m := range e.view.Members {
-		if lost := succession.LostSlots(leader.Slots, m); lost != "" && !m.Tags.NoFailover {
-			e.say(Warning, "a failover to %s would lose the slot %s",
-				m.Name, lost).then("if this persists, see that member's log and docs/slots.md")
-		}
-	}
-}
 
 // consumersAhead checks whether the primary sends consumers changes that no standby has yet.
 func (e *exam) consumersAhead(m *member) {

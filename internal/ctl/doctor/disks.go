@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/health"
 )
 
 type directory struct{ what, path string }
@@ -76,39 +77,34 @@ func measure(path string) disk {
 	}
 }
 
-func (h host) diskOf(what string) (disk, bool) {
-	for _, d := range h.disks {
-		if slices.Contains(d.holds, what) {
-			return d, d.err == nil
-		}
-	}
-	return disk{}, false
-}
-
 func (e *exam) disks() string {
 	const room = "make room, or enlarge it; never delete files in pg_wal: see the checks slots and archiving"
 	for _, d := range e.host.disks {
+		postgres := slices.ContainsFunc(d.holds, func(what string) bool {
+			return what == "data" || what == "WAL" || strings.HasPrefix(what, "tablespace")
+		})
+		measured := health.Disk{Dir: d.path, Free: d.free, Size: d.total, NoInodes: d.files > 0 && d.freeFiles == 0, ReadOnly: d.readOnly}
+		problem, found := measured.Problem(e.Config.Name, postgres && e.Config.Name == e.verdict.Leader)
 		switch wal := e.own().number("max_wal_size") << 20; {
 		case d.err != nil:
 			e.say(Warning, "%s can't be looked at: %v", d, d.err).then("run this as root, or as PostgreSQL's user")
-		case d.readOnly:
-			e.say(Critical, "%s is mounted read-only", d).then("look for its errors in `dmesg`")
-		case d.free < d.total/20:
-			e.say(Critical, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
-		case d.freeFiles < d.files/20:
-			e.say(Critical, "%s has only %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
-		case d.free < d.total*15/100:
-			e.say(Warning, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
+		case found && postgres && e.told(e.Config.Name, problem.Code):
+		case found && d.total > 0: // the agent doesn't run, or it is a disk that PostgreSQL doesn't use
+			e.problem(problem)
 		case slices.Contains(d.holds, "WAL") && d.total < wal:
 			e.say(Warning, "%s is smaller than max_wal_size, %s", d, events.Size(wal)).then("lower max_wal_size, or enlarge it")
 		case d.volatile:
 			e.say(Warning, "%s is in memory, and is empty after a reboot", d).then("move that to a real disk")
+		case d.freeFiles < d.files/20:
+			e.say(Note, "%s has %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
+		case d.free < d.total*15/100:
+			e.say(Note, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
 		default:
 			e.say(OK, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total))
 		}
 	}
 	for _, m := range e.members {
-		if why := m.agent.Regent.Journal; why != "" {
+		if why := m.agent.Regent.Journal; why != "" && !e.told(m.Name, health.JournalFailing) {
 			e.say(Warning, "%s can't write its journal: %s", m.Name, why).then("make room in regent.journal.dir there")
 		}
 	}

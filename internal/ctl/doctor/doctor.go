@@ -124,11 +124,13 @@ type exam struct {
 
 func (f *facts) runChecks(skip []string) Report {
 	r := Report{Cluster: f.Config.Scope, Member: string(f.Config.Name), Findings: []Finding{}}
+	f.verdict = f.assess()
 	for _, c := range checks {
 		e := exam{facts: f}
 		if slices.Contains(skip, c.name) {
 			continue
 		}
+		e.assessed(c.name)
 		if c.local && !f.isMember() {
 			e.say(Note, "not checked: the file names no PostgreSQL of this host").then("run `regent doctor` on each member")
 		} else if fine := c.run(&e); len(e.found) == 0 {

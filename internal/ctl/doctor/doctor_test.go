@@ -24,6 +24,7 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/survey"
 )
 
 // fixture is a healthy cluster of three hosts, seen from its leader pg1, whose files are real.
@@ -166,19 +167,16 @@ var troubles = []struct {
 	{"programs", Critical, "regent-keeper is neither", func(w fixture) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
 	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w fixture) { w.reports[1].ReplayPaused = true }},
 	{"health", Critical, "[commits-blocked]", func(w fixture) { w.reports[0].Needed = 1 }},
-	{"members", Critical, "nobody leads", func(w fixture) { w.view.Leader.Name = "" }},
-	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
-	{"members", Warning, "pg2 doesn't stream", func(w fixture) { w.members[1].ReplicationState = "" }},
+	{"members", Warning, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
 	{"members", Warning, "another replication client uses the name pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
-	{"members", Warning, "pg2 is 8.0 MB behind", func(w fixture) { w.view.Status.Optime, w.members[1].agent.XLog.Received = 9<<20, 1<<20 }},
-	{"members", Critical, "stopped by `regent restore`: pg2 makes the new data", func(w fixture) {
+	{"members", Critical, "stopped for regent restore. Cause: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
 	}},
 	{"poolers", Warning, "app:6432 may not follow a change of the primary: no console", func(w fixture) {
 		w.members[0].agent.Regent.Poolers = map[string]string{"app:6432": "no console", "web:6432": "ok"}
 	}},
 	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errSilent }},
-	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
+	{"parameters", Warning, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
 	{"parameters", Critical, "fsync is off", set(0, "fsync", "off")},
 	{"parameters", Warning, "neither wal_log_hints nor checksums", set(0, "wal_log_hints", "off")},
 	{"parameters", Warning, "max_wal_senders is 3", set(0, "max_wal_senders", "3")},
@@ -191,17 +189,10 @@ var troubles = []struct {
 		w.postgres.Parameters["unix_socket_directories"] = w.dir + "/link/sockets"
 	}},
 	{"socket", OK, "none", set(0, "unix_socket_directories", "..,../data2,@abstract")},
-	{"slots", Warning, "retains 2.0 GB of WAL, and nobody reads it", withSlot(slot{Name: "cdc", Kept: 2 << 30})},
-	{"slots", Critical, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 60 << 30})},
-	{"slots", Note, "spare slot", func(w fixture) { w.members[1].server.Slots = []slot{{Name: "pg3", Kept: 2 << 30}} }},
 	{"slots", Critical, "cdc has missed changes", func(w fixture) { w.view.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }},
 	{"slots", Note, "can be ahead", func(w fixture) { w.members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}} }},
 	{"slots", Warning, "can be ahead", func(w fixture) {
 		w.members[0].Slots, w.shared.HoldConsumers = []events.SlotReport{{Name: "cdc", Logical: true}}, true
-	}},
-	{"slots", Warning, "a failover to pg2 would lose the slot cdc", func(w fixture) {
-		w.view.Members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
-		w.view.Members[1].Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
 	}},
 	{"slots", Warning, "pg2 is delayed and synchronizes slots", func(w fixture) {
 		set(1, "sync_replication_slots", "on")(w)
@@ -216,12 +207,20 @@ var troubles = []struct {
 	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
 	{"slots", Note, "not checked on pg1", func(w fixture) { w.members[0].serverErr = errSilent }},
-	{"archiving", Critical, "fails on pg1", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 3 }},
-	{"archiving", Warning, "for 1h0m0s", func(w fixture) { w.server().Oldest = 3600 }},
-	{"archiving", Warning, "doesn't keep up on pg1", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
-	{"archiving", Critical, "gap", func(w fixture) { w.members[0].Archive.Gap = "0001 to 0002" }},
-	{"archiving", Critical, "fails on pg2", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Failing: "exit status 1"} }},
-	{"archiving", Warning, "on pg2 are not archived", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
+	{"slots", Warning, "slot cdc. Cause: it retains 2.0 GB", func(w fixture) {
+		w.reports[0].Partial, w.server().Slots = true, []slot{{Name: "cdc", Kept: 2 << 30}}
+	}},
+	{"archiving", Critical, "fails on pg1", func(w fixture) {
+		w.reports[0].Partial, w.server().Failing, w.server().Waiting = true, "0001", 3
+	}},
+	{"archiving", Note, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
+	{"archiving", Note, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
+	{"archiving", OK, "only after --open", func(w fixture) {
+		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Options: cutover.Options{Hold: true}}, 12
+	}},
+	{"disks", Note, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
+	{"disks", Warning, "nearly full", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
+	{"disks", Critical, "no free inode", func(w fixture) { w.host.disks[0].files = 1000 }},
 	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
 	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
 	{"store", Critical, "can't be read", func(w fixture) { w.StoreErr = errSilent }},
@@ -238,16 +237,12 @@ var troubles = []struct {
 	{"tls", OK, "the first certificate ends", validFor(-day, day)},
 	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
 	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
-	{"watchdog", Critical, "this member can't lead", func(w fixture) {
+	{"watchdog", Warning, "this member can't lead", func(w fixture) {
 		w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0
 	}},
-	{"watchdog", Critical, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
-	{"fencing", Critical, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
+	{"watchdog", Warning, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
+	{"fencing", Warning, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
 	{"fencing", Warning, "runs Patroni", func(w fixture) { w.members[1].agent.Regent.Fencing = "" }},
-	{"fencing", Warning, "maintenance", func(w fixture) { w.shared.Pause = true }},
-	{"disks", Warning, "only 10.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
-	{"disks", Critical, "only 1.0 GB", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
-	{"disks", Critical, "inodes", func(w fixture) { w.host.disks[0].files = 1000 }},
 	{"disks", Note, "pg2 keeps data that is not in use: /d.kept-original", func(w fixture) {
 		w.change.Reports = map[events.NodeName]cutover.Report{"pg2": {Kept: []string{"/d.kept-original"}}}
 	}},
@@ -316,5 +311,63 @@ func TestAClosedDirectoryHidesAReadableFile(t *testing.T) {
 	w := newWard(t)
 	if (account{id: w.host.user.id + 1}).may(w.write("closed/secret", "", 0o644), unix.R_OK) {
 		t.Error("a stranger may read it")
+	}
+}
+
+// Each fault is set in the members' reports, and wherever else the checks could see it.
+func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
+	for code, harm := range map[health.Code]func(fixture){
+		health.NoPrimary: func(w fixture) { w.view.Leader.Name = "" },
+		health.MemberUnreachable: func(w fixture) {
+			w.reports[2], w.members[2].agentErr = health.Report{Member: "pg3", Unreachable: "no answer"}, errSilent
+		},
+		health.NotStreaming: func(w fixture) { w.reports[2].Streaming, w.members[2].ReplicationState = false, "" },
+		health.Lagging: func(w fixture) {
+			w.view.Status.Optime, w.reports[1].Position, w.reports[1].Replayed = 9<<20, 9<<20, 9<<20
+		},
+		health.NotSynchronous: func(w fixture) {
+			w.view.Sync.Leader, w.reports[0].LocalCommit, w.server().Settings["synchronous_commit"] = "pg1", true, "local"
+		},
+		health.RestartPending:    func(w fixture) { w.reports[1].Key.PendingRestart, w.members[1].PendingRestart = true, true },
+		health.ParameterRejected: func(w fixture) { w.reports[1].Rejected = []health.Rejection{{Name: "wrok_mem"}} },
+		health.SlotUnread: func(w fixture) {
+			w.reports[0].AddSlot("cdc", false, 5<<30)
+			w.server().Slots = []slot{{Name: "cdc", Kept: 5 << 30}}
+		},
+		health.SlotWouldBeLost: func(w fixture) {
+			w.reports[0].Key.Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
+			w.reports[1].Key.Slots = []events.SlotReport{{Name: "cdc", Logical: true, Lacks: "it has no copy yet"}}
+		},
+		health.ArchiveFailing: func(w fixture) {
+			w.reports[0].Key.Archive.Failing, w.server().Failing, w.server().Waiting = "exit status 1", "0001", 30
+		},
+		health.ArchiveBacklog: func(w fixture) { w.reports[0].ArchiveWait, w.server().Oldest, w.server().Waiting = time.Hour, 3600, 30 },
+		health.ArchiveGap:     func(w fixture) { w.reports[0].Key.Archive.Gap, w.members[0].Archive.Gap = "1 to 2", "1 to 2" },
+		health.FencingOff: func(w fixture) {
+			w.reports[0].Key.Unfenced, w.members[0].agent.Regent.Fencing = events.WaivedFencingOff, "off"
+		},
+		health.MaintenanceMode: func(w fixture) { w.view.Config.Raw, w.shared.Pause = []byte(`{"pause":true}`), true },
+		health.DiskFull: func(w fixture) {
+			w.reports[0].Disks, w.host.disks[0].free = []health.Disk{{Free: 1 << 30, Size: 100 << 30}}, 1<<30
+		},
+		health.StoreDegraded: func(w fixture) {
+			w.reports[0].StoreDown, w.servers[2].Down = []health.StoreServer{{Name: "pg3"}}, "silent"
+		},
+	} {
+		w := newWard(t)
+		harm(w)
+		var got, want []string
+		for _, f := range w.runChecks([]string{"layout"}).Findings {
+			if f.Level > Note || strings.HasPrefix(f.Text, "[") {
+				got = append(got, fmt.Sprint(f.Level, " ", f.Text))
+			}
+		}
+		for _, p := range health.Assess(survey.Cluster("shop", w.view, w.reports)).Problems {
+			want = append(want, oneLine(fmt.Sprintf("%s [%s] %s", p.Severity, p.Code, p.Finding())))
+		}
+		slices.Sort(got)
+		if slices.Sort(want); !slices.Equal(got, want) || !w.told("", code) {
+			t.Errorf("%s:\ndoctor says %q\nlist says   %q", code, got, want)
+		}
 	}
 }

@@ -61,7 +61,9 @@ type facts struct {
 	// members are those of the view, and this host's in any case.
 	members []*member
 	reports []health.Report
-	host    host
+	// verdict is the assessment. agentsVerdict is that of this host's agent, which is asked if the store can't be read.
+	verdict, agentsVerdict health.Assessment
+	host                   host
 }
 
 type member struct {
@@ -76,11 +78,7 @@ type member struct {
 // agentReport is what the answer to GET /patroni shows.
 type agentReport struct {
 	WatchdogFailed bool `json:"watchdog_failed"`
-	XLog           struct {
-		Received int64 `json:"received_location"`
-		Replayed int64 `json:"replayed_location"`
-	}
-	Regent struct {
+	Regent         struct {
 		Fencing  string
 		Watchdog string
 		Journal  string `json:"journal_degraded"`
@@ -123,6 +121,9 @@ func gather(ctx context.Context, p Patient) *facts {
 		work.Go(func() { m.server, m.serverErr = f.askServer(ctx, m) })
 	}
 	work.Go(func() { f.reports = survey.AskWithAbsent(ctx, p.Client, f.view.Members) })
+	if f.StoreErr != nil && f.isMember() {
+		work.Go(func() { f.agentsVerdict = askVerdict(ctx, p.Client, p.Config.REST.URL()) })
+	}
 	f.host = f.inspectHost(ctx)
 	work.Wait()
 	f.resolve(ctx)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // part is a working member, or a working voter of the store.
@@ -19,7 +20,8 @@ type part struct {
 func (f *facts) parts() (out []part) {
 	for _, m := range f.view.Members {
 		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil })
-		if at, ok := m.Upstream(); ok && !silent && f.unwell(m) == "" {
+		works := m.State == "running" && m.Barred == "" && !f.told(m.Name, health.NotStreaming, health.Lagging, health.MemberNotReady)
+		if at, ok := m.Upstream(); ok && !silent && works {
 			out = append(out, part{string(m.Name), at.Host, &m})
 		}
 	}

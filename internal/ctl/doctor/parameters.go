@@ -15,11 +15,11 @@ func (e *exam) parameters() string {
 	all := e.answering()
 	for _, m := range all {
 		for _, line := range m.server.Refused {
-			e.say(Critical, "PostgreSQL on %s would not start again: %s", m.Name, line).
-				then("correct it where it was set: regent edit-config, the member's file, or ALTER SYSTEM")
-		}
-		if m.PendingRestart {
-			e.say(Warning, "%s has changed parameters that wait for a restart", m.Name).then("%s", e.restartAdvice(all))
+			// An extension's invalid parameter is reported as rejected, and doesn't prevent a start.
+			if !e.told(m.Name, health.WouldNotStart) && !e.rejects(m, line) {
+				e.say(Warning, "PostgreSQL on %s would not start again: %s", m.Name, line).
+					then("correct it where it was set: regent edit-config, the member's file, or ALTER SYSTEM")
+			}
 		}
 		e.durability(m)
 		if e.StoreErr == nil { // the remaining checks need the dynamic configuration
@@ -36,6 +36,15 @@ func (e *exam) parameters() string {
 			then("regent edit-config -s postgresql.use_pg_rewind=true")
 	}
 	return "they are consistent with each other and with the cluster"
+}
+
+// rejects reports whether a line is about a parameter that the member reports as rejected.
+func (e *exam) rejects(m *member, line string) bool {
+	return slices.ContainsFunc(e.reports, func(r health.Report) bool {
+		return r.Member == m.Name && slices.ContainsFunc(r.Rejected, func(bad health.Rejection) bool {
+			return strings.Contains(strings.ToLower(line), " "+bad.Name+": ")
+		})
+	})
 }
 
 // restartAdvice recommends the restart command only if it is safe on every member that it would restart.
@@ -93,8 +102,8 @@ func (e *exam) durability(m *member) {
 
 func (e *exam) replication(m *member) {
 	s, others := m.server, int64(len(e.view.Members)-1)
-	if e.shared.SynchronousMode != "off" && !s.commitsWait() {
-		e.say(Critical, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
+	if e.shared.SynchronousMode != "off" && !s.commitsWait() && !e.told("", health.NotSynchronous) {
+		e.say(Warning, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
 			s.Settings["synchronous_commit"], m.Name).
 			then("regent edit-config -p synchronous_commit=on")
 	}

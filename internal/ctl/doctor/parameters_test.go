@@ -19,7 +19,8 @@ func TestARestartThatMayFailIsNotAdvised(t *testing.T) {
 		"do not restart pg3 yet":                   func(m *member) { m.server.Refused = []string{"pg_hba.conf:3: invalid"} },
 	} {
 		w := newWard(t)
-		for _, m := range w.members {
+		for i, m := range w.members {
+			w.reports[i].Key.PendingRestart = true
 			m.PendingRestart, m.server.Settings["shared_preload_libraries"] = true, "pg_cron,auto_explain"
 		}
 		change(w.members[2])

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -104,41 +104,21 @@ func (e *exam) answering() (out []*member) {
 }
 
 func (e *exam) slots() string {
-	e.consumers()
 	for _, m := range e.answering() {
 		e.consumersAhead(m)
 		e.slotSync(m)
 		e.subscriptions(m)
-		// The disk must hold up to max_wal_size anyway.
-		usual := m.server.number("max_wal_size") << 20
 		for _, s := range m.server.Slots {
-			level := Warning
-			if d, ok := e.host.diskOf("WAL"); ok && m.local && s.Kept > d.free {
-				level = Critical
-			}
 			switch {
 			case s.Lost:
 				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
 					then("set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
-			case s.Kept > usual && s.Active:
-				e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, events.Size(s.Kept)).
-					then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
-			case s.Kept > usual && m.server.Standby && slices.ContainsFunc(e.view.Members, func(x events.Member) bool {
-				return events.SlotName(x.Name) == s.Name
-			}):
-				e.say(Note, "spare slot %s on %s retains %s of WAL",
-					s.Name, m.Name, events.Size(s.Kept)).then("it follows that member within moments, unless that one is behind")
-			case s.Kept > usual:
-				e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, events.Size(s.Kept)).then("%s", e.release(m, s))
 			case s.Age > m.server.number("autovacuum_freeze_max_age"):
 				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
-			case !s.Active && !m.server.Standby && !e.change.Held() && !slices.Contains(e.view.Status.RetainSlots, s.Name):
-				e.say(Note, "nobody reads slot %s on %s, which retains %s of WAL so far", s.Name, m.Name, events.Size(s.Kept)).
-					then("%s", e.release(m, s))
 			}
 		}
 	}
-	return "no slot retains more WAL than max_wal_size"
+	return "no slot is lost, or retains much WAL"
 }
 
 // release says how to get rid of a slot. Just dropping a slot that the agent manages is not enough, because the agent
@@ -155,71 +135,47 @@ func (e *exam) release(m *member, s slot) string {
 	return "start its reader, or drop it: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
 }
 
-const (
-	// archiveLate is how long a finished WAL file may wait for the archive.
-	archiveLate = 10 * time.Minute
-	// The archive doesn't keep up if backlogFiles are waiting. Until the oldest has waited for backlogAge, that may be
-	// just a burst of writes.
-	backlogFiles = 4
-	backlogAge   = 10 * time.Second
-)
+func (r serverReport) archives() bool { return !r.Standby || r.Settings["archive_mode"] == "always" }
 
-// backlogs uses what the agents publish, because a former primary's PostgreSQL doesn't know its backlog, and may be
-// down.
+// backlogs notes unarchived WAL that is not late yet. It uses what the agents publish, because a former primary's
+// PostgreSQL doesn't know its backlog, and may be down.
 func (e *exam) backlogs() {
+	const inPassing = 3 // files that a primary has waiting under ordinary writes
 	for _, m := range e.members {
-		a := m.Archive
-		if a.Gap != "" {
-			e.say(Critical, "the archive may have a gap, at which a restore would stop: %s was promoted without the segments %s", m.Name, a.Gap).
-				then("start the former primary, which archives them; or take a new base backup, and remove DATA_DIR.unarchived/gap.json on %s", m.Name)
+		waiting := int64(m.Archive.Waiting)
+		if m.serverErr == nil && m.server.archives() {
+			if waiting = max(waiting, m.server.Waiting); waiting <= inPassing {
+				continue
+			}
 		}
-		own := m.serverErr == nil && !m.server.Standby && int64(a.Waiting) <= m.server.Waiting // archiving checks that one
-		switch age := e.now.Sub(time.Unix(a.Since, 0)).Round(time.Second); {
-		case a.Waiting == 0 || own:
-		case a.Failing != "":
-			e.say(Critical, "archiving fails on %s, where %d WAL files wait: %s", m.Name, a.Waiting, a.Failing).
-				then("fix archive_command there, and keep the member: a restore stops at the first file that is missing")
-		case age >= backlogAge:
-			e.say(Warning, "%d WAL files on %s are not archived, the oldest for %s", a.Waiting, m.Name, age).
-				then("keep the member until its agent has archived them; if the number doesn't fall, see whether archive_command hangs")
-		default:
-			e.say(Note, "%d WAL files on %s are being archived", a.Waiting, m.Name).then("keep the member until that is done")
+		if waiting > 0 && !e.told(m.Name, health.ArchiveFailing, health.ArchiveBacklog) {
+			e.say(Note, "%d WAL files on %s wait for the archive", waiting, m.Name).
+				then("keep the member until they are archived; if the number doesn't fall, see whether archive_command hangs or is too slow")
 		}
 	}
 }
 
 func (e *exam) archiving() string {
+	if e.change.Held() {
+		return "WAL is archived only after --open, so that a revert leaves no trace in the archive"
+	}
 	e.backlogs()
 	all := e.answering()
 	wanted := slices.ContainsFunc(all, func(m *member) bool { return m.server.Settings["archive_mode"] != "off" })
 	for _, m := range all {
-		s, set := m.server, m.server.Settings
-		works := !s.Standby || set["archive_mode"] == "always"
-		oldest := time.Duration(s.Oldest) * time.Second
+		set := m.server.Settings
 		switch command := set["archive_command"]; {
 		case !wanted:
 			e.say(Note, "WAL is not archived: point-in-time recovery is impossible").then("set up backups (docs/backup.md)")
 		case set["archive_mode"] == "off":
 			e.say(Warning, "archive_mode is off on %s and not on others: the archive gets a gap while it leads", m.Name).
 				then("regent edit-config -p archive_mode=on, and restart %s", m.Name)
-		case e.change.Held(): // archiving is paused on purpose; the members check reports that
 		case command+set["archive_library"] == "":
 			e.say(Warning, "archive_mode is on and archive_command is empty on %s: while it leads, WAL piles up", m.Name).
 				then("set archive_command, or archive_mode to off")
 		case slices.Contains([]string{"true", "/bin/true", "/usr/bin/true", ":", "cd ."}, command):
 			e.say(Note, "archive_command keeps nothing on %s", m.Name).then("set up backups (docs/backup.md)")
-		case works && s.Failing != "" && s.Waiting > 0:
-			e.say(Critical, "archiving fails on %s at %s; WAL files that wait: %d", m.Name, s.Failing, s.Waiting).
-				then("PostgreSQL's log there has the command's output; until it is fixed, backups fall behind and the disk fills")
-		case works && oldest > archiveLate:
-			e.say(Warning, "WAL has waited for the archive for %s on %s; files: %d", oldest, m.Name, s.Waiting).
-				then("see whether archive_command hangs there, or is too slow")
-		case works && s.Waiting >= backlogFiles && oldest >= backlogAge:
-			e.say(Warning, "archiving doesn't keep up on %s: %d WAL files wait, the oldest for %s", m.Name, s.Waiting, oldest).
-				then("make archive_command faster (pgBackRest: archive-async); standbys keep at most regent.archive_keep_size of that WAL")
-		case works && s.Waiting >= backlogFiles:
-			e.say(Note, "%d WAL files wait for the archive on %s", s.Waiting, m.Name).then("look again in a minute: a burst of writes passes")
 		}
 	}
-	return "archiving is on everywhere, and keeps up"
+	return "archiving is on, and keeps up"
 }

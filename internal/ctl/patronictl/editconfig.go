@@ -101,6 +101,9 @@ func editConfig(ctx context.Context, s *session.Session, o editOptions) error {
 		return keepEdit(s, text, err)
 	}
 	s.App.Println("Configuration changed")
+	if c.Dynamic.Get("postgresql").JSON() != next.Get("postgresql").JSON() {
+		warnOfRejections(ctx, s, c)
+	}
 	return nil
 }
 

@@ -92,15 +92,10 @@ func showMembers(ctx context.Context, a *session.App, names []string, o listOpti
 		}
 		names = []string{""}
 	}
-	var sessions []*session.Session
-	for _, name := range names {
-		s, err := a.Open(ctx, name)
-		if err != nil {
-			tellHealthWithoutStore(ctx, a, name, o)
-			return err
-		}
-		defer s.Close()
-		sessions = append(sessions, s)
+	listings := make([]listing, len(names))
+	for i, name := range names {
+		listings[i] = listing{app: a, name: name, options: o}
+		defer listings[i].close()
 	}
 	return repeat(ctx, a, o, func() error {
 		if o.pause() > 0 && a.Env.Terminal {
@@ -109,15 +104,9 @@ func showMembers(ctx context.Context, a *session.App, names []string, o listOpti
 		if o.timestamp {
 			a.Println(a.Env.Now().Format("2006-01-02 15:04:05"))
 		}
-		for _, s := range sessions {
-			c, err := s.Look(ctx)
-			if err != nil {
-				tellHealthWithoutStore(ctx, a, s.Name, o)
+		for i := range listings {
+			if err := listings[i].show(ctx); err != nil {
 				return err
-			}
-			a.Printf("%s", memberTable(s, c, o))
-			if o.format == "pretty" {
-				tellHealth(ctx, s, c)
 			}
 		}
 		return nil

@@ -11,24 +11,29 @@ import (
 // inFooters are the problems that footers has already printed under the table.
 var inFooters = []health.Code{health.Suspended, health.FencingOff, health.SlotLostChanges}
 
+// tellsHealth reports whether the table of members is followed by the cluster's health.
+func tellsHealth(a *session.App, o listOptions) bool {
+	return o.format == "pretty" && a.Env.Client != nil && (!a.AsPatronictl() || a.Env.Terminal)
+}
+
 // tellHealth prints the cluster's health after the table of members. It writes to stderr, because scripts parse stdout
 // as patronictl's. A healthy cluster is reported only on a terminal.
-func tellHealth(ctx context.Context, s *session.Session, c session.Cluster) {
-	a := s.App
-	if a.Env.Client == nil || a.AsPatronictl() && !a.Env.Terminal {
-		return
+func tellHealth(a *session.App, c session.Cluster, verdict health.Assessment) {
+	for i, p := range verdict.Problems {
+		m, _ := c.Find(p.Member)
+		if p.Code == health.NotStreaming && m.Stranded != "" || p.Code == health.WatchdogBroken && m.Barred != "" {
+			verdict.Problems[i].Cause = "" // it is in the footers
+		}
 	}
-	verdict := health.Assess(s.Surveyed(ctx, c))
-	if ctx.Err() != nil || verdict.Severity < health.Warning && !a.Env.Terminal {
-		return
+	if verdict.Severity >= health.Warning || a.Env.Terminal {
+		printHealth(a, verdict, inFooters)
 	}
-	printHealth(a, verdict, inFooters)
 }
 
 // tellHealthWithoutStore is for a list that can't read the store. This host's agent still knows the members, and asks them.
 func tellHealthWithoutStore(ctx context.Context, a *session.App, scope string, o listOptions) {
 	c, err := a.Load()
-	if err != nil || o.format != "pretty" || a.Env.Client == nil || a.AsPatronictl() && !a.Env.Terminal || scope != "" && scope != c.Scope {
+	if err != nil || !tellsHealth(a, o) || scope != "" && scope != c.Scope {
 		return
 	}
 	// Don't print a healthy verdict. It doesn't explain why this command failed, and the command may have been pointed to

@@ -31,7 +31,14 @@ func (a *App) Survey(ctx context.Context, c *config.Config, members []events.Mem
 
 // Surveyed is a view with its members' reports.
 func (s *Session) Surveyed(ctx context.Context, c Cluster) health.Cluster {
-	return survey.Cluster(c.Name, c.ClusterView, s.App.Survey(ctx, s.Config, c.Members))
+	return c.With(s.App.Survey(ctx, s.Config, c.Members))
+}
+
+// With combines the view with the members' reports.
+func (c Cluster) With(reports []health.Report) health.Cluster {
+	out := survey.Cluster(c.Name, c.ClusterView, reports)
+	out.Change = c.Record.Change
+	return out
 }
 
 // AskOwn asks the agent of the configuration file, which also knows what isn't in its journal yet. It returns false if

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -87,24 +88,47 @@ func (s *Session) View(ctx context.Context) (Cluster, error) {
 	return c, nil
 }
 
+// copyAfter is how long Look waits for a current view before it also asks for one node's copy.
+const copyAfter = 300 * time.Millisecond
+
 // Look reads the cluster for display only. If the store has lost its quorum, it returns a stale view with a warning.
 func (s *Session) Look(ctx context.Context) (Cluster, error) {
+	return s.LookWith(ctx, func(Cluster) {})
+}
+
+// LookWith is Look for a caller that may not wait for its end. early gets the stale view as soon as there is one, from
+// another goroutine.
+func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, error) {
+	var stale *Cluster
+	var copying sync.WaitGroup
+	defer copying.Wait()
+	reading, stop := context.WithTimeout(ctx, copyAfter+ViewTimeout)
+	waiting, hurry := context.WithCancel(reading)
+	defer func() { stop(); hurry() }()
+	store := s.Store // View may follow a migration
+	copying.Go(func() {
+		if _ = Wait(waiting, copyAfter); reading.Err() != nil {
+			return
+		}
+		if v, err := store.View(reading, dcs.Local); err == nil {
+			stale = new(ReadCluster(s.Name, v))
+			early(*stale)
+		}
+	})
 	c, err := s.View(ctx)
 	if err == nil || ctx.Err() != nil || !errors.Is(err, dcs.ErrUnavailable) {
 		return c, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
-	defer cancel()
-	v, localErr := s.Store.View(ctx, dcs.Local)
-	if localErr != nil {
+	hurry()
+	if copying.Wait(); stale == nil {
 		return Cluster{}, err
 	}
 	age := "of unknown age"
-	if v.Age >= 0 {
-		age = v.Age.Round(100*time.Millisecond).String() + " old"
+	if stale.Stored.Age >= 0 {
+		age = stale.Stored.Age.Round(100*time.Millisecond).String() + " old"
 	}
 	s.App.Env.Log.Warn("The store has no quorum. What follows is one node's copy, " + age)
-	return ReadCluster(s.Name, v), nil
+	return *stale, nil
 }
 
 // Follow switches to the store that the cluster has migrated to, if the file says how to reach it.

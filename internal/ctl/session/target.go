@@ -101,6 +101,11 @@ func (a *App) defaultFiles() []string {
 	return slices.DeleteFunc(files, func(f string) bool { return f == "" })
 }
 
+// NamesOwnStore reports whether the command is for the store and the cluster of the configuration file.
+func (a *App) NamesOwnStore(c *config.Config, cluster string) bool {
+	return a.Target.dcs == "" && a.Variable(dcsVariable) == "" && a.Target.Group == "" && (cluster == "" || cluster == c.Scope)
+}
+
 // StoreAddress finds the store: -d, else the file's section.
 func (a *App) StoreAddress(c *config.Config, scope string) (stores.Address, error) {
 	raw := a.Target.dcs

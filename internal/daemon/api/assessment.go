@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -53,6 +54,10 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	r.ReplayStands = r.Answers && s.staysStuck(ctx, pg, func(now events.PostgresState) bool {
 		return health.ShouldReplay(now) && now.Replayed == pg.Replayed
 	})
+	if at := max(c.state.Store.Read, c.state.Lease.Sent); at != 0 {
+		r.StoreHeard = c.now.Sub(at)
+	}
+	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()
 	}
@@ -79,6 +84,39 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 		}
 	}
 	return r
+}
+
+// rejectedParameters returns those that the agent or PostgreSQL rejects, without secrets.
+func (s *Server) rejectedParameters(view events.ClusterView) []health.Rejection {
+	all := slices.Clone(s.refusals.of(view.Config.Raw))
+	if s.opt.Rejections != nil {
+		for _, r := range s.opt.Rejections() {
+			all = append(all, health.Rejection(r))
+		}
+	}
+	for i, r := range all {
+		all[i].Value, all[i].Reason = s.opt.Secrets.Text(r.Value), s.opt.Secrets.Text(r.Reason)
+		if r.Instead != nil {
+			all[i].Instead = new(s.opt.Secrets.Text(*r.Instead))
+		}
+	}
+	return all
+}
+
+// refusals caches the refused parameters of the last dynamic configuration, which may be costly to parse.
+type refusals struct {
+	mu    sync.Mutex
+	raw   []byte
+	found []health.Rejection
+}
+
+func (r *refusals) of(raw []byte) []health.Rejection {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !bytes.Equal(r.raw, raw) {
+		r.raw, r.found = raw, survey.Refused(raw)
+	}
+	return r.found
 }
 
 // confirmWithin is how long a standby may take to confirm or replay some WAL before it counts as stuck.

@@ -75,6 +75,8 @@ type Options struct {
 	Progress func() *pgmgr.Progress
 	// Closed reports whether, and why, an upgrade or restore keeps clients away. It may be nil.
 	Closed func() (story.Brief, bool)
+	// Rejections returns the parameters that PostgreSQL rejects. It may be nil.
+	Rejections func() []pgmgr.Rejection
 	// Readiness returns the result of the latest readiness check. It may be nil.
 	Readiness func() health.Readiness
 	// Disks measures the file systems that PostgreSQL writes to. It may be nil.
@@ -118,6 +120,7 @@ type Server struct {
 	conns    *connections
 	modes    modes
 	assessed assessments
+	refusals refusals
 	// serving is replaced as a whole by Reload.
 	serving atomic.Pointer[serving]
 	// reloading serialises Reload, and guards ended.

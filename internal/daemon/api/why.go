@@ -52,7 +52,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		if p := s.opt.Progress(); p != nil {
 			answer.Brief.Why += " (" + p.String() + ")"
 		}
-		answer.Brief, answer.Health = answer.Brief.Within(state.Self, verdict), &verdict
+		answer.Brief, answer.Health = answer.Brief.Within(verdict), &verdict
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The time lies in the current quiet stretch.

@@ -17,6 +17,7 @@ func writeArchive(p *Page, a events.Archiving, now time.Time) {
 		Whole(uint64(max(a.Waiting, 0))))
 	p.Add(Gauge, "regent_archive_backlog_seconds", "How long the oldest of these files has waited.", Seconds(age))
 	p.Add(Gauge, "regent_archive_failing", "Value is 1 if this member can't archive a WAL file, 0 otherwise.", Flag(a.Failing != ""))
-	p.Add(Gauge, "regent_archive_gap", "Value is 1 if this member was promoted without WAL that is not known to be archived, 0 otherwise.",
+	p.Add(Gauge, "regent_archive_gap",
+		"Value is 1 if this member lacks WAL that it has to archive, so that the archive may have a gap, 0 otherwise.",
 		Flag(a.Gap != ""))
 }

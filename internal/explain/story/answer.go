@@ -18,7 +18,9 @@ func (a Answer) Summary() string {
 		fmt.Fprintf(&out, "What: %s\nWhy:  %s\nDo:   %s\n\n", oneLine(b.What), oneLine(b.Why), oneLine(b.Do))
 	}
 	if a.Health != nil {
-		for _, line := range a.Health.Lines(func(p health.Problem) bool { return p.Severity >= health.Warning }) {
+		lines := a.Brief.beyond(a.Member, *a.Health).Lines(func(p health.Problem) bool { return p.Severity >= health.Warning })
+		lines[0] = strings.Replace(lines[0], " "+strings.TrimSuffix(a.Brief.What, ".")+", and ", " ", 1)
+		for _, line := range lines {
 			out.WriteString(strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))) + oneLine(strings.TrimLeft(line, " ")) + "\n")
 		}
 		out.WriteString("\n")

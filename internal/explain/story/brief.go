@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -40,7 +41,7 @@ func BriefOf(s *fsm.State) Brief {
 	}
 	switch rests := s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Phase == fsm.Relaying; {
 	case s.Settings.Pause:
-		b.Do = "Maintenance mode is on, so nothing fails over: `regent resume` when the work is done."
+		b.Do = "Run `regent resume` when the work is done."
 	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
 		b.Do = "Wait: it continues by itself."
 	case s.Postgres.State.Data.GivenUp != nil:
@@ -116,22 +117,30 @@ func doing(s *fsm.State) string {
 	}
 }
 
-// Within adds the cluster's worst problem to a member's brief, so that it says "Nothing" only if nothing needs to be
-// done on any member.
-func (b Brief) Within(member events.NodeName, a health.Assessment) Brief {
-	if a.Severity < health.Warning {
-		return b
-	}
-	switch worst := a.Problems[0]; {
-	case worst.Code == health.Suspended, worst.Code == health.MaintenanceMode,
-		worst.Member == member && (worst.Title == b.What || worst.Code == b.Code):
-		// The brief already says that.
-	case b.Trouble && worst.Severity < health.Critical:
-	case b.Trouble && worst.Code != health.LeaderUnreachable:
-		b.What = a.Headline + " " + b.What
-	default:
-		b.What, b.Why, b.Do = strings.TrimPrefix(a.Headline, b.What+" ")+" "+b.What, strings.TrimPrefix(worst.Cause+"; "+b.Why, "; "),
-			worst.Remedy
+// Within keeps a member's brief from saying that nothing needs to be done while the cluster has a problem.
+func (b Brief) Within(a health.Assessment) Brief {
+	if a.Severity >= health.Warning && strings.HasPrefix(b.Do, "Nothing") {
+		b.Do = "See the cluster's problems."
 	}
 	return b
+}
+
+// beyond returns the assessment without the words that the brief of that member has already said.
+func (b Brief) beyond(member events.NodeName, a health.Assessment) health.Assessment {
+	a.Problems = slices.Clone(a.Problems)
+	for i := range a.Problems {
+		p := &a.Problems[i]
+		// The brief may be newer than the assessment, so a passing state may be worded differently.
+		same := strings.HasPrefix(b.What, strings.TrimSuffix(p.Title, ".")) && p.Title != ""
+		if same || p.Member == member && p.Code == health.MemberNotReady && !b.Trouble {
+			p.Title, p.Cause, p.Remedy = "See above.", "", ""
+		}
+		if strings.Contains(b.Why, p.Cause) {
+			p.Cause = ""
+		}
+		if p.Remedy == b.Do {
+			p.Remedy = ""
+		}
+	}
+	return a
 }

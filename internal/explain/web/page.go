@@ -58,14 +58,14 @@ type page struct {
 type card struct {
 	events.Member
 	*chronicle.Present
-	Title, Class, Lag, Link, Silent, Address, Do string
+	Title, Class, Lag, Link, Address, Why, Do string
 }
 
 // Cards returns a card for each member, including those that have just disappeared.
 func (p page) Cards() (cards []card) {
 	for _, a := range p.Accounts {
 		m, there := p.View.Member(a.Member)
-		c := card{Member: m, Present: a.Present, Silent: a.Silent, Title: "replica", Class: "replica"}
+		c := card{Member: m, Present: a.Present, Why: a.Silent, Title: "replica", Class: "replica"}
 		c.Name, c.State = a.Member, cmp.Or(m.ReplicationState, m.State)
 		switch leads := a.Member == p.View.Leader.Name; {
 		case a.Present == nil && (!there || a.Silent != chronicle.ErrNone.Error()):
@@ -90,12 +90,22 @@ func (p page) Cards() (cards []card) {
 		if up, ok := m.Upstream(); ok {
 			c.Address = up.Addr()
 		}
-		if i := slices.IndexFunc(p.Health.Problems, func(found health.Problem) bool {
-			return found.Member == c.Name && found.Severity >= health.Warning
-		}); i >= 0 {
-			c.Do = p.Health.Problems[i].Remedy
-		} else if c.Present != nil && (c.Brief.Do != "Nothing." || p.Health.Severity < health.Warning) {
+		if c.Present != nil && (c.Brief.Trouble || c.Class != "primary") {
+			c.Why = c.Brief.Why
+		}
+		if c.Present != nil && !strings.HasPrefix(c.Brief.Do, "Nothing.") {
 			c.Do = c.Brief.Do
+		}
+		for _, found := range p.Health.Problems { // the banner has said these
+			if found.Severity < health.Warning {
+				continue
+			}
+			if found.Cause == c.Why || c.Present != nil && found.Code == c.Brief.Code && found.Member == "" {
+				c.Why = ""
+			}
+			if found.Member == c.Name || found.Remedy == c.Do {
+				c.Do = ""
+			}
 		}
 		cards = append(cards, c)
 	}
@@ -143,11 +153,22 @@ func (p page) Serving() bool {
 	})
 }
 
-// Commits says which standbys commits wait for.
+// Outlook says what a failure of the leader would lead to, unless a problem says that.
+func (p page) Outlook() string {
+	if !p.Serving() || p.Health.TellsOutlook() {
+		return ""
+	}
+	return p.Health.Outlook()
+}
+
+// Commits says which standbys commits wait for, unless the outlook or a problem says that.
 func (p page) Commits() string {
 	switch k := p.View.Sync; {
+	case !p.State.Settings.Sync && strings.Contains(p.Outlook(), "asynchronous"),
+		slices.ContainsFunc(p.Health.Problems, func(found health.Problem) bool { return found.Code == health.NotSynchronous }):
+		return ""
 	case !p.State.Settings.Sync:
-		return "Replication is asynchronous: a failover may lose the last commits."
+		return "Replication is asynchronous."
 	case len(k.Standbys) == 0:
 		return "Synchronous mode is on, and no standby is synchronous."
 	default:

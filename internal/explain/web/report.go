@@ -46,12 +46,15 @@ func (r Report) Summary() string {
 	case 1:
 		text = "One outage of " + sum + "."
 	}
-	if len(r.Losses) > 0 || slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost }) {
+	if len(r.Losses) > 0 || slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost && o.Change == "" }) {
 		text += " WAL was discarded."
+	}
+	if slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost && o.Change != "" }) {
+		text += " A restore or a revert has left later writes behind."
 	}
 	switch n := len(r.Reigns); {
 	case r.Health != nil && r.Health.Severity == health.Critical:
-		return "Now: " + r.Health.Headline + " Before: " + text
+		return "Now: " + r.Health.Overall() + " " + text
 	case n == 0:
 		return text
 	case r.Reigns[n-1].Leader == "", len(r.Outages) > 0 && r.Outages[len(r.Outages)-1].To == "":
@@ -59,6 +62,17 @@ func (r Report) Summary() string {
 	default:
 		return fmt.Sprintf("%s At the end %s led.", text, r.Reigns[n-1].Leader)
 	}
+}
+
+// tells reports whether the verdict or a problem has said that sentence.
+func (r Report) tells(what string) bool {
+	if r.Health == nil {
+		return false
+	}
+	return strings.HasPrefix(r.Health.Overall(), strings.TrimSuffix(what, ".")) ||
+		slices.ContainsFunc(r.Health.Problems, func(p health.Problem) bool {
+			return strings.HasPrefix(what, strings.TrimSuffix(p.Title, "."))
+		})
 }
 
 // plain escapes names and reasons, so that Markdown doesn't read them as table borders, tags, links or images.
@@ -72,22 +86,29 @@ func (r Report) Markdown() string {
 		fmt.Fprintf(&b, "\n%s\n", plain(doubt))
 	}
 	for _, o := range r.Outages {
+		took := length(o.Length())
+		if o.AtLeast {
+			took = "at least " + took
+		}
 		fmt.Fprintf(&b, "\n## %s: %s\n\n* **Outage**: %s, %s (%s to %s)\n* **Cause**: %s\n* **Lost**: %s\n",
-			r.Clock(o.Began), plain(o.String()), length(o.Length()), o.Basis, r.Exact(o.Began), r.Exact(o.Ended), plain(o.Cause), plain(o.Loss))
+			r.Clock(o.Began), plain(o.String()), took, o.Basis, r.Exact(o.Began), r.Exact(o.Ended), plain(o.Cause), plain(o.Loss))
 	}
 	for _, loss := range r.Losses {
 		fmt.Fprintf(&b, "\n**Lost outside of an outage**: %s\n", plain(loss))
 	}
 	heading := "\n## Now\n\n"
 	if r.Health != nil {
-		fmt.Fprintf(&b, "%s%s\n\n", heading, plain(r.Health.Headline))
+		b.WriteString(heading)
+		if r.Health.Severity < health.Critical { // otherwise the summary says it
+			fmt.Fprintf(&b, "%s\n\n", plain(r.Health.Overall()))
+		}
 		for _, p := range r.Health.Problems {
 			fmt.Fprintf(&b, "* **%s** (%s): %s To do: %s\n", p.Severity, p.Code, plain(p.Finding()), plain(p.Remedy))
 		}
 		heading = ""
 	}
 	for _, a := range r.Accounts {
-		if now := a.Present; now != nil {
+		if now := a.Present; now != nil && !r.tells(now.Brief.What) {
 			fmt.Fprintf(&b, "%s* %s", heading, plain(now.Brief.What))
 			if r.Health == nil { // otherwise the problems above include the remedies
 				fmt.Fprintf(&b, " To do: %s", plain(now.Brief.Do))

@@ -68,3 +68,34 @@ func TestNamesAndReasonsAreNoMarkupInAReport(t *testing.T) {
 		t.Errorf("%v\n%s", err, html)
 	}
 }
+
+func TestThePageSaysEachThingOnce(t *testing.T) {
+	const held = "The cluster is closed to applications."
+	for _, c := range []struct {
+		brief   story.Brief
+		verdict health.Assessment
+		once    []string
+	}{
+		{story.Brief{Do: "Nothing."}, health.Assessment{Leader: "a", Failover: health.Failover{Successor: "b"}}, []string{"asynchronous"}},
+		{story.Brief{What: held, Why: "for your checks", Do: "Open it.", Trouble: true, Code: health.Suspended},
+			health.Assessment{Leader: "a", Headline: held, Severity: health.Critical, Problems: []health.Problem{
+				{Code: health.Suspended, Severity: health.Critical, Title: held, Cause: "for your checks", Remedy: "Open it."},
+			}}, []string{"closed to applications", "your checks", "Open it"}},
+	} {
+		now := time.Now()
+		var accounts []chronicle.Account
+		for _, name := range []events.NodeName{"a", "b"} {
+			accounts = append(accounts, chronicle.Account{Member: name, Present: &chronicle.Present{Phase: fsm.Following, Brief: c.brief}})
+		}
+		html, err := Page{State: &fsm.State{Self: "a"}, Health: c.verdict}.HTML(chronicle.Merge(now.Add(-time.Hour), now, accounts))
+		header, body, _ := strings.Cut(string(html), "<main>")
+		for _, words := range c.once {
+			if n := strings.Count(body, words); err != nil || n != 1 {
+				t.Errorf("%q is said %d times: %v", words, n, err)
+			}
+		}
+		if strings.Contains(header, "<button") {
+			t.Error("a button stands among the time ranges")
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 const (
@@ -71,6 +73,25 @@ func Cluster(scope string, view events.ClusterView, reports []health.Report) hea
 		Standby: standby, CrossSite: shared.CrossSite, Failsafe: shared.FailsafeMode, CheckTimeline: shared.CheckTimeline,
 		StartTimeout: shared.PrimaryStartTimeout,
 	}}
+}
+
+// Refused returns the parameters of a dynamic configuration that the agents refuse before PostgreSQL sees them.
+func Refused(raw []byte) (all []health.Rejection) {
+	_, problems := config.ParseDynamic(raw)
+	for _, p := range problems {
+		name, is := strings.CutPrefix(p.Path, "postgresql.parameters.")
+		if reason, refused := strings.CutPrefix(p.Message, "is refused, "); is && refused {
+			reason, _, _ = strings.Cut(reason, ";")
+			defaults := map[string]string{}
+			pgconf.ApplyDefaults(defaults, 130000)
+			r := health.Rejection{Name: name, Value: strings.Trim(p.Value, `"`), Reason: reason}
+			if value, has := defaults[name]; has {
+				r.Instead = &value
+			}
+			all = append(all, r)
+		}
+	}
+	return all
 }
 
 func ask(ctx context.Context, client *http.Client, m events.Member) (health.Report, error) {

@@ -1,0 +1,40 @@
+package story
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/health"
+)
+
+func TestASummarySaysEachThingOnce(t *testing.T) {
+	const held = "The cluster is closed to applications."
+	for _, c := range []struct {
+		brief   Brief
+		problem health.Problem
+		once    []string
+	}{
+		{Brief{What: held, Why: "for your checks", Do: "Open it."},
+			health.Problem{Code: health.Suspended, Title: held, Cause: "for your checks", Remedy: "Open it."},
+			[]string{"closed to applications", "your checks", "Open it", "[suspended]"}},
+		{Brief{What: "a is a replica; b leads.", Why: "it streams", Do: "Nothing."},
+			health.Problem{Code: health.MemberNotReady, Member: "a", Title: "a is rejoining as a replica."},
+			[]string{"a replica", "leads", "[member-not-ready]"}},
+		{Brief{What: "a is a replica; b leads.", Why: "it streams", Do: "Nothing."},
+			health.Problem{Code: health.MemberUnreachable, Member: "c", Title: "c is missing.", Cause: "no answer", Remedy: "Start it."},
+			[]string{"c is missing", "no answer", "Start it"}},
+		{Brief{What: "a is a replica.", Why: "no route; it streams", Do: "Repair it.", Trouble: true},
+			health.Problem{Code: health.StoreUnreachable, Title: "The store can't be reached.", Cause: "no route", Remedy: "Repair it."},
+			[]string{"can't be reached", "no route", "Repair it"}},
+	} {
+		c.problem.Severity = health.Warning
+		verdict := health.Assessment{Severity: health.Warning, Headline: "b is the primary. " + c.problem.Title, Leader: "b",
+			Writable: health.Yes, Failover: health.Failover{Successor: "a"}, Problems: []health.Problem{c.problem}}
+		text := Answer{Member: "a", Brief: c.brief.Within(verdict), Health: &verdict}.Summary()
+		for _, words := range c.once {
+			if strings.Count(text, words) != 1 || strings.Contains(text, "Nothing") {
+				t.Errorf("%q is not said once, or nothing is to be done:\n%s", words, text)
+			}
+		}
+	}
+}
