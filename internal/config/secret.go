@@ -119,6 +119,7 @@ func hideSecrets(path string, t *yamltree.Node) *yamltree.Node {
 	case t.IsNull():
 		return t
 	}
+	path = path[max(len(path)-200, 0):] // no setting's path is that long, and it is repeated for each key
 	out := &yamltree.Node{Kind: t.Kind, Pos: t.Pos}
 	for _, item := range t.List {
 		out.List = append(out.List, hideSecrets("", item))
@@ -128,7 +129,7 @@ func hideSecrets(path string, t *yamltree.Node) *yamltree.Node {
 		val := hideSecrets(full, e.Value)
 		if row, known := localIndex.find(path, e.Key); !e.Value.IsNull() && (known && row.typ == tSecret ||
 			strings.HasSuffix(full, "auth_data") || strings.HasSuffix(strings.ToLower(e.Key), "password") ||
-			!known && e.Value.IsScalar() && scrub.Names(e.Key) || strings.EqualFold(e.Key, "primary_conninfo")) {
+			!known && e.Value.IsScalar() && scrub.Holds(e.Key, e.Value.Text) || strings.EqualFold(e.Key, "primary_conninfo")) {
 			val = yamltree.NewString(hidden, e.Value.Pos)
 		}
 		out.Set(e.Key, e.Pos, val)

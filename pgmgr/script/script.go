@@ -122,6 +122,7 @@ func (c Command) tell(out *tail) (stop func()) {
 type tail struct {
 	mu  sync.Mutex
 	buf []byte
+	cut bool // its beginning was dropped
 }
 
 func (t *tail) Write(p []byte) (int, error) {
@@ -129,7 +130,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	defer t.mu.Unlock()
 	t.buf = append(t.buf, p...)
 	if over := len(t.buf) - kept; over > 0 {
-		t.buf = append(t.buf[:0], t.buf[over:]...)
+		t.buf, t.cut = append(t.buf[:0], t.buf[over:]...), true
 	}
 	return len(p), nil
 }
@@ -137,5 +138,9 @@ func (t *tail) Write(p []byte) (int, error) {
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return strings.ToValidUTF8(strings.TrimSpace(string(t.buf)), "?")
+	text := string(t.buf)
+	if i := strings.IndexAny(text, " \t\n"); t.cut && i >= 0 {
+		text = text[i:] // the rest of a word may be that of a secret, which would not be recognized
+	}
+	return strings.ToValidUTF8(strings.TrimSpace(text), "?")
 }

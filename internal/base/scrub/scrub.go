@@ -11,21 +11,10 @@ import (
 	"sync"
 )
 
-const (
-	hidden = "***"
-	words  = `(?:passw(?:or)?d|passphrase|pass\b|pwd|secrets?|token\b|credentials?|auth_data|api_?key|(?:\b|_)sas\b|[_.-]key\b)`
-	// word ends at a blank outside quotes. Within them a quote is doubled (PgBouncer) or follows a backslash (libpq, JSON).
-	word = `(?:'(?:\\+.|[^'\\])*'|'[^']*'|\\"[^"]*"|"(?:\\.|[^"\\])*"|\\.|\S)+`
-)
+const hidden = "***"
 
 var (
-	secretKey = regexp.MustCompile(`(?i)` + words +
-		`|(?:command|conninfo|^key|^auth|^callbacks|_headers|^pre_promote|^before_stop|^post_init|^post_bootstrap)$`)
-	// assigned and inJSON match a keyword and the secret that follows it. A quoted file name followed by a colon is not a
-	// keyword.
-	assigned = regexp.MustCompile(`(?i)(` + words + `\w*\s*=\s*|--[\w-]*` + words + `\s+)(` + word + `)`)
-	inJSON   = regexp.MustCompile(`(?i)(` + words + `\w*\\?"\s*:\s*)(\\"[^"]*"|"(?:\\.|[^"\\])*"?|\d+)`)
-	login    = regexp.MustCompile(`://[^/\s"]*@`)
+	login = regexp.MustCompile(`://[^/\s"]*@`)
 	// presented matches the ways in which HTTP clients are given a secret: curl -u, a header, and a signed URL.
 	presented = regexp.MustCompile(
 		`((?:^|\s)(?:-u|--user)[ =]*['"]?[A-Za-z][^\s:'"]*:|(?i:Authorization: *\w+ +|\bBearer +|[?&;][\w-]*sig(?:nature)?=))` +
@@ -33,13 +22,6 @@ var (
 	// quoted matches the messages in which PostgreSQL repeats a stray word of pg_hba.conf, or a command. Log lines may be joined by " | ".
 	quoted = regexp.MustCompile(`(not in name=value format: |unrecognized authentication option name: |failed archive command was: )[^\n]*?( \| \d{4}-| \| [A-Z]+: |\n|$)`)
 )
-
-var secretName = regexp.MustCompile(`(?i)` + words)
-
-// Names reports whether a setting of that name holds a secret.
-func Names(setting string) bool {
-	return secretName.MatchString(setting) && setting != "password_encryption"
-}
 
 // Words hides the secrets that can be recognized by the words before them.
 func Words(text string) string { return (*Scrubber)(nil).Text(text) }
@@ -64,6 +46,8 @@ const (
 	maxLearned = 2000
 	// A secret shorter than distinct is hidden only as a whole word.
 	distinct = 8
+	// shortest is the length from which a secret is learned.
+	shortest = 4
 )
 
 // Learn adds secrets. Secrets of under four characters, and everyday words, are hidden only after a keyword. Hiding
@@ -71,8 +55,12 @@ const (
 func (s *Scrubber) Learn(secrets ...string) {
 	if s != nil {
 		s.add(&s.learned,
-			slices.DeleteFunc(slices.Clone(secrets), func(x string) bool { return len(x) < 4 || strings.Contains(everyday, x) }))
+			slices.DeleteFunc(slices.Clone(secrets), func(x string) bool { return len(x) < shortest || everydayWord(x) }))
 	}
+}
+
+func everydayWord(secret string) bool {
+	return strings.Contains(everyday, secret) || secret == "True" || secret == "False"
 }
 
 // Keep adds names that must stay readable, such as those of members. A secret that is part of such a name is hidden
@@ -128,41 +116,20 @@ func (s *Scrubber) Text(text string) string {
 	if mayPresent(text) {
 		text = presented.ReplaceAllString(text, "${1}"+hidden)
 	}
-	if !mayAnnounce(text) {
+	var out []byte
+	done := 0
+	announced(text, func(from, to int) { out, done = append(append(out, text[done:from]...), hidden...), to })
+	if done == 0 {
 		return text
 	}
-	text = assigned.ReplaceAllStringFunc(text, func(match string) string {
-		if before, secret := announced(match); secret != "" {
-			return before + hidden
-		}
-		return match
-	})
-	return inJSON.ReplaceAllString(text, "${1}"+hidden)
+	return string(out) + text[done:]
 }
 
-// mayAnnounce is a quick test that lets most texts skip the slow regular expressions.
-func mayAnnounce(text string) bool {
-	if !strings.ContainsAny(text, `="`) && !strings.Contains(text, "--") {
-		return false
-	}
-	lower := strings.ToLower(text)
-	return slices.ContainsFunc([]string{"pass", "pwd", "secret", "token", "credential", "auth_data", "key", "sas"},
-		func(part string) bool { return strings.Contains(lower, part) })
-}
-
+// mayPresent is a quick test that lets most texts skip a slow regular expression.
 func mayPresent(text string) bool {
 	return slices.ContainsFunc([]string{"-u", "uthorization:", "earer ", "ig=", "ignature="}, func(part string) bool {
 		return strings.Contains(text, part)
 	})
-}
-
-// announced splits a match of assigned. The secret is empty if the name only resembles the name of a secret.
-func announced(match string) (before, secret string) {
-	parts := assigned.FindStringSubmatch(match)
-	if parts == nil || strings.HasPrefix(parts[1], "--no-") || strings.HasPrefix(parts[1], "password_encryption") {
-		return match, ""
-	}
-	return parts[1], parts[2]
 }
 
 func hide(text, secret string) string {
@@ -233,7 +200,7 @@ func (s *Scrubber) isSecret(key string) bool {
 			return secret == true
 		}
 	}
-	secret := secretKey.MatchString(key) && key != "password_encryption"
+	secret := Names(key) || holdsCommand(key)
 	if s != nil {
 		s.keys.Store(key, secret)
 	}

@@ -11,8 +11,6 @@ var (
 	urlPassword = regexp.MustCompile(`://[^/\s":]*:([^/\s"]*)@`)
 	// token is a word that may be an access key: long, and no path or host name.
 	token = regexp.MustCompile(`^[A-Za-z0-9+_]{16,}=*$`)
-	// neverPath are the names under which even a value that begins with a slash is a secret.
-	neverPath = regexp.MustCompile(`(?i)(?:password|passwd|secret|token|access_key)$`)
 )
 
 // Study learns the secrets of settings in JSON: values with a secret's name, and secrets within pg_hba lines, URLs and commands.
@@ -42,17 +40,14 @@ func (s *Scrubber) Study(settings []byte) {
 // StudyEnvironment learns the values of variables with a secret's name. Scripts inherit them, and may print them.
 func (s *Scrubber) StudyEnvironment(environ []string) {
 	for _, pair := range environ {
-		if name, value, _ := strings.Cut(pair, "="); holds(name, value) {
+		if name, value, _ := strings.Cut(pair, "="); Holds(name, value) {
 			s.Learn(value)
 		}
 	}
 }
 
-func holds(name, value string) bool {
-	return Names(name) && (!strings.HasPrefix(value, "/") || neverPath.MatchString(name))
-}
-
 func secretsOf(key string, v any) (out []string) {
+	key = key[max(len(key)-100, 0):] // it is looked at for each item of a list
 	switch x := v.(type) {
 	case map[string]any:
 		for name, item := range x {
@@ -68,10 +63,16 @@ func secretsOf(key string, v any) (out []string) {
 	case json.Number:
 		return secretsOf(key, x.String())
 	case string:
-		if out = within(x); holds(key, x) {
-			out = append(out, x)
+		if len(x) < shortest {
+			return nil
 		}
-		if secretKey.MatchString(key) {
+		out = within(x)
+		secret := Holds(key, x)
+		if secret && !holdsCommand(key) {
+			// A message may have only one line of a script's output.
+			out = append(append(out, x), strings.FieldsFunc(x, func(r rune) bool { return r == '\n' || r == '\r' })...)
+		}
+		if secret || holdsCommand(key) {
 			out = append(out, tokens(x)...)
 		}
 	}
@@ -80,24 +81,23 @@ func secretsOf(key string, v any) (out []string) {
 
 // within returns the secrets that follow a keyword in a line, with and without their quotes.
 func within(line string) (out []string) {
-	for _, match := range urlPassword.FindAllStringSubmatch(line, -1) {
-		out = append(out, match[1])
-	}
-	for _, match := range presented.FindAllStringSubmatch(line, -1) {
-		if !strings.HasPrefix(match[2], "$") {
-			out = append(out, match[2])
+	if strings.Contains(line, "@") {
+		for _, match := range urlPassword.FindAllStringSubmatch(line, -1) {
+			out = append(out, match[1])
 		}
 	}
-	if !mayAnnounce(line) {
-		return out
+	if mayPresent(line) {
+		for _, match := range presented.FindAllStringSubmatch(line, -1) {
+			if !strings.HasPrefix(match[2], "$") {
+				out = append(out, match[2])
+			}
+		}
 	}
-	for _, match := range assigned.FindAllString(line, -1) {
-		before, secret := announced(match)
-		bare := strings.Trim(secret, `"'`)
-		if name := strings.TrimRight(before, "= \t"); secret != "" && !strings.HasPrefix(bare, "$") && holds(name, bare) {
+	announced(line, func(from, to int) {
+		if bare := strings.Trim(line[from:to], `"'`); !strings.HasPrefix(bare, "$") {
 			out = append(out, bare)
 		}
-	}
+	})
 	return out
 }
 
