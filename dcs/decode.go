@@ -62,7 +62,7 @@ func decodeInitialize(v View) events.Initialize {
 }
 
 func decodeConfig(kv KV) events.DynamicConfig {
-	if ofRaw(kv.Value).Kind() != pyjson.KindObject {
+	if !isObject(kv.Value) {
 		return events.DynamicConfig{Broken: kv.Version}
 	}
 	return events.DynamicConfig{Version: kv.Version, Raw: json.RawMessage(kv.Value)}

@@ -1,13 +1,15 @@
 package dcs
 
 import (
+	"bytes"
+	"encoding/json"
 	"unicode/utf8"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
 // maxDepth bounds the nesting of what is read from the store.
-const maxDepth = 200
+const maxDepth = pyjson.StoredDepth
 
 func parse(data []byte) (pyjson.Value, error) {
 	return pyjson.Parse(data, pyjson.Limits{Depth: maxDepth})
@@ -20,6 +22,11 @@ func ofRaw(raw []byte) pyjson.Value {
 		return pyjson.Value{}
 	}
 	return v
+}
+
+// isObject is ofRaw(raw).IsObject() without building the values. Each view of the store has the whole configuration.
+func isObject(raw []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(raw), []byte("{")) && json.Valid(raw) && utf8.Valid(raw) && pyjson.Measure(raw).Depth <= maxDepth
 }
 
 // object begins a mapping that is written field by field, in the order of the calls.

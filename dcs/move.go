@@ -1,6 +1,7 @@
 package dcs
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 
@@ -19,6 +20,9 @@ const (
 // decodeMove reads the move from the config key, or returns nil if there is none. A move in a phase that this version
 // does not know is kept, so that it still blocks leader races.
 func decodeMove(config KV) *events.StoreMove {
+	if !bytes.Contains(config.Value, []byte(`"`+fieldMove+`"`)) && !bytes.Contains(config.Value, []byte(`\u`)) {
+		return nil
+	}
 	doc := ofRaw(config.Value).Get(fieldRegent).Get(fieldMove)
 	if !doc.IsObject() {
 		return nil

@@ -90,9 +90,16 @@ func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 // refuse a change, which may be urgent. Some problems that members only warn about are an Error here, while they can
 // still be corrected.
 func Introduced(before, after json.RawMessage) []Problem {
-	_, old := ParseDynamic(before)
+	if err := yamltree.CheckSize(after, before); err != nil {
+		return []Problem{{Path: "/config", Message: "would be too large: " + err.Error(), Hint: "see docs/limits.md", Severity: Error}}
+	}
+	_, had := ParseDynamic(before)
+	old := make(map[Problem]bool, len(had))
+	for _, p := range had {
+		old[p] = true
+	}
 	_, found := ParseDynamic(after)
-	found = slices.DeleteFunc(found, func(p Problem) bool { return slices.Contains(old, p) })
+	found = slices.DeleteFunc(found, func(p Problem) bool { return old[p] })
 	for i := range found {
 		if found[i].kind == unwritable {
 			found[i].Severity = Error

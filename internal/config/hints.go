@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
@@ -13,8 +14,11 @@ import (
 //go:embed parameters.txt
 var serverSettings string
 
+var sortedServerSettings = sync.OnceValue(func() []string { return slices.Sorted(strings.FieldsSeq(serverSettings)) })
+
 func isServerSetting(name string) bool {
-	return strings.Contains("\n"+serverSettings, "\n"+strings.ToLower(name)+"\n")
+	_, found := slices.BinarySearch(sortedServerSettings(), strings.ToLower(name))
+	return found
 }
 
 // misplacedKeys are adjacent keys that lack one level of indentation, and so are beside their section instead of inside
@@ -70,7 +74,9 @@ func (c *checker) knows(section, name string) bool {
 func (c *checker) noteMisplaced(parent string, e *yamltree.Entry, section string, empty bool) {
 	if n := len(c.lost); n > 0 && c.lost[n-1].section == section && c.lost[n-1].parent == parent {
 		c.lost[n-1].keys = append(c.lost[n-1].keys, *e)
-		c.problems[c.lost[n-1].problem] = c.misplacedProblem(c.lost[n-1])
+		if len(c.lost[n-1].keys) <= mostNamed {
+			c.problems[c.lost[n-1].problem] = c.misplacedProblem(c.lost[n-1])
+		}
 		return
 	}
 	c.lost = append(c.lost,
@@ -108,6 +114,9 @@ func (l misplacedKeys) missing(path string) bool {
 
 // suggest returns a "did you mean" hint for an unknown key.
 func (c *checker) suggest(path string, e *yamltree.Entry) string {
+	if len(c.problems) > mostNamed {
+		return ""
+	}
 	paths := slices.Clone(c.index.leaves[e.Key])
 	if c.prefix == "" {
 		for _, p := range dynamicIndex.leaves[e.Key] {
@@ -120,6 +129,9 @@ func (c *checker) suggest(path string, e *yamltree.Entry) string {
 	}
 	best, bestDistance := "", 3
 	for _, candidate := range c.index.children(path) {
+		if max(len(e.Key)-len(candidate), len(candidate)-len(e.Key)) >= bestDistance {
+			continue
+		}
 		d := distance(strings.ToLower(e.Key), candidate)
 		if d < bestDistance && d*3 <= len(candidate) {
 			best, bestDistance = candidate, d

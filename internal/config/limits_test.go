@@ -1,12 +1,15 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
@@ -19,22 +22,107 @@ func keys(n int) string {
 	return "{" + strings.Join(pairs, ", ") + "}"
 }
 
-func TestWhatIsTooLargeIsRefusedWithItsCause(t *testing.T) {
-	for text, want := range map[string]string{
-		strings.Repeat("a line of a log\n", yamltree.MaxBytes/10): "larger than 2 MB",
-		keys(yamltree.MaxKeys + 1):                                "more than 1000 keys",
-		keys(yamltree.MaxKeys):                                    "",
+func items(n int) string { return "[" + strings.Repeat("1,", n-1) + "1]" }
+
+func nested(n int) string { return strings.Repeat("[", n) + "1" + strings.Repeat("]", n) }
+
+// Earlier releases and Patroni had none of the limits on new values.
+func TestWhatIsStoredIsReadAndChangedWhateverItsSize(t *testing.T) {
+	doc := func(notes, more string) []byte {
+		return []byte(`{"notes":` + notes + `,"synchronous_mode":true` + more + "}")
+	}
+	text := func(n int) string { return `"` + strings.Repeat("x", n) + `"` }
+	for _, c := range []struct {
+		of                     func(int) string
+		allowed, stored, grown int
+		cause                  string
+	}{
+		{keys, 1000, 1200, 1400, "more than 1000 keys"},
+		{items, 49_997, 60_000, 61_000, "more than 50000 values"},
+		{nested, 199, 300, 301, "more than 200 levels"},
+		{text, 2<<20 - 36, 3 << 20, 4 << 20, "more than 2 MB"},
+	} {
+		small, stored := doc("1", ""), doc(c.of(c.stored), "")
+		if d, problems := ParseDynamic(stored); Errors(problems) != nil || d.SynchronousMode != "on" {
+			t.Errorf("%s, in the store: %v", c.cause, problems)
+		}
+		if _, err := Parse("patroni.yml", stored); err != nil {
+			t.Errorf("%s, in a file: %v", c.cause, err)
+		}
+		for i, change := range []struct {
+			from, to []byte
+			refused  bool
+		}{
+			{small, doc(c.of(c.allowed), ""), false},
+			{small, doc(c.of(c.allowed+1), ""), true},
+			{stored, doc(c.of(c.stored), `,"pause":true`), false},
+			{stored, doc(c.of(c.stored-1), ""), false},
+			{stored, doc(c.of(c.grown), ""), true},
+		} {
+			err := errors.Join(Meaningless(change.from, change.to), Errors(Introduced(change.from, change.to)))
+			if (err != nil) != change.refused || err != nil && !strings.Contains(err.Error(), c.cause) {
+				t.Errorf("%s, change %d: %v", c.cause, i, err)
+			}
+		}
+	}
+}
+
+// allocated returns the bytes that work allocates. They stand for its CPU time too, which would depend on the host.
+func allocated(work func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	work()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestAnOversizedFileIsRefusedCheaply(t *testing.T) {
+	for _, c := range []struct{ text, cause string }{
+		{"a: " + items(950_000), "more than 200000 values"},
+		{"a:\n" + strings.Repeat("- 1\n", 950_000), "more than 200000 values"},
+		{"- a: |\n    text\n  b:\n" + strings.Repeat("  -\n", 950_000), "more than 200000 values"},
+		{strings.Repeat("a: 1\n", 950_000), "more than 200000 values"},
+		{strings.Repeat("- ", 900_000), "more than 200000 values"},
+		{strings.Repeat("? ", 900_000), "more than 200000 values"},
+		{strings.Repeat("[", 900_000), "more than 200000 values"},
+		{strings.Repeat("---\n", 900_000), "more than 200000 values"},
+		{strings.Repeat("- ", 150_000), "too many levels"},
+		{strings.Repeat("{a: ", 150_000), "too many levels"},
+		{strings.Repeat("---\na: 1\n", 50_000), "a second YAML document"},
+		{"a: &a " + items(1000) + "\nb: [" + strings.Repeat("*a,", 1000) + "]", "expands to more than 200000 values"},
+		{"a: &a " + strings.Repeat("1", 4000) + "\nb: [" + strings.Repeat("*a,", 10_000) + "]", "expands to more than 16 MB"},
+		{"a: " + strings.Repeat("x", yamltree.MaxBytes), "larger than 8 MB"},
 	} {
 		path := filepath.Join(t.TempDir(), "patroni.yml")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, inFile := Load(path, nil)
-		_, inJSON := parseMapping([]byte(text))
-		for _, err := range []error{inFile, inJSON} {
-			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				t.Errorf("%.20q…: %v, want %q", text, err, want)
-			}
+		var err error
+		if used := allocated(func() { _, err = Load(path, nil) }); used > 40<<20 || err == nil || !strings.Contains(err.Error(), c.cause) {
+			t.Errorf("%.20q…: %d MB, %v, want %q", c.text, used>>20, err, c.cause)
+		}
+	}
+}
+
+// Each agent reads a new dynamic configuration on its loop, and logs its problems.
+func TestALargeDynamicConfigurationCostsLittle(t *testing.T) {
+	var slots []string
+	for i := range 49 {
+		slots = append(slots, fmt.Sprintf(`"s%d":%s`, i, keys(1000)))
+	}
+	for _, text := range []string{
+		keys(10_000), `{"postgresql":` + keys(10_000) + "}", `{"postgresql":null,` + keys(10_000)[1:],
+		`{"postgresql":{"parameters":` + keys(10_000) + "}}", `{"slots":{` + strings.Join(slots, ",") + "}}",
+		`{"` + strings.Repeat("x", 500_000) + `":` + keys(1000) + "}", `{"a":` + items(49_000) + "}",
+	} {
+		var lines []string
+		used := allocated(func() {
+			_, problems := ParseDynamic([]byte(text))
+			lines = StartLines(problems)
+			unprintableKeys(readShared([]byte(text)), nil, func(string) {})
+		})
+		if used > 120<<20 || len(lines) > 2*mostNamed {
+			t.Errorf("%.30s…: %d MB, and %d lines in the log", text, used>>20, len(lines))
 		}
 	}
 }
@@ -42,9 +130,9 @@ func TestWhatIsTooLargeIsRefusedWithItsCause(t *testing.T) {
 func TestAliasesCannotMakeAFileHuge(t *testing.T) {
 	long := strings.Repeat("x", yamltree.MaxBytes/4)
 	for anchor, want := range map[string]string{
-		long:                                   "more than 4 MB",
-		"{? " + long + ": 1}":                  "more than 4 MB",
-		"[" + strings.Repeat("1,", 100) + "1]": "more than 50000 values",
+		long:                                   "more than 16 MB",
+		"{? " + long + ": 1}":                  "more than 16 MB",
+		"[" + strings.Repeat("1,", 300) + "1]": "more than 200000 values",
 	} {
 		_, err := Parse("f.yml", []byte("a: &a "+anchor+"\ntags: {b: ["+strings.Repeat("*a,", 1000)+"1]}"))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -67,7 +155,7 @@ func BenchmarkLargeConfigurations(b *testing.B) {
 		text func(n int) string
 	}{
 		{"mappings", func(n int) string {
-			return `{"tags": {` + numbered(`"m%d": `+keys(yamltree.MaxKeys)+",", n) + `"z": 1}}`
+			return `{"tags": {` + numbered(`"m%d": `+keys(yamltree.MaxNewKeys)+",", n) + `"z": 1}}`
 		}},
 		{"unknown-keys", func(n int) string { return `{"postgresql": ` + keys(n*25) + "}" }},
 		{"parameters", func(n int) string { return `{"postgresql": {"parameters": ` + keys(n*25) + "}}" }},
@@ -131,5 +219,26 @@ postgresql:
 	}
 	if strings.Contains(shown, "s3cret") || !strings.Contains(shown, "host all all all ldap") || !strings.Contains(shown, "push %p") {
 		t.Error(shown)
+	}
+}
+
+func TestTheSecretOptionsOfAMethodAreLearned(t *testing.T) {
+	c, err := Parse("patroni.yml", []byte(`
+postgresql:
+  create_replica_methods: [tape]
+  tape: {command: restore, encryptionKey: s3cret one, PIN: 0123456, keyFile: /etc/tape.key, tlsKey: /etc/tls.key}
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s scrub.Scrubber
+	c.Teach(&s)
+	var values []string
+	for _, arg := range c.Postgres.CreateReplicaMethods[0].Args {
+		_, value, _ := strings.Cut(arg, "=")
+		values = append(values, value)
+	}
+	if got := s.Text(strings.Join(values, " ")); got != "*** *** /etc/tape.key /etc/tls.key" || strings.Contains(string(c.Shown()), "s3cret") {
+		t.Errorf("%s\n%s", got, c.Shown())
 	}
 }

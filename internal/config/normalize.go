@@ -18,12 +18,7 @@ func rename(t *yamltree.Node, old, name string, keepNew bool) {
 	}
 	at := t.KeyPos(old)
 	if t.Get(name) == nil {
-		// In place, to keep the order.
-		for i := range t.Keys {
-			if t.Keys[i].Key == old {
-				t.Keys[i].Key, t.Keys[i].WrittenAs = name, old
-			}
-		}
+		t.Rename(old, name)
 		return
 	}
 	t.Remove(old)

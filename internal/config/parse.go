@@ -43,6 +43,9 @@ func readLimited(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.Size() > yamltree.MaxBytes {
+		return nil, fmt.Errorf("%s: %w", path, yamltree.ErrTooLarge)
+	}
 	text, err := io.ReadAll(io.LimitReader(f, yamltree.MaxBytes+1))
 	if err == nil && len(text) > yamltree.MaxBytes {
 		return nil, fmt.Errorf("%s: %w", path, yamltree.ErrTooLarge)

@@ -83,11 +83,17 @@ func (p Problem) String() string {
 // Problems is an error made of every finding at once, one per line.
 type Problems []Problem
 
+// mostNamed bounds the problems in a message, because a large configuration can have one for each of its values.
+const mostNamed = 100
+
 // Error joins the findings, one per line.
 func (ps Problems) Error() string {
-	lines := make([]string, len(ps))
-	for i, p := range ps {
-		lines[i] = p.String()
+	var lines []string
+	for _, p := range ps[:min(len(ps), mostNamed)] {
+		lines = append(lines, p.String())
+	}
+	if len(ps) > mostNamed {
+		lines = append(lines, fmt.Sprintf("and %d more problems", len(ps)-mostNamed))
 	}
 	return strings.Join(lines, "\n")
 }

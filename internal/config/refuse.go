@@ -19,6 +19,9 @@ const longest = time.Hour
 // replace such a value with another, while the operator believes that it applies. Values that were already invalid
 // don't block a change.
 func Meaningless(before, after json.RawMessage) error {
+	if yamltree.CheckSize(after, before) != nil {
+		return nil // Introduced reports that
+	}
 	var found Problems
 	for _, p := range Introduced(before, after) {
 		if p.kind == wrongKind || p.kind == replaced {
@@ -40,8 +43,8 @@ func Meaningless(before, after json.RawMessage) error {
 		found = append(found, p)
 	}
 	old := map[string]bool{}
-	unprintableKeys(was, "", func(path string) { old[path] = true })
-	unprintableKeys(now, "", func(path string) {
+	unprintableKeys(was, nil, func(path string) { old[path] = true })
+	unprintableKeys(now, nil, func(path string) {
 		if !old[path] {
 			found = append(found,
 				problemAt(yamltree.Pos{}, Error, strconv.Quote(path), "has a control character in its name", "write the name on one line"))
@@ -62,19 +65,19 @@ func readShared(raw json.RawMessage) *yamltree.Node {
 }
 
 // unprintableKeys finds the keys that would break a line of a log.
-func unprintableKeys(t *yamltree.Node, path string, found func(path string)) {
+func unprintableKeys(t *yamltree.Node, path []string, found func(path string)) {
 	if t == nil {
 		return
 	}
 	for _, item := range t.List {
 		unprintableKeys(item, path, found)
 	}
-	for i := range t.Keys {
-		full := yamltree.JoinPath(path, t.Keys[i].Key)
-		if strings.ContainsFunc(t.Keys[i].Key, unicode.IsControl) {
-			found(full)
+	for _, e := range t.Keys {
+		full := append(path, e.Key[:min(len(e.Key), 100)]) // the name is repeated for each key below it
+		if strings.ContainsFunc(e.Key, unicode.IsControl) {
+			found(strings.Join(full[max(len(full)-5, 0):], "."))
 			continue
 		}
-		unprintableKeys(t.Keys[i].Value, full, found)
+		unprintableKeys(e.Value, full, found)
 	}
 }

@@ -132,7 +132,7 @@ func checkSlots(t *yamltree.Node, prefix string) (problems []Problem) {
 			problems = append(problems, problemAt(e.Pos, Warning, path, "can't be made before PostgreSQL 19 unless wal_level is logical",
 				"set postgresql.parameters.wal_level to logical, and restart the members"))
 		}
-		if e.Value.IsNull() {
+		if e.Value.IsNull() || len(problems) > mostNamed {
 			continue
 		}
 		for _, field := range e.Value.Keys {

@@ -57,7 +57,7 @@ func standbyKeys() []key {
 // followsRemote reports whether this is a standby cluster. That needs host, port or restore_command; the other keys
 // alone have no effect.
 func followsRemote(shared *yamltree.Node) bool {
-	return shared != nil && events.SaysStandby(shared.JSON())
+	return events.SaysStandby(fmt.Appendf(nil, `{"standby_cluster":%s}`, shared.Get("standby_cluster").JSON()))
 }
 
 // decodeStandby is nil for a cluster with a primary of its own. pg is the member's merged section postgresql.

@@ -84,12 +84,15 @@ func ordered(ps []Problem) []Problem {
 
 // StartLines turns problems into the lines that an agent logs when it starts: one for
 // all known keys without effect, one for all unknown keys, then every Warning and every
-// other Notice.
+// other Notice. Of each kind it names the first hundred.
 func StartLines(ps []Problem) []string {
 	var ignored, unknown, lines []string
+	more := 0
 	for _, p := range ps {
 		switch {
 		case p.Severity == Error:
+		case p.kind == unknownKey && len(unknown) >= mostNamed, p.kind != unknownKey && len(lines) >= mostNamed:
+			more++
 		case p.kind == notHonoured:
 			ignored = append(ignored, p.Path)
 		case p.kind == unknownKey:
@@ -108,6 +111,9 @@ func StartLines(ps []Problem) []string {
 	}
 	if len(unknown) > 0 {
 		out = append(out, "unknown settings, ignored: "+strings.Join(unknown, ", "))
+	}
+	if more > 0 {
+		lines = append(lines, fmt.Sprintf("the configuration has %d more problems", more))
 	}
 	return append(out, lines...)
 }

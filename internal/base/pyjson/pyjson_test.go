@@ -24,12 +24,20 @@ func TestOrderAndSpellingAreKeptInEachForm(t *testing.T) {
 }
 
 func TestWhatExceedsTheLimitsIsRefused(t *testing.T) {
-	for text, want := range map[string]error{
-		`[[1]]`: nil, `[[[1]]]`: ErrTooDeep, `{"a":1,"b":2,"a":3}`: nil, `{"a":1,"b":2,"c":3}`: ErrTooManyKeys,
-		`{} 12`: TrailingError{Offset: 5},
-	} {
-		if _, err := Parse([]byte(text), Limits{Depth: 2, Keys: 2}); !errors.Is(err, want) {
+	for text, want := range map[string]error{`[[1]]`: nil, `[[[]]]`: nil, `[[[1]]]`: ErrTooDeep, `{} 12`: TrailingError{Offset: 5}} {
+		if _, err := Parse([]byte(text), Limits{Depth: 2}); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", text, err, want)
+		}
+	}
+}
+
+func TestATextIsMeasuredWithoutBeingRead(t *testing.T) {
+	for text, want := range map[string]Size{
+		` `: {}, `1`: {Values: 1}, `[ ]`: {Values: 1}, `[1, [2, 3], {}]`: {Values: 6, Depth: 2}, `"[,:\"{"`: {Values: 1},
+		`{"a": {"b": 1}, "c:": "\\", "d": []}`: {Values: 5, Keys: 3, Depth: 2}, `]]:"\`: {},
+	} {
+		if want.Bytes = len(text); Measure([]byte(text)) != want {
+			t.Errorf("%s: %+v, want %+v", text, Measure([]byte(text)), want)
 		}
 	}
 }

@@ -64,6 +64,11 @@ func (v *Value) Set(key string, item Value) {
 		v.items[i] = item
 		return
 	}
+	v.Add(key, item)
+}
+
+// Add is Set for a key that the object is known to lack. It does not search the keys.
+func (v *Value) Add(key string, item Value) {
 	v.keys, v.items = append(v.keys, key), append(v.items, item)
 }
 

@@ -11,19 +11,14 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// ParseJSON reads one JSON value, keeping the order of keys and the spelling of
-// numbers. A key given twice keeps its last value, as in Python.
+// ParseJSON reads one JSON value, keeping the order of keys and the spelling of numbers. A key given twice keeps its
+// last value, as in Python. It reads all that the store can hold; see CheckSize for new input.
 func ParseJSON(text []byte) (*Node, error) {
-	if len(text) > MaxBytes {
-		return nil, ErrTooLarge
-	}
-	v, err := pyjson.Parse(text, pyjson.Limits{Depth: maxJSONDepth, Keys: MaxKeys})
+	v, err := pyjson.Parse(text, pyjson.Limits{Depth: pyjson.StoredDepth})
 	var trailing pyjson.TrailingError
 	switch {
 	case errors.Is(err, pyjson.ErrTooDeep):
-		return nil, fmt.Errorf("more than %d levels of nesting", maxJSONDepth)
-	case errors.Is(err, pyjson.ErrTooManyKeys):
-		return nil, errManyKeys
+		return nil, fmt.Errorf("more than %d levels of nesting", pyjson.StoredDepth)
 	case errors.As(err, &trailing):
 		return nil, fmt.Errorf("text after the JSON value at byte %d", trailing.Offset)
 	case err != nil:
@@ -32,8 +27,11 @@ func ParseJSON(text []byte) (*Node, error) {
 	return fromJSON(v), nil
 }
 
-// CheckJSON says why text is not one JSON value within the limits of a configuration, and where; nil: it is one.
+// CheckJSON says why text is not one JSON value, and where; nil: it is one.
 func CheckJSON(text []byte) error {
+	if json.Valid(text) {
+		return nil
+	}
 	var syntax *json.SyntaxError
 	// With a space at the end, the offset is always that of the byte after the last good one.
 	if err := json.Unmarshal(append(text[:len(text):len(text)], ' '), new(json.RawMessage)); errors.As(err, &syntax) {
@@ -42,8 +40,7 @@ func CheckJSON(text []byte) error {
 		}
 		return placed(text[:max(syntax.Offset-1, 0)], syntax.Error())
 	}
-	_, err := ParseJSON(text)
-	return err
+	return errors.New("it is not valid")
 }
 
 // placed is an error at the end of before.
@@ -65,7 +62,7 @@ func fromJSON(v pyjson.Value) *Node {
 		}
 		return &Node{Kind: kind, Text: v.Text(), Num: v.Text()}
 	case pyjson.KindList:
-		t := &Node{Kind: List}
+		t := &Node{Kind: List, List: make([]*Node, 0, len(v.Items()))}
 		for _, item := range v.Items() {
 			t.List = append(t.List, fromJSON(item))
 		}
@@ -73,7 +70,7 @@ func fromJSON(v pyjson.Value) *Node {
 	case pyjson.KindObject:
 		t := NewMap(Pos{})
 		for i, key := range v.Keys() {
-			t.Keys = append(t.Keys, Entry{Key: key, Value: fromJSON(v.Items()[i])})
+			t.Set(key, Pos{}, fromJSON(v.Items()[i]))
 		}
 		return t
 	default:
@@ -101,7 +98,7 @@ func toJSON(t *Node) pyjson.Value {
 	case t.Kind == Map:
 		object := pyjson.Object()
 		for _, e := range t.Keys {
-			object.Set(e.Key, toJSON(e.Value))
+			object.Add(e.Key, toJSON(e.Value))
 		}
 		return object
 	default: // also .inf and .nan, which JSON lacks

@@ -22,7 +22,7 @@ func FuzzJSON(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		read, err := ParseJSON(text)
-		if cause := CheckJSON(text); (cause == nil) != (err == nil) ||
+		if cause := CheckJSON(text); (cause == nil) != json.Valid(text) || cause != nil && err == nil ||
 			!json.Valid(text) && (cause == nil || !strings.HasPrefix(cause.Error(), "line ")) {
 			t.Fatalf("%q: read with %v, checked with %v", text, err, cause)
 		}

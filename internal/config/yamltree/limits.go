@@ -1,26 +1,51 @@
 package yamltree
 
-import "fmt"
+import (
+	"fmt"
 
-// The limits of a configuration, a file's or the dynamic one.
+	"github.com/pgregent/regent/internal/base/pyjson"
+)
+
+// The limits of a YAML text.
 const (
-	MaxBytes = 2 << 20
+	MaxBytes = 8 << 20
 	// maxValues counts after aliases are expanded, so that a file of nested aliases can't eat the host's memory.
-	maxValues = 50_000
-	// MaxKeys is for one mapping, in which a key is found by a linear search.
-	MaxKeys = 1_000
-	// maxJSONDepth bounds nesting.
-	maxJSONDepth = 200
+	maxValues = 200_000
 	// maxExpanded bounds the bytes of all keys and values after aliases are expanded.
 	maxExpanded = 2 * MaxBytes
 	// maxDigits is the length from which a word is text: converting a number takes quadratic time. Python has the same limit.
 	maxDigits = 4300
-	// maxDiagnosed is the size up to which a broken file is parsed repeatedly, to give a better message.
-	maxDiagnosed = 64 << 10
+	// A broken text is parsed repeatedly to give a better message, but only up to this size and this many values.
+	maxDiagnosed, maxDiagnosedValues = 64 << 10, 3000
 )
 
-var (
-	// ErrTooLarge is the error for a text of more than MaxBytes.
-	ErrTooLarge = fmt.Errorf("it is larger than %d MB, which no configuration is", MaxBytes>>20)
-	errManyKeys = fmt.Errorf("a mapping has more than %d keys", MaxKeys)
+// ErrTooLarge is the error for a text of more than MaxBytes.
+var ErrTooLarge = fmt.Errorf("it is larger than %d MB, which no configuration is", MaxBytes>>20)
+
+// The limits of JSON that is written to the store, or sent to an agent. What is in the store already is read whatever
+// its size: an earlier release or Patroni may have written it, and a cluster runs with it.
+const (
+	maxNewBytes  = 2 << 20
+	maxNewValues = 50_000
+	maxNewDepth  = 200
+	// MaxNewKeys is for one mapping.
+	MaxNewKeys = 1_000
 )
+
+// CheckSize says which limit a new JSON text exceeds, or returns nil. stored is the text that it replaces or changes,
+// if any. A limit that stored exceeds already does not keep it from being changed, or from growing by a few settings.
+func CheckSize(text, stored []byte) error {
+	now, was := pyjson.Measure(text), pyjson.Measure(stored)
+	exceeds := func(now, was, limit, growth int) bool { return now > limit && (was <= limit || now > was+growth) }
+	switch {
+	case exceeds(now.Depth, was.Depth, maxNewDepth, 0):
+		return fmt.Errorf("more than %d levels of nesting", maxNewDepth)
+	case exceeds(now.Keys, was.Keys, MaxNewKeys, 100):
+		return fmt.Errorf("a mapping has more than %d keys", MaxNewKeys)
+	case exceeds(now.Values, was.Values, maxNewValues, 100):
+		return fmt.Errorf("more than %d values", maxNewValues)
+	case exceeds(now.Bytes, was.Bytes, maxNewBytes, 64<<10):
+		return fmt.Errorf("more than %d MB", maxNewBytes>>20)
+	}
+	return nil
+}

@@ -3,6 +3,7 @@ package yamltree
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 )
@@ -18,18 +19,34 @@ const (
 // what to do. The parser's own line is where the enclosing block began, which in a
 // configuration is often a screen away from the mistake, so the place is found again.
 func syntaxProblem(source string, text []byte, err error, schema Schema) Problem {
-	checks := []func(string, []byte) (Problem, bool){encodingProblem, fenceProblem, templateProblem, schema.tabProblem, strayBlank}
-	for _, known := range checks {
-		if p, ok := known(source, text); ok {
+	if p, ok := encodingProblem(source, text); ok {
+		return p
+	}
+	for _, known := range []func(string, []byte) (Problem, bool){fenceProblem, templateProblem, schema.tabProblem, strayBlank} {
+		if p, ok := known(source, head(text)); ok {
 			return p
 		}
+	}
+	reason, hint := explain(err)
+	if !small(text) {
+		line := 0
+		_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &line) // some errors have no line
+		return unreadableAt(Pos{Source: source, Line: line}, reason, hint)
 	}
 	line, column := locate(text)
 	if p, ok := schema.missingBlank(source, text, line); ok {
 		return p
 	}
-	reason, hint := explain(err)
 	return unreadableAt(Pos{source, line, column}, reason, hint)
+}
+
+// head is the part of a text in which the usual mistakes are looked for. The head of a text that isn't small isn't either.
+func head(text []byte) []byte { return text[:min(len(text), maxDiagnosed+1)] }
+
+// small reports whether a text may be parsed dozens of times.
+func small(text []byte) bool {
+	values, _ := countValues(head(text), maxDiagnosedValues)
+	return len(text) <= maxDiagnosed && values <= maxDiagnosedValues
 }
 
 func encodingProblem(source string, text []byte) (Problem, bool) {
@@ -78,7 +95,7 @@ func locate(text []byte) (line, column int) {
 		}
 		good = low
 		closed := 0
-		for n := high + 1; n < bad && n <= high+openLines && closed == 0 && len(text) <= maxDiagnosed; n++ {
+		for n := high + 1; n < bad && n <= high+openLines && closed == 0; n++ {
 			if !fails(n) {
 				closed = n
 			}

@@ -37,7 +37,7 @@ func (s Schema) tabProblem(source string, text []byte) (Problem, bool) {
 func (s Schema) tabHint(text []byte) string {
 	best, fewest := 0, 0
 	for _, width := range []int{2, 4, 8, 3} {
-		if len(text) > maxDiagnosed {
+		if !small(text) {
 			break
 		}
 		t, _ := Parse("", ExpandTabs(text, width), s)

@@ -57,9 +57,9 @@ const blankHint = "replace it by an ordinary blank; it looks the same, and often
 // after a colon or after the dash of a list.
 func strayBlank(source string, text []byte) (Problem, bool) {
 	for i, line := range strings.Split(string(text), "\n") {
+		indent := len(line) - len(strings.TrimLeft(line, " \t-"))
 		for at, r := range line {
-			before := strings.TrimLeft(line[:at], " \t-")
-			if likeBlank(r) && (before == "" || strings.HasSuffix(before, ":")) {
+			if likeBlank(r) && (at == indent || line[at-1] == ':') {
 				return unreadableAt(Pos{source, i + 1, utf8.RuneCountInString(line[:at]) + 1}, blankName(r)+" where YAML needs a blank",
 					blankHint), true
 			}

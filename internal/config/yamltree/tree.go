@@ -70,7 +70,33 @@ type Node struct {
 	// (.inf, .nan).
 	Num  string
 	List []*Node
+	// Keys must be added, renamed and removed by the methods, which keep places up to date.
 	Keys []Entry
+	// places finds the keys of a large mapping. A linear search for each would take quadratic time.
+	places map[string]int
+}
+
+// manyKeys is the size from which a mapping has places.
+const manyKeys = 32
+
+// place returns the index of a key, or -1.
+func (t *Node) place(key string) int {
+	if t.places == nil {
+		return slices.IndexFunc(t.Keys, func(e Entry) bool { return e.Key == key })
+	}
+	if i, ok := t.places[key]; ok {
+		return i
+	}
+	return -1
+}
+
+func (t *Node) findPlaces() {
+	if t.places = nil; len(t.Keys) >= manyKeys {
+		t.places = make(map[string]int, len(t.Keys))
+		for i := range t.Keys {
+			t.places[t.Keys[i].Key] = i
+		}
+	}
 }
 
 // Entry is one pair of a mapping. Keys are text, as written: `on:` is the key "on".
@@ -90,10 +116,8 @@ func (t *Node) Get(key string) *Node {
 	if t == nil || t.Kind != Map {
 		return nil
 	}
-	for i := range t.Keys {
-		if t.Keys[i].Key == key {
-			return t.Keys[i].Value
-		}
+	if i := t.place(key); i >= 0 {
+		return t.Keys[i].Value
 	}
 	return nil
 }
@@ -111,7 +135,7 @@ func (t *Node) AsWritten(path string) string {
 	out := ""
 	for path != "" && t != nil && t.Kind == Map {
 		name, rest, _ := strings.Cut(path, ".")
-		i := slices.IndexFunc(t.Keys, func(e Entry) bool { return e.Key == name })
+		i := t.place(name)
 		if i < 0 {
 			break
 		}
@@ -132,10 +156,16 @@ func (t *Node) AsWritten(path string) string {
 
 // SetWrittenAs records that the file has another name for a key, or none.
 func (t *Node) SetWrittenAs(key, old string) {
-	for i := range t.Keys {
-		if t.Keys[i].Key == key {
-			t.Keys[i].WrittenAs = old
-		}
+	if i := t.place(key); i >= 0 {
+		t.Keys[i].WrittenAs = old
+	}
+}
+
+// Rename gives a key a name that the mapping lacks, in place. The key keeps its position.
+func (t *Node) Rename(old, name string) {
+	if i := t.place(old); i >= 0 {
+		t.Keys[i].Key, t.Keys[i].WrittenAs = name, old
+		t.findPlaces()
 	}
 }
 
@@ -144,34 +174,33 @@ func (t *Node) KeyPos(key string) Pos {
 	if t == nil {
 		return Pos{}
 	}
-	for i := range t.Keys {
-		if t.Keys[i].Key == key {
-			return t.Keys[i].Pos
-		}
+	if i := t.place(key); i >= 0 {
+		return t.Keys[i].Pos
 	}
 	return t.Pos
 }
 
 // Set adds or replaces a key, in place: only for trees that the caller made.
 func (t *Node) Set(key string, at Pos, val *Node) {
-	for i := range t.Keys {
-		if t.Keys[i].Key == key {
-			t.Keys[i].Value, t.Keys[i].Pos = val, at
-			return
-		}
+	if i := t.place(key); i >= 0 {
+		t.Keys[i].Value, t.Keys[i].Pos = val, at
+		return
 	}
-	t.Keys = append(t.Keys, Entry{Key: key, Pos: at, Value: val})
+	if t.Keys = append(t.Keys, Entry{Key: key, Pos: at, Value: val}); t.places == nil {
+		t.findPlaces()
+	} else {
+		t.places[key] = len(t.Keys) - 1
+	}
 }
 
 // Remove deletes a key, in place, and reports whether it was there.
 func (t *Node) Remove(key string) bool {
-	for i := range t.Keys {
-		if t.Keys[i].Key == key {
-			t.Keys = append(t.Keys[:i:i], t.Keys[i+1:]...)
-			return true
-		}
+	i := t.place(key)
+	if i >= 0 {
+		t.Keys = append(t.Keys[:i:i], t.Keys[i+1:]...)
+		t.findPlaces()
 	}
-	return false
+	return i >= 0
 }
 
 // Clone copies the mappings; scalars and lists are shared, since nothing changes them.
@@ -185,6 +214,7 @@ func (t *Node) Clone() *Node {
 		e.Value = e.Value.Clone()
 		c.Keys[i] = e
 	}
+	c.findPlaces()
 	return &c
 }
 

@@ -2,6 +2,7 @@ package yamltree
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,23 +17,28 @@ func Parse(source string, text []byte, schema Schema) (*Node, []Problem) {
 		return nil, []Problem{unreadableAt(Pos{Source: source}, ErrTooLarge.Error(), "")}
 	}
 	text = PlainText(text)
+	values, line := countValues(text, maxValues)
+	if values > maxValues {
+		return nil, []Problem{unreadableAt(Pos{source, line, 1}, fmt.Sprintf("the YAML file has more than %d values", maxValues),
+			"is this the right file?")}
+	}
 	doc, err := decodeDocument(text)
 	if err != nil {
 		return nil, []Problem{syntaxProblem(source, text, err, schema)}
 	}
-	c := &converter{source: source}
+	c := &converter{source: source, anchors: map[*yaml.Node]expansion{}}
 	if doc == nil {
 		return &Node{Kind: Null, Pos: Pos{Source: source, Line: 1, Column: 1}}, nil
 	}
 	t := c.convert(doc)
 	if c.failed {
-		if p, ok := templateProblem(source, text); ok {
+		if p, ok := templateProblem(source, head(text)); ok {
 			return nil, []Problem{p}
 		}
 		return nil, c.problems
 	}
 	if t.IsScalar() { // the author may have meant a mapping
-		if p, ok := strayBlank(source, text); ok {
+		if p, ok := strayBlank(source, head(text)); ok {
 			return nil, []Problem{p}
 		}
 	}
@@ -70,6 +76,7 @@ type converter struct {
 	values   int
 	size     int          // of the keys and values so far
 	open     []*yaml.Node // the anchors being expanded, to see a cycle
+	anchors  map[*yaml.Node]expansion
 }
 
 func (c *converter) at(n *yaml.Node) Pos {
@@ -84,14 +91,22 @@ func (c *converter) fail(n *yaml.Node, message, hint string) *Node {
 	return &Node{Pos: c.at(n)}
 }
 
-func (c *converter) convert(n *yaml.Node) *Node {
-	if c.values++; c.values > maxValues {
-		return c.fail(n, fmt.Sprintf("the YAML file expands to more than %d values", maxValues),
-			"write the repeated part once, without aliases")
+// exceeded fails if the values so far are over a limit, and returns nil otherwise.
+func (c *converter) exceeded(n *yaml.Node) *Node {
+	const hint = "write the repeated part once, without aliases"
+	switch {
+	case c.values > maxValues:
+		return c.fail(n, fmt.Sprintf("the YAML file expands to more than %d values", maxValues), hint)
+	case c.size > maxExpanded:
+		return c.fail(n, fmt.Sprintf("the YAML file expands to more than %d MB", maxExpanded>>20), hint)
 	}
-	if c.size += len(n.Value); c.size > maxExpanded {
-		return c.fail(n, fmt.Sprintf("the YAML file expands to more than %d MB", maxExpanded>>20),
-			"write the repeated part once, without aliases")
+	return nil
+}
+
+func (c *converter) convert(n *yaml.Node) *Node {
+	c.values, c.size = c.values+1, c.size+len(n.Value)
+	if failed := c.exceeded(n); failed != nil {
+		return failed
 	}
 	switch n.Kind {
 	case yaml.AliasNode:
@@ -100,9 +115,7 @@ func (c *converter) convert(n *yaml.Node) *Node {
 				return c.fail(n, "the alias *"+n.Value+" stands inside its own anchor", "write the value out")
 			}
 		}
-		c.open = append(c.open, n.Alias)
-		t := *c.convert(n.Alias)
-		c.open = c.open[:len(c.open)-1]
+		t := *c.expand(n)
 		t.Pos = c.at(n)
 		return &t
 	case yaml.SequenceNode:
@@ -111,7 +124,9 @@ func (c *converter) convert(n *yaml.Node) *Node {
 		}
 		t := &Node{Kind: List, Pos: c.at(n), List: make([]*Node, 0, len(n.Content))}
 		for _, item := range n.Content {
-			t.List = append(t.List, c.convert(item))
+			if t.List = append(t.List, c.convert(item)); c.failed {
+				break
+			}
 		}
 		return t
 	case yaml.MappingNode:
@@ -123,6 +138,26 @@ func (c *converter) convert(n *yaml.Node) *Node {
 		return c.scalar(n)
 	}
 	return c.fail(n, "unexpected YAML content", "write a mapping, a list or a scalar")
+}
+
+// expansion is an anchor's value, with what it counts toward the limits.
+type expansion struct {
+	tree         *Node
+	values, size int
+}
+
+// expand returns the value of an alias. All aliases of one anchor share it.
+func (c *converter) expand(alias *yaml.Node) *Node {
+	if x, known := c.anchors[alias.Alias]; known {
+		c.values, c.size = c.values+x.values, c.size+x.size
+		return cmp.Or(c.exceeded(alias), x.tree)
+	}
+	values, size := c.values, c.size
+	c.open = append(c.open, alias.Alias)
+	t := c.convert(alias.Alias)
+	c.open = c.open[:len(c.open)-1]
+	c.anchors[alias.Alias] = expansion{t, c.values - values, c.size - size}
+	return t
 }
 
 func (c *converter) scalar(n *yaml.Node) *Node {
@@ -165,9 +200,6 @@ func (c *converter) odd(at Pos, word string) {
 // last value, as in Python.
 func (c *converter) mapping(n *yaml.Node) *Node {
 	t := NewMap(c.at(n))
-	if len(n.Content) > 2*MaxKeys {
-		return c.fail(n, errManyKeys.Error(), "is this the right file?")
-	}
 	var merged []*Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]

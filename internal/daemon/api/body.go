@@ -9,18 +9,46 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
+// maxOrder limits the bodies other than a configuration, because their texts reach the agent's loop, log and journal. The
+// largest real one is a leader's request in failsafe mode, which lists its slots.
+const maxOrder = 128 << 10
+
+func (r *request) readOrder(optional bool) ([]byte, *reply) {
+	if r.length > maxOrder && r.length <= maxBody {
+		return nil, badRequest(fmt.Sprintf("The body is too large: more than %d kB", maxOrder>>10))
+	}
+	return r.read(optional)
+}
+
 // mapping reads the body as a JSON mapping.
 func (r *request) mapping(optional bool) (fields, []byte, *reply) {
-	body, refusal := r.read(optional)
-	switch {
-	case refusal != nil:
+	body, refusal := r.readOrder(optional)
+	if refusal != nil {
 		return nil, nil, refusal
+	}
+	return mappingOf(body, optional, nil)
+}
+
+// configuration reads a body that changes or replaces the stored configuration, and so may be as large as that.
+func (r *request) configuration(stored []byte) ([]byte, *reply) {
+	body, refusal := r.read(false)
+	if refusal == nil {
+		_, body, refusal = mappingOf(body, false, stored)
+	}
+	return body, refusal
+}
+
+func mappingOf(body []byte, optional bool, stored []byte) (fields, []byte, *reply) {
+	switch {
 	case len(body) == 0 && optional:
 		return nil, nil, nil
 	case len(body) == 0:
 		return nil, nil, badRequest("The body is empty, and must be a JSON object")
 	}
 	// Check the limits first: they bound the time of all later work on the body.
+	if err := yamltree.CheckSize(body, stored); err != nil {
+		return nil, nil, badRequest("The body is too large: " + err.Error())
+	}
 	if err := yamltree.CheckJSON(body); err != nil {
 		return nil, nil, badRequest("The body can't be read as JSON: " + err.Error())
 	}
@@ -36,7 +64,7 @@ func (r *request) mapping(optional bool) (fields, []byte, *reply) {
 
 // decode reads the body into a struct.
 func (r *request) decode(into any) *reply {
-	body, refusal := r.read(false)
+	body, refusal := r.readOrder(false)
 	if refusal != nil {
 		return refusal
 	}

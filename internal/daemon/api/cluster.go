@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,12 @@ import (
 func (s *Server) read(ctx context.Context) (dcs.View, *reply) {
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
+	select {
+	case s.load.readers <- struct{}{}:
+		defer func() { <-s.load.readers }()
+	case <-ctx.Done():
+		return dcs.View{}, pageSaying(http.StatusServiceUnavailable, "DCS is not accessible")
+	}
 	v, err := s.opt.Store.View(ctx, dcs.Linearizable)
 	if err != nil {
 		s.log.Warn("the store could not be read for a request", "err", err)
@@ -48,8 +55,8 @@ func (s *Server) cluster(ctx context.Context, _ *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	v := dcs.Decode(raw)
-	m := modeOf(v.Config.Raw)
+	v := s.decoded(raw)
+	m := s.modes.of(v.Config.Raw)
 	rows := make([][]byte, 0, len(v.Members))
 	for _, member := range v.Members {
 		kv, _ := raw.Get(dcs.MemberKey(member.Name))
@@ -181,7 +188,7 @@ func (s *Server) history(ctx context.Context, _ *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	lines := dcs.Decode(v).History.Raw
+	lines := s.decoded(v).History.Raw
 	if lines == nil {
 		return inJSON(http.StatusOK, []byte("[]"))
 	}
@@ -198,16 +205,23 @@ func (s *Server) config(ctx context.Context, _ *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	current := dcs.Decode(v).Config
+	current := s.decoded(v).Config
 	if current.Version == 0 {
 		return page(http.StatusBadGateway)
 	}
-	return configReply(current.Raw)
+	return s.configReply(current.Raw)
 }
 
-func configReply(config json.RawMessage) *reply {
-	spaced, err := respace(config)
-	if err != nil {
+func (s *Server) configReply(config json.RawMessage) *reply {
+	var spaced []byte
+	s.inTurn(func() {
+		if l := &s.load; !bytes.Equal(l.config, config) {
+			l.config = config
+			l.spaced, _ = respace(config) // nil after an error
+		}
+		spaced = s.load.spaced
+	})
+	if spaced == nil {
 		return page(http.StatusBadGateway)
 	}
 	return inJSON(http.StatusOK, spaced)
@@ -215,7 +229,7 @@ func configReply(config json.RawMessage) *reply {
 
 // patchConfig merges the body into the configuration, by compare-and-swap.
 func (s *Server) patchConfig(ctx context.Context, r *request) *reply {
-	_, body, refusal := r.mapping(false)
+	body, refusal := r.configuration(s.agent.Snapshot().Store.View.Config.Raw)
 	if refusal != nil {
 		return refusal
 	}
@@ -227,7 +241,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	view := dcs.Decode(v)
+	view := s.decoded(v)
 	if text := migratedAway(view); text != "" {
 		return pageSaying(http.StatusServiceUnavailable, text)
 	}
@@ -237,13 +251,19 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	} else if current.Version == 0 {
 		return page(http.StatusServiceUnavailable)
 	}
-	next, changed, err := dcs.PatchConfig(current.Raw, body)
+	var next json.RawMessage
+	var changed bool
+	var err error
+	s.inTurn(func() {
+		if next, changed, err = dcs.PatchConfig(current.Raw, body); err == nil {
+			next = dcs.KeepMove(view.Move, next)
+		}
+	})
 	if err != nil {
 		return badRequest("The patch can't be merged: " + err.Error())
 	}
-	next = dcs.KeepMove(view.Move, next)
 	if !changed {
-		return configReply(current.Raw)
+		return s.configReply(current.Raw)
 	}
 	if refusal := s.checkConfig(current.Raw, next); refusal != nil {
 		return refusal
@@ -251,7 +271,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	err = s.commitConfig(ctx, next, dcs.Guard{Key: dcs.KeyConfig, Absent: current.Version == 0, Version: current.Version})
 	switch {
 	case err == nil:
-		return configReply(next)
+		return s.configReply(next)
 	case errors.Is(err, dcs.ErrRefused):
 		return page(http.StatusConflict)
 	case errors.Is(err, dcs.ErrBroken):
@@ -265,7 +285,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 
 // putConfig replaces the configuration.
 func (s *Server) putConfig(ctx context.Context, r *request) *reply {
-	_, body, refusal := r.mapping(false)
+	body, refusal := r.configuration(s.agent.Snapshot().Store.View.Config.Raw)
 	if refusal != nil {
 		return refusal
 	}
@@ -280,14 +300,14 @@ func (s *Server) putConfig(ctx context.Context, r *request) *reply {
 		if refusal != nil {
 			return refusal
 		}
-		view := dcs.Decode(v)
+		view := s.decoded(v)
 		if text := migratedAway(view); text != "" {
 			return pageSaying(http.StatusServiceUnavailable, text)
 		}
 		current, ok := v.Get(dcs.KeyConfig)
 		next = dcs.KeepMove(view.Move, next)
 		if ok && string(current.Value) == string(next) {
-			return configReply(next)
+			return s.configReply(next)
 		}
 		if refusal := s.checkConfig(current.Value, next); refusal != nil {
 			return refusal
@@ -295,7 +315,7 @@ func (s *Server) putConfig(ctx context.Context, r *request) *reply {
 		err := s.commitConfig(ctx, next, dcs.Guard{Key: dcs.KeyConfig, Absent: !ok, Version: current.Version})
 		switch {
 		case err == nil:
-			return configReply(next)
+			return s.configReply(next)
 		case errors.Is(err, dcs.ErrBroken):
 			return notTaken(next, err)
 		case !errors.Is(err, dcs.ErrRefused):
@@ -309,7 +329,12 @@ func (s *Server) putConfig(ctx context.Context, r *request) *reply {
 // reading and writing.
 const putTries = 5
 
-func (s *Server) checkConfig(current, next json.RawMessage) *reply {
+func (s *Server) checkConfig(current, next json.RawMessage) (refusal *reply) {
+	s.inTurn(func() { refusal = s.refuseConfig(current, next) })
+	return refusal
+}
+
+func (s *Server) refuseConfig(current, next json.RawMessage) *reply {
 	if err := config.Meaningless(current, next); err != nil {
 		return inText(http.StatusBadRequest, err.Error())
 	}

@@ -28,6 +28,7 @@ type connection struct {
 	// evicted is set if it was closed to make room.
 	evicted bool
 	once    sync.Once
+	closed  chan struct{}
 }
 
 func newConnections(limit int) *connections {
@@ -46,7 +47,7 @@ func (cs *connections) admit(ctx context.Context, conn net.Conn) *connection {
 			return nil
 		}
 	}
-	c := &connection{conn: conn, since: time.Now()}
+	c := &connection{conn: conn, since: time.Now(), closed: make(chan struct{})}
 	cs.mu.Lock()
 	cs.open[c] = struct{}{}
 	cs.mu.Unlock()
@@ -147,5 +148,8 @@ func (cs *connections) closeAll() {
 }
 
 func (c *connection) close() {
-	c.once.Do(func() { _ = c.conn.Close() }) // the answer is out; there is nothing to do about an error
+	c.once.Do(func() {
+		_ = c.conn.Close() // the answer is out; there is nothing to do about an error
+		close(c.closed)
+	})
 }

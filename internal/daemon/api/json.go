@@ -73,13 +73,10 @@ func listOf(values [][]byte) []byte {
 // quote encodes a string.
 func quote(s string) []byte { return pyjson.AppendString(nil, s) }
 
-// maxDepth bounds the nesting of a stored value that is served, as in package dcs.
-const maxDepth = 200
-
 // respace rewrites a JSON value with Python's separators; the order of keys and the
 // spelling of numbers stay.
 func respace(raw []byte) ([]byte, error) {
-	v, err := pyjson.Parse(raw, pyjson.Limits{Depth: maxDepth})
+	v, err := pyjson.Parse(raw, pyjson.Limits{Depth: pyjson.StoredDepth})
 	if err != nil {
 		return nil, err
 	}
@@ -105,6 +102,7 @@ func readFields(body []byte) (fields, error) {
 		return nil, errNoMapping
 	}
 	var out fields
+	places := map[string]int{}
 	for dec.More() {
 		key, err := dec.Token()
 		if err != nil {
@@ -114,7 +112,12 @@ func readFields(body []byte) (fields, error) {
 		if err := dec.Decode(&value); err != nil {
 			return nil, fmt.Errorf("read the body: %w", err)
 		}
-		out = out.with(field{key: fmt.Sprint(key), value: value})
+		name := fmt.Sprint(key)
+		if at, repeated := places[name]; repeated {
+			out[at].value = value
+			continue
+		}
+		places[name], out = len(out), append(out, field{key: name, value: value})
 	}
 	if _, err := dec.Token(); err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
@@ -123,16 +126,6 @@ func readFields(body []byte) (fields, error) {
 		return nil, errNoMapping
 	}
 	return out, nil
-}
-
-func (f fields) with(add field) fields {
-	for i := range f {
-		if f[i].key == add.key {
-			f[i] = add
-			return f
-		}
-	}
-	return append(f, add)
 }
 
 // text returns a string field. Missing, null and empty are "" alike; ok is false for

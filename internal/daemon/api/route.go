@@ -74,6 +74,11 @@ func Routes() []string {
 // other GET is a health check, and so are all HEAD and OPTIONS.
 func (s *Server) answer(ctx context.Context, a *access, r *request) *reply {
 	segment, _, _ := strings.Cut(strings.TrimLeft(r.path, "/"), "/")
+	done, refusal := s.admitBody(ctx, r)
+	if refusal != nil {
+		return refusal
+	}
+	defer done()
 	return s.withoutSecrets(segment, s.route(ctx, a, r.method+" "+segment, r))
 }
 

@@ -136,6 +136,7 @@ type Server struct {
 
 	postmaster postmaster
 	documents  documents
+	load       load
 }
 
 // serving holds the listener and the access rules of the current settings.
@@ -163,6 +164,7 @@ func New(o Options) (*Server, error) {
 		conns:   newConnections(o.MaxConnections),
 		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers), listening: make(chan struct{}, maxListeners),
 		watching: make(chan struct{}, o.MaxConnections/8+1), drawn: drawings{last: map[web.Window]drawing{}},
+		load: load{bodies: make(chan struct{}, largeBodies), readers: make(chan struct{}, storeReaders)},
 	}
 	s.postmaster.ask = o.Standstill
 	if o.Book != nil {
@@ -379,6 +381,7 @@ func (s *Server) exchange(ctx context.Context, c *connection, access *access, in
 			return 0 // the server is stopping
 		}
 		r.listen, r.heard = func() { s.conns.listen(c) }, func() bool { return s.conns.busy(c) }
+		r.closed = c.closed
 		out = s.answer(ctx, access, r)
 		out.kept = r.idle > 0 && out.stream == nil && !out.isPage && !s.conns.crowded()
 	case errors.Is(err, errHead):

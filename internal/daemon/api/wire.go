@@ -57,6 +57,8 @@ type request struct {
 	// server is stopping.
 	listen func()
 	heard  func() bool
+	// closed is closed with the connection.
+	closed <-chan struct{}
 }
 
 var errHead = fmt.Errorf("the request's head is longer than %d bytes", maxHead)
