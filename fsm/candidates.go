@@ -15,6 +15,7 @@ func (s *State) situation() succession.Situation {
 	return succession.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Position: s.position(),
 		Request: s.request(), Sync: s.syncActive(), SyncData: s.syncKey().Data, StandbyCluster: s.standby(),
+		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"github.com/pgregent/regent/events"
@@ -30,17 +31,25 @@ type ConfigureWork struct {
 	Role string `json:"role,omitempty"`
 	// StandbyLeader is the value that was sent with the last action.
 	StandbyLeader bool `json:"standby_leader,omitempty"`
-	// Unusable is why this member can't apply the dynamic configuration. It does not lead then.
+	// Unusable is why this member can't apply the dynamic configuration. It does not take over then.
 	Unusable string `json:"unusable,omitempty"`
+	// Willing is set if only that has given this member the tag nofailover.
+	Willing bool `json:"willing,omitempty"`
 }
 
 // configured puts new settings into effect. If this member can't apply them, it keeps its current settings, except for
 // maintenance mode, and becomes ineligible to lead.
 func (e *effects) configured(ev events.ConfigChanged) {
 	set := ev.Settings
-	if ev.Unusable != "" {
+	w := &e.Configuration
+	if ev.Unusable == "" {
+		w.Willing = false
+	} else {
 		if !ev.Fallback {
 			set = e.Settings
+		}
+		if ev.Fallback || w.Unusable == "" {
+			w.Willing = !set.Tags.NoFailover
 		}
 		set.Tags, set.ConfigVersion = ineligibleTags(set.Tags), ev.Settings.ConfigVersion
 		if !ev.Unread {
@@ -53,22 +62,30 @@ func (e *effects) configured(ev events.ConfigChanged) {
 	if set.ConfigVersion == 0 { // only the config key tells that maintenance mode is over
 		set.Pause = set.Pause || e.Settings.Pause
 	}
-	e.Configuration.Ready, e.Configuration.Unusable = max(e.Configuration.Ready, ev.Server), ev.Unusable
+	w.Ready, w.Unusable = max(w.Ready, ev.Server), ev.Unusable
 	e.adjust(set)
 }
 
-// ineligibleTags adds nofailover and nosync for a member that can't apply the dynamic configuration. It must not take
-// over. Commits must not wait for it either, since then no other member could take over. Both Regent and Patroni obey
-// the tags.
+// resumesUnderInvalidConfig reports whether this member may race although it can't apply the dynamic configuration. The
+// last leader may: the cluster is then as it would be had that leader never stopped.
+func (s *State) resumesUnderInvalidConfig() bool {
+	v, k := s.view(), s.syncKey()
+	last := cmp.Or(s.Memory.Leader, k.Leader) == s.Self && (k.Leader == "" || k.Leader == s.Self && s.Settings.Sync)
+	return s.Configuration.Willing && last && s.pg().Timeline >= max(v.History.Timeline(), 1) && !s.kindUnreadable(v.Config)
+}
+
+// ineligibleTags adds nofailover for a member that can't apply the dynamic configuration. Both Regent and Patroni obey
+// the tag, and prefer other members as synchronous standbys. With nosync too, an invalid configuration would leave
+// commits without any synchronous standby.
 func ineligibleTags(tags events.Tags) events.Tags {
 	all := map[string]json.RawMessage{}
 	_ = json.Unmarshal(tags.Raw, &all) // invalid only if there are no tags
-	all["nofailover"], all["nosync"] = json.RawMessage("true"), json.RawMessage("true")
+	all["nofailover"] = json.RawMessage("true")
 	raw, err := json.Marshal(all)
 	if err != nil {
-		raw = json.RawMessage(`{"nofailover":true,"nosync":true}`)
+		raw = json.RawMessage(`{"nofailover":true}`)
 	}
-	tags.NoFailover, tags.NoSync, tags.Raw = true, true, raw
+	tags.NoFailover, tags.Raw = true, raw
 	return tags
 }
 

@@ -9,15 +9,15 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A member that can't apply the configuration keeps its own tags, and adds nofailover and nosync for both Regent and
+// A member that can't apply the configuration keeps its own tags, and adds nofailover for both Regent and
 // Patroni.
 func TestStandingAsideKeepsTheOtherTags(t *testing.T) {
 	for raw, want := range map[string]string{
-		``:                                      `{"nofailover":true,"nosync":true}`,
-		`{"clonefrom":true,"nofailover":false}`: `{"clonefrom":true,"nofailover":true,"nosync":true}`,
+		``:                                      `{"nofailover":true}`,
+		`{"clonefrom":true,"nofailover":false}`: `{"clonefrom":true,"nofailover":true}`,
 	} {
 		got := ineligibleTags(events.Tags{CloneFrom: true, FailoverPriority: 1, Raw: json.RawMessage(raw)})
-		if string(got.Raw) != want || !got.NoFailover || !got.NoSync || !got.CloneFrom {
+		if string(got.Raw) != want || !got.NoFailover || got.NoSync || !got.CloneFrom {
 			t.Errorf("%s became %+v (%s), want %s", raw, got, got.Raw, want)
 		}
 	}
@@ -103,5 +103,49 @@ func TestAnInvalidConfigurationIsNotCached(t *testing.T) {
 	}
 	if s.Configuration.Unusable = "no mode"; s.ToCache() != nil {
 		t.Error("it replaces the last valid one")
+	}
+}
+
+func TestOnlyTheLastLeaderRacesUnderAnInvalidConfiguration(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*State)
+		races  bool
+	}{
+		"it led last":                   {func(*State) {}, true},
+		"without synchronous mode":      {func(s *State) { s.Settings.Sync, s.Store.View.Sync = false, events.Sync{} }, true},
+		"only the sync key says so":     {func(s *State) { s.Memory.Leader = "" }, true},
+		"nothing says so":               {func(s *State) { s.Memory.Leader, s.Store.View.Sync = "", events.Sync{} }, false},
+		"it has seen another leader":    {func(s *State) { s.Memory.Leader = "b" }, false},
+		"the sync key names another":    {func(s *State) { s.Store.View.Sync.Leader = "b" }, false},
+		"it would end synchronous mode": {func(s *State) { s.Settings.Sync = false }, false},
+		"its timeline is not known":     {func(s *State) { s.Postgres.State.Timeline = 0 }, false},
+		"another was promoted since": {func(s *State) {
+			s.Store.View.History = events.History{Version: 1, Lines: []events.HistoryLine{{Timeline: 1}}}
+		}, false},
+		"the operator tagged it nofailover":     {func(s *State) { s.Settings.Tags.NoFailover = true }, false},
+		"a standby cluster may have been meant": {func(s *State) { s.Store.View.Config.Raw = []byte(`{"standby_cluster":"far"}`) }, false},
+	} {
+		e := &effects{State: &State{Self: "a", Settings: events.Settings{TTL: 30 * time.Second, Sync: true}, Memory: Memory{Leader: "a"}}}
+		e.Store.View.Sync, e.Postgres.State.Timeline = events.Sync{Version: 1, Leader: "a"}, 1
+		c.change(e.State)
+		for range 2 { // the second time it has the tag already
+			e.configured(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 2}, Unusable: "no mode"})
+			if why := e.standsAside(); (why == "") != c.races {
+				t.Errorf("%s: it stands aside for %q", name, why)
+			}
+		}
+	}
+}
+
+func TestTheFilesConfigurationIsRememberedWhileTheStoredOneIsInvalid(t *testing.T) {
+	s := &State{Self: "b", Configuration: ConfigureWork{Unusable: "no mode"}, Memory: Memory{Cache: Cache{Config: []byte(`{"ttl":43}`)}}}
+	s.Store.View = events.ClusterView{
+		Leader: events.Leader{Name: "a", Version: 1}, Initialize: events.Initialize{Version: 1, SystemID: testSystemID},
+		Config: events.DynamicConfig{Version: 2, Raw: []byte(`{"synchronous_mode":"some"}`)},
+	}
+	for range 2 {
+		if s.remember(s.Store.View); string(s.Memory.Usable) != `{"ttl":43}` {
+			t.Errorf("the last valid one is %s", s.Memory.Usable)
+		}
 	}
 }

@@ -106,6 +106,8 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 func (m *Memory) keepUsable(usable bool) {
 	if usable {
 		m.Usable = nil
+	} else if m.Usable == nil && m.Config == nil {
+		m.Usable = m.Cache.Config
 	} else if m.Usable == nil {
 		m.Usable = m.Config
 	}

@@ -167,9 +167,9 @@ func barred(why string) (bool, string) { return why != "", why }
 // after it has won the race.
 func (s Situation) StandsAside(unusable string) string {
 	switch {
-	case unusable != "":
+	case unusable != "" && !s.Resumes:
 		return "it can't apply the dynamic configuration: " + unusable
-	case s.Settings.Tags.NoFailover:
+	case s.Settings.Tags.NoFailover && !s.Resumes:
 		return "tagged nofailover"
 	case s.Postgres.Watchdog != "":
 		return "the watchdog is required and doesn't work: " + s.Postgres.Watchdog

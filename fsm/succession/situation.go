@@ -24,6 +24,8 @@ type Situation struct {
 	// SyncData is the sync key's record of data directories. This member's own write may be newer than View.
 	SyncData       []events.SyncData
 	StandbyCluster bool
+	// Resumes is set for the last leader if it may lead again although it can't apply the dynamic configuration (S54).
+	Resumes bool
 }
 
 // row is one line of a table. Its check reports whether the row applies, and if so the reason, for the journal and the operator.

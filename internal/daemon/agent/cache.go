@@ -2,9 +2,12 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -16,6 +19,8 @@ import (
 const (
 	// cacheWithin limits how long the agent waits for patroni.dynamic.json when it starts or stops.
 	cacheWithin = 2 * time.Second
+	// confWithin is the same for postgresql.conf.
+	confWithin = time.Second
 	// cacheRetry is the minimum time between two attempts to write the file.
 	cacheRetry = time.Second
 )
@@ -55,6 +60,18 @@ func (a *Agent) readCache(ctx context.Context) *events.ConfigCache {
 			"else from bootstrap.dcs", "err", err)
 	}
 	return found
+}
+
+// readServerConf reads postgresql.conf before this run can have changed it. If the dynamic configuration is invalid, that
+// file may be the only record of what the server runs with.
+func (a *Agent) readServerConf(ctx context.Context, pg pgmgr.Config) {
+	ctx, cancel := context.WithTimeout(ctx, confWithin)
+	defer cancel()
+	dir := cmp.Or(pg.ConfigDir, pg.DataDir)
+	text, _ := onVolume(ctx, 0, func() ([]byte, error) { // a new member has none
+		return os.ReadFile(filepath.Join(dir, cmp.Or(pg.ConfigBaseName, "postgresql")+".conf"))
+	})
+	a.config.conf, a.config.confDir = string(text), dir
 }
 
 // keepCache writes patroni.dynamic.json once per run, and again when the configuration or the data directory changes.

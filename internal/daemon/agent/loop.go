@@ -79,7 +79,7 @@ func (a *Agent) end(err error) {
 func (a *Agent) loop(ctx context.Context) error {
 	a.timer = time.NewTimer(time.Hour)
 	defer a.timer.Stop()
-	set, _, err := a.opt.Settings(nil, false)
+	set, pg, err := a.opt.Settings(nil, false)
 	if err != nil {
 		return fmt.Errorf("read the settings: %w", err)
 	}
@@ -88,6 +88,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		return fmt.Errorf("begin a run: %w", err)
 	}
 	cache := a.readCache(ctx)
+	a.readServerConf(ctx, pg)
 	a.due = mono.Now()
 	a.step(ctx, events.AgentStarted{
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,

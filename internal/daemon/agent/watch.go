@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 // watchStore turns the store's views into events. It restarts a watch that ends.
 func (a *Agent) watchStore(ctx context.Context) {
 	pause := 20 * time.Millisecond
+	var studied events.Revision
 	for ctx.Err() == nil {
 		views, err := a.opt.Store.Watch(ctx)
 		if err != nil {
@@ -30,6 +32,10 @@ func (a *Agent) watchStore(ctx context.Context) {
 			pause = 20 * time.Millisecond
 			if kv, ok := v.Get(dcs.KeyStatus); ok {
 				a.config.keepStatus(kv.Value)
+			}
+			if kv, ok := v.Get(dcs.KeyConfig); ok && kv.Version != studied {
+				studied = kv.Version
+				a.opt.Secrets.Study(kv.Value) // that takes long for a large one, and the loop then finds it done
 			}
 			if a.opt.Passes(v) {
 				a.mail.put(events.ClusterObserved{View: dcs.Decode(v)})
@@ -51,6 +57,10 @@ type configWatch struct {
 	applied bool
 	// last is the last readable value of the config key.
 	last events.DynamicConfig
+	// used is the last dynamic configuration from which settings were made in this run.
+	used json.RawMessage
+	// conf is PostgreSQL's main configuration file as this run found it, and confDir is its directory.
+	conf, confDir string
 	// prepared counts the configurations that pgmgr has accepted.
 	prepared int
 
@@ -128,7 +138,7 @@ func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 		shared.Raw = a.config.recalled
 	}
 	a.opt.Secrets.Study(shared.Raw)
-	set, pg, err := a.translate(shared)
+	set, pg, err := a.translate(shared, v.Sync)
 	changed := events.ConfigChanged{Settings: set}
 	if err != nil {
 		a.log.Error("the dynamic configuration can't be applied; the last valid one stays, and this member is not promoted until `regent "+
@@ -136,7 +146,7 @@ func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 			"err", err)
 		changed.Unusable = err.Error()
 		if !a.config.applied || a.state.Store.Read == 0 { // before the first linearizable read, it may have come from a stale copy
-			if changed.Settings, pg, changed.Fallback = a.fallBack(shared.Raw, v.Sync.Leader != ""); changed.Fallback {
+			if changed.Settings, pg, changed.Fallback = a.fallBack(shared.Raw, v.Sync); changed.Fallback {
 				a.prepareConfig(pg) // for the next start; a running server is not reloaded
 			}
 		}
@@ -176,27 +186,43 @@ func (a *Agent) readable(shared events.DynamicConfig) events.DynamicConfig {
 
 // translate returns the settings for a config key. An unreadable key is an error. It must not be treated like a missing
 // one, for which bootstrap.dcs is used.
-func (a *Agent) translate(shared events.DynamicConfig) (events.Settings, pgmgr.Config, error) {
+func (a *Agent) translate(shared events.DynamicConfig, key events.Sync) (events.Settings, pgmgr.Config, error) {
 	if shared.Broken != 0 && shared.Raw == nil {
 		return events.Settings{}, pgmgr.Config{}, errNoMapping
 	}
-	return a.opt.Settings(shared.Raw, a.config.patroni)
+	raw, kept := config.Mend(shared.Raw, func() json.RawMessage {
+		if a.config.used != nil {
+			return a.config.used
+		}
+		return config.Running(a.config.conf, a.config.confDir, key)
+	})
+	set, pg, err := a.opt.Settings(raw, a.config.patroni)
+	if err == nil && raw != nil {
+		a.config.used = raw
+	}
+	if err == nil && len(kept) > 0 {
+		a.log.Warn("the dynamic configuration has malformed values; their former values stay until `regent edit-config` has repaired them",
+			"settings", strings.Join(kept[:min(len(kept), 20)], ", "))
+	}
+	return set, pg, err
 }
 
 // fallBack finds settings for an agent that starts under an invalid dynamic configuration. It uses the last valid one
-// that this member remembers, or else the valid parts of the stored one. The file's bootstrap.dcs is not safe to use,
-// because it might make a leader turn synchronous mode off.
-func (a *Agent) fallBack(stored json.RawMessage, synchronous bool) (events.Settings, pgmgr.Config, bool) {
+// that this member remembers, or else what PostgreSQL runs with and the valid parts of the stored one. A remembered one
+// without synchronous mode is outdated if the sync key exists: it would make a leader turn that mode off.
+func (a *Agent) fallBack(stored json.RawMessage, key events.Sync) (events.Settings, pgmgr.Config, bool) {
 	if stored == nil {
 		stored = json.RawMessage(a.state.Settings.BootstrapConfig)
 	}
 	m := a.state.Memory
-	for _, raw := range []json.RawMessage{m.Config, m.Usable, m.Cache.Config, config.Salvage(stored, synchronous)} {
+	salvaged := config.Salvage(stored, config.Running(a.config.conf, a.config.confDir, key))
+	for _, raw := range []json.RawMessage{m.Config, m.Usable, m.Cache.Config, salvaged} {
 		if raw == nil {
 			continue
 		}
 		a.opt.Secrets.Study(raw)
-		if set, pg, err := a.opt.Settings(raw, a.config.patroni); err == nil {
+		set, pg, err := a.translate(events.DynamicConfig{Raw: raw}, key)
+		if err == nil && (set.Sync || key.Leader == "" || set.Standby != nil) {
 			return set, pg, true
 		}
 	}

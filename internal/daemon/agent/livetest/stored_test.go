@@ -1,6 +1,7 @@
 package livetest
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -97,15 +98,16 @@ func TestAgentsStartUnderAnInvalidConfigurationAndItIsRepaired(t *testing.T) {
 				t.Errorf("%s leads, or the sync key is gone", c.primary.Name())
 			}
 
-			t.Log("all agents are restarted, and nobody is promoted")
+			t.Log("all agents are restarted")
 			for _, n := range []*sandbox.Node{leader, standby} {
 				c.must(n.StopAgent(c.ctx))
 			}
 			c.must(leader.PowerOn())
 			c.must(standby.PowerOn())
-			c.awaitInvalidConfig()
-
-			if row.repair == nil {
+			if row.repair != nil { // a standby cluster may have been meant, so nobody is promoted
+				c.awaitInvalidConfig()
+			} else {
+				c.whole()
 				if out, err := c.try(leader, "edit-config", "--force", "-s", "ttl=10"); err == nil || !strings.Contains(out, "--replace") {
 					t.Errorf("a part of it was changed: %v\n%s", err, out)
 				}
@@ -122,4 +124,57 @@ func TestAgentsStartUnderAnInvalidConfigurationAndItIsRepaired(t *testing.T) {
 			w.lostNothing(c.primary)
 		})
 	}
+}
+
+func TestNoStoredConfigurationWeakensThePrimary(t *testing.T) {
+	testset.OnlyAll(t)
+	c := start(t, sandbox.Options{Nodes: 2})
+	leader, standby := c.primary, c.standbys()[0]
+	local, err := config.Load(leader.ConfigFile(), nil)
+	c.must(err)
+	const timings = `{"ttl":10,"loop_wait":1,"retry_timeout":3,`
+	large := timings + `"synchronous_mode":true,"synchronous_mode_strict":true,"postgresql":{"parameters":{"archive_command":"true kept"}},"notes":{`
+	for i := range 1200 {
+		large += fmt.Sprintf(`"k%d":1,`, i)
+	}
+	c.put(map[string]string{dcs.KeyConfig: large + `"z":1}}`})
+	_, err = c.AwaitSyncStandby(c.ctx)
+	c.must(err)
+	c.must(leader.PatchConfig(c.ctx, `{"notes":{"z":2}}`))
+	c.regent("is now regent version", "upgrade", leader.ConfigFile())
+	c.whole()
+	w := c.write()
+	asItWas := func() {
+		t.Helper()
+		w.keepsWriting()
+		if !c.holds(leader, `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync') AND
+			EXISTS (SELECT FROM pg_file_settings WHERE name = 'archive_command' AND setting = 'true kept')`) {
+			t.Error("the primary has lost its synchronous standby or its archive_command")
+		}
+	}
+	asItWas()
+
+	t.Log("an invalid configuration replaces it, and the agent is not upgraded")
+	c.put(map[string]string{dcs.KeyConfig: timings + `"synchronous_mode":"qourum"}`})
+	c.await("the standby is tagged nofailover", func() bool {
+		out, _ := c.try(leader, "list", "--extended")
+		return strings.Count(out, "nofailover") >= 2
+	})
+	if out, err := c.try(leader, "upgrade", leader.ConfigFile()); err == nil || !strings.Contains(out, "qourum is not a valid mode") {
+		t.Errorf("upgrade: %v\n%s", err, out)
+	}
+	asItWas()
+
+	t.Log("the cluster is stopped, and the leader comes back without its journal and patroni.dynamic.json")
+	c.must(leader.StopAgent(c.ctx))
+	c.must(standby.StopAgent(c.ctx))
+	c.must(os.RemoveAll(local.Regent.JournalDir))
+	c.must(os.Remove(filepath.Join(leader.DataDir(), "patroni.dynamic.json")))
+	c.must(leader.PowerOn())
+	c.must(standby.PowerOn())
+	c.whole()
+	_, err = c.AwaitSyncStandby(c.ctx)
+	c.must(err)
+	asItWas()
+	w.lostNothing(leader)
 }
