@@ -107,8 +107,8 @@ func upgradeCommand(app *session.App) *cobra.Command {
 		Short: "Upgrade a running agent to the installed binary, without restarting PostgreSQL",
 		Long: "Make the agent that runs on this host with CONFIG re-execute the installed binary, as SIGUSR2 does. The\n" +
 			"process id stays the same, the keeper and PostgreSQL keep running, and the leader does not change. If the new\n" +
-			"binary does not run or rejects CONFIG, the old agent continues, and the command prints the reason. Run it as\n" +
-			"the agent's user, or as root.\n\n" +
+			"binary does not run, or rejects CONFIG or the dynamic configuration, the old agent continues, and the command\n" +
+			"prints the reason. Run it as the agent's user, or as root.\n\n" +
 			"With --rolling you can upgrade all members from any host. All binaries are checked first. Then the agents are\n" +
 			"upgraded one at a time, the leader's last. The command stops at the first member that does not become healthy\n" +
 			"again. After that, or after Ctrl-C, run it again to continue. Restart witnesses by hand.",

@@ -37,7 +37,10 @@ func CheckStart(ctx context.Context, path string) error {
 	o.IgnorePorts = o.IgnorePorts || runs
 	problems := config.CheckHost(d.local, o)
 	d.warn(slices.DeleteFunc(slices.Clone(problems), func(p config.Problem) bool { return p.Severity == config.Error }))
-	if err := config.Errors(problems); err != nil || !runs || forUpgrade {
+	switch err := config.Errors(problems); {
+	case err == nil && forUpgrade:
+		return d.checkStored(ctx)
+	case err != nil || !runs:
 		return err
 	}
 	return d.checkServer(ctx)

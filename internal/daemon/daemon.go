@@ -51,6 +51,7 @@ type daemon struct {
 	keeperBin string
 
 	reloading sync.Mutex // held through a reload: signals and the REST API ask for one
+	checking  sync.Mutex // the same for the check of a new binary
 
 	mu     sync.Mutex     // guards local, file and warned
 	local  *config.Config // replaced by a reload; only the reload may read it without mu

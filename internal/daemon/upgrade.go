@@ -24,7 +24,7 @@ import (
 // keeper's deadline applies throughout. If the new binary never starts working, the primary is fenced, so there are
 // never two.
 //
-//	SIGUSR2 ─▶ check: does the new binary run, and accept this file? ─no─▶ log, report, continue
+//	SIGUSR2 ─▶ check: does the new binary run, and accept the configuration? ─no─▶ log, report, continue
 //	             │ yes
 //	             ▼
 //	           end the loop as a crash would; close journal, store, sockets
@@ -142,7 +142,7 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 		case <-d.upgrade:
 		}
 		waiting := d.lock.Waiting()
-		next, err := checkBinary(ctx, d.binary, d.path)
+		next, err := d.checkInstalled(ctx, a)
 		if err == nil {
 			if why := upgradeBlocker(a.Snapshot()); why != "" {
 				err = fmt.Errorf("not now: %s: try again", why)
@@ -170,7 +170,7 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		if errRunning == nil && errInstalled == nil && os.SameFile(running, installed) {
 			return api.Installed{Version: d.version, Running: true}, nil
 		}
-		next, err := checkBinary(ctx, d.binary, d.path)
+		next, err := d.checkInstalled(ctx, a)
 		if err != nil || check {
 			return api.Installed{Version: next}, err
 		}

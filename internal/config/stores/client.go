@@ -51,17 +51,23 @@ func (at Address) Open(ctx context.Context, connect Connector) (dcs.Store, error
 
 // Exists reports whether the cluster at an address has a dynamic configuration already. An error means that this is unknown.
 func Exists(ctx context.Context, at Address, connect Connector) (bool, error) {
+	stored, err := StoredConfig(ctx, at, connect)
+	return stored != nil, err
+}
+
+// StoredConfig returns the value of the config key of the cluster at an address, or nil if that key doesn't exist.
+func StoredConfig(ctx context.Context, at Address, connect Connector) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
 	store, err := at.Open(ctx, connect)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer func() { _ = store.Close() }() // it was only read
 	v, err := store.View(ctx, dcs.Linearizable)
-	if err != nil {
-		return false, err
+	kv, there := v.Get(dcs.KeyConfig)
+	if err != nil || !there {
+		return nil, err
 	}
-	_, there := v.Get(dcs.KeyConfig)
-	return there, nil
+	return append([]byte{}, kv.Value...), nil
 }
