@@ -30,6 +30,7 @@ var tours = []string{
 	"install synchronous slots",
 	"install standby-cluster",
 	"install sites",
+	"install security operate#switchover",
 }
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.
