@@ -59,7 +59,8 @@ func TestABinaryIsAskedAboutTheStoredConfiguration(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		program := filepath.Join(dir, "regent")
-		if err := os.WriteFile(program, []byte("#!/bin/sh\ngrep -q 'dcs: {\"ttl\":30}' \"$3\" && echo \""+answer+"\"\nexit 1\n"), 0o755); err != nil {
+		script := "#!/bin/sh\ngrep -q 'dcs: {\"ttl\":30}' \"$3\" && echo \"" + answer + "\"\nexit 1\n"
+		if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
 		err := askAboutStored(t.Context(), program, dir, []byte(`{"ttl":30}`))

@@ -227,9 +227,11 @@ func TestNoStoredConfigurationWeakensTheServer(t *testing.T) {
 			if err != nil {
 				set, pg, _ = a.fallBack(shared.Raw, key)
 			}
-			if p := pg.Parameters; !set.Sync || !set.SyncStrict || set.SyncCount != 2 || len(pg.PgHBA) > 0 || p["archive_command"] != "put '%p' away" ||
-				p["max_connections"] != "500" || p["hba_file"]+p["synchronous_standby_names"]+p["regent.synchronous_mode"] != "" {
-				t.Errorf("%.100s, knowing %s: mode %v, strict %v, count %d, %v, %v", stored, knows, set.Sync, set.SyncStrict, set.SyncCount, pg.PgHBA, p)
+			if p := pg.Parameters; !set.Sync || !set.SyncStrict || set.SyncCount != 2 || len(pg.PgHBA) > 0 ||
+				p["archive_command"] != "put '%p' away" || p["max_connections"] != "500" ||
+				p["hba_file"]+p["synchronous_standby_names"]+p["regent.synchronous_mode"] != "" {
+				t.Errorf("%.100s, knowing %s: mode %v, strict %v, count %d, %v, %v",
+					stored, knows, set.Sync, set.SyncStrict, set.SyncCount, pg.PgHBA, p)
 			}
 		}
 	}
