@@ -28,7 +28,8 @@ var tours = []string{
 	"install stores#install-etcd stores#migrate-to-another-dcs",
 	"stores#two-hosts-and-a-witness",
 	"install synchronous slots",
-	"install standby-cluster",
+	"install standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters",
+	"install standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install security operate#switchover",
 }

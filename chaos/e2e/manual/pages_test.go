@@ -150,3 +150,27 @@ func TestExplainedMessagesExist(t *testing.T) {
 		t.Errorf("only %d messages were looked for", told)
 	}
 }
+
+// The names of Go tests are for developers, and each one that their page gives exists.
+func TestOnlyDevelopersPagesNameTests(t *testing.T) {
+	name := regexp.MustCompile("`(Test[A-Z]\\w+)`")
+	var source strings.Builder
+	err := filepath.WalkDir("../../..", func(path string, _ os.DirEntry, err error) error {
+		if manual := filepath.Dir(path) == "../../../docs"; err == nil && (manual || strings.HasSuffix(path, "_test.go")) {
+			text, _ := os.ReadFile(path) // a directory has none
+			if source.Write(text); manual && name.Match(text) {
+				t.Errorf("%s names %s", path, name.Find(text))
+			}
+		}
+		return err
+	})
+	page, missing := os.ReadFile("../../../docs/dev/guarantee-tests.md")
+	if err != nil || missing != nil {
+		t.Fatal(err, missing)
+	}
+	for _, m := range name.FindAllStringSubmatch(string(page), -1) {
+		if !strings.Contains(source.String(), "\nfunc "+m[1]+"(") {
+			t.Errorf("no test is named %s", m[1])
+		}
+	}
+}
