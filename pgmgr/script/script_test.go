@@ -143,3 +143,11 @@ func pidIn(t *testing.T, file string) int {
 	}
 	return pid
 }
+
+func TestTheEndOfLongOutputBeginsWithAWholeWord(t *testing.T) {
+	var out tail
+	rest := strings.Repeat("x", kept-5)
+	if fmt.Fprint(&out, "--key=secret "+rest); out.String() != rest {
+		t.Errorf("it begins with %.20q", out.String())
+	}
+}
