@@ -31,7 +31,7 @@ var tours = []string{
 	"install standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters",
 	"install standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
-	"install security operate#switchover",
+	"install security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
 }
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.
