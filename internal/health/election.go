@@ -85,7 +85,9 @@ func (a *assessor) settings(r Report) *events.Settings {
 // race is what a member would know when the leader lock has been free for that long, and only those left answer.
 func (a *assessor) race(r Report, left []Report, waited time.Duration) *succession.Race {
 	const free = events.Instant(1000 * time.Hour) // long after everything that the zero value dates
-	indexOf := func(name events.NodeName) int { return slices.IndexFunc(left, func(l Report) bool { return l.Member == name }) }
+	indexOf := func(name events.NodeName) int {
+		return slices.IndexFunc(left, func(l Report) bool { return l.Member == name })
+	}
 	view := a.View // the keys of the lost members expire with the leader lock
 	view.Members = slices.DeleteFunc(slices.Clone(view.Members), func(m events.Member) bool { return indexOf(m.Name) < 0 })
 	race := &succession.Race{
