@@ -41,6 +41,8 @@ type Entry struct {
 	Why    string          `json:"why,omitempty"`
 	// Phase is the one that it entered.
 	Phase fsm.Phase `json:"phase,omitempty"`
+	// Synchronous is set if it is promoted as a synchronous standby, and not on an operator's order.
+	Synchronous bool `json:"synchronous,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.

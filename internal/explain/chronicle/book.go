@@ -81,7 +81,13 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 		a.Entries = last(a.Entries, maxEntries)
 		since = a.Entries[0].Time
 	}
-	a.Spans = slices.DeleteFunc(all.spans, func(s Span) bool { return s.To.Before(since) || s.From.After(until) })
+	for i, s := range all.spans {
+		// If a primary's agent dies, its journal lacks the last quiet minutes, which may reach into the period.
+		mayLast := s.Phase == fsm.Leading && i+1 < len(all.spans) && all.spans[i+1].From.After(since)
+		if (mayLast || !s.To.Before(since)) && !s.From.After(until) {
+			a.Spans = append(a.Spans, s)
+		}
+	}
 	for _, e := range slices.Backward(steps) { // a hold that began earlier may last into the period
 		if e.ends() && e.Time.Before(since) {
 			a.Entries = slices.Insert(a.Entries, 0, e)

@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -26,6 +27,9 @@ type digest struct {
 	ends bool
 	// view is the newest view in this run of the agent. Its Time is zero if there is none.
 	view Sighting
+	// synchronous is set if the sync key last named this member as a standby. forced is set if an operator has asked for a
+	// failover to it since it last became the primary.
+	synchronous, forced bool
 	// told holds the failures and waits that were recorded since the last change of phase, to suppress repeats.
 	told map[string]bool
 }
@@ -97,7 +101,8 @@ func (d *digest) take(c story.Chapter) {
 			what = "is starting as the primary"
 		}
 		d.replaced = d.replaced && j.To == fsm.Joining
-		d.add(c, Entry{What: what, Why: reasonOf(j), Phase: j.To})
+		d.add(c, Entry{What: what, Why: reasonOf(j), Phase: j.To, Synchronous: j.To == fsm.Promoting && d.synchronous && !d.forced})
+		d.forced = d.forced && j.To != fsm.Leading
 	} else if what := decisions[j.Rule]; what != "" && c.Quiet == nil && (j.Rule == "leading/sync-key" || d.first(j.Rule)) {
 		d.add(c, Entry{What: what, Why: j.Text})
 	}
@@ -197,6 +202,10 @@ func clip(text string) string {
 func (d *digest) see(at time.Time, v events.ClusterView) {
 	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
 		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
+		if v.Sync.Leader != d.member {
+			d.synchronous = quorum.Has(v.Sync.Standbys, d.member)
+		}
+		d.forced = d.forced || v.Failover.Candidate == d.member && v.Failover.Leader == ""
 	}
 }
 

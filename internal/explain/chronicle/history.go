@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -73,7 +74,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h.findReplacements()
 	h.findRestarts()
 	for _, e := range h.Entries {
-		if e.GivenUp != nil && !slices.ContainsFunc(h.Outages, func(o Outage) bool { return o.Loss == e.loss() }) {
+		if e.GivenUp != nil && !slices.ContainsFunc(h.Outages, func(o Outage) bool { return strings.HasSuffix(o.Loss, e.loss()) }) {
 			h.Losses = append(h.Losses, e.loss())
 		}
 	}
@@ -170,6 +171,11 @@ func (h *History) findOutages() {
 		}
 		o.Cause = h.cause(*o)
 		o.Loss, o.Lost = h.loss(*o)
+		if o.Lost && slices.ContainsFunc(h.Account(o.To).Entries, func(e Entry) bool {
+			return e.Synchronous && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew))
+		}) {
+			o.Loss, o.Lost = "no commit that was acknowledged synchronously. Discarded: "+o.Loss, false
+		}
 		if r := h.replacement(*o); r != nil {
 			r.explain(o)
 		}
