@@ -123,6 +123,13 @@ archtest: ## the rules of the architecture: who may import what, purity, size, d
 generate: ## rewrite the generated files (documents, tables, diagrams)
 	@go generate ./...
 
+.PHONY: picture
+picture: ## the web page of a real cluster just after a failover, into docs/web-page.png (needs chromium-driver)
+	@mkdir -p bin
+	@REGENT_TEST_ALL=yes CI=1 go test -count=1 -v ./chaos/e2e/web -run '^TestThePageAfterAFailoverMakesAPicture$$' -picture \
+		> bin/picture.log || { grep -v '^picture ' bin/picture.log >&2; exit 1; }
+	@sed -n 's/^picture //p' bin/picture.log | base64 -d > docs/web-page.png
+
 .PHONY: check-generated
 check-generated: ## regenerate, and fail if anything changed
 	@scripts/check-generated.sh
