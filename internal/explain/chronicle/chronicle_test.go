@@ -31,12 +31,18 @@ func view(revision events.Revision, leader events.NodeName) events.Event {
 // accountOf journals the steps, with enough heartbeats between them for many segments, and reads the first 100 seconds.
 func accountOf(t *testing.T, name events.NodeName, steps ...step) Account {
 	t.Helper()
+	return accountIn(t, 256<<10, name, steps...)
+}
+
+// accountIn is accountOf for a journal of that size. Its segments begin with no snapshot.
+func accountIn(t *testing.T, size int64, name events.NodeName, steps ...step) Account {
+	t.Helper()
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	j, _, err := journal.Open(t.TempDir(), journal.Options{MaxSize: 256 << 10})
+	j, _, err := journal.Open(t.TempDir(), journal.Options{MaxSize: size})
 	must(err)
 	phase := fsm.Init
 	for _, s := range append([]step{{1, events.AgentStarted{Node: name}, fsm.Init}}, steps...) {
@@ -184,7 +190,7 @@ func TestDiscardedWALIsNoLossIfASynchronousStandbyTookOver(t *testing.T) {
 		before := events.ClusterView{Revision: 5, Leader: events.Leader{Name: "a"}, Failover: events.FailoverRequest{Candidate: c.asked},
 			Sync: events.Sync{Leader: "a", Standbys: []events.NodeName{c.standby}}}
 		after := events.ClusterView{Revision: 7, Leader: events.Leader{Name: "b"}, Sync: events.Sync{Leader: "b"}}
-		b := accountOf(t, "b", step{2, events.ClusterObserved{View: before}, fsm.Following},
+		b := accountIn(t, 64<<20, "b", step{2, events.ClusterObserved{View: before}, fsm.Following},
 			step{29, events.ClusterObserved{View: after}, fsm.Promoting},
 			step{31, events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9}, fsm.Leading})
 		h := Merge(at(0), at(100), []Account{a, b})
