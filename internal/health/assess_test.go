@@ -188,6 +188,8 @@ var verdicts = []verdictCase{
 		w.a.StoreDown = nil
 		lose(w.c)
 	}, MemberUnreachable, Yes, "", "the store would lose its majority together with a"},
+	{"a frozen store that no member has noticed yet", func(w trio) { w.StoreWaited = time.Second }, StoreSlow, Yes, "c",
+		"only if the store works"},
 	{"two voters", func(w trio) { w.voters(true, "b", "a"); w.a.StoreDown = nil }, NoSuccessor, Yes, "", "three voters"},
 	{"left out of the failsafe key", func(w trio) {
 		w.a.Rules.Failsafe, w.View.Failsafe.Members = true, []events.FailsafeMember{{Name: "a"}, {Name: "b"}}

@@ -22,6 +22,8 @@ type Failover struct {
 	// the replay of ReplayBytes and the promotion come on top.
 	Seconds     float64 `json:"seconds,omitempty"`
 	ReplayBytes int64   `json:"replay_bytes,omitempty"`
+	// StoreInDoubt is set if the store has not answered here, although the successor has noticed no failure.
+	StoreInDoubt bool `json:"store_in_doubt,omitempty"`
 	// KeepsCommits is set if no acknowledged commit would be lost. Otherwise LagBytes is the WAL that the successor lacks
 	// now.
 	KeepsCommits bool  `json:"keeps_commits"`
@@ -37,9 +39,12 @@ func (f Failover) String() string {
 	if f.Successor == "" {
 		return "Nobody would take over: " + f.Obstacle + "."
 	}
-	text := fmt.Sprintf("%s would take over after at most %s", f.Successor, time.Duration(f.Seconds*float64(time.Second)))
+	text := fmt.Sprintf("%s would take over after at most %s plus its promotion", f.Successor, time.Duration(f.Seconds*float64(time.Second)))
 	if f.ReplayBytes > inFlight {
 		text += " and the replay of " + events.Size(f.ReplayBytes) + " of WAL"
+	}
+	if f.StoreInDoubt {
+		text += ", but only if the store works"
 	}
 	switch {
 	case f.KeepsCommits:
@@ -104,6 +109,7 @@ func (a *assessor) forecast(e election) {
 		f.LagBytes = a.behind(next)
 	}
 	f.Successor, f.Seconds, f.ReplayBytes = next.Member, (a.unnoticed(next) + e.waits).Seconds(), unreplayed(next)
+	f.StoreInDoubt = a.StoreError != "" || a.StoreWaited > 0
 	f.LostSlots, f.Unarchived = succession.LostSlots(a.leader.Key.Slots, next.Key), a.leader.Key.Archive.Waiting
 }
 
