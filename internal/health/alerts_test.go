@@ -1,6 +1,8 @@
 package health
 
 import (
+	"fmt"
+	"math/bits"
 	"os"
 	"regexp"
 	"slices"
@@ -8,39 +10,45 @@ import (
 	"testing"
 )
 
-// ownFacts are the alerts that don't read regent_cluster_problem, with the problems that they stand for. They read a flag
-// or a count, so they have no threshold that could differ from the assessment's.
+// ownFacts are the alerts that don't select by code, with the problems that they stand for. Most read the member's own
+// metrics, so they name its instance, and need no other member.
 var ownFacts = map[string][]Code{
 	"RegentNoPrimary": {NoPrimary}, "RegentWritesDown": {LeaderUnreachable, CommitsBlocked, Suspended}, "RegentTwoPrimaries": {TwoPrimaries},
 	"RegentNoSuccessor": {NoSuccessor}, "RegentPaused": {MaintenanceMode}, "RegentAgentSilent": {MemberUnreachable},
-	"RegentPostgresDown": {MemberNotReady}, "RegentJournalDegraded": {JournalFailing},
-	"RegentPrimaryChanged": nil, "RegentRestartDue": nil, "RegentDefect": nil,
+	"RegentPostgresDown": {MemberNotReady}, "RegentJournalDegraded": {JournalFailing}, "RegentStoreSilent": {StoreUnreachable},
+	"RegentNotStreaming": {NotStreaming}, "RegentArchiveFailing": {ArchiveFailing}, "RegentArchiveBacklog": {ArchiveBacklog},
+	"RegentArchiveGap": {ArchiveGap}, "RegentSlotLostChanges": {SlotLostChanges}, "RegentSlotWouldBeLost": {SlotWouldBeLost},
+	"RegentSlotRetainsWAL": {SlotRetainsWAL},
 }
 
-func TestEachProblemHasOneAlertWhichTakesItsVerdict(t *testing.T) {
+func TestEachProblemHasOneAlertWithItsThreshold(t *testing.T) {
 	source, err := os.ReadFile("problem.go")
 	rules, err2 := os.ReadFile("../../packaging/monitoring/alerts.yml")
 	if err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}
+	thresholds := map[string]string{
+		"RegentLagging":        fmt.Sprintf("> 2 ^ %d\n", bits.TrailingZeros64(muchToReplay)),
+		"RegentSlotRetainsWAL": fmt.Sprintf("> 2 ^ %d\n", bits.TrailingZeros64(veryMuchRetained)),
+		"RegentArchiveBacklog": fmt.Sprintf("> %.0f\n", archiveLate.Seconds()),
+	}
 	codes := regexp.MustCompile(`Code = "(.*)"`).FindAllStringSubmatch(string(source), -1)
-	form := regexp.MustCompile(`^\w+ expr: >- max by \(scope, member, code, severity\) ` +
-		`\(regent_cluster_problem\{severity!="note", code(=|=~|!~)"([a-z|-]+)"\}\) (for: \w+ )?annotations:`)
 	alerts := map[Code][]string{}
 	for _, rule := range strings.Split(string(rules), "- alert: ")[1:] {
-		words := strings.Fields(rule)
-		covered, own := ownFacts[words[0]]
-		if match := form.FindStringSubmatch(strings.Join(words, " ")); match != nil {
+		name := strings.Fields(rule)[0]
+		if !strings.Contains(rule, thresholds[name]) {
+			t.Errorf("%s lacks the assessment's threshold, %s", name, thresholds[name])
+		}
+		covered := ownFacts[name]
+		if match := regexp.MustCompile(`code(=~|!~)"([a-z|-]+)"`).FindStringSubmatch(rule); match != nil {
 			for _, code := range codes {
 				if slices.Contains(strings.Split(match[2], "|"), code[1]) != (match[1] == "!~") {
 					covered = append(covered, Code(code[1]))
 				}
 			}
-		} else if !own {
-			t.Errorf("%s has a condition or a severity of its own", words[0])
 		}
 		for _, code := range covered {
-			alerts[code] = append(alerts[code], words[0])
+			alerts[code] = append(alerts[code], name)
 		}
 	}
 	for _, code := range codes {

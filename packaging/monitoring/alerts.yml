@@ -1,6 +1,5 @@
 # Alerts for Prometheus: name this file in rule_files, and scrape the agents in a job of their own, each 15 s.
-# Those on regent_cluster_problem take their thresholds and their severity from the agents' assessment, which
-# `regent list` shows. They cover members that are Patronis, as long as one member runs Regent.
+# Those on patroni_* work for members that are Patronis too.
 groups:
   - name: regent
     rules:
@@ -27,9 +26,10 @@ groups:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnosuccessor
       - alert: RegentMemberNotReady
         expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
+          max by (scope, member, code) (regent_cluster_problem{severity="warning",
           code=~"replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked"})
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.scope }} has the problem {{ $labels.code }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentmembernotready
@@ -43,7 +43,7 @@ groups:
       - alert: RegentPostgresDown
         expr: patroni_postgres_running == 0 unless patroni_postgres_state == 4
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "PostgreSQL on {{ $labels.instance }} doesn't answer"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpostgresdown
@@ -55,28 +55,25 @@ groups:
           summary: "The agent on {{ $labels.instance }} doesn't answer"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentagentsilent
       - alert: RegentStoreSilent
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="store-unreachable"})
+        expr: timestamp(patroni_dcs_last_seen) - patroni_dcs_last_seen > 30
         for: 30s
+        labels: {severity: critical}
         annotations:
-          summary: "Members of {{ $labels.scope }} can't reach the store"
+          summary: "The store doesn't answer {{ $labels.instance }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentstoresilent
       - alert: RegentNotStreaming
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="not-streaming"})
+        expr: patroni_replica == 1 and patroni_postgres_streaming == 0 unless regent_replay_delayed == 1
         for: 5m
+        labels: {severity: warning}
         annotations:
-          summary: "The replica {{ $labels.member }} of {{ $labels.scope }} doesn't stream"
+          summary: "The replica {{ $labels.instance }} doesn't stream"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnotstreaming
       - alert: RegentLagging
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="lagging"})
+        expr: max by (scope) (patroni_xlog_location) - on (scope) group_right () (patroni_xlog_replayed_location > 0 unless regent_replay_delayed == 1) > 2 ^ 30
         for: 10m
+        labels: {severity: warning}
         annotations:
-          summary: "The replica {{ $labels.member }} of {{ $labels.scope }} is behind"
+          summary: "The replica {{ $labels.instance }} is over 1 GB behind"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentlagging
       - alert: RegentPrimaryChanged
         expr: max by (scope) (patroni_postgres_timeline) > max by (scope) (max_over_time(patroni_postgres_timeline[1d] offset 10m) > 0)
@@ -106,59 +103,52 @@ groups:
           summary: "The journal of {{ $labels.instance }} can't be written"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentjournaldegraded
       - alert: RegentPostgresStalled
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="postgres-stalled"})
+        expr: regent_postgres_stalled == 1
         for: 1m
+        labels: {severity: critical}
         annotations:
-          summary: "PostgreSQL on {{ $labels.member }} of {{ $labels.scope }} runs and cannot work"
+          summary: "PostgreSQL on {{ $labels.instance }} runs and cannot work"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpostgresstalled
       - alert: RegentArchiveFailing
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="archive-failing"})
+        expr: regent_archive_failing == 1
         for: 5m
+        labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.scope }} cannot archive WAL"
+          summary: "{{ $labels.instance }} cannot archive WAL"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivefailing
       - alert: RegentArchiveBacklog
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="archive-backlog"})
+        expr: regent_archive_backlog_seconds > 300
         for: 1m
+        labels: {severity: warning}
         annotations:
-          summary: "Archiving is late on {{ $labels.member }} of {{ $labels.scope }}"
+          summary: "WAL on {{ $labels.instance }} has waited for the archive for over five minutes"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivebacklog
       - alert: RegentArchiveGap
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="archive-gap"})
+        expr: regent_archive_gap == 1
         for: 2m
+        labels: {severity: critical}
         annotations:
           summary: "The WAL archive of {{ $labels.scope }} may have a gap"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivegap
       - alert: RegentSlotLostChanges
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="slot-lost-changes"})
+        expr: max by (scope) (regent_slot_losses) > 0
+        labels: {severity: critical}
         annotations:
-          summary: "A consumer of {{ $labels.scope }} has missed changes, or may have"
+          summary: "A logical consumer of {{ $labels.scope }} has missed changes, or may have"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotlostchanges
       - alert: RegentSlotWouldBeLost
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code="slot-would-be-lost"})
+        expr: max by (scope) (regent_slot_risks) > 0
         for: 15m
+        labels: {severity: warning}
         annotations:
-          summary: "A failover of {{ $labels.scope }} to {{ $labels.member }} may lose a slot"
+          summary: "A failover of {{ $labels.scope }} may lose a logical slot"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotwouldbelost
       - alert: RegentSlotRetainsWAL
-        expr: >-
-          max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code=~"slot-unread|slot-retains-wal"})
+        expr: regent_slot_retained_bytes > 2 ^ 32
         for: 15m
+        labels: {severity: warning}
         annotations:
-          summary: "A slot retains much WAL on {{ $labels.member }} of {{ $labels.scope }}"
+          summary: "The slot {{ $labels.slot }} keeps over 4 GB of WAL on {{ $labels.instance }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotretainswal
       - alert: RegentDefect
         expr: increase(regent_defects_total[1h]) > 0
@@ -166,10 +156,15 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.instance }} has met a defect of its own"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentdefect
+      # The problems of `regent list` that have no alert above. Three have one only for their worst form.
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|lagging|postgres-stalled|archive-failing|archive-backlog|archive-gap|slot-lost-changes|slot-would-be-lost|slot-unread|slot-retains-wal"})
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          unless on (scope, code) (
+          label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
+          label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or
+          label_replace(ALERTS{alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
         for: 5m
         annotations:
           summary: "{{ $labels.scope }} has the problem {{ $labels.code }}"

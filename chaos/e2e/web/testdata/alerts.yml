@@ -40,6 +40,27 @@ tests:
       - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentAgentSilent"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'patroni_dcs_last_seen{job="j",scope="s",instance="a"}', values: 0+60x9 540x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentStoreSilent"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_replica{job="j",scope="s",instance="a"}', values: 1x30}
+      - {series: 'patroni_postgres_streaming{job="j",scope="s",instance="a"}', values: 1x9 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentNotStreaming"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_xlog_location{job="j",scope="s",instance="a"}', values: 1+200000000x30}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="a"}', values: 0x30}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="b"}', values: 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 15m}
+      - {expr: *firing, eval_time: 16m, exp_samples: [{labels: '{alertname="RegentLagging"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'patroni_postgres_timeline{job="j",scope="s",instance="a"}', values: 1 1 0 1x16 2x20}
     promql_expr_test:
       - {expr: *firing, eval_time: 12m}
@@ -64,10 +85,62 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentJournalDegraded"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_archive_failing{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentArchiveFailing"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_archive_backlog_seconds{job="j",scope="s",instance="a"}', values: 0+60x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 6m}
+      - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="RegentArchiveBacklog"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_postgres_stalled{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentPostgresStalled"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_archive_gap{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="RegentArchiveGap"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_defects_total{job="j",scope="s",instance="a"}', values: 0x9 1x20}
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}
       - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentDefect"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_losses{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentSlotLostChanges"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_risks{job="j",scope="s",instance="a"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 24m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotWouldBeLost"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'regent_slot_retained_bytes{job="j",scope="s",instance="a",slot="cdc"}', values: 4000000000x9 5000000000x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 24m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotRetainsWAL"}', value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'patroni_replica{job="j",scope="s",instance="b"}', values: 1x40}
+      - {series: 'patroni_postgres_streaming{job="j",scope="s",instance="b"}', values: 0x40}
+      - {series: 'patroni_xlog_location{job="j",scope="s",instance="a"}', values: 5000000000x40}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="b"}', values: 1x40}
+      - {series: 'regent_replay_delayed{job="j",scope="s",instance="b"}', values: 1x19 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 19m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentNotStreaming"}', value: 1}]}
   - interval: 1m
     input_series:
       - {series: 'regent_cluster_writable{job="j",scope="s",instance="a"}', values: 0x30}
@@ -83,85 +156,22 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentNoSuccessor"}', value: 1}]}
   - interval: 1m
     input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="replay-paused",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="replay-paused",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 19m}
-      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentMemberNotReady"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="store-unreachable",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="store-unreachable",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 10m}
-      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentStoreSilent"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="not-streaming",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="not-streaming",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 14m}
-      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentNotStreaming"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="lagging",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="lagging",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 19m}
-      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentLagging"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="postgres-stalled",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="postgres-stalled",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 10m}
-      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentPostgresStalled"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-failing",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-failing",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 14m}
-      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentArchiveFailing"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-backlog",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-backlog",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 10m}
-      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentArchiveBacklog"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-gap",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="archive-gap",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 11m}
-      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="RegentArchiveGap"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-lost-changes",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-lost-changes",severity="warning",member="b"}', values: _x10 1x20}
+      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="login-refused",severity="warning",member="b"}', values: 1x30}
     promql_expr_test:
       - {expr: *firing, eval_time: 9m}
-      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentSlotLostChanges"}', value: 1}]}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentMemberNotReady"}', value: 1}]}
   - interval: 1m
     input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-would-be-lost",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-would-be-lost",severity="warning",member="b"}', values: _x10 1x20}
+      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="disk-full",severity="warning",member="b"}', values: 1x40}
     promql_expr_test:
-      - {expr: *firing, eval_time: 24m}
-      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotWouldBeLost"}', value: 1}]}
+      - {expr: *firing, eval_time: 4m}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentProblem"}', value: 1}]}
   - interval: 1m
     input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-unread",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="slot-unread",severity="warning",member="b"}', values: _x10 1x20}
+      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="lagging",severity="warning",member="b"}', values: 1x40}
+      - {series: 'patroni_xlog_location{job="j",scope="s",instance="a"}', values: 5000000x9 5000000000x30}
+      - {series: 'patroni_xlog_replayed_location{job="j",scope="s",instance="b"}', values: 1x40}
     promql_expr_test:
-      - {expr: *firing, eval_time: 24m}
-      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentSlotRetainsWAL"}', value: 1}]}
-  - interval: 1m
-    input_series:
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="disk-full",severity="note",member="b"}', values: 1x30}
-      - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="disk-full",severity="warning",member="b"}', values: _x10 1x20}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 14m}
-      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentProblem"}', value: 1}]}
+      - {expr: *firing, eval_time: 4m}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentProblem"}', value: 1}]}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentLagging"}', value: 1}]}
