@@ -177,7 +177,7 @@ func TestAGapIsReportedUntilItIsClosed(t *testing.T) {
 	a.start()
 	a.close(a.Nodes()...)
 	backlog, former, next := a.write(24), a.primary, a.standbys()[0]
-	a.doctorSays("(critical|warning|note) +archiving .*" + former.Name())
+	a.doctorSays("(critical|warning) +archiving .*" + former.Name())
 	a.removes(next, backlog[0])
 	a.must(former.KillNode())
 	a.failsOver()

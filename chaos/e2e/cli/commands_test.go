@@ -89,8 +89,8 @@ func (l *live) diagnoses() {
 	for range 3 {
 		l.regent("", "query", "-c", "INSERT INTO t VALUES (3); SELECT pg_switch_wal()")
 	}
-	l.comesToSay("Archiving fails on "+p+"…full_page_writes is off…Fencing is off…"+
-		"you don't survive the loss of 127.0.0.1 (n1, n2, n3)…Nobody reads the slot forgotten", "doctor")
+	l.comesToSay("Archiving fails on "+p+"…Fencing is off…full_page_writes is off…"+
+		"Nobody reads the slot forgotten…you don't survive the loss of 127.0.0.1 (n1, n2, n3)", "doctor")
 	var report struct {
 		Status   string
 		Findings []map[string]string

@@ -25,14 +25,19 @@ func (e *exam) membership() string {
 		return ""
 	}
 	for _, m := range e.members {
-		if e.told(m.Name, health.MemberUnreachable, health.LeaderUnreachable) {
+		_, listed := e.view.Member(m.Name)
+		keyless := !listed && e.StoreErr == nil
+		if missing := e.shown(m.Name, health.MemberUnreachable, health.LeaderUnreachable); missing != nil {
+			if m.agentErr != nil || keyless {
+				e.adopt(missing, Critical)
+			}
 			continue
 		}
-		if _, listed := e.view.Member(m.Name); m.agentErr != nil {
-			e.say(Warning, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
+		if m.agentErr != nil {
+			e.say(Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
 				then("`systemctl status regent` there; members need each other's REST API to choose a leader")
-		} else if !listed && e.StoreErr == nil {
-			e.say(Warning, "%s has no key in the store", m.Name).then("`regent why` says what it waits for")
+		} else if keyless {
+			e.say(Critical, "%s has no key in the store", m.Name).then("`regent why` says what it waits for")
 		}
 		if m.serverErr != nil && m.local {
 			e.say(Warning, "PostgreSQL here can't be asked: %v", m.serverErr).then("if it runs, run this as %s; if not, `regent why` says why",
@@ -50,8 +55,8 @@ func (e *exam) membership() string {
 	}
 	for _, slot := range e.view.Status.RetainSlots {
 		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) &&
-			!slices.ContainsFunc(e.verdict.Problems, func(p health.Problem) bool { return events.SlotName(p.Member) == slot }) {
-			e.say(Note, "the member with the slot %s is down, and WAL is retained for it", slot).
+			e.shownIf(func(p health.Problem) bool { return events.SlotName(p.Member) == slot && p.Severity >= health.Warning }) == nil {
+			e.say(Warning, "the member with the slot %s is down, and WAL is retained for it", slot).
 				then("start it; if it is gone for good: regent remove --member NAME")
 		}
 	}
@@ -85,7 +90,7 @@ func (e *exam) storeHealth() string {
 	took := e.latency.Round(10 * time.Microsecond)
 	const faster = "give the store faster disks or a faster network, or raise ttl"
 	switch {
-	case e.StoreErr != nil && e.told("", health.StoreUnreachable):
+	case e.StoreErr != nil && e.adopt(e.shown("", health.StoreUnreachable), Critical):
 	case e.StoreErr != nil:
 		e.say(Critical, "the store can't be read: %v",
 			e.StoreErr).then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
@@ -109,7 +114,7 @@ func (e *exam) storeHealth() string {
 	}
 	for _, s := range e.servers {
 		switch {
-		case s.Down != "" && slices.ContainsFunc(e.verdict.Problems, func(p health.Problem) bool {
+		case s.Down != "" && slices.ContainsFunc(e.problems, func(p health.Problem) bool {
 			missing := p.Code == health.MemberUnreachable || p.Code == health.LeaderUnreachable
 			return p.Code == health.StoreDegraded && strings.Contains(p.Title, " "+s.Name+" at ") ||
 				missing && e.Config.Store == "raft" && string(p.Member) == s.Name
@@ -190,7 +195,7 @@ func (e *exam) fencing() string {
 		switch word := m.agent.Regent.Fencing; {
 		case e.told(m.Name, health.FencingOff):
 		case word == "off" || m.local && e.shared.Fencing(e.Config) == config.FencingOff:
-			e.say(Warning, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
+			e.say(Critical, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
 				then("remove regent.fencing from its file and from the dynamic configuration")
 		case m.agentErr != nil:
 			e.say(Note, "not checked on %s, whose agent can't be asked", m.Name).then("see the check members")

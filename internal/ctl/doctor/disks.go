@@ -85,20 +85,26 @@ func (e *exam) disks() string {
 		})
 		measured := health.Disk{Dir: d.path, Free: d.free, Size: d.total, NoInodes: d.files > 0 && d.freeFiles == 0, ReadOnly: d.readOnly}
 		problem, found := measured.Problem(e.Config.Name, postgres && e.Config.Name == e.verdict.Leader)
+		told := e.shownIf(func(p health.Problem) bool {
+			return found && postgres && p.Member == e.Config.Name && p.Code == problem.Code
+		})
 		switch wal := e.own().number("max_wal_size") << 20; {
 		case d.err != nil:
 			e.say(Warning, "%s can't be looked at: %v", d, d.err).then("run this as root, or as PostgreSQL's user")
-		case found && postgres && e.told(e.Config.Name, problem.Code):
+		case e.adopt(told, Critical):
 		case found && d.total > 0: // the agent doesn't run, or it is a disk that PostgreSQL doesn't use
+			problem.Severity = health.Critical
 			e.problem(problem)
+		case d.free < d.total/20:
+			e.say(Critical, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
+		case d.freeFiles < d.files/20:
+			e.say(Critical, "%s has only %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
+		case d.free < d.total*15/100:
+			e.say(Warning, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
 		case slices.Contains(d.holds, "WAL") && d.total < wal:
 			e.say(Warning, "%s is smaller than max_wal_size, %s", d, events.Size(wal)).then("lower max_wal_size, or enlarge it")
 		case d.volatile:
 			e.say(Warning, "%s is in memory, and is empty after a reboot", d).then("move that to a real disk")
-		case d.freeFiles < d.files/20:
-			e.say(Note, "%s has %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
-		case d.free < d.total*15/100:
-			e.say(Note, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
 		default:
 			e.say(OK, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total))
 		}

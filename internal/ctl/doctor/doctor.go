@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/internal/health"
 )
 
 // Level is how bad a finding is.
@@ -116,29 +118,38 @@ func Unreadable(err error) Report {
 	}
 }
 
-// exam holds the gathered facts, and the findings of the running check.
+// exam holds the gathered facts, and the findings so far.
 type exam struct {
 	*facts
-	found []Finding
+	// running is the name of the running check.
+	running string
+	found   []Finding
+	// problems are the assessment's that are shown. Their findings are the first in found, in the same order.
+	problems []health.Problem
 }
 
 func (f *facts) runChecks(skip []string) Report {
 	r := Report{Cluster: f.Config.Scope, Member: string(f.Config.Name), Findings: []Finding{}}
 	f.verdict = f.assess()
+	e := exam{facts: f}
+	e.assessed(skip)
+	fine := map[string]string{}
 	for _, c := range checks {
-		e := exam{facts: f}
-		if slices.Contains(skip, c.name) {
-			continue
-		}
-		e.assessed(c.name)
-		if c.local && !f.isMember() {
+		switch e.running = c.name; {
+		case slices.Contains(skip, c.name):
+		case c.local && !f.isMember():
 			e.say(Note, "not checked: the file names no PostgreSQL of this host").then("run `regent doctor` on each member")
-		} else if fine := c.run(&e); len(e.found) == 0 {
-			e.say(OK, "%s", fine)
+		default:
+			fine[c.name] = c.run(&e)
+		}
+	}
+	for _, c := range checks {
+		e.running = c.name
+		if text, ran := fine[c.name]; ran && !slices.ContainsFunc(e.found, func(f Finding) bool { return f.Check == c.name }) {
+			e.say(OK, "%s", text)
 		}
 		for _, found := range e.found {
-			found.Check = c.name
-			if !slices.Contains(r.Findings, found) {
+			if found.Check == c.name && !slices.Contains(r.Findings, found) {
 				r.Findings = append(r.Findings, found)
 			}
 			if found.Level > Note {
@@ -152,7 +163,7 @@ func (f *facts) runChecks(skip []string) Report {
 
 // say adds a finding. The result is valid for a call of then only until the next finding is added.
 func (e *exam) say(l Level, format string, args ...any) *Finding {
-	e.found = append(e.found, Finding{Level: l, Text: oneLine(fmt.Sprintf(format, args...))})
+	e.found = append(e.found, Finding{Check: e.running, Level: l, Text: oneLine(fmt.Sprintf(format, args...))})
 	return &e.found[len(e.found)-1]
 }
 

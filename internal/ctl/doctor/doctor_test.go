@@ -167,7 +167,7 @@ var troubles = []struct {
 	{"programs", Critical, "regent-keeper is neither", func(w fixture) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
 	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w fixture) { w.reports[1].ReplayPaused = true }},
 	{"health", Critical, "[commits-blocked]", func(w fixture) { w.reports[0].Needed = 1 }},
-	{"members", Warning, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
 	{"members", Warning, "another replication client uses the name pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
 	{"members", Critical, "stopped for regent restore. Cause: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
@@ -176,7 +176,7 @@ var troubles = []struct {
 		w.members[0].agent.Regent.Poolers = map[string]string{"app:6432": "no console", "web:6432": "ok"}
 	}},
 	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errSilent }},
-	{"parameters", Warning, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
+	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
 	{"parameters", Critical, "fsync is off", set(0, "fsync", "off")},
 	{"parameters", Warning, "neither wal_log_hints nor checksums", set(0, "wal_log_hints", "off")},
 	{"parameters", Warning, "max_wal_senders is 3", set(0, "max_wal_senders", "3")},
@@ -213,13 +213,18 @@ var troubles = []struct {
 	{"archiving", Critical, "fails on pg1", func(w fixture) {
 		w.reports[0].Partial, w.server().Failing, w.server().Waiting = true, "0001", 3
 	}},
-	{"archiving", Note, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
-	{"archiving", Note, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
+	{"archiving", Note, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 2 }},
+	{"archiving", Warning, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
+	{"archiving", Critical, "fails on pg1 at 0001", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 1 }},
+	{"slots", Warning, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 2 << 30})},
+	{"slots", Critical, "nobody reads it", withSlot(slot{Name: "cdc", Kept: 60 << 30})},
+	{"disks", Critical, "4.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 4 << 30 }},
+	{"archiving", Warning, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
 	{"archiving", OK, "only after --open", func(w fixture) {
 		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Options: cutover.Options{Hold: true}}, 12
 	}},
-	{"disks", Note, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
-	{"disks", Warning, "nearly full", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
+	{"disks", Warning, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
+	{"disks", Critical, "nearly full", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
 	{"disks", Critical, "no free inode", func(w fixture) { w.host.disks[0].files = 1000 }},
 	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
 	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
@@ -237,11 +242,11 @@ var troubles = []struct {
 	{"tls", OK, "the first certificate ends", validFor(-day, day)},
 	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
 	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
-	{"watchdog", Warning, "this member can't lead", func(w fixture) {
+	{"watchdog", Critical, "this member can't lead", func(w fixture) {
 		w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0
 	}},
-	{"watchdog", Warning, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
-	{"fencing", Warning, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
+	{"watchdog", Critical, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
+	{"fencing", Critical, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},
 	{"fencing", Warning, "runs Patroni", func(w fixture) { w.members[1].agent.Regent.Fencing = "" }},
 	{"disks", Note, "pg2 keeps data that is not in use: /d.kept-original", func(w fixture) {
 		w.change.Reports = map[events.NodeName]cutover.Report{"pg2": {Kept: []string{"/d.kept-original"}}}
@@ -316,6 +321,11 @@ func TestAClosedDirectoryHidesAReadableFile(t *testing.T) {
 
 // Each fault is set in the members' reports, and wherever else the checks could see it.
 func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
+	// The releases exit with 2 for these, and with 1 for the others.
+	critical := []health.Code{
+		health.NoPrimary, health.MemberUnreachable, health.NotSynchronous, health.ArchiveFailing, health.ArchiveGap, health.FencingOff,
+		health.DiskFull, health.WouldNotStart, health.WatchdogBroken, health.SlotLostChanges,
+	}
 	for code, harm := range map[health.Code]func(fixture){
 		health.NoPrimary: func(w fixture) { w.view.Leader.Name = "" },
 		health.MemberUnreachable: func(w fixture) {
@@ -328,6 +338,14 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 		health.NotSynchronous: func(w fixture) {
 			w.view.Sync.Leader, w.reports[0].LocalCommit, w.server().Settings["synchronous_commit"] = "pg1", true, "local"
 		},
+		health.WouldNotStart: func(w fixture) {
+			w.reports[1].Readiness = &health.Readiness{Checked: w.now, Findings: []health.Finding{{Code: health.WouldNotStart}}}
+			w.members[1].server.Refused = []string{"line 3"}
+		},
+		health.WatchdogBroken: func(w fixture) {
+			w.reports[2].Trouble.Code, w.members[2].agent.WatchdogFailed = health.WatchdogBroken, true
+		},
+		health.SlotLostChanges:   func(w fixture) { w.view.Status.SlotLosses = []events.SlotLoss{{Name: "cdc", Unsure: true}} },
 		health.RestartPending:    func(w fixture) { w.reports[1].Key.PendingRestart, w.members[1].PendingRestart = true, true },
 		health.ParameterRejected: func(w fixture) { w.reports[1].Rejected = []health.Rejection{{Name: "wrok_mem"}} },
 		health.SlotUnread: func(w fixture) {
@@ -357,17 +375,57 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 		w := newWard(t)
 		harm(w)
 		var got, want []string
-		for _, f := range w.runChecks([]string{"layout"}).Findings {
+		r, exit := w.runChecks([]string{"layout"}), 1
+		if slices.Contains(critical, code) {
+			exit = 2
+		}
+		if r.ExitCode() != exit || r.Findings[0].Level != r.Status {
+			t.Errorf("%s: want the exit code %d:\n%s", code, exit, r)
+		}
+		for _, f := range r.Findings {
 			if f.Level > Note || strings.HasPrefix(f.Text, "[") {
-				got = append(got, fmt.Sprint(f.Level, " ", f.Text))
+				got = append(got, f.Text)
 			}
 		}
 		for _, p := range health.Assess(survey.Cluster("shop", w.view, w.reports)).Problems {
-			want = append(want, oneLine(fmt.Sprintf("%s [%s] %s", p.Severity, p.Code, p.Finding())))
+			want = append(want, oneLine(fmt.Sprintf("[%s] %s", p.Code, p.Finding())))
 		}
 		slices.Sort(got)
 		if slices.Sort(want); !slices.Equal(got, want) || !w.told("", code) {
 			t.Errorf("%s:\ndoctor says %q\nlist says   %q", code, got, want)
+		}
+	}
+}
+
+func TestSkippingOneCheckHidesNothingThatAnotherSees(t *testing.T) {
+	for skipped, harm := range map[string]func(fixture){
+		"health": func(w fixture) {
+			w.view.Sync.Leader, w.reports[0].LocalCommit, w.server().Settings["synchronous_commit"] = "pg1", true, "local"
+		},
+		"members": func(w fixture) {
+			w.reports[2], w.servers[2].Down = health.Report{Member: "pg3", Unreachable: "no answer"}, "silent"
+		},
+		"disks": func(w fixture) { w.reports[2].Disks = []health.Disk{{Size: 100 << 30}} },
+	} {
+		w := newWard(t)
+		harm(w)
+		if r := w.runChecks([]string{skipped, "layout"}); r.ExitCode() == 0 {
+			t.Errorf("without %s:\n%s", skipped, r)
+		}
+	}
+}
+
+func TestTheLayoutRepeatsNoWarning(t *testing.T) {
+	for _, harm := range []func(fixture){
+		func(w fixture) { w.view.Config.Raw, w.shared.Pause = []byte(`{"pause":true}`), true },
+		func(w fixture) { // the leader is the only voter
+			w.servers, w.reports[0].StoreVoters = w.servers[:1], []health.StoreVoter{{Name: "pg1", Embedded: true}}
+		},
+	} {
+		w := newWard(t)
+		harm(w)
+		if r := w.runChecks(nil); count(r.Findings, func(f Finding) bool { return f.Level > Note }) != 1 {
+			t.Errorf("%s", r)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -15,8 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
-// topics says under which check a problem of the assessment is shown, so that --skip of that check silences it. All
-// others are shown under health. No check has a threshold or a severity of its own for any of them.
+// topics says under which check a problem of the assessment is shown, unless that is health.
 var topics = map[health.Code]string{
 	health.NoPrimary: "members", health.LeaderUnreachable: "members", health.MemberUnreachable: "members", health.Suspended: "members",
 	health.MemberNotReady: "members", health.NotStreaming: "members", health.Lagging: "members",
@@ -26,6 +24,18 @@ var topics = map[health.Code]string{
 	health.StoreUnreachable: "store", health.StoreDegraded: "store",
 	health.WatchdogBroken: "watchdog", health.MaintenanceMode: "fencing", health.FencingOff: "fencing",
 	health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",
+}
+
+// silenced are the problems that --skip of their check silences. The others are then shown under health.
+var silenced = []health.Code{
+	health.StoreUnreachable, health.MaintenanceMode, health.Suspended, health.FencingOff, health.WatchdogBroken, health.MemberUnreachable,
+	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
+	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
+}
+
+// graver are the problems that have a higher level here than in the assessment. The exit code for them is promised.
+var graver = map[health.Code]Level{
+	health.FencingOff: Critical, health.WatchdogBroken: Critical, health.SlotLostChanges: Critical, health.RestartPending: Warning,
 }
 
 // assess makes the assessment that `regent list` and the web page show. Without the store it is that of this host's
@@ -80,10 +90,15 @@ func askVerdict(ctx context.Context, client *http.Client, api string) (verdict h
 	return verdict
 }
 
-// assessed adds the assessment's problems that belong to a check.
-func (e *exam) assessed(check string) {
+// assessed adds the assessment's problems, each under its check.
+func (e *exam) assessed(skip []string) {
 	for _, p := range e.verdict.Problems {
-		if cmp.Or(topics[p.Code], "health") == check {
+		e.running = topics[p.Code]
+		if e.running == "" || slices.Contains(skip, e.running) && !slices.Contains(silenced, p.Code) {
+			e.running = "health"
+		}
+		if !slices.Contains(skip, e.running) {
+			e.problems = append(e.problems, p)
 			e.problem(p)
 		}
 	}
@@ -103,15 +118,38 @@ func (e *exam) problem(p health.Problem) {
 			}
 		}
 	}
-	e.say(Level(p.Severity), "[%s] %s", p.Code, p.Finding()).then("%s", p.Remedy)
+	e.say(max(Level(p.Severity), graver[p.Code]), "[%s] %s", p.Code, p.Finding()).then("%s", p.Remedy)
 }
 
 // told reports whether the assessment has one of these problems for a member, or for the cluster if the name is empty.
-// A check that can see the same fault by other means says nothing then.
 func (f *facts) told(member events.NodeName, codes ...health.Code) bool {
 	return slices.ContainsFunc(f.verdict.Problems, func(p health.Problem) bool {
 		return (p.Member == member || member == "") && slices.Contains(codes, p.Code)
 	})
+}
+
+// shown returns the finding for one of these problems of a member, or of anybody if the name is empty. It returns nil if
+// there is none, or if its check is skipped.
+func (e *exam) shown(member events.NodeName, codes ...health.Code) *Finding {
+	return e.shownIf(func(p health.Problem) bool {
+		return (p.Member == member || member == "") && slices.Contains(codes, p.Code)
+	})
+}
+
+func (e *exam) shownIf(match func(health.Problem) bool) *Finding {
+	if i := slices.IndexFunc(e.problems, match); i >= 0 {
+		return &e.found[i]
+	}
+	return nil
+}
+
+// adopt is for a check that has seen a fault by its own means. If the assessment has a finding for it, that becomes the
+// check's, at no lower level than the check would give it. If not, adopt returns false, and the check says it itself.
+func (e *exam) adopt(f *Finding, l Level) bool {
+	if f != nil {
+		f.Check, f.Level = e.running, max(f.Level, l)
+	}
+	return f != nil
 }
 
 func (e *exam) health() string {

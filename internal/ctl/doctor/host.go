@@ -139,13 +139,13 @@ func (e *exam) watchdog() string {
 		e.say(Note, "it is off: %s", price).then("set watchdog.mode to automatic")
 	case e.told(e.Config.Name, health.WatchdogBroken):
 	case why != "" && w.Mode == "required":
-		e.say(Warning, "it is required and doesn't work, so this member can't lead: %s", why).then(advice)
+		e.say(Critical, "it is required and doesn't work, so this member can't lead: %s", why).then(advice)
 	case why != "":
 		e.say(Note, "it isn't used (%s): %s", why, price).then(advice)
 	}
 	for _, m := range e.members {
 		if m.agent.WatchdogFailed && !(m.local && why != "") && !e.told(m.Name, health.WatchdogBroken) {
-			e.say(Warning, "%s can't lead, because its watchdog doesn't work: %s", m.Name,
+			e.say(Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name,
 				cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
 		}
 	}

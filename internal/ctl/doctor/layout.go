@@ -135,6 +135,9 @@ func (e *exam) layout() string {
 	}):
 		e.say(Warning, "not checked: it needs a running leader, and the list of the store's voters").then("see the checks members and store")
 		return ""
+	case e.shared.Pause && e.shown("", health.MaintenanceMode) != nil:
+		e.say(Note, "not checked in maintenance mode").then("see the check fencing")
+		return ""
 	case e.shared.Pause:
 		e.say(Warning, "in maintenance mode you don't survive the loss of the primary").then("regent resume")
 		return ""
@@ -142,10 +145,12 @@ func (e *exam) layout() string {
 	all := e.machines()
 	var spare []string
 	for i, m := range all {
-		if why, advice := e.without(all, i); why != "" {
-			e.say(Warning, "you don't survive the loss of %s: %s", m, why).then("%s", advice)
-		} else {
+		onlyLeader := !slices.ContainsFunc(m, func(p part) bool { return p.member != nil && p.member.Name != e.view.Leader.Name }) &&
+			slices.ContainsFunc(m, func(p part) bool { return p.member != nil })
+		if why, advice := e.without(all, i); why == "" {
 			spare = append(spare, m.String())
+		} else if !onlyLeader || !e.adopt(e.shown("", health.NoSuccessor), Warning) {
+			e.say(Warning, "you don't survive the loss of %s: %s", m, why).then("%s", advice)
 		}
 	}
 	if len(spare) == len(all) {
@@ -159,7 +164,7 @@ func (e *exam) layout() string {
 		e.say(Note, "replication is asynchronous: the death of the primary's host may cost the last commits, and stops writes for up to %s",
 			e.timings.TTL).
 			then("to avoid that: regent edit-config -s synchronous_mode=on")
-	case len(e.view.Sync.Standbys) == 0:
+	case len(e.view.Sync.Standbys) == 0 && e.shown("", health.NotSynchronous) == nil:
 		e.say(Warning, "synchronous mode is on, and no standby is synchronous").then("regent why --member %s", e.view.Leader.Name)
 	}
 	if !e.shared.FailsafeMode && e.Config.Store != "raft" {

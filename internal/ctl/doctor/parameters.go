@@ -16,8 +16,8 @@ func (e *exam) parameters() string {
 	for _, m := range all {
 		for _, line := range m.server.Refused {
 			// An extension's invalid parameter is reported as rejected, and doesn't prevent a start.
-			if !e.told(m.Name, health.WouldNotStart) && !e.rejects(m, line) {
-				e.say(Warning, "PostgreSQL on %s would not start again: %s", m.Name, line).
+			if !e.rejects(m, line) && !e.adopt(e.shown(m.Name, health.WouldNotStart), Critical) {
+				e.say(Critical, "PostgreSQL on %s would not start again: %s", m.Name, line).
 					then("correct it where it was set: regent edit-config, the member's file, or ALTER SYSTEM")
 			}
 		}
@@ -102,8 +102,9 @@ func (e *exam) durability(m *member) {
 
 func (e *exam) replication(m *member) {
 	s, others := m.server, int64(len(e.view.Members)-1)
-	if e.shared.SynchronousMode != "off" && !s.commitsWait() && !e.told("", health.NotSynchronous) {
-		e.say(Warning, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
+	onPrimary := slices.ContainsFunc(e.reports, func(r health.Report) bool { return r.LocalCommit })
+	if e.shared.SynchronousMode != "off" && !s.commitsWait() && !(onPrimary && e.adopt(e.shown("", health.NotSynchronous), Critical)) {
+		e.say(Critical, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
 			s.Settings["synchronous_commit"], m.Name).
 			then("regent edit-config -p synchronous_commit=on")
 	}

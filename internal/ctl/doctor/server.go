@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
@@ -113,12 +115,41 @@ func (e *exam) slots() string {
 			case s.Lost:
 				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
 					then("set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
+			case e.retains(m, s):
 			case s.Age > m.server.number("autovacuum_freeze_max_age"):
 				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
 			}
 		}
 	}
 	return "no slot is lost, or retains much WAL"
+}
+
+// retains reports a slot that retains more WAL than max_wal_size, which the disk must hold anyway.
+func (e *exam) retains(m *member, s slot) bool {
+	spare := m.server.Standby && !s.Active &&
+		slices.ContainsFunc(e.view.Members, func(x events.Member) bool { return events.SlotName(x.Name) == s.Name })
+	if s.Kept <= m.server.number("max_wal_size")<<20 || spare {
+		return false
+	}
+	level := Warning
+	if m.local && slices.ContainsFunc(e.host.disks, func(d disk) bool {
+		return slices.Contains(d.holds, "WAL") && d.err == nil && s.Kept > d.free
+	}) {
+		level = Critical
+	}
+	// A standby's copy of a slot follows the leader's, so one finding does for all members.
+	told := e.shownIf(func(p health.Problem) bool {
+		return p.Title == health.UnreadTitle(s.Name) || p.Code == health.SlotRetainsWAL && strings.Contains(p.Title, " slot "+s.Name+" on ")
+	})
+	switch {
+	case e.adopt(told, level):
+	case s.Active:
+		e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, events.Size(s.Kept)).
+			then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
+	default:
+		e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, events.Size(s.Kept)).then("%s", e.release(m, s))
+	}
+	return true
 }
 
 // release says how to get rid of a slot. Just dropping a slot that the agent manages is not enough, because the agent
@@ -137,19 +168,31 @@ func (e *exam) release(m *member, s slot) string {
 
 func (r serverReport) archives() bool { return !r.Standby || r.Settings["archive_mode"] == "always" }
 
-// backlogs notes unarchived WAL that is not late yet. It uses what the agents publish, because a former primary's
-// PostgreSQL doesn't know its backlog, and may be down.
+// backlogs reports unarchived WAL that the assessment doesn't call late yet. It also uses what the agents publish,
+// because a former primary's PostgreSQL doesn't know its backlog, and may be down.
 func (e *exam) backlogs() {
-	const inPassing = 3 // files that a primary has waiting under ordinary writes
+	const (
+		inPassing = 3                // files that a primary has waiting under ordinary writes
+		burst     = 10 * time.Second // how long a burst of writes may keep more of them waiting
+	)
 	for _, m := range e.members {
-		waiting := int64(m.Archive.Waiting)
-		if m.serverErr == nil && m.server.archives() {
-			if waiting = max(waiting, m.server.Waiting); waiting <= inPassing {
-				continue
-			}
+		s, waiting, oldest := m.server, int64(m.Archive.Waiting), e.now.Sub(time.Unix(m.Archive.Since, 0))
+		own := m.serverErr == nil && s.archives()
+		if own && s.Waiting >= waiting {
+			waiting, oldest = s.Waiting, time.Duration(s.Oldest)*time.Second
 		}
-		if waiting > 0 && !e.told(m.Name, health.ArchiveFailing, health.ArchiveBacklog) {
-			e.say(Note, "%d WAL files on %s wait for the archive", waiting, m.Name).
+		level := Note
+		if oldest >= burst {
+			level = Warning
+		}
+		switch {
+		case waiting == 0 || e.told(m.Name, health.ArchiveFailing):
+		case own && s.Failing != "" && s.Waiting > 0: // its agent has not noticed yet
+			e.say(Critical, "archiving fails on %s at %s; WAL files that wait: %d", m.Name, s.Failing, s.Waiting).
+				then("PostgreSQL's log there has the command's output; until it is fixed, backups fall behind and the disk fills")
+		case own && waiting <= inPassing || e.told(m.Name, health.ArchiveBacklog):
+		default:
+			e.say(level, "%d WAL files on %s wait for the archive", waiting, m.Name).
 				then("keep the member until they are archived; if the number doesn't fall, see whether archive_command hangs or is too slow")
 		}
 	}

@@ -22,7 +22,8 @@ import (
 const doctorHelp = "Check this host and its cluster for problems that would matter in the next failure, and say how to fix each\n" +
 	"one. It changes nothing, and works even if the agent or the DCS is down. Run it on every member, as root or as\n" +
 	"PostgreSQL's user.\n\n" +
-	"It shows every problem that `regent list` shows, in the same words and with the same severity, and the notes too.\n\n" +
+	"It shows every problem that `regent list` shows, in the same words, and the notes too. What would do harm in the\n" +
+	"next failure has a higher level here: a missing agent, fencing that is off, a nearly full disk.\n\n" +
 	"* configuration: the member's file and the dynamic configuration\n" +
 	"* permissions: directories and files that the agent cannot use; secrets that everybody can read\n" +
 	"* programs: the versions of PostgreSQL's binaries and the keeper, against the data, the running server and other members\n" +
@@ -32,13 +33,13 @@ const doctorHelp = "Check this host and its cluster for problems that would matt
 	"* parameters: those that conflict, differ between members, wait for a restart, or would prevent one\n" +
 	"* socket: whether PostgreSQL's socket is inside the data directory\n" +
 	"* slots: those that are lost, retain much WAL, or hold back vacuum\n" +
-	"* archiving: whether it is off, fails, or is five minutes late\n" +
+	"* archiving: whether it is off, fails, or doesn't keep up\n" +
 	"* store: the latency of a read, against what the ttl allows; each of the store's servers\n" +
 	"* clock: the members' clocks against this host's; whether a time service runs\n" +
 	"* tls: certificates of this host and of all agents that expire in 30 days (critical: 7; less for short-lived ones)\n" +
 	"* watchdog: whether the device is usable, without opening it\n" +
 	"* fencing: what would stop a primary whose lease ends\n" +
-	"* disks: nearly full (a note under 15 % free), read-only or in memory; data retained by an upgrade or restore\n" +
+	"* disks: nearly full (under 15 % free; critical: 5 %), read-only or in memory; data retained by an upgrade or restore\n" +
 	"* layout: which losses of hosts the cluster would survive now; hosts are told apart by their addresses\n\n" +
 	"The exit code is that of a monitoring plugin: 0 for notes at most, 1 for a warning, and 2 for a critical\n" +
 	"finding. The JSON output has cluster, member, status and findings. Each finding has check, level, finding and\n" +
