@@ -71,7 +71,11 @@ func (e *effects) configured(ev events.ConfigChanged) {
 func (s *State) resumesUnderInvalidConfig() bool {
 	v, k := s.view(), s.syncKey()
 	last := cmp.Or(s.Memory.Leader, k.Leader) == s.Self && (k.Leader == "" || k.Leader == s.Self && s.Settings.Sync)
-	return s.Configuration.Willing && last && s.pg().Timeline >= max(v.History.Timeline(), 1) && !s.kindUnreadable(v.Config)
+	latest := max(v.History.Timeline(), 1)
+	for _, m := range v.Members { // they may not lead, so the race doesn't compare timelines with them
+		latest = max(latest, m.Timeline)
+	}
+	return s.Configuration.Willing && last && s.pg().Timeline >= latest && !s.kindUnreadable(v.Config)
 }
 
 // ineligibleTags adds nofailover for a member that can't apply the dynamic configuration. Both Regent and Patroni obey

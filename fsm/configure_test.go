@@ -122,6 +122,10 @@ func TestOnlyTheLastLeaderRacesUnderAnInvalidConfiguration(t *testing.T) {
 		"another was promoted since": {func(s *State) {
 			s.Store.View.History = events.History{Version: 1, Lines: []events.HistoryLine{{Timeline: 1}}}
 		}, false},
+		"another was promoted by hand": {func(s *State) {
+			s.Store.View.Members = []events.Member{{Name: "b", Timeline: 2}, {Name: "c", Timeline: 1}}
+		}, false},
+		"a standby is on its timeline":          {func(s *State) { s.Store.View.Members = []events.Member{{Name: "b", Timeline: 1}} }, true},
 		"the operator tagged it nofailover":     {func(s *State) { s.Settings.Tags.NoFailover = true }, false},
 		"a standby cluster may have been meant": {func(s *State) { s.Store.View.Config.Raw = []byte(`{"standby_cluster":"far"}`) }, false},
 	} {
