@@ -9,20 +9,22 @@ import (
 // The parts of names that decide whether they name a secret. All are in lower case.
 var (
 	// alwaysSecret may stand anywhere in a name, even across its words. The value is a secret whatever it looks like.
-	alwaysSecret = []string{"password", "passwd", "passphrase", "secret", "token"}
+	alwaysSecret = []string{"password", "passwd", "passphrase", "passcode", "secret", "token"}
 	// mostlySecret is the same for names whose value may be a file's path instead.
-	mostlySecret = []string{"credential", "apikey", "accesskey", "authdata", "authorization"}
+	mostlySecret = []string{"credential", "apikey", "accesskey", "encryptionkey", "privatekey", "authdata", "authorization"}
 	// secretEndings may end any word of a name, and secretWords must be a whole word.
 	secretEndings = []string{"key", "keys", "pass", "pwd"}
 	secretWords   = []string{"sas", "pw", "creds", "psk", "pin", "jwt"}
 	// harmlessWords only look like those.
-	harmlessWords = []string{"bypass", "compass", "pgpass", "sslkey", "pgsslkey", "getkey", "pubkey", "publickey", "monkey", "tokenizer"}
+	harmlessWords = []string{
+		"askpass", "bypass", "compass", "pgpass", "sslkey", "pgsslkey", "getkey", "pubkey", "publickey", "monkey", "tokenizer",
+	}
 	// harmlessKeys are the words that make a following "key" something else.
 	harmlessKeys = []string{"primary", "foreign", "unique", "sort", "partition", "public", "leader", "sync"}
 	// aboutSecrets end the names of settings that say where a secret is, or how it is used.
 	aboutSecrets = []string{
 		"file", "files", "filename", "path", "dir", "directory", "ttl", "timeout", "type", "length", "size", "algorithm", "version", "warnings",
-		"threshold", "reload", "passwordencryption",
+		"threshold", "reload", "passwordencryption", "name", "prefix", "format", "encoding", "transform", "mode", "jwtexp",
 	}
 )
 
@@ -84,7 +86,11 @@ func Holds(name, value string) bool {
 		return false
 	}
 	encoded := func() bool { return base64.MatchString(value) && value != strings.ToLower(value) }
-	return !strings.HasPrefix(value, "/") || contains(strings.Join(words(name), ""), alwaysSecret) || encoded()
+	password := func() bool { // the shell's PWD and OLDPWD are paths
+		whole := strings.Join(words(name), "")
+		return contains(whole, alwaysSecret) || endsWith(whole, []string{"pass", "pwd"}) && whole != "pwd" && whole != "oldpwd"
+	}
+	return !strings.HasPrefix(value, "/") || password() || encoded()
 }
 
 // holdsCommand reports whether a setting is hidden as a whole in a copy of the settings, because secrets are often a

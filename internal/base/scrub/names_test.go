@@ -10,7 +10,7 @@ func TestASecretsNameIsRecognizedInAnySpelling(t *testing.T) {
 	const value = "/Zq7xK2mPv9LwRt4Yb8Nc3Hd=" // in base64, and no path
 	for name := range strings.FieldsSeq(`encryptionKey EncryptionKey encryption-key ENCRYPTION_KEY encryption.key encryptionkey ENCRYPTIONKEY
 		encryptionKeyHex key2 sseCKey APIKey apiKeys privateKey secretAccessKey passPhrase pass-phrase gpgPassphrase cipherPass dbpass dbPwd
-		authToken tokenValue SASToken azureSas clientSecret secret_id PGPASSWORD userPassword2 credentials authData`) {
+		authToken tokenValue SASToken azureSas clientSecret secret_id PGPASSWORD userPassword2 credentials authData passcode ENCRYPTIONKEYHEX`) {
 		for _, form := range []string{
 			"--%s=%s kept", "--%s %s kept", "%s=%s kept", "%s = '%s' kept", `{"%s": "%s"} kept`, "{'%s': '%s'} kept", "['--%s', '%s'] kept",
 			"--opts=--%s=%s kept",
@@ -35,7 +35,9 @@ func TestASecretsNameIsRecognizedInAnySpelling(t *testing.T) {
 func TestHarmlessNamesAndPathsStayReadable(t *testing.T) {
 	for text := range strings.FieldsSeq(`keyfile=server.key --key-file=k keyFile=k sslkey=client.key passfile=pgpass pgpass=pgpass keep_data=True
 		password_encryption=md5 passwordEncryption=md5 --password-file=secret.txt tokenTTL=3600 keyspace=shop bypass=never primary_key=id
-		--tlsKey=/etc/ssl/Client.key ssl_key_file=server.key tokenizer=simple key=leader keepalives=1 passwordcheck.min_password_length=8`) {
+		--tlsKey=/etc/ssl/Client.key ssl_key_file=server.key tokenizer=simple key=leader keepalives=1 passwordcheck.min_password_length=8
+		keyPrefix=backups KMS_KEY_NAME=shop WALG_LIBSODIUM_KEY_TRANSFORM=base64 app.settings.jwt_exp=3600 PWD=/var/lib OLDPWD=/root
+		SSH_ASKPASS=/usr/bin/ask`) {
 		name, value, _ := strings.Cut(text, "=")
 		if Words(text) != text || Holds(name, value) && name != "key" {
 			t.Errorf("%s is taken for a secret: %s", text, Words(text))
@@ -48,5 +50,13 @@ func TestEachLineOfASecretIsHidden(t *testing.T) {
 	s.Study([]byte(`{"privateKey":"first line\nsecond line\n"}`))
 	if got := s.Text("said: second line"); got != "said: ***" {
 		t.Error(got)
+	}
+}
+
+func TestAPasswordMayBeginWithASlash(t *testing.T) {
+	for _, name := range []string{"--db-pass", "MYSQL_PWD", "password"} {
+		if got := Words(name + "=/x7!q"); got != name+"=***" {
+			t.Error(got)
+		}
 	}
 }
