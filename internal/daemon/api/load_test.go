@@ -71,4 +71,10 @@ func TestOnlyLargeBodiesWaitForOtherLargeOnes(t *testing.T) {
 			t.Errorf("%.20s: %s", body, status)
 		}
 	}
+	for path, method := range map[string]string{"/failsafe": "POST", "/config": "GET"} {
+		want, _ := w.send(method, path, `{"name":"other"}`)
+		if status, _ := w.send(method, path, `{"name":"other",`+large[1:]); status != want {
+			t.Errorf("%s %s: %s, and with a small body %s", method, path, status, want)
+		}
+	}
 }

@@ -74,11 +74,6 @@ func Routes() []string {
 // other GET is a health check, and so are all HEAD and OPTIONS.
 func (s *Server) answer(ctx context.Context, a *access, r *request) *reply {
 	segment, _, _ := strings.Cut(strings.TrimLeft(r.path, "/"), "/")
-	done, refusal := s.admitBody(ctx, r)
-	if refusal != nil {
-		return refusal
-	}
-	defer done()
 	return s.withoutSecrets(segment, s.route(ctx, a, r.method+" "+segment, r))
 }
 
@@ -104,6 +99,11 @@ func (s *Server) route(ctx context.Context, a *access, name string, r *request) 
 		if refusal := a.check(ctx, r, s.agent.Snapshot().Store.View.Members); refusal != nil {
 			return refusal
 		}
+		done, refusal := s.admitBody(ctx, name, r)
+		if refusal != nil {
+			return refusal
+		}
+		defer done()
 		return change(s, ctx, r)
 	}
 	switch tell := readOnly[name]; {

@@ -164,7 +164,9 @@ func New(o Options) (*Server, error) {
 		conns:   newConnections(o.MaxConnections),
 		reading: make(chan struct{}, 1), following: make(chan struct{}, maxFollowers), listening: make(chan struct{}, maxListeners),
 		watching: make(chan struct{}, o.MaxConnections/8+1), drawn: drawings{last: map[web.Window]drawing{}},
-		load: load{bodies: make(chan struct{}, largeBodies), readers: make(chan struct{}, storeReaders)},
+		load: load{
+			bodies: make(chan struct{}, largeBodies), promises: make(chan struct{}, largeBodies), readers: make(chan struct{}, storeReaders),
+		},
 	}
 	s.postmaster.ask = o.Standstill
 	if o.Book != nil {
