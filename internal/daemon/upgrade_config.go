@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -45,6 +46,9 @@ func (d *daemon) checkStored(ctx context.Context) error {
 	return nil
 }
 
+// surrogate matches the beginning of JSON's escapes for characters such as emojis. YAML refuses them.
+var surrogate = regexp.MustCompile(`\\u[dD]`)
+
 // askAboutStored has a binary of any release validate the dynamic configuration, as the section bootstrap.dcs of a file in
 // dir. Only its errors about that section count, and its limit on keys. A file has other limits than the store's value.
 func askAboutStored(ctx context.Context, path, dir string, stored []byte) error {
@@ -56,7 +60,7 @@ func askAboutStored(ctx context.Context, path, dir string, stored []byte) error 
 		return nil // a full disk must not prevent an upgrade
 	}
 	defer func() { _ = os.Remove(f.Name()) }()
-	_, err = fmt.Fprintf(f, "bootstrap:\n  dcs: %s\n", stored)
+	_, err = fmt.Fprintf(f, "bootstrap:\n  dcs: %s\n", surrogate.ReplaceAll(stored, []byte(`\u1`)))
 	if errors.Join(err, f.Close()) != nil {
 		return nil
 	}

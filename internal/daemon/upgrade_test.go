@@ -59,11 +59,11 @@ func TestABinaryIsAskedAboutTheStoredConfiguration(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		program := filepath.Join(dir, "regent")
-		script := "#!/bin/sh\ngrep -q 'dcs: {\"ttl\":30}' \"$3\" && echo \"" + answer + "\"\nexit 1\n"
+		script := "#!/bin/sh\ngrep -q 'dcs: {\"ttl\":30,' \"$3\" && ! grep -q ud83d \"$3\" && echo \"" + answer + "\"\nexit 1\n"
 		if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		err := askAboutStored(t.Context(), program, dir, []byte(`{"ttl":30}`))
+		err := askAboutStored(t.Context(), program, dir, []byte(`{"ttl":30,"emoji":"\ud83d\ude00"}`)) // YAML has no such escapes
 		if (err == nil) != (want == "") || err != nil && !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: %v", answer, err)
 		}

@@ -1,0 +1,78 @@
+package interop
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// 722baba stores a mapping of any size, and 567c756 reads none of more than 1,000 keys.
+func TestAnUpgradeInPlaceKeepsALargeConfiguration(t *testing.T) {
+	testset.OnlyAll(t)
+	if testing.Short() {
+		t.Skip("real clusters are left out of -short")
+	}
+	testcluster.Parallel(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	defer cancel()
+	r := &rolling{t: t, ctx: ctx}
+	bin, installed := filepath.Dir(pgtest.Binary(t, "regent")), t.TempDir()
+	release := func(commit string) string {
+		return former(t, bin, Options{Release: commit, Members: []sandbox.Program{sandbox.Former}})
+	}
+	install := func(from, name string) {
+		content, err := os.ReadFile(filepath.Join(from, name))
+		r.must(err)
+		r.must(os.WriteFile(filepath.Join(installed, "new"), content, 0o755))
+		r.must(os.Rename(filepath.Join(installed, "new"), filepath.Join(installed, name)))
+	}
+	install(release("722baba"), "regent")
+	install(release("722baba"), "regent-keeper")
+	r.Cluster = &Cluster{tb: t, began: time.Now(), Cluster: testcluster.New(t, sandbox.Options{
+		PGBin: pgtest.BinDir(t), Former: installed, Nodes: 3, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
+	})}
+	for _, n := range r.Nodes() {
+		n.RunAs(sandbox.Former)
+	}
+	r.must(r.PowerOn())
+	leader := r.streaming()
+	large := `{"synchronous_mode":true,"synchronous_mode_strict":true,"postgresql":{"parameters":{"archive_command":"true kept"}},"notes":{`
+	for i := range 1200 {
+		large += fmt.Sprintf(`"k%d":1,`, i)
+	}
+	r.must(leader.PatchConfig(ctx, large+`"z":"\ud83d\ude00"}}`))
+	protected := func() {
+		t.Helper()
+		r.must(r.streaming().AwaitAnswer(ctx, `SELECT (EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync') AND
+			EXISTS (SELECT FROM pg_file_settings WHERE name = 'archive_command' AND setting = 'true kept'))::text`, "true"))
+	}
+	protected()
+
+	install(bin, "regent")
+	for _, n := range r.Nodes() {
+		_, err := r.Regent(ctx, n, "upgrade", n.ConfigFile())
+		r.must(err)
+		protected()
+	}
+
+	install(release("567c756"), "regent")
+	if out, err := r.Regent(ctx, leader, "upgrade", leader.ConfigFile()); err == nil || !strings.Contains(out, "more than 1000 keys") {
+		t.Errorf("going back to a release that can't read it: %v\n%s", err, out)
+	}
+
+	r.must(r.StopAll(ctx))
+	for _, n := range r.Nodes() {
+		n.RunAs(sandbox.Regent)
+	}
+	r.must(r.PowerOn())
+	protected()
+}
