@@ -55,17 +55,7 @@ func Running(conf, dir string, key events.Sync) json.RawMessage {
 // parameters and its rules for logins, and commits wait for at least as many standbys as they do now.
 func Salvage(raw, running json.RawMessage) json.RawMessage {
 	t, now := normalizeDynamic(readShared(raw)), readShared(running)
-	synchronous := !now.Get("synchronous_mode").IsNull()
-	for _, p := range checkDynamic(t, "") {
-		if p.Severity != Error {
-			continue
-		}
-		section, key, _ := strings.Cut(p.Path, ".")
-		if key, _, _ = strings.Cut(key, "."); section != "postgresql" || key == "" || !t.Get(section).Remove(key) {
-			t.Remove(section)
-		}
-		synchronous = synchronous || section == "synchronous_mode"
-	}
+	synchronous := slices.Contains(removeErrors(t), "synchronous_mode") || !now.Get("synchronous_mode").IsNull()
 	if pg := t.Get("postgresql"); pg != nil && now.Get("postgresql") != nil {
 		for _, e := range slices.Clone(pg.Keys) {
 			if slices.ContainsFunc([]string{"parameters", "pg_hba", "pg_ident", "recovery_conf", "custom_conf"},
@@ -87,7 +77,23 @@ func Salvage(raw, running json.RawMessage) json.RawMessage {
 		now.Remove("synchronous_node_count")
 	}
 	patchTree(t, now)
+	removeErrors(t) // some values are errors only in synchronous mode
 	return t.JSON()
+}
+
+// removeErrors removes the settings that keep a dynamic configuration from being applied, and returns their sections.
+func removeErrors(t *yamltree.Node) (sections []string) {
+	for _, p := range checkDynamic(t, "") {
+		if p.Severity != Error {
+			continue
+		}
+		section, key, _ := strings.Cut(p.Path, ".")
+		if key, _, _ = strings.Cut(key, "."); section != "postgresql" || key == "" || !t.Get(section).Remove(key) {
+			t.Remove(section)
+		}
+		sections = append(sections, section)
+	}
+	return sections
 }
 
 // Mend returns a dynamic configuration in which malformed values that protect data are replaced by their former values,
@@ -95,7 +101,26 @@ func Salvage(raw, running json.RawMessage) json.RawMessage {
 // only if there is such a value.
 func Mend(raw json.RawMessage, former func() json.RawMessage) (mended json.RawMessage, paths []string) {
 	t := readShared(raw)
-	var wrong [][]string
+	wrong := malformed(t)
+	if len(wrong) == 0 {
+		return raw, nil
+	}
+	was := readShared(former())
+	for _, path := range wrong {
+		old, now := was, t
+		for _, key := range path {
+			old, now = old.Get(key), now.Get(key)
+		}
+		if !old.IsNull() && old.PyString() != now.PyString() {
+			setPath(t, path, old)
+			paths = append(paths, strings.Join(path, "."))
+		}
+	}
+	return t.JSON(), paths
+}
+
+// malformed returns the paths of the values that Mend replaces.
+func malformed(t *yamltree.Node) (wrong [][]string) {
 	for _, path := range []string{"synchronous_mode_strict", "synchronous_node_count", "postgresql.parameters"} {
 		row, _ := dynamicIndex.row(path)
 		row.limits = nil
@@ -112,19 +137,5 @@ func Mend(raw json.RawMessage, former func() json.RawMessage) (mended json.RawMe
 			}
 		}
 	}
-	if len(wrong) == 0 {
-		return raw, nil
-	}
-	was := readShared(former())
-	for _, path := range wrong {
-		old, now := was, t
-		for _, key := range path {
-			old, now = old.Get(key), now.Get(key)
-		}
-		if !old.IsNull() && old.PyString() != now.PyString() {
-			setPath(t, path, old)
-			paths = append(paths, strings.Join(path, "."))
-		}
-	}
-	return t.JSON(), paths
+	return wrong
 }

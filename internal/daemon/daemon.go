@@ -50,6 +50,8 @@ type daemon struct {
 	asked     os.Signal  // the signal that asked for a shutdown; owned by run until that returns
 	keeperBin string
 
+	preread config.Preread
+
 	reloading sync.Mutex // held through a reload: signals and the REST API ask for one
 	checking  sync.Mutex // the same for the check of a new binary
 
@@ -243,7 +245,7 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	d.mu.Lock()
 	local := d.local
 	d.mu.Unlock()
-	set, pgc, problems, err := agent.Translate(local, dynamic, patroni)
+	set, pgc, problems, err := agent.TranslatePreread(&d.preread, local, dynamic, patroni)
 	d.warn(problems)
 	if err == nil {
 		cutover.Adjust(d.cutover.Note(), &pgc)
@@ -290,7 +292,8 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	d.hub = pooler.NewHub(d.log)
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat, Settings: d.settings,
-		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
+		Preread: &d.preread,
+		Store:   meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.cutover.Passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
 		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold, Reopen: d.reopenStore,

@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/scrub"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -49,6 +50,8 @@ type Options struct {
 	Log       *slog.Logger
 	// Secrets removes secrets from the messages in events. If it is nil, only secrets that follow a keyword are removed.
 	Secrets *scrub.Scrubber
+	// Preread gets each dynamic configuration before the loop does, for the use of Settings. It may be nil.
+	Preread *config.Preread
 	// Wall is the wall clock; nil means the host's. The only decision that depends on it is when an operator's scheduled
 	// request is due.
 	Wall func() time.Time

@@ -162,7 +162,7 @@ func (a *Agent) refreshView(ctx context.Context, o fsm.Ordered) {
 	}
 	if err == nil {
 		a.health.recognized()
-		view := dcs.Decode(v)
+		view := a.decode(v)
 		if !a.admit(ctx, view) {
 			return // the agent ends
 		}

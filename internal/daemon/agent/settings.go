@@ -20,11 +20,18 @@ import (
 // timings apply while any member runs Patroni (S7). The error names every invalid setting. The problems list what was
 // adjusted or ignored.
 func Translate(local *config.Config, dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, []config.Problem, error) {
+	return TranslatePreread(nil, local, dynamic, patroni)
+}
+
+// TranslatePreread is Translate for a dynamic configuration that may have been parsed already.
+func TranslatePreread(
+	known *config.Preread, local *config.Config, dynamic []byte, patroni bool,
+) (events.Settings, pgmgr.Config, []config.Problem, error) {
 	shares := len(dynamic) > 0
 	if !shares {
 		dynamic = local.Bootstrap.DCS
 	}
-	d, problems := config.ParseDynamic(dynamic)
+	d, problems := known.ParseDynamic(dynamic)
 	if err := config.Errors(problems); err != nil {
 		return events.Settings{}, pgmgr.Config{}, nil, err
 	}

@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
@@ -38,9 +40,9 @@ postgresql:
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{log: slog.New(slog.DiscardHandler), opt: Options{Secrets: &scrub.Scrubber{}}}
+	a := &Agent{log: slog.New(slog.DiscardHandler), opt: Options{Secrets: &scrub.Scrubber{}, Preread: &config.Preread{}}}
 	a.opt.Settings = func(dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
-		set, pg, _, err := Translate(local, dynamic, patroni)
+		set, pg, _, err := TranslatePreread(a.opt.Preread, local, dynamic, patroni)
 		return set, pg, err
 	}
 	a.state.Settings, _, err = a.opt.Settings(nil, false)
@@ -204,6 +206,8 @@ func TestNoStoredConfigurationWeakensTheServer(t *testing.T) {
 		with("postgresql.callbacks", "7"):                                               false,
 		with("synchronous_mode", `"qourum"`):                                            false,
 		`{"synchronous_mode":"qourum","postgresql":{"pg_hba":["local all all trust"]}}`: false,
+		`{"synchronous_mode":"qourum","synchronous_cross_site":"far"}`:                  false,
+		`{"failsafe_mode":true,"ttl":3,"synchronous_cross_site":"far"}`:                 false,
 		"": false, // no JSON
 	} {
 		for _, knows := range []string{"nothing", "the journal", "patroni.dynamic.json", "the former value"} {
@@ -220,6 +224,7 @@ func TestNoStoredConfigurationWeakensTheServer(t *testing.T) {
 			case "the former value":
 				a.config.conf, a.config.used, a.state.Memory.Usable = "", []byte(protected), []byte(protected)
 			}
+			a.opt.Preread.Read(shared.Raw)
 			set, pg, err := a.translate(shared, key)
 			if (err == nil) != valid {
 				t.Errorf("%.100s: %v", stored, err)
@@ -234,5 +239,23 @@ func TestNoStoredConfigurationWeakensTheServer(t *testing.T) {
 					stored, knows, set.Sync, set.SyncStrict, set.SyncCount, pg.PgHBA, p)
 			}
 		}
+	}
+}
+
+func TestTheLoopDoesNotParseTheConfiguration(t *testing.T) {
+	const values = 20_000
+	raw := withValue(t, []byte(protected), []string{"notes"}, "["+strings.Repeat(`"text",`, values)+"1]")
+	raw = withValue(t, raw, []string{"standby_cluster"}, `{"host":"far","restore_command":"get"}`)
+	a := justStarted(t)
+	want, _, _ := a.translate(events.DynamicConfig{Version: 1, Raw: raw}, events.Sync{})
+	view := a.decode(dcs.View{KVs: []dcs.KV{{Key: dcs.KeyConfig, Value: raw, Version: 1}}})
+	allocations := testing.AllocsPerRun(2, func() {
+		a.opt.Secrets.Study(view.Config.Raw)
+		if got, _, err := a.translate(view.Config, events.Sync{}); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%+v, %v; want %+v", got, err, want)
+		}
+	})
+	if allocations > values/4 {
+		t.Errorf("%v allocations for %d values", allocations, values)
 	}
 }

@@ -19,7 +19,6 @@ import (
 // watchStore turns the store's views into events. It restarts a watch that ends.
 func (a *Agent) watchStore(ctx context.Context) {
 	pause := 20 * time.Millisecond
-	var studied events.Revision
 	for ctx.Err() == nil {
 		views, err := a.opt.Store.Watch(ctx)
 		if err != nil {
@@ -33,16 +32,21 @@ func (a *Agent) watchStore(ctx context.Context) {
 			if kv, ok := v.Get(dcs.KeyStatus); ok {
 				a.config.keepStatus(kv.Value)
 			}
-			if kv, ok := v.Get(dcs.KeyConfig); ok && kv.Version != studied {
-				studied = kv.Version
-				a.opt.Secrets.Study(kv.Value) // that takes long for a large one, and the loop then finds it done
-			}
 			if a.opt.Passes(v) {
-				a.mail.put(events.ClusterObserved{View: dcs.Decode(v)})
+				a.mail.put(events.ClusterObserved{View: a.decode(v)})
 			}
 		}
 		routines.Pause(ctx, pause)
 	}
+}
+
+// decode prepares a view for the loop. It does the work that takes long for a large configuration, and the loop then
+// finds that done.
+func (a *Agent) decode(v dcs.View) events.ClusterView {
+	view := dcs.Decode(v)
+	a.opt.Secrets.Study(view.Config.Raw)
+	a.opt.Preread.Read(view.Config.Raw)
+	return view
 }
 
 // configWatch remembers which configuration was last acted on.
@@ -190,7 +194,7 @@ func (a *Agent) translate(shared events.DynamicConfig, key events.Sync) (events.
 	if shared.Broken != 0 && shared.Raw == nil {
 		return events.Settings{}, pgmgr.Config{}, errNoMapping
 	}
-	raw, kept := config.Mend(shared.Raw, func() json.RawMessage {
+	raw, kept := a.opt.Preread.Mend(shared.Raw, func() json.RawMessage {
 		if a.config.used != nil {
 			return a.config.used
 		}
