@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -68,7 +70,13 @@ func TestWhatIsStoredIsReadAndChangedWhateverItsSize(t *testing.T) {
 }
 
 // allocated returns the bytes that work allocates. They stand for its CPU time too, which would depend on the host.
+//
+// It returns 0 under the race detector, which empties pools at random. The gate runs this package without it too.
 func allocated(work func()) uint64 {
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		work()
+		return 0
+	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	work()
