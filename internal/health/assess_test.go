@@ -114,6 +114,11 @@ var verdicts = []verdictCase{
 		"c is missing"},
 	{"the majority needs the leader's agent", func(w trio) { w.voters(true, "c", "a", "b"); lose(w.c) }, MemberUnreachable, Yes, "",
 		"the store would lose its majority together with a"},
+	{"only a standby knows the voters", func(w trio) {
+		w.voters(true, "c", "a", "b")
+		w.a.StoreVoters, w.b.StoreVoters = nil, w.a.StoreVoters
+		lose(w.c)
+	}, MemberUnreachable, Yes, "", "lose its majority"},
 	{"the witness is down", func(w trio) { w.voters(true, "w", "a", "b") }, StoreDegraded, Yes, "", "WARNING [no-successor]"},
 	{"one of four voters is down", func(w trio) { w.voters(true, "w", "a", "b", "c") }, StoreDegraded, Yes, "", "lose its majority"},
 	{"one of five voters is down", func(w trio) { w.voters(true, "w", "a", "b", "c", "x") }, StoreDegraded, Yes, "c", "c would take over"},

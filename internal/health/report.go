@@ -79,7 +79,7 @@ type Report struct {
 	StoreHeard time.Duration `json:"store_heard,omitempty"`
 	// StoreDown is set by the leader only.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
-	// StoreVoters is set by the leader only.
+	// StoreVoters is set by the leader, and for the embedded store by the others too.
 	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`

@@ -24,6 +24,9 @@ const (
 
 // StoreChecker finds servers of the store that are down while a majority still works. Normal requests to the store
 // don't reveal that. Only the leader checks, so the store is asked once per cluster.
+//
+// A standby only lists the voters of the embedded store, and seldom. So they are known right after a failover, and under
+// a leader of an older release.
 type StoreChecker struct {
 	store    dcs.Surveyor
 	snapshot func() *fsm.State
@@ -33,6 +36,7 @@ type StoreChecker struct {
 	suspects []string
 	// members is how many the cluster had at the last check, and eager how many quick checks are left.
 	members, eager int
+	leader         events.NodeName
 }
 
 // NewStoreChecker returns a checker without findings. It never finds anything if the store can't list its servers.
@@ -79,10 +83,10 @@ func (c *StoreChecker) Run(ctx context.Context) {
 	}
 }
 
-// membersChanged reports whether a member has come or gone within the last few calls.
+// membersChanged reports whether a member has come, gone or become the leader within the last few calls.
 func (c *StoreChecker) membersChanged() bool {
-	if s := c.snapshot(); s != nil && len(s.Store.View.Members) != c.members {
-		c.members, c.eager = len(s.Store.View.Members), eagerChecks+1
+	if s := c.snapshot(); s != nil && (len(s.Store.View.Members) != c.members || s.Store.View.Leader.Name != c.leader) {
+		c.members, c.leader, c.eager = len(s.Store.View.Members), s.Store.View.Leader.Name, eagerChecks+1
 	}
 	c.eager = max(c.eager-1, 0)
 	return c.eager > 0
@@ -90,9 +94,14 @@ func (c *StoreChecker) membersChanged() bool {
 
 // check runs one check, and returns the time until the next.
 func (c *StoreChecker) check(ctx context.Context) time.Duration {
-	if s := c.snapshot(); s == nil || s.Phase != fsm.Leading && s.Phase != fsm.Relaying || s.Store.DownSince != 0 {
+	s := c.snapshot()
+	works := s != nil && s.Store.DownSince == 0
+	leads := works && (s.Phase == fsm.Leading || s.Phase == fsm.Relaying)
+	if !leads {
 		c.suspects = nil
 		c.latest.Store(new([]health.StoreServer))
+	}
+	if _, embedded := c.store.(siteTeller); !leads && !(works && embedded) {
 		c.voters.Store(new([]health.StoreVoter))
 		return idlePoll
 	}
@@ -102,7 +111,12 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if err != nil {
 		return serversEvery // keep the previous findings
 	}
-	c.noteVoters(servers)
+	if c.noteVoters(servers); !leads {
+		if s.Phase != fsm.Following { // it may be about to lead
+			return serversEvery
+		}
+		return every
+	}
 	var suspects []string
 	var down []health.StoreServer
 	for _, s := range servers {

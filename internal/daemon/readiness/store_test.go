@@ -82,7 +82,7 @@ func TestTheLeaderReportsTheVotersOfAWorkingStore(t *testing.T) {
 			t.Errorf("%s: %v", tc.name, c.Voters())
 		}
 		state.Phase = fsm.Following
-		if c.check(t.Context()); len(c.Voters()) > 0 {
+		if c.check(t.Context()); (len(c.Voters()) > 0) != tc.want[0].Embedded {
 			t.Errorf("%s: a standby reports %v", tc.name, c.Voters())
 		}
 	}
@@ -104,5 +104,13 @@ func TestTheStoreIsCheckedSoonAfterAMemberHasComeOrGone(t *testing.T) {
 		if checks != eagerChecks {
 			t.Errorf("%d members: %d quick checks", members, checks)
 		}
+	}
+}
+
+func TestANewLeaderChecksTheStoreAtOnce(t *testing.T) {
+	state := &fsm.State{Phase: fsm.Leading}
+	c := NewStoreChecker(&sited{}, func() *fsm.State { return state })
+	if state.Store.View.Leader.Name = "a"; !c.membersChanged() {
+		t.Error("it waits as long as a standby")
 	}
 }
