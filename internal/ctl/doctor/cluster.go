@@ -15,7 +15,11 @@ import (
 // clusterKnown reports whether the store could be read, and adds a finding if not.
 func (e *exam) clusterKnown() bool {
 	if e.StoreErr != nil {
-		e.say(Warning, "not checked for the cluster: the store can't be read").then("see the check store")
+		level := Note // the check store is critical
+		if slices.Contains(e.skipped, "store") {
+			level = Warning
+		}
+		e.say(level, "not checked for the cluster: the store can't be read").then("see the check store")
 	}
 	return e.StoreErr == nil
 }

@@ -123,6 +123,7 @@ type exam struct {
 	*facts
 	// running is the name of the running check.
 	running string
+	skipped []string
 	found   []Finding
 	// problems are the assessment's that are shown. Their findings are the first in found, in the same order.
 	problems []health.Problem
@@ -131,8 +132,8 @@ type exam struct {
 func (f *facts) runChecks(skip []string) Report {
 	r := Report{Cluster: f.Config.Scope, Member: string(f.Config.Name), Findings: []Finding{}}
 	f.verdict = f.assess()
-	e := exam{facts: f}
-	e.assessed(skip)
+	e := exam{facts: f, skipped: skip}
+	e.assessed()
 	fine := map[string]string{}
 	for _, c := range checks {
 		switch e.running = c.name; {

@@ -415,9 +415,10 @@ func TestSkippingOneCheckHidesNothingThatAnotherSees(t *testing.T) {
 	}
 }
 
-func TestTheLayoutRepeatsNoWarning(t *testing.T) {
+func TestNoCheckRepeatsAWarning(t *testing.T) {
 	for _, harm := range []func(fixture){
 		func(w fixture) { w.view.Config.Raw, w.shared.Pause = []byte(`{"pause":true}`), true },
+		func(w fixture) { w.StoreErr = errSilent },
 		func(w fixture) { // the leader is the only voter
 			w.servers, w.reports[0].StoreVoters = w.servers[:1], []health.StoreVoter{{Name: "pg1", Embedded: true}}
 		},

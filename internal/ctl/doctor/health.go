@@ -91,13 +91,13 @@ func askVerdict(ctx context.Context, client *http.Client, api string) (verdict h
 }
 
 // assessed adds the assessment's problems, each under its check.
-func (e *exam) assessed(skip []string) {
+func (e *exam) assessed() {
 	for _, p := range e.verdict.Problems {
 		e.running = topics[p.Code]
-		if e.running == "" || slices.Contains(skip, e.running) && !slices.Contains(silenced, p.Code) {
+		if e.running == "" || slices.Contains(e.skipped, e.running) && !slices.Contains(silenced, p.Code) {
 			e.running = "health"
 		}
-		if !slices.Contains(skip, e.running) {
+		if !slices.Contains(e.skipped, e.running) {
 			e.problems = append(e.problems, p)
 			e.problem(p)
 		}
