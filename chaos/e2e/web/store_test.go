@@ -70,7 +70,12 @@ func TestListAnswersSoonWithoutTheStore(t *testing.T) {
 				<-thawed
 			}
 			defer freeze()()
+			script := exec.CommandContext(l.ctx, pgtest.Binary(t, "regent"), "-c", here.ConfigFile(), "list", "-f", "json")
+			must(t, script.Start())
 			out, _ := list()
+			if script.Wait() == nil && kind != sandbox.RaftStore { // whose remaining node sends its copy
+				t.Error("a script is told that it has read the store")
+			}
 			says(t, out, `\[store-(slow|unreachable)\]`)
 			l.assessed(here, func(a health.Assessment) bool {
 				return len(a.Problems) > 0 && a.Problems[0].Code == health.StoreUnreachable

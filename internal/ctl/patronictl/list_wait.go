@@ -66,7 +66,8 @@ func (l *listing) show(ctx context.Context) error {
 		said = l.askMembers(ctx, stale.Load())
 	}
 	slow := said != nil && said.heardStoreSince(began)
-	if said != nil && !slow && session.Wait(pending, storeWait-time.Since(began)) == nil && pending.Err() == nil {
+	if said != nil && !slow && session.Wait(pending, storeWait-time.Since(began)) == nil && pending.Err() == nil &&
+		(l.options.format == "pretty" || stale.Load() != nil || said.storeFails()) { // a script can't be told that the store is in doubt
 		stop()
 		return l.showHearsay(said, stale.Load() != nil, nil)
 	}
@@ -135,6 +136,11 @@ func (h *hearsay) answered() bool {
 	return slices.ContainsFunc(h.reports, func(r health.Report) bool { return r.Unreachable == "" })
 }
 
+// storeFails reports whether a member can't reach the store either, or no member answers.
+func (h *hearsay) storeFails() bool {
+	return !h.answered() || slices.ContainsFunc(h.reports, func(r health.Report) bool { return r.Trouble.Code == health.StoreUnreachable })
+}
+
 func (h *hearsay) missesSome() bool {
 	return slices.ContainsFunc(h.reports, func(r health.Report) bool { return r.Unreachable != "" })
 }
@@ -157,8 +163,7 @@ func (l *listing) showHearsay(h *hearsay, copied bool, failure error) error {
 	a, c := l.app, h.cluster()
 	all := c.With(h.reports)
 	all.StoreWaited, all.View.Status.Optime = storeWait, h.last.Status.Optime // a failover goes by the stored position
-	cut := slices.ContainsFunc(h.reports, func(r health.Report) bool { return r.Trouble.Code == health.StoreUnreachable })
-	if failure == nil && !copied && (cut || !h.answered()) {
+	if failure == nil && !copied && h.storeFails() {
 		failure = fmt.Errorf("read cluster %s: no answer from the store within %s", c.Name, storeWait)
 	}
 	if failure != nil {
