@@ -95,5 +95,5 @@ func (t *Tree) has(name string) bool {
 			return true
 		}
 	}
-	return false
+	return slices.Contains(t.others, name)
 }

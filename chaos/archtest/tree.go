@@ -24,6 +24,8 @@ type Tree struct {
 	Files []*File
 	// Texts are all files that people read, Go files included, by path.
 	Texts map[string]string
+	// others are the paths of the remaining files, such as pictures.
+	others []string
 }
 
 // File is one Go file.
@@ -47,6 +49,7 @@ func Load(fsys fs.FS) (*Tree, error) {
 			return t.enter(fsys, name)
 		}
 		if !d.Type().IsRegular() || !isText(name) {
+			t.others = append(t.others, name)
 			return nil
 		}
 		return t.add(fsys, name)
