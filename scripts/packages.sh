@@ -25,11 +25,12 @@ if [[ $ARCH != "$GOARCH" ]]; then
 fi
 
 # In the package, the changelog is next to the manual. A link to a file that only the source tree has is replaced by
-# its path.
+# its path, or by its name if it is a chaos script.
 mkdir "$SHARE/manual"
 cp -r docs/*.md docs/reference "$SHARE/manual/"
 sed 's|](docs/|](|g' CHANGELOG.md >"$SHARE/manual/CHANGELOG.md"
 sed -i -E -e 's|\]\(\.\./CHANGELOG\.md|](CHANGELOG.md|g' \
+	-e 's|\[([^]]*)\]\(\.\./\.\./chaos/[^)]*\)|\1|g' \
 	-e 's|\[([^]]*)\]\((\.\./)?(dev/[^)#]*)[^)]*\)|\1 (docs/\3 in the source)|g' "$SHARE"/manual/*.md "$SHARE"/manual/reference/*.md
 
 "$native" docs man | "$SHARE/tools/go-md2man" | gzip -9n >"$SHARE/man/regent.1.gz"

@@ -177,7 +177,7 @@ func TestDoctorAndRemoveOnConsul(t *testing.T) {
 	n, err := w.AwaitPrimary(w.ctx)
 	w.must(err)
 	w.must(n.StopAgent(w.ctx))
-	if out := w.run(w.ours, "doctor"); !strings.Contains(out, "of its 1 voters") || !strings.Contains(out, "-unreachable] ") {
+	if out := w.run(w.ours, "doctor"); !strings.Contains(out, "of its 1 voters") || !strings.Contains(out, "the agent of n1 can't be asked") {
 		t.Error(out)
 	}
 	w.removes("remove demo < demo,Yes I am aware")
