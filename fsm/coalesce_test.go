@@ -84,6 +84,7 @@ func encoded(t *testing.T, v any) string {
 
 // Whatever happens to a cluster, a fold of the quiet stretches loses nothing.
 func TestAFoldedStretchLeadsToTheSameStateAndDecisions(t *testing.T) {
+	t.Parallel()
 	seeds := 8
 	if testing.Short() {
 		seeds = 4

@@ -10,6 +10,7 @@ import (
 // loop, and the given state is not changed. Every step has a reason and a timer, and a replay from a snapshot decides
 // the same.
 func TestAnyStoryIsHandled(t *testing.T) {
+	t.Parallel()
 	begin := situations(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWalker(t, func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "choice") }).from(begin)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it tries every event in every state of the scripts")
 	}

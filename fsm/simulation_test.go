@@ -19,6 +19,7 @@ import (
 // a minute after the faults, there must be a primary that all others follow. A failing seed prints its events, and the
 // command to repeat it.
 func TestTheClusterSurvives(t *testing.T) {
+	t.Parallel()
 	seeds := 24
 	if testing.Short() {
 		seeds = 6
@@ -290,6 +291,7 @@ func (w *world) peace() {
 // Without faults, a switchover and a clean shutdown of the leader's agent lose nothing, and take only the time to stop
 // and promote. The death of a node takes a ttl and a race.
 func TestChangesOfTheLeader(t *testing.T) {
+	t.Parallel()
 	seeds := 6
 	if testing.Short() {
 		seeds = 2

@@ -122,6 +122,7 @@ func TestAFailoverPrefersAMemberWithTheSlots(t *testing.T) {
 
 // Each script ends in the step that decides.
 func TestWhatIsDoneToASlot(t *testing.T) {
+	t.Parallel()
 	const (
 		leader  = "primary slots=(pg02,pg03) permanent=cdc:logical idle=cdc:logical; "
 		renamed = "postgres primary lsn=900 slots=(pg02,pg03) idle=cdc:logical:renamed"

@@ -18,6 +18,7 @@ func (w *world) unplug(n *node, cut bool) {
 
 // At a ttl of 30 s, the old primary serves for at most a second beside its successor.
 func TestAReplacedPrimaryStopsServing(t *testing.T) {
+	t.Parallel()
 	for _, members := range []int{2, 3, 4} {
 		for seed, m := range []modes{{count: 1}, {count: 2}, {count: 1, quorum: true}} {
 			t.Run(fmt.Sprintf("%d members/%d/%v", members, m.count, m.quorum), func(t *testing.T) {

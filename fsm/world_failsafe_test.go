@@ -67,6 +67,7 @@ func (w *world) outage(d time.Duration) {
 // In failsafe mode, with any faults and with the store unreachable for many ttls for some or all members, two members
 // never accept writes at the same time. Once the faults end, the cluster becomes healthy.
 func TestTheClusterSurvivesInFailsafeMode(t *testing.T) {
+	t.Parallel()
 	seeds := 24
 	if testing.Short() {
 		seeds = 6
@@ -122,6 +123,7 @@ func (w *world) switchMode() {
 // The store is unreachable for many ttls. If all members answer, the primary keeps running without a pause. If one of
 // them doesn't, or the mode is off, it is stopped.
 func TestThePrimaryGoesOnWithoutTheStore(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name           string
 		a              args
@@ -174,6 +176,7 @@ func (w *world) cutOff(n *node) {
 // A member that is not in the failsafe key is not asked, and so must not lead although it sees the leader key vanish.
 // Nor may a rebooted host that can't know what it has promised.
 func TestWhoWasNotAskedOrForgotDoesNotLead(t *testing.T) {
+	t.Parallel()
 	for seed := range 6 {
 		t.Run(fmt.Sprint("not asked/", seed), func(t *testing.T) {
 			w, primary, others := w3(t, uint64(8100+seed))

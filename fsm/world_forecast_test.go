@@ -33,6 +33,7 @@ var Predict func(Inquiry) Prediction
 // Each world gets a mode and some faults that last. At a random moment the forecast is taken, and the primary's host
 // dies silently. The forecast must be right about whether somebody takes over, who, how soon, and what is lost.
 func TestTheForecastIsWhatHappens(t *testing.T) {
+	t.Parallel()
 	seen := map[string]int{}
 	for _, seed := range chosenSeeds(map[bool]int{true: 24, false: 80}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

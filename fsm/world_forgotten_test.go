@@ -92,6 +92,7 @@ func TestAfterTheLossOfTheStoreEveryMemberIsWaitedFor(t *testing.T) {
 }
 
 func TestNothingAcknowledgedIsLostWithTheStore(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 100000+seed, 3+seed%2, modes{count: 1, quorum: seed%4 >= 2}, "2s", 0)

@@ -80,6 +80,7 @@ func (n *node) stopSlowly(o Ordered, over func()) bool {
 }
 
 func TestPlannedChangesOfALargeDatabaseLoseNothing(t *testing.T) {
+	t.Parallel()
 	seeds := 12
 	if testing.Short() {
 		seeds = 1

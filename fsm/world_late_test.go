@@ -100,6 +100,7 @@ func TestAJournalThatLacksItsEndCostsNoKey(t *testing.T) {
 
 // Requests of every kind hang for several changes of the leader, and arrive at the worst time: the primary's agent can't react.
 func TestTheClusterSurvivesLateRequests(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()], 978, 5010) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 60000+seed, 2+seed%2, modes{count: 1, quorum: seed%4 == 3}, "5s", time.Duration(seed%3/2)*2*time.Second)

@@ -265,6 +265,7 @@ func TestASilentTargetCostsNoWrite(t *testing.T) {
 // During migrations with faults, two members never accept writes at the same time. After the faults, repeating the
 // command brings all members to the target.
 func TestMovesSurvive(t *testing.T) {
+	t.Parallel()
 	seeds := 16
 	if testing.Short() {
 		seeds = 4
@@ -302,6 +303,7 @@ func TestMovesSurvive(t *testing.T) {
 // A cluster in synchronous mode is migrated with faults, and loses no acknowledged commit. The members that may lead in
 // the target are those that commits waited for at the switch.
 func TestNothingAcknowledgedIsLostWhenASynchronousClusterMoves(t *testing.T) {
+	t.Parallel()
 	seeds := 16
 	if testing.Short() {
 		seeds = 4

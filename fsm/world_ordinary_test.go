@@ -185,6 +185,7 @@ func permutations(of []string) [][]string {
 }
 
 func TestOrdinaryLifeCostsNothing(t *testing.T) {
+	t.Parallel()
 	for _, members := range []int{2, 3} {
 		for i, story := range stories(members) {
 			if testing.Short() && i%5 != 0 {
@@ -246,6 +247,7 @@ func TestWhatOthersHaveIsGotFromThem(t *testing.T) {
 // Nothing is lost when the store loses all its keys. No member leads that lacks what others have, and the settings are
 // restored.
 func TestAStoreThatForgetsCostsNothing(t *testing.T) {
+	t.Parallel()
 	for i, story := range []string{
 		"f:A", "t:C f:A s:C", "t:C t:B f:A s:C s:B", "t:C t:B t:A f:A s:C s:B s:A", "t:B t:C f:A k:A s:C s:B s:A", "t:C k:A f:A s:C s:A",
 		"n:A", "t:C n:A s:C", "t:C t:B t:A n:A s:C s:B s:A", "t:C k:A n:A s:C s:A",
@@ -277,6 +279,7 @@ func TestAStoreThatForgetsCostsNothing(t *testing.T) {
 // Parameters that standbys must match are raised, and some or all members are restarted in any order. Replicas restart
 // by themselves, and can take over.
 func TestRaisedParametersStopNobody(t *testing.T) {
+	t.Parallel()
 	var all []string
 	for _, order := range permutations([]string{"r:A", "r:B", "r:C"}) {
 		all = append(all, "m:A "+strings.Join(order, " "), "m:A "+order[0]+" "+order[1]+" k:A s:A", "m:A "+order[0]+" t:A s:A")

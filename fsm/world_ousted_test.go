@@ -11,6 +11,7 @@ import (
 // (docs/guarantees.md). The others find it running or restarting, and leave the key to the member that has all
 // acknowledged commits.
 func TestALeaseThatEndsEarlyCostsNoWrite(t *testing.T) {
+	t.Parallel()
 	for seed := range 20 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w, primary, _ := w3(t, uint64(8400+seed))

@@ -126,6 +126,7 @@ var removalStories = []struct {
 }
 
 func TestDataIsRemovedOnlyOnEvidence(t *testing.T) {
+	t.Parallel()
 	for _, story := range removalStories {
 		t.Run(story.name, func(t *testing.T) {
 			for _, seed := range chosenSeeds(1) {
@@ -164,6 +165,7 @@ func TestEachRowOfTheRemovalTableIsReached(t *testing.T) {
 // The delay is longer than every timeout, and the settings allow to remove data. Slots keep only the WAL that the replica has not
 // received, so after a restart it seems to need WAL that is gone.
 func TestADelayedReplicaKeepsItsData(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := calmWorld(t, seed, args{"start_timeout": "30s"})

@@ -99,6 +99,7 @@ func (w *world) checkWrites(p *server) {
 // The leader and a synchronous standby go down, and one of them returns with older data. No member leads until the
 // other one is back, however long that takes.
 func TestReplacedDataNeitherLeadsNorVotes(t *testing.T) {
+	t.Parallel()
 	for i, m := range []modes{{count: 1}, {count: 1, quorum: true}} {
 		for j, way := range waysToReplace {
 			for k, victim := range []string{"leader", "standby"} {
@@ -209,6 +210,7 @@ func TestReplacedDataIsTrustedOnceItHasCaughtUp(t *testing.T) {
 }
 
 func TestNothingAcknowledgedIsLostWhenDataIsReplaced(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 80000+seed, 2+seed%3, modes{count: 1 + seed%4/3, quorum: seed%2 == 1}, "3s", time.Duration(seed%3/2)*time.Second)

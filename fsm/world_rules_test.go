@@ -161,6 +161,7 @@ func voterReplays(w *world, old *node) {
 
 // Each story ends well, and badly in a world without the rule.
 func TestEachRuleOfATakeoverIsNeeded(t *testing.T) {
+	t.Parallel()
 	const lost, two = "is promoted without", "acknowledges"
 	for _, c := range []struct {
 		rule  brokenRule

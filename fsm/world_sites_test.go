@@ -93,6 +93,7 @@ func (w *world) acknowledgesOutside(lost events.Site, within time.Duration) {
 
 // S60. The streams stall now and then, so that the standbys differ. The ttl is so long that only a takeover is in time.
 func TestTheLossOfAnySiteLosesNothingAcknowledged(t *testing.T) {
+	t.Parallel()
 	layouts := []string{"aabb", "abc", "aabbc", "abb"}
 	for _, seed := range chosenSeeds(map[bool]int{true: 4, false: 16}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -128,6 +129,7 @@ func TestALocalSynchronousStandbyDoesNotSurviveItsSite(t *testing.T) {
 }
 
 func TestNothingAcknowledgedIsLostWithSitesInAnyWeather(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 1, false: 6}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := siteWorld(t, 160000+seed, []string{"aabb", "abbb", "abc"}[seed%3], modes{count: 1, quorum: seed%2 == 1}, "8s", true)
@@ -138,6 +140,7 @@ func TestNothingAcknowledgedIsLostWithSitesInAnyWeather(t *testing.T) {
 }
 
 func TestTheLeadStaysInItsSiteUnlessAnotherIsAskedFor(t *testing.T) {
+	t.Parallel()
 	for seed := range 3 {
 		w := plainSites(t, seed, "abca", false)
 		for _, c := range []struct{ asked, want events.Site }{{"", "a"}, {"c", "c"}, {"b", "b"}} {
@@ -184,6 +187,7 @@ func (w *world) crosses(want int, within time.Duration) {
 }
 
 func TestWALCrossesToEachSiteOnce(t *testing.T) {
+	t.Parallel()
 	plainSites(t, 0, "abbb", false).crosses(3, 0)
 	for seed := range 2 {
 		w := plainSites(t, seed, "aabbb", true)
@@ -214,6 +218,7 @@ func TestWALCrossesToEachSiteOnce(t *testing.T) {
 }
 
 func TestAStandbyThatCommitsNeedStreamsFromThePrimary(t *testing.T) {
+	t.Parallel()
 	siteWorld(t, 1, "abb", modes{count: 2}, "30s", true).crosses(2, 0)
 	siteWorld(t, 1, "abb", modes{count: 1, quorum: true}, "30s", true).crosses(2, 0)
 	w := siteWorld(t, 1, "aabb", modes{count: 1}, "30s", true)

@@ -134,6 +134,7 @@ func (w *world) farTrouble() {
 // With any faults in a standby cluster or at its remote, nothing is made writable. After the faults all members follow
 // the remote's history, and a promotion then has all that the remote wrote.
 func TestAStandbyClusterSurvives(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := standbyWorld(t, seed, 1+seed%3, seed%2 == 1)
@@ -163,6 +164,7 @@ func TestAStandbyClusterSurvives(t *testing.T) {
 // config key, with or without the members' journals. It follows the remote again at the latest when the key has been
 // rewritten.
 func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := standbyWorld(t, seed, 3, true)

@@ -20,6 +20,7 @@ func strictWorld(t *testing.T, seed, members int, m modes) *world {
 }
 
 func TestInStrictModeStandbysThatWereShutDownTakeOver(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		members int
 		modes   modes

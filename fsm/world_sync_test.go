@@ -159,6 +159,7 @@ func (w *world) inSync() bool {
 // fail at every step of enabling the mode, of replacing and losing standbys, and of taking over. In the end there is a
 // synchronous standby again.
 func TestNothingAcknowledgedIsLostInSynchronousMode(t *testing.T) {
+	t.Parallel()
 	seeds := 16
 	if testing.Short() {
 		seeds = 6

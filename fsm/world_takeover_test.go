@@ -198,6 +198,7 @@ func (w *world) weather() {
 }
 
 func TestNothingAcknowledgedIsLostWithAQuorum(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()], 985) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 20000+seed, 3+seed%2, modes{count: 1 + seed%4/3, quorum: true}, "2s", 0)
@@ -208,6 +209,7 @@ func TestNothingAcknowledgedIsLostWithAQuorum(t *testing.T) {
 }
 
 func TestNothingAcknowledgedIsLostInTakeovers(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 40000+seed, 2+seed%3, modes{count: 1 + seed%4/2, quorum: seed%2 == 1}, "8s", 2*time.Second)
@@ -230,6 +232,7 @@ func (w *world) successor(old *node, within time.Duration) (next *node) {
 
 // With a ttl of 30 s, this checks which leaders are replaced, and how soon.
 func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
+	t.Parallel()
 	const never = 12 * time.Second
 	cutOff := func(w *world, p *node) { w.isolate(p, true); w.setOffline(p, true) }
 	for _, c := range []struct {

@@ -73,6 +73,7 @@ func (w *world) keepsCluster(system events.SystemID, d time.Duration) {
 }
 
 func TestAnEmptyMemberCreatesNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 2 * time.Second} {
 		t.Run(after.String(), func(t *testing.T) {
 			inEachWay(t, func(w *world, way string) {
@@ -93,6 +94,7 @@ func TestAnEmptyMemberCreatesNoSecondCluster(t *testing.T) {
 // The members with data come too late. They keep their data, say what is wrong, and go on once the operator has removed
 // the second cluster.
 func TestMembersWithDataOutlastASecondCluster(t *testing.T) {
+	t.Parallel()
 	inEachWay(t, func(w *world, way string) {
 		old, standby := w.primary(), w.named()[0]
 		rebuilt := w.third(old, standby)
@@ -147,6 +149,7 @@ func TestAMemberOfAFormerClusterBlocksNoFailover(t *testing.T) {
 
 // The backup's leader key is on a lease that its member still renews.
 func TestARestoredLeaderKeyIsNoHandOver(t *testing.T) {
+	t.Parallel()
 	inEachWay(t, func(w *world, way string) {
 		old, next := w.primary(), w.named()[0]
 		backup := w.store.Backup()
@@ -206,6 +209,7 @@ func TestAnyRestoreIsNoticed(t *testing.T) {
 
 // With all members up, a store that goes back costs no row and less than a ttl. Settings and sync key are rewritten.
 func TestAStoreThatGoesBackUnderAHealthyClusterCostsLittle(t *testing.T) {
+	t.Parallel()
 	for i, way := range waysBack {
 		for _, to := range []string{"empty", "backup"} {
 			t.Run(way+"/"+to, func(t *testing.T) {
@@ -264,6 +268,7 @@ func TestALeaderWithAnOldViewLowersNoTerm(t *testing.T) {
 }
 
 func TestABackupsFailoverRequestIsNotCarriedOut(t *testing.T) {
+	t.Parallel()
 	inEachWay(t, func(w *world, way string) {
 		first, second := w.primary(), w.named()[0]
 		w.write(dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{Candidate: second.name})))
@@ -380,6 +385,7 @@ func TestAPrimaryInFailsafeModeRebuildsTheKeys(t *testing.T) {
 
 // All hosts are down. The leader gets older data, and its server is started by hand before any agent.
 func TestOlderDataThatIsStartedByHandDoesNotLead(t *testing.T) {
+	t.Parallel()
 	for i, way := range waysToReplace[1:] {
 		for _, mode := range []string{"synchronous", "asynchronous", "its lease lives"} {
 			t.Run(way+"/"+mode, func(t *testing.T) {
@@ -414,6 +420,7 @@ func TestOlderDataThatIsStartedByHandDoesNotLead(t *testing.T) {
 // The store goes back to any earlier moment, while members come and go. One member that has followed the cluster stays
 // up.
 func TestNothingAcknowledgedIsLostWhenTheStoreGoesBack(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 3, false: 12}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 110000+seed, 3+seed%2, modes{count: 1, quorum: seed%4 >= 2}, "2s", time.Duration(seed%3/2)*time.Second)

@@ -22,6 +22,7 @@ func (w *world) orphan() *node {
 // Maintenance mode ends over a primary without an agent. One standby reaches it, the other doesn't, and they hear of the end at
 // different times. The first must not both vote and confirm commits (S31).
 func TestNothingAcknowledgedIsLostWhenMaintenanceEndsInAFault(t *testing.T) {
+	t.Parallel()
 	for _, seed := range chosenSeeds(map[bool]int{true: 4, false: 24}[testing.Short()]) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 120000+seed, 3, modes{count: 1, quorum: seed%4 != 3}, "2s", 0)

@@ -30,6 +30,7 @@ func nested(n int) string { return strings.Repeat("[", n) + "1" + strings.Repeat
 
 // Earlier releases and Patroni had none of the limits on new values.
 func TestWhatIsStoredIsReadAndChangedWhateverItsSize(t *testing.T) {
+	skipIfShort(t)
 	doc := func(notes, more string) []byte {
 		return []byte(`{"notes":` + notes + `,"synchronous_mode":true` + more + "}")
 	}
@@ -69,9 +70,17 @@ func TestWhatIsStoredIsReadAndChangedWhateverItsSize(t *testing.T) {
 	}
 }
 
+// skipIfShort keeps a test away from the race detector, which makes it ten times slower and its allocations random.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it parses megabytes")
+	}
+}
+
 // allocated returns the bytes that work allocates. They stand for its CPU time too, which would depend on the host.
 //
-// It returns 0 under the race detector, which empties pools at random. The gate runs this package without it too.
+// It returns 0 under the race detector, which empties pools at random.
 func allocated(work func()) uint64 {
 	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		work()
@@ -85,6 +94,7 @@ func allocated(work func()) uint64 {
 }
 
 func TestAnOversizedFileIsRefusedCheaply(t *testing.T) {
+	skipIfShort(t)
 	for _, c := range []struct{ text, cause string }{
 		{"a: " + items(950_000), "more than 200000 values"},
 		{"a:\n" + strings.Repeat("- 1\n", 950_000), "more than 200000 values"},
@@ -112,8 +122,9 @@ func TestAnOversizedFileIsRefusedCheaply(t *testing.T) {
 	}
 }
 
-// Each agent reads a new dynamic configuration on its loop, and logs its problems.
+// Each agent parses a new dynamic configuration, and logs its problems.
 func TestALargeDynamicConfigurationCostsLittle(t *testing.T) {
+	skipIfShort(t)
 	var slots []string
 	for i := range 49 {
 		slots = append(slots, fmt.Sprintf(`"s%d":%s`, i, keys(1000)))
@@ -136,6 +147,7 @@ func TestALargeDynamicConfigurationCostsLittle(t *testing.T) {
 }
 
 func TestAliasesCannotMakeAFileHuge(t *testing.T) {
+	skipIfShort(t)
 	long := strings.Repeat("x", yamltree.MaxBytes/4)
 	for anchor, want := range map[string]string{
 		long:                                   "more than 16 MB",

@@ -120,8 +120,8 @@ func TestExplainedMessagesExist(t *testing.T) {
 	}
 	// Messages are concatenated from several strings, so search for their parts and ignore what is between the words.
 	plain := func(s string) string {
-		s = strings.ReplaceAll(s, "\\\"", "\"")
-		return regexp.MustCompile("[^A-Za-z]+").ReplaceAllString(regexp.MustCompile("%[a-z+]+").ReplaceAllString(s, " "), " ")
+		s = regexp.MustCompile("%[a-z+]+").ReplaceAllString(s, " ")
+		return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r|0x20 < 'a' || r|0x20 > 'z' }), " ")
 	}
 	all := plain(source.String())
 	told := 0

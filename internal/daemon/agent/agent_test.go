@@ -148,6 +148,7 @@ func TestTheLeadershipDoesNotWaitForTheArchiver(t *testing.T) {
 }
 
 func TestPostmasterKilledIsRevivedInPlace(t *testing.T) {
+	testset.OnlyAll(t) // the gate has its row of the failure table
 	needsPostgres(t)
 	w, primary, _ := three(t)
 	before := primary.agent.Snapshot().Postgres.State
@@ -177,6 +178,7 @@ func TestPrimaryCutFromTheStoreStopsBeforeAnotherLeads(t *testing.T) {
 }
 
 func TestReplicaPromotedBehindTheAgentsBackIsFencedAndRejoins(t *testing.T) {
+	testset.OnlyAll(t) // the gate has its row of the failure table
 	needsPostgres(t)
 	w, _, replicas := three(t)
 	rogue := replicas[0]

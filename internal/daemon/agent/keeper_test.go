@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -70,6 +71,7 @@ func TestKeeperKilledAtThePrimary(t *testing.T) {
 
 // A frozen keeper would not fence. It is killed when its last deadline is due, and its server with it (S4).
 func TestKeeperFrozenAtThePrimary(t *testing.T) {
+	testset.OnlyAll(t) // the gate has TestKeeperFrozenAndStoreCut
 	needsPostgres(t)
 	w, primary, replicas := three(t)
 	all := append([]*node{primary}, replicas...)

@@ -187,6 +187,7 @@ func writeAlone(t *testing.T, p *process) {
 
 // The data directory belongs to another cluster, or to another major version.
 func TestDataThatBelongsElsewhere(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	all := partners(t, "pg01", "pg02", "pg03")
 	for _, p := range all {

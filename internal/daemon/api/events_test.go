@@ -249,6 +249,9 @@ func TestAStreamWaitsForASlowDisk(t *testing.T) {
 
 // A client that reads nothing costs a connection for a while, and nobody waits for it.
 func TestASlowClientOfTheEventsIsDropped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for a timeout")
+	}
 	w := newWorld(t)
 	d := w.withJournal()
 	w.run()
