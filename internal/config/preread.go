@@ -16,7 +16,7 @@ type preread struct {
 	raw      json.RawMessage
 	dynamic  Dynamic
 	problems []Problem
-	// sound is set if Mend has nothing to replace.
+	// sound is set if KeepFormerValues has nothing to replace.
 	sound bool
 }
 
@@ -45,10 +45,10 @@ func (p *Preread) ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 	return ParseDynamic(raw)
 }
 
-// Mend is the same for the function Mend.
-func (p *Preread) Mend(raw json.RawMessage, former func() json.RawMessage) (mended json.RawMessage, paths []string) {
+// KeepFormerValues is the function of that name, likewise.
+func (p *Preread) KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept json.RawMessage, paths []string) {
 	if r := p.find(raw); r != nil && r.sound {
 		return raw, nil
 	}
-	return Mend(raw, former)
+	return KeepFormerValues(raw, former)
 }

@@ -96,10 +96,10 @@ func removeErrors(t *yamltree.Node) (sections []string) {
 	return sections
 }
 
-// Mend returns a dynamic configuration in which malformed values that protect data are replaced by their former values,
-// and the paths of those. Such a value is no Error, and its default would silently end the protection. former is called
-// only if there is such a value.
-func Mend(raw json.RawMessage, former func() json.RawMessage) (mended json.RawMessage, paths []string) {
+// KeepFormerValues returns a dynamic configuration in which malformed values that protect data are replaced by their
+// former values, and the paths of those. Such a value is no Error, and its default would silently end the protection.
+// former is called only if there is such a value.
+func KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept json.RawMessage, paths []string) {
 	t := readShared(raw)
 	wrong := malformed(t)
 	if len(wrong) == 0 {
@@ -119,7 +119,7 @@ func Mend(raw json.RawMessage, former func() json.RawMessage) (mended json.RawMe
 	return t.JSON(), paths
 }
 
-// malformed returns the paths of the values that Mend replaces.
+// malformed returns the paths of the values that KeepFormerValues replaces.
 func malformed(t *yamltree.Node) (wrong [][]string) {
 	for _, path := range []string{"synchronous_mode_strict", "synchronous_node_count", "postgresql.parameters"} {
 		row, _ := dynamicIndex.row(path)

@@ -194,7 +194,7 @@ func (a *Agent) translate(shared events.DynamicConfig, key events.Sync) (events.
 	if shared.Broken != 0 && shared.Raw == nil {
 		return events.Settings{}, pgmgr.Config{}, errNoMapping
 	}
-	raw, kept := a.opt.Preread.Mend(shared.Raw, func() json.RawMessage {
+	raw, kept := a.opt.Preread.KeepFormerValues(shared.Raw, func() json.RawMessage {
 		if a.config.used != nil {
 			return a.config.used
 		}
