@@ -29,7 +29,8 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	slices.SortFunc(able, preferred)
 	s.orderBySite(able)
 	most := s.Position
-	if len(able) > 1 {
+	// With remote_only, lag can replace a standby but never removes the last one (S60).
+	if len(able) > 1 || len(able) == 1 && s.Site != "" && s.CrossSite == events.CrossSiteRemoteOnly {
 		most = slices.MaxFunc(able, func(a, b candidate) int { return cmp.Compare(a.at, b.at) }).at
 	}
 	able = slices.DeleteFunc(able, func(c candidate) bool {

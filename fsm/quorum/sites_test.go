@@ -78,6 +78,37 @@ func TestTheSiteCountsAfterTheTagsAndBeforeTheLag(t *testing.T) {
 	}
 }
 
+// The primary is at 1000, and so is every standby but b1.
+func TestLagNeverRemovesTheLastRemoteStandby(t *testing.T) {
+	for _, c := range []struct {
+		cross          events.CrossSite
+		site           events.Site
+		standbys, want string
+	}{
+		{"remote_only", "a", "b1", "b1"},
+		{"remote_only", "a", "a1 b1", "b1"},
+		{"remote_only", "a", "a1 b1 b2", "b2"},
+		{"remote_only", "a", "b1 c1", "c1"},
+		{"remote_only", "a", "a1", ""},
+		{"remote_only", "", "b1", ""},
+		{"prefer_remote", "a", "a1 b1", "a1"},
+		{"", "a", "b1", ""},
+	} {
+		for variant := range 4 {
+			s := inSites(c.cross, 1, variant&1 != 0, strings.Fields(c.standbys)...)
+			s.Site, s.Strict, s.Position, s.MaxLag = c.site, variant&2 != 0, 1000, 10
+			for i, st := range s.Standbys {
+				if st.Name != "b1" {
+					s.Standbys[i].Flushed = 1000
+				}
+			}
+			if got := picked(s); got != c.want {
+				t.Errorf("%+v, quorum %v, strict %v: %q", c, s.Any, s.Strict, got)
+			}
+		}
+	}
+}
+
 func TestWithoutAnAllowedStandbyCommitsWaitOnlyInStrictMode(t *testing.T) {
 	const why = "a1 is in the site a, and synchronous_cross_site is remote_only, x1 has no site, and synchronous_cross_site is remote_only"
 	for strict, want := range map[bool]string{false: "", true: events.SyncHolder} {
