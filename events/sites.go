@@ -1,13 +1,19 @@
 package events
 
+import "strings"
+
 // Site names a zone or a data centre: hosts that may fail together. It is empty for a member that has none.
 type Site string
 
+// Folded is the form in which sites are compared. Case and outer blanks don't count, so that a standby in "East" can't pass as
+// remote from a primary in "east" (S60).
+func (s Site) Folded() Site { return Site(strings.ToLower(strings.TrimSpace(string(s)))) }
+
 // Same reports whether both sites are known, and are the same.
-func (s Site) Same(other Site) bool { return s != "" && s == other }
+func (s Site) Same(other Site) bool { return s != "" && s.Folded() == other.Folded() }
 
 // Apart reports whether both sites are known, and differ.
-func (s Site) Apart(other Site) bool { return s != "" && other != "" && s != other }
+func (s Site) Apart(other Site) bool { return s != "" && other != "" && !s.Same(other) }
 
 // CrossSite is synchronous_cross_site: the sites from which synchronous standbys are chosen. Empty means CrossSiteAny.
 type CrossSite string

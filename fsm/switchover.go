@@ -143,7 +143,7 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 func (s *State) requested(n events.NodeName) bool {
 	f := s.view().Failover
 	m, _ := s.view().Member(n)
-	return (f.Candidate == "" || f.Candidate == n) && (f.Site == "" || f.Site == m.Site)
+	return (f.Candidate == "" || f.Candidate == n) && (f.Site == "" || f.Site.Same(m.Site))
 }
 
 // wouldLoseSlots names the slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by

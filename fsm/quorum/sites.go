@@ -44,13 +44,13 @@ func (s *Situation) orderBySite(able []candidate) {
 	// Each round takes one standby from each remote site, and then a local one.
 	round, taken := map[events.NodeName]int{}, map[events.Site]int{}
 	for _, c := range able {
-		round[c.name] = taken[c.site]
-		taken[c.site]++
+		round[c.name] = taken[c.site.Folded()]
+		taken[c.site.Folded()]++
 	}
 	slices.SortStableFunc(able, func(a, b candidate) int {
 		return cmp.Or(
 			cmp.Compare(yes(a.site == ""), yes(b.site == "")), cmp.Compare(round[a.name], round[b.name]),
-			cmp.Compare(yes(a.site == s.Site), yes(b.site == s.Site)),
+			cmp.Compare(yes(a.site.Same(s.Site)), yes(b.site.Same(s.Site))),
 		)
 	})
 }

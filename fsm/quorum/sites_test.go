@@ -68,6 +68,10 @@ func TestTheSiteCountsAfterTheTagsAndBeforeTheLag(t *testing.T) {
 		"unless it is in the wrong site":    {"prefer_remote", func(s *Situation) { s.Key.Standbys = []events.NodeName{"a1"} }, "b1"},
 		"the preferred site lags":           {"prefer_local", func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 50 }, "b1"},
 		"a barred standby is no measure":    {"remote_only", func(s *Situation) { s.MaxLag, s.Standbys[0].Flushed = 10, 500 }, "b1"},
+		"another case is no other site":     {"remote_only", func(s *Situation) { s.Members[0].Site = "A" }, "b1"},
+		"nor is a blank":                    {"remote_only", func(s *Situation) { s.Members[0].Site = "a " }, "b1"},
+		"another case is local":             {"balanced", func(s *Situation) { s.Members[0].Site = "A" }, "b1"},
+		"another case has no turn":          {"balanced", func(s *Situation) { s.Count, s.Members[2].Site = 2, "B" }, "a1 b1"},
 		"no site is not a remote one":       {"prefer_remote", func(s *Situation) { s.Members[1].Site = "" }, "b2"},
 		"no site comes after the local one": {"balanced", func(s *Situation) { s.Members[1].Site, s.Members[2].Site = "", "" }, "a1"},
 	} {

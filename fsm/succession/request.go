@@ -79,7 +79,7 @@ func judgeSite(v events.ClusterView, r Rules, f events.FailoverRequest) (able []
 		switch {
 		case m.Name == v.Leader.Name && m.Site == "":
 			return nil, LeaderWithoutSite
-		case m.Name == v.Leader.Name || m.Site != f.Site || m.APIURL == "":
+		case m.Name == v.Leader.Name || !m.Site.Same(f.Site) || m.APIURL == "":
 		case r.Sync && !quorum.Has(v.Sync.Standbys, m.Name):
 			no = NobodySynchronousInSite
 		default:

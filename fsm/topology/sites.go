@@ -20,7 +20,7 @@ func SiteUpstream(v events.ClusterView, me events.Member, current, avoid events.
 	best := me
 	for _, m := range v.Members {
 		switch {
-		case m.Name == me.Name || m.Name == avoid || m.Site != me.Site || !passesOn(m, leader, current):
+		case m.Name == me.Name || m.Name == avoid || !m.Site.Same(me.Site) || !passesOn(m, leader, current):
 		case m.Tags.NoFailover && !me.Tags.NoFailover:
 			// It has no slot copies, and so need not send the feedback that protects those of the members behind it.
 		case neverSynchronous(m) && !neverSynchronous(me):

@@ -32,7 +32,7 @@ func (a *assessor) voterSite(v StoreVoter) events.Site {
 // votersIn returns the names of a site's voters. With an empty site they are those whose site is not known.
 func (a *assessor) votersIn(site events.Site) (names []string) {
 	for _, v := range a.leader.StoreVoters {
-		if a.voterSite(v) == site {
+		if a.voterSite(v).Folded() == site.Folded() {
 			names = append(names, v.Name)
 		}
 	}
@@ -45,7 +45,7 @@ func (a *assessor) storeSurvives(site events.Site, down []StoreServer) Answer {
 	voters, surely, perhaps := a.leader.StoreVoters, 0, 0
 	for _, v := range voters {
 		switch its := a.voterSite(v); {
-		case its == site || v.among(down):
+		case its.Same(site) || v.among(down):
 		case its == "":
 			perhaps++
 		default:

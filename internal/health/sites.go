@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -32,8 +33,14 @@ func (a *assessor) sites() (sites []events.Site) {
 	for _, v := range a.leader.StoreVoters {
 		sites = append(sites, v.Site)
 	}
-	slices.Sort(sites)
-	return slices.DeleteFunc(slices.Compact(sites), func(s events.Site) bool { return s == "" })
+	return Distinct(sites)
+}
+
+// Distinct returns the known sites, sorted, each in the spelling that comes first in the list.
+func Distinct(sites []events.Site) []events.Site {
+	sites = slices.DeleteFunc(slices.Clone(sites), func(s events.Site) bool { return s == "" })
+	slices.SortStableFunc(sites, func(x, y events.Site) int { return cmp.Compare(x.Folded(), y.Folded()) })
+	return slices.CompactFunc(sites, events.Site.Same)
 }
 
 // checkSites predicts the loss of each site, and reports layouts that would not survive one.
@@ -109,7 +116,7 @@ func (a *assessor) checkPrimarySite() {
 	if !slices.ContainsFunc(a.Reports, remote) || a.Rules.Paused {
 		return
 	}
-	atHome := func(r Report) bool { return a.siteOf(r.Member) == home }
+	atHome := func(r Report) bool { return home.Same(a.siteOf(r.Member)) }
 	local := a.members(func(r Report) bool { return atHome(r) && a.inSync(r.Member) })
 	if len(local) > 0 && !quorum.Elects(a.View.Sync, a.members(func(r Report) bool { return !atHome(r) })) {
 		severity := Warning

@@ -140,7 +140,9 @@ func repeat(ctx context.Context, a *session.App, o listOptions, look func() erro
 
 // memberTable prints a cluster in the format asked for. Members are sorted by site, and then by name.
 func memberTable(s *session.Session, c session.Cluster, o listOptions) string {
-	c.All = slices.SortedStableFunc(slices.Values(c.All), func(a, b session.Member) int { return cmp.Compare(a.Site, b.Site) })
+	c.All = slices.SortedStableFunc(slices.Values(c.All), func(a, b session.Member) int {
+		return cmp.Compare(a.Site.Folded(), b.Site.Folded())
+	})
 	cols := columnsOf(c, o.extended, s.Legacy)
 	group := s.App.Target.Group
 	if group != "" && o.format != "" && o.format != "pretty" {

@@ -183,7 +183,7 @@ func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, 
 
 func completeCandidate(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	names := session.MemberNames(c.All, func(x session.Member) bool {
-		return x.Name != c.Leader.Name && !x.Tags.NoFailover && (m.site == "" || x.Site == events.Site(m.site))
+		return x.Name != c.Leader.Name && !x.Tags.NoFailover && (m.site == "" || x.Site.Same(events.Site(m.site)))
 	})
 	switch {
 	case len(names) == 0 && m.site != "":

@@ -58,7 +58,7 @@ func limitToSite(c health.Cluster, site events.Site) health.Cluster {
 		inside, excluded := []events.NodeName(nil), map[events.NodeName]string{}
 		maps.Copy(excluded, r.Excluded)
 		for _, name := range r.Successors {
-			if m, _ := c.View.Member(name); m.Site == site {
+			if m, _ := c.View.Member(name); m.Site.Same(site) {
 				inside = append(inside, name)
 			} else {
 				excluded[name] = "is not in site " + string(site)

@@ -375,7 +375,7 @@ func (w failoverRequest) succeeded(leader events.NodeName, site events.Site) *re
 	if w.candidate != "" && leader != w.candidate {
 		return inText(http.StatusOK, fmt.Sprintf(`%s over to "%s" instead of "%s"`, done, leader, w.candidate))
 	}
-	if w.site != "" && site != w.site {
+	if w.site != "" && !site.Same(w.site) {
 		return inText(http.StatusOK, fmt.Sprintf(`%s over to "%s" instead of a member of site %q`, done, leader, w.site))
 	}
 	return inText(http.StatusOK, fmt.Sprintf(`Successfully %s over to "%s"`, lower(done), leader))

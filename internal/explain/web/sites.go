@@ -30,17 +30,14 @@ func (p page) BySite() (groups []siteGroup) {
 		} else if i := slices.IndexFunc(known, func(m events.Member) bool { return m.Name == c.Name }); i >= 0 {
 			site = known[i].Site
 		}
-		if cards[site] = append(cards[site], c); site != "" {
-			sites = append(sites, site)
-		}
+		cards[site.Folded()], sites = append(cards[site.Folded()], c), append(sites, site)
 	}
 	verdicts := map[events.Site]*siteVerdict{}
 	for _, l := range p.Health.Sites {
-		verdicts[l.Site], sites = &siteVerdict{l, classOfLoss(l)}, append(sites, l.Site)
+		verdicts[l.Site.Folded()], sites = &siteVerdict{l, classOfLoss(l)}, append(sites, l.Site)
 	}
-	slices.Sort(sites)
-	for _, site := range slices.Compact(sites) {
-		groups = append(groups, siteGroup{"Site " + string(site), verdicts[site], cards[site]})
+	for _, site := range health.Distinct(sites) {
+		groups = append(groups, siteGroup{"Site " + string(site), verdicts[site.Folded()], cards[site.Folded()]})
 	}
 	switch {
 	case len(groups) == 0:

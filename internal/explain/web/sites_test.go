@@ -54,6 +54,9 @@ func TestMembersAreGroupedBySite(t *testing.T) {
 	if got := headings(t, [5]events.Site{"<img>"}); got != "Site &lt;img&gt;, a, No site, b, c, d, e" {
 		t.Errorf("without verdicts: %s", got)
 	}
+	if got := headings(t, [5]events.Site{"East", "west", "east", "WEST", "east"}); got != "Site East, a, c, e, Site west, b, d" {
+		t.Errorf("names that differ in case: %s", got)
+	}
 	kept := health.Aftermath{KeepsCommits: true}
 	got := headings(t, [5]events.Site{"west", "east", "west", "east", ""},
 		health.SiteLoss{Site: "east", Survives: health.Yes, Aftermath: kept, Outlook: "a would remain the leader.", Voters: []string{"b", "d"}},
