@@ -76,7 +76,7 @@ func (a *assessor) checkFailover() {
 	case e.winner.Member == "" && len(e.obstacles) == 0:
 		f.Obstacle, remedy = "the cluster has no standby", "Add a member."
 	case e.winner.Member == "":
-		f.Obstacle, remedy = strings.Join(e.obstacles, "; "), "Remove what keeps a standby from taking over, or add a member."
+		f.Obstacle, remedy = strings.Join(e.obstacles, "; "), a.successorRemedy()
 		if _, cut := a.troubled(StoreUnreachable); cut {
 			remedy = restoreStore
 		}
@@ -99,8 +99,23 @@ func (a *assessor) checkFailover() {
 			"Set synchronous_commit to on, or accept that a failover can lose acknowledged commits.")
 	} else if a.Rules.Synchronous && stable && l.Primary && !l.Partial && l.Needed == 0 {
 		a.add(NotSynchronous, Warning, "", "Synchronous mode is on, and commits wait for no standby.", "no standby qualifies",
-			"Bring back a standby that streams and has neither the tag nosync nor nofailover.")
+			"Bring back a standby"+a.allowedSites()+" that streams and has neither the tag nosync nor nofailover.")
 	}
+}
+
+// successorRemedy is for a cluster in which none of the standbys would take over.
+func (a *assessor) successorRemedy() string {
+	if a.Rules.CrossSite != "" && a.siteOf(a.Leader) != "" {
+		chosen := a.members(func(r Report) bool { return a.inSync(r.Member) })
+		untagged := a.members(func(r Report) bool { return a.couldConfirm(r, a.Leader) && !r.Key.Tags.NoFailover })
+		if len(chosen) > 0 && len(untagged) > 0 && !slices.ContainsFunc(chosen, func(n events.NodeName) bool {
+			return !a.report(n).Key.Tags.NoFailover
+		}) {
+			return fmt.Sprintf("With synchronous_cross_site: %s, all synchronous standbys are tagged nofailover. Remove the tag from %s, "+
+				"or change that setting so that %s can be synchronous.", a.Rules.CrossSite, join(chosen), join(untagged))
+		}
+	}
+	return "Remove what keeps a standby from taking over, or add a member."
 }
 
 func (a *assessor) forecast(e election) {

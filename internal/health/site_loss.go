@@ -166,6 +166,8 @@ func (a *assessor) describeLoss(l SiteLoss) string {
 	case l.Store == No || !a.Rules.Synchronous || a.leader.LocalCommit:
 	case l.Commits == CommitsWait:
 		say("Commits would then wait, because no standby could be synchronous and synchronous_mode_strict is on.")
+	case l.Commits == CommitsAsynchronous && a.leader.Needed == 0 && !a.leader.Partial:
+		say("Replication would remain asynchronous.")
 	case l.Commits == CommitsAsynchronous:
 		say("Replication would then be asynchronous.")
 	}

@@ -100,13 +100,21 @@ func (a *assessor) checkAllowedStandbys() {
 		slices.ContainsFunc(able, func(name events.NodeName) bool { return a.allows(a.Leader, a.report(name)) }) {
 		return
 	}
-	where := "outside"
-	if a.Rules.CrossSite == events.CrossSiteLocalOnly {
-		where = "in"
-	}
 	a.add(SiteNoStandby, Warning, "", "synchronous_cross_site allows none of the running standbys.",
 		fmt.Sprintf("it is %s, which bars %s", a.Rules.CrossSite, join(able)),
-		fmt.Sprintf("Bring back or add a standby %s the site %s, or change synchronous_cross_site.", where, a.siteOf(a.Leader)))
+		fmt.Sprintf("Bring back or add a standby%s, or change synchronous_cross_site.", a.allowedSites()))
+}
+
+// allowedSites says where a synchronous standby has to be, as a phrase that begins with a blank. It is empty if any site will do.
+func (a *assessor) allowedSites() string {
+	switch home := a.siteOf(a.Leader); {
+	case a.Rules.CrossSite.Allows(home, ""):
+		return ""
+	case a.Rules.CrossSite == events.CrossSiteLocalOnly:
+		return " in the site " + string(home)
+	default:
+		return " outside the site " + string(home)
+	}
 }
 
 // checkPrimarySite reports why no other site would take over, although one has members.

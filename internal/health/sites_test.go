@@ -102,6 +102,19 @@ var layouts = []struct {
 		"outage; survives; survives", "site-no-successor", "w1 needs a watchdog"},
 	{"nofailover by choice", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.of("w1").Key.Tags.NoFailover = true },
 		"outage; survives; survives", "site-no-successor?", "e1 is the primary. The loss of the site east would be an outage."},
+	{"nofailover in the only remote site", "e1 e2 w1", "e1 w1 n1", func(c spread) {
+		c.sync(remoteOnly, "w1")
+		c.of("w1").Key.Tags.NoFailover = true
+	}, "outage; survives; survives", "no-successor", "Remove the tag from w1, or change that setting so that e2 can be synchronous."},
+	{"the same, with a local synchronous standby too", "e1 e2 w1", "e1 w1 n1", func(c spread) {
+		c.sync(events.CrossSiteBalanced, "e2", "w1")
+		c.of("w1").Key.Tags.NoFailover, c.View.Sync.Quorum = true, 0
+	}, "outage; survives; survives", "site-no-successor?", "If the leader died now: e2 would take over"},
+	{"no remote standby is synchronous yet", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly) },
+		"outage; survives; survives", "no-successor not-synchronous", "Bring back a standby outside the site east that streams"},
+	{"no remote standby can be", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly); c.of("w1").Key.Tags.NoSync = true },
+		"outage; survives; survives", "site-no-standby no-successor not-synchronous",
+		"The last commits could be lost.\nIf the site north were lost (survives): e1 would remain the leader. Replication would remain"},
 	{"the remote site is gone", "e1 e2", "e1 w1 n1", func(c spread) {
 		c.sync(remoteOnly)
 		c.strict()
