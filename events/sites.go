@@ -10,10 +10,12 @@ type Site string
 func (s Site) Folded() Site { return Site(strings.ToLower(strings.TrimSpace(string(s)))) }
 
 // Same reports whether both sites are known, and are the same.
-func (s Site) Same(other Site) bool { return s != "" && s.Folded() == other.Folded() }
+func (s Site) Same(other Site) bool { return s.Folded() != "" && s.Folded() == other.Folded() }
 
 // Apart reports whether both sites are known, and differ.
-func (s Site) Apart(other Site) bool { return s != "" && other != "" && !s.Same(other) }
+func (s Site) Apart(other Site) bool {
+	return s.Folded() != "" && other.Folded() != "" && !s.Same(other)
+}
 
 // CrossSite is synchronous_cross_site: the sites from which synchronous standbys are chosen. Empty means CrossSiteAny.
 type CrossSite string

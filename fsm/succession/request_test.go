@@ -57,6 +57,7 @@ func TestASwitchoverToASite(t *testing.T) {
 		able int
 	}{
 		{site: "west", able: 2}, {site: "west", sync: true, able: 1}, {site: "north", sync: true, want: NobodySynchronousInSite},
+		{site: "West", able: 2},
 		{site: "east", want: NobodyInSite}, {site: "south", want: NobodyInSite}, {site: "nowhere", want: NobodyInSite},
 	} {
 		if able, no := Judge(v, Rules{Sync: c.sync}, events.FailoverRequest{Leader: "a", Site: c.site}); no != c.want || len(able) != c.able {

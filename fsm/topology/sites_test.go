@@ -46,18 +46,19 @@ func TestWhoPassesWALOnInARemoteSite(t *testing.T) {
 		current, avoid events.NodeName
 		want           string
 	}{
-		"the first by name":   {want: "- - b1 b1 "},
-		"the synchronous one": {sync: []events.NodeName{"b3"}, want: "- b3 b3 - "},
-		"one with a follower": {change: func(m []events.Member) { m[4].Tags.ReplicateFrom = "b2" }, want: "- b2 - b2 "},
-		"the current one":     {current: "b2", want: "- b2 b1 b2 "},
-		"not an avoided one":  {avoid: "b1", want: "- - - b2 "},
-		"not a stopped one":   {change: func(m []events.Member) { m[2].State = "stopped" }, current: "b1", want: "- - - b2 "},
-		"not without stream":  {change: func(m []events.Member) { m[2].ReplicationState = "" }, want: "- - - b2 "},
-		"not an old timeline": {change: func(m []events.Member) { m[2].Timeline = 1 }, want: "- - - b2 "},
-		"not a stranded one":  {change: func(m []events.Member) { m[2].Stranded = "WAL is gone" }, want: "- - - b2 "},
-		"not nofailover":      {change: func(m []events.Member) { m[2].Tags.NoFailover = true }, current: "b1", want: "- b2 - b2 "},
-		"not nosync":          {change: func(m []events.Member) { m[2].Tags.NoSync = true }, current: "b1", want: "- b2 - b2 "},
-		"the leader has none": {change: func(m []events.Member) { m[0].Site = "" }, want: "- - - - "},
+		"the first by name":     {want: "- - b1 b1 "},
+		"the synchronous one":   {sync: []events.NodeName{"b3"}, want: "- b3 b3 - "},
+		"one with a follower":   {change: func(m []events.Member) { m[4].Tags.ReplicateFrom = "b2" }, want: "- b2 - b2 "},
+		"the current one":       {current: "b2", want: "- b2 b1 b2 "},
+		"not an avoided one":    {avoid: "b1", want: "- - - b2 "},
+		"not a stopped one":     {change: func(m []events.Member) { m[2].State = "stopped" }, current: "b1", want: "- - - b2 "},
+		"not without stream":    {change: func(m []events.Member) { m[2].ReplicationState = "" }, want: "- - - b2 "},
+		"not an old timeline":   {change: func(m []events.Member) { m[2].Timeline = 1 }, want: "- - - b2 "},
+		"not a stranded one":    {change: func(m []events.Member) { m[2].Stranded = "WAL is gone" }, want: "- - - b2 "},
+		"not nofailover":        {change: func(m []events.Member) { m[2].Tags.NoFailover = true }, current: "b1", want: "- b2 - b2 "},
+		"not nosync":            {change: func(m []events.Member) { m[2].Tags.NoSync = true }, current: "b1", want: "- b2 - b2 "},
+		"one site in two cases": {change: func(m []events.Member) { m[1].Site, m[3].Site = "A", "B" }, want: "- - b1 b1 "},
+		"the leader has none":   {change: func(m []events.Member) { m[0].Site = "" }, want: "- - - - "},
 	} {
 		v, got := twoSites(), ""
 		if v.Sync.Standbys = c.sync; c.change != nil {

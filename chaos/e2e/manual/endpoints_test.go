@@ -229,6 +229,6 @@ var clusterFields = []field{
 	{"members[].tags.*", "object", "its tags"},
 	{"members[].scheduled_restart.*", "object", "the time and conditions of a scheduled restart"},
 	{"pause", "boolean", "maintenance mode is on"},
-	{"scheduled_switchover.*", "object", "`at`, `from`, and `to` or `site`"},
+	{"scheduled_switchover.*", "object", "`at`, `from` and `to`. For a site, `to` is `site NAME`, and `site` has the name."},
 	{"orphan_primaries", "array", "the members that run as a primary without the leader lock"},
 }

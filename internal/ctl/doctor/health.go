@@ -160,5 +160,9 @@ func (e *exam) health() string {
 	case e.verdict.TellsOutlook() || e.verdict.Leader == "":
 		return "there is no problem besides those of the other checks"
 	}
-	return "if the leader died now: " + e.verdict.Outlook()
+	text := "if the leader died now: " + e.verdict.Outlook()
+	for _, l := range e.verdict.Sites {
+		text += " Loss of the site " + string(l.Site) + ": " + l.Verdict() + "."
+	}
+	return text
 }

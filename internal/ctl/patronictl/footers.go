@@ -59,9 +59,11 @@ func footers(c session.Cluster) string {
 	b.WriteString(session.SlotLossFooter(c.Status.SlotLosses))
 	if f := c.Failover; f.ScheduledAt != "" {
 		b.WriteString(" Switchover scheduled at: " + f.ScheduledAt + "\n")
-		for _, line := range []struct{ word, name string }{
-			{"from", string(f.Leader)}, {"to", string(f.Candidate)}, {"to site", session.Printable(string(f.Site))},
-		} {
+		to := string(f.Candidate)
+		if to == "" && f.Site != "" {
+			to = "site " + session.Printable(string(f.Site))
+		}
+		for _, line := range []struct{ word, name string }{{"from", string(f.Leader)}, {"to", to}} {
 			if line.name != "" {
 				b.WriteString(strings.Repeat(" ", 24-len(line.word)) + line.word + ": " + line.name + "\n")
 			}

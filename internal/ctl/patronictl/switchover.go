@@ -138,7 +138,11 @@ func completeLeaderChange(ctx context.Context, s *session.Session, c session.Clu
 		return err
 	}
 	if m.action == "switchover" {
-		return completeTime(ctx, s, c, m)
+		err := completeTime(ctx, s, c, m)
+		if err == nil {
+			warnOfSite(s, c, *m)
+		}
+		return err
 	}
 	warnOfLoss(s, c, *m)
 	warnOfSlots(s, c, *m)
@@ -187,7 +191,7 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 	})
 	switch {
 	case len(names) == 0 && m.site != "":
-		return session.Fail("No candidates found to %s to in site %s", m.action, session.Printable(m.site))
+		return session.Fail("No candidates found to %s to in site %s: %s", m.action, session.Printable(m.site), whyNobodyIn(c, events.Site(m.site)))
 	case len(names) == 0:
 		return session.Fail("No candidates found to %s to", m.action)
 	case m.toSite() != "":

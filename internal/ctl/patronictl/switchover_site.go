@@ -3,6 +3,7 @@ package patronictl
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -42,10 +43,48 @@ func checkSite(c session.Cluster, m leaderChange, rules succession.Rules) error 
 	if leader, _ := c.Find(c.Leader.Name); leader.Site == "" {
 		return session.Fail("Cannot switch over to site %s: the leader %s has no site. Set site in its file, or use --candidate", site, m.leader)
 	}
-	if _, no := succession.Judge(c.ClusterView, rules, events.FailoverRequest{Leader: c.Leader.Name, Site: m.toSite()}); no != "" {
+	switch _, no := succession.Judge(c.ClusterView, rules, events.FailoverRequest{Leader: c.Leader.Name, Site: m.toSite()}); no {
+	case "":
+		return nil
+	case succession.NobodyInSite:
+		return session.Fail("Cannot switch over to site %s: %s", site, whyNobodyIn(c, m.toSite()))
+	default:
 		return session.Fail("Cannot switch over to site %s: %s", site, no)
 	}
-	return nil
+}
+
+// whyNobodyIn says why a site has no candidate. For an unknown site it names the known ones, so that a typo is noticed.
+func whyNobodyIn(c session.Cluster, site events.Site) string {
+	var sites []events.Site
+	tagged := false
+	for _, m := range c.All {
+		sites = append(sites, m.Site)
+		tagged = tagged || m.Site.Same(site) && m.Name != c.Leader.Name && m.Tags.NoFailover
+	}
+	var names []string
+	for _, known := range health.Distinct(sites) {
+		names = append(names, session.Printable(string(known)))
+	}
+	switch {
+	case len(names) == 0:
+		return "no member has a site"
+	case !slices.ContainsFunc(sites, site.Same):
+		return "the members' sites are " + strings.Join(names, ", ")
+	case tagged:
+		return "its standbys are tagged nofailover"
+	default:
+		return string(succession.NobodyInSite)
+	}
+}
+
+// warnOfSite is for a scheduled switchover to a site. The leader checks that only at its time, when nobody may be watching.
+func warnOfSite(s *session.Session, c session.Cluster, m leaderChange) {
+	if m.site == "" || m.scheduled == "" {
+		return
+	}
+	if err := checkSite(c, m, currentRules(c)); err != nil {
+		s.App.Env.Log.Warn(err.Error() + ". If that is still so at the scheduled time, the switchover is cancelled")
+	}
 }
 
 // limitToSite excludes the leader's successors that are outside the site, as the leader does for such a request.

@@ -73,6 +73,8 @@ func (s *Server) cluster(ctx context.Context, _ *request) *reply {
 		}
 		if f.Candidate != "" {
 			at.text("to", string(f.Candidate))
+		} else if f.Site != "" {
+			at.text("to", "site "+string(f.Site))
 		}
 		if f.Site != "" {
 			at.text("site", string(f.Site))

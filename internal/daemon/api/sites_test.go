@@ -29,6 +29,7 @@ func TestASwitchoverToASiteSaysWhereItEnded(t *testing.T) {
 		{toWest, toWest, "pg02", `Successfully switched over to "pg02"`},
 		{toWest, toWest, "pg01", `Switched over to "pg01" instead of a member of site "west"`},
 		{`{"leader":"pg00","site":"east"}`, `{"leader":"pg00","site":"east"}`, "pg01", `Successfully switched over to "pg01"`},
+		{`{"leader":"pg00","site":"West"}`, `{"leader":"pg00","site":"West"}`, "pg02", `Successfully switched over to "pg02"`},
 		{`{"leader":"pg00","site":null}`, `{"leader":"pg00"}`, "pg02", `Successfully switched over to "pg02"`},
 		{`{"leader":"pg00","candidate":"pg01","site":"west"}`, `{"leader":"pg00","member":"pg01"}`,
 			"pg01", `Successfully switched over to "pg01"`},
@@ -60,8 +61,8 @@ func TestASwitchoverToASiteThatCannotWorkIsNotWritten(t *testing.T) {
 		code      int
 		text, why string
 	}{
-		"unknown site": {nil, `{"leader":"pg00","site":"West"}`,
-			412, `switchover is not possible: site "West" does not have members except leader`, "the sites are east, west"},
+		"unknown site": {nil, `{"leader":"pg00","site":"wets"}`,
+			412, `switchover is not possible: site "wets" does not have members except leader`, "the sites are east, west"},
 		"asynchronous site": {[]string{`config {"synchronous_mode":true}`, `sync {"leader":"pg00","sync_standby":"pg01"}`}, toWest,
 			412, `switchover is not possible: can not find sync_standby in site "west"`, "commits wait for pg01"},
 		"only another site answers": {[]string{memberIn("pg02", "east"), memberIn("pg03", "west")}, toWest,
@@ -108,6 +109,7 @@ func TestSitesAreShownOnlyWhereTheyAreSet(t *testing.T) {
 		shows(w, "/cluster", `"api_url": "http://pg02:8008/patroni", "site": "west"`, true)
 		out := w.do(w.t.Context(), "POST", "/switchover", `{"leader":"pg00","site":"west","scheduled_at":"2030-01-01T00:00:00+00:00"}`)
 		wantReply(w.t, out, 202, "Switchover scheduled")
-		shows(w, "/cluster", `"scheduled_switchover": {"at": "2030-01-01T00:00:00+00:00", "from": "pg00", "site": "west"}`, true)
+		shows(w, "/cluster",
+			`"scheduled_switchover": {"at": "2030-01-01T00:00:00+00:00", "from": "pg00", "to": "site west", "site": "west"}`, true)
 	})
 }
