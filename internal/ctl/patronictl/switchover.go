@@ -191,7 +191,8 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 	})
 	switch {
 	case len(names) == 0 && m.site != "":
-		return session.Fail("No candidates found to %s to in site %s: %s", m.action, session.Printable(m.site), whyNobodyIn(c, events.Site(m.site)))
+		return session.Fail("No candidates found to %s to in site %s: %s", m.action, session.Printable(m.site),
+			whyNobodyIn(c, events.Site(m.site)))
 	case len(names) == 0:
 		return session.Fail("No candidates found to %s to", m.action)
 	case m.toSite() != "":
