@@ -23,6 +23,10 @@ func siteVerbs() []Verb {
 			Doc: "Drops all packets between that site and the others, until `heal NODE`."},
 		{Kinds: on, Form: "cut the link between the sites of NODE and NODE", Needs: Sites, do: cutSite,
 			Doc: "Drops all packets between the two sites, until `heal` of the first member. Both still reach the third site."},
+		{Kinds: on, Form: "cut the site of NODE from the witness", Needs: Sites, do: cutFromWitness,
+			Doc: "Drops all packets between that site and the one without members, until `heal NODE`."},
+		{Kinds: on, Form: "move the leader of etcd to the witness", Needs: Sites, do: leadEtcdFromWitness,
+			Doc: "Makes the server in the site without members the leader, unless it is already."},
 		{Kinds: on, Form: "move the leader of etcd to the site of NODE", Needs: Sites, do: leadEtcdFrom,
 			Doc: "Makes that site's server the leader, unless it is already."},
 		{Kinds: on, Form: "check the links between the servers of etcd", Needs: Sites, do: checkEtcdLinks,
@@ -40,6 +44,8 @@ func siteVerbs() []Verb {
 			Doc: "At least one agent reports its member as a synchronous or quorum standby, and none of them is in that site."},
 		{Kinds: both, Form: "raft is led from outside the site of NODE", Needs: Sites, Ours: true, holds: raftLeaderIsOutside,
 			Doc: "The Raft leader of the embedded store is in another site."},
+		{Kinds: both, Form: "raft is led by the witness", Needs: Sites, Ours: true, holds: raftLeaderIsWitness,
+			Doc: "The Raft leader of the embedded store is in the site without members."},
 		{Kinds: both, Form: "NODE streams from NODE", holds: streamsFrom,
 			Doc: "The second member reports that the first streams directly from it and lags by less than 256 kB."},
 		{Kinds: both, Form: "WAL crosses between sites in COUNT streams", Needs: Sites, holds: crossings,
@@ -118,6 +124,48 @@ func cutSite(_ context.Context, r *run, a []string) error {
 		}
 		return r.link(n, func(t *hosts.Site) (*hosts.Link, error) { return t.Cut(p) })
 	})
+}
+
+// witness returns the only host of the site without members: a witness, or a server of the store.
+func (l *lab) witness() (string, error) {
+	if l.key.layout != TwoSites {
+		return "", fmt.Errorf("only the layout %s has a site without members", TwoSites)
+	}
+	return l.sites.Hosts("north")[0], nil
+}
+
+func cutFromWitness(_ context.Context, r *run, a []string) error {
+	witness, err := r.lab.witness()
+	if err != nil {
+		return err
+	}
+	return r.at(a[0], func(n *sandbox.Node) error {
+		p := hosts.Partition{Hosts: r.lab.sites.Hosts(r.lab.sites[n.Name()]), Others: []string{witness}}
+		return r.link(n, func(t *hosts.Site) (*hosts.Link, error) { return t.Cut(p) })
+	})
+}
+
+func leadEtcdFromWitness(ctx context.Context, r *run, _ []string) error {
+	witness, err := r.lab.witness()
+	if err != nil {
+		return err
+	}
+	if r.lab.Stores == nil {
+		return errNoServers
+	}
+	return r.lab.Stores.MakeLeader(ctx, r.lab.Stores.Member(witness))
+}
+
+func raftLeaderIsWitness(ctx context.Context, r *run, _ []string) error {
+	witness, err := r.lab.witness()
+	if err != nil {
+		return err
+	}
+	leader, err := r.lab.Cluster.RaftLeaderName(ctx)
+	if err == nil && leader != witness {
+		err = fmt.Errorf("%s leads raft", leader)
+	}
+	return err
 }
 
 var errNoServers = errors.New("the store has no servers of its own")

@@ -44,10 +44,14 @@ func (s *Store) current() *leadership {
 
 // follow reads raft's notices without delay, because raft waits for it.
 func (o *leadershipTracker) follow(ctx context.Context) {
+	resited := o.store.sites.changed.wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-resited:
+			resited = o.store.sites.changed.wait()
+			o.store.pace(o.store.raft.State() == raft.Leader)
 		case leader := <-o.notices:
 			o.store.tenure.Add(1)
 			if !leader {
@@ -68,10 +72,10 @@ func (o *leadershipTracker) follow(ctx context.Context) {
 // detect a lost leader, and still get at least two heartbeats within it.
 const leaderPace = 2
 
-// pace sets the time-out that suits this node's role.
+// pace sets the time-out that suits this node's role and site.
 func (s *Store) pace(leader bool) {
 	rc := s.raft.ReloadableConfig()
-	rc.HeartbeatTimeout, rc.ElectionTimeout = s.cfg.allow(s.cfg.Timings.Heartbeat, siteMargin), s.cfg.allow(s.cfg.Timings.Election, siteMargin)
+	rc.HeartbeatTimeout, rc.ElectionTimeout = s.allow(s.cfg.Timings.Heartbeat, siteMargin), s.allow(s.cfg.Timings.Election, siteMargin)
 	if leader {
 		rc.HeartbeatTimeout = max(rc.HeartbeatTimeout, leaderPace*s.cfg.Timings.Heartbeat)
 		rc.ElectionTimeout = max(rc.ElectionTimeout, rc.HeartbeatTimeout) // raft requires this

@@ -243,7 +243,7 @@ const catchUpPoll = 50 * time.Millisecond
 // caughtUp waits until the server follows this leader closely.
 func (s *Store) caughtUp(ctx context.Context, server raft.Server) error {
 	for {
-		answers := s.askStatus(ctx, []raft.Server{server}, "")
+		answers := s.askStatus(ctx, []raft.Server{server}, false)
 		if _, ok := fittest([]raft.Server{server}, answers, s.healthy()); ok {
 			return nil
 		}
@@ -306,7 +306,7 @@ func (s *Store) tooFew(ctx context.Context, voters []raft.Server) []string {
 // unhealthy describes the voters that do not follow this leader closely.
 func (s *Store) unhealthy(ctx context.Context, voters []raft.Server) []string {
 	voters = slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == s.raftDir.id })
-	answers := s.askStatus(ctx, voters, "")
+	answers := s.askStatus(ctx, voters, false)
 	var out []string
 	for i, voter := range voters {
 		if _, ok := fittest(voters[i:i+1], answers[i:i+1], s.healthy()); !ok {

@@ -54,7 +54,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener) (*Store, error) {
 	s := &Store{
 		cfg: cfg, log: cfg.Logger, quiet: quiet, raftDir: raftDir, replica: newReplica(cfg.now),
-		leaderChanged: newSignal(), health: newSignal(), leaderWaits: map[uint64]leaderWait{},
+		leaderChanged: newSignal(), health: newSignal(), unanswered: newSignal(), leaderWaits: map[uint64]leaderWait{},
 	}
 	s.sites.own, s.sites.changed = cfg.Site, newSignal()
 	s.life, s.end = context.WithCancel(context.Background())
@@ -168,7 +168,7 @@ func (s *Store) start(inner net.Listener) {
 
 func wanted(o *raft.Observation) bool {
 	switch o.Data.(type) {
-	case raft.LeaderObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
+	case raft.LeaderObservation, raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 		return true
 	default:
 		return false
@@ -193,7 +193,11 @@ func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 				}
 				continue
 			}
-			s.health.notify()
+			if _, failed := o.Data.(raft.FailedHeartbeatObservation); !failed {
+				s.health.notify()
+			} else if s.site() != "" {
+				s.unanswered.notify()
+			}
 		}
 	}
 }

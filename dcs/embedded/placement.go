@@ -15,7 +15,8 @@ import (
 // together, failover would have to wait for an election before the lease even began to run out.
 //
 // Leadership also moves off a node with a slow disk (speed.go), to one whose disk is at least twice as fast. That may
-// be the lock holder's node if there is no other. placement_sites.go has the moves between sites.
+// be the lock holder's node if there is no other. placement_sites.go has the moves between sites, and
+// placement_links.go those after a link has failed.
 
 const (
 	// closeLog is how far a healthy voter's log may be behind, in entries.
@@ -32,13 +33,11 @@ func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
 		changed, leaderChanged, health, turned := s.replica.changed.wait(), s.leaderChanged.wait(), s.health.wait(), s.disk.speed.turned.wait()
-		resited := s.sites.changed.wait()
+		resited, unanswered := s.sites.changed.wait(), s.unanswered.wait()
 		var again <-chan time.Time
-		from := s.misplaced()
-		if from != standbysSite && m.optional {
-			m.pause = s.cfg.Timings.TransferPause // failed tries of a mere improvement must not delay a move that matters
-		}
-		m.optional = from == standbysSite
+		silent := s.silent()
+		from := s.misplaced(silent)
+		m.review(from, silent, s.cfg.Timings.TransferPause)
 		if wait := m.wait(from != "", s.cfg.now()); wait == 0 {
 			if s.moveAway(ctx, from) {
 				m.moved()
@@ -56,6 +55,7 @@ func (s *Store) place(ctx context.Context) {
 		case <-leaderChanged:
 		case <-turned:
 		case <-resited:
+		case <-unanswered:
 		case <-health:
 			m.pause = s.cfg.Timings.TransferPause
 		case <-again:
@@ -69,8 +69,23 @@ type moves struct {
 	pause  time.Duration  // least time between two tries
 	since  events.Instant // when the misplacement was noticed; 0 if there is none
 	tried  events.Instant // when the last try began
-	// optional is set while the move would only be from a standby's site to a witness's.
-	optional bool
+	vain   bool           // the last try moved nothing
+	// from and silent are what review was last told.
+	from   string
+	silent []string
+}
+
+// review begins anew if there is a new reason to move. Tries for a mere improvement, or for a server that turned out to be
+// dead, must not delay a move that matters.
+func (m *moves) review(from string, silent []string, pause time.Duration) {
+	more := slices.ContainsFunc(silent, func(name string) bool { return !slices.Contains(m.silent, name) })
+	if more || from != m.from && (m.from == standbysSite || m.from == cutOffNode) {
+		m.pause, m.since = pause, 0
+		if m.vain {
+			m.tried = 0
+		}
+	}
+	m.from, m.silent = from, silent
 }
 
 // wait is how long to wait before the next try: 0 for now, negative for no try. A try
@@ -94,9 +109,9 @@ func (m *moves) wait(misplaced bool, now events.Instant) time.Duration {
 	return 0
 }
 
-func (m *moves) moved() { m.since = 0 }
+func (m *moves) moved() { m.since, m.vain = 0, false }
 
-func (m *moves) failed() { m.pause = min(2*m.pause, placeRetryMax) }
+func (m *moves) failed() { m.pause, m.vain = min(2*m.pause, placeRetryMax), true }
 
 // These are the kinds of node that raft's leadership moves away from.
 const (
@@ -104,11 +119,12 @@ const (
 	lockHoldersNode = "the lock holder's node"
 	lockHoldersSite = "a node in the lock holder's site"
 	standbysSite    = "a node in a standby's site"
+	cutOffNode      = "a node that does not reach all servers"
 )
 
 // misplaced returns which of those kinds this node is, if it leads raft and there are other voters. Otherwise it
 // returns "".
-func (s *Store) misplaced() string {
+func (s *Store) misplaced(silent []string) string {
 	if s.current() == nil || s.disk.speed.stalledFor() > 0 || len(s.otherVoters()) == 0 {
 		return ""
 	}
@@ -118,7 +134,11 @@ func (s *Store) misplaced() string {
 	case s.replica.lockHolder() == s.cfg.Name:
 		return lockHoldersNode
 	}
-	return s.layout().misplaced(s.cfg.Name, s.site(), s.otherVoters())
+	from := s.layout().misplaced(s.cfg.Name, s.site(), s.otherVoters())
+	if from == "" && len(silent) > 0 {
+		return cutOffNode
+	}
+	return from
 }
 
 func (s *Store) otherVoters() []raft.Server {
@@ -138,12 +158,19 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 		s.quiet.warn("the disk of the raft directory is slow: another node should lead the store", s.cfg.DataDir,
 			"dir", s.cfg.DataDir, "write", s.disk.speed.usual().Round(time.Millisecond))
 	}
-	target, ok := s.healthiest(ctx, from)
+	voters := s.otherVoters()
+	answers, better := s.askReach(ctx, voters)
+	target, ok := s.layout().fittestAnywhere(voters, better, s.healthyAndFast())
+	if ok {
+		from = cutOffNode
+	} else if from != cutOffNode {
+		target, ok = s.healthiest(from, voters, answers)
+	}
 	if !ok {
 		switch from {
-		case standbysSite: // nothing is wrong with that
+		case standbysSite, cutOffNode: // no other node would do better
 		case lockHoldersSite:
-			s.quiet.info("the raft leader stays on "+from+": no voter in another site is healthy and fast enough", "")
+			s.quiet.info("the raft leader stays on "+from+": no voter in another site is healthy, fast enough and as well connected", "")
 		default:
 			s.quiet.info("the raft leader stays on "+from+": no other voter is healthy and fast enough", "")
 		}
@@ -162,16 +189,13 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 
 // healthiest returns the voter with the longest log among those that answer now, follow this leader, have heard from it
 // recently, are close behind, and write fast enough. Ties are broken by name. A better site comes before all that.
-func (s *Store) healthiest(ctx context.Context, from string) (best raft.Server, found bool) {
-	voters, l := s.otherVoters(), s.layout()
-	answers, h := s.askStatus(ctx, voters, l.holder), s.healthy()
+func (s *Store) healthiest(from string, voters []raft.Server, answers []*Status) (best raft.Server, found bool) {
+	l, h := s.layout(), s.healthyAndFast()
 	own := leaderDisk{usual: s.disk.speed.usual(), slow: s.disk.speed.slow, lockHolder: s.replica.lockHolder(), self: s.cfg.Name}
 	rank := l.rank(s.cfg.Name, s.site())
 	if from == slowNode {
 		rank = withHolder
 	}
-	// A disk that is nearly slow would soon send leadership back.
-	h.write = own.slow / 2
 	if best, found = l.fittestAbove(rank, voters, answers, h); found || from == lockHoldersSite || from == standbysSite {
 		return best, found
 	}
@@ -215,16 +239,23 @@ func (s *Store) healthy() health {
 	}
 }
 
-// askStatus queries the servers concurrently. The result is nil for those that did not answer in time. Unless
-// reach is empty, each of them first calls the server of that name.
-func (s *Store) askStatus(ctx context.Context, voters []raft.Server, reach events.NodeName) []*Status {
+// healthyAndFast also excludes a disk that is nearly slow, which would soon send leadership back.
+func (s *Store) healthyAndFast() health {
+	h := s.healthy()
+	h.write = s.disk.speed.slow / 2
+	return h
+}
+
+// askStatus queries the servers concurrently. The result is nil for those that did not answer in time. With probe,
+// each of them first checks which servers it reaches.
+func (s *Store) askStatus(ctx context.Context, voters []raft.Server, probe bool) []*Status {
 	answers := make([]*Status, len(voters))
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.allow(askVoter, siteDetour))
+	ctx, cancel := context.WithTimeout(ctx, s.allow(askVoter, siteDetour))
 	defer cancel()
 	var wg sync.WaitGroup
 	for i, voter := range voters {
 		wg.Go(func() {
-			answer, _, err := s.peers.call(ctx, string(voter.Address), request{Verb: verbStatus, Reach: reach})
+			answer, _, err := s.peers.call(ctx, string(voter.Address), request{Verb: verbStatus, Probe: probe})
 			if err == nil {
 				answers[i] = answer.Status
 			}

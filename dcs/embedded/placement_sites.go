@@ -1,7 +1,6 @@
 package embedded
 
 import (
-	"context"
 	"encoding/json"
 	"slices"
 
@@ -86,29 +85,13 @@ func (l layout) misplaced(self events.NodeName, site events.Site, others []raft.
 }
 
 // fittestAbove is fittest for the voters whose sites have the best rank, if that is above the given one. The voter must
-// reach the lock holder's node, or the move would cut the primary off from the store.
+// reach the lock holder's node. So the leader also stays where it is while a dead primary is being replaced.
 func (l layout) fittestAbove(rank siteRank, voters []raft.Server, answers []*Status, h health) (best raft.Server, found bool) {
 	for wanted := withoutMembers; wanted > rank && !found; wanted-- {
-		there := make([]*Status, len(answers))
-		for i, st := range answers {
-			if st != nil && !st.CutOff && l.rank(events.NodeName(st.Name), st.Site) == wanted {
-				there[i] = st
-			}
-		}
+		there := only(answers, func(st *Status) bool {
+			return !st.misses(string(l.holder)) && l.rank(events.NodeName(st.Name), st.Site) == wanted
+		})
 		best, found = fittest(voters, there, h)
 	}
 	return best, found
-}
-
-// cutOffFrom reports whether the server of that name doesn't answer this node. It is false if there is no such server.
-func (s *Store) cutOffFrom(ctx context.Context, name events.NodeName) bool {
-	ctx, cancel := context.WithTimeout(ctx, askVoter)
-	defer cancel()
-	for _, server := range s.servers() {
-		if server.Name == string(name) && name != s.cfg.Name {
-			_, err := s.ask(ctx, server.Addr)
-			return err != nil
-		}
-	}
-	return false
 }

@@ -123,7 +123,7 @@ func (s *Store) keepsPromises(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.allow(askPromises, siteDetour))
+	ctx, cancel := context.WithTimeout(ctx, s.allow(askPromises, siteDetour))
 	defer cancel()
 	partners := s.cfg.partners()
 	answers := make(chan *hello, len(partners))

@@ -140,9 +140,12 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 		}
 		return response{Hello: &h}, nil
 	case verbStatus:
-		cutOff := req.Reach != "" && s.cutOffFrom(ctx, req.Reach)
+		var reaches []string
+		if req.Probe {
+			reaches = s.reaches(ctx)
+		}
 		status := s.status()
-		status.CutOff = cutOff
+		status.Reaches = reaches
 		return response{Status: &status}, nil
 	case verbChange:
 		if req.Change == nil {

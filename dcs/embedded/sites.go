@@ -28,7 +28,8 @@ type siteMemory struct {
 	known map[string]events.Site
 }
 
-// SetSite changes this node's site. The timeouts stay as they were when the store was opened.
+// SetSite changes this node's site. A first site lengthens the timeouts, except the leader's lease, which raft cannot
+// change while it runs.
 func (s *Store) SetSite(site events.Site) {
 	m := &s.sites
 	m.mu.Lock()
@@ -47,6 +48,15 @@ func (s *Store) Sites() map[string]events.Site {
 		sites[server.Name] = server.Site
 	}
 	return sites
+}
+
+// allow adds extra to a limit if this node has a site. It also does if the node was opened with one, because raft's
+// timeouts must not be shorter than the leader's lease.
+func (s *Store) allow(limit, extra time.Duration) time.Duration {
+	if s.site() != "" {
+		return limit + extra
+	}
+	return s.cfg.allow(limit, extra)
 }
 
 func (s *Store) site() events.Site { return s.siteOf(string(s.raftDir.id)) }

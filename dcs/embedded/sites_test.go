@@ -135,6 +135,99 @@ func TestTheRaftLeaderDoesNotGoWhereTheHolderCannotReachIt(t *testing.T) {
 	})
 }
 
+// everyNodeWritesWithin checks that each node can write before that time has passed.
+func (c *sited) everyNodeWritesWithin(d time.Duration) {
+	c.t.Helper()
+	c.pass(d - time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
+	defer cancel()
+	var writers sync.WaitGroup
+	for i, cfg := range c.cfgs {
+		if s := c.any(i); s.cfg.Name == cfg.Name {
+			writers.Go(func() {
+				if _, err := s.Commit(ctx, dcs.Txn{Writes: []dcs.Write{dcs.Put("k", nil)}}); err != nil {
+					c.t.Errorf("%s in %s cannot write: %v", cfg.Name, cfg.Site, err)
+				}
+			})
+		}
+	}
+	writers.Wait()
+}
+
+func TestEveryNodeKeepsTheStoreWhenALinkOfTheRaftLeaderIsCut(t *testing.T) {
+	five := []events.Site{"east", "east", "west", "west", "witness"}
+	for name, tc := range map[string]struct {
+		sites            []events.Site
+		leader           int
+		cut, then, after events.Site
+		all              bool
+	}{
+		"the witness from the holder":   {five, 4, "east", "west", "witness", true},
+		"the witness from the standbys": {five, 4, "west", "east", "witness", true},
+		"only the holder reaches all":   {[]events.Site{"east", "west", "witness"}, 2, "west", "east", "witness", false},
+		"a standby from the holder":     {[]events.Site{"east", "west", "north"}, 1, "east", "north", "north", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if tc.all {
+				testset.OnlyAll(t)
+			}
+			withSites(t, tc.sites, func(c *sited) {
+				c.lead(tc.leader)
+				c.put(0, dcs.KeyLeader, "pg01")
+				c.pass(10 * time.Second)
+				c.far.cutLink(string(tc.sites[tc.leader]), string(tc.cut))
+				c.everyNodeWritesWithin(4500 * time.Millisecond)
+				if c.leading() == 0 && len(tc.sites) > 3 {
+					c.t.Error("the holder's node leads, although its neighbour could")
+				}
+				c.settlesIn(tc.then)
+				c.far.healLinks()
+				c.pass(placeRetryMax)
+				c.settlesIn(tc.after)
+			})
+		})
+	}
+}
+
+// The leader tries ever more seldom to find a voter that reaches the dead server.
+func TestADeadServerNeitherMovesTheRaftLeaderNorDelaysAMove(t *testing.T) {
+	testset.OnlyAll(t)
+	withSites(t, []events.Site{"east", "east", "west", "west", "witness"}, func(c *sited) {
+		c.lead(4)
+		c.put(0, dcs.KeyLeader, "pg01")
+		c.close(1)
+		c.settlesIn("witness")
+		c.far.cutLink("east", "witness")
+		c.everyNodeWritesWithin(4500 * time.Millisecond)
+	})
+}
+
+func TestAVoterOfAnOlderVersionIsNotKnownToMissAServer(t *testing.T) {
+	servers := []Server{{Name: "a"}, {Name: "b"}}
+	if old := (&Status{Servers: servers}); old.misses("b") {
+		t.Error("a voter that does not say whom it reaches misses a server")
+	}
+	if st := (&Status{Servers: servers, Reaches: []string{"a"}}); st.misses("a") || !st.misses("b") || st.misses("no server") {
+		t.Error("a voter that reaches only a should miss only b")
+	}
+}
+
+func TestASiteFromAReloadLengthensTheTimeouts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVirtual(t, 3)
+		defer v.closeAll()
+		(&cluster{t: t}).put(v.any(0), "k", "v", "")
+		follower := v.any(v.leading() + 1)
+		before := follower.raft.ReloadableConfig()
+		follower.SetSite("east")
+		synctest.Wait()
+		now := follower.raft.ReloadableConfig()
+		if now.HeartbeatTimeout != before.HeartbeatTimeout+siteMargin || now.ElectionTimeout != before.ElectionTimeout+siteMargin {
+			t.Errorf("the timeouts went from %+v to %+v", before, now)
+		}
+	})
+}
+
 // A voter without a site may be next to the holder, so nothing is gained by moving there.
 func TestTheRaftLeaderStaysIfNoOtherSiteIsKnown(t *testing.T) {
 	withSites(t, []events.Site{"east", "east", ""}, func(c *sited) {

@@ -36,8 +36,8 @@ type Status struct {
 	Trouble string `json:"trouble,omitempty"`
 	// Site is empty if the node has none.
 	Site events.Site `json:"site,omitempty"`
-	// CutOff is set if the request named another server, and this node could not reach it.
-	CutOff bool `json:"cut_off,omitempty"`
+	// Reaches names the servers that answer this node, including itself. It is nil unless the request asked for it.
+	Reaches []string `json:"reaches,omitempty"`
 }
 
 // Server is a server of the Raft cluster.

@@ -175,6 +175,9 @@ type contact struct {
 	everCaught bool
 }
 
+// requestLimit is how long a request of raft may take.
+func requestLimit(t Timings) time.Duration { return max(time.Second, 4*t.Election) }
+
 func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuration func() raft.Configuration) *transport {
 	return &transport{
 		layer:   layer,
@@ -188,7 +191,7 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 			Stream:                layer,
 			MaxPool:               3,
 			MaxRPCsInFlight:       1, // no pipelines: they hide answers from pacing and arrivals, and gain nothing here
-			Timeout:               max(time.Second, 4*cfg.Timings.Election),
+			Timeout:               requestLimit(cfg.Timings),
 			Logger:                log,
 			ServerAddressProvider: idAddresses{configuration},
 		}),

@@ -48,8 +48,8 @@ type request struct {
 	// Promise, in a hello, is the newest term and entry in the caller's directory.
 	Promise *promise `json:"promise,omitempty"`
 	Relay   bool     `json:"relay,omitempty"`
-	// Reach, in a request for the status, names a server that the node is to call before it answers. See Status.CutOff.
-	Reach events.NodeName `json:"reach,omitempty"`
+	// Probe, in a request for the status, has the node call all servers before it answers. See Status.Reaches.
+	Probe bool `json:"probe,omitempty"`
 }
 
 type response struct {
