@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -98,10 +99,21 @@ func (s *State) aloneAfter() time.Duration { return s.Settings.TakeoverAfter * 5
 // TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms
 // that, and if none can. Both are 0 if it would wait for the end of the lease.
 func (s *State) TakeoverWaits() (confirmed, alone time.Duration) {
-	if s.takeoverBars() != "" || !quorum.Has(s.view().Sync.Standbys, s.Self) {
+	if s.takeoverBars() != "" || !quorum.Has(s.view().Sync.Standbys, s.Self) || s.couldNotCommit() {
 		return 0, 0
 	}
 	return s.Settings.TakeoverAfter, s.aloneAfter()
+}
+
+// couldNotCommit reports whether commits would block on this member as a successor, because they must wait for another site
+// and it reaches nobody there. Then a takeover gains nothing. The leader may well be alive behind a broken link, because
+// strict mode keeps it from giving up its standbys.
+func (s *State) couldNotCommit() bool {
+	remote := func(m events.Member) bool {
+		return m.Name != s.leader().Name && m.Site.Apart(s.Settings.Site) && s.Hears(m.Name).Since == 0
+	}
+	return s.Settings.SyncStrict && s.Settings.CrossSite == events.CrossSiteRemoteOnly && s.Settings.Site != "" &&
+		!slices.ContainsFunc(s.view().Members, remote)
 }
 
 // leaderDead reports whether this standby considers the leader dead.
@@ -129,6 +141,9 @@ func (s *State) leaderDead() (bool, string) {
 	h := s.Hears(leader)
 	if h.Last.Pulse == events.PulseGone {
 		return true, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
+	}
+	if s.couldNotCommit() {
+		return false, "waiting for the leader's lease to expire: no member of another site is reachable, so commits would block here too"
 	}
 	return reasonFor(s.Now.Sub(h.lastSign()) >= waitLimit, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit),
 		fmt.Sprintf("%s has been unreachable for less than %s", leader, waitLimit))

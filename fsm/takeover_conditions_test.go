@@ -82,6 +82,35 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 	}.check(t, takeoverDue, "the leader counts as dead", raceAnswer((*State).leaderDead))
 }
 
+// strictSites is takeoverDue in strict mode with remote_only. a is in the east, and b and c are in the west.
+func strictSites() *State {
+	s := takeoverDue()
+	s.Settings.SyncStrict, s.Settings.CrossSite, s.Settings.Site = true, events.CrossSiteRemoteOnly, "west"
+	s.Store.View.Members[0].Site, s.Store.View.Members[1].Site = "east", "west"
+	return s
+}
+
+func TestNobodyTakesOverEarlyWhoseCommitsWouldBlockForWantOfAnotherSite(t *testing.T) {
+	raceCases{
+		"only its own site is reachable": {raceUnchanged, false},
+		"c is in another site":           {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Site = "east" }, true},
+		"c is there, and unreachable": {func(s *State, _ *events.Peer) {
+			s.Store.View.Members[1].Site, s.Now = "east", s.Now.Add(s.aloneAfter())
+			s.absorbHeartbeat(events.PulseChanged{Member: "c", Pulse: events.PulseSilent})
+		}, false},
+		"strict mode is off":             {func(s *State, _ *events.Peer) { s.Settings.SyncStrict = false }, true},
+		"a local standby will do":        {func(s *State, _ *events.Peer) { s.Settings.CrossSite = events.CrossSitePreferRemote }, true},
+		"b has no site":                  {func(s *State, _ *events.Peer) { s.Settings.Site = "" }, true},
+		"the leader refuses connections": {func(s *State, _ *events.Peer) { s.Takeover.Heard[0].Last.Pulse = events.PulseGone }, true},
+	}.check(t, strictSites, "the leader counts as dead", raceAnswer((*State).leaderDead))
+
+	s := strictSites()
+	s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
+	if confirmed, alone := s.TakeoverWaits(); confirmed != 0 || alone != 0 {
+		t.Errorf("b promises to take over after %s or %s, although only the leader is in another site", confirmed, alone)
+	}
+}
+
 func TestWhatBarsEveryTakeover(t *testing.T) {
 	raceCases{
 		"nothing does":            {raceUnchanged, false},
