@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -31,18 +33,18 @@ const (
 	commandGrace = 5 * time.Second
 )
 
-// pause keeps the queue from being archived until resume is called.
-func (a *archiving) pause() (resume func()) {
-	a.replacing.Store(true)
-	return func() { a.replacing.Store(false) }
+// pauseArchiving keeps the queue from being archived until resume is called.
+func (m *Manager) pauseArchiving() (resume func()) {
+	m.archive.replacing.Store(true)
+	return func() { m.archive.replacing.Store(false) }
 }
 
 var errNoDataDir = errors.New("it waits for an operation on the data directory")
 
-func (a *archiving) isPushing() bool {
-	free := a.pushing.TryLock()
+func (m *Manager) isPushing() bool {
+	free := m.pushing.TryLock()
 	if free {
-		a.pushing.Unlock()
+		m.pushing.Unlock()
 	}
 	return !free
 }
@@ -62,8 +64,8 @@ func (m *Manager) enterDataDir(cfg Config) (*os.File, error) {
 
 // withoutCommands ends the commands that run in the data directory, and lets none start until do returns.
 func (m *Manager) withoutCommands(ctx context.Context, do func() error) error {
-	m.archive.interruptions.Add(1)
-	for began := time.Now(); m.archive.isPushing() && time.Since(began) < commandGrace && pause(ctx, lockRetry) == nil; {
+	m.interruptions.Add(1)
+	for began := time.Now(); m.isPushing() && time.Since(began) < commandGrace && routines.Wait(ctx, lockRetry) == nil; {
 	}
 	lock, err := m.lockAgainstAll(ctx, commandLock)
 	if err != nil {
@@ -168,7 +170,7 @@ func (c Config) standbyRestoreCommand() string {
 	if command, set := c.of(RoleReplica).recovery(0, RoleReplica, nil)["restore_command"]; set {
 		return command
 	}
-	base, _ := os.ReadFile(orDefault(c.CustomConf, c.baseConf())) // no file means no command
+	base, _ := os.ReadFile(cmp.Or(c.CustomConf, c.baseConf())) // no file means no command
 	command, _ := pgconf.LastSetting(string(base), "restore_command")
 	return command
 }

@@ -21,7 +21,7 @@ func (s *survey) checkGap(ctx context.Context) error {
 	if known.From <= g.From && g.To <= known.To {
 		g.From = g.To
 	}
-	if w := &s.archive.watch; time.Now().After(w.gapAt) && s.archive.pushing.TryLock() {
+	if w := &s.archive.watch; time.Now().After(w.gapAt) && s.pushing.TryLock() {
 		ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
 		defer cancel()
 		for ; g.From < g.To; g.From += s.history.size {
@@ -30,7 +30,7 @@ func (s *survey) checkGap(ctx context.Context) error {
 				break
 			}
 		}
-		s.archive.pushing.Unlock()
+		s.pushing.Unlock()
 		w.gapAt = time.Now().Add(gapEvery)
 	}
 	if g.From >= g.To {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -30,12 +31,12 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 		m.archive.failure.Store(new(err.Error()))
 		return 0, err
 	}
-	archiver, interruptions := m.hasArchiver(), m.archive.interruptions.Load()
+	archiver, interruptions := m.hasArchiver(), m.interruptions.Load()
 	if !archiver && len(ready) > 0 {
 		return 0, errUnchecked
 	}
 	interrupted := func() bool {
-		return m.archive.replacing.Load() || m.archive.interruptions.Load() != interruptions || m.hasArchiver() != archiver
+		return m.archive.replacing.Load() || m.interruptions.Load() != interruptions || m.hasArchiver() != archiver
 	}
 	var failures []error
 	for _, name := range m.archive.failedLast(names) {
@@ -99,8 +100,8 @@ func (m *Manager) push(ctx context.Context, cfg Config, path string, waitLimit t
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
 	defer cancel()
-	m.archive.pushing.Lock()
-	defer m.archive.pushing.Unlock()
+	m.pushing.Lock()
+	defer m.pushing.Unlock()
 	command, err := m.archiveCommand(ctx, cfg)
 	if err != nil {
 		return fmt.Errorf("archive %s: %w", name, err)
@@ -235,7 +236,7 @@ const archiverPoll = 500 * time.Millisecond
 func (m *Manager) awaitArchiver(ctx context.Context, cfg Config, command, name string) error {
 	cfg.signalProcess(pgproc.KindArchiver, syscall.SIGUSR1)
 	began := time.Now()
-	for asked := began; m.hasArchiver() && pause(ctx, 20*time.Millisecond) == nil; {
+	for asked := began; m.hasArchiver() && routines.Wait(ctx, 20*time.Millisecond) == nil; {
 		if ready := exists(cfg.statusPath(name, statusReady)); !ready && exists(cfg.statusPath(name, statusDone)) {
 			return nil
 		} else if !ready {

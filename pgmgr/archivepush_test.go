@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -286,7 +287,7 @@ func TestAToolThatLeavesAPrefetchRunningHasSucceeded(t *testing.T) {
 	}
 	a.must("take the lock for the next tool", a.endLeftovers(a.ctx()))
 	a.must("end the prefetch", os.Remove(dir+"/pg_rewind"))
-	_ = pause(a.ctx(), 300*time.Millisecond)
+	_ = routines.Wait(a.ctx(), 300*time.Millisecond)
 }
 
 func TestAToolsErrorIsQuotedFromItsBeginning(t *testing.T) {

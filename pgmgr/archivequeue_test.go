@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -21,7 +22,7 @@ func (n *node) archivingMeanwhile(id events.SystemID, operation func() error) er
 	defer pushing.Wait()
 	defer stop()
 	pushing.Go(func() {
-		for pause(ctx, 20*time.Millisecond) == nil {
+		for routines.Wait(ctx, 20*time.Millisecond) == nil {
 			_, _ = n.ArchiveQueued(n.ctx(), id) // the caller looks at the archive
 		}
 	})

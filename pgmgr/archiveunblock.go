@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,10 +49,10 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 	if w.explained.IsZero() {
 		w.failing = s.archiverFailure(ctx, failed, nil)
 	}
-	if !s.archive.pushing.TryLock() {
+	if !s.pushing.TryLock() {
 		return nil
 	}
-	defer s.archive.pushing.Unlock()
+	defer s.pushing.Unlock()
 	for _, name := range ready[slices.Index(ready, failed):] {
 		if s.archivedAlready(ctx, s.cfg, s.cfg.walPath(name)) {
 			s.log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
@@ -92,7 +93,7 @@ func (s *survey) archiverFailure(ctx context.Context, name string, err error) st
 		log = pgconf.RelativeTo(s.cfg.DataDir, found[0]) // logging_collector is on
 	}
 	if err == nil {
-		err = errors.New(orDefault(lastArchiveError(endOf(log)), errArchiverFails.Error()))
+		err = errors.New(cmp.Or(lastArchiveError(endOf(log)), errArchiverFails.Error()))
 	}
 	return fmt.Sprintf("archive %s: %v; PostgreSQL's log is %s", name, err, log)
 }

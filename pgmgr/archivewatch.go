@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,6 +75,11 @@ type archiveInput struct {
 	flushed    events.LSN
 }
 
+// noteObservation gives the next survey an observation in which the server answered.
+func (m *Manager) noteObservation(st events.PostgresState, mode string) {
+	m.archive.seen.Store(archiveInputOf(st, mode))
+}
+
 func archiveInputOf(st events.PostgresState, mode string) *archiveInput {
 	return &archiveInput{
 		mode: mode, pid: st.PID, recovering: st.InRecovery, streaming: st.Streaming, timeline: st.Timeline, flushed: FlushedLSN(st),
@@ -112,7 +118,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	if r.Waiting == 0 {
 		m.archive.failure.Store(nil)
 	} else {
-		r.Failing = orDefault(deref(m.archive.failure.Load()), stuck)
+		r.Failing = cmp.Or(deref(m.archive.failure.Load()), stuck)
 		r.Since = min(oldestOf(names, cfg.queuedPath),
 			oldestOf(ready, func(name string) string { return cfg.statusPath(name, statusReady) }))
 	}

@@ -59,7 +59,7 @@ func (m *Manager) backlogError(err error) error {
 		return nil
 	}
 	m.archive.failure.Store(new(err.Error()))
-	return classed(ErrUnavailable, "save the WAL backlog", fmt.Errorf("%w: %w", ErrBacklog, err))
+	return asUnavailable("save the WAL backlog", fmt.Errorf("%w: %w", ErrBacklog, err))
 }
 
 // queueBacklog is saveBacklog under the lock.

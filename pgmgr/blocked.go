@@ -24,8 +24,6 @@ const (
 	secondOpinionWithin = time.Second
 	// recentWAL is how long a write to the WAL counts as a sign of work.
 	recentWAL = 3 * time.Second
-	// pendingLogins limits the unanswered logins to one database of this host.
-	pendingLogins = 3
 )
 
 // lockSQL describes the oldest exclusive lock, granted or not, on a catalog that a login to database $1 may need. System

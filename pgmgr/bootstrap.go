@@ -33,14 +33,14 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 		verb = verbMethod
 		defer m.markMethodRunning()()
 		if cfg.Bootstrap.Command == "" {
-			return classed(ErrBroken, op, fmt.Errorf("bootstrap.method names %s, which has no command", cfg.Bootstrap.Name))
+			return asBroken(op, fmt.Errorf("bootstrap.method names %s, which has no command", cfg.Bootstrap.Name))
 		}
 	}
 	if err := m.takeEmptyDir(ctx, op, verb); err != nil {
 		return err
 	}
 	if err := os.Remove(cfg.postBootstrapNote()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	var recovery map[string]string
 	var err error
@@ -53,10 +53,10 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 		return m.discard(ctx, op, err)
 	}
 	if err := errors.Join(cfg.forgetGenerated(), m.fillConfigDir(cfg)); err != nil {
-		return m.discard(ctx, op, classed(ErrUnavailable, "fill the directory of configuration files", err))
+		return m.discard(ctx, op, asUnavailable("fill the directory of configuration files", err))
 	}
 	if err := cfg.appendBootstrapHBA(); err != nil {
-		return m.discard(ctx, op, classed(ErrUnavailable, "write pg_hba.conf", err))
+		return m.discard(ctx, op, asUnavailable("write pg_hba.conf", err))
 	}
 	if _, err := m.WriteConfig(ctx, RolePrimary, nil); err != nil {
 		return m.discard(ctx, op, err)
@@ -85,7 +85,7 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 	if !empty {
 		k, marked := m.marked()
 		if !marked || !k.disposable() {
-			return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", m.config().DataDir))
+			return asRefused(op, fmt.Errorf("%s isn't empty", m.config().DataDir))
 		}
 		m.log.Info("re-creating the data directory", "left_by", k.Verb)
 		if err := m.wipe(ctx, op); err != nil {
@@ -106,7 +106,7 @@ func (m *Manager) discard(ctx context.Context, op string, cause error) error {
 			m.log.Warn("the incomplete data directory can't be emptied yet", "err", err)
 		}
 	}
-	return orClassed(ErrUnavailable, op, cause)
+	return orUnavailable(op, cause)
 }
 
 // initdb runs initdb with the password in a file that only this user reads and
@@ -124,7 +124,7 @@ func (m *Manager) initdb(ctx context.Context, cfg Config) error {
 		file := filepath.Join(cfg.RunDir, "initdb.pwfile")
 		defer func() { _ = os.Remove(file) }()
 		if _, err := atomicfile.Update(file, []byte(cfg.Superuser.Password+"\n"), 0o600); err != nil {
-			return classed(ErrUnavailable, "write password file", err)
+			return asUnavailable("write password file", err)
 		}
 		args = append(args, "--pwfile="+file)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -117,7 +118,7 @@ func (n *node) cancelWhen(path string, verb func(context.Context) error) error {
 				seen <- err
 				return
 			}
-			if err := pause(ctx, time.Millisecond); err != nil {
+			if err := routines.Wait(ctx, time.Millisecond); err != nil {
 				seen <- errors.New("it never came to " + path)
 				return
 			}

@@ -35,7 +35,7 @@ func (m *Manager) ReadCache() (*events.ConfigCache, error) {
 	}
 	id, unread := cfg.readIdentity()
 	if err := errors.Join(err, unread); err != nil {
-		return nil, classed(ErrUnavailable, "identify the data", err)
+		return nil, asUnavailable("identify the data", err)
 	}
 	found := &events.ConfigCache{
 		File:     events.CacheFile{System: events.SystemID(strconv.FormatUint(binary.NativeEndian.Uint64(system), 10)), Data: id},
@@ -50,7 +50,7 @@ func (m *Manager) ReadCache() (*events.ConfigCache, error) {
 		found.Config, err = parseCache(text)
 	}
 	if err != nil {
-		return nil, classed(ErrBroken, "read "+cfg.dataPath(cacheName), err)
+		return nil, asBroken("read "+cfg.dataPath(cacheName), err)
 	}
 	return found, nil
 }
@@ -105,10 +105,10 @@ func (m *Manager) WriteCache(data events.DataID, text []byte) error {
 	defer m.marking.Unlock()
 	id, err := cfg.readIdentity()
 	if err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if _, marked := m.marked(); marked || id == "" || id != data {
-		return classed(ErrRefused, op, errors.New("the data is being replaced"))
+		return asRefused(op, errors.New("the data is being replaced"))
 	}
 	dir, err := os.Stat(cfg.DataDir)
 	if err == nil {
@@ -120,7 +120,7 @@ func (m *Manager) WriteCache(data events.DataID, text []byte) error {
 	if err == nil {
 		m.cached.Store(&events.CacheFile{Data: data, Sum: cacheSum(text)})
 	}
-	return classed(ErrUnavailable, op, err)
+	return asUnavailable(op, err)
 }
 
 // keepDamagedCache copies a file that cannot be parsed to the run directory, because it may be an operator's edit. It

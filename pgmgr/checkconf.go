@@ -57,15 +57,15 @@ func (m *Manager) askPostgres(ctx context.Context, cfg Config, params map[string
 	left, rejected := maps.Clone(params), map[string]string{}
 	file, err := os.CreateTemp(cfg.RunDir, "check-*.conf")
 	if err != nil {
-		return nil, classed(ErrUnavailable, op, err)
+		return nil, asUnavailable(op, err)
 	}
 	defer func() { _ = os.Remove(file.Name()) }()
 	if err := file.Close(); err != nil {
-		return nil, classed(ErrUnavailable, op, err)
+		return nil, asUnavailable(op, err)
 	}
 	for {
 		if err := os.WriteFile(file.Name(), []byte(pgconf.Format(left)), 0o600); err != nil {
-			return nil, classed(ErrUnavailable, op, err)
+			return nil, asUnavailable(op, err)
 		}
 		out, err := m.run(ctx,
 			tool{name: "postgres", args: []string{"-D", cfg.DataDir, "--config-file=" + file.Name(), "-C", "config_file"}})
@@ -73,7 +73,7 @@ func (m *Manager) askPostgres(ctx context.Context, cfg Config, params map[string
 			return rejected, nil
 		}
 		if ctx.Err() != nil || hasClass(err) {
-			return nil, orClassed(ErrUnavailable, op, err)
+			return nil, orUnavailable(op, err)
 		}
 		found := complaints(out, left)
 		if len(found) == 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -39,7 +40,7 @@ func (m *Manager) PrepareStop(ctx context.Context, timeout time.Duration, advanc
 		began := time.Now()
 		if err := m.Checkpoint(ctx); err != nil {
 			if ctx.Err() != nil {
-				return classed(ErrUnknown, "checkpoint", context.Cause(ctx))
+				return asUnknown("checkpoint", context.Cause(ctx))
 			}
 			return err
 		}
@@ -58,7 +59,7 @@ func (m *Manager) watchCheckpointer(ctx context.Context, timeout time.Duration, 
 	work := newActivity(dir)
 	var checkpointer []pgproc.Process
 	defer m.gauge.begin("")()
-	for pause(ctx, activityPoll) == nil {
+	for routines.Wait(ctx, activityPoll) == nil {
 		if checkpointer == nil {
 			checkpointer = pgproc.OfKind(pgproc.OfServer(dir), pgproc.KindCheckpointer)
 		}

@@ -31,7 +31,7 @@ type CloneOptions struct {
 // another cluster than upstream. An operator must then remove the directory.
 func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
 	const op = "clone"
-	defer m.archive.pause()()
+	defer m.pauseArchiving()()
 	cfg := m.config()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
@@ -42,20 +42,20 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	}
 	k, marked := m.marked()
 	if !empty && !o.Replace && !(marked && k.disposable()) {
-		return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+		return asRefused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
 	}
 	id, err := m.identifyUpstream(ctx, cfg, upstream)
 	if err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if !empty && (!marked || k.foreign) {
 		if c, err := m.Control(ctx); err == nil && c.SystemID != id.systemID {
-			return classed(ErrBroken, op, fmt.Errorf("system identifier is %s here and %s at %s", c.SystemID, id.systemID, upstream.Name))
+			return asBroken(op, fmt.Errorf("system identifier is %s here and %s at %s", c.SystemID, id.systemID, upstream.Name))
 		}
 	}
 	tablespaces, err := m.roomForTablespaces(ctx, cfg, upstream)
 	if err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	wal, err := m.walOutside(empty)
 	if err != nil {
@@ -89,7 +89,7 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 		return err
 	}
 	if k, marked := m.marked(); !empty && !(marked && k.disposable()) {
-		return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", m.config().DataDir))
+		return asRefused(op, fmt.Errorf("%s isn't empty", m.config().DataDir))
 	}
 	wal, err := m.walOutside(empty)
 	if err != nil {
@@ -104,7 +104,7 @@ func (m *Manager) fill(ctx context.Context, cfg Config, c copying) error {
 		return err
 	}
 	if err := os.Remove(cfg.walLinkPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return classed(ErrUnavailable, "clone", err)
+		return asUnavailable("clone", err)
 	}
 	return m.unmark()
 }

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,14 +67,14 @@ func (m *Manager) writeFiles(
 		return false, err
 	}
 	if !exists(cfg.dataPath("PG_VERSION")) {
-		return false, classed(ErrRefused, op, fmt.Errorf("%s holds no cluster", cfg.DataDir))
+		return false, asRefused(op, fmt.Errorf("%s holds no cluster", cfg.DataDir))
 	}
 	if err := errors.Join(m.fillConfigDir(cfg), m.keepOriginalConf(cfg), m.protectLinks(ctx, cfg)); err != nil {
-		return false, classed(ErrUnavailable, op, err)
+		return false, asUnavailable(op, err)
 	}
 	if upstream != nil {
 		if err := cfg.writePassFile(*upstream); err != nil {
-			return false, classed(ErrUnavailable, op, err)
+			return false, asUnavailable(op, err)
 		}
 	}
 	if role == RoleReplica && all.DiffersByRole() {
@@ -88,7 +89,7 @@ func (m *Manager) writeFiles(
 		return false, err
 	}
 	if changed, err = cfg.holdAutoConf(); err != nil {
-		return changed, classed(ErrUnavailable, op, err)
+		return changed, asUnavailable(op, err)
 	}
 	var files []fileText
 	if signal {
@@ -98,12 +99,12 @@ func (m *Manager) writeFiles(
 	files = append(files, fileText{cfg.confFile(), content})
 	access, err := cfg.accessFiles()
 	if err != nil {
-		return changed, classed(ErrUnavailable, op, err)
+		return changed, asUnavailable(op, err)
 	}
 	for _, f := range append(files, access...) {
 		wrote, err := cfg.update(f.path, []byte(f.content))
 		if err != nil {
-			return changed, classed(ErrUnavailable, op, err)
+			return changed, asUnavailable(op, err)
 		}
 		changed = changed || wrote
 	}
@@ -116,7 +117,7 @@ func (m *Manager) writeFiles(
 	if err = errors.Join(err, cfg.keepCopies()); err == nil {
 		m.wrote(given)
 	}
-	return changed || wrote, classed(ErrUnavailable, op, err)
+	return changed || wrote, asUnavailable(op, err)
 }
 
 // fileText is a file with the content that it is to have.
@@ -158,7 +159,7 @@ func (m *Manager) generateConf(
 		for name, value := range cfg.RecoveryConf {
 			own[strings.ToLower(name)] = value
 		}
-		own[applyDelay] = orDefault(params[applyDelay], "0")
+		own[applyDelay] = cmp.Or(params[applyDelay], "0")
 		cfg.RecoveryConf = own
 	}
 	delete(params, applyDelay) // it belongs to the recovery section
@@ -172,15 +173,15 @@ func (m *Manager) generateConf(
 func (c Config) conf(params map[string]string, version int, role Role, up *events.Upstream) string {
 	var b strings.Builder
 	b.WriteString(confHeader)
-	fmt.Fprintf(&b, "include %s\n\n", pgconf.Quote(orDefault(c.CustomConf, filepath.Base(c.baseConf()))))
+	fmt.Fprintf(&b, "include %s\n\n", pgconf.Quote(cmp.Or(c.CustomConf, filepath.Base(c.baseConf()))))
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		if name != "hba_file" && name != "ident_file" {
 			fmt.Fprintf(&b, "%s = %s\n", name, pgconf.Quote(params[name]))
 		}
 	}
 	fmt.Fprintf(&b, "data_directory = %s\n", pgconf.Quote(c.DataDir)) // the included file may name another
-	fmt.Fprintf(&b, "hba_file = %s\n", pgconf.Quote(orDefault(params["hba_file"], c.confPath(hbaConf))))
-	fmt.Fprintf(&b, "ident_file = %s\n", pgconf.Quote(orDefault(params["ident_file"], c.confPath(identConf))))
+	fmt.Fprintf(&b, "hba_file = %s\n", pgconf.Quote(cmp.Or(params["hba_file"], c.confPath(hbaConf))))
+	fmt.Fprintf(&b, "ident_file = %s\n", pgconf.Quote(cmp.Or(params["ident_file"], c.confPath(identConf))))
 	b.WriteString(c.includeSpool())
 	b.WriteString(recoverySection)
 	recovery := c.recovery(version, role, up)

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -25,10 +26,10 @@ func (c Config) dataPath(name string) string { return filepath.Join(c.DataDir, n
 
 // confPath is a file of the directory of configuration files.
 func (c Config) confPath(name string) string {
-	return filepath.Join(orDefault(c.ConfigDir, c.DataDir), name)
+	return filepath.Join(cmp.Or(c.ConfigDir, c.DataDir), name)
 }
 
-func (c Config) confName() string { return orDefault(c.ConfigBaseName, "postgresql") }
+func (c Config) confName() string { return cmp.Or(c.ConfigBaseName, "postgresql") }
 
 // confFile is the generated configuration, baseConf the original that it includes.
 func (c Config) confFile() string { return c.confPath(c.confName() + ".conf") }
@@ -192,7 +193,7 @@ func (c Config) readsOthers(reads map[string]string) changes {
 	}
 	out := changes{"config_file": {Old: main, New: c.confFile()}}
 	for name, file := range map[string]string{"hba_file": hbaConf, "ident_file": identConf} {
-		want := orDefault(c.Parameters[name], c.confPath(file))
+		want := cmp.Or(c.Parameters[name], c.confPath(file))
 		if now := reads[name]; now != "" && !sameFile(now, want) {
 			out[name] = change{Old: now, New: want}
 		}

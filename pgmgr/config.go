@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -259,7 +260,7 @@ func (c Config) rewindCredentials() Credentials {
 
 // tool returns the path of one of PostgreSQL's binaries.
 func (c Config) tool(name string) string {
-	name = orDefault(c.BinName[name], name)
+	name = cmp.Or(c.BinName[name], name)
 	if c.BinDir == "" {
 		return name
 	}
@@ -273,7 +274,7 @@ func (c Config) logFile() string { return filepath.Join(c.RunDir, "postgresql.lo
 // ssl adds the TLS and authentication options that the given PostgreSQL version knows. For version 0 (unknown) it adds
 // only those that every version has.
 func (c Credentials) ssl(info pgconf.Conninfo, version int) pgconf.Conninfo {
-	info = info.Add("sslmode", orDefault(c.SSLMode, "prefer")).
+	info = info.Add("sslmode", cmp.Or(c.SSLMode, "prefer")).
 		Add("sslcert", c.SSLCert).Add("sslkey", c.SSLKey)
 	if version >= 130000 {
 		info = info.Add("sslpassword", c.SSLPassword)
@@ -285,13 +286,6 @@ func (c Credentials) ssl(info pgconf.Conninfo, version int) pgconf.Conninfo {
 	return info
 }
 
-func orDefault(s, def string) string {
-	if s == "" {
-		return def
-	}
-	return s
-}
-
 // toolConninfo returns the connection string for PostgreSQL's own tools. It omits the password, which goes into a
 // password file.
 func (c Credentials) toolConninfo(host string, port int, database, app, passFile string, version int) pgconf.Conninfo {
@@ -299,10 +293,10 @@ func (c Credentials) toolConninfo(host string, port int, database, app, passFile
 		Add("host", host).Add("port", strconv.Itoa(port))
 	info = c.ssl(info, version).Add("application_name", app).Add("krbsrvname", c.Krb)
 	if version >= 120000 {
-		info = info.Add("gssencmode", orDefault(c.GSSEncMode, "prefer"))
+		info = info.Add("gssencmode", cmp.Or(c.GSSEncMode, "prefer"))
 	}
 	if version >= 130000 {
-		info = info.Add("channel_binding", orDefault(c.ChannelBinding, "prefer"))
+		info = info.Add("channel_binding", cmp.Or(c.ChannelBinding, "prefer"))
 	}
 	if version >= 170000 {
 		info = info.Add("sslnegotiation", c.SSLNegotiation)

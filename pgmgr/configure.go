@@ -30,7 +30,7 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	case err != nil:
 		return false, fromKeeper(op, err)
 	case ks.PID == 0:
-		return false, classed(ErrRefused, op, errors.New("no server is running"))
+		return false, asRefused(op, errors.New("no server is running"))
 	}
 	if changed, err = m.rewriteConfig(ctx); err != nil {
 		return changed, fmt.Errorf("%s: %w", op, err)
@@ -54,7 +54,7 @@ func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 	if standby {
 		role = RoleReplica
 		if conninfo, err = cfg.written("primary_conninfo"); err != nil {
-			return false, classed(ErrUnavailable, "find the standby's upstream", err)
+			return false, asUnavailable("find the standby's upstream", err)
 		}
 	}
 	held, err := m.heldFor(cfg, role)
@@ -89,7 +89,7 @@ func (c Config) dropRecoverySignal() error {
 		return nil // on a read-only disk, removing even a missing file fails
 	}
 	if err := os.Remove(c.dataPath(recoverySignal)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return classed(ErrUnavailable, "remove "+recoverySignal, err)
+		return asUnavailable("remove "+recoverySignal, err)
 	}
 	return nil
 }

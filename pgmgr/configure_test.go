@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // rules replaces pg_hba.conf in the configuration.
@@ -71,7 +72,7 @@ func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
 		n.Close(n.ctx()) // the monitoring session has to be opened again
 		pid := ""
 		for range 3 {
-			n.must("wait longer than a session may be idle", pause(n.ctx(), 5*time.Millisecond))
+			n.must("wait longer than a session may be idle", routines.Wait(n.ctx(), 5*time.Millisecond))
 			if st := n.observe(); !st.Ready {
 				t.Fatalf("%s: %s", n.name, st.Why)
 			}

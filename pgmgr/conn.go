@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,10 @@ import (
 const (
 	// connectTimeout bounds a connection attempt, login included. With TLS that is six round trips.
 	connectTimeout = 3 * time.Second
+	// answerTimeout is the agent's limit for a quick query. A server that is frozen or swapping does not enforce its own.
+	answerTimeout = 2500 * time.Millisecond
+	// pendingLogins limits the unanswered logins to one database of this host.
+	pendingLogins = 3
 	// closeTimeout limits a graceful close. After it the socket is closed anyway.
 	closeTimeout = 500 * time.Millisecond
 
@@ -89,7 +94,7 @@ func (s session) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	defer cancel()
 	cfg, err := s.config()
 	if err != nil {
-		return nil, classed(ErrBroken, "connection settings", err)
+		return nil, asBroken("connection settings", err)
 	}
 	conn, err := s.logIn(attempt, cfg)
 	if s.superuser && sqlCode(err) == codeNotAllowed {
@@ -126,7 +131,7 @@ func (u *unconnected) Unwrap() error { return u.err }
 
 func (s session) config() (*pgconn.Config, error) {
 	// pgconn decides only whether to use TLS. Its checks of certificates differ from libpq's.
-	mode := orDefault(s.as.SSLMode, "prefer")
+	mode := cmp.Or(s.as.SSLMode, "prefer")
 	if mode == "verify-ca" || mode == "verify-full" || s.as.SSLRootCert == "system" && mode != "disable" {
 		mode = "require"
 	}
@@ -198,7 +203,7 @@ func (c Config) connectLocal(ctx context.Context, s session) (*pgconn.PgConn, er
 	}
 	if cwd != dir {
 		hangUp(conn)
-		return nil, classed(ErrBroken, "connect to the local server",
+		return nil, asBroken("connect to the local server",
 			fmt.Errorf("%s port %d is served from %s, not from %s", s.host, s.port, cwd, dir))
 	}
 	return conn, nil

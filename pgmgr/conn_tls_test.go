@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -69,8 +70,8 @@ func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
 			as: Credentials{SSLCert: in("client.crt"), SSLKey: in("client.key"), SSLPassword: "secret"}, database: "template1", want: true,
 		},
 	} {
-		tc.as.Username, tc.as.SSLRootCert = orDefault(tc.as.Username, "postgres"), orDefault(tc.as.SSLRootCert, in("root.crt"))
-		s := session{host: orDefault(tc.host, "localhost"), port: a.config().Port, database: orDefault(tc.database, "postgres"), as: tc.as}
+		tc.as.Username, tc.as.SSLRootCert = cmp.Or(tc.as.Username, "postgres"), cmp.Or(tc.as.SSLRootCert, in("root.crt"))
+		s := session{host: cmp.Or(tc.host, "localhost"), port: a.config().Port, database: cmp.Or(tc.database, "postgres"), as: tc.as}
 		conn, err := s.connect(a.ctx())
 		if hangUp(conn); (err == nil) != tc.want {
 			t.Errorf("%s: %v", name, err)

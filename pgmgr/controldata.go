@@ -40,7 +40,7 @@ func (m *Manager) Control(ctx context.Context) (pgdata.Control, error) {
 	defer m.control.mu.Unlock()
 	id, err := identify(path)
 	if err != nil {
-		return pgdata.Control{}, classed(ErrBroken, op, err)
+		return pgdata.Control{}, asBroken(op, err)
 	}
 	if m.control.valid && id == m.control.id {
 		return m.control.data, nil
@@ -70,7 +70,7 @@ func (m *Manager) readControl(ctx context.Context) (pgdata.Control, error) {
 		out, err := m.run(ctx, tool{name: "pg_controldata", args: []string{"-D", m.config().DataDir}})
 		if err != nil {
 			if ctx.Err() != nil {
-				return pgdata.Control{}, classed(ErrUnavailable, op, err)
+				return pgdata.Control{}, asUnavailable(op, err)
 			}
 			return pgdata.Control{}, orClassed(ErrBroken, op, err)
 		}
@@ -79,7 +79,7 @@ func (m *Manager) readControl(ctx context.Context) (pgdata.Control, error) {
 			return c, nil
 		}
 		if try == tries || !errors.Is(err, pgdata.ErrTornControl) {
-			return pgdata.Control{}, classed(ErrBroken, op, err)
+			return pgdata.Control{}, asBroken(op, err)
 		}
 	}
 }

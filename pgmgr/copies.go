@@ -29,7 +29,7 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg Config, c copying) er
 		methods = slices.DeleteFunc(slices.Clone(methods), func(m Method) bool { return !m.NoLeader || m.Command == "" })
 	}
 	if len(methods) == 0 {
-		return classed(ErrRefused, "clone", errors.New("no replica method is configured that works without a leader"))
+		return asRefused("clone", errors.New("no replica method is configured that works without a leader"))
 	}
 	for i, method := range methods {
 		if err := m.mayFill(c); err != nil {
@@ -50,7 +50,7 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg Config, c copying) er
 func (m *Manager) mayFill(c copying) error {
 	empty, err := m.IsDataDirEmpty()
 	if k, _ := m.marked(); err == nil && !empty && !c.replace && !k.disposable() {
-		return classed(ErrRefused, "clone", fmt.Errorf("%s isn't empty", m.config().DataDir))
+		return asRefused("clone", fmt.Errorf("%s isn't empty", m.config().DataDir))
 	}
 	return err
 }
@@ -72,7 +72,7 @@ func (m *Manager) copyBy(ctx context.Context, cfg Config, method Method, c copyi
 	if err == nil {
 		control, unread := m.Control(ctx)
 		if unread != nil || c.systemID != "" && control.SystemID != c.systemID {
-			err = classed(ErrUnavailable, "check the copy", errors.Join(unread,
+			err = asUnavailable("check the copy", errors.Join(unread,
 				fmt.Errorf("system identifier is %q, and the cluster's is %s", control.SystemID, c.systemID)))
 		}
 	}
@@ -80,7 +80,7 @@ func (m *Manager) copyBy(ctx context.Context, cfg Config, method Method, c copyi
 	case err == nil:
 		return nil
 	case method.KeepData:
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	default:
 		return m.discard(ctx, op, err)
 	}
@@ -102,7 +102,7 @@ func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error 
 			return err
 		}
 		if err := os.Remove(m.config().dataPath(postmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return classed(ErrUnavailable, op, err) // without this file the data counts as the method's own; see made
+			return asUnavailable(op, err) // without this file the data counts as the method's own; see made
 		}
 		return nil
 	}
@@ -114,7 +114,7 @@ func (m *Manager) makeRoom(ctx context.Context, method Method, c copying) error 
 	if err := m.takeEmptyDir(ctx, op, verb, c.tablespaces...); err != nil {
 		return err
 	}
-	return classed(ErrUnavailable, op, emptyWAL(c.wal))
+	return asUnavailable(op, emptyWAL(c.wal))
 }
 
 // copyByMethod runs an operator's method.

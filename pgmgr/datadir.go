@@ -25,7 +25,7 @@ const (
 // empty, because it may be re-created without asking. Problem then explains that.
 func (m *Manager) observeData(ctx context.Context) events.DataDir {
 	cfg := m.config()
-	d := events.DataDir{GivenUp: m.lastDiverged()}
+	var d events.DataDir
 	empty, err := isEmpty(cfg.DataDir)
 	switch {
 	case err != nil:
@@ -73,7 +73,7 @@ func (m *Manager) isStandbyDir() bool {
 // IsDataDirEmpty reports whether the data directory is absent or has no entry.
 func (m *Manager) IsDataDirEmpty() (bool, error) {
 	empty, err := isEmpty(m.config().DataDir)
-	return empty, classed(ErrBroken, "read data directory", err)
+	return empty, asBroken("read data directory", err)
 }
 
 func isEmpty(dir string) (bool, error) {
@@ -110,7 +110,7 @@ func (m *Manager) RemoveDataDir(ctx context.Context) error {
 		return err
 	}
 	if k, marked := m.marked(); (!marked || k.foreign) && !looksLikeCluster(m.config().DataDir) {
-		return classed(ErrRefused, op, fmt.Errorf("%s holds no PostgreSQL cluster", m.config().DataDir))
+		return asRefused(op, fmt.Errorf("%s holds no PostgreSQL cluster", m.config().DataDir))
 	}
 	return m.wipe(ctx, op)
 }
@@ -128,7 +128,7 @@ func (m *Manager) mustBeDown(ctx context.Context, op string) error {
 		return fromKeeper(op, err)
 	}
 	if st.Alive {
-		return classed(ErrRefused, op, fmt.Errorf("the server is running, or some of its processes are left (pid %d)", max(st.PID, st.Foreign)))
+		return asRefused(op, fmt.Errorf("the server is running, or some of its processes are left (pid %d)", max(st.PID, st.Foreign)))
 	}
 	if err := m.endLeftovers(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
@@ -139,7 +139,7 @@ func (m *Manager) mustBeDown(ctx context.Context, op string) error {
 			killLeftByCommand(pid)
 		}
 		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {
-			return classed(ErrRefused, op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
+			return asRefused(op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
 		}
 		return nil
 	})
@@ -218,29 +218,29 @@ func (m *Manager) wipe(ctx context.Context, op string) error {
 		}
 	}
 	if err := beginRemoval(dir); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if err := m.emptyTablespaces(ctx, tablespaces); err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	if err := m.config().wipeWAL(); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == removedName })
 	for _, e := range entries {
 		if ctx.Err() != nil {
-			return classed(ErrUnavailable, op, context.Cause(ctx))
+			return asUnavailable(op, context.Cause(ctx))
 		}
 		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
-			return classed(ErrUnavailable, op, err)
+			return asUnavailable(op, err)
 		}
 	}
 	if err := os.RemoveAll(filepath.Join(dir, removedName)); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	m.forgetControl()
 	return m.unmark()

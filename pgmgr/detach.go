@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31). When it returns, the standby
@@ -56,8 +58,8 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 			m.clearReplay(ctx, conn, startup)
 			unblocked = time.Now()
 		}
-		if err := pause(ctx, reloadPoll); err != nil {
-			return classed(ErrUnknown, "wait for streaming to stop",
+		if err := routines.Wait(ctx, reloadPoll); err != nil {
+			return asUnknown("wait for streaming to stop",
 				fmt.Errorf("walreceiver %q, the startup process waits for %q: %w", r[2], r[3], err))
 		}
 	}

@@ -80,7 +80,7 @@ func (m *Manager) AcknowledgeGivenUp() error {
 	g := m.lastDiverged()
 	if g != nil && g.Folder != "" {
 		if _, err := atomicfile.Update(filepath.Join(g.Folder, divergedAcknowledged), nil, 0o600); err != nil {
-			return classed(ErrUnavailable, "acknowledge lost WAL", err)
+			return asUnavailable("acknowledge lost WAL", err)
 		}
 	}
 	m.mu.Lock()
@@ -202,7 +202,7 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(g.Folder, 0o700)); err != nil {
 		return "", fmt.Errorf("keep WAL: %w", err)
 	}
-	err = c.room(g.Folder, total)
+	err = room(g.Folder, total)
 	if err == nil {
 		err = c.copyWAL(ctx, g, names)
 	}
@@ -218,7 +218,7 @@ func (c Config) keepWAL(ctx context.Context, g events.GivenUp, names []string, s
 }
 
 // room fails if a copy would take more than half of the free space, because the rejoin needs space too.
-func (c Config) room(copyDir string, bytes int64) error {
+func room(copyDir string, bytes int64) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(copyDir, &fs); err != nil {
 		return fmt.Errorf("check the free space: %w", err)

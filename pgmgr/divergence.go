@@ -48,7 +48,7 @@ type upstreamPosition struct {
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
 	switch k, ok := m.marked(); {
 	case k.foreign || k.unread != "": // nothing shows that this data is damaged (S45)
-		return events.Divergence{}, classed(ErrBroken, "check for divergence", fmt.Errorf("the data directory was %s", k.describe()))
+		return events.Divergence{}, asBroken("check for divergence", fmt.Errorf("the data directory was %s", k.describe()))
 	case ok && k.Verb != verbRecover:
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.describe()}, nil
 	}
@@ -77,10 +77,10 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 	}
 	up, err := m.upstreamPosition(ctx, upstream)
 	if err != nil {
-		return events.Divergence{}, local, up, classed(ErrUnavailable, op, err)
+		return events.Divergence{}, local, up, asUnavailable(op, err)
 	}
 	if local.control.SystemID != up.systemID {
-		return events.Divergence{}, local, up, classed(ErrBroken, op, fmt.Errorf("system identifier is %s here and %s at %s",
+		return events.Divergence{}, local, up, asBroken(op, fmt.Errorf("system identifier is %s here and %s at %s",
 			local.control.SystemID, up.systemID, upstream.Name))
 	}
 	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.timeline}
@@ -97,7 +97,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (events
 		d.ForkLSN = fork
 	}
 	if d.Why, err = m.divergence(ctx, local, up, upstream); err != nil {
-		return d, local, up, orClassed(ErrUnavailable, op, err)
+		return d, local, up, orUnavailable(op, err)
 	}
 	if d.Why != "" && d.ForkLSN == 0 {
 		d.ForkLSN = m.config().forkPoint(local, up)
@@ -231,7 +231,7 @@ func (m *Manager) remedy(
 	}
 	tl, err := m.upstreamCheckpoint(ctx, upstream)
 	if err != nil {
-		return d, classed(ErrUnavailable, "check for divergence", err)
+		return d, asUnavailable("check for divergence", err)
 	}
 	if tl != up.timeline && (!up.recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
 		d.Verdict, d.Why = events.VerdictWait, d.Why+
@@ -264,7 +264,7 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 		p.fromControl(m.config())
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.config().DataDir, p.timeline)
-	return p, classed(ErrBroken, op, err)
+	return p, asBroken(op, err)
 }
 
 // fromControl fills in what the control file says of a server that is down. A
@@ -359,11 +359,11 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 	up, err := m.upstreamPosition(ctx, of)
 	switch {
 	case err != nil:
-		return 0, 0, classed(ErrUnavailable, op, err)
+		return 0, 0, asUnavailable(op, err)
 	case up.recovering:
-		return 0, 0, classed(ErrUnavailable, op, fmt.Errorf("%s is in recovery", of.Name))
+		return 0, 0, asUnavailable(op, fmt.Errorf("%s is in recovery", of.Name))
 	case up.systemID != control.SystemID:
-		return 0, 0, classed(ErrBroken, op, fmt.Errorf("%s belongs to cluster %s, and this member to %s", of.Name, up.systemID, control.SystemID))
+		return 0, 0, asBroken(op, fmt.Errorf("%s belongs to cluster %s, and this member to %s", of.Name, up.systemID, control.SystemID))
 	}
 	return up.lsn, up.timeline, nil
 }

@@ -42,6 +42,21 @@ func ClassOf(err error) events.Class {
 	}
 }
 
+// asRefused wraps err with what was tried, as ErrRefused. Like the other wrappers, it returns nil for nil.
+func asRefused(op string, err error) error { return classed(ErrRefused, op, err) }
+
+// asUnavailable is the same for ErrUnavailable.
+func asUnavailable(op string, err error) error { return classed(ErrUnavailable, op, err) }
+
+// asUnknown is the same for ErrUnknown.
+func asUnknown(op string, err error) error { return classed(ErrUnknown, op, err) }
+
+// asBroken is the same for ErrBroken.
+func asBroken(op string, err error) error { return classed(ErrBroken, op, err) }
+
+// orUnavailable is orClassed for ErrUnavailable.
+func orUnavailable(op string, err error) error { return orClassed(ErrUnavailable, op, err) }
+
 // classed wraps err with what was tried and the class of the failure.
 func classed(class error, op string, err error) error {
 	if err == nil {
@@ -73,11 +88,11 @@ func fromKeeper(op string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, keeper.ErrRefused):
-		return classed(ErrRefused, op, err)
+		return asRefused(op, err)
 	case errors.Is(err, keeper.ErrUnavailable):
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	default:
-		return classed(ErrUnknown, op, err)
+		return asUnknown(op, err)
 	}
 }
 

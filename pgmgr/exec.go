@@ -129,7 +129,7 @@ func (m *Manager) runOnce(ctx context.Context, t tool) (string, error) {
 	case ctx.Err() != nil:
 		return out.String(), fmt.Errorf("%s: %w", t.name, context.Cause(ctx))
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
-		return out.String(), classed(ErrBroken, t.name, err)
+		return out.String(), asBroken(t.name, err)
 	default:
 		return out.String(), fmt.Errorf("%s: %w: %s", t.name, err, complaint(out.String()))
 	}
@@ -151,7 +151,7 @@ func (m *Manager) lockMethod(ctx context.Context) (*os.File, error) {
 func (m *Manager) lockAgainstAll(ctx context.Context, name string) (*os.File, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, classed(ErrUnavailable, "find the agent's binary", err)
+		return nil, asUnavailable("find the agent's binary", err)
 	}
 	return m.lock(ctx, name, func(executable string) bool { return executable != filepath.Base(self) })
 }
@@ -160,7 +160,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(executable 
 	path := filepath.Join(m.config().RunDir, name)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, classed(ErrUnavailable, "open work lock", err)
+		return nil, asUnavailable("open work lock", err)
 	}
 	deadline := time.Now().Add(leftoverDelay)
 	for {
@@ -170,7 +170,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(executable 
 		}
 		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
 			_ = f.Close()
-			return nil, classed(ErrUnavailable, "take work lock "+path, err)
+			return nil, asUnavailable("take work lock "+path, err)
 		}
 		if n := killLeftovers(realPath(path), worker); n > 0 {
 			m.log.Warn("killed tools left over from an earlier run", "count", n, "lock", name)
@@ -178,7 +178,7 @@ func (m *Manager) lock(ctx context.Context, name string, worker func(executable 
 		select {
 		case <-ctx.Done():
 			_ = f.Close()
-			return nil, classed(ErrUnavailable, "take work lock "+path, context.Cause(ctx))
+			return nil, asUnavailable("take work lock "+path, context.Cause(ctx))
 		case <-time.After(lockRetry):
 		}
 	}
@@ -190,7 +190,7 @@ func (m *Manager) endLeftovers(ctx context.Context) error {
 	for _, take := range []func(context.Context) (*os.File, error){m.lockMethod, m.lockWork} {
 		lock, err := take(ctx)
 		if err == nil {
-			err = classed(ErrUnavailable, "release work lock", lock.Close())
+			err = asUnavailable("release work lock", lock.Close())
 		}
 		if err != nil {
 			return err

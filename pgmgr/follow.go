@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 const (
@@ -55,7 +56,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		}
 		version := atoi(r[1])
 		if r[0] != "t" {
-			return classed(ErrRefused, "change the upstream", errors.New("the server is a primary"))
+			return asRefused("change the upstream", errors.New("the server is a primary"))
 		}
 		want := m.configFor(upstream).of(RoleReplica).recovery(version, RoleReplica, upstream)
 		same := r[2] == want["primary_conninfo"] && r[3] == want["primary_slot_name"]
@@ -63,7 +64,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 			if restart = upstream != nil; restart {
 				return nil
 			}
-			return classed(ErrRefused, "leave the upstream", errNeedsRestart)
+			return asRefused("leave the upstream", errNeedsRestart)
 		}
 		changed, err := m.WriteConfig(ctx, RoleReplica, upstream)
 		if err != nil {
@@ -108,8 +109,8 @@ func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error 
 		if receiver := atoi(r[2]); want == "" && r[0] == "" && receiver > 0 {
 			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process blocked by a query would not stop it; fine if it is gone
 		}
-		if err := pause(ctx, reloadPoll); err != nil {
-			return classed(ErrUnknown, "wait for the reload",
+		if err := routines.Wait(ctx, reloadPoll); err != nil {
+			return asUnknown("wait for the reload",
 				fmt.Errorf("the active primary_conninfo points to %q, and the walreceiver is connected to %q: %w",
 					hostPort(r[0]), hostPort(streams), err))
 		}
@@ -125,30 +126,18 @@ func (m *Manager) signalReload(ctx context.Context) error {
 		return fromKeeper(op, err)
 	}
 	if ks.PID == 0 {
-		return classed(ErrRefused, op, errors.New("no server is running"))
+		return asRefused(op, errors.New("no server is running"))
 	}
 	fd, err := unix.PidfdOpen(ks.PID, 0)
 	if err != nil {
-		return classed(ErrUnavailable, op, fmt.Errorf("open process %d: %w", ks.PID, err))
+		return asUnavailable(op, fmt.Errorf("open process %d: %w", ks.PID, err))
 	}
 	defer func() { _ = unix.Close(fd) }()
 	if m.foreignPostmaster() != ks.PID {
-		return classed(ErrUnavailable, op, fmt.Errorf("process %d isn't the postmaster of %s", ks.PID, m.config().DataDir))
+		return asUnavailable(op, fmt.Errorf("process %d isn't the postmaster of %s", ks.PID, m.config().DataDir))
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGHUP, nil, 0); err != nil {
-		return classed(ErrUnavailable, op, fmt.Errorf("signal process %d: %w", ks.PID, err))
+		return asUnavailable(op, fmt.Errorf("signal process %d: %w", ks.PID, err))
 	}
 	return nil
-}
-
-// pause waits, or returns the context's error when that ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
-	}
 }

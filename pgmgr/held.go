@@ -28,9 +28,7 @@ type Held struct {
 // of binaries are used. After an error, Timeline and Sure are still valid if they are not zero, but there may be more
 // WAL.
 func ReadHeld(ctx context.Context, binaries Config, dataDir string) (Held, error) {
-	m := &Manager{
-		cfg: Config{BinDir: binaries.BinDir, BinName: binaries.BinName, DataDir: dataDir, RunDir: "/"}, log: slog.New(slog.DiscardHandler),
-	}
+	m := offline(Config{BinDir: binaries.BinDir, BinName: binaries.BinName, DataDir: dataDir, RunDir: "/"}, slog.New(slog.DiscardHandler))
 	c, err := m.Control(ctx)
 	if err != nil {
 		return Held{}, err
@@ -41,11 +39,11 @@ func ReadHeld(ctx context.Context, binaries Config, dataDir string) (Held, error
 	}
 	h.End = h.Sure
 	if c.WALSegmentSize <= 0 {
-		return h, classed(ErrBroken, "find the end of WAL", errors.New("the control file has no WAL segment size"))
+		return h, asBroken("find the end of WAL", errors.New("the control file has no WAL segment size"))
 	}
 	names, err := m.config().walFrom(c, h.Sure)
 	if err != nil {
-		return h, classed(ErrBroken, "find the end of WAL", err)
+		return h, asBroken("find the end of WAL", err)
 	}
 	for _, name := range names { // a standby may have received a newer timeline than it has replayed
 		h.Timeline = max(h.Timeline, pgdata.ParseTimelineHex(name[:8]))
@@ -60,5 +58,5 @@ func ReadHeld(ctx context.Context, binaries Config, dataDir string) (Held, error
 			return h, nil
 		}
 	}
-	return h, classed(ErrUnavailable, "find the end of WAL", cmp.Or(ctx.Err(), errors.New("pg_waldump finds no record")))
+	return h, asUnavailable("find the end of WAL", cmp.Or(ctx.Err(), errors.New("pg_waldump finds no record")))
 }

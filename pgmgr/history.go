@@ -21,11 +21,11 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 	path := filepath.Join(m.config().DataDir, "pg_wal", pgdata.HistoryFile(tl))
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, classed(ErrUnavailable, "read timeline history", err)
+		return nil, asUnavailable("read timeline history", err)
 	}
 	l, err := pgdata.ParseHistory(string(b))
 	if err != nil {
-		return nil, classed(ErrBroken, "read timeline history", err)
+		return nil, asBroken("read timeline history", err)
 	}
 	if st, err := os.Stat(path); err == nil && len(l) > 0 {
 		l[len(l)-1].Timestamp = st.ModTime().UTC().Format("2006-01-02T15:04:05.000000-07:00")

@@ -76,7 +76,7 @@ func (m *Manager) MustHaveIdentity(want events.DataID) error {
 	cfg := m.config()
 	m.setOwnLabelAside()
 	if id, err := cfg.readIdentity(); want != "" && (id != want || exists(cfg.dataPath(backupLabel))) {
-		return classed(ErrRefused, "start PostgreSQL",
+		return asRefused("start PostgreSQL",
 			cmp.Or(err, errors.New("the data directory is not the one that the sync key records for this member")))
 	}
 	return nil
@@ -94,7 +94,7 @@ func (m *Manager) MustReach(ctx context.Context, want events.LSN) (events.LSN, e
 	if held.End >= want {
 		return 0, nil
 	}
-	return held.End, classed(ErrRefused, "start PostgreSQL",
+	return held.End, asRefused("start PostgreSQL",
 		cmp.Or(err, fmt.Errorf("the sync key records WAL up to %s for this member, and it has only %s", want, held.End)))
 }
 

@@ -22,7 +22,7 @@ func (m *Manager) CrashedLSN(ctx context.Context) (end, idle events.LSN, err err
 		return m.ShutdownLSN(ctx) // its recovery had ended when it was told to stop
 	}
 	if c.WasStandby() || c.WALSegmentSize <= 0 {
-		return 0, 0, classed(ErrRefused, op, fmt.Errorf("the control file says %q", c.State))
+		return 0, 0, asRefused(op, fmt.Errorf("the control file says %q", c.State))
 	}
 	names, err := m.config().walFrom(c, c.CheckpointLSN)
 	if err != nil {
@@ -43,5 +43,5 @@ func (m *Manager) CrashedLSN(ctx context.Context) (end, idle events.LSN, err err
 		}
 		return r.end, r.end, nil
 	}
-	return 0, 0, classed(ErrBroken, op, errNoRecord)
+	return 0, 0, asBroken(op, errNoRecord)
 }

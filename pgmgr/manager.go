@@ -75,6 +75,11 @@ type Manager struct {
 	// cached describes the patroni.dynamic.json that was written last, without its System. It is nil if none was written.
 	cached atomic.Pointer[events.CacheFile]
 
+	// pushing is held while a file is archived, or looked up in the archive. interruptions counts how often operations have
+	// ended the commands that do so.
+	pushing       sync.Mutex
+	interruptions atomic.Int64
+
 	// monitor is owned by Observe and has its own lock.
 	monitor     monitor
 	standstills standstills
@@ -94,13 +99,13 @@ type Manager struct {
 // neither disk nor network.
 func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, classed(ErrBroken, "configure PostgreSQL", err)
+		return nil, asBroken("configure PostgreSQL", err)
 	}
 	if pm == nil || log == nil {
-		return nil, classed(ErrBroken, "configure PostgreSQL", errors.New("a postmaster and a logger are needed"))
+		return nil, asBroken("configure PostgreSQL", errors.New("a postmaster and a logger are needed"))
 	}
 	if err := os.MkdirAll(cfg.RunDir, 0o700); err != nil {
-		return nil, classed(ErrBroken, "create run directory", err)
+		return nil, asBroken("create run directory", err)
 	}
 	m := &Manager{pm: pm, log: log, cfg: cfg, given: 1}
 	switch kept, _, err := cfg.keptWAL(); {
@@ -112,16 +117,19 @@ func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	return m, nil
 }
 
+// offline returns an Instance without a keeper, for data that no agent serves. It runs tools and reads files.
+func offline(cfg Config, log *slog.Logger) *Manager { return &Manager{cfg: cfg, log: log} }
+
 // Reconfigure replaces the configuration. It takes effect with the next operation, and Configure applies it to a
 // running server. The directories and the name cannot change during the life of a Manager.
 func (m *Manager) Reconfigure(cfg Config) error {
 	if err := cfg.Validate(); err != nil {
-		return classed(ErrBroken, "configure PostgreSQL", err)
+		return asBroken("configure PostgreSQL", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if cfg.DataDir != m.cfg.DataDir || cfg.RunDir != m.cfg.RunDir || cfg.Name != m.cfg.Name || cfg.confFile() != m.cfg.confFile() {
-		return classed(ErrRefused, "configure PostgreSQL",
+		return asRefused("configure PostgreSQL",
 			fmt.Errorf("changing the data directory, the configuration file's path, the run directory or the name needs a restart of the agent"))
 	}
 	m.cfg = cfg

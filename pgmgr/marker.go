@@ -121,7 +121,7 @@ func (m *Manager) writeMarker(k marker) error {
 		return fmt.Errorf("write marker: %w", err)
 	}
 	if _, err := atomicfile.Update(m.markerPath(), append(b, '\n'), 0o600); err != nil {
-		return classed(ErrUnavailable, "write marker", err)
+		return asUnavailable("write marker", err)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (m *Manager) unmark() error {
 		err = atomicfile.SyncDir(filepath.Dir(m.markerPath()))
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return classed(ErrUnavailable, "remove marker", err)
+		return asUnavailable("remove marker", err)
 	}
 	return nil
 }

@@ -111,9 +111,9 @@ func (m *Manager) renameFailed(op string) error {
 		err = os.Mkdir(dir, 0o700)
 	}
 	if err != nil {
-		return classed(ErrRefused, op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
+		return asRefused(op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
 	}
 	m.forgetControl()
 	m.log.Warn("renamed the directory that a failed bootstrap left", "folder", to, "outside", strings.Join(tablespacesOf(to), ", "))
-	return errors.Join(classed(ErrUnavailable, op, atomicfile.SyncDir(filepath.Dir(dir))), m.unmark())
+	return errors.Join(asUnavailable(op, atomicfile.SyncDir(filepath.Dir(dir))), m.unmark())
 }

@@ -14,11 +14,8 @@ import (
 )
 
 const (
-	// statementTimeout is the server's limit for the monitoring query. answerTimeout is the agent's, because a server that
-	// is frozen or swapping does not enforce its own.
+	// statementTimeout is the server's limit for the monitoring query.
 	statementTimeout = 2 * time.Second
-	answerTimeout    = 2500 * time.Millisecond
-
 	monitorStatement = "regent_monitor"
 )
 
@@ -95,56 +92,55 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r) o`
 }
 
-// monitorRow is the answer. Pointers are null when the server isn't in the role
-// that has the value.
+// monitorRow is the answer. A value is zero when the server isn't in the role that has it.
 type monitorRow struct {
 	Recovering         bool            `json:"recovering"`
 	Flushed            lsnText         `json:"flushed"`
-	TimelineHex        *string         `json:"timeline_hex"`
+	TimelineHex        string          `json:"timeline_hex"`
 	Received           lsnText         `json:"received"`
 	Replayed           lsnText         `json:"replayed"`
-	ReplayPaused       *bool           `json:"replay_paused"`
-	StartupWaits       *string         `json:"startup_waits"`
-	StartupPID         *int            `json:"startup_pid"`
+	ReplayPaused       bool            `json:"replay_paused"`
+	StartupWaits       string          `json:"startup_waits"`
+	StartupPID         int             `json:"startup_pid"`
 	ArchiveMode        string          `json:"archive_mode"`
 	NoWorkers          bool            `json:"no_workers"`
 	Limits             map[string]int  `json:"limits"`
-	ReplayedAt         *string         `json:"replayed_at"`
+	ReplayedAt         string          `json:"replayed_at"`
 	CheckpointTimeline events.Timeline `json:"checkpoint_timeline"`
 	RecoveryTimeline   events.Timeline `json:"recovery_timeline"`
 	Version            int             `json:"version"`
 	StartedAt          string          `json:"started_at"`
 	Conninfo           string          `json:"conninfo"`
 	SyncNames          string          `json:"sync_names"`
-	SyncHeld           *string         `json:"sync_held"`
+	SyncHeld           string          `json:"sync_held"`
 	TargetTimeline     string          `json:"target_timeline"`
 	SyncCommit         string          `json:"sync_commit"`
 	ApplyDelayMS       int64           `json:"apply_delay_ms"`
 	SlotTimeoutS       int64           `json:"slot_timeout_s"`
-	SyncsSlots         *string         `json:"syncs_slots"`
+	SyncsSlots         string          `json:"syncs_slots"`
 	Receiver           *struct {
-		Status      string           `json:"status"`
-		ReceivedTLI *events.Timeline `json:"received_tli"`
-		Conninfo    *string          `json:"conninfo"`
+		Status      string          `json:"status"`
+		ReceivedTLI events.Timeline `json:"received_tli"`
+		Conninfo    string          `json:"conninfo"`
 	} `json:"receiver"`
 	Standbys []struct {
 		PID          int     `json:"pid"`
-		User         *string `json:"usename"`
+		User         string  `json:"usename"`
 		Name         string  `json:"application_name"`
-		Addr         *string `json:"client_addr"`
-		State        *string `json:"state"`
+		Addr         string  `json:"client_addr"`
+		State        string  `json:"state"`
 		Flushed      lsnText `json:"flush_lsn"`
 		Replayed     lsnText `json:"replay_lsn"`
-		SyncState    *string `json:"sync_state"`
-		SyncPriority *int    `json:"sync_priority"`
+		SyncState    string  `json:"sync_state"`
+		SyncPriority int     `json:"sync_priority"`
 	} `json:"standbys"`
 	Slots []struct {
 		Name        string  `json:"slot_name"`
 		Type        string  `json:"slot_type"`
 		Active      bool    `json:"active"`
 		RestartLSN  lsnText `json:"restart_lsn"`
-		Database    *string `json:"database"`
-		Plugin      *string `json:"plugin"`
+		Database    string  `json:"database"`
+		Plugin      string  `json:"plugin"`
 		Synced      bool    `json:"synced"`
 		Failover    bool    `json:"failover"`
 		TwoPhase    bool    `json:"two_phase"`
@@ -152,7 +148,7 @@ type monitorRow struct {
 		Confirmed   lsnText `json:"confirmed_flush_lsn"`
 		Xmin        *string `json:"xmin"`
 		CatalogXmin *string `json:"catalog_xmin"`
-		WALStatus   *string `json:"wal_status"` // since PostgreSQL 13, hence the whole row
+		WALStatus   string  `json:"wal_status"` // since PostgreSQL 13, hence the whole row
 	} `json:"slots"`
 	LoadedAt       string `json:"loaded_at"`
 	PendingRestart *bool  `json:"pending_restart"`
@@ -164,7 +160,7 @@ type monitorRow struct {
 // waitsForWAL reports whether the startup process has reached the end of the available WAL. It goes by the wait event,
 // whose names differ between PostgreSQL 12 and later versions. The event is empty for a role that may not see it.
 func (r monitorRow) waitsForWAL() bool {
-	switch deref(r.StartupWaits) {
+	switch r.StartupWaits {
 	case "", "RecoveryWalAll", "RecoveryWalStream", "RecoveryRetrieveRetryInterval":
 		return true
 	default:

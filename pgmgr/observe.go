@@ -25,6 +25,9 @@ const identifyTimeout = time.Second
 // adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	st := events.PostgresState{Data: m.observeData(ctx), Archive: m.ArchiveReport()}
+	if st.Data.Content == events.DataCluster || st.Data.Problem != "" {
+		st.Data.GivenUp = m.lastDiverged()
+	}
 	if m.isMethodRunning() {
 		return st, nil
 	}
@@ -107,7 +110,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.Ready = true
 	st.InRecovery = r.Recovering
 	st.Archive.On = r.ArchiveMode != "off"
-	defer func() { m.archive.seen.Store(archiveInputOf(*st, r.ArchiveMode)) }()
+	defer func() { m.noteObservation(*st, r.ArchiveMode) }()
 	st.CheckpointTimeline = r.CheckpointTimeline
 	st.ServerVersion, st.StartedAt, st.Port = r.Version, r.StartedAt, listensAt(cfg.DataDir).port
 	pending, reads := m.monitor.pendingChanges()
@@ -118,26 +121,26 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.ClientBackends = r.Clients
 	for _, s := range r.Standbys {
 		st.Standbys = append(st.Standbys, events.StandbyState{
-			User: deref(s.User), Name: events.MemberOfStandby(s.Name), Addr: deref(s.Addr), State: deref(s.State),
+			User: s.User, Name: events.MemberOfStandby(s.Name), Addr: s.Addr, State: s.State,
 			Flushed: events.LSN(s.Flushed), Replayed: events.LSN(s.Replayed),
-			SyncState: deref(s.SyncState), SyncPriority: deref(s.SyncPriority),
+			SyncState: s.SyncState, SyncPriority: s.SyncPriority,
 		})
 	}
-	st.Slots, st.SyncsSlots = r.slots(), deref(r.SyncsSlots) == "on"
+	st.Slots, st.SyncsSlots = r.slots(), r.SyncsSlots == "on"
 	st.SlotTimeout = time.Duration(r.SlotTimeoutS) * time.Second
 	if !r.Recovering {
 		st.Position = events.LSN(r.Flushed)
-		st.Timeline = pgdata.ParseTimelineHex(deref(r.TimelineHex))
-		st.SyncNames, st.SyncHeld = r.SyncNames, deref(r.SyncHeld) == "on"
+		st.Timeline = pgdata.ParseTimelineHex(r.TimelineHex)
+		st.SyncNames, st.SyncHeld = r.SyncNames, r.SyncHeld == "on"
 		st.RemoteApply = r.SyncCommit == "remote_apply"
 		st.LocalCommit = r.SyncCommit == "local" || r.SyncCommit == "off"
 		return
 	}
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
-	st.ReplayPaused, st.ReplayedAt = deref(r.ReplayPaused), deref(r.ReplayedAt)
+	st.ReplayPaused, st.ReplayedAt = r.ReplayPaused, r.ReplayedAt
 	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
-	st.ReplayDelayed, st.ApplyDelay = deref(r.StartupWaits) == "RecoveryApplyDelay", time.Duration(r.ApplyDelayMS)*time.Millisecond
-	if mayConflict(deref(r.StartupWaits)) {
+	st.ReplayDelayed, st.ApplyDelay = r.StartupWaits == "RecoveryApplyDelay", time.Duration(r.ApplyDelayMS)*time.Millisecond
+	if mayConflict(r.StartupWaits) {
 		st.ReplayBlockedBy = m.monitor.replayBlocker(ctx)
 	}
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
@@ -150,7 +153,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	st.PinnedTo = events.Timeline(atoi(r.TargetTimeline)) // "latest" gives 0, meaning not pinned
 	st.ConfiguredUpstream = hostPort(r.Conninfo)
 	if r.Receiver != nil {
-		st.Upstream, st.Streaming = hostPort(deref(r.Receiver.Conninfo)), r.Receiver.Status == "streaming"
+		st.Upstream, st.Streaming = hostPort(r.Receiver.Conninfo), r.Receiver.Status == "streaming"
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 }
@@ -178,8 +181,8 @@ func (m *Manager) observeFailure(ctx context.Context, st *events.PostgresState, 
 // standbyTimeline finds the timeline of a standby. If it has replayed WAL without a walreceiver, this takes a second
 // request over a replication connection, because no SQL function returns the replayed timeline.
 func (m *Manager) standbyTimeline(ctx context.Context, cfg Config, r monitorRow) events.Timeline {
-	if r.Receiver != nil && deref(r.Receiver.ReceivedTLI) != 0 {
-		m.monitor.learn(r, *r.Receiver.ReceivedTLI)
+	if r.Receiver != nil && r.Receiver.ReceivedTLI != 0 {
+		m.monitor.learn(r, r.Receiver.ReceivedTLI)
 	}
 	tl, current := m.monitor.timelineOf(r)
 	if current {

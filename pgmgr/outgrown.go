@@ -56,7 +56,7 @@ func (m *Manager) mayReplay(ctx context.Context) error {
 		return nil
 	}
 	if low := m.outgrown(ctx, r.Limits); len(low) > 0 {
-		return classed(ErrRefused, "replay the rest of the WAL", errors.New("PostgreSQL has to be restarted first: "+low.words()))
+		return asRefused("replay the rest of the WAL", errors.New("PostgreSQL has to be restarted first: "+low.words()))
 	}
 	return nil
 }

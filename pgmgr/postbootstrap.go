@@ -51,7 +51,7 @@ func (m *Manager) asSuperuser(ctx context.Context, op string, f func(*pgconn.PgC
 			return err
 		}
 		if recovering {
-			return classed(ErrRefused, "check the role", errors.New("the server is a standby"))
+			return asRefused("check the role", errors.New("the server is a standby"))
 		}
 		if err := muteSession(ctx, conn); err != nil {
 			return err
@@ -112,14 +112,14 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg Config) error {
 	case err == nil:
 		m.log.Info("post_bootstrap has finished", "said", lastLines(said, 1))
 		_, err = atomicfile.Update(cfg.postBootstrapNote(), nil, 0o600)
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	case ctx.Err() != nil:
-		return classed(ErrUnknown, op, err)
+		return asUnknown(op, err)
 	}
 	m.log.Error("post_bootstrap failed, so the new cluster is discarded", "err", err, "said", said)
 	err = withComplaint(err, said)
 	if stopped := m.Stop(ctx, StopOptions{}); stopped != nil {
-		return errors.Join(classed(ErrUnavailable, op, err), stopped)
+		return errors.Join(asUnavailable(op, err), stopped)
 	}
-	return errors.Join(classed(ErrUnavailable, op, err), m.mark(verbMethod))
+	return errors.Join(asUnavailable(op, err), m.mark(verbMethod))
 }

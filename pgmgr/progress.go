@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // Progress is the progress of a long operation.
@@ -69,12 +71,15 @@ type gauge struct {
 }
 
 // Progress returns the progress of the running operation, or nil if no long operation is running.
-func (m *Manager) Progress() *Progress {
+func (m *Manager) Progress() *Progress { return cmp.Or(m.toolProgress(), m.recoveryProgress()) }
+
+// toolProgress is the progress of the running tool or method, or nil.
+func (m *Manager) toolProgress() *Progress {
 	g := &m.gauge
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.what == "" {
-		return m.recoveryProgress()
+		return nil
 	}
 	p := Measured(g.what, g.done, g.total, time.Since(g.began))
 	if p.Syncing = g.syncing; p.Syncing {
@@ -155,7 +160,7 @@ func (m *Manager) weigh(ctx context.Context, total int64) (end func()) {
 	var work sync.WaitGroup
 	work.Go(func() {
 		dir, before := m.config().DataDir, int64(-1)
-		for rest := time.Duration(0); pause(ctx, rest) == nil; {
+		for rest := time.Duration(0); routines.Wait(ctx, rest) == nil; {
 			began, size := time.Now(), int64(0)
 			for _, root := range append(tablespacesOf(dir), dir) {
 				size += sizeOf(ctx, root)

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -45,7 +46,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		return 0, fromKeeper(op, err)
 	}
 	if !ks.Alive || ks.PID == 0 {
-		return 0, classed(ErrRefused, op, errors.New("no server is running"))
+		return 0, asRefused(op, errors.New("no server is running"))
 	}
 	if names != nil {
 		if err := m.holdBefore(ctx, op, *names); err != nil {
@@ -72,7 +73,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	}
 	tl, err := m.promoted(ctx)
 	if err != nil {
-		return 0, classed(ErrUnknown, "wait for the end of recovery", err)
+		return 0, asUnknown("wait for the end of recovery", err)
 	}
 	return tl, nil
 }
@@ -87,7 +88,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 			tl, err = m.awaitPromotion(ctx, conn)
 			return err
 		})
-		if err == nil || connected || pause(ctx, connectPause) != nil {
+		if err == nil || connected || routines.Wait(ctx, connectPause) != nil {
 			return tl, err
 		}
 		if ks, alive := m.pm.Status(ctx); alive != nil || !ks.Alive {
@@ -183,7 +184,7 @@ func (m *Manager) awaitPromotion(ctx context.Context, conn *pgconn.PgConn) (even
 			m.endPause(ctx, conn)
 			unblocked = time.Now()
 		}
-		if err := pause(ctx, promotePoll); err != nil {
+		if err := routines.Wait(ctx, promotePoll); err != nil {
 			return 0, err
 		}
 	}

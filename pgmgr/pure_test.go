@@ -189,13 +189,13 @@ func TestClassesOfErrors(t *testing.T) {
 		want events.Class
 	}{
 		{nil, events.Done},
-		{classed(ErrBroken, "x", errNoRow), events.Refused},
+		{asBroken("x", errNoRow), events.Refused},
 		{fromKeeper("x", fmt.Errorf("y: %w", keeper.ErrRefused)), events.Refused},
 		{fromKeeper("x", keeper.ErrUnavailable), events.Unavailable},
 		{fmt.Errorf("of the agent's own calls: %w", keeper.ErrRefused), events.Refused},
 		{keeper.ErrUnavailable, events.Unavailable},
 		{fromKeeper("x", keeper.ErrUnknown), events.Unknown},
-		{orClassed(ErrUnavailable, "x", classed(ErrRefused, "y", errNoRow)), events.Refused},
+		{orUnavailable("x", asRefused("y", errNoRow)), events.Refused},
 		{errNoRow, events.Unknown},
 	} {
 		if got := ClassOf(c.err); got != c.want {

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -264,7 +265,7 @@ func (c *readyCheck) lacks(s *serverFiles, library string) bool {
 		name = strings.TrimPrefix(name, "$libdir/")
 	}
 	if !strings.Contains(name, "/") {
-		for dir := range strings.SplitSeq(orDefault(s.value("dynamic_library_path"), s.LibraryPath), ":") {
+		for dir := range strings.SplitSeq(cmp.Or(s.value("dynamic_library_path"), s.LibraryPath), ":") {
 			places = append(places, dir+"/"+name)
 		}
 	}

@@ -3,6 +3,8 @@ package pgmgr
 import (
 	"context"
 	"time"
+
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // catchUpTimeout is how long replay may make no progress before it counts as paused or delayed.
@@ -23,7 +25,7 @@ func (m *Manager) CatchUp(ctx context.Context) {
 		} else if err := m.UnblockReplay(ctx); err != nil {
 			m.log.Warn("a query may be blocking replay", "err", err)
 		}
-		if pause(ctx, 100*time.Millisecond) != nil {
+		if routines.Wait(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 	}

@@ -47,7 +47,7 @@ func (e *replayEnd) outOfWAL(r monitorRow, dataDir string) bool {
 		return true
 	}
 	for _, pid := range pgproc.WorkingIn(dataDir) {
-		if pgproc.StatOf(pid).Parent != deref(r.StartupPID) ||
+		if pgproc.StatOf(pid).Parent != r.StartupPID ||
 			slices.Contains(e.commands, pid) && !historyName.MatchString(pgproc.TitleOf(pid)) {
 			continue
 		}

@@ -34,7 +34,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 		err = errors.New("its history file is missing")
 	}
 	if err != nil {
-		return classed(ErrRefused, op, fmt.Errorf("history of timeline %d: %w", lines[0].Timeline, err))
+		return asRefused(op, fmt.Errorf("history of timeline %d: %w", lines[0].Timeline, err))
 	}
 	var b strings.Builder
 	b.WriteString(reservedMark)
@@ -50,11 +50,11 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 		}
 		// walName accepts this temporary name in pg_wal.
 		if err := atomicfile.WriteVia(path, ".tmp", []byte(b.String()), cfg.modeFor(path)); err != nil {
-			return classed(ErrUnavailable, op, err)
+			return asUnavailable(op, err)
 		}
 	}
 	if err := atomicfile.SyncDir(dir); err != nil { // for the files of an interrupted call
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	return nil
 }

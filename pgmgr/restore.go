@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,7 +114,7 @@ func (m *Manager) settle(ctx context.Context, cfg Config, recovery map[string]st
 
 // restoreCommand returns the restore_command that a recovery with these settings uses.
 func (c Config) restoreCommand(version int, recovery map[string]string) string {
-	return orDefault(recovery["restore_command"], c.recovery(version, RolePrimary, nil)["restore_command"])
+	return cmp.Or(recovery["restore_command"], c.recovery(version, RolePrimary, nil)["restore_command"])
 }
 
 // askForRecovery writes the settings to the file that PostgreSQL reads last.

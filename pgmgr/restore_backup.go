@@ -155,7 +155,7 @@ func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events
 // came from. Files there that cannot be attributed to an earlier call are kept as leftovers.
 func (m *Manager) clearForRestore(ctx context.Context, cfg Config, generation string) error {
 	if generation == "" { // that retained directory would be the original data
-		return classed(ErrRefused, "restore", errors.New("no generation is named"))
+		return asRefused("restore", errors.New("no generation is named"))
 	}
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
@@ -236,7 +236,7 @@ func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, be
 		return err
 	}
 	if d := m.observeData(ctx); d.Content != events.DataCluster || d.SystemID != cluster {
-		return classed(ErrBroken, "lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
+		return asBroken("lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
 	}
 	if beyond != 0 {
 		if err := m.branchBeyond(ctx, cfg, beyond); err != nil {

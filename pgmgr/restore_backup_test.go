@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -39,7 +40,7 @@ func newShop(t *testing.T, more string) shop {
 			"job-retry=0\n%s\n"+
 			"[shop]\npg1-path=%s\npg1-port=%d\npg1-socket-path=%s\npg1-user=postgres\n",
 		s.repo, s.work, more, cfg.DataDir, cfg.Port, cfg.RunDir), 0o600))
-	s.call = pgtest.Tool(t, "pgbackrest", orDefault(os.Getenv("REGENT_PGBACKREST"), "/usr/bin/pgbackrest")) +
+	s.call = pgtest.Tool(t, "pgbackrest", cmp.Or(os.Getenv("REGENT_PGBACKREST"), "/usr/bin/pgbackrest")) +
 		" --config=" + s.work + "/conf --stanza shop"
 	s.with(func(c *Config) {
 		c.Parameters["archive_mode"], c.Parameters["archive_command"] = "on", s.call+" archive-push %p"

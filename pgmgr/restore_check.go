@@ -168,14 +168,14 @@ func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
 		f.Note("not checked, because this member has no data: whether PostgreSQL starts with its configuration")
 		return
 	}
-	scratch := &Manager{cfg: cfg, log: m.log}
-	scratch.cfg.RunDir = filepath.Join(cfg.RunDir, "restore-check")
-	scratch.cfg.DataDir = filepath.Join(scratch.cfg.RunDir, "data")
-	err := errors.Join(os.MkdirAll(scratch.cfg.RunDir, 0o700), scratch.endLeftovers(ctx), os.RemoveAll(scratch.cfg.DataDir))
-	defer func() { _ = os.RemoveAll(scratch.cfg.RunDir) }() // the next check removes it too
+	cfg.RunDir = filepath.Join(cfg.RunDir, "restore-check")
+	cfg.DataDir = filepath.Join(cfg.RunDir, "data")
+	scratch := offline(cfg, m.log)
+	err := errors.Join(os.MkdirAll(cfg.RunDir, 0o700), scratch.endLeftovers(ctx), os.RemoveAll(cfg.DataDir))
+	defer func() { _ = os.RemoveAll(cfg.RunDir) }() // the next check removes it too
 	if err == nil {
 		_, err = scratch.run(ctx, tool{name: "initdb", commands: true, args: []string{
-			"--pgdata=" + scratch.cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject",
+			"--pgdata=" + cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject",
 			"--no-sync", "--locale=C", "--wal-segsize=1",
 		}})
 	}

@@ -90,8 +90,9 @@ func (c Config) planSide(ctx context.Context, o SideRestore, log *slog.Logger) (
 		BinDir: c.binariesDir(), BinName: c.BinName, DataDir: o.Dir + "/data",
 		RunDir: o.Dir + "/run", Scope: c.Scope, Port: o.Port, Superuser: c.Superuser,
 	}
-	asker := &Manager{cfg: c, log: log}
-	asker.cfg.RunDir = "/" // the working directory of its tools
+	production := c
+	production.RunDir = "/" // the working directory of its tools
+	asker := offline(production, log)
 	plan, err := asker.planRestore(ctx, o.RestoreOptions, nil)
 	if err == nil {
 		side.Bootstrap, err = c.sideMethod(plan.method, o.Dir)
@@ -103,7 +104,7 @@ func (c Config) planSide(ctx context.Context, o SideRestore, log *slog.Logger) (
 			err = errors.New(f.Problems[0])
 		}
 	}
-	return &sideCopy{Manager: &Manager{cfg: side, log: log}, production: asker, options: o, plan: plan}, err
+	return &sideCopy{Manager: offline(side, log), production: asker, options: o, plan: plan}, err
 }
 
 // claim creates the copy's directories. Of two restores into the same directory, only one succeeds.
@@ -222,7 +223,7 @@ func (m *Manager) fillSide(
 	}
 	var filter pgdata.WALFilter
 	command, stop, err := serveFilteredWAL(&filter, cfg,
-		"export "+strings.Join(env, " ")+"; "+orDefault(production.config().restoreCommand(version, left), "false"))
+		"export "+strings.Join(env, " ")+"; "+cmp.Or(production.config().restoreCommand(version, left), "false"))
 	if err != nil {
 		return r, fmt.Errorf("prepare the recovery: %w", err)
 	}

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"regexp"
@@ -51,7 +52,7 @@ func (m *Manager) checkpointOf(ctx context.Context, dir string) (c pgdata.Contro
 
 // readOwn reads the data that a restore replaces, or runs beside. The result is zero if there is none, or it is unreadable.
 func (m *Manager) readOwn(ctx context.Context, o events.RestoreOptions) ownData {
-	data := Config{DataDir: orDefault(o.OldData, m.config().DataDir)}
+	data := Config{DataDir: cmp.Or(o.OldData, m.config().DataDir)}
 	control, nextXID, _, err := m.checkpointOf(ctx, data.DataDir)
 	if err != nil && data.dataVersion() != 0 { // a running server may have been writing the file
 		control, nextXID, _, err = m.checkpointOf(ctx, data.DataDir)

@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ func (m *Manager) courseFrom(
 	}
 	version, failed := m.ServerVersion(ctx)
 	const copied = "pg_wal/RECOVERYHISTORY.read"
-	command := "(" + orDefault(cfg.restoreCommand(version, recovery), "false") + "\n) && cp %p " + copied
+	command := "(" + cmp.Or(cfg.restoreCommand(version, recovery), "false") + "\n) && cp %p " + copied
 	c, err := chronology{
 		own: plan.own.of(backup.SystemID), backups: []sighting{{backup.Timeline(), taken}}, oldest: taken,
 		archived: func(tl events.Timeline) (pgdata.Lineage, bool) {

@@ -41,7 +41,7 @@ const (
 )
 
 func retainedSuffix(generation string) string {
-	return retainedInfix + orDefault(generation, "original")
+	return retainedInfix + cmp.Or(generation, "original")
 }
 
 func (c Config) retainedDir(generation string) string { return c.home() + retainedSuffix(generation) }
@@ -122,11 +122,11 @@ func (m *Manager) Shelve(ctx context.Context, generation string) error {
 		return err
 	}
 	if err := m.shelve(ctx, cfg, generation); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	m.files.step()
 	if err := os.MkdirAll(cfg.home(), 0o700); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	m.forgetControl()
 	m.files.step()
@@ -202,9 +202,9 @@ func (m *Manager) Unshelve(generation string) error {
 	cfg := m.config()
 	m.forgetControl()
 	if err := m.unshelve(cfg, generation); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
-	return classed(ErrUnavailable, op, errors.Join(m.files.remove(cfg.dataPath(markerName)), m.files.remove(cfg.dataPath(versionName))))
+	return asUnavailable(op, errors.Join(m.files.remove(cfg.dataPath(markerName)), m.files.remove(cfg.dataPath(versionName))))
 }
 
 func (m *Manager) unshelve(cfg Config, generation string) error {
@@ -253,21 +253,21 @@ func (m *Manager) Shelves() ([]string, error) {
 			found = append(found, filepath.Join(parent, e.Name()))
 		}
 	}
-	return found, classed(ErrUnavailable, "list the retained data directories", err)
+	return found, asUnavailable("list the retained data directories", err)
 }
 
 // ClearShelves deletes all retained directories, except one in which a process runs.
 func (m *Manager) ClearShelves() error {
 	const op = "delete the retained data"
 	if err := m.endMoves(); err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	retainedDirs, err := m.Shelves()
 	for _, dir := range retainedDirs {
 		m.log.Info("deleting a retained data directory", "folder", dir)
 		err = errors.Join(err, m.files.removeRetained(Config{DataDir: dir}, false))
 	}
-	return orClassed(ErrUnavailable, op, err)
+	return orUnavailable(op, err)
 }
 
 // removeRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the

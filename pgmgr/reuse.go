@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,10 +76,10 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 	const op = "reuse the old data's files"
 	r := m.reusing(o, g)
 	if _, marked := m.marked(); marked {
-		return classed(ErrRefused, op, errors.Join(errors.New("a copy into the data directory has begun"), r.abandon()))
+		return asRefused(op, errors.Join(errors.New("a copy into the data directory has begun"), r.abandon()))
 	}
 	if o.To != "" && r.cfg.Stamp() == o.To {
-		return classed(ErrUnavailable, op, r.finish())
+		return asUnavailable(op, r.finish())
 	}
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
@@ -94,18 +95,18 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 		}
 	}
 	if err == nil {
-		return classed(ErrUnavailable, op, r.publish())
+		return asUnavailable(op, r.publish())
 	}
 	if ctx.Err() != nil {
-		return classed(ErrUnavailable, op, context.Cause(ctx))
+		return asUnavailable(op, context.Cause(ctx))
 	}
 	if errors.Is(err, ErrUnavailable) {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if left := r.abandon(); left != nil {
-		return classed(ErrUnavailable, op, left)
+		return asUnavailable(op, left)
 	}
-	return classed(ErrRefused, op, err)
+	return asRefused(op, err)
 }
 
 // AbandonReuse removes what an unfinished ReuseFiles has left, and the mirror. The old data can be started again then.
@@ -113,9 +114,9 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *Gauge) erro
 func (m *Manager) AbandonReuse(ctx context.Context, o ReuseOptions) error {
 	const op = "abandon the reuse of the old data's files"
 	if ctx.Err() != nil {
-		return classed(ErrUnavailable, op, context.Cause(ctx))
+		return asUnavailable(op, context.Cause(ctx))
 	}
-	return classed(ErrUnavailable, op, m.reusing(o, nil).abandon())
+	return asUnavailable(op, m.reusing(o, nil).abandon())
 }
 
 func (r reuse) abandon() error {
@@ -286,7 +287,7 @@ func (r reuse) keepOwnFiles() error {
 
 // makeDir creates a directory. It puts pg_wal and the tablespaces where this member had them.
 func (r reuse) makeDir(e seedEntry, major int) error {
-	path, old := r.staged.dataPath(e.Path), r.kept.dataPath(orDefault(e.Old, e.Path))
+	path, old := r.staged.dataPath(e.Path), r.kept.dataPath(cmp.Or(e.Old, e.Path))
 	_, notLink := os.Readlink(old)
 	if e.Path != "pg_wal" && e.Old == "" || notLink != nil {
 		return errors.Join(os.Mkdir(path, 0o700), os.Chmod(path, e.Mode.Perm()))

@@ -26,7 +26,7 @@ func (m *Manager) describeControl(ctx context.Context, content []byte) (pgdata.C
 	if err := os.WriteFile(cfg.dataPath(liveControl), content, 0o600); err != nil {
 		return pgdata.Control{}, err
 	}
-	return (&Manager{cfg: cfg, log: m.log}).readControl(ctx)
+	return offline(cfg, m.log).readControl(ctx)
 }
 
 // oldState is what a standby's old data has to match.

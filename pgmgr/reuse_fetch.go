@@ -31,9 +31,9 @@ const fetchStep = 4 << 20
 func fromSource(op string, err error) error {
 	if slices.Contains([]string{codeInvalidPassword, codeInvalidAuth, codeNoSuchDatabase, codeNotAllowed, codeUndefinedFile},
 		sqlCode(err)) || errors.Is(err, ErrBroken) {
-		return classed(ErrRefused, op, err)
+		return asRefused(op, err)
 	}
-	return classed(ErrUnavailable, op, err)
+	return asUnavailable(op, err)
 }
 
 // readerFunc makes an io.Reader of a function.
@@ -160,5 +160,5 @@ func (m *Manager) canStream(ctx context.Context, up events.Upstream, next Config
 	case m.walRemoved(ctx, up, at, control.CheckpointTL):
 		return fmt.Errorf("%s has removed the WAL that it wrote after the upgrade", up.Name)
 	}
-	return classed(ErrUnavailable, op, errors.New("it doesn't answer"))
+	return asUnavailable(op, errors.New("it doesn't answer"))
 }

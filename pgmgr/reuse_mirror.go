@@ -21,6 +21,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -99,18 +100,18 @@ func (m *Manager) MirrorRelations(ctx context.Context, generation string, g *Gau
 	const op = "copy the tables' files for the upgrade"
 	cfg := m.config()
 	if cfg.dataVersion() == 0 || cfg.Stamp() == generation {
-		return classed(ErrRefused, op, fmt.Errorf("%s doesn't hold the old data", cfg.DataDir))
+		return asRefused(op, fmt.Errorf("%s doesn't hold the old data", cfg.DataDir))
 	}
 	err := mirrorFiles(ctx, Config{DataDir: cfg.home()}, "", Config{DataDir: cfg.mirror(generation)}, generation, g)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return classed(ErrRefused, op, errors.Join(err, m.DropMirror(generation)))
+		return asRefused(op, errors.Join(err, m.DropMirror(generation)))
 	}
-	return classed(ErrUnavailable, op, err)
+	return asUnavailable(op, err)
 }
 
 // DropMirror removes the mirror for the upgrade to that generation, if there is one.
 func (m *Manager) DropMirror(generation string) error {
-	return classed(ErrUnavailable, "remove the copy of the tables' files",
+	return asUnavailable("remove the copy of the tables' files",
 		removeAside(m.config().mirror(generation), mirrorEnd(generation)))
 }
 
@@ -140,7 +141,7 @@ func mirrorFiles(ctx context.Context, from Config, retained string, to Config, g
 	g.follow(func() Headway { return Headway{Step: "copying the tables' files", Bytes: p.done.Load(), Of: total} })
 	fresh, wait, err := p.round(ctx, stale, false)
 	if err == nil && len(fresh) > 0 {
-		if err = pause(ctx, wait); err == nil {
+		if err = routines.Wait(ctx, wait); err == nil {
 			_, _, err = p.round(ctx, fresh, !p.runs)
 		}
 	}

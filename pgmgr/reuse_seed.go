@@ -65,15 +65,15 @@ func (m *Manager) WriteSeed(ctx context.Context, generation string, g *Gauge) er
 	cfg := m.config()
 	next := Config{DataDir: cfg.retainedDir(generation)}
 	if !exists(cfg.dataPath(disabledControl)) || exists(cfg.dataPath(liveControl)) || next.Stamp() != generation {
-		return classed(ErrRefused, op, errors.New("there is no unused upgrade with links"))
+		return asRefused(op, errors.New("there is no unused upgrade with links"))
 	}
 	g.setStep("recording the new catalogs for the standbys")
 	control, err := os.ReadFile(next.dataPath(liveControl))
 	if err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if first, err := os.ReadFile(next.dataPath(seedControl)); err == nil && !bytes.Equal(first, control) {
-		return classed(ErrRefused, op, errors.New("the new data has been started"))
+		return asRefused(op, errors.New("the new data has been started"))
 	}
 	err = errors.Join(os.RemoveAll(next.dataPath(seedManifest)),
 		os.MkdirAll(next.dataPath(seedDir), 0o700), atomicfile.SyncDir(next.DataDir))
@@ -86,7 +86,7 @@ func (m *Manager) WriteSeed(ctx context.Context, generation string, g *Gauge) er
 	if err != nil { // the server may need the space
 		err = errors.Join(err, os.RemoveAll(next.dataPath(seedManifest)), os.RemoveAll(next.dataPath(seedPack)))
 	}
-	return orClassed(ErrUnavailable, op, err)
+	return orUnavailable(op, err)
 }
 
 func (m *Manager) writeSeed(ctx context.Context, next Config, generation string) (err error) {
@@ -197,7 +197,7 @@ func (c Config) writePack(ctx context.Context, entries []seedEntry) (err error) 
 // DropSeed removes the seed from the data directory, if there is one. A standby that hasn't read it yet is refused then.
 func (m *Manager) DropSeed() error {
 	cfg := m.config()
-	return classed(ErrUnavailable, "remove the files for the standbys' upgrade",
+	return asUnavailable("remove the files for the standbys' upgrade",
 		errors.Join(os.RemoveAll(cfg.dataPath(seedManifest)), os.RemoveAll(cfg.dataPath(seedDir))))
 }
 
@@ -216,14 +216,14 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 	}
 	old, next := cfg.wherever(from), cfg.wherever(to)
 	if pids := pgproc.WorkingIn(next.DataDir); len(pids) > 0 {
-		return false, classed(ErrRefused, op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
+		return false, asRefused(op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
 	}
 	if _, err := os.Stat(old.dataPath(disabledControl)); errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(old.dataPath(liveControl))
 		if err != nil || exists(next.dataPath(liveControl)) {
 			return false, nil
 		}
-		return true, classed(ErrUnavailable, op, atomicfile.SyncDir(old.dataPath("global")))
+		return true, asUnavailable(op, atomicfile.SyncDir(old.dataPath("global")))
 	}
 	first, err := os.ReadFile(next.dataPath(seedControl))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -234,13 +234,13 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 		now, unread = os.ReadFile(next.dataPath(disabledControl))
 	}
 	if err = errors.Join(err, unread); err != nil || !bytes.Equal(first, now) {
-		return false, classed(ErrUnavailable, op, err)
+		return false, asUnavailable(op, err)
 	}
 	m.forgetControl()
 	if err = renameDurably(next.dataPath(liveControl), next.dataPath(disabledControl)); err == nil {
 		err = renameDurably(old.dataPath(disabledControl), old.dataPath(liveControl))
 	}
-	return err == nil, classed(ErrUnavailable, op, err)
+	return err == nil, asUnavailable(op, err)
 }
 
 // wherever locates the data of a generation: in the data directory, or else in its retained directory.

@@ -31,7 +31,7 @@ const nothingToDo = "no rewind required"
 //   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	const op = "rewind"
-	defer m.archive.pause()()
+	defer m.pauseArchiving()()
 	if err := m.mustBeDown(ctx, op); err != nil {
 		return err
 	}
@@ -47,9 +47,9 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	case events.VerdictFollow:
 		return m.rewound()
 	case events.VerdictWait:
-		return classed(ErrUnavailable, op, errors.New(d.Why))
+		return asUnavailable(op, errors.New(d.Why))
 	case events.VerdictClone:
-		return classed(ErrRefused, op, errors.New(d.Why))
+		return asRefused(op, errors.New(d.Why))
 	}
 	m.log.Info("rewinding", "upstream", string(upstream.Name), "reason", d.Why)
 	if err := m.saveBacklog(ctx, &upstream); err != nil {
@@ -57,7 +57,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	}
 	if d.Unreplayed {
 		m.keepDiverged(ctx, d)
-		return orClassed(ErrUnavailable, op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
+		return orUnavailable(op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
 	}
 	if err := m.recoverForRewind(ctx); err != nil {
 		return err
@@ -152,7 +152,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool, upstream event
 	const op = "rewind"
 	kept, err := m.readConfigFiles()
 	if err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if err := m.mark(verbRewind); err != nil {
 		return err
@@ -162,17 +162,17 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind tool, upstream event
 	m.forgetControl()
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return classed(ErrUnknown, op, err)
+		return asUnknown(op, err)
 	case err != nil:
-		return classed(ErrRefused, op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
+		return asRefused(op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
 	}
 	for name, content := range kept {
 		if _, err := atomicfile.Update(name, content, 0o600); err != nil {
-			return classed(ErrUnknown, op, err)
+			return asUnknown(op, err)
 		}
 	}
 	if err := m.config().disownBacklog(); err != nil {
-		return classed(ErrUnknown, op, err)
+		return asUnknown(op, err)
 	}
 	return m.unmark()
 }
@@ -205,12 +205,12 @@ func (m *Manager) readConfigFiles() (map[string][]byte, error) {
 // rewindFailure classifies a failed dry run. If the upstream is healthy, a retry is useless.
 func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.Upstream, err error) error {
 	if ctx.Err() != nil || hasClass(err) {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	if _, alive := m.identifyUpstream(ctx, m.config(), upstream); alive != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
-	return classed(ErrRefused, op, err)
+	return asRefused(op, err)
 }
 
 // dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
@@ -224,16 +224,16 @@ func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstre
 	}
 	up, err := m.upstreamPosition(ctx, upstream)
 	if err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	newerHistories := local.newerHistories
 	local.newerHistories = nil
 	why, err := m.divergence(ctx, local, up, upstream)
 	if err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	if why != "" {
-		return classed(ErrRefused, op, fmt.Errorf("pg_rewind finds nothing to do, but %s", why))
+		return asRefused(op, fmt.Errorf("pg_rewind finds nothing to do, but %s", why))
 	}
 	for tl, l := range newerHistories {
 		if _, ok := up.lineage.ForkOf(tl); (ok || tl == up.timeline) && pgdata.SameSwitches(l, up.lineage.Before(tl)) {
@@ -241,7 +241,7 @@ func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstre
 		}
 		m.log.Warn("renaming the history file of a timeline that was never used", "file", pgdata.HistoryFile(tl))
 		if err := m.config().setAsideHistory(tl); err != nil {
-			return classed(ErrUnavailable, op, err)
+			return asUnavailable(op, err)
 		}
 	}
 	return m.rewound()
@@ -272,7 +272,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 		return err
 	}
 	if k, ok := m.marked(); ok && k.Verb != verbRecover {
-		return classed(ErrRefused, op, fmt.Errorf("the data directory was %s", k.describe()))
+		return asRefused(op, fmt.Errorf("the data directory was %s", k.describe()))
 	}
 	c, err := m.Control(ctx)
 	if err != nil {
@@ -289,7 +289,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 		return err
 	}
 	if err := m.clearStalePID(); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if c.WasStandby() || m.isStandbyDir() {
 		if err := m.mark(verbRecover); err != nil {
@@ -298,7 +298,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	}
 	for _, name := range []string{standbySignal, recoverySignal} {
 		if err := os.Remove(filepath.Join(cfg.DataDir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return classed(ErrUnavailable, op, err)
+			return asUnavailable(op, err)
 		}
 	}
 	params, _ := cfg.serverParameters(version)
@@ -325,7 +325,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	m.forgetControl()
 	if err != nil {
 		if run.Err() != nil {
-			return classed(ErrUnavailable, op, fmt.Errorf("%w (%w)", err, context.Cause(run)))
+			return asUnavailable(op, fmt.Errorf("%w (%w)", err, context.Cause(run)))
 		}
 		return orClassed(ErrRefused, op, err)
 	}

@@ -24,7 +24,7 @@ func (m *Manager) MayPromote(ctx context.Context, within time.Duration) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("no answer within %s", within.Round(time.Second)))
 	defer cancel()
 	if _, err := (script.Command{Line: line}).Run(ctx); err != nil {
-		return classed(ErrRefused, "promote", fmt.Errorf("%w: %w", ErrVetoed, err))
+		return asRefused("promote", fmt.Errorf("%w: %w", ErrVetoed, err))
 	}
 	m.log.Info("pre_promote allows the promotion")
 	return nil

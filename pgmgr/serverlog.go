@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"time"
+
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 
 // KeepLogShort rotates the server's output until ctx ends, so that it cannot fill the disk.
 func (m *Manager) KeepLogShort(ctx context.Context) {
-	for pause(ctx, serverLogPoll) == nil {
+	for routines.Wait(ctx, serverLogPoll) == nil {
 		if err := rotateLog(m.config().logFile(), serverLogMax); err != nil {
 			m.log.Warn("the older part of PostgreSQL's log is lost", "err", err)
 		}

@@ -12,14 +12,14 @@ import (
 func (m *Manager) withLocal(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
 	conn, err := m.connectVerb(ctx)
 	if err != nil {
-		return orClassed(ErrUnavailable, op, fmt.Errorf("connect to the local server: %w", err))
+		return orUnavailable(op, fmt.Errorf("connect to the local server: %w", err))
 	}
 	defer hangUp(conn)
 	err = f(conn)
 	if err != nil && !hasClass(err) && (ctx.Err() != nil || isConnLost(err)) {
-		return classed(ErrUnknown, op, err)
+		return asUnknown(op, err)
 	}
-	return orClassed(ErrUnavailable, op, err)
+	return orUnavailable(op, err)
 }
 
 // connectVerb opens a superuser session on this host's server.

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +19,13 @@ import (
 func (r monitorRow) slots() (out []events.SlotState) {
 	for _, s := range r.Slots {
 		slot := events.SlotState{
-			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: deref(s.WALStatus) == "lost",
-			Database: deref(s.Database), Plugin: deref(s.Plugin), Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
+			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: s.WALStatus == "lost",
+			Database: s.Database, Plugin: s.Plugin, Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
 			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
 		}
 		for _, sender := range r.Standbys {
 			if s.Active && sender.PID == s.ActivePID {
-				slot.Consumer = strings.TrimSpace(sender.Name + " " + deref(sender.Addr))
+				slot.Consumer = strings.TrimSpace(sender.Name + " " + sender.Addr)
 			}
 		}
 		out = append(out, slot)
@@ -105,16 +106,16 @@ func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby 
 func (m *Manager) withDatabase(ctx context.Context, op, database string, f func(*pgconn.PgConn) error) error {
 	cfg := m.config()
 	s := cfg.local(appVerb)
-	s.database = orDefault(database, s.database)
+	s.database = cmp.Or(database, s.database)
 	conn, err := cfg.connectLocal(ctx, s)
 	if err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	defer hangUp(conn)
 	if err = f(conn); ctx.Err() != nil || isConnLost(err) {
 		return orClassed(ErrUnknown, op, err)
 	}
-	return orClassed(ErrUnavailable, op, err)
+	return orUnavailable(op, err)
 }
 
 // CreateLogicalSlot creates the slot on a primary, unless one of that name exists. It waits for running write
@@ -143,7 +144,7 @@ func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot)
 	s.database, s.params = slot.Database, map[string]string{"replication": "database"}
 	conn, err := cfg.connectLocal(ctx, s)
 	if err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
 	defer hangUp(conn)
 	// A replication connection takes no parameters; a slot's name has only letters, digits and underscores.
@@ -152,7 +153,7 @@ func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot)
 	if err == nil {
 		_, err = conn.Exec(ctx, `ALTER_REPLICATION_SLOT "`+slot.Name+`" (FAILOVER true)`).ReadAll()
 	}
-	return orClassed(ErrUnavailable, op, err)
+	return orUnavailable(op, err)
 }
 
 // AdvanceSlots advances the slots of one database, or physical slots if database is empty. A slot that is already at

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -152,7 +153,7 @@ func (m *Manager) withPrimary(
 	cfg := m.config()
 	there, err := cfg.upstreamSession(primary, cfg.rewindCredentials(), false).connect(ctx)
 	if err != nil {
-		return orClassed(ErrUnavailable, op,
+		return orUnavailable(op,
 			fmt.Errorf("connect to %s as the rewind user (postgresql.authentication.rewind, else the superuser): %w", primary.Name, err))
 	}
 	defer hangUp(there)
@@ -243,7 +244,7 @@ func awaitReceived(ctx context.Context, conn *pgconn.PgConn, to events.LSN, tl e
 			return errors.New("this member doesn't stream the primary's timeline")
 		case err == nil && r[0] == "t":
 			return nil
-		case pause(ctx, 20*time.Millisecond) != nil:
+		case routines.Wait(ctx, 20*time.Millisecond) != nil:
 			return errors.New("its consumer is ahead of this member")
 		case err != nil:
 			return err

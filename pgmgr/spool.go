@@ -61,12 +61,8 @@ type archiving struct {
 	// mu is held while the ledger is changed, and while WAL is copied out of the data directory.
 	mu    sync.Mutex
 	watch archiveWatch
-	// pushing is held while a file is archived, or looked up in the archive.
-	pushing sync.Mutex
-	// interruptions counts how often operations have ended the running commands. replacing is true during a rewind or a
-	// reinitialization.
-	interruptions atomic.Int64
-	replacing     atomic.Bool
+	// replacing is true during a rewind or a reinitialization.
+	replacing atomic.Bool
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveInput]
@@ -213,7 +209,7 @@ func tempWALName() string { return tempWAL + rand.Text() }
 // most half of the space that was free.
 func (c Config) copyToSpool(ctx context.Context, from, dir string, has int) error {
 	to := c.spool(dir, filepath.Base(from))
-	if err := c.room(c.spool(dir), int64(has+2)*fileSize(from)/2); err != nil && !exists(to) {
+	if err := room(c.spool(dir), int64(has+2)*fileSize(from)/2); err != nil && !exists(to) {
 		return err
 	}
 	return c.copyWALFile(ctx, from, to)
@@ -230,7 +226,7 @@ func (c Config) copyWALFile(ctx context.Context, from, to string) error {
 		return err
 	}
 	tmp := filepath.Join(filepath.Dir(to), tempWAL+"0")
-	if err := errors.Join(context.Cause(ctx), os.RemoveAll(tmp), c.room(filepath.Dir(to), before.Size())); err != nil {
+	if err := errors.Join(context.Cause(ctx), os.RemoveAll(tmp), room(filepath.Dir(to), before.Size())); err != nil {
 		return err
 	}
 	err = copyFile(from, tmp)

@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ func (m *Manager) ClearStaleLocks(ctx context.Context) error {
 	for _, lock := range locks {
 		m.log.Warn("removing the lock file of a dead server; another process has its pid", "file", lock)
 		if err := os.Remove(lock); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return classed(ErrUnavailable, "remove stale lock file", err)
+			return asUnavailable("remove stale lock file", err)
 		}
 	}
 	return nil
@@ -87,7 +88,7 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 	if pid <= 0 || syscall.Kill(pid, 0) != nil {
 		return false
 	}
-	dir := realPath(orDefault(dataDir, lines[1]))
+	dir := realPath(cmp.Or(dataDir, lines[1]))
 	if serves(pid, dir) || unreadableServer(pid) || slices.ContainsFunc(pgproc.All(), func(p int) bool { return serves(p, dir) }) {
 		return false
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -43,7 +44,7 @@ func watched(ctx context.Context, stalled func(context.Context) error, work func
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		for pause(ctx, stallPoll) == nil {
+		for routines.Wait(ctx, stallPoll) == nil {
 			if why := stalled(ctx); why != nil && ctx.Err() == nil {
 				stall = why
 				cancel(why)
@@ -72,7 +73,7 @@ func (m *Manager) runCopy(ctx context.Context, t tool, source events.Upstream) (
 		if time.Since(since) < cfg.stallTimeout() {
 			return nil
 		}
-		if p := m.Progress(); (p == nil || p.Done == 0) && m.answers(ctx, source) {
+		if p := m.toolProgress(); (p == nil || p.Done == 0) && m.answers(ctx, source) {
 			since = time.Now()
 			return nil
 		}
@@ -123,7 +124,7 @@ func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
 	if err := m.Stop(ctx, StopOptions{Mode: keeper.StopImmediate}); err != nil {
 		return fmt.Errorf("%s: %w: %w", op, stall, err)
 	}
-	return classed(ErrUnavailable, op, stall)
+	return asUnavailable(op, stall)
 }
 
 // walWait watches the startup process of a standby that doesn't accept connections yet.

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,7 +102,7 @@ func serversOf(kv map[string]string) *events.Upstream {
 	up := events.Upstream{Remote: strings.HasPrefix(kv["application_name"], remoteApp)}
 	ports := strings.Split(kv["port"], ",")
 	for i, host := range strings.Split(kv["host"], ",") {
-		port, err := strconv.Atoi(orDefault(ports[i%len(ports)], "5432"))
+		port, err := strconv.Atoi(cmp.Or(ports[i%len(ports)], "5432"))
 		if err != nil {
 			return nil
 		}
@@ -136,7 +137,7 @@ func (m *Manager) AskRemote(ctx context.Context, remote events.Upstream) ([]Remo
 	asked.Wait()
 	found = slices.DeleteFunc(found, func(s RemoteServer) bool { return s.System == "" })
 	if err := errors.Join(errs...); err != nil {
-		return found, classed(ErrUnavailable, "ask the remote", &unconnected{err})
+		return found, asUnavailable("ask the remote", &unconnected{err})
 	}
 	return found, nil
 }
@@ -157,7 +158,7 @@ func (m *Manager) oneOf(ctx context.Context, up events.Upstream) (events.Upstrea
 		}
 	}
 	if !best.Primary {
-		return up, classed(ErrUnavailable, "ask the remote", fmt.Errorf("none of %s answers as a primary", up.Addr()))
+		return up, asUnavailable("ask the remote", fmt.Errorf("none of %s answers as a primary", up.Addr()))
 	}
 	return best.At, nil
 }
@@ -193,20 +194,20 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	case err != nil:
 		return err
 	case cfg.Standby == nil:
-		return classed(ErrRefused, op, errors.New("this is not a standby cluster"))
+		return asRefused(op, errors.New("this is not a standby cluster"))
 	case !empty && !(marked && k.disposable()):
-		return classed(ErrRefused, op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+		return asRefused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
 	}
 	cfg.Copies = cfg.Standby.Copies
 	c, err := m.remoteCopying(ctx, cfg, remote)
 	switch {
 	case err != nil && !slices.ContainsFunc(cfg.Copies, func(way Method) bool { return way.NoLeader }):
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	case err != nil:
 		m.log.Info("only methods that need no server are tried", "reason", err)
 		c = copying{systemID: cluster}
 	case cluster != "" && c.systemID != cluster:
-		return classed(ErrBroken, op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
+		return asBroken(op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
 	}
 	if c.wal, err = m.walOutside(empty); err != nil {
 		return fmt.Errorf("%s: %w", op, err)

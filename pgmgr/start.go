@@ -70,7 +70,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if pid := m.unmanagedPID(ks); ks.PID == 0 && pid != 0 {
-		return classed(ErrRefused, op, fmt.Errorf("a server unknown to the keeper is running in %s (pid %d)", cfg.DataDir, pid))
+		return asRefused(op, fmt.Errorf("a server unknown to the keeper is running in %s (pid %d)", cfg.DataDir, pid))
 	}
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
@@ -93,7 +93,7 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 		return err
 	}
 	if err := m.config().dropIdentityOfBackup(); err != nil {
-		return classed(ErrUnavailable, op, err)
+		return asUnavailable(op, err)
 	}
 	if pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
@@ -110,7 +110,7 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOptions) error {
 	const op = "start PostgreSQL"
 	if ks.PID == 0 || ks.Fencing {
-		return classed(ErrRefused, op, errors.New("the previous server is still shutting down"))
+		return asRefused(op, errors.New("the previous server is still shutting down"))
 	}
 	if err := m.permit(ctx, o); err != nil {
 		return fromKeeper(op, err)
@@ -121,7 +121,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	err := m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		recovering, err := isRecovering(ctx, conn)
 		if err == nil && recovering != o.Standby {
-			return classed(ErrRefused, "check the role", fmt.Errorf("it is already running, in recovery: %t", recovering))
+			return asRefused("check the role", fmt.Errorf("it is already running, in recovery: %t", recovering))
 		}
 		return err
 	})
@@ -149,7 +149,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	}
 	k, marked := m.marked()
 	if marked && (o.Standby || !k.Whole) {
-		return none, classed(ErrRefused, op, fmt.Errorf("the data directory was %s", k.describe()))
+		return none, asRefused(op, fmt.Errorf("the data directory was %s", k.describe()))
 	}
 	if err := m.checkDataVersion(ctx); err != nil {
 		return none, err
@@ -172,7 +172,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		return none, err
 	}
 	if err := m.clearStalePID(); err != nil {
-		return none, classed(ErrUnavailable, op, err)
+		return none, asUnavailable(op, err)
 	}
 	params, err := m.startParameters(ctx, cfg)
 	if err != nil {
@@ -217,20 +217,20 @@ func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
 	dir := m.config().DataDir
 	switch {
 	case o.Grant == nil:
-		return classed(ErrRefused, op, errors.New("there is no grant"))
+		return asRefused(op, errors.New("there is no grant"))
 	case o.Upstream != nil:
-		return classed(ErrRefused, op, errors.New("a primary has no upstream"))
+		return asRefused(op, errors.New("a primary has no upstream"))
 	case c.WasStandby():
-		return classed(ErrRefused, op, fmt.Errorf("it was last run as a standby (%q), so it has to be promoted", c.State))
+		return asRefused(op, fmt.Errorf("it was last run as a standby (%q), so it has to be promoted", c.State))
 	case exists(filepath.Join(dir, backupLabel)):
-		return classed(ErrRefused, op, errors.New("it comes from a base backup or a rewind, so it has to be promoted"))
+		return asRefused(op, errors.New("it comes from a base backup or a rewind, so it has to be promoted"))
 	}
 	for _, name := range []string{standbySignal, recoverySignal} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return classed(ErrUnavailable, op, err)
+			return asUnavailable(op, err)
 		}
 	}
-	return classed(ErrUnavailable, op, atomicfile.SyncDir(dir))
+	return asUnavailable(op, atomicfile.SyncDir(dir))
 }
 
 // clearStalePID removes a postmaster.pid whose pid has been reused by another process, because PostgreSQL would take
@@ -292,7 +292,7 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 				return fromKeeper(op, err)
 			}
 			if err == nil {
-				return classed(ErrUnavailable, op, fmt.Errorf("the server exited while starting: %s", logSince(logFile, logged)))
+				return asUnavailable(op, fmt.Errorf("the server exited while starting: %s", logSince(logFile, logged)))
 			}
 			return m.notReady(ctx, op, last)
 		case <-ctx.Done():
@@ -355,7 +355,7 @@ func (m *Manager) notReady(ctx context.Context, op string, last error) error {
 	if last != nil {
 		why = whyNotReady(last)
 	}
-	return classed(ErrUnknown, op, fmt.Errorf("it is running but doesn't accept connections (%s): %w", why, context.Cause(ctx)))
+	return asUnknown(op, fmt.Errorf("it is running but doesn't accept connections (%s): %w", why, context.Cause(ctx)))
 }
 
 // modified is when a file was written last; zero if there is none.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -72,7 +73,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 		return fromKeeper(op, err)
 	}
 	if pid := m.unmanagedPID(ks); ks.PID == 0 && pid != 0 {
-		return classed(ErrRefused, op, fmt.Errorf("the running server (pid %d) is not managed by the keeper", pid))
+		return asRefused(op, fmt.Errorf("the running server (pid %d) is not managed by the keeper", pid))
 	}
 	if !ks.Alive {
 		return nil
@@ -90,7 +91,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return classed(ErrUnknown, op, context.Cause(ctx))
+			return asUnknown(op, context.Cause(ctx))
 		case !errors.Is(err, errEscalate):
 			return fromKeeper(op, err)
 		}
@@ -116,7 +117,7 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standby
 		// The shutdown would wait for the file that is being archived.
 		began := time.Now()
 		for _, archiver := range dismissArchiver(pgproc.OfServer(m.config().DataDir)) {
-			for archiver.HasChildren() && time.Since(began) < o.ImmediateAfter && pause(ctx, 10*time.Millisecond) == nil {
+			for archiver.HasChildren() && time.Since(began) < o.ImmediateAfter && routines.Wait(ctx, 10*time.Millisecond) == nil {
 			}
 		}
 	}

@@ -14,16 +14,20 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
+// These are the parameters of synchronous mode.
 const (
 	gucSyncNames = "synchronous_standby_names"
 	// gucSyncHeld marks a configuration in which the agent, not the user, manages synchronous_standby_names. It is in the
 	// same file, so that a restarted agent or server finds both together.
 	gucSyncHeld  = "regent.synchronous_mode"
 	gucSyncSlots = "synchronized_standby_slots"
+)
 
+const (
 	// syncLoad limits the wait for all processes that use the setting to read it. syncProof limits the wait to observe a
 	// commit that waits for a standby.
 	syncLoad  = 2 * time.Second
@@ -53,7 +57,7 @@ func (m *Manager) heldFor(cfg Config, role Role) (heldNames, error) {
 	case errors.Is(err, os.ErrNotExist):
 		return heldNames{on: cfg.Sync, text: events.SyncNames{Hold: true}.Text()}, nil
 	case err != nil:
-		return heldNames{}, classed(ErrUnavailable, "read the current synchronous_standby_names", err)
+		return heldNames{}, asUnavailable("read the current synchronous_standby_names", err)
 	}
 	held := heldNames{on: cfg.Sync}
 	if _, found := pgconf.LastSetting(string(b), gucSyncHeld); found {
@@ -108,7 +112,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 			return err
 		}
 		if recovering {
-			return classed(ErrRefused, "check the role", errors.New("the server is a standby"))
+			return asRefused("check the role", errors.New("the server is a standby"))
 		}
 		// Load the names even if the first step failed, so that commits are not left waiting for the placeholder name.
 		if err := errors.Join(m.suspendSyncStandbys(ctx, want), m.loadNames(ctx, conn, RolePrimary, want)); err != nil {
@@ -186,8 +190,8 @@ func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role Role,
 				return err
 			}
 		}
-		if err := pause(ctx, syncPoll); err != nil {
-			return classed(ErrUnavailable, "wait for the setting to take effect", fmt.Errorf("%s: %w", what, err))
+		if err := routines.Wait(ctx, syncPoll); err != nil {
+			return asUnavailable("wait for the setting to take effect", fmt.Errorf("%s: %w", what, err))
 		}
 	}
 }
@@ -250,7 +254,7 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 		err = <-ended
 	}
 	if !seen {
-		return classed(ErrUnavailable, op, errors.Join(asked, err))
+		return asUnavailable(op, errors.Join(asked, err))
 	}
 	if errors.Is(err, errNoWait) {
 		return nil

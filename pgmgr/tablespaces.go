@@ -164,13 +164,13 @@ func (m *Manager) roomForTablespaces(ctx context.Context, cfg Config, up events.
 		}
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, classed(ErrBroken, "read the tablespace directory", err)
+			return nil, asBroken("read the tablespace directory", err)
 		}
 		for _, e := range entries {
 			if slices.Contains(own, dir) && dirName.MatchString(e.Name()) {
 				continue
 			}
-			return nil, classed(ErrBroken, "make room for a tablespace", fmt.Errorf(
+			return nil, asBroken("make room for a tablespace", fmt.Errorf(
 				"%s holds %s, which may not be this member's: empty it, or name another place with basebackup's tablespace-mapping",
 				dir, e.Name()))
 		}

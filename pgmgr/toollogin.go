@@ -59,7 +59,7 @@ func (l *toolLogin) write(dir, name, content string) (path string, err error) {
 	path = filepath.Join(dir, name)
 	l.files = append(l.files, path)
 	_, err = atomicfile.Update(path, []byte(content), 0o600)
-	return path, classed(ErrUnavailable, "write password file", err)
+	return path, asUnavailable("write password file", err)
 }
 
 // forget removes the files.

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (c Config) DataMajor() int { return c.dataVersion() }
 // ProgramsMajor returns the major version of the binaries.
 func (c Config) ProgramsMajor(ctx context.Context) (int, error) {
 	c.RunDir = "/"
-	version, err := (&Manager{cfg: c, log: slog.New(slog.DiscardHandler)}).ServerVersion(ctx)
+	version, err := offline(c, slog.New(slog.DiscardHandler)).ServerVersion(ctx)
 	return version / 10000, err
 }
 
@@ -45,7 +46,7 @@ func (c Config) ProgramsMajor(ctx context.Context) (int, error) {
 func (m *Manager) draft(generation, binDir string) *Manager {
 	cfg := m.config().of(RolePrimary)
 	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.retainedDir(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
-	return &Manager{cfg: cfg, log: m.log}
+	return offline(cfg, m.log)
 }
 
 func (c Config) draftConf() string { return filepath.Join(c.RunDir, "postgresql.conf") }
@@ -71,9 +72,9 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	g.follow(func() Headway {
 		step, _, _ := strings.Cut(strings.TrimSpace(lastLines(said.String(), 1)), "  ")
 		if strings.Contains(step, "user relation files") || strings.HasPrefix(step, "/") {
-			return Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: next.cfg.DataBytes(), Of: total}
+			return Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: next.config().DataBytes(), Of: total}
 		}
-		return Headway{Step: "pg_upgrade: " + orDefault(strings.Trim(step, "-"), "working")}
+		return Headway{Step: "pg_upgrade: " + cmp.Or(strings.Trim(step, "-"), "working")}
 	})
 	if err := m.pgUpgrade(ctx, next, o, tool{log: said}); err != nil {
 		return Made{}, err
@@ -81,7 +82,7 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	if err := m.restoreSubscriptions(ctx, next, subscriptions); err != nil {
 		return Made{}, fmt.Errorf("restore the state of the subscriptions: %w", err)
 	}
-	if err := cfg.carryFiles(next.cfg); err != nil {
+	if err := cfg.carryFiles(next.config()); err != nil {
 		return Made{}, fmt.Errorf("copy the configuration: %w", err)
 	}
 	return next.made(ctx, generation)
@@ -102,22 +103,22 @@ func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
 	const op = "remove an unused upgrade"
 	cfg, next := m.config(), m.draft(generation, "")
 	if generation == "" { // that retained directory would be the original data
-		return classed(ErrRefused, op, errors.New("no generation is named"))
+		return asRefused(op, errors.New("no generation is named"))
 	}
-	if err := os.MkdirAll(next.cfg.RunDir, 0o700); err != nil {
-		return classed(ErrUnavailable, op, err)
+	if err := os.MkdirAll(next.config().RunDir, 0o700); err != nil {
+		return asUnavailable(op, err)
 	}
 	if err := next.endLeftovers(ctx); err != nil {
 		return err
 	}
 	if err := m.endMoves(); err != nil {
-		return orClassed(ErrUnavailable, op, err)
+		return orUnavailable(op, err)
 	}
-	err := m.removeDraft(cfg, next.cfg, generation)
+	err := m.removeDraft(cfg, next.config(), generation)
 	if err == nil && !exists(cfg.dataPath(liveControl)) && exists(cfg.dataPath(disabledControl)) {
 		err = m.files.rename(cfg.dataPath(disabledControl), cfg.dataPath(liveControl))
 	}
-	return classed(ErrUnavailable, op, err)
+	return asUnavailable(op, err)
 }
 
 // removeDraft deletes the draft, including directories that initdb and pg_upgrade created before they could link to
@@ -146,11 +147,11 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 	if err := m.ScrapUpgrade(ctx, generation); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.RemoveAll(next.cfg.RunDir), os.Mkdir(next.cfg.RunDir, 0o700)); err != nil {
+	if err := errors.Join(os.RemoveAll(next.config().RunDir), os.Mkdir(next.config().RunDir, 0o700)); err != nil {
 		return nil, err
 	}
 	// pg_upgrade syncs it in the end.
-	args := append([]string{"--pgdata=" + next.cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject", "--no-sync"},
+	args := append([]string{"--pgdata=" + next.config().DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject", "--no-sync"},
 		o.InitDB...)
 	for _, out := range cfg.externalDirs() {
 		if out.prefix == "" {
@@ -164,26 +165,26 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 	if err != nil {
 		return nil, err
 	}
-	params, _ := next.cfg.serverParameters(version)
-	if rejected, err = next.askPostgres(ctx, next.cfg, params); err != nil {
+	params, _ := next.config().serverParameters(version)
+	if rejected, err = next.askPostgres(ctx, next.config(), params); err != nil {
 		return nil, err
 	}
 	maps.DeleteFunc(params, func(name, _ string) bool { return rejected[name] != "" })
-	base := orDefault(cfg.CustomConf, cfg.baseConf())
+	base := cmp.Or(cfg.CustomConf, cfg.baseConf())
 	if !filepath.IsAbs(base) {
 		base = cfg.confPath(base)
 	}
 	conf := "include " + pgconf.Quote(base) + "\n" + pgconf.Format(params) +
 		"include_if_exists " + pgconf.Quote(cfg.dataPath(autoConf)) + "\n" +
 		pgconf.Format(map[string]string{
-			"data_directory": next.cfg.DataDir, "hba_file": next.cfg.draftHBA(), "ident_file": next.cfg.dataPath(identConf),
-			"external_pid_file": filepath.Join(next.cfg.RunDir, "pid"), "archive_mode": "off", gucSyncNames: "", "ssl": "off",
+			"data_directory": next.config().DataDir, "hba_file": next.config().draftHBA(), "ident_file": next.config().dataPath(identConf),
+			"external_pid_file": filepath.Join(next.config().RunDir, "pid"), "archive_mode": "off", gucSyncNames: "", "ssl": "off",
 			"logging_collector": "off", "log_destination": "stderr", "shared_buffers": "128MB", "huge_pages": "off",
 			"lc_messages": "C", "statement_timeout": "0", "default_transaction_read_only": "off",
 		})
 	// Trust is safe: pg_upgrade's servers listen only on a socket that only this user may open.
-	return rejected, errors.Join(writePrivate(next.cfg.draftConf(), []byte(conf)),
-		writePrivate(next.cfg.draftHBA(), []byte("local all all trust\n")))
+	return rejected, errors.Join(writePrivate(next.config().draftConf(), []byte(conf)),
+		writePrivate(next.config().draftHBA(), []byte("local all all trust\n")))
 }
 
 // shutDownCleanly runs crash recovery on a primary that was killed. An interruption kills pg_upgrade's own server too.
@@ -198,7 +199,7 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	case err != nil:
 		return err
 	case control.WasStandby() || m.isStandbyDir():
-		return classed(ErrRefused, op, errors.New("this member is no longer the primary"))
+		return asRefused(op, errors.New("this member is no longer the primary"))
 	case control.Clean() && pidFile(cfg.DataDir) == 0:
 		return nil
 	}
@@ -219,20 +220,20 @@ func (m *Manager) pgUpgrade(ctx context.Context, next *Manager, o events.Upgrade
 	}
 	t.name, t.commands = "pg_upgrade", true
 	t.args = append(t.args, "--old-bindir="+cfg.binariesDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
-		"--new-datadir="+next.cfg.DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),
-		"--old-options=-c config_file='"+cfg.confFile()+"' -c hba_file='"+next.cfg.draftHBA()+"'",
-		"--new-options=-c config_file='"+next.cfg.draftConf()+"'")
+		"--new-datadir="+next.config().DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),
+		"--old-options=-c config_file='"+cfg.confFile()+"' -c hba_file='"+next.config().draftHBA()+"'",
+		"--new-options=-c config_file='"+next.config().draftConf()+"'")
 	if o.Transfer != events.TransferCopy {
 		t.args = append(t.args, "--"+o.Transfer)
 	}
 	out, err := next.run(ctx, t)
 	left := next.endLeftovers(context.WithoutCancel(ctx))
 	// The script would delete the path that the new data is going to have.
-	left = errors.Join(left, os.RemoveAll(filepath.Join(next.cfg.RunDir, "delete_old_cluster.sh")))
+	left = errors.Join(left, os.RemoveAll(filepath.Join(next.config().RunDir, "delete_old_cluster.sh")))
 	if err == nil || ctx.Err() != nil || out == "" {
 		return errors.Join(err, left)
 	}
-	return next.cfg.upgradeFailure(out)
+	return next.config().upgradeFailure(out)
 }
 
 var (
@@ -260,7 +261,7 @@ func (c Config) upgradeFailure(out string) error {
 }
 
 func (c Config) binariesDir() string {
-	return orDefault(c.BinDir, filepath.Dir(realPath(c.binaryPath("postgres"))))
+	return cmp.Or(c.BinDir, filepath.Dir(realPath(c.binaryPath("postgres"))))
 }
 
 // serversOwn matches the entries of a data directory that are PostgreSQL's and not the operator's.

@@ -56,17 +56,17 @@ func (m *Manager) checkUpgrade(
 	for _, name := range []string{
 		"postgres", "initdb", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind", "pg_isready", "pg_upgrade", "vacuumdb",
 	} {
-		if err := unix.Access(next.cfg.tool(name), unix.X_OK); err != nil {
-			return fmt.Errorf("%s: %w: install the new version's server and client on every member", next.cfg.tool(name), err)
+		if err := unix.Access(next.config().tool(name), unix.X_OK); err != nil {
+			return fmt.Errorf("%s: %w: install the new version's server and client on every member", next.config().tool(name), err)
 		}
 	}
-	if f.To, err = next.cfg.ProgramsMajor(ctx); err != nil {
+	if f.To, err = next.config().ProgramsMajor(ctx); err != nil {
 		return err
 	}
 	if f.To <= f.From {
 		return fmt.Errorf("%s has PostgreSQL %d, and the data is from %d: name a newer major version", o.BinDir, f.To, f.From)
 	}
-	if strings.ContainsAny(cfg.confFile()+cfg.RunDir+next.cfg.DataDir+o.BinDir, "'\"`$\\\n") {
+	if strings.ContainsAny(cfg.confFile()+cfg.RunDir+next.config().DataDir+o.BinDir, "'\"`$\\\n") {
 		return fmt.Errorf("pg_upgrade passes the directory names to a shell, so they can't contain quotes, $ or \\")
 	}
 	for _, dir := range tablespacesOf(cfg.DataDir) {
@@ -90,7 +90,7 @@ func (m *Manager) checkUpgrade(
 		f.Note("PostgreSQL %d doesn't accept the parameter %s as it is set: it will be left out", f.To, name)
 	}
 	if f.Way = o.Transfer; f.Way == "" {
-		f.Way = cfg.bestTransfer(next.cfg)
+		f.Way = cfg.bestTransfer(next.config())
 	}
 	if !primary || f.Way == events.TransferCopy {
 		f.Problems, f.Tight = append(f.Problems, tight...), tight
@@ -282,7 +282,7 @@ const unknownOption = "unrecognized parameter"
 // view on a column that the new catalog lacks. This dump differs slightly from pg_upgrade's: see failsForCertain.
 func (m *Manager) trySchema(ctx context.Context, next *Manager) error {
 	cfg := m.config()
-	here, dump := cfg.local(appVerb), filepath.Join(next.cfg.RunDir, "schema.sql")
+	here, dump := cfg.local(appVerb), filepath.Join(next.config().RunDir, "schema.sql")
 	login, err := m.toolLogin(ctx, "pg_upgrade", events.Upstream{Host: here.host, Port: here.port}, cfg.Superuser)
 	if err != nil {
 		return err
@@ -291,19 +291,19 @@ func (m *Manager) trySchema(ctx context.Context, next *Manager) error {
 	defer func() { _ = os.Remove(dump) }() // the next draft removes it too
 	port := strconv.Itoa(here.port%65535 + 1)
 	server := fmt.Sprintf("-c config_file='%s' -c listen_addresses= -p %s -k '%s' -c unix_socket_permissions=0700 -F",
-		next.cfg.draftConf(), port, cfg.RunDir)
+		next.config().draftConf(), port, cfg.RunDir)
 	var said strings.Builder
 	for _, t := range []tool{
 		{name: "pg_dumpall", env: login.env, args: []string{
 			"--schema-only", "--no-tablespaces", "--no-subscriptions", "--no-role-passwords",
 			"--lock-wait-timeout=10000", "-w", "-d", login.conninfo, "-f", dump,
 		}},
-		{name: "pg_ctl", commands: true, args: []string{"start", "-D", next.cfg.DataDir, "-l", next.cfg.logFile(), "-o", server}},
+		{name: "pg_ctl", commands: true, args: []string{"start", "-D", next.config().DataDir, "-l", next.config().logFile(), "-o", server}},
 		{name: "psql", log: &said, args: []string{
 			"-Xqwb", "-v", "VERBOSITY=verbose", "-h", cfg.RunDir, "-p", port, "-U",
 			cfg.Superuser.Username, "-d", "postgres", "-o", os.DevNull, "-f", dump,
 		}},
-		{name: "pg_ctl", args: []string{"stop", "-D", next.cfg.DataDir}},
+		{name: "pg_ctl", args: []string{"stop", "-D", next.config().DataDir}},
 	} {
 		if _, err := next.run(ctx, t); err != nil {
 			return err

@@ -44,7 +44,7 @@ func (m *Manager) checkDatabases(ctx context.Context, next *Manager, f *events.F
 	t, err := m.newTrial(ctx, next, RolePrimary)
 	defer func() { err = errors.Join(err, t.end(ctx)) }()
 	if err == nil {
-		err = t.set(map[string]string{"hba_file": next.cfg.draftHBA()})
+		err = t.set(map[string]string{"hba_file": next.config().draftHBA()})
 	}
 	if err == nil {
 		err = t.start(ctx)

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (m *Manager) checkSubscriptions(ctx context.Context, names []string, f *eve
 	}
 	const origins, since, byDefault = "max_active_replication_origins", 18, "10"
 	set, _ := parameterIn(cfg.Parameters, origins)
-	if f.From < since && f.To >= since && atoi(orDefault(set, byDefault)) < len(names) {
+	if f.From < since && f.To >= since && atoi(cmp.Or(set, byDefault)) < len(names) {
 		f.Refuse("PostgreSQL %d needs %s for the subscriptions: set it to more than %d in the dynamic configuration", f.To, origins, len(names))
 	}
 	f.Note("subscriptions keep their tables and their position, and publishers retain WAL for them meanwhile: %s", strings.Join(names, ", "))
@@ -89,9 +90,8 @@ func (m *Manager) saveSubscriptions(ctx context.Context, next *Manager) (state s
 	if cfg.dataVersion() >= keepsLogicalState || !cfg.mayHaveSubscriptions() {
 		return nil, nil
 	}
-	old := &Manager{cfg: cfg, log: m.log}
-	old.cfg.RunDir = next.cfg.RunDir // so that ScrapUpgrade ends a server that an interruption has left
-	err = m.asPgUpgradeWould(ctx, old, cfg.confFile(), func(ask asker) (err error) {
+	cfg.RunDir = next.config().RunDir // so that ScrapUpgrade ends a server that an interruption has left
+	err = m.asPgUpgradeWould(ctx, offline(cfg, m.log), cfg.confFile(), func(ask asker) (err error) {
 		state, err = readSubscriptions(ctx, ask, "template1")
 		return err
 	})
@@ -103,7 +103,7 @@ func (m *Manager) restoreSubscriptions(ctx context.Context, next *Manager, state
 	if len(state) == 0 {
 		return nil
 	}
-	return m.asPgUpgradeWould(ctx, next, next.cfg.draftConf(), func(ask asker) error {
+	return m.asPgUpgradeWould(ctx, next, next.config().draftConf(), func(ask asker) error {
 		for database, statements := range state {
 			if _, err := ask(ctx, database, statements); err != nil {
 				return fmt.Errorf("in database %s: %w", database, err)
@@ -116,7 +116,7 @@ func (m *Manager) restoreSubscriptions(ctx context.Context, next *Manager, state
 // asPgUpgradeWould runs f on a private server in binary upgrade mode. Only that mode also prevents a vacuum against
 // wraparound, which would change files that both versions share.
 func (m *Manager) asPgUpgradeWould(ctx context.Context, data *Manager, confFile string, f func(asker) error) error {
-	cfg := data.cfg
+	cfg := data.config()
 	s := session{
 		host: m.config().RunDir, port: cfg.Port%65535 + 1, app: appVerb, version: cfg.dataVersion(), superuser: true,
 		as: Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},

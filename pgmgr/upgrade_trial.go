@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,13 +30,13 @@ type trial struct {
 }
 
 func (t *trial) port() int        { return t.member.Port%65535 + 1 }
-func (t *trial) confFile() string { return filepath.Join(t.cfg.RunDir, "trial.conf") }
+func (t *trial) confFile() string { return filepath.Join(t.config().RunDir, "trial.conf") }
 
 // moved returns the trial's path for a file of the member.
 func (t *trial) moved(path string) string {
 	for _, dir := range []string{filepath.Clean(t.member.DataDir), t.member.home()} {
 		if name, inside := strings.CutPrefix(filepath.Clean(path), dir+"/"); inside {
-			return t.cfg.dataPath(name)
+			return t.config().dataPath(name)
 		}
 	}
 	return path
@@ -48,16 +49,16 @@ func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *t
 	if err != nil {
 		return t, err
 	}
-	if err := t.member.carryFiles(draft.cfg); err != nil {
+	if err := t.member.carryFiles(draft.config()); err != nil {
 		return t, fmt.Errorf("copy the configuration: %w", err)
 	}
 	// The copy of the generated file names the member's data directory. Nothing may be started with it.
-	_, err = draft.cfg.cleanAutoConf(heldNames{})
-	if err := errors.Join(err, writePrivate(draft.cfg.dataPath("postgresql.conf"), nil)); err != nil {
+	_, err = draft.config().cleanAutoConf(heldNames{})
+	if err := errors.Join(err, writePrivate(draft.config().dataPath("postgresql.conf"), nil)); err != nil {
 		return t, err
 	}
 	params, _ := t.member.serverParameters(version)
-	rejected, err := draft.askPostgres(ctx, draft.cfg, params)
+	rejected, err := draft.askPostgres(ctx, draft.config(), params)
 	if err != nil {
 		return t, err
 	}
@@ -66,7 +67,7 @@ func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *t
 		setting, name string
 		lines         []string
 	}{{"hba_file", hbaConf, t.member.PgHBA}, {"ident_file", identConf, t.member.PgIdent}} {
-		path := t.moved(orDefault(params[r.setting], t.member.confPath(r.name)))
+		path := t.moved(cmp.Or(params[r.setting], t.member.confPath(r.name)))
 		if len(r.lines) > 0 && params[r.setting] == "" { // next to the real file, so that its includes are found
 			path = filepath.Join(filepath.Dir(path), "."+r.name+".trial")
 			t.rules[path] = t.member.confPath(r.name)
@@ -77,10 +78,10 @@ func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *t
 		params[r.setting] = path
 	}
 	cfg := t.member
-	if cfg.CustomConf = orDefault(cfg.CustomConf, cfg.baseConf()); !filepath.IsAbs(cfg.CustomConf) {
+	if cfg.CustomConf = cmp.Or(cfg.CustomConf, cfg.baseConf()); !filepath.IsAbs(cfg.CustomConf) {
 		cfg.CustomConf = cfg.confPath(cfg.CustomConf)
 	}
-	cfg.CustomConf, cfg.DataDir = t.moved(cfg.CustomConf), draft.cfg.DataDir
+	cfg.CustomConf, cfg.DataDir = t.moved(cfg.CustomConf), draft.config().DataDir
 	fixed := map[string]string{} // as on the command line, where they win over ALTER SYSTEM
 	for _, name := range pgconf.ClusterWideNames() {
 		if params[name] != "" {
@@ -92,18 +93,18 @@ func (m *Manager) newTrial(ctx context.Context, draft *Manager, role Role) (t *t
 
 // set overrides settings, in the file that is read last.
 func (t *trial) set(settings map[string]string) error {
-	old, err := os.ReadFile(t.cfg.dataPath(autoConf))
+	old, err := os.ReadFile(t.config().dataPath(autoConf))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return writePrivate(t.cfg.dataPath(autoConf), []byte(string(old)+"\n"+pgconf.Format(settings)))
+	return writePrivate(t.config().dataPath(autoConf), []byte(string(old)+"\n"+pgconf.Format(settings)))
 }
 
 // ask reads a setting without a start.
 func (t *trial) ask(ctx context.Context, name string) (string, error) {
 	out, err := t.run(ctx, tool{name: "postgres", args: []string{
-		"-D", t.cfg.DataDir, "--config-file=" + t.confFile(), "-c", "log_min_messages=fatal",
-		"-c", "external_pid_file=" + t.cfg.dataPath("trial.pid"), "-C", name,
+		"-D", t.config().DataDir, "--config-file=" + t.confFile(), "-c", "log_min_messages=fatal",
+		"-c", "external_pid_file=" + t.config().dataPath("trial.pid"), "-C", name,
 	}})
 	out = strings.TrimSuffix(out, "\n")
 	return out[strings.LastIndexByte(out, '\n')+1:], err
@@ -114,27 +115,27 @@ func (t *trial) start(ctx context.Context) error {
 	harmless := map[string]string{
 		"listen_addresses": "",
 		"port":             strconv.Itoa(t.port()), "unix_socket_directories": t.member.RunDir, "unix_socket_permissions": "0700",
-		"external_pid_file": t.cfg.dataPath("trial.pid"), "archive_mode": "off",
+		"external_pid_file": t.config().dataPath("trial.pid"), "archive_mode": "off",
 		gucSyncNames: "", "shared_buffers": "32MB", "huge_pages": "off",
 		"logging_collector": "off", "log_destination": "stderr", "log_line_prefix": "",
 		"log_min_messages": "warning", "log_error_verbosity": "default",
 		"lc_messages": "C", "fsync": "off", "default_transaction_read_only": "off", "restart_after_crash": "off",
 	}
-	if t.cfg.dataVersion() < 15 {
+	if t.config().dataVersion() < 15 {
 		harmless["stats_temp_directory"] = "pg_stat_tmp"
 	}
-	log := filepath.Join(t.cfg.RunDir, "trial.log")
+	log := filepath.Join(t.config().RunDir, "trial.log")
 	if err := errors.Join(t.set(harmless), os.RemoveAll(log)); err != nil {
 		return err
 	}
 	_, err := t.run(ctx, tool{name: "pg_ctl", commands: true, args: []string{
-		"start", "-D", t.cfg.DataDir, "-l", log, "-o", "-c config_file='" + strings.ReplaceAll(t.confFile(), "'", `'\''`) + "'",
+		"start", "-D", t.config().DataDir, "-l", log, "-o", "-c config_file='" + strings.ReplaceAll(t.confFile(), "'", `'\''`) + "'",
 	}})
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	said, _ := os.ReadFile(log) // without a log, pg_ctl's error is used
-	return errors.New(t.plain(orDefault(startFailure(string(said)), err.Error())))
+	return errors.New(t.plain(cmp.Or(startFailure(string(said)), err.Error())))
 }
 
 var (
@@ -159,20 +160,20 @@ func (t *trial) plain(message string) string {
 	for written, real := range t.rules {
 		message = strings.ReplaceAll(message, written, real)
 	}
-	return strings.NewReplacer(t.cfg.DataDir, t.member.DataDir, t.confFile(), t.member.confFile()).Replace(message)
+	return strings.NewReplacer(t.config().DataDir, t.member.DataDir, t.confFile(), t.member.confFile()).Replace(message)
 }
 
 // end stops the server, and removes the member's ALTER SYSTEM settings from the draft, because they would override the
 // draft's own.
 func (t *trial) end(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx)
-	if pidFile(t.cfg.DataDir) > 0 {
-		_, err = t.run(ctx, tool{name: "pg_ctl", args: []string{"stop", "-D", t.cfg.DataDir, "-m", "fast"}})
+	if pidFile(t.config().DataDir) > 0 {
+		_, err = t.run(ctx, tool{name: "pg_ctl", args: []string{"stop", "-D", t.config().DataDir, "-m", "fast"}})
 	}
 	for path := range t.rules {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
-	return errors.Join(err, t.endLeftovers(ctx), writePrivate(t.cfg.dataPath(autoConf), nil))
+	return errors.Join(err, t.endLeftovers(ctx), writePrivate(t.config().dataPath(autoConf), nil))
 }
 
 // tryStarts starts the draft in each role that has a configuration of its own.
@@ -244,6 +245,6 @@ func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 	}
 	if has < atoi(needed) {
 		f.Refuse("huge_pages is on, PostgreSQL %d needs %s huge pages, and the kernel has %d: raise vm.nr_hugepages",
-			t.cfg.dataVersion(), needed, has)
+			t.config().dataVersion(), needed, has)
 	}
 }

@@ -30,7 +30,7 @@ func (m *Manager) ServerVersion(ctx context.Context) (int, error) {
 	path := m.config().binaryPath("postgres")
 	id, err := identify(path)
 	if err != nil {
-		return 0, classed(ErrBroken, op, fmt.Errorf("no usable postgres binary: %w", err))
+		return 0, asBroken(op, fmt.Errorf("no usable postgres binary: %w", err))
 	}
 	m.version.mu.Lock()
 	defer m.version.mu.Unlock()
@@ -40,16 +40,16 @@ func (m *Manager) ServerVersion(ctx context.Context) (int, error) {
 	out, err := m.run(ctx, tool{name: "postgres", args: []string{"--version"}})
 	if err != nil {
 		if ctx.Err() != nil {
-			return 0, classed(ErrUnavailable, op, err)
+			return 0, asUnavailable(op, err)
 		}
 		return 0, orClassed(ErrBroken, op, err)
 	}
 	v, err := parseVersion(out)
 	if err != nil {
-		return 0, classed(ErrBroken, op, err)
+		return 0, asBroken(op, err)
 	}
 	if v < minVersion {
-		return 0, classed(ErrBroken, op, fmt.Errorf("PostgreSQL %d is too old, 12 is needed", v/10000))
+		return 0, asBroken(op, fmt.Errorf("PostgreSQL %d is too old, 12 is needed", v/10000))
 	}
 	m.version.id, m.version.version = id, v
 	return v, nil
@@ -77,10 +77,10 @@ func (m *Manager) checkDataVersion(ctx context.Context) error {
 	}
 	b, err := os.ReadFile(filepath.Join(m.config().DataDir, "PG_VERSION"))
 	if err != nil {
-		return classed(ErrBroken, "read PG_VERSION", err)
+		return asBroken("read PG_VERSION", err)
 	}
 	if data := strings.TrimSpace(string(b)); data != strconv.Itoa(version/10000) {
-		return classed(ErrBroken, "check the data directory's version",
+		return asBroken("check the data directory's version",
 			fmt.Errorf("the data is from PostgreSQL %s, but the installed binaries are %d: set postgresql.bin_dir to those of %s, or "+
 				"name another data_dir",
 				data, version/10000, data))

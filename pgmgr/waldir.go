@@ -28,7 +28,7 @@ func (m *Manager) walOutside(empty bool) (string, error) {
 	for _, o := range cfg.Basebackup {
 		if o.Name == "waldir" {
 			if err := cfg.mayEmptyWAL(o.Value); err != nil {
-				return "", classed(ErrBroken, "make room for the WAL", err)
+				return "", asBroken("make room for the WAL", err)
 			}
 			return o.Value, nil
 		}
@@ -37,7 +37,7 @@ func (m *Manager) walOutside(empty bool) (string, error) {
 	if k, marked := m.marked(); dir == "" && (empty || marked && k.disposable()) {
 		b, err := os.ReadFile(cfg.walLinkPath())
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", classed(ErrUnavailable, "find the WAL directory", err)
+			return "", asUnavailable("find the WAL directory", err)
 		}
 		dir = string(b)
 	}
@@ -49,7 +49,7 @@ func (m *Manager) walOutside(empty bool) (string, error) {
 		return "", nil
 	}
 	if _, err := atomicfile.Update(cfg.walLinkPath(), []byte(dir), 0o600); err != nil {
-		return "", classed(ErrUnavailable, "record the WAL directory", err)
+		return "", asUnavailable("record the WAL directory", err)
 	}
 	return dir, nil
 }

@@ -43,14 +43,14 @@ func (m *Manager) walRecordAt(ctx context.Context, c pgdata.Control, tl events.T
 	if err != nil {
 		switch {
 		case ctx.Err() != nil || hasClass(err):
-			return walRecord{}, orClassed(ErrUnavailable, "read WAL", err)
+			return walRecord{}, orUnavailable("read WAL", err)
 		case strings.Contains(out, "could not find a valid record after"):
 			return walRecord{}, errNoRecord
 		case strings.Contains(out, "could not find file"), emptySegment(out, segment):
 			// The record continues in a missing segment, or the segment holds only zeros.
 			return walRecord{}, errNoRecord
 		}
-		return walRecord{}, classed(ErrUnavailable, "read WAL", err)
+		return walRecord{}, asUnavailable("read WAL", err)
 	}
 	return parseWALRecord(out, c)
 }
@@ -69,15 +69,15 @@ func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
 	match := regexp.MustCompile(`rmgr: (\S+)\s+len \(rec/tot\):\s*\d+/\s*(\d+),.* lsn: ([0-9A-F]+/[0-9A-F]+), .*desc: (\S+)`).
 		FindStringSubmatch(out)
 	if match == nil {
-		return walRecord{}, classed(ErrBroken, "read WAL", fmt.Errorf("unexpected output of pg_waldump: %s", lastLines(out, 1)))
+		return walRecord{}, asBroken("read WAL", fmt.Errorf("unexpected output of pg_waldump: %s", lastLines(out, 1)))
 	}
 	start, err := events.ParseLSN(match[3])
 	if err != nil {
-		return walRecord{}, classed(ErrBroken, "read WAL", err)
+		return walRecord{}, asBroken("read WAL", err)
 	}
 	total, err := strconv.ParseUint(match[2], 10, 32)
 	if err != nil {
-		return walRecord{}, classed(ErrBroken, "read WAL", err)
+		return walRecord{}, asBroken("read WAL", err)
 	}
 	end := c.RecordEnd(start, total)
 	if size := events.LSN(c.WALSegmentSize); match[1] == "XLOG" && match[4] == "SWITCH" { // it takes the rest of its segment
@@ -99,14 +99,14 @@ func (m *Manager) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err er
 		return 0, 0, err
 	}
 	if c.State != pgdata.StateShutDown {
-		return 0, 0, classed(ErrRefused, op, fmt.Errorf("the control file says %q", c.State))
+		return 0, 0, asRefused(op, fmt.Errorf("the control file says %q", c.State))
 	}
 	r, err := m.walRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
 	if err != nil {
 		return 0, 0, orClassed(ErrBroken, op, err)
 	}
 	if r.start != c.CheckpointLSN || !r.shutdown {
-		return 0, 0, classed(ErrBroken, op, fmt.Errorf("the record at %s is not a shutdown checkpoint", c.CheckpointLSN))
+		return 0, 0, asBroken(op, fmt.Errorf("the record at %s is not a shutdown checkpoint", c.CheckpointLSN))
 	}
 	return r.end, pgdata.IdleFrom(m.config().DataDir, c, c.CheckpointLSN), nil
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -338,7 +339,7 @@ func (n *node) eventually(what string, check func() error) {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("%s: never: %s: %v", n.name, what, err)
 		}
-		if err := pause(n.t.Context(), 5*time.Millisecond); err != nil {
+		if err := routines.Wait(n.t.Context(), 5*time.Millisecond); err != nil {
 			n.t.Fatal(err)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // Writes measures the write outage on a server that has just become a primary. last is the time of the last commit that
@@ -21,7 +23,7 @@ func (m *Manager) Writes(ctx context.Context, since time.Time) (last, first time
 		}
 		last = time.UnixMilli(int64(atoi(before[1])))
 		for began := time.Now(); last.After(since); {
-			if err := pause(ctx, max(10*time.Millisecond, time.Since(began)/50)); err != nil {
+			if err := routines.Wait(ctx, max(10*time.Millisecond, time.Since(began)/50)); err != nil {
 				return err
 			}
 			now, err := row(ctx, conn, ask)

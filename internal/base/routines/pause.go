@@ -16,3 +16,11 @@ func Pause(ctx context.Context, d time.Duration) bool {
 		return true
 	}
 }
+
+// Wait is Pause for callers that pass on an error. It returns the cause of the context's end, or nil.
+func Wait(ctx context.Context, d time.Duration) error {
+	if Pause(ctx, d) {
+		return nil
+	}
+	return context.Cause(ctx)
+}
