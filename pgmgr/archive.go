@@ -2,80 +2,39 @@ package pgmgr
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/pgdata"
-	"github.com/pgregent/regent/pgmgr/script"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
 )
 
-// A primary that fails right at its promotion archives no history file, and its successor takes the next timeline
-// number. That leaves a gap in the archive. PostgreSQL stops searching an archive at the first missing number. So a
-// recovery would stop at that promotion and start a timeline with the missing number. Its standbys would then continue
-// onto the former cluster's next timeline.
+// ArchivePeers is what the caller knows of the cluster.
+type ArchivePeers = archive.ArchivePeers
 
-// widestGap is how many timelines in a row may be missing in an archive.
-const widestGap = 3
+// ErrBacklog means that an operation was not started, because the backlog could be neither saved nor archived.
+var ErrBacklog = archive.ErrBacklog
 
-// bridgeGaps asks the archive for the timelines after own. For each missing one that is followed by an existing one, it
-// puts an empty history file into pg_wal. That is safe, because PostgreSQL reads the content of the newest file only.
-// dropBridges removes the files again.
-func (m *Manager) bridgeGaps(ctx context.Context, cfg Config, restoreCommand string, own events.Timeline) error {
-	for tl, found := own+1, own; tl <= found+1+widestGap; tl++ {
-		there, err := m.inArchive(ctx, cfg, restoreCommand, pgdata.HistoryFile(tl))
-		if err != nil {
-			return err
-		}
-		if !there {
-			continue
-		}
-		for found++; found < tl; found++ {
-			m.log.Warn("the archive lacks the history file of a timeline, but has that of a later one", "missing", uint32(found),
-				"later", uint32(tl))
-			if err := cfg.bridge(found); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+// ArchiveQueued archives the queued files, oldest first, and returns how many it archived.
+func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
+	return m.archive.ArchiveQueued(ctx, cluster)
 }
 
-// inArchive reports whether restore_command finds a file. As in PostgreSQL, any failure of the command means that the
-// file does not exist.
-func (m *Manager) inArchive(ctx context.Context, cfg Config, restoreCommand, file string) (bool, error) {
-	const into = "pg_wal/RECOVERYHISTORY"
-	lock, err := m.lockMethod(ctx)
-	if err != nil {
-		return false, err
-	}
-	line := strings.NewReplacer("%%", "%", "%f", file, "%p", into, "%r", strings.Repeat("0", 24)).Replace(restoreCommand)
-	_, failed := script.Command{Line: `sh -c 'cd "$0" && exec sh -c "$1"'`, Args: []string{cfg.DataDir, line}, Held: lock}.Run(ctx)
-	_ = lock.Close()
-	if err := errors.Join(m.endLeftovers(context.WithoutCancel(ctx)), context.Cause(ctx)); err != nil {
-		return false, fmt.Errorf("ask the archive for %s: %w", file, err)
-	}
-	return os.Remove(cfg.dataPath(into)) == nil && failed == nil, nil
+// ArchiveReport returns the last survey's result, which the next observation will include.
+func (m *Manager) ArchiveReport() events.Archiving { return m.archive.ArchiveReport() }
+
+// SurveyArchive keeps track of what is archived (S43).
+func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued int, err error) {
+	return m.archive.SurveyArchive(ctx, peers)
 }
 
-// bridge creates an empty history file, so that PostgreSQL treats the timeline's number as used.
-func (c Config) bridge(tl events.Timeline) error {
-	if path := c.dataPath("pg_wal/" + pgdata.HistoryFile(tl)); !exists(path) {
-		_, err := c.update(path, nil)
-		return err
-	}
-	return nil
+// SaveBacklog must be called before a former primary streams from an upstream.
+func (m *Manager) SaveBacklog(ctx context.Context) error { return m.archive.SaveBacklog(ctx) }
+
+// HoldLastSegment must be called before a start as a standby.
+func (m *Manager) HoldLastSegment(ctx context.Context) error {
+	return m.archive.HoldLastSegment(ctx)
 }
 
-// dropBridges removes the empty history files up to a timeline.
-func (c Config) dropBridges(upTo events.Timeline) (err error) {
-	for tl := events.Timeline(2); tl <= upTo; tl++ {
-		path := c.dataPath("pg_wal/" + pgdata.HistoryFile(tl))
-		if info, missing := os.Stat(path); missing == nil && info.Size() == 0 {
-			err = errors.Join(err, os.Remove(path))
-		}
-	}
-	return err
+// FinishArchiving archives the queue when the agent shuts down.
+func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
+	return m.archive.FinishArchiving(ctx, led)
 }

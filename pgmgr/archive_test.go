@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -26,7 +28,7 @@ func TestARestoreGoesBeyondATimelineThatTheArchiveLacks(t *testing.T) {
 	heir.stop()
 
 	recovery := map[string]string{"restore_command": "cp " + archive + "/%f %p"}
-	n := emptyNode(t, "a").with(func(c *Config) {
+	n := emptyNode(t, "a").with(func(c *spec.Config) {
 		c.Bootstrap = Method{Name: "m", Command: shellScript(t, "cp -a "+backup+"/. "+c.DataDir), NoParams: true, RecoveryConf: recovery}
 	})
 	n.must("bootstrap", n.Bootstrap(n.ctx()))
@@ -34,10 +36,10 @@ func TestARestoreGoesBeyondATimelineThatTheArchiveLacks(t *testing.T) {
 	if rows, tl := n.sql("SELECT count(*) FROM t"), n.observe().Timeline; rows != "15" || tl != 4 {
 		t.Errorf("%s rows came back, on timeline %d", rows, tl)
 	}
-	if exists(n.config().dataPath("pg_wal/" + pgdata.HistoryFile(2))) {
+	if disk.Exists(n.config().DataPath("pg_wal/" + pgdata.HistoryFile(2))) {
 		t.Error("what stood for the missing history is still there")
 	}
-	standby := emptyNode(t, "b").with(func(c *Config) { c.RecoveryConf = recovery })
+	standby := emptyNode(t, "b").with(func(c *spec.Config) { c.RecoveryConf = recovery })
 	standby.must("clone", standby.Clone(standby.ctx(), n.upstream(), CloneOptions{}))
 	standby.startReplica(n).awaitStreaming(n)
 }

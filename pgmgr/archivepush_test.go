@@ -14,6 +14,10 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -52,7 +56,7 @@ func backRestWith(options string) func(*testing.T) archiveTool {
 		return archiveTool{
 			dir: b.repo, fetch: func(n *node) string { return b.conf(n) + " archive-get %f %p" },
 			command: func(n *node) string {
-				if !exists(b.repo + "/archive") {
+				if !disk.Exists(b.repo + "/archive") {
 					n.shell(b.conf(n) + " --no-online stanza-create")
 				}
 				return fmt.Sprintf("test ! -e %s/closed && %s %s archive-push %%p", b.repo, b.conf(n),
@@ -102,7 +106,7 @@ func withBacklog(t *testing.T, tool archiveTool, segments int) backlogged {
 	c.b.surveyed(c.a.surveyed().Known)
 	for range segments {
 		name := c.a.sql("BEGIN; INSERT INTO t VALUES (1); COMMIT; SELECT pg_walfile_name(pg_switch_wal() - 1)")
-		content, err := os.ReadFile(c.a.config().walPath(name))
+		content, err := os.ReadFile(c.a.config().WALPath(name))
 		c.a.must("read the segment", err)
 		c.segments[name] = content
 	}
@@ -126,11 +130,11 @@ func (c backlogged) churn() {
 func (c backlogged) archivesAll(n *node) {
 	n.t.Helper()
 	n.must("open the archive", os.Remove(c.dir+"/closed"))
-	n.with(func(cfg *Config) { cfg.RecoveryConf = map[string]string{"restore_command": c.fetch(n)} })
+	n.with(func(cfg *spec.Config) { cfg.RecoveryConf = map[string]string{"restore_command": c.fetch(n)} })
 	_, err := n.ArchiveQueued(n.ctx(), n.observe().Data.SystemID)
 	n.must("archive the queue", err)
 	for name, want := range c.segments {
-		path, there := n.fetchArchived(n.ctx(), n.config(), name)
+		path, there := n.archive.FetchArchived(n.ctx(), n.config(), name)
 		if got, _ := os.ReadFile(path); !there || !bytes.Equal(got, want) {
 			n.t.Errorf("%s is in the archive: %t, with the right content: false", name, there)
 		}
@@ -162,7 +166,7 @@ func TestAFormerPrimaryArchivesWithAnyTool(t *testing.T) {
 			c.b.promote()
 			c.a.must("save the backlog", c.a.SaveBacklog(c.a.ctx()))
 			for name := range c.segments {
-				if cfg := c.a.config(); !sameFile(cfg.walPath(name), cfg.queuedPath(name)) {
+				if cfg := c.a.config(); !disk.SameFile(cfg.WALPath(name), archive.QueuedPath(cfg, name)) {
 					t.Errorf("%s was copied", name)
 				}
 			}
@@ -170,7 +174,7 @@ func TestAFormerPrimaryArchivesWithAnyTool(t *testing.T) {
 			c.churn()
 			gone := func() {
 				for name := range c.segments {
-					if exists(c.a.config().walPath(name)) {
+					if disk.Exists(c.a.config().WALPath(name)) {
 						t.Errorf("%s is in pg_wal", name)
 					}
 				}
@@ -205,9 +209,9 @@ func TestTheBacklogOutlastsTheDataDirectory(t *testing.T) {
 			c.a.kill()
 			c.b.promote()
 			c.a.must(name, replace(c.a, c.b.checkpointed().upstream()))
-			queued, err := c.a.config().queued()
+			queued, err := archive.QueuedFiles(c.a.config())
 			for _, name := range queued {
-				if cfg := c.a.config(); sameFile(cfg.walPath(name), cfg.queuedPath(name)) {
+				if cfg := c.a.config(); disk.SameFile(cfg.WALPath(name), archive.QueuedPath(cfg, name)) {
 					t.Errorf("%s is shared with pg_wal", name)
 				}
 			}
@@ -279,26 +283,13 @@ func TestAToolThatLeavesAPrefetchRunningHasSucceeded(t *testing.T) {
 	dir := pgtest.SocketDir(t)
 	prefetching := "#!/bin/sh\n(while [ -e " + dir + "/pg_rewind ]; do sleep 0.1; done) &\necho Done"
 	a.must("write the tool", os.WriteFile(dir+"/pg_rewind", []byte(prefetching), 0o700))
-	a.with(func(c *Config) { c.BinDir = dir })
+	a.with(func(c *spec.Config) { c.BinDir = dir })
 	for _, writes := range []bool{false, true} {
-		if out, err := a.runOnce(a.ctx(), tool{name: "pg_rewind", writes: writes}); err != nil || out != "Done\n" {
+		if out, err := a.instance.RunOnce(a.ctx(), instance.Tool{Name: "pg_rewind", Writes: writes}); err != nil || out != "Done\n" {
 			t.Errorf("it said %q, and: %v", out, err)
 		}
 	}
-	a.must("take the lock for the next tool", a.endLeftovers(a.ctx()))
+	a.must("take the lock for the next tool", a.instance.EndLeftovers(a.ctx()))
 	a.must("end the prefetch", os.Remove(dir+"/pg_rewind"))
 	_ = routines.Wait(a.ctx(), 300*time.Millisecond)
-}
-
-func TestAToolsErrorIsQuotedFromItsBeginning(t *testing.T) {
-	trace := strings.Repeat("    command/archive/push/push.c:archivePushCheck:123:(trace log level required for parameters)\n", 90)
-	for out, want := range map[string]string{
-		"INFO: begin\nASSERT: [025]: absolute path is not in base path\n" + trace:  "ASSERT: [025]: absolute path is not in base path command/",
-		"ERROR: [104]: archive-push encountered error(s):\n   repo1: no such file": "ERROR: [104]: archive-push encountered error(s): repo1: no",
-		"cp: cannot create regular file\n":                                         "cp: cannot create regular file",
-	} {
-		if got := toolsError(out); !strings.HasPrefix(got, want) {
-			t.Errorf("got %.100q, want %q", got, want)
-		}
-	}
 }

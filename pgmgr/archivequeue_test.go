@@ -13,6 +13,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // archivingMeanwhile archives the queue during an operation, as the agent does.
@@ -68,11 +71,11 @@ func TestNoToolSeesDivergedWAL(t *testing.T) {
 			c := withBacklog(t, backRestWith("--archive-async --spool-path=SPOOL")(t), 2)
 			id, lost, up := c.crashes(2)
 			c.opens()
-			c.a.must("save the backlog", c.a.saveBacklog(c.a.ctx(), &up))
-			if _, err := c.a.ArchiveQueued(c.a.ctx(), id); !errors.Is(err, errUnchecked) {
+			c.a.must("save the backlog", c.a.archive.SaveBacklogFor(c.a.ctx(), &up))
+			if _, err := c.a.ArchiveQueued(c.a.ctx(), id); !errors.Is(err, archive.ErrUnchecked) {
 				t.Errorf("between two attempts to rewind: %v", err)
 			}
-			if queue := c.a.config().spool(spoolQueue); !room {
+			if queue := archive.SpoolPath(c.a.config(), archive.SpoolQueue); !room {
 				c.a.must("make a spool that takes nothing", os.Chmod(queue, 0o500))
 				defer func() { c.a.must("open the spool", os.Chmod(queue, 0o700)) }()
 			}
@@ -108,11 +111,11 @@ func TestLinksAreNotCopiedAndOutlastASwitchBack(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	c := withBacklog(t, standIn(t), 3)
-	c.a.with(func(cfg *Config) { cfg.ArchiveKeep = 1 << 30 })
+	c.a.with(func(cfg *spec.Config) { cfg.ArchiveKeep = 1 << 30 })
 	c.switchesOver()
 	c.a.surveyed(c.b.surveyed().Known)
 	for name := range c.segments {
-		if exists(c.a.config().spool(spoolReceived, name)) {
+		if disk.Exists(archive.SpoolPath(c.a.config(), archive.SpoolReceived, name)) {
 			t.Errorf("%s was copied", name)
 		}
 	}
@@ -137,7 +140,7 @@ func TestARewindAndACommandDoNotHarmEachOther(t *testing.T) {
 			c := withBacklog(t, commandOf(t, command), 2)
 			c.b.param("archive_command", "false")
 			id, _, up := c.crashes(0)
-			c.a.must("save the backlog", c.a.saveBacklog(c.a.ctx(), &up))
+			c.a.must("save the backlog", c.a.archive.SaveBacklogFor(c.a.ctx(), &up))
 			c.opens()
 			c.a.must("rewind", c.a.archivingMeanwhile(id, func() error {
 				c.a.eventually("a command has begun", func() error {
@@ -150,7 +153,7 @@ func TestARewindAndACommandDoNotHarmEachOther(t *testing.T) {
 			c.a.must("close the archive", os.WriteFile(c.dir+"/closed", nil, 0o600))
 			c.archivesAll(c.a)
 			c.a.stop()
-			c.a.must("end what the commands have left", c.a.mustBeDown(c.a.ctx(), "end"))
+			c.a.must("end what the commands have left", c.a.instance.MustBeDown(c.a.ctx(), "end"))
 		})
 	}
 }
@@ -163,7 +166,7 @@ func TestARefusedPromotionLeavesNoMarks(t *testing.T) {
 	expired.Deadline = 1
 	_, err := c.b.Promote(c.b.ctx(), expired, nil)
 	c.b.wantClass("promote", err, ErrRefused)
-	if ready, err := c.b.config().readyFiles(); err != nil || len(ready) > 0 {
+	if ready, err := archive.ReadyFiles(c.b.config()); err != nil || len(ready) > 0 {
 		t.Errorf("marked as ready: %v, %v", ready, err)
 	}
 }

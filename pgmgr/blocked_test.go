@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -25,7 +26,7 @@ func TestALockThatHoldsUpTheAgentIsNoFaultOfTheServer(t *testing.T) {
 			a := newNode(t, "a").startPrimary()
 			holder, err := a.session()
 			a.must("log in", err)
-			defer hangUp(holder)
+			defer session.HangUp(holder)
 			_, err = holder.Exec(a.ctx(), "BEGIN; LOCK pg_catalog."+catalog).ReadAll()
 			a.must("lock", err)
 
@@ -37,15 +38,15 @@ func TestALockThatHoldsUpTheAgentIsNoFaultOfTheServer(t *testing.T) {
 			if got := <-admitted; got.Fault != "" || !strings.Contains(got.Blocked, want) {
 				t.Errorf("the login probe says %+v", got)
 			}
-			for range 4 * pendingLogins {
+			for range 4 * session.PendingLogins {
 				ctx, cancel := context.WithTimeout(a.ctx(), 30*time.Millisecond)
 				a.wantClass("a login", a.Checkpoint(ctx), ErrUnavailable)
 				cancel()
 			}
-			if left := pgproc.OfKind(pgproc.OfServer(a.config().DataDir), pgproc.KindClient); len(left) > 1+2*pendingLogins {
+			if left := pgproc.OfKind(pgproc.OfServer(a.config().DataDir), pgproc.KindClient); len(left) > 1+2*session.PendingLogins {
 				t.Errorf("abandoned logins use up the connections: %v", left)
 			}
-			hangUp(holder)
+			session.HangUp(holder)
 			if st := a.observe(); !st.Ready || st.Blocked {
 				t.Errorf("after the lock: %+v", st)
 			}
@@ -63,7 +64,7 @@ func TestAServerIsObservedAndReloadedWhileItsKeeperDoesNotRun(t *testing.T) {
 	if st := a.observe(); !st.Ready || st.PID != ks.PID {
 		t.Errorf("observed %+v", st)
 	}
-	a.must("reload", a.signalReload(a.ctx()))
+	a.must("reload", a.instance.SignalReload(a.ctx()))
 }
 
 // Nobody can log in to any database, because a shared catalog is damaged.
@@ -76,7 +77,7 @@ func TestARefusalByPgHbaIsNoSignOfWork(t *testing.T) {
 	a.param("hba_file", hba)
 	file := a.startPrimary().sql("SELECT pg_relation_filepath('pg_database')")
 	a.stop()
-	a.must("damage it", os.WriteFile(a.config().dataPath(file), bytes.Repeat([]byte{0xff}, 8192), 0o600))
+	a.must("damage it", os.WriteFile(a.config().DataPath(file), bytes.Repeat([]byte{0xff}, 8192), 0o600))
 	a.must("start", a.Start(a.ctx(), StartOptions{Grant: longGrant()}))
 	if got := a.ProbeSession(a.ctx()); got.Fault == "" {
 		t.Errorf("a server that admits nobody has no fault: %+v", got)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -27,7 +29,7 @@ func secured(t *testing.T, name string) *node {
 	cfg.UseSlots = true
 	cfg.Parameters["log_statement"] = "all"
 	cfg.Parameters["log_min_duration_statement"] = "0"
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 	return n
 }
 
@@ -86,7 +88,7 @@ func (n *node) sqlSlots(others ...*node) {
 // wantNoSecrets fails if a password appears in any text that is meant for operators.
 func (n *node) wantNoSecrets() {
 	n.t.Helper()
-	server, err := os.ReadFile(n.config().logFile())
+	server, err := os.ReadFile(n.config().LogFile())
 	n.must("read the server's log", err)
 	if !strings.Contains(string(server), "statement: ") && !strings.Contains(string(server), "execute ") {
 		n.t.Error("the server logs no statements, so this shows nothing")
@@ -172,7 +174,7 @@ func TestANewClusterThatSomebodyStartedIsKept(t *testing.T) {
 	a := emptyNode(t, "a")
 	a.must("bootstrap", a.Bootstrap(a.ctx()))
 	// What a server started by hand leaves.
-	a.must("write", os.WriteFile(filepath.Join(a.config().DataDir, postmasterOpts), nil, 0o600))
+	a.must("write", os.WriteFile(filepath.Join(a.config().DataDir, instance.PostmasterOpts), nil, 0o600))
 	if st := a.observe(); st.Data.Content != events.DataCluster {
 		t.Errorf("observed as %+v", st.Data)
 	}
@@ -188,7 +190,7 @@ func TestBootstrapWithAnImpossibleOptionLeavesAnEmptyFolder(t *testing.T) {
 	a := emptyNode(t, "a")
 	cfg := a.config()
 	cfg.InitDB = []Option{{Name: "encoding", Value: "no-such-thing"}}
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	err := a.Bootstrap(a.ctx())
 	a.wantClass("bootstrap", err, ErrUnavailable)
 	if !strings.Contains(err.Error(), "no-such-thing") {
@@ -211,7 +213,7 @@ func TestAFolderWithSomethingElseIsNeitherFilledNorRemoved(t *testing.T) {
 	a.wantClass("bootstrap", a.Bootstrap(a.ctx()), ErrRefused)
 	a.wantClass("clone", a.Clone(a.ctx(), up, CloneOptions{}), ErrRefused)
 	a.wantClass("remove", a.RemoveDataDir(a.ctx()), ErrRefused)
-	if !exists(file) {
+	if !disk.Exists(file) {
 		t.Error("the file is gone")
 	}
 	if st := a.observe(); st.Data.Content != events.DataBroken || st.Data.Problem == "" {
@@ -229,7 +231,7 @@ func TestRemoveDataDir(t *testing.T) {
 	if st := a.observe(); st.Data.Content != events.DataEmpty || st.Data.Problem != "" {
 		t.Errorf("observed as %+v", st.Data)
 	}
-	if !exists(a.config().DataDir) {
+	if !disk.Exists(a.config().DataDir) {
 		t.Error("the directory itself is gone: it may be a mount point")
 	}
 }

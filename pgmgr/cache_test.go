@@ -5,34 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-)
 
-func TestWhatIsReadFromTheDynamicConfigurationFile(t *testing.T) {
-	t.Parallel()
-	const want = `{"ttl":30,"a":"é, b"}`
-	for text, want := range map[string]string{
-		`{"ttl": 30, "a": "é, b"}`:                             want,
-		"\xef\xbb\xbf{\r\n\t\"ttl\": 30, \"a\": \"é, b\"}\r\n": want,
-		"{}":                          "",
-		"":                            "it is empty",
-		"\x00\x00\x00":                "it is empty",
-		"{\x00}\x00":                  "it is not UTF-8 text",
-		"{\"a\": \"\xe9\"}":           "it is not UTF-8 text",
-		"null":                        "it is not a JSON object",
-		"[]":                          "it is not a JSON object",
-		"{\n\"ttl\": 30,\n}\n":        "line 3 is not valid JSON: invalid character '}' looking for beginning of object key string",
-		`{"ttl": 30, "postgresql": {`: "line 1 is not valid JSON: unexpected end of JSON input",
-	} {
-		config, err := parseCache([]byte(text))
-		got := string(config)
-		if err != nil {
-			got = err.Error()
-		}
-		if got != want {
-			t.Errorf("%q gives %q, want %q", text, got, want)
-		}
-	}
-}
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+)
 
 func TestTheDynamicConfigurationIsWrittenOnlyIntoWholeData(t *testing.T) {
 	t.Parallel()
@@ -45,16 +20,16 @@ func TestTheDynamicConfigurationIsWrittenOnlyIntoWholeData(t *testing.T) {
 	}
 
 	n := newNode(t, "a").startPrimary()
-	data, path := n.observe().Data, n.config().dataPath(cacheName)
+	data, path := n.observe().Data, n.config().DataPath(instance.CacheName)
 	err = n.WriteCache("other", []byte(text))
 	n.wantClass("write into other data", err, ErrRefused)
-	n.must("mark", n.mark(verbRewind))
+	n.must("mark", n.instance.Mark(instance.VerbRewind))
 	err = n.WriteCache(data.ID, []byte(text))
 	n.wantClass("write during a rewind", err, ErrRefused)
 	if found, err := n.ReadCache(); found != nil || err != nil {
 		t.Errorf("half-rewound data has %+v, %v", found, err)
 	}
-	n.must("unmark", n.unmark())
+	n.must("unmark", n.instance.Unmark())
 	if found, err := n.ReadCache(); err != nil || found.File.Sum != "" {
 		t.Fatalf("before the first write: %+v, %v", found, err)
 	}
@@ -83,7 +58,7 @@ func TestTheDynamicConfigurationIsWrittenOnlyIntoWholeData(t *testing.T) {
 	n.must("make it readable", os.Chmod(path, 0o600))
 	err = n.WriteCache(data.ID, []byte(text))
 	n.must("write over a damaged file", err)
-	if kept, err := os.ReadFile(filepath.Join(n.config().RunDir, cacheName+".damaged")); string(kept) != "{typo" {
+	if kept, err := os.ReadFile(filepath.Join(n.config().RunDir, instance.CacheName+".damaged")); string(kept) != "{typo" {
 		t.Errorf("of the damaged file %q is kept: %v", kept, err)
 	}
 }

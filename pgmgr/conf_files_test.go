@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -17,22 +18,22 @@ import (
 func apartNode(t *testing.T, name, data string) *node {
 	t.Helper()
 	etc := filepath.Join(pgtest.SocketDir(t), "etc", name)
-	return nodeOn(t, name, data, func(c *Config) { c.ConfigDir, c.ConfigBaseName = etc, "main" })
+	return nodeOn(t, name, data, func(c *spec.Config) { c.ConfigDir, c.ConfigBaseName = etc, "main" })
 }
 
 // likeDebian moves the configuration away from the data, as Debian's packages have it.
 func (n *node) likeDebian() *node {
 	n.t.Helper()
 	cfg := n.config()
-	n.must("make directories", os.MkdirAll(cfg.confPath("conf.d"), 0o700))
+	n.must("make directories", os.MkdirAll(cfg.ConfPath("conf.d"), 0o700))
 	for _, move := range [][2]string{
-		{"postgresql.conf", cfg.confFile()}, {hbaConf, cfg.confPath(hbaConf)}, {identConf, cfg.confPath(identConf)},
+		{"postgresql.conf", cfg.ConfFile()}, {spec.HBAConf, cfg.ConfPath(spec.HBAConf)}, {spec.IdentConf, cfg.ConfPath(spec.IdentConf)},
 	} {
-		n.must("move "+move[0], os.Rename(cfg.dataPath(move[0]), move[1]))
+		n.must("move "+move[0], os.Rename(cfg.DataPath(move[0]), move[1]))
 	}
-	b, err := os.ReadFile(cfg.confFile())
+	b, err := os.ReadFile(cfg.ConfFile())
 	n.must("read", err)
-	n.write(filepath.Base(cfg.confFile()), string(b)+"\ndata_directory = '"+cfg.DataDir+"'\ninclude_dir = 'conf.d' # more\n")
+	n.write(filepath.Base(cfg.ConfFile()), string(b)+"\ndata_directory = '"+cfg.DataDir+"'\ninclude_dir = 'conf.d' # more\n")
 	n.write("conf.d/own.conf", "work_mem = '7MB'\n")
 	return n
 }
@@ -41,7 +42,7 @@ func TestAConfigurationApartFromTheDataServesThroughTheMembersLife(t *testing.T)
 	t.Parallel()
 	a := apartNode(t, "a", pgtest.DataDir(t)).likeDebian().startPrimary()
 	if got := a.sql("SELECT current_setting('work_mem') || current_setting('config_file') || current_setting('hba_file')"); got !=
-		"7MB"+a.config().confFile()+a.config().confPath(hbaConf) {
+		"7MB"+a.config().ConfFile()+a.config().ConfPath(spec.HBAConf) {
 		t.Errorf("in effect: %s", got)
 	}
 	if st := a.observe(); st.PendingRestart {
@@ -64,7 +65,7 @@ func TestAConfigurationApartFromTheDataServesThroughTheMembersLife(t *testing.T)
 	})
 	cfg := b.config()
 	cfg.RecoveryConf = map[string]string{"restore_command": "false"} // pg_rewind asks for it where the configuration is
-	b.must("reconfigure", b.Reconfigure(cfg))
+	b.must("reconfigure", b.Reconfigure(Config(cfg)))
 	b.must("reload", first(b.Configure(b.ctx())))
 	b.promote()
 	b.insert(5)
@@ -80,7 +81,7 @@ func TestANewClustersConfigurationMovesToItsFolder(t *testing.T) {
 	a := apartNode(t, "a", pgtest.EmptyDataDir(t))
 	cfg := a.config()
 	cfg.BootstrapHBA = []string{"host all nobody 10.0.0.0/8 reject"}
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	for range 2 { // the directory outlives a cluster that is re-created
 		a.must("remove", a.RemoveDataDir(a.ctx()))
 		a.must("bootstrap", a.Bootstrap(a.ctx()))
@@ -89,7 +90,7 @@ func TestANewClustersConfigurationMovesToItsFolder(t *testing.T) {
 	if got := a.sql("SELECT count(*) FROM pg_hba_file_rules WHERE user_name = '{nobody}'"); got != "1" {
 		t.Errorf("bootstrap's rule is there %s times", got)
 	}
-	if got := a.sql("SHOW config_file"); got != cfg.confFile() {
+	if got := a.sql("SHOW config_file"); got != cfg.ConfFile() {
 		t.Errorf("it reads %s", got)
 	}
 }
@@ -136,19 +137,19 @@ func TestAServerThatReadsOtherFilesWaitsForARestart(t *testing.T) {
 	a := newNode(t, "a")
 	cfg := a.config()
 	other := filepath.Join(cfg.RunDir, "elsewhere.conf")
-	a.must("leave nothing with the data", errors.Join(os.Rename(cfg.confPath(hbaConf), filepath.Join(cfg.RunDir, hbaConf)),
-		os.Remove(cfg.confPath("postgresql.conf")), os.Remove(cfg.confPath(identConf)),
+	a.must("leave nothing with the data", errors.Join(os.Rename(cfg.ConfPath(spec.HBAConf), filepath.Join(cfg.RunDir, spec.HBAConf)),
+		os.Remove(cfg.ConfPath("postgresql.conf")), os.Remove(cfg.ConfPath(spec.IdentConf)),
 		os.Mkdir(filepath.Join(cfg.RunDir, "conf.d"), 0o700),
 		os.WriteFile(filepath.Join(cfg.RunDir, "conf.d", "own.conf"), []byte("temp_buffers = 9MB\n"), 0o600)))
 	a.must("write", os.WriteFile(other,
 		[]byte("unix_socket_directories = '"+cfg.RunDir+"'\nlisten_addresses = ''\nfsync = off\nhba_file = '"+
-			filepath.Join(cfg.RunDir, hbaConf)+"'\ninclude_dir = 'conf.d'\ndynamic_shared_memory_type = mmap\n"), 0o600))
+			filepath.Join(cfg.RunDir, spec.HBAConf)+"'\ninclude_dir = 'conf.d'\ndynamic_shared_memory_type = mmap\n"), 0o600))
 	a.adoptOn(other)
 	a.param("work_mem", "9MB")
 	st := a.observe()
 	a.must("configure", first(a.Configure(a.ctx())))
 	if reason := string(st.PendingReason); !st.PendingRestart ||
-		!strings.Contains(reason, `"config_file":{"old_value":"`+other+`","new_value":"`+cfg.confFile()) ||
+		!strings.Contains(reason, `"config_file":{"old_value":"`+other+`","new_value":"`+cfg.ConfFile()) ||
 		!strings.Contains(reason, "hba_file") || strings.Contains(reason, "data_directory") {
 		t.Errorf("pending: %t, %s", st.PendingRestart, reason)
 	}

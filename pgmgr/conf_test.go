@@ -6,18 +6,19 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
 )
 
 func (n *node) file(name string) string {
 	n.t.Helper()
-	b, err := os.ReadFile(n.config().confPath(name))
+	b, err := os.ReadFile(n.config().ConfPath(name))
 	n.must("read "+name, err)
 	return string(b)
 }
 
 func (n *node) write(name, content string) {
 	n.t.Helper()
-	n.must("write "+name, os.WriteFile(n.config().confPath(name), []byte(content), 0o600))
+	n.must("write "+name, os.WriteFile(n.config().ConfPath(name), []byte(content), 0o600))
 }
 
 func TestOriginalConfigurationIsKeptAndIncluded(t *testing.T) {
@@ -33,7 +34,7 @@ func TestOriginalConfigurationIsKeptAndIncluded(t *testing.T) {
 		t.Errorf("settings %q", got)
 	}
 	a.stop()
-	a.must("lose the original", os.Remove(a.config().confPath("postgresql.base.conf")))
+	a.must("lose the original", os.Remove(a.config().ConfPath("postgresql.base.conf")))
 	a.startPrimary() // a generated file isn't taken for the original
 	if got := a.sql("SHOW work_mem"); got != "4MB" {
 		t.Errorf("work_mem is %s", got)
@@ -65,21 +66,21 @@ func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
 	a.must("write", first(a.WriteConfig(a.ctx(), RolePrimary, nil)))
-	if !strings.Contains(a.file("pg_hba.conf"), "trust") || strings.HasPrefix(a.file("pg_hba.conf"), confHeader) {
+	if !strings.Contains(a.file("pg_hba.conf"), "trust") || strings.HasPrefix(a.file("pg_hba.conf"), conffile.ConfHeader) {
 		t.Error("initdb's pg_hba.conf was touched")
 	}
 	cfg := a.config()
 	cfg.PgHBA = []string{"local all all trust", "host all all all reject"}
 	cfg.PgIdent = []string{"map1 root postgres"}
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	a.startPrimary()
-	if got := a.file("pg_hba.conf"); got != confHeader+"local all all trust\nhost all all all reject\n" {
+	if got := a.file("pg_hba.conf"); got != conffile.ConfHeader+"local all all trust\nhost all all all reject\n" {
 		t.Errorf("pg_hba.conf is\n%s", got)
 	}
 	if got := a.sql("SELECT count(*) FROM pg_hba_file_rules"); got != "2" {
 		t.Errorf("%s rules are in effect", got)
 	}
-	if got := a.file("pg_ident.conf"); got != confHeader+"map1 root postgres\n" {
+	if got := a.file("pg_ident.conf"); got != conffile.ConfHeader+"map1 root postgres\n" {
 		t.Errorf("pg_ident.conf is\n%s", got)
 	}
 }
@@ -90,7 +91,7 @@ func TestBrokenRulesAreToldBeforeTheyKeepTheServerFromStarting(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	cfg := a.config()
 	cfg.PgHBA = []string{"local all all trust", "host all all 10.0.0.0/8 scram-sha-265"}
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	a.must("apply", first(a.Configure(a.ctx())))
 	const want = `line 4: invalid authentication method`
 	if log := a.logs.String(); !strings.Contains(log, want) {
@@ -117,10 +118,10 @@ func TestReconfigureKeepsTheFolders(t *testing.T) {
 	a := newNode(t, "a")
 	cfg := a.config()
 	cfg.DataDir = "/elsewhere"
-	a.wantClass("reconfigure", a.Reconfigure(cfg), ErrRefused)
+	a.wantClass("reconfigure", a.Reconfigure(Config(cfg)), ErrRefused)
 	cfg = a.config()
 	cfg.Port = 0
-	a.wantClass("reconfigure", a.Reconfigure(cfg), ErrBroken)
+	a.wantClass("reconfigure", a.Reconfigure(Config(cfg)), ErrBroken)
 }
 
 func TestDirectoryOfAnotherVersionIsBroken(t *testing.T) {
@@ -130,7 +131,7 @@ func TestDirectoryOfAnotherVersionIsBroken(t *testing.T) {
 	a.wantClass("start", a.Start(a.ctx(), StartOptions{Grant: longGrant()}), ErrBroken)
 	cfg := a.config()
 	cfg.BinDir = "/no/such/folder"
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	a.wantClass("start without binaries", a.Start(a.ctx(), StartOptions{Grant: longGrant()}), ErrBroken)
 	if _, err := a.ServerVersion(a.ctx()); err == nil {
 		t.Error("there is a version without a binary")

@@ -10,6 +10,10 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // rules replaces pg_hba.conf in the configuration.
@@ -17,7 +21,7 @@ func (n *node) rules(lines ...string) {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.PgHBA = lines
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 // The next configuration fixes a broken one, although the server accepts no login meanwhile.
@@ -29,7 +33,7 @@ func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 		n.rules("local all nobody trust", "host replication all 127.0.0.1/32 trust")
 		n.must("lock the agent out", first(n.Configure(n.ctx())))
 		n.eventually("the agent is refused", func() error {
-			if _, err := n.trySQL("SELECT 1"); !refusesAgent(err) {
+			if _, err := n.trySQL("SELECT 1"); !fail.RefusesAgent(err) {
 				return errors.Join(errors.New("not yet"), err)
 			}
 			return nil
@@ -40,7 +44,7 @@ func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 	}
 	a.insert(1)
 	b.awaitStreaming(a)
-	if exists(a.config().confPath(standbySignal)) {
+	if disk.Exists(a.config().ConfPath(spec.StandbySignal)) {
 		t.Error("the primary's directory has become a standby's")
 	}
 }
@@ -76,7 +80,7 @@ func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
 			if st := n.observe(); !st.Ready {
 				t.Fatalf("%s: %s", n.name, st.Why)
 			}
-			got := n.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + appMonitor + "'")
+			got := n.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + session.AppMonitor + "'")
 			if pid != "" && got != pid {
 				t.Errorf("%s: the monitoring session %s was ended, and is %s now", n.name, pid, got)
 			}
@@ -97,7 +101,7 @@ func TestAnEndedMonitoringSessionIsReplaced(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.observe()
-	a.sql("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = '" + appMonitor + "'")
+	a.sql("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = '" + session.AppMonitor + "'")
 	if st := a.observe(); !st.Ready {
 		t.Errorf("after the session's end: %s", st.Why)
 	}
@@ -131,14 +135,14 @@ func TestAStartTakesTheConfigurationThatChangesMeanwhile(t *testing.T) {
 	started := make(chan error, 1)
 	go func() { started <- b.Start(b.ctx(), StartOptions{Standby: true}) }()
 	b.eventually("it waits for WAL", func() error {
-		if st := b.observe(); !st.Running || st.Ready || st.Why == "" || b.foreignPostmaster() == 0 {
+		if st := b.observe(); !st.Running || st.Ready || st.Why == "" || b.instance.ForeignPostmaster() == 0 {
 			return fmt.Errorf("observed %+v", st)
 		}
 		return nil
 	})
 	cfg := b.config()
 	cfg.RecoveryConf = map[string]string{"restore_command": "cp '" + kept + "'/%f %p"}
-	b.must("reconfigure", b.Reconfigure(cfg))
+	b.must("reconfigure", b.Reconfigure(Config(cfg)))
 	b.must("start", <-started)
 }
 
@@ -148,16 +152,16 @@ func TestARestoresSignalFileIsGoneFromAPrimary(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
 	b.stop()
-	b.write(recoverySignal, "")
+	b.write(spec.RecoverySignal, "")
 	b.startReplica(a).awaitStreaming(a)
-	b.write(recoverySignal, "") // as an older release left it
+	b.write(spec.RecoverySignal, "") // as an older release left it
 	a.stop()
 	b.promote()
 	b.must("configure", first(b.Configure(b.ctx())))
-	if role, err := b.recovers(b.ctx()); role || err != nil {
+	if role, err := b.server.Recovers(b.ctx()); role || err != nil {
 		t.Errorf("the primary counts as a standby: %v, %v", role, err)
 	}
-	if exists(b.config().confPath(standbySignal)) || exists(b.config().confPath(recoverySignal)) {
+	if disk.Exists(b.config().ConfPath(spec.StandbySignal)) || disk.Exists(b.config().ConfPath(spec.RecoverySignal)) {
 		t.Error("the primary would start into recovery")
 	}
 }
@@ -168,6 +172,6 @@ func TestAReplicaIsRestartedToFollowWhereAReloadDoesNotDo(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
 	up := b.upstream()
-	c.must("follow b", c.restartFollowing(c.ctx(), &up))
+	c.must("follow b", c.server.RestartFollowing(c.ctx(), &up))
 	c.awaitStreaming(b)
 }

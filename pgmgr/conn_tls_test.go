@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -71,16 +72,16 @@ func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
 		},
 	} {
 		tc.as.Username, tc.as.SSLRootCert = cmp.Or(tc.as.Username, "postgres"), cmp.Or(tc.as.SSLRootCert, in("root.crt"))
-		s := session{host: cmp.Or(tc.host, "localhost"), port: a.config().Port, database: cmp.Or(tc.database, "postgres"), as: tc.as}
-		conn, err := s.connect(a.ctx())
-		if hangUp(conn); (err == nil) != tc.want {
+		s := session.Target{Host: cmp.Or(tc.host, "localhost"), Port: a.config().Port, Database: cmp.Or(tc.database, "postgres"), As: tc.as}
+		conn, err := s.Connect(a.ctx())
+		if session.HangUp(conn); (err == nil) != tc.want {
 			t.Errorf("%s: %v", name, err)
 		}
 		if version < 140000 {
 			continue // its libpq lacks some of these parameters
 		}
-		info := tc.as.toolConninfo(s.host, s.port, s.database, "", "", version).Add("password", tc.as.Password)
-		out, err := exec.CommandContext(a.ctx(), a.config().binaryPath("psql"), "-Xwc", "", info.String()).CombinedOutput()
+		info := tc.as.ToolConninfo(s.Host, s.Port, s.Database, "", "", version).Add("password", tc.as.Password)
+		out, err := exec.CommandContext(a.ctx(), a.config().BinaryPath("psql"), "-Xwc", "", info.String()).CombinedOutput()
 		if (err == nil) != tc.want {
 			t.Errorf("%s: psql: %v: %s", name, err, out)
 		}

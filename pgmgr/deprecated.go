@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -58,7 +59,9 @@ func SlotName(member events.NodeName) string { return events.SlotName(member) }
 // Reapply applies the current configuration to the running server.
 //
 // Deprecated: Use [Manager.Configure].
-func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) { return m.Configure(ctx) }
+func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) {
+	return m.server.Configure(ctx)
+}
 
 // WriteDurably replaces a private file in one step.
 //
@@ -71,12 +74,12 @@ func WriteDurably(path string, content []byte) error {
 // ServerPort returns the port in a data directory's pid file, or 0 if there is none.
 //
 // Deprecated: Regent doesn't use it.
-func ServerPort(dir string) int { return listensAt(dir).port }
+func ServerPort(dir string) int { return spec.ListensAt(dir).Port }
 
 // MayHaveSubscriptions is false if the file of pg_subscription is known to be empty.
 //
 // Deprecated: Regent keeps subscriptions from running whether there are any or not.
 func MayHaveSubscriptions(dataDir string) bool {
-	info, err := os.Stat(Config{DataDir: dataDir}.dataPath("global/6100")) // after VACUUM FULL it has another name
+	info, err := os.Stat(spec.Config{DataDir: dataDir}.DataPath("global/6100")) // after VACUUM FULL it has another name
 	return err != nil || info.Size() > 0
 }

@@ -3,13 +3,15 @@ package pgmgr
 import (
 	"log/slog"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/rejoin"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestARewindKeepsWhatOnlyThisMemberHad(t *testing.T) {
@@ -23,20 +25,20 @@ func TestARewindKeepsWhatOnlyThisMemberHad(t *testing.T) {
 	a.wantDiverged(d.ForkLSN)
 	a.rejoin(b)
 
-	next, err := New(a.config(), a.k, slog.New(slog.DiscardHandler))
+	next, err := New(Config(a.config()), a.k, slog.New(slog.DiscardHandler))
 	a.must("make another manager", err)
-	if was, is := a.lastDiverged(), next.lastDiverged(); is == nil || *is != *was {
+	if was, is := a.Manager.rejoin.LastDiverged(), next.rejoin.LastDiverged(); is == nil || *is != *was {
 		t.Errorf("the next manager knows of %v, not of %v", is, was)
 	}
-	folder := a.lastDiverged().Folder
+	folder := a.Manager.rejoin.LastDiverged().Folder
 	a.must("acknowledge", a.AcknowledgeGivenUp())
-	third, err := New(a.config(), a.k, slog.New(slog.DiscardHandler))
+	third, err := New(Config(a.config()), a.k, slog.New(slog.DiscardHandler))
 	a.must("make a third manager", err)
-	if a.observe().Data.GivenUp != nil || third.lastDiverged() != nil || !exists(folder) {
+	if a.observe().Data.GivenUp != nil || third.rejoin.LastDiverged() != nil || !disk.Exists(folder) {
 		t.Error("what was acknowledged is still told, or its copy is gone")
 	}
 	a.must("remove what was kept", os.RemoveAll(folder))
-	if g := next.lastDiverged(); g != nil {
+	if g := next.rejoin.LastDiverged(); g != nil {
 		t.Errorf("what is gone is still told: %v", g)
 	}
 }
@@ -64,16 +66,16 @@ func TestANewCopyKeepsWhatARewindWouldWaitFor(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	diverge(t, a, b)
 	a.kill()
-	checkpointer := atoi(b.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"))
+	checkpointer := spec.Atoi(b.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"))
 	b.must("hold checkpoints up", syscall.Kill(checkpointer, syscall.SIGSTOP))
 	defer func() { b.must("let it go on", syscall.Kill(checkpointer, syscall.SIGCONT)) }()
 	b.promote()
 	d, up := a.wantVerdict(b, events.VerdictWait), b.upstream()
-	a.keepBeforeClone(a.ctx(), &up)
+	a.create.KeepBeforeClone(a.ctx(), &up)
 	a.wantDiverged(d.ForkLSN)
-	first := *a.lastDiverged()
-	a.keepBeforeClone(a.ctx(), &up)
-	if kept, broken, err := a.config().keptWAL(); err != nil || len(kept) != 1 || len(broken) != 0 || kept[0] != first {
+	first := *a.Manager.rejoin.LastDiverged()
+	a.create.KeepBeforeClone(a.ctx(), &up)
+	if kept, broken, err := rejoin.KeptWAL(a.config()); err != nil || len(kept) != 1 || len(broken) != 0 || kept[0] != first {
 		t.Errorf("kept %v and %v (%v), not %v alone", kept, broken, err, first)
 	}
 }
@@ -98,48 +100,9 @@ func (n *node) wantDiverged(fork events.LSN) {
 	n.t.Log(g)
 	c, err := n.Control(n.ctx())
 	n.must("read the control file", err)
-	out, _ := n.run(n.ctx(),
-		tool{name: "pg_waldump", args: []string{"--path=" + g.Folder, "--start=" + fork.String(), c.WALFile(g.Timeline, fork)}})
+	out, _ := n.instance.Run(n.ctx(),
+		instance.Tool{Name: "pg_waldump", Args: []string{"--path=" + g.Folder, "--start=" + fork.String(), c.WALFile(g.Timeline, fork)}})
 	if rows := strings.Count(out, "desc: INSERT"); rows < 100 {
 		n.t.Errorf("%d of the 100 lost rows are in what was kept:\n%s", rows, out)
-	}
-}
-
-func TestWhatIsGivenUpIsBounded(t *testing.T) {
-	t.Parallel()
-	c := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	all := c.DataDir + divergedSuffix
-	if err := os.MkdirAll(filepath.Join(c.DataDir, "pg_wal"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	for name, note := range map[string]string{
-		"20260101T000000Z-timeline-1": `{"timeline":1}`, "20260102T000000Z-timeline-1": `{"timeline":1,"fork":7}`,
-		"20260103T000000Z-timeline-2": `{"timeline":2}`, "20260104T000000Z-timeline-2": "", "of Tuesday": `{"timeline":1}`,
-	} {
-		if err := os.MkdirAll(filepath.Join(all, name), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if note == "" {
-			continue // an incomplete copy
-		}
-		if err := os.WriteFile(filepath.Join(all, name, divergedNote), []byte(note), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	folder, err := c.keepWAL(t.Context(), events.GivenUp{Timeline: 3}, nil, 1<<24)
-	if err != nil {
-		t.Fatal(err)
-	}
-	left, err := filepath.Glob(filepath.Join(all, "*"))
-	want := []string{
-		filepath.Join(all, "20260102T000000Z-timeline-1"),
-		filepath.Join(all, "20260103T000000Z-timeline-2"), folder, filepath.Join(all, "of Tuesday"),
-	}
-	if err != nil || !slices.Equal(left, want) {
-		t.Errorf("left: %v (%v), want %v", left, err, want)
-	}
-	names := make([]string, divergedBytes>>24+1)
-	if _, err := c.keepWAL(t.Context(), events.GivenUp{Timeline: 4}, names, 1<<24); err == nil {
-		t.Error("more than the bound was kept")
 	}
 }

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -48,7 +51,7 @@ func TestCleanlyStoppedPrimaryFollowsItsSuccessor(t *testing.T) {
 	checkpoint := control.CheckpointLSN
 	b.eventually("has the shutdown checkpoint", func() error {
 		if FlushedLSN(b.observe()) < end {
-			return errNoRecord
+			return instance.ErrNoRecord
 		}
 		return nil
 	})
@@ -117,7 +120,7 @@ func TestSegmentsOfZerosDoNotHideWAL(t *testing.T) {
 	for i := range 40 {
 		name := c.WALFile(c.CheckpointTL, c.CheckpointLSN+events.LSN(int64(i+1)*int64(c.WALSegmentSize)))
 		path := filepath.Join(a.config().DataDir, "pg_wal", name)
-		if exists(path) {
+		if disk.Exists(path) {
 			continue
 		}
 		a.must("prepare a segment", os.WriteFile(path, nil, 0o600))
@@ -127,7 +130,7 @@ func TestSegmentsOfZerosDoNotHideWAL(t *testing.T) {
 	b.checkpointed()
 	a.wantVerdict(b, events.VerdictRewind)
 	past := c.CheckpointLSN + events.LSN(30*int64(c.WALSegmentSize))
-	if r, err := a.walRecordAt(a.ctx(), c, c.CheckpointTL, past); !errors.Is(err, errNoRecord) {
+	if r, err := a.instance.WALRecordAt(a.ctx(), c, c.CheckpointTL, past); !errors.Is(err, instance.ErrNoRecord) {
 		t.Errorf("record in a segment of zeros: %+v, %v", r, err)
 	}
 }
@@ -232,7 +235,7 @@ func rogue(t *testing.T, a, b *node) {
 	b.sql("SELECT pg_promote(false)")
 	b.eventually("is promoted", func() error {
 		if got, err := b.trySQL("SELECT pg_is_in_recovery()"); err != nil || got != "f" {
-			return errNoRow
+			return session.ErrNoRow
 		}
 		return nil
 	})
@@ -321,7 +324,7 @@ func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	a.must("find the end", err)
 	b.eventually("has the shutdown checkpoint", func() error {
 		if FlushedLSN(b.observe()) < end {
-			return errNoRecord
+			return instance.ErrNoRecord
 		}
 		return nil
 	})
@@ -403,7 +406,7 @@ func (n *node) awaitTarget(tl events.Timeline) {
 	n.t.Helper()
 	said := fmt.Sprintf("new target timeline is %d", tl)
 	n.eventually("says: "+said, func() error {
-		log, err := os.ReadFile(n.config().logFile())
+		log, err := os.ReadFile(n.config().LogFile())
 		if err == nil && !strings.Contains(string(log), said) {
 			err = errors.New("not yet")
 		}
@@ -438,7 +441,7 @@ func TestHistoryFileOfAPromotionThatCameToNothingIsSetAside(t *testing.T) {
 	b.must("write a history file", os.WriteFile(otherTimeline, []byte("1\t0/1000000\tno recovery target specified\n"), 0o600))
 	b.wantVerdict(a, events.VerdictRewind)
 	b.must("rewind", b.Rewind(b.ctx(), a.upstream()))
-	if exists(otherTimeline) {
+	if disk.Exists(otherTimeline) {
 		t.Error("the history file is still in recovery's sight")
 	}
 	b.wantVerdict(a, events.VerdictFollow)
@@ -450,7 +453,7 @@ func TestDivergedWithoutRewindNeedsAClone(t *testing.T) {
 	a, b := crashedWithExtraWAL(t)
 	cfg := a.config()
 	cfg.UsePgRewind = false
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	a.wantVerdict(b, events.VerdictClone)
 	a.wantClass("rewind", a.Rewind(a.ctx(), b.upstream()), ErrRefused)
 	a.wantClass("clone without being told to", a.Clone(a.ctx(), b.upstream(), CloneOptions{}), ErrRefused)

@@ -1,12 +1,13 @@
-// Package pgmgr manages the PostgreSQL server on this host. Each operation has its own file.
+// Package pgmgr manages the PostgreSQL server on this host.
 //
 //	agent ──▶ Manager ──┬─▶ keeper (start, stop, promote)         the postmaster's parent
 //	                    ├─▶ SQL over libpq's protocol             monitoring, roles, slots, reload
 //	                    ├─▶ PostgreSQL's own tools, as children   initdb, pg_basebackup, pg_rewind, …
 //	                    └─▶ files of the data directory           configuration, signal files
 //
-// Code that needs no Manager is in subpackages: pgconf for configuration files, pgdata for the formats of control, WAL,
-// history and slot files, and pgproc for the server's processes.
+// Manager forwards each operation to a package below internal/, which has its full contract. Other subpackages need no
+// Manager: pgconf for configuration files, pgdata for the formats of control, WAL, history and slot files, and pgproc
+// for the server's processes.
 //
 // # Guarantees
 //

@@ -1,12 +1,12 @@
 package pgmgr
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // The cluster is known to have reached 0/200 on timeline 1, and has no leader.
@@ -32,11 +32,11 @@ func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m := &Manager{log: slog.New(slog.DiscardHandler), cfg: Config{
+		m := withoutKeeper(spec.Config{
 			RunDir:  t.TempDir(),
 			DataDir: filepath.Join(dir, "data"), RecoveryConf: map[string]string{"restore_command": "cp '" + dir + "/%f' %p"},
-		}}
-		if got := m.pinBeforeStart(t.Context(), StartOptions{Standby: true, Timeline: 1, Position: 0x200}); got != c.pin {
+		})
+		if got := m.server.PinBeforeStart(t.Context(), StartOptions{Standby: true, Timeline: 1, Position: 0x200}); got != c.pin {
 			t.Errorf("%s: pinned to %d, want %d", name, got, c.pin)
 		}
 	}

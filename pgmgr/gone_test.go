@@ -69,7 +69,7 @@ func TestWALThatIsNotSentProvesNoDivergence(t *testing.T) {
 	a.insert(10)
 	a.sql("SELECT pg_switch_wal()")
 	a.insert(10)
-	segment := a.config().walPath(control.WALFile(control.CheckpointTL, control.CheckpointLSN))
+	segment := a.config().WALPath(control.WALFile(control.CheckpointTL, control.CheckpointLSN))
 	a.must("make the segment unreadable", os.Truncate(segment, 0))
 	_, err = b.Judge(b.ctx(), a.upstream())
 	b.wantClass("compare with WAL that is not sent", err, ErrUnavailable)

@@ -38,14 +38,14 @@ func TestCopiesAreComparedWithoutAServer(t *testing.T) {
 	if h := b.held(); h.Timeline != 2 || h.End < has {
 		t.Errorf("after a promotion at %s it holds %+v", has, h)
 	}
-	if _, err := ReadHeld(t.Context(), b.config(), filepath.Join(b.config().DataDir, "base")); err == nil {
+	if _, err := ReadHeld(t.Context(), Config(b.config()), filepath.Join(b.config().DataDir, "base")); err == nil {
 		t.Error("a directory that is no data directory has a position")
 	}
 }
 
 func (n *node) held() Held {
 	n.t.Helper()
-	h, err := ReadHeld(n.ctx(), n.config(), n.config().DataDir)
+	h, err := ReadHeld(n.ctx(), Config(n.config()), n.config().DataDir)
 	n.must("read what is held", err)
 	return h
 }

@@ -10,10 +10,13 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func (n *node) hold(held bool) *node { return n.with(func(c *Config) { c.Held = held }) }
+func (n *node) hold(held bool) *node { return n.with(func(c *spec.Config) { c.Held = held }) }
 
 // open ends a hold as the agent does, by a reload.
 func (n *node) open() {
@@ -25,7 +28,7 @@ func (n *node) open() {
 // appLogin logs in as the role app.
 func (n *node) appLogin() error {
 	conn, err := pgconn.Connect(n.ctx(), fmt.Sprintf("host=%s port=%d user=app dbname=postgres", n.config().RunDir, n.config().Port))
-	hangUp(conn)
+	session.HangUp(conn)
 	return err
 }
 
@@ -57,14 +60,14 @@ func TestAHoldWinsOverTheRestoredFiles(t *testing.T) {
 	testset.OnlyAll(t)
 	const command = "archive_command = 'cp %p ARCHIVE/%f'\n"
 	for name, files := range map[string]map[string]string{
-		"ALTER SYSTEM":    {autoConf: command + "hba_file = 'own.hba'"},
-		"an include":      {autoConf: "include 'more.conf'", "more.conf": command + "hba_file = 'own.hba'"},
-		"archive_library": {autoConf: "archive_library = basic_archive\nbasic_archive.archive_directory = 'ARCHIVE'"},
+		"ALTER SYSTEM":    {spec.AutoConf: command + "hba_file = 'own.hba'"},
+		"an include":      {spec.AutoConf: "include 'more.conf'", "more.conf": command + "hba_file = 'own.hba'"},
+		"archive_library": {spec.AutoConf: "archive_library = basic_archive\nbasic_archive.archive_directory = 'ARCHIVE'"},
 		"the base file":   {"postgresql.base.conf": "include 'more.conf'", "more.conf": command},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, archive, backup := archived(t)
-			if name == "archive_library" && a.config().dataVersion() < 15 {
+			if name == "archive_library" && a.config().DataVersion() < 15 {
 				t.Skip("archive_library exists since PostgreSQL 15")
 			}
 			a.sql("CREATE ROLE app LOGIN")
@@ -75,7 +78,7 @@ func TestAHoldWinsOverTheRestoredFiles(t *testing.T) {
 				a.appendTo(backup+"/"+file, strings.ReplaceAll(text, "ARCHIVE", archive))
 			}
 			a.stop()
-			a.with(func(c *Config) { delete(c.Parameters, "archive_command") }).startPrimary() // now only the backup has one
+			a.with(func(c *spec.Config) { delete(c.Parameters, "archive_command") }).startPrimary() // now only the backup has one
 			a.restoredForHold()
 			holdAndOpen(t, a, archive)
 		})
@@ -100,7 +103,7 @@ func holdAndOpen(t *testing.T, a *node, archive string) {
 	held = append(held, "00000003.history", b.sql("SELECT pg_walfile_name(pg_switch_wal())"))
 	b.stop()
 	for _, file := range held {
-		if exists(archive + "/" + file) {
+		if disk.Exists(archive + "/" + file) {
 			t.Fatalf("%s was archived during the hold", file)
 		}
 	}
@@ -109,11 +112,11 @@ func holdAndOpen(t *testing.T, a *node, archive string) {
 	b.eventually("lets applications in", b.appLogin)
 	b.awaitAnswer("SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name ~ 'ready'", "0")
 	for _, file := range held[1:] { // the agent archives what only the former primary has
-		if !exists(archive + "/" + file) {
+		if !disk.Exists(archive + "/" + file) {
 			t.Errorf("%s was not archived after the hold", file)
 		}
 	}
-	if auto, _ := os.ReadFile(b.config().dataPath(autoConf)); strings.Contains(string(auto), "--hold") {
+	if auto, _ := os.ReadFile(b.config().DataPath(spec.AutoConf)); strings.Contains(string(auto), "--hold") {
 		t.Errorf("the hold has left:\n%s", auto)
 	}
 	b.sql("ALTER SYSTEM SET work_mem = '5MB'")
@@ -144,15 +147,15 @@ func TestACopyOfAHeldServerKeepsNothingOfTheHold(t *testing.T) {
 func TestPgCronPurgesNothingDuringAHold(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
-	if !exists("/usr/lib/postgresql/15/lib/pg_cron.so") {
+	if !disk.Exists("/usr/lib/postgresql/15/lib/pg_cron.so") {
 		pgtest.Need(t, "no pg_cron on this host (make setup installs it on Debian)")
 	}
 	a, archive, backup := archived(t)
-	if a.config().dataVersion() != 15 {
+	if a.config().DataVersion() != 15 {
 		t.Skip("pg_cron is installed for PostgreSQL 15 only")
 	}
 	for _, dir := range []string{a.config().DataDir, backup} {
-		a.appendTo(dir+"/"+autoConf, "shared_preload_libraries = pg_cron\nmax_worker_processes = 8\ncron.use_background_workers = on")
+		a.appendTo(dir+"/"+spec.AutoConf, "shared_preload_libraries = pg_cron\nmax_worker_processes = 8\ncron.use_background_workers = on")
 	}
 	a.stop()
 	a.startPrimary().sql("CREATE EXTENSION pg_cron")
@@ -186,14 +189,14 @@ func TestAHeldStandbyRunsNoWorkerThatItsPrimaryLacks(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := newNode(t, "a").hold(true).startPrimary(), emptyNode(t, "b").hold(true)
-	b.param(gucPreload, "auto_explain,pg_prewarm")
+	b.param(spec.GUCPreload, "auto_explain,pg_prewarm")
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.startReplica(a).awaitStreaming(a)
 	a.stop()
 	b.promote()
 	b.must("verify", b.VerifyHold(b.ctx()))
 	b.open()
-	b.awaitAnswer("SELECT setting FROM pg_settings WHERE pending_restart AND name = '"+gucPreload+"'", "auto_explain")
+	b.awaitAnswer("SELECT setting FROM pg_settings WHERE pending_restart AND name = '"+spec.GUCPreload+"'", "auto_explain")
 	b.stop()
 	b.wantNoWorkerRan(b.config().DataDir)
 }

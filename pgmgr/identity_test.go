@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
 
 func (n *node) wantIdentity(when string, want events.DataID) {
@@ -38,10 +39,10 @@ func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 	if id == "" || id == a.observe().Data.ID {
 		t.Fatalf("the replica has the identity %q, the primary %q", id, a.observe().Data.ID)
 	}
-	file, err := os.ReadFile(b.config().identityPath())
+	file, err := os.ReadFile(instance.IdentityPath(b.config()))
 	b.must("read the file", err)
 
-	b.must("remove the file", os.Remove(b.config().identityPath()))
+	b.must("remove the file", os.Remove(instance.IdentityPath(b.config())))
 	b.wantIdentity("without the file", id)
 	b.kill()
 	b.wantIdentity("after a crash", id)
@@ -51,7 +52,7 @@ func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 	b.emptied()
 	b.restored(a)
 	b.wantIdentity("after a restore", "")
-	b.must("restore the file, as a snapshot does", os.WriteFile(b.config().identityPath(), file, 0o600))
+	b.must("restore the file, as a snapshot does", os.WriteFile(instance.IdentityPath(b.config()), file, 0o600))
 	b.wantIdentity("after the restore of a snapshot", "")
 	b.wantClass("ask for the former identity", b.MustHaveIdentity(id), ErrRefused)
 	b.startReplica(a)
@@ -60,8 +61,8 @@ func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 	}
 
 	b.stop()
-	file, err = os.ReadFile(a.config().identityPath())
+	file, err = os.ReadFile(instance.IdentityPath(a.config()))
 	a.must("read the file", err)
-	b.must("copy the primary's file, as pg_rewind does", os.WriteFile(b.config().identityPath(), file, 0o600))
+	b.must("copy the primary's file, as pg_rewind does", os.WriteFile(instance.IdentityPath(b.config()), file, 0o600))
 	b.wantIdentity("with another member's file", "")
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -18,7 +19,7 @@ func TestWhoLacksOnlyTheLastCheckpointsLacksNothing(t *testing.T) {
 		a.must("read the position", err)
 		b.eventually("has every row", func() error {
 			if has = FlushedLSN(b.observe()); has < written {
-				return errNoRecord
+				return instance.ErrNoRecord
 			}
 			return nil
 		})
@@ -83,7 +84,7 @@ func TestAPromotionAloneIsNothingToMiss(t *testing.T) {
 	a.must("find the end", err)
 	b.eventually("has everything", func() error {
 		if FlushedLSN(b.observe()) < last {
-			return errNoRecord
+			return instance.ErrNoRecord
 		}
 		return nil
 	})

@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -20,14 +23,14 @@ func (n *node) slowClone() {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.Basebackup = []Option{{Name: "max-rate", Value: "32"}}
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 func (n *node) fastClone() {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.Basebackup = nil
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 // interruptClone cancels a slow copy of the other node as soon as a file of it is there.
@@ -60,7 +63,7 @@ func TestInterruptedCloneStartsOver(t *testing.T) {
 
 // leftTools counts the processes that hold the work lock.
 func leftTools(n *node) int {
-	return killLeftovers(filepath.Join(n.config().RunDir, "work.lock"), n.config().isWriter)
+	return instance.KillLeftovers(filepath.Join(n.config().RunDir, "work.lock"), n.instance.IsWriter)
 }
 
 func TestInterruptedReplacementStartsOver(t *testing.T) {
@@ -81,18 +84,18 @@ func TestToolsLeftByAKilledAgentAreEnded(t *testing.T) {
 	b := emptyNode(t, "b")
 	// What a killed agent may leave: the marker, a half-filled directory, and a base
 	// backup that goes on filling it.
-	b.must("mark", b.mark(verbClone))
-	lock, err := b.lockWork(b.ctx())
+	b.must("mark", b.instance.Mark(instance.VerbClone))
+	lock, err := b.instance.LockWork(b.ctx())
 	b.must("lock", err)
-	k, _ := b.marked()
+	k, _ := b.instance.Marked()
 	left := exec.Command(filepath.Join(pgtest.BinDir(t), "pg_basebackup"), "-D",
-		b.config().DataDir, "-X", "stream", "--max-rate=32", "-l", k.label(),
+		b.config().DataDir, "-X", "stream", "--max-rate=32", "-l", k.Label(),
 		"-h", "127.0.0.1", "-p", fmt.Sprint(a.config().Port), "-U", "postgres", "-c", "fast")
 	left.ExtraFiles = []*os.File{lock}
 	b.must("start the leftover", left.Start())
 	b.must("close", lock.Close())
 	b.eventually("the leftover writes", func() error {
-		if !exists(filepath.Join(b.config().DataDir, "PG_VERSION")) {
+		if !disk.Exists(filepath.Join(b.config().DataDir, "PG_VERSION")) {
 			return errors.New("no PG_VERSION")
 		}
 		return nil
@@ -125,14 +128,14 @@ func (n *node) wrapped(executable, script string) {
 		n.must("write script", os.WriteFile(to, []byte(text), 0o700))
 	}
 	cfg.BinDir = bin
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 func (n *node) unwrapped() {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.BinDir = pgtest.BinDir(n.t)
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 // crashedWithExtraWAL is a diverged, crashed former primary and its successor.
@@ -240,7 +243,7 @@ func TestRunningToolsDieWithTheirContext(t *testing.T) {
 	pids := filepath.Join(a.config().RunDir, "pids")
 	a.wrapped("initdb", `/bin/sleep 1000 & echo $! > `+pids+`.new; mv `+pids+`.new `+pids+`; wait`)
 	err := a.cancelWhen(pids, func(ctx context.Context) error {
-		_, err := a.run(ctx, tool{name: "initdb", writes: true})
+		_, err := a.instance.Run(ctx, instance.Tool{Name: "initdb", Writes: true})
 		return err
 	})
 	if !errors.Is(err, context.Canceled) {
@@ -249,7 +252,7 @@ func TestRunningToolsDieWithTheirContext(t *testing.T) {
 	b, err := os.ReadFile(pids)
 	a.must("read pid", err)
 	a.eventually("the tool's child is dead", func() error {
-		if err := syscall.Kill(atoi(strings.TrimSpace(string(b))), 0); !errors.Is(err, syscall.ESRCH) {
+		if err := syscall.Kill(spec.Atoi(strings.TrimSpace(string(b))), 0); !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("process %s: %v", b, err)
 		}
 		return nil

@@ -12,6 +12,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -121,7 +123,7 @@ func TestAnotherServerOnThePortIsNotTakenForOurs(t *testing.T) {
 	a, b := newNode(t, "a").startPrimary(), newNode(t, "b")
 	cfg := b.config()
 	cfg.Port, cfg.LocalHost = a.config().Port, "127.0.0.1"
-	b.must("reconfigure", b.Reconfigure(cfg))
+	b.must("reconfigure", b.Reconfigure(Config(cfg)))
 	if err := b.Start(b.ctx(), StartOptions{Grant: longGrant()}); err == nil {
 		t.Fatal("the other server passed for ours")
 	}
@@ -178,7 +180,7 @@ func TestStopEscalatesAndEndsWithNoProcessLeft(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	conn, err := a.session()
 	a.must("connect", err)
-	defer hangUp(conn)
+	defer session.HangUp(conn)
 	// A stopped backend neither ends its session nor obeys SIGQUIT.
 	a.must("stop a backend", syscall.Kill(int(conn.PID()), syscall.SIGSTOP))
 	short, cancel := context.WithTimeout(a.ctx(), 100*time.Millisecond)
@@ -214,7 +216,7 @@ func TestShutdownCheckpointIsReportedBeforeTheEnd(t *testing.T) {
 		}
 		b.eventually("has everything", func() error {
 			if FlushedLSN(b.observe()) < e {
-				return errNoRecord
+				return instance.ErrNoRecord
 			}
 			return nil
 		})
@@ -232,7 +234,8 @@ func TestForeignServerIsReportedAndLeftAlone(t *testing.T) {
 	b := nodeOn(t, "b", pgtest.EmptyDataDir(t), nil)
 	cfg := b.config()
 	cfg.DataDir = a.config().DataDir // as after the loss of a keeper: a server that no keeper knows
-	other := &Manager{pm: b.k, log: b.log, cfg: cfg}
+	other, err := New(Config(cfg), b.k, b.instance.Log)
+	b.must("make the manager", err)
 	defer other.Close(t.Context())
 	st, err := other.Observe(b.ctx())
 	b.must("observe", err)

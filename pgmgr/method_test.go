@@ -11,6 +11,10 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -25,11 +29,11 @@ func shellScript(t *testing.T, text string) string {
 }
 
 // with changes the configuration.
-func (n *node) with(change func(*Config)) *node {
+func (n *node) with(change func(*spec.Config)) *node {
 	n.t.Helper()
 	cfg := n.config()
 	change(&cfg)
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 	return n
 }
 
@@ -49,7 +53,7 @@ func archived(t *testing.T) (p *node, archive, backup string) {
 
 func (n *node) tool(name string, args ...string) {
 	n.t.Helper()
-	if out, err := exec.CommandContext(n.ctx(), n.config().tool(name), args...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(n.ctx(), n.config().Tool(name), args...).CombinedOutput(); err != nil {
 		n.t.Fatalf("%s: %v: %s", name, err, out)
 	}
 }
@@ -71,7 +75,7 @@ func TestAClusterIsRestoredToAPointByAMethod(t *testing.T) {
 	origin.sql("SELECT pg_create_restore_point('before')")
 	origin.sql("DROP TABLE t")
 	origin.archiveAll(archive)
-	n := emptyNode(t, "a").with(func(c *Config) {
+	n := emptyNode(t, "a").with(func(c *spec.Config) {
 		c.Superuser = Credentials{Username: "boss", Password: "s3cret"}
 		c.Parameters["log_statement"] = "all"
 		c.Bootstrap = Method{
@@ -126,7 +130,7 @@ func TestWhatAMethodLeavesIsMadeAPrimarysDirectory(t *testing.T) {
 			"dynamic_shared_memory_type=mmap -k $S\" -l $D/log -w start >&2", false, "0", 1},
 		{"initdb", "$B/initdb -D $D -U postgres --no-sync >&2", false, "0", 1},
 	} {
-		n := emptyNode(t, "a").with(func(cfg *Config) {
+		n := emptyNode(t, "a").with(func(cfg *spec.Config) {
 			vars := "D=" + cfg.DataDir + "\nB=" + cfg.BinDir + "\nS=" + pgtest.SocketDir(t) + "\n"
 			cfg.Bootstrap = Method{Name: "m", Command: shellScript(t, vars+c.script), NoParams: true, KeepRecoveryConf: c.keep}
 		})
@@ -148,7 +152,7 @@ func TestAServerThatAMethodRunsIsNotObserved(t *testing.T) {
 	t.Parallel()
 	n := emptyNode(t, "a")
 	dir := pgtest.SocketDir(t)
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		start := "B=" + c.BinDir + "\nD=" + c.DataDir + "\nS=" + dir + `
 			$B/initdb -D $D -U postgres --no-sync
 			$B/pg_ctl -D $D -o "-c listen_addresses= -c dynamic_shared_memory_type=mmap -k $S" -l $S/log -w start
@@ -175,7 +179,7 @@ func TestARecoveryThatIsCutShortIsBegunAnew(t *testing.T) {
 	_, archive, backup := archived(t)
 	n := emptyNode(t, "a")
 	hangs := filepath.Join(archive, "hangs")
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.Bootstrap = Method{
 			Name: "m", Command: shellScript(t, "cp -a "+backup+"/. "+c.DataDir), NoParams: true,
 			RecoveryConf: map[string]string{
@@ -197,7 +201,7 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 	t.Parallel()
 	n := emptyNode(t, "a")
 	data := n.config().DataDir
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.Bootstrap = Method{Name: "m", Command: shellScript(t, "touch "+data+"/half; echo no such backup >&2; exit 3")}
 	})
 	for range 2 { // the second one takes the first one's place
@@ -206,21 +210,22 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 		if !strings.Contains(err.Error(), "method m: ") || !strings.Contains(err.Error(), "exit status 3: no such backup") {
 			t.Errorf("the error doesn't tell: %v", err)
 		}
-		if st := n.observe(); st.Data.Content != events.DataEmpty || !exists(data+failedEnd+"/half") {
+		if st := n.observe(); st.Data.Content != events.DataEmpty || !disk.Exists(data+instance.FailedEnd+"/half") {
 			t.Errorf("afterwards: %+v", st.Data)
 		}
 	}
 	parent := filepath.Dir(data)
-	n.must("forbid renaming", errors.Join(os.WriteFile(data+"/half", nil, 0o600), os.Chmod(parent, 0o500), n.mark(verbMethod)))
+	n.must("forbid renaming", errors.Join(os.WriteFile(data+"/half", nil, 0o600), os.Chmod(parent, 0o500),
+		n.instance.Mark(instance.VerbMethod)))
 	err := n.Bootstrap(n.ctx())
 	n.wantClass("bootstrap where nothing can be put aside", err, ErrRefused)
-	if !strings.Contains(err.Error(), "; empty "+data+" by hand") || !exists(data+"/half") {
+	if !strings.Contains(err.Error(), "; empty "+data+" by hand") || !disk.Exists(data+"/half") {
 		t.Errorf("the data is gone, or the error doesn't tell: %v", err)
 	}
 	n.must("allow renaming", os.Chmod(parent, 0o700))
-	n.with(func(c *Config) { c.Bootstrap.Command = shellScript(t, "touch "+data+"/PG_VERSION") })
+	n.with(func(c *spec.Config) { c.Bootstrap.Command = shellScript(t, "touch "+data+"/PG_VERSION") })
 	n.wantClass("bootstrap by a script that does nothing", n.Bootstrap(n.ctx()), ErrBroken)
-	n.with(func(c *Config) { c.Bootstrap.Command = "" })
+	n.with(func(c *spec.Config) { c.Bootstrap.Command = "" })
 	n.wantClass("bootstrap by a method without a command", n.Bootstrap(n.ctx()), ErrBroken)
 }
 
@@ -233,7 +238,7 @@ func TestAReplicaIsMadeByTheFirstMethodThatWorks(t *testing.T) {
 	told := filepath.Join(archive, "told")
 	r := emptyNode(t, "r")
 	data := r.config().DataDir
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		c.Replication = Credentials{Username: "postgres", Password: "un used"}
 		c.RecoveryConf = map[string]string{"restore_command": "cp " + archive + "/%f %p"}
 		c.Copies = []Method{
@@ -276,7 +281,7 @@ func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	cluster := events.SystemID(p.sql("SELECT system_identifier FROM pg_control_system()"))
 	p.stop()
 	r := emptyNode(t, "r")
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		c.RecoveryConf = map[string]string{"restore_command": "cp " + archive + "/%f %p"}
 		c.Copies = []Method{{Name: "basebackup"}, {Name: "copy", Command: "/bin/false"}}
 	})
@@ -285,7 +290,7 @@ func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	fetch := Method{
 		Name: "fetch", Command: shellScript(t, `printf '%s\n' "$@" >`+told+"; cp -a "+backup+"/. "+r.config().DataDir), NoLeader: true,
 	}
-	r.with(func(c *Config) { c.Copies = append(c.Copies, fetch) })
+	r.with(func(c *spec.Config) { c.Copies = append(c.Copies, fetch) })
 	r.wantClass("restore another cluster's backup", r.Restore(r.ctx(), "7000000000000000000"), ErrUnavailable)
 	r.must("restore", r.Restore(r.ctx(), cluster))
 	r.must("start", r.Start(r.ctx(), StartOptions{Standby: true}))
@@ -306,7 +311,7 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 	r := replicaOf(t, "r", p)
 	r.stop()
 	data := r.config().DataDir
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		c.Copies = []Method{{
 			Name: "delta", Command: shellScript(t,
 				"test -s "+data+"/global/pg_control; echo x >>"+data+"/tries; test $(wc -l <"+data+"/tries) = 2"), KeepData: true,
@@ -320,11 +325,11 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 	r.must("the second try", r.Clone(r.ctx(), p.upstream(), CloneOptions{}))
 	r.startReplica(p).awaitStreaming(p)
 	r.stop()
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		c.Copies = []Method{{Name: "delta", Command: "false", KeepData: true}, {Name: "basebackup"}}
 	})
 	r.must("clone after it", r.Clone(r.ctx(), p.upstream(), CloneOptions{Replace: true}))
-	if exists(filepath.Join(data, "tries")) {
+	if disk.Exists(filepath.Join(data, "tries")) {
 		t.Error("base backup was not given an empty directory")
 	}
 	r.startReplica(p).awaitStreaming(p)
@@ -334,7 +339,7 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 func TestALeftoverMethodIsEnded(t *testing.T) {
 	t.Parallel()
 	n := emptyNode(t, "a")
-	lock, err := n.lockMethod(n.ctx())
+	lock, err := n.instance.LockMethod(n.ctx())
 	n.must("take the lock", err)
 	cmd := exec.Command("sleep", "1000")
 	cmd.ExtraFiles = []*os.File{lock}
@@ -352,7 +357,7 @@ func TestANewClusterBeginsWithTheOperatorsUsersAndScript(t *testing.T) {
 	t.Parallel()
 	n := secured(t, "a")
 	data, out := n.config().DataDir, filepath.Join(pgtest.SocketDir(t), "out")
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.PostBootstrap = shellScript(t, c.BinDir+`/psql -XAtw "$2" -c "INSERT INTO t VALUES (1)"`) + " first"
 		c.Users = []User{
 			{Login: Credentials{Username: "App", Password: "s3cret-app"}, Options: []string{"createdb", "connection limit 5"}},
@@ -369,12 +374,12 @@ func TestANewClusterBeginsWithTheOperatorsUsersAndScript(t *testing.T) {
 	if st := n.observe(); st.Running || st.Data.Content != events.DataEmpty {
 		t.Errorf("after it the cluster counts as %+v", st)
 	}
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.PostBootstrap = shellScript(t,
 			c.BinDir+`/psql -XAtw "$1" -c "CREATE TABLE t AS SELECT current_user, current_setting('synchronous_commit')"; echo x >>`+out)
 	})
 	n.must("bootstrap again", n.Bootstrap(n.ctx()))
-	if !exists(filepath.Join(data+failedEnd, "PG_VERSION")) {
+	if !disk.Exists(filepath.Join(data+instance.FailedEnd, "PG_VERSION")) {
 		t.Error("the failed cluster isn't aside")
 	}
 	n.startPrimary()
@@ -384,7 +389,7 @@ func TestANewClusterBeginsWithTheOperatorsUsersAndScript(t *testing.T) {
 	if said, err := os.ReadFile(out); err != nil || string(said) != "x\n" {
 		t.Errorf("the script ran %q, %v", said, err)
 	}
-	if n.stop(); !exists(n.config().postBootstrapNote()) {
+	if n.stop(); !disk.Exists(create.PostBootstrapNote(n.config())) {
 		t.Error("nothing says that the script has succeeded")
 	}
 	n.must("remove the cluster", n.RemoveDataDir(n.ctx()))

@@ -5,16 +5,18 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestAVolumeThatKubernetesMadeWritableStartsAndStaysReadableForTheGroup(t *testing.T) {
 	t.Parallel()
-	a := newNode(t, "a").with(func(c *Config) { c.InitDB = []Option{{Name: "allow-group-access"}} })
+	a := newNode(t, "a").with(func(c *spec.Config) { c.InitDB = []Option{{Name: "allow-group-access"}} })
 	cfg := a.config()
 	private := map[string]bool{"server.key": true, "pg_certs": true, "pgbackrest.conf": true}
-	a.must("make a directory", os.Mkdir(cfg.dataPath("pg_certs"), 0o700))
+	a.must("make a directory", os.Mkdir(cfg.DataPath("pg_certs"), 0o700))
 	for _, name := range []string{"server.key", "pg_certs/server.key", "pgbackrest.conf"} {
-		a.must("write a secret", os.WriteFile(cfg.dataPath(name), nil, 0o600))
+		a.must("write a secret", os.WriteFile(cfg.DataPath(name), nil, 0o600))
 	}
 	a.must("mount the volume", os.Chmod(cfg.DataDir, 0o770|os.ModeSetgid))
 	a.startPrimary().observe()

@@ -10,6 +10,11 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/observe"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -49,7 +54,7 @@ func TestObserveSaysWhyAServerDoesNotAnswer(t *testing.T) {
 // freezeMonitor stops the backend of the kept connection.
 func (n *node) freezeMonitor(during func()) {
 	n.t.Helper()
-	pid := int(n.monitor.conn.PID())
+	pid := int(n.monitor.Conn.PID())
 	n.must("freeze", syscall.Kill(pid, syscall.SIGSTOP))
 	defer func() { n.must("thaw", syscall.Kill(pid, syscall.SIGCONT)) }()
 	during()
@@ -61,11 +66,11 @@ func TestObserveOutOfConnections(t *testing.T) {
 	a.startPrimary()
 	for {
 		conn, err := a.session()
-		if sqlCode(err) == codeTooManyConnections {
+		if fail.SQLCode(err) == fail.CodeTooManyConnections {
 			break
 		}
 		a.must("take a connection", err)
-		defer hangUp(conn)
+		defer session.HangUp(conn)
 	}
 	st := a.observe()
 	if st.Ready || !st.Running || !st.Refused || st.Hung || !strings.Contains(st.Why, "out of connections") {
@@ -81,9 +86,9 @@ func TestAPostmasterThatStandsStillForLongHangs(t *testing.T) {
 	a.must("freeze the postmaster", syscall.Kill(pid, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
 	a.eventually("is seen to hang", func() error {
-		a.standstills.mu.Lock()
-		a.standstills.since = a.standstills.since.Add(-standstillHangs)
-		a.standstills.mu.Unlock()
+		a.Manager.observe.Standstills.Mu.Lock()
+		a.Manager.observe.Standstills.Since = a.Manager.observe.Standstills.Since.Add(-observe.StandstillHangs)
+		a.Manager.observe.Standstills.Mu.Unlock()
 		if st := a.observe(); st.Ready || !st.Hung || !strings.Contains(st.Why, "postmaster is stopped") {
 			return fmt.Errorf("observed as %+v", st)
 		}
@@ -126,7 +131,7 @@ func TestAChangeThatIsTakenBackNeedsNoRestart(t *testing.T) {
 	const added = `{"shared_preload_libraries":{"old_value":"","new_value":"plpgsql"}}`
 	a.param("shared_preload_libraries", "plpgsql")
 	pending(added)
-	a.must("reconfigure", a.Reconfigure(before))
+	a.must("reconfigure", a.Reconfigure(Config(before)))
 	pending("")
 
 	t.Log("once the server runs with it, its removal does need a restart")
@@ -134,7 +139,7 @@ func TestAChangeThatIsTakenBackNeedsNoRestart(t *testing.T) {
 	pending(added)
 	a.stop()
 	a.startPrimary()
-	a.must("reconfigure", a.Reconfigure(before))
+	a.must("reconfigure", a.Reconfigure(Config(before)))
 	pending(`{"shared_preload_libraries":{"old_value":"plpgsql","new_value":"?"}}`)
 }
 
@@ -184,7 +189,7 @@ func TestClientsAreCountedWithoutOurOwnSessions(t *testing.T) {
 	}
 	conn, err := a.session()
 	a.must("connect", err)
-	defer hangUp(conn)
+	defer session.HangUp(conn)
 	if st := a.observe(); st.ClientBackends != 1 {
 		t.Errorf("%d clients, want 1", st.ClientBackends)
 	}
@@ -194,14 +199,14 @@ func TestClientsAreCountedWithoutOurOwnSessions(t *testing.T) {
 func TestAServerIsReachedWhereItListens(t *testing.T) {
 	t.Parallel()
 	folder := pgtest.SocketDir(t)
-	for name, c := range map[string]struct{ before, after func(*Config) }{
+	for name, c := range map[string]struct{ before, after func(*spec.Config) }{
 		"socket": {
-			func(cfg *Config) { cfg.LocalHost, cfg.UseUnixSocket = "", true },
-			func(cfg *Config) { cfg.Parameters["unix_socket_directories"] = folder },
+			func(cfg *spec.Config) { cfg.LocalHost, cfg.UseUnixSocket = "", true },
+			func(cfg *spec.Config) { cfg.Parameters["unix_socket_directories"] = folder },
 		},
 		"address": {
-			func(cfg *Config) { cfg.LocalHost = "127.0.0.1" },
-			func(cfg *Config) { cfg.LocalHost, cfg.ListenAddresses = "127.0.0.2", "127.0.0.2" },
+			func(cfg *spec.Config) { cfg.LocalHost = "127.0.0.1" },
+			func(cfg *spec.Config) { cfg.LocalHost, cfg.ListenAddresses = "127.0.0.2", "127.0.0.2" },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -210,7 +215,7 @@ func TestAServerIsReachedWhereItListens(t *testing.T) {
 			cfg := a.config()
 			cfg.Parameters = maps.Clone(cfg.Parameters)
 			c.after(&cfg)
-			a.must("reconfigure", a.Reconfigure(cfg))
+			a.must("reconfigure", a.Reconfigure(Config(cfg)))
 			changed, err := a.Configure(a.ctx())
 			a.must("apply", err)
 			if !changed {
@@ -240,11 +245,11 @@ func TestAnIdleConnectionThatTheServerEndedIsOpenedAnew(t *testing.T) {
 			t.Fatalf("not ready: %s", st.Why)
 		}
 		if got := a.sql("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = '" +
-			appMonitor + "'"); got != "1" {
+			session.AppMonitor + "'"); got != "1" {
 			t.Fatalf("%s connections ended", got)
 		}
 		a.eventually("it is gone", func() error {
-			got, err := a.trySQL("SELECT count(*) FROM pg_stat_activity WHERE application_name = '" + appMonitor + "'")
+			got, err := a.trySQL("SELECT count(*) FROM pg_stat_activity WHERE application_name = '" + session.AppMonitor + "'")
 			if err == nil && got != "0" {
 				err = errors.New(got)
 			}
@@ -264,14 +269,14 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 	} {
 		cfg := a.config()
 		cfg.Superuser.Username = c.user
-		a.must("reconfigure", a.Reconfigure(cfg))
+		a.must("reconfigure", a.Reconfigure(Config(cfg)))
 		if st := a.observe(); !st.Ready {
 			t.Errorf("as %s: %s", c.user, st.Why)
 		}
 		cfg.Superuser.Username = "boss"
-		a.must("reconfigure", a.Reconfigure(cfg)) // for this question
+		a.must("reconfigure", a.Reconfigure(Config(cfg))) // for this question
 		if got := a.sql("SELECT string_agg(usename, ',') FROM pg_stat_activity WHERE application_name = '" +
-			appMonitor + "'"); got != c.want {
+			session.AppMonitor + "'"); got != c.want {
 			t.Errorf("as %s: the session is that of %q", c.user, got)
 		}
 	}
@@ -299,7 +304,7 @@ func TestAStandbysTimelineFollowsItsReplayWithoutAWalReceiver(t *testing.T) {
 	segment := next.sql("SELECT pg_walfile_name(pg_switch_wal())")
 	for _, n := range []*node{streamed, restarted} {
 		for _, name := range []string{segment, "00000002.history"} {
-			n.must("copy WAL", replaceFile(next.config().dataPath("pg_wal/"+name), n.config().dataPath("pg_wal/"+name)))
+			n.must("copy WAL", disk.ReplaceFile(next.config().DataPath("pg_wal/"+name), n.config().DataPath("pg_wal/"+name)))
 		}
 		n.awaitReplayed(next)
 		if st := n.observe(); st.Timeline != 2 {

@@ -5,12 +5,14 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestOnlyTheServersOwnBackupLabelIsSetAside(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
-	label := a.config().dataPath(backupLabel)
+	label := a.config().DataPath(spec.BackupLabel)
 	version, err := a.ServerVersion(a.ctx())
 	a.must("find the version", err)
 	const text = "START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\nCHECKPOINT LOCATION: 0/2000060\n" +
@@ -29,7 +31,7 @@ func TestOnlyTheServersOwnBackupLabelIsSetAside(t *testing.T) {
 		}
 		a.kill()
 		if observed {
-			a.label.noted = "" // the agent was restarted too
+			a.instance.Label.Noted = "" // the agent was restarted too
 		}
 		if d := a.observe().Data; d.Restored || d.ID != id {
 			t.Errorf("after the crash: %+v", d)
@@ -53,5 +55,5 @@ func TestOnlyTheServersOwnBackupLabelIsSetAside(t *testing.T) {
 	later := time.Now().Add(time.Second)
 	refused("a copy of only the files that differ", errors.Join(restore(), os.Chtimes(label, time.Time{}, later)))
 	refused("a copy with its times", errors.Join(restore(), os.Chtimes(label, time.Time{}, time.Now().Add(-time.Minute))))
-	refused("a copy without", errors.Join(restore(), os.Chtimes(a.config().dataPath("PG_VERSION"), time.Time{}, time.Now())))
+	refused("a copy without", errors.Join(restore(), os.Chtimes(a.config().DataPath("PG_VERSION"), time.Time{}, time.Now())))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -57,7 +58,7 @@ func TestAReplicaIsMadeFromAPgBackRestBackup(t *testing.T) {
 	p, b := backedUp(t)
 	p.insert(5)
 	r := emptyNode(t, "r")
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		call := b.conf(r)
 		c.RecoveryConf = map[string]string{"restore_command": call + ` archive-get %f "%p"`}
 		c.Copies = []Method{{Name: "pgbackrest", Command: call + " --delta restore", NoParams: true, KeepData: true}}
@@ -90,7 +91,7 @@ func TestAClusterIsRestoredToATimeByPgBackRest(t *testing.T) {
 	p.sql("SELECT pg_switch_wal()")
 	p.stop() // ends when everything is archived
 	n := emptyNode(t, "n")
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		call := b.conf(n)
 		c.Parameters["archive_mode"], c.Parameters["archive_command"] = "on", call+" archive-push %p"
 		c.Bootstrap = Method{

@@ -7,11 +7,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestProgressOfToolsAndMethods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Manager{cfg: Config{DataDir: t.TempDir()}}
+		m := withoutKeeper(spec.Config{DataDir: t.TempDir()})
 		is := func(after time.Duration, want string) {
 			t.Helper()
 			time.Sleep(after) // of the bubble's clock
@@ -20,7 +23,7 @@ func TestProgressOfToolsAndMethods(t *testing.T) {
 			}
 		}
 		var rest strings.Builder
-		out, end := reports{gauge: &m.gauge, rest: &rest}, m.gauge.begin("rewind")
+		out, end := instance.Reports{Gauge: &m.instance.Gauge, Rest: &rest}, m.instance.Gauge.Begin("rewind")
 		is(time.Minute, "rewind: nothing copied yet")
 		for _, piece := range []string{"   0/8192 kB (0%) copied\n20", "48/8192 kB (25%), 0/1 tablespace\rerror: ", "full\n"} {
 			if _, err := out.Write([]byte(piece)); err != nil {
@@ -36,9 +39,9 @@ func TestProgressOfToolsAndMethods(t *testing.T) {
 			t.Errorf("%v, %q", m.Progress(), &rest)
 		}
 
-		defer m.weigh(t.Context(), 0)()
+		defer m.instance.Weigh(t.Context(), 0)()
 		synctest.Wait()
-		if err := os.WriteFile(filepath.Join(m.cfg.DataDir, "file"), make([]byte, 4096), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(m.config().DataDir, "file"), make([]byte, 4096), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		is(2*time.Second, "restore: 4.0 kB, 2.0 kB/s")

@@ -11,6 +11,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -72,7 +75,7 @@ func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
 		}
 		conn, err := b.session()
 		b.must("connect", err)
-		if pid, err := startupProcess(b.ctx(), conn); err != nil || pid == 0 {
+		if pid, err := server.StartupProcess(b.ctx(), conn); err != nil || pid == 0 {
 			t.Fatalf("the replica's startup process is %d (%v)", pid, err)
 		}
 		b.signal(syscall.SIGSTOP)
@@ -80,8 +83,8 @@ func TestPromotionAvoidsTheTrapOfALongRetryInterval(t *testing.T) {
 		b.must("promote", b.k.Promote(b.ctx(), *longGrant()))
 		began := time.Now()
 		b.signal(syscall.SIGCONT)
-		_, err = b.awaitPromotion(b.ctx(), conn)
-		hangUp(conn)
+		_, err = b.server.AwaitPromotion(b.ctx(), conn)
+		session.HangUp(conn)
 		b.must("await the promotion", err)
 		took := time.Since(began)
 		t.Logf("promotion through the trap took %s", took.Round(time.Millisecond))
@@ -99,7 +102,7 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 		b.wantClass("follow nobody", b.Follow(b.ctx(), nil), ErrRefused)
 		return
 	}
-	receiver := atoi(b.sql("SELECT pid FROM pg_stat_wal_receiver"))
+	receiver := spec.Atoi(b.sql("SELECT pid FROM pg_stat_wal_receiver"))
 	if receiver == 0 {
 		t.Fatal("there is no walreceiver")
 	}
@@ -214,7 +217,7 @@ func TestFollowMovesAReplicaWithoutRestart(t *testing.T) {
 	c.awaitStreaming(b)
 	c.eventually("is on timeline 2", func() error {
 		if st := c.observe(); st.Timeline != 2 {
-			return errNoRow
+			return session.ErrNoRow
 		}
 		return nil
 	})

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -35,23 +38,23 @@ func (n *node) wantSaid(text string, parts ...string) {
 	}
 }
 
-func (n *node) changeConfig(change func(*Config)) {
+func (n *node) changeConfig(change func(*spec.Config)) {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.Parameters = maps.Clone(cfg.Parameters)
 	change(&cfg)
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 // loadRules returns when new sessions get these rules.
 func (n *node) loadRules(rules ...string) {
 	n.t.Helper()
-	n.must("write pg_hba.conf", os.WriteFile(n.config().hbaFile(), []byte("local all all trust\n"+lines(rules)), 0o600))
+	n.must("write pg_hba.conf", os.WriteFile(conffile.HBAFile(n.config()), []byte("local all all trust\n"+conffile.JoinLines(rules)), 0o600))
 	before := n.sql("SELECT pg_conf_load_time()")
 	n.sql("SELECT pg_reload_conf()")
 	n.eventually("reloads", func() error {
 		if n.sql("SELECT pg_conf_load_time()") == before {
-			return errNoRow
+			return session.ErrNoRow
 		}
 		return nil
 	})
@@ -64,21 +67,21 @@ func TestLoginsThatAFailoverNeedsAreTriedBeforeIt(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	const all, replication = "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 md5"
 	toB := []Peer{{Upstream: b.upstream()}}
-	a.changeConfig(func(c *Config) { c.Replication = Credentials{Username: "copier", Password: "right-one"} })
+	a.changeConfig(func(c *spec.Config) { c.Replication = Credentials{Username: "copier", Password: "right-one"} })
 	b.loadRules(all, replication, "hostssl all all 127.0.0.1/32 trust")
 	a.wantFlaws(toB)
 	b.wantFlaws([]Peer{{Upstream: a.upstream(), Leader: true}})
 
 	b.loadRules(all)
 	a.wantSaid(a.wantFlaws(toB, FlawLogin), "a cannot log in to b as copier for replication", "On b, add a pg_hba line")
-	a.changeConfig(func(c *Config) { c.Primary.PgHBA = []string{all, replication} })
+	a.changeConfig(func(c *spec.Config) { c.Primary.PgHBA = []string{all, replication} })
 	a.wantFlaws(toB)
-	a.changeConfig(func(c *Config) { c.Primary.PgHBA = nil })
+	a.changeConfig(func(c *spec.Config) { c.Primary.PgHBA = nil })
 	b.loadRules(replication)
 	a.wantSaid(a.wantFlaws(toB, FlawLogin), "for pg_rewind", "On b, add a pg_hba line")
 
 	b.loadRules(all, replication)
-	a.changeConfig(func(c *Config) { c.Replication.Password = "wrong-one" })
+	a.changeConfig(func(c *spec.Config) { c.Replication.Password = "wrong-one" })
 	a.wantSaid(a.wantFlaws(toB, FlawLogin), "postgresql.authentication.replication in the file of a")
 
 	b.stop()
@@ -100,12 +103,12 @@ func TestFilesThatWouldNotStartAreFoundWhileTheServerRuns(t *testing.T) {
 	a.wantSaid(a.wantFlaws(nil, FlawStart), "names not_installed", "Do not restart a")
 	write("shared_preload_libraries", "")
 
-	auto := a.config().dataPath(autoConf)
+	auto := a.config().DataPath(spec.AutoConf)
 	for _, line := range []string{"work_mem = 1 hush", "shared_buffers = 'hush'", "work_mem = 'hush'", "no_such = 'hush'"} {
 		a.must("write", os.WriteFile(auto, []byte("\n"+line+"\n"), 0o600))
 		flaws := a.CheckReady(a.ctx(), nil)
 		if len(flaws) == 0 || flaws[0].Kind != FlawStart ||
-			!strings.Contains(flaws[0].Cause, autoConf+", line 2") || strings.Contains(flaws[0].Cause, "hush") {
+			!strings.Contains(flaws[0].Cause, spec.AutoConf+", line 2") || strings.Contains(flaws[0].Cause, "hush") {
 			t.Errorf("%s: %+v", line, flaws)
 		}
 	}
@@ -115,13 +118,13 @@ func TestFilesThatWouldNotStartAreFoundWhileTheServerRuns(t *testing.T) {
 	if text := a.wantFlaws(nil, FlawStart); strings.Contains(text, "hush") || !strings.Contains(text, "line 2") {
 		t.Errorf("the place is to be named, and no secret: %s", text)
 	}
-	a.must("remove", os.Remove(a.config().hbaFile()))
+	a.must("remove", os.Remove(conffile.HBAFile(a.config())))
 	a.wantFlaws(nil, FlawStart, FlawUnchecked)
 }
 
 func TestAlterSystemIsFound(t *testing.T) {
 	t.Parallel()
-	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *Config) { c.Parameters["work_mem"] = "8MB" }).startPrimary()
+	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *spec.Config) { c.Parameters["work_mem"] = "8MB" }).startPrimary()
 	stamp := a.FilesStamp()
 	for _, harmless := range []string{"work_mem = '8MB'", "max_connections = 50", "random_page_cost = 2", "fsync = false"} {
 		a.sql("ALTER SYSTEM SET " + harmless)
@@ -139,7 +142,7 @@ func TestAlterSystemIsFound(t *testing.T) {
 
 func TestMissingLibrariesAndProgramsAreFound(t *testing.T) {
 	t.Parallel()
-	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *Config) {
+	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *spec.Config) {
 		c.Parameters["archive_mode"], c.Parameters["archive_command"], c.Parameters["wal_level"] = "on",
 			"test -f %p && cat %p >/dev/null", "logical"
 		c.PrePromote, c.Callbacks = "true", map[string]string{"on_start": "/bin/sh -c true"}
@@ -152,8 +155,8 @@ func TestMissingLibrariesAndProgramsAreFound(t *testing.T) {
 	a.wantFlaws(nil)
 
 	a.must("remove", os.Remove(library))
-	a.changeConfig(func(c *Config) {
-		c.PrePromote, c.Callbacks = c.confFile(), map[string]string{"on_start": "/no/such --token hush"}
+	a.changeConfig(func(c *spec.Config) {
+		c.PrePromote, c.Callbacks = c.ConfFile(), map[string]string{"on_start": "/no/such --token hush"}
 		c.Copies = []Method{{Name: "basebackup"}, {Name: "mine", Command: "no-such-method"}}
 		c.RecoveryConf = map[string]string{"restore_command": "no-such-fetch %f %p"}
 		c.Parameters["archive_command"] = "test -f %p && no-such-push %p"
@@ -162,24 +165,4 @@ func TestMissingLibrariesAndProgramsAreFound(t *testing.T) {
 	a.must("write the configuration", err)
 	a.wantSaid(a.wantFlaws(nil, FlawPrePromote, FlawScript, FlawScript, FlawArchive, FlawArchive, FlawLibrary),
 		"permission denied", "on_start", "no-such-method", "no-such-push", "no-such-fetch", "function mine in database postgres")
-}
-
-func TestOnlyProgramsThatACommandSurelyNeedsAreLookedFor(t *testing.T) {
-	for line, want := range map[string]string{
-		"":                                      "",
-		"pgbackrest --stanza=a archive-push %p": "pgbackrest",
-		"test ! -f /a/%f && cp %p /a/%f":        "cp",
-		"[ -f x ] && gzip < %p | /bin/put %f":   "gzip /bin/put",
-		"cd /opt && ./push %p":                  "",
-		"PATH=/opt push %p":                     "",
-		"$HOME/push %p":                         "",
-		"first %p || second %p":                 "",
-		"sleep 1; cd /opt && ./push":            "sleep",
-		"exit 1":                                "",
-		":":                                     "",
-	} {
-		if got := strings.Join(executablesOf(line), " "); got != want {
-			t.Errorf("%q needs %q, want %q", line, got, want)
-		}
-	}
 }

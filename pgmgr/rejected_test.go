@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
 )
 
 func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
 	for name, value := range map[string]string{
-		"work_mem": "9MB", "max_connections": "30", "log_statement": "ddl", applyDelay: "3s", "shared_preload_libraries": "pg_stat_statements",
+		"work_mem": "9MB", "max_connections": "30", "log_statement": "ddl", conffile.ApplyDelay: "3s",
+		"shared_preload_libraries": "pg_stat_statements",
 	} {
 		a.param(name, value)
 	}
@@ -19,7 +23,7 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 		_, err := a.Configure(a.ctx())
 		a.must("configure", err)
 		for _, r := range a.Rejections() {
-			text += fmt.Sprintf("%s|%s|%s|%s\n", r.Name, r.Value, deref(r.Instead), r.Reason)
+			text += fmt.Sprintf("%s|%s|%s|%s\n", r.Name, r.Value, archive.Deref(r.Instead), r.Reason)
 		}
 		return text
 	}
@@ -30,7 +34,7 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 		{"log_statement", "some", `log_statement|some|ddl|invalid value for parameter "log_statement": "some". Available values: none, ddl`},
 		{"temp_buffers", "-1", "temp_buffers|-1|8MB|-1 "},
 		{"wrok_mem", "hush", `wrok_mem|||unrecognized configuration parameter "wrok_mem"` + "\n"},
-		{applyDelay, "long", applyDelay + "|long|3s|invalid value"},
+		{conffile.ApplyDelay, "long", conffile.ApplyDelay + "|long|3s|invalid value"},
 		{"pg_stat_statements.track", "some", "pg_stat_statements.track|some|top|"},
 		{"pg_stat_statements.max", "1", "pg_stat_statements.max|1|5000|"},
 	} {
@@ -41,7 +45,7 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 	a.startPrimary()
 	a.shows("work_mem", "9MB")
 	a.shows("max_connections", "30")
-	a.shows(applyDelay, "3s")
+	a.shows(conffile.ApplyDelay, "3s")
 
 	a.param("work_mem", "64MB")
 	a.param("pg_stat_statements.max", "200") // it waits for a restart

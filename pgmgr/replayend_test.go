@@ -5,6 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/observe"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // In both cases the startup process waits for restore_command, without a pause.
@@ -21,14 +24,14 @@ func TestAStandbyReplaysOnlyWhileTheArchiveHasMore(t *testing.T) {
 	r.must("hold a segment back", os.WriteFile(slow+".held", nil, 0o600))
 	r.param("wal_retrieve_retry_interval", "1ms")
 	r.param("recovery_prefetch", "off") // reading ahead, it would ask for the segment before it is consistent
-	r.with(func(c *Config) {
+	r.with(func(c *spec.Config) {
 		file := archive + "/%f"
 		c.RecoveryConf = map[string]string{"restore_command": "sleep 0.1; while test -e " +
 			file + ".held; do touch " + file + ".asked; sleep 0.1; done; cp " + file + " %p"}
 	})
 	r.must("start", r.Start(r.ctx(), StartOptions{Standby: true}))
 	r.eventually("waits for the segment", func() error { _, err := os.Stat(slow + ".asked"); return err })
-	for range 2 * fruitless {
+	for range 2 * observe.Fruitless {
 		if st := r.observe(); st.Ready && !st.Replaying {
 			t.Fatalf("it is at the end of its WAL at %s, while the archive is delivering more", st.Replayed)
 		}

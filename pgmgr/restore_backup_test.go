@@ -16,6 +16,11 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/restore"
+	"github.com/pgregent/regent/pgmgr/internal/retained"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -34,7 +39,7 @@ func newShop(t *testing.T, more string) shop {
 	}
 	cfg := s.config()
 	s.must("move the WAL",
-		errors.Join(os.Rename(cfg.dataPath("pg_wal"), s.wal), os.Symlink(s.wal, cfg.dataPath("pg_wal")), os.Mkdir(s.space, 0o700)))
+		errors.Join(os.Rename(cfg.DataPath("pg_wal"), s.wal), os.Symlink(s.wal, cfg.DataPath("pg_wal")), os.Mkdir(s.space, 0o700)))
 	s.must("configure pgBackRest", os.WriteFile(s.work+"/conf", fmt.Appendf(nil,
 		"[global]\nrepo1-path=%s\nlog-path=%[2]s\nlock-path=%[2]s\nspool-path=%[2]s\nstart-fast=y\nrepo1-bundle=y\ncompress-type=lz4\n"+
 			"job-retry=0\n%s\n"+
@@ -42,7 +47,7 @@ func newShop(t *testing.T, more string) shop {
 		s.repo, s.work, more, cfg.DataDir, cfg.Port, cfg.RunDir), 0o600))
 	s.call = pgtest.Tool(t, "pgbackrest", cmp.Or(os.Getenv("REGENT_PGBACKREST"), "/usr/bin/pgbackrest")) +
 		" --config=" + s.work + "/conf --stanza shop"
-	s.with(func(c *Config) {
+	s.with(func(c *spec.Config) {
 		c.Parameters["archive_mode"], c.Parameters["archive_command"] = "on", s.call+" archive-push %p"
 		c.Copies = []Method{{Name: "pgbackrest", Command: s.call + " --delta restore", NoParams: true, KeepData: true}}
 	})
@@ -79,7 +84,7 @@ func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *tes
 	s.stop()
 	// This member has the tablespace elsewhere than the one that the backup was taken on.
 	cfg, own := s.config(), s.space+"-here"
-	links, _ := filepath.Glob(cfg.dataPath("pg_tblspc/*"))
+	links, _ := filepath.Glob(cfg.DataPath("pg_tblspc/*"))
 	s.must("move the tablespace", errors.Join(os.Rename(s.space, own), os.Remove(links[0]), os.Symlink(own, links[0])))
 	old := treeOf(t, cfg.DataDir, own, s.wal)
 	bundles, _ := filepath.Glob(s.repo + "/backup/shop/*F/bundle/*")
@@ -92,7 +97,7 @@ func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *tes
 			t.Fatalf("a restore that lacks a file: %v", err)
 		}
 	}
-	if cfg.dataVersion() != 0 || len(externalDir{place: own}.entries()) == 0 {
+	if cfg.DataVersion() != 0 || len(retained.ExternalDir{Place: own}.Entries()) == 0 {
 		t.Fatal("the restore should have failed after it has written to the tablespace, and before PG_VERSION")
 	}
 	s.must("go back", errors.Join(s.Shelve(s.ctx(), "new"), s.Unshelve(""), s.ClearShelves()))
@@ -104,9 +109,9 @@ func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *tes
 	made, err := s.RestoreBackup(s.ctx(), "next", events.RestoreOptions{Timeline: "1"}, &Gauge{})
 	s.must("restore", err)
 	s.startPrimary().wantSpaced("10001")
-	if at := tablespacesOf(cfg.DataDir); !slices.Equal(at, []string{own}) ||
-		exists(s.space) || realPath(cfg.dataPath("pg_wal")) != s.wal || made.Gap != "" {
-		t.Errorf("the tablespace is in %v, the WAL in %s; %+v", at, realPath(cfg.dataPath("pg_wal")), made)
+	if at := instance.TablespacesOf(cfg.DataDir); !slices.Equal(at, []string{own}) ||
+		disk.Exists(s.space) || disk.RealPath(cfg.DataPath("pg_wal")) != s.wal || made.Gap != "" {
+		t.Errorf("the tablespace is in %v, the WAL in %s; %+v", at, disk.RealPath(cfg.DataPath("pg_wal")), made)
 	}
 
 	// The latest backup is of timeline 2 now, which pgBackRest would take whatever the timeline.
@@ -124,7 +129,7 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 	s := newShop(t, "")
 	refused := func(o events.RestoreOptions, parts ...string) {
 		t.Helper()
-		_, err := s.planRestore(s.ctx(), o, nil)
+		_, err := s.restore.PlanRestore(s.ctx(), o, nil)
 		wantFinding(t, []string{fmt.Sprint(err)}, parts...)
 	}
 	refused(events.RestoreOptions{}, "no backup of stanza shop", "missing stanza")
@@ -140,39 +145,22 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 	f = s.CheckRestore(s.ctx(),
 		events.RestoreOptions{By: "time", Target: time.Now().Add(time.Hour).UTC().Format(events.TargetTimeLayout)}, true)
 	if wantFinding(t, f.Notes, "will be restored",
-		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > s.config().DataBytes()-5<<20 {
-		t.Errorf("with %d bytes of data: %+v", s.config().DataBytes(), f)
+		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > retained.DataBytes(s.config())-5<<20 {
+		t.Errorf("with %d bytes of data: %+v", retained.DataBytes(s.config()), f)
 	}
 	wantFinding(t, f.Notes, "the recovery will follow timeline 1")
-	line, _ := asBackRest(s.config().Copies[0])
-	all, err := line.backups(s.ctx())
+	line, _ := restore.AsBackRest(s.config().Copies[0])
+	all, err := line.Backups(s.ctx())
 	s.must("list the backups", err)
-	_, err = line.choose(s.ctx(), all, 99, events.RestoreOptions{}, nil)
+	_, err = line.Choose(s.ctx(), all, 99, events.RestoreOptions{}, nil)
 	wantFinding(t, []string{fmt.Sprint(err)}, "is from PostgreSQL", "runs 99")
 
-	s.with(func(c *Config) {
+	s.with(func(c *spec.Config) {
 		c.Copies, c.PgHBA = []Method{{Name: "tape", Command: "true", NoLeader: true}}, []string{"local all all nonsense"}
 	})
 	f = s.CheckRestore(s.ctx(), events.RestoreOptions{}, true)
 	wantFinding(t, f.Notes, "not checked", "method tape")
 	wantFinding(t, f.Notes, "doesn't start", `invalid authentication method "nonsense"`)
-}
-
-func TestPgBackRestIsToldEachOptionOnce(t *testing.T) {
-	t.Parallel()
-	for command, want := range map[string]string{
-		"pgbackrest --stanza=a restore": "--stanza=a --type=lsn --target=0/1 --target-timeline=3",
-		"pgbackrest restore --stanza a --delta --target-timeline=current": "--stanza=a --delta --type=lsn --target=0/1 " +
-			"--target-timeline=3",
-		"pgbackrest --type=time --target='2020-01-01 10:00' --link-all restore --a=": "--link-all --a= --type=lsn --target=0/1 " +
-			"--target-timeline=3",
-	} {
-		line, ok := asBackRest(Method{Command: command})
-		if got := strings.Join(line.aimed(events.RestoreOptions{By: "lsn", Target: "0/1", Timeline: "3"}).options,
-			" "); !ok || got != want {
-			t.Errorf("%s: %s, want %s", command, got, want)
-		}
-	}
 }
 
 func TestARestoreNamesTheSegmentThatIsMissingAtAFork(t *testing.T) {
@@ -205,7 +193,7 @@ func TestARestoreNamesTheSegmentThatIsMissingAtAFork(t *testing.T) {
 		{fork, "name", "the archive lacks segment " + fork + ", so the recovery stayed on timeline 1"},
 		{"nothing", "", ""},
 	} {
-		n := emptyNode(t, "n").with(func(cfg *Config) {
+		n := emptyNode(t, "n").with(func(cfg *spec.Config) {
 			cfg.Bootstrap = Method{Name: "cp", Command: "cp -a " + backup + "/. " + cfg.DataDir, NoParams: true}
 			cfg.RecoveryConf = map[string]string{"restore_command": "test %f != " + c.lacks + " && cp " + archive + "/%f %p"}
 		})
@@ -261,7 +249,7 @@ func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 		RestoreOptions: events.RestoreOptions{By: "name", Target: "before"}, Dir: pgtest.SocketDir(t) + "/copy", Port: cfg.Port%65535 + 1,
 	}
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
-	server, err := cfg.RestoreInto(s.ctx(), o, &Gauge{}, s.log)
+	server, err := restore.RestoreInto(s.ctx(), cfg, o, &Gauge{}, s.instance.Log)
 	if !redirects { // a minor release from before 2022
 		wantFinding(t, []string{fmt.Sprint(err)}, "the WAL creates a tablespace", "update PostgreSQL")
 		return
@@ -272,7 +260,7 @@ func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 	}
 	side := &node{
 		t: t, name: "copy",
-		Manager: &Manager{cfg: Config{DataDir: server.DataDir, LocalHost: server.SocketDir, Port: o.Port, Superuser: cfg.Superuser}},
+		Manager: withoutKeeper(spec.Config{DataDir: server.DataDir, LocalHost: server.SocketDir, Port: o.Port, Superuser: cfg.Superuser}),
 	}
 	s.tool("pg_ctl", "restart", "-D", server.DataDir, "-l", server.LogFile)
 	if got := side.sql(
@@ -282,9 +270,9 @@ func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 	}
 	side.sql("INSERT INTO spaced VALUES (1); INSERT INTO late VALUES (1); SELECT pg_switch_wal()")
 	s.tool("pg_ctl", "stop", "-D", server.DataDir)
-	for _, link := range append(tablespacesOf(server.DataDir), server.DataDir+"/pg_wal") {
-		if !within(realPath(link), o.Dir) {
-			t.Errorf("the copy links to %s", realPath(link))
+	for _, link := range append(instance.TablespacesOf(server.DataDir), server.DataDir+"/pg_wal") {
+		if !spec.Within(disk.RealPath(link), o.Dir) {
+			t.Errorf("the copy links to %s", disk.RealPath(link))
 		}
 	}
 }
@@ -311,8 +299,8 @@ func TestARestoreBesideProductionRefusesWhatCouldHarmIt(t *testing.T) {
 	} {
 		cfg := h.config()
 		cfg.DataDir, cfg.Bootstrap = dir+"/data", c.method
-		_, err := cfg.RestoreInto(t.Context(), SideRestore{Dir: dir + c.dir, Port: 2}, &Gauge{}, slog.New(slog.DiscardHandler))
-		if !strings.Contains(fmt.Sprint(err), c.says) || exists(dir+c.dir+"/run") {
+		_, err := restore.RestoreInto(t.Context(), cfg, SideRestore{Dir: dir + c.dir, Port: 2}, &Gauge{}, slog.New(slog.DiscardHandler))
+		if !strings.Contains(fmt.Sprint(err), c.says) || disk.Exists(dir+c.dir+"/run") {
 			t.Errorf("into %s by %+v: %v, want %q", c.dir, c.method, err, c.says)
 		}
 	}
@@ -322,13 +310,13 @@ func TestTheCheckOfARestoreLooksAtRoomAndLocations(t *testing.T) {
 	t.Parallel()
 	h := newRetainHost(t, fakePostgres(t))
 	h.put("", "taken/PG_15_1/5/1")
-	plan := restorePlan{
-		locations: []string{h.root + "/ts", h.root + "/taken", h.root + "/new/place", h.root + "/taken/PG_15_1/5/1/below-a-file"},
+	plan := restore.RestorePlan{
+		Locations: []string{h.root + "/ts", h.root + "/taken", h.root + "/new/place", h.root + "/taken/PG_15_1/5/1/below-a-file"},
 	}
-	plan.backup.major, plan.backup.Info.Size = 15, 1<<60
+	plan.Backup.Major, plan.Backup.Info.Size = 15, 1<<60
 	var f events.Findings
-	h.config().checkRoom(plan, &f, true)
-	h.config().checkLocations(plan, &f)
+	restore.CheckRoom(h.config(), plan, &f, true)
+	restore.CheckLocations(h.config(), plan, &f)
 	wantFinding(t, f.Problems, "the backup needs", "free some disk space")
 	wantFinding(t, f.Problems, h.root+"/taken", "is in the way")
 	wantFinding(t, f.Problems, h.root+"/taken/PG_15_1/5/1/below-a-file", "create that directory")

@@ -10,6 +10,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/restore"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -20,7 +22,7 @@ func (n *node) restoresFrom(backup, archive string) {
 	method := n.short("method")
 	n.must("write the method",
 		os.WriteFile(method, []byte("#!/bin/sh\nfor a; do case $a in --datadir=*) cp -a "+backup+"/. \"${a#*=}\";; esac; done\n"), 0o700))
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.Bootstrap, c.RecoveryConf = Method{Name: "cp", Command: method}, map[string]string{"restore_command": "cp " + archive + "/%f %p"}
 	})
 }
@@ -35,9 +37,9 @@ func TestARestoreIgnoresATimelineThatTheClusterNeverHad(t *testing.T) {
 	}
 	p.insert(1)
 	otherTimeline.awaitReplayed(p)
-	streaming := otherTimeline.readOwn(p.ctx(), events.RestoreOptions{})
+	streaming := otherTimeline.restore.ReadOwn(p.ctx(), events.RestoreOptions{})
 	otherTimeline.stop()
-	if stopped := otherTimeline.readOwn(p.ctx(), events.RestoreOptions{}); !streaming.current || stopped.current {
+	if stopped := otherTimeline.restore.ReadOwn(p.ctx(), events.RestoreOptions{}); !streaming.Current || stopped.Current {
 		t.Errorf("only a standby that streams knows the cluster's timeline: %+v, %+v", streaming, stopped)
 	}
 	otherTimeline.param("archive_mode", "on")
@@ -54,11 +56,11 @@ func TestARestoreIgnoresATimelineThatTheClusterNeverHad(t *testing.T) {
 		f := p.CheckRestore(p.ctx(), o, true)
 		dir, cfg := pgtest.SocketDir(t)+"/copy", p.config()
 		t.Cleanup(func() { pgtest.KillIn(t, dir+"/data") })
-		server, err := cfg.RestoreInto(p.ctx(), SideRestore{RestoreOptions: o, Dir: dir, Port: cfg.Port%65535 + 1}, &Gauge{}, p.log)
+		server, err := restore.RestoreInto(p.ctx(), cfg, SideRestore{RestoreOptions: o, Dir: dir, Port: cfg.Port%65535 + 1}, &Gauge{},
+			p.instance.Log)
 		p.must("restore", err)
-		side := &node{t: t, name: "copy", Manager: &Manager{
-			cfg: Config{DataDir: server.DataDir, LocalHost: server.SocketDir, Port: cfg.Port%65535 + 1, Superuser: cfg.Superuser},
-		}}
+		side := &node{t: t, name: "copy", Manager: withoutKeeper(spec.Config{DataDir: server.DataDir, LocalHost: server.SocketDir,
+			Port: cfg.Port%65535 + 1, Superuser: cfg.Superuser})}
 		if got := side.sql("TABLE whose"); got != whose {
 			t.Errorf("timeline %q has the table of %s", timeline, got)
 		}
@@ -117,7 +119,7 @@ func TestPgBackRestIgnoresTheTimelineAndTheBackupOfATestRestore(t *testing.T) {
 	d.archiveSettles()
 	o := SideRestore{Dir: pgtest.SocketDir(t), Port: cfg.Port%65535 + 1}
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
-	server, err := cfg.RestoreInto(d.ctx(), o, &Gauge{}, d.log)
+	server, err := restore.RestoreInto(d.ctx(), cfg, o, &Gauge{}, d.instance.Log)
 	d.must("restore beside", err)
 	stray := s
 	stray.call += " --pg1-path=" + server.DataDir

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/restore"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -21,7 +24,7 @@ import (
 func (n *node) verify(ctx context.Context) (Verification, error) {
 	n.t.Helper()
 	parent, cfg := pgtest.SocketDir(n.t), n.config()
-	v, err := cfg.VerifyBackup(ctx, SideRestore{Dir: parent + "/a/b", Port: cfg.Port%65535 + 1}, &Gauge{}, n.log)
+	v, err := restore.VerifyBackup(ctx, cfg, SideRestore{Dir: parent + "/a/b", Port: cfg.Port%65535 + 1}, &Gauge{}, n.instance.Log)
 	n.t.Logf("%+v: %v", v, err)
 	if left, unread := os.ReadDir(parent); unread != nil || len(left) > 0 {
 		n.t.Errorf("left behind: %v, %v", left, unread)
@@ -59,7 +62,7 @@ func TestVerifyFindsAGapAndADamagedPageThatPgBackRestRestores(t *testing.T) {
 	s.must("verify", err)
 	wantFinding(t, v.Passed, "pg_checksums")
 	wantFinding(t, v.Passed, "no corruption in 3 databases")
-	wantFinding(t, []string{v.Result}, "the last replayed commit was at "+logTime(v.Recent))
+	wantFinding(t, []string{v.Result}, "the last replayed commit was at "+restore.LogTime(v.Recent))
 
 	// A gap, and then an archive whose end is missing.
 	s.sql("CHECKPOINT")
@@ -73,7 +76,7 @@ func TestVerifyFindsAGapAndADamagedPageThatPgBackRestRestores(t *testing.T) {
 	// pgBackRest's own checksum is that of the file as it was read.
 	file := s.sql("SELECT pg_relation_filepath('spaced')")
 	s.stop()
-	s.overwrite(s.config().dataPath(file), 2*8192-8, "rot")
+	s.overwrite(s.config().DataPath(file), 2*8192-8, "rot")
 	s.startPrimary()
 	s.backRest("backup --type=full")
 	_, err = s.verify(s.ctx())
@@ -94,12 +97,12 @@ func TestVerifyFindsDamageWithoutDataChecksums(t *testing.T) {
 		"--host="+p.config().RunDir, fmt.Sprintf("--port=%d", p.config().Port), "--username=postgres")
 	// withoutTool checks as it is done before PostgreSQL 14.
 	withoutTool := func() error {
-		s, err := p.config().planSide(p.ctx(), SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1}, p.log)
+		s, err := restore.PlanSide(p.ctx(), p.config(), SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1}, p.instance.Log)
 		p.must("plan", err)
-		p.must("claim", s.claim())
-		_, _, err = s.restore(p.ctx(), &Gauge{})
+		p.must("claim", s.Claim())
+		_, _, err = s.Restore(p.ctx(), &Gauge{})
 		p.must("restore", err)
-		return errors.Join(s.checkRelations(p.ctx(), &Verification{}, false, &Gauge{}), s.remove(p.ctx()))
+		return errors.Join(s.CheckRelations(p.ctx(), &Verification{}, false, &Gauge{}), s.Remove(p.ctx()))
 	}
 	v, err := p.verify(p.ctx())
 	p.must("verify", errors.Join(err, withoutTool()))
@@ -120,7 +123,7 @@ func TestVerifyRemovesOnlyItsOwnFilesAfterAFailureOrAnInterrupt(t *testing.T) {
 	p, archive, backup := archived(t)
 	p.restoresFrom(backup, archive)
 	hangs := p.short("hangs")
-	p.with(func(c *Config) {
+	p.with(func(c *spec.Config) {
 		c.RecoveryConf = map[string]string{"restore_command": "case %f in *.history) exit 1;; esac; touch " + hangs + "; sleep 600"}
 	})
 	ctx, cancel := context.WithCancel(p.ctx())
@@ -138,11 +141,11 @@ func TestVerifyRemovesOnlyItsOwnFilesAfterAFailureOrAnInterrupt(t *testing.T) {
 	}
 
 	dir := pgtest.SocketDir(t)
-	p.with(func(c *Config) {
+	p.with(func(c *spec.Config) {
 		c.Bootstrap.Command = shellScript(t, "touch "+dir+"/other; echo the tape is torn; exit 1")
 	})
 	for _, says := range []string{"the tape is torn", "must be an empty directory"} {
-		_, err := p.config().VerifyBackup(p.ctx(), SideRestore{Dir: dir, Port: p.config().Port%65535 + 1}, &Gauge{}, p.log)
+		_, err := restore.VerifyBackup(p.ctx(), p.config(), SideRestore{Dir: dir, Port: p.config().Port%65535 + 1}, &Gauge{}, p.instance.Log)
 		wantFinding(t, []string{fmt.Sprint(err)}, says)
 		if left, _ := filepath.Glob(dir + "/*"); !slices.Equal(left, []string{dir + "/other"}) {
 			t.Errorf("the directory has %v", left)
@@ -167,13 +170,13 @@ func TestVerifyFailsIfTheArchiveIsNotThisMembers(t *testing.T) {
 // A segment that fills up by itself ends within a record, and a switchover begins its timeline within a segment.
 func TestTheSegmentThatIsStillWrittenIsNoGap(t *testing.T) {
 	testset.OnlyAll(t)
-	p, archive, backup := archived(t)
-	p.restoresFrom(backup, archive)
+	p, repo, backup := archived(t)
+	p.restoresFrom(backup, repo)
 	p.sql("SELECT pg_logical_emit_message(false, 'x', repeat('x', setting::int)) FROM pg_settings WHERE name = 'wal_segment_size'")
 	p.insert(1)
 	current := p.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
 	p.eventually("archives the full segment", func() error {
-		if ready, err := p.config().readyFiles(); err != nil || len(ready) > 0 {
+		if ready, err := archive.ReadyFiles(p.config()); err != nil || len(ready) > 0 {
 			return fmt.Errorf("%v, %v", ready, err)
 		}
 		return nil
@@ -183,22 +186,22 @@ func TestTheSegmentThatIsStillWrittenIsNoGap(t *testing.T) {
 		t.Errorf("after a full segment: %v", err)
 	}
 
-	p.archiveAll(archive)
+	p.archiveAll(repo)
 	p.insert(1)
 	next := replicaOf(t, "next", p)
-	next.restoresFrom(backup, archive)
+	next.restoresFrom(backup, repo)
 	next.awaitReplayed(p)
 	p.stop()
 	next.promote()
-	p.must("archive the history", exec.CommandContext(p.ctx(), "cp", next.config().walPath("00000002.history"), archive).Run())
+	p.must("archive the history", exec.CommandContext(p.ctx(), "cp", next.config().WALPath("00000002.history"), repo).Run())
 	if _, err := next.verify(p.ctx()); err != nil {
 		t.Errorf("after a switchover: %v", err)
 	}
 
-	p.overwrite(filepath.Join(archive, current), 1000, "rot")
+	p.overwrite(filepath.Join(repo, current), 1000, "rot")
 	_, err := next.verify(p.ctx())
 	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks valid WAL")
-	p.must("lose a segment", os.Remove(filepath.Join(archive, current)))
+	p.must("lose a segment", os.Remove(filepath.Join(repo, current)))
 	_, err = next.verify(p.ctx())
 	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks segment "+current)
 }
@@ -211,14 +214,14 @@ func TestWALThatIsArchivedAfterTheRecoveryIsNoGap(t *testing.T) {
 	late := p.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
 	p.archiveAll(archive)
 	p.archiveAll(archive)
-	p.with(func(c *Config) {
+	p.with(func(c *spec.Config) {
 		c.RecoveryConf["restore_command"] = "if [ %f = " + late + " -a -e recovery.signal ]; then exit 1; fi; cp " + archive + "/%f %p"
 	})
 	gaps := func() []string {
 		_, err := p.verify(p.ctx())
 		o := SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1}
 		t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
-		server, failed := p.config().RestoreInto(p.ctx(), o, &Gauge{}, p.log)
+		server, failed := restore.RestoreInto(p.ctx(), p.config(), o, &Gauge{}, p.instance.Log)
 		p.must("restore", failed)
 		p.tool("pg_ctl", "stop", "-D", server.DataDir)
 		return []string{fmt.Sprint(err), server.Gap}

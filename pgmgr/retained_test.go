@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -29,7 +32,7 @@ type retainHost struct {
 
 func newRetainHost(t *testing.T, bin string) *retainHost {
 	root, err := os.MkdirTemp(filepath.Dir(bin), "host")
-	h := &retainHost{t: t, root: realPath(root)}
+	h := &retainHost{t: t, root: disk.RealPath(root)}
 	h.must(err)
 	h.Manager, err = New(Config{
 		BinDir: bin, DataDir: h.root + "/data", RunDir: h.root + "/run", Name: "n", Port: 1,
@@ -108,13 +111,13 @@ func treeOf(t *testing.T, dirs ...string) map[string]string {
 // killedAt runs the calls until the nth change of a file, and reports whether there was one.
 func (h *retainHost) killedAt(n int, calls func()) (killed bool) {
 	type kill struct{}
-	h.files.before = func() {
+	h.retained.Files.Before = func() {
 		if n--; n < 0 {
 			panic(kill{})
 		}
 	}
 	defer func() {
-		h.files.before = nil
+		h.retained.Files.Before = nil
 		if r := recover(); r != nil {
 			if _, killed = r.(kill); !killed {
 				panic(r)
@@ -135,7 +138,7 @@ func (h *retainHost) wantOld(when string) {
 		h.must(h.ClearShelves())
 	}
 	for path := range treeOf(h.t, h.root) {
-		if strings.Contains(path, retainedInfix) {
+		if strings.Contains(path, spec.RetainedInfix) {
 			h.t.Fatalf("%s: %s is never deleted", when, path)
 		}
 	}
@@ -162,7 +165,7 @@ func TestTheOldDataComesBackFromWhateverARestoreHasLeft(t *testing.T) {
 			for n, killed := 0, true; killed; n++ {
 				h := newRetainHost(t, bin)
 				h.must(h.Shelve(t.Context(), ""))
-				h.must(h.mark(verbMethod))
+				h.must(h.instance.Mark(instance.VerbMethod))
 				leave(h)
 				retained := false
 				back := func() {
@@ -198,7 +201,7 @@ func TestAnInterruptedMoveCanBeTurnedAround(t *testing.T) {
 		h.link("data/pg_wal", "wal")
 		h.link("data/pg_tblspc/16384", "ts")
 		restored := h.inUse()
-		h.must(h.mark(verbMethod))
+		h.must(h.instance.Mark(instance.VerbMethod))
 		h.must(h.Shelve(t.Context(), "new"))
 		killed = h.killedAt(n, func() { h.must(h.Unshelve("new")) })
 		h.must(h.Shelve(t.Context(), "new"))
@@ -226,11 +229,11 @@ func TestAnUnusedUpgradeIsRemovedWhereverThatIsInterrupted(t *testing.T) {
 				h.put("new", "ts/PG_17_1/5/1")
 				h.link("data.kept-new/pg_wal", "wal.kept-new")
 				h.link("data.kept-new/pg_tblspc/16384", "ts")
-				h.must(os.Rename(h.root+"/data/"+liveControl, h.root+"/data/"+disabledControl))
+				h.must(os.Rename(h.root+"/data/"+spec.LiveControl, h.root+"/data/"+spec.DisabledControl))
 			}
 			killed = h.killedAt(n, func() { h.must(h.ScrapUpgrade(t.Context(), "new")) })
 			h.must(h.ScrapUpgrade(t.Context(), "new"))
-			if exists(h.root + "/ts/PG_17_1") {
+			if disk.Exists(h.root + "/ts/PG_17_1") {
 				t.Fatalf("killed at change %d: the new version's directory stays in the tablespace, where pg_upgrade refuses it", n)
 			}
 			h.wantOld(fmt.Sprint("killed at change ", n))
@@ -280,10 +283,10 @@ func TestARestoreStartsOverOnEmptyPlaces(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
 		h := newRetainHost(t, bin)
 		h.must(h.Shelve(t.Context(), ""))
-		h.must(h.mark(verbMethod))
+		h.must(h.instance.Mark(instance.VerbMethod))
 		h.put("new", "data/backup.manifest", "ts/PG_15_1/5/2", "ts2/PG_15_1/5/3", "wal/0002")
 		h.link("data/pg_tblspc/16385", "ts2")
-		again := func() { h.must(h.clearForRestore(t.Context(), h.config(), "new")) }
+		again := func() { h.must(h.restore.ClearForRestore(t.Context(), h.config(), "new")) }
 		killed = h.killedAt(n, again)
 		again()
 		if left := treeOf(t, h.root+"/data", h.root+"/ts", h.root+"/ts2", h.root+"/wal"); len(left) != 1 {

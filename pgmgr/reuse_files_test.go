@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"hash/crc32"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,27 +13,30 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/internal/upgrade"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func resummed(control []byte, at int) []byte {
-	binary.NativeEndian.PutUint32(control[at:], crc32.Checksum(control[:at], castagnoli))
+	binary.NativeEndian.PutUint32(control[at:], crc32.Checksum(control[:at], upgrade.Castagnoli))
 	return control
 }
 
 // filesOnly is a member whose data is a few files, without a server.
 func filesOnly(t *testing.T, parent string) *node {
 	t.Helper()
-	n := &node{t: t, name: "a", Manager: &Manager{cfg: Config{DataDir: filepath.Join(parent, "data")}, log: slog.New(slog.DiscardHandler)}}
+	n := &node{t: t, name: "a", Manager: withoutKeeper(spec.Config{DataDir: filepath.Join(parent, "data")})}
 	n.put("PG_VERSION", "15")
-	n.must("link", linkAside(filepath.Join(parent, "space"), n.config().dataPath("pg_tblspc/9")))
+	n.must("link", upgrade.LinkAside(filepath.Join(parent, "space"), n.config().DataPath("pg_tblspc/9")))
 	return n
 }
 
 func (n *node) put(path, content string) {
 	n.t.Helper()
-	path = n.config().dataPath(path)
+	path = n.config().DataPath(path)
 	n.must("make a directory", os.MkdirAll(filepath.Dir(path), 0o700))
 	n.must("write", os.WriteFile(path, []byte(content), 0o600))
 }
@@ -43,7 +45,7 @@ func TestMirrorCopiesAgainWhatMayHaveChanged(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()
 	n := filesOnly(t, parent)
-	cfg, mirror := n.config(), Config{DataDir: n.config().mirror(upgraded)}
+	cfg, mirror := n.config(), spec.Config{DataDir: upgrade.MirrorDir(n.config(), upgraded)}
 	files := map[string]string{"base/1/10": "a", "base/1/11": "bb", "base/1/11_vm": "cccc", "pg_tblspc/9/PG_15_1/1/12.1": "dddddddd"}
 	for path := range maps.Keys(files) {
 		n.put(path, files[path])
@@ -56,7 +58,7 @@ func TestMirrorCopiesAgainWhatMayHaveChanged(t *testing.T) {
 			t.Errorf("%s: %d bytes were copied, want %d", what, got, copied)
 		}
 		for path, want := range files {
-			if got, _ := os.ReadFile(mirror.dataPath(path)); string(got) != want || sameFile(mirror.dataPath(path), cfg.dataPath(path)) {
+			if got, _ := os.ReadFile(mirror.DataPath(path)); string(got) != want || disk.SameFile(mirror.DataPath(path), cfg.DataPath(path)) {
 				t.Errorf("%s: %s has %q, want a copy of %q", what, path, got, want)
 			}
 		}
@@ -64,32 +66,32 @@ func TestMirrorCopiesAgainWhatMayHaveChanged(t *testing.T) {
 	pass("first", 15)
 	pass("unchanged", 0)
 
-	then := modified(cfg.dataPath("base/1/11"))
+	then := disk.Modified(cfg.DataPath("base/1/11"))
 	files["base/1/11"] = "xx"
 	n.put("base/1/11", "xx")
-	n.must("set the time back", os.Chtimes(cfg.dataPath("base/1/11"), then, then))
+	n.must("set the time back", os.Chtimes(cfg.DataPath("base/1/11"), then, then))
 	pass("same size and time", 2)
-	n.must("damage a copy", os.Truncate(mirror.dataPath("base/1/11_vm"), 1))
+	n.must("damage a copy", os.Truncate(mirror.DataPath("base/1/11_vm"), 1))
 	pass("damaged copy", 4)
 
-	index := func(change func(*mirrorClock), cut int) {
-		b, err := os.ReadFile(mirror.dataPath(mirrorIndex))
+	index := func(change func(*upgrade.MirrorClock), cut int) {
+		b, err := os.ReadFile(mirror.DataPath(upgrade.MirrorIndex))
 		n.must("read the index", err)
-		clock := readMirrorClock()
+		clock := upgrade.ReadMirrorClock()
 		change(&clock)
 		head, _ := json.Marshal(clock)
 		n.must("write the index",
-			os.WriteFile(mirror.dataPath(mirrorIndex), append(head, b[bytes.IndexByte(b, '\n'):len(b)-cut]...), 0o600))
+			os.WriteFile(mirror.DataPath(upgrade.MirrorIndex), append(head, b[bytes.IndexByte(b, '\n'):len(b)-cut]...), 0o600))
 	}
-	index(func(*mirrorClock) {}, 5)
+	index(func(*upgrade.MirrorClock) {}, 5)
 	pass("half a line", 4)
-	index(func(c *mirrorClock) { c.Boot = "another" }, 0)
+	index(func(c *upgrade.MirrorClock) { c.Boot = "another" }, 0)
 	pass("reboot", 15)
-	index(func(c *mirrorClock) { c.Booted += int64(time.Second) }, 0)
+	index(func(c *upgrade.MirrorClock) { c.Booted += int64(time.Second) }, 0)
 	pass("clock set back", 15)
 
 	for _, path := range []string{"base/1/10", "pg_tblspc/9/PG_15_1/1/12.1"} {
-		n.must("remove", os.Remove(cfg.dataPath(path)))
+		n.must("remove", os.Remove(cfg.DataPath(path)))
 		files[path] = ""
 	}
 	pass("removed", 0)
@@ -111,7 +113,7 @@ func TestMirrorGivesUpOnAFullDisk(t *testing.T) {
 	n.put("base/1/10", "content")
 	defer fill()()
 	n.wantClass("mirror", n.MirrorRelations(n.ctx(), upgraded, &Gauge{}), ErrRefused)
-	if exists(n.config().mirror(upgraded)) {
+	if disk.Exists(upgrade.MirrorDir(n.config(), upgraded)) {
 		t.Error("the mirror is left")
 	}
 }
@@ -136,7 +138,7 @@ func TestSegmentsMayDifferInEmptyPagesAtTheEndOnly(t *testing.T) {
 		"a used segment is missing":   {"10.1", 2, 1, 1, 1, false},
 		"an empty table is missing":   {"11", 0, 0, 0, 0, false},
 	} {
-		err := reuse{kept: n.config()}.checkFile(seedEntry{Old: "base/1/" + c.file, Size: c.size * page, Used: c.used * page},
+		err := upgrade.Reuse{Kept: n.config()}.CheckFile(upgrade.SeedEntry{Old: "base/1/" + c.file, Size: c.size * page, Used: c.used * page},
 			c.segment, c.lastUsed)
 		if (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)
@@ -155,10 +157,10 @@ func TestOnlyCheckpointsAfterTheLastChangeCount(t *testing.T) {
 		a.must("read the control file", err)
 		return control.CheckpointLSN
 	}
-	describe := func(linked string, want ...events.LSN) oldState {
+	describe := func(linked string, want ...events.LSN) upgrade.OldState {
 		t.Helper()
-		a.must("copy", replaceFile(cfg.dataPath(liveControl), cfg.dataPath(disabledControl)))
-		old, err := a.describeOld(a.ctx(), []seedEntry{{Old: linked}})
+		a.must("copy", disk.ReplaceFile(cfg.DataPath(spec.LiveControl), cfg.DataPath(spec.DisabledControl)))
+		old, err := a.upgrade.DescribeOld(a.ctx(), []upgrade.SeedEntry{{Old: linked}})
 		if err != nil || !slices.Equal(old.Checkpoints, want) {
 			t.Fatalf("checkpoints are %v, %v; want %v", old.Checkpoints, err, want)
 		}
@@ -172,8 +174,8 @@ func TestOnlyCheckpointsAfterTheLastChangeCount(t *testing.T) {
 	a.startPrimary().sql("CREATE TABLE other ()")
 	old := describe("base/1/1", stop())
 
-	mustRun(t, cfg.tool("pg_checksums"), "--disable", "--no-sync", "-D", cfg.DataDir)
-	file, err := pgdata.ReadControlFile(cfg.dataPath(liveControl), cfg.dataVersion())
+	mustRun(t, cfg.Tool("pg_checksums"), "--disable", "--no-sync", "-D", cfg.DataDir)
+	file, err := pgdata.ReadControlFile(cfg.DataPath(spec.LiveControl), cfg.DataVersion())
 	if err != nil || file.Format() == old.Format {
 		t.Errorf("data without checksums passes for the same: %v", err)
 	}

@@ -16,6 +16,10 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/internal/upgrade"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -35,7 +39,7 @@ func beforeUpgrade(t *testing.T, from, to int) upgradePair {
 	bin, data := pgtest.BinDirOf(t, from), pgtest.EmptyDataDir(t)
 	mustRun(t, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A",
 		"trust", "-E", "UTF8", "--locale=C", "--no-sync", "-k", "--wal-segsize=1")
-	a := nodeOn(t, "a", data, func(c *Config) {
+	a := nodeOn(t, "a", data, func(c *spec.Config) {
 		c.BinDir, c.Parameters["archive_mode"], c.Parameters["archive_command"] = bin, "on", "true"
 	}).startPrimary()
 	p := upgradePair{node: a, next: pgtest.BinDirOf(t, to), space: a.withTablespace()}
@@ -58,7 +62,7 @@ func mustRun(t *testing.T, executable string, args ...string) {
 // standby returns a standby that has its own directories for its tablespace and its WAL.
 func (p upgradePair) standby(name string) *node {
 	p.t.Helper()
-	n := nodeOn(p.t, name, pgtest.EmptyDataDir(p.t), func(c *Config) {
+	n := nodeOn(p.t, name, pgtest.EmptyDataDir(p.t), func(c *spec.Config) {
 		c.BinDir = p.config().BinDir
 		c.Basebackup = append(c.Basebackup, Option{Name: "waldir", Value: c.RunDir + "/wal"},
 			Option{Name: "tablespace-mapping", Value: p.space + "=" + c.RunDir + "/space"})
@@ -107,7 +111,7 @@ func (n *node) exchange(from, to, bin string) {
 	n.must("unshelve", n.Unshelve(to))
 	cfg := n.config()
 	cfg.BinDir = bin
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 func (p upgradePair) options(keep bool) ReuseOptions {
@@ -133,14 +137,14 @@ func (n *node) wantSound(want string) {
 	n.sql(`SELECT bt_index_parent_check(c.oid, true) FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE amname = 'btree' AND relkind = 'i'`)
 	n.amcheck()
 	n.stop()
-	mustRun(n.t, n.config().tool("pg_checksums"), "--check", "-D", n.config().DataDir)
+	mustRun(n.t, n.config().Tool("pg_checksums"), "--check", "-D", n.config().DataDir)
 }
 
 // fingerprints are the checksums of all files of some data.
 func (n *node) fingerprints(dir string) map[string]uint32 {
 	n.t.Helper()
 	sums := map[string]uint32{}
-	n.must("read the files", Config{DataDir: dir}.walkData(n.ctx(), ".", func(path string, info fs.FileInfo) error {
+	n.must("read the files", upgrade.WalkData(n.ctx(), spec.Config{DataDir: dir}, ".", func(path string, info fs.FileInfo) error {
 		if info.IsDir() {
 			return nil
 		}
@@ -212,7 +216,7 @@ func standbysReuse(t *testing.T, from, to int) {
 	late.stop()
 	delayed := late.config()
 	delayed.RecoveryConf = map[string]string{"recovery_min_apply_delay": "1h"}
-	late.must("reconfigure", late.Reconfigure(delayed))
+	late.must("reconfigure", late.Reconfigure(Config(delayed)))
 	late.startReplica(a.node)
 	late.eventually("streams", func() error {
 		if !late.observe().Streaming {
@@ -225,41 +229,41 @@ func standbysReuse(t *testing.T, from, to int) {
 	a.stopAll(b, c)
 	late.stop()
 	// As after an extension by several pages, which is not replicated to standbys.
-	a.must("extend", os.Truncate(a.config().dataPath(oldFile), fileSize(a.config().dataPath(oldFile))+3*8192))
+	a.must("extend", os.Truncate(a.config().DataPath(oldFile), disk.Size(a.config().DataPath(oldFile))+3*8192))
 	c.must("mirror", c.MirrorRelations(c.ctx(), upgraded, &Gauge{}))
-	copied := modified(filepath.Join(c.config().mirror(upgraded), oldFile))
+	copied := disk.Modified(filepath.Join(upgrade.MirrorDir(c.config(), upgraded), oldFile))
 	a.upgrade()
 	for _, n := range []*node{b, c, late} {
 		n.exchange("", upgraded, a.next)
 	}
-	kept := c.fingerprints(c.config().retainedDir(""))
+	kept := c.fingerprints(c.config().RetainedDir(""))
 	b.wantClass("reuse without a primary", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}), ErrUnavailable)
 	a.startPrimary()
 	a.sql("UPDATE t SET s = 'new' WHERE i % 5 = 0; CREATE TABLE added TABLESPACE space AS SELECT 1 i; SELECT lo_put(4711, 9, 'x'); CHECKPOINT")
 
 	late.wantRefusal(a.options(false), "has not replayed")
 	late.must("copy instead", late.Clone(late.ctx(), a.upstream(), CloneOptions{}))
-	late.wantNoDirs(late.config().dataPath(seedDir))
+	late.wantNoDirs(late.config().DataPath(upgrade.SeedDir))
 	a.doubts(b, oldFile)
 	a.interruptions(b)
 
 	cfg := c.config()
 	cfg.UseSlots = true
-	c.must("reconfigure", c.Reconfigure(cfg))
+	c.must("reconfigure", c.Reconfigure(Config(cfg)))
 	newFile := a.sql("SELECT pg_relation_filepath('quiet')")
 	for _, n := range []*node{b, c} {
 		began := time.Now()
 		n.must("reuse", n.ReuseFiles(n.ctx(), a.options(n == c), &Gauge{}))
 		t.Logf("%s took %s", n.name, time.Since(began))
 		n.wantNoDirs()
-		if n == c && !modified(n.config().dataPath(newFile)).Equal(copied) {
+		if n == c && !disk.Modified(n.config().DataPath(newFile)).Equal(copied) {
 			t.Error("a file that the mirror had was copied again")
 		}
 		retainedDir, usable := n.Shelf("")
-		if shared := sameFile(filepath.Join(retainedDir, oldFile), n.config().dataPath(newFile)); shared != (n == b) || usable == shared {
+		if shared := disk.SameFile(filepath.Join(retainedDir, oldFile), n.config().DataPath(newFile)); shared != (n == b) || usable == shared {
 			t.Errorf("%s: files are shared: %t, the old data can be started: %t", n.name, shared, usable)
 		}
-		if wal, spaces := n.config().linkedWAL(), n.ownTablespaces(); wal != n.short("wal") ||
+		if wal, spaces := instance.LinkedWAL(n.config()), n.instance.OwnTablespaces(); wal != n.short("wal") ||
 			len(spaces) != 1 || spaces[0] != n.short("space") {
 			t.Errorf("%s has its WAL in %s and its tablespaces in %v", n.name, wal, spaces)
 		}
@@ -274,7 +278,7 @@ func standbysReuse(t *testing.T, from, to int) {
 		n.awaitReplayed(a.node)
 		n.wantSound(a.content())
 	}
-	if !maps.Equal(kept, c.fingerprints(c.config().retainedDir(""))) {
+	if !maps.Equal(kept, c.fingerprints(c.config().RetainedDir(""))) {
 		t.Error("the kept data has changed")
 	}
 	c.exchange(upgraded, "", oldBin)
@@ -287,28 +291,28 @@ func standbysReuse(t *testing.T, from, to int) {
 // doubts gives a standby whose files could be reused one reason after another to refuse.
 func (p upgradePair) doubts(n *node, table string) {
 	p.t.Helper()
-	o, kept := p.options(false), Config{DataDir: n.config().retainedDir("")}
+	o, kept := p.options(false), spec.Config{DataDir: n.config().RetainedDir("")}
 	refused := func(reason string) func() { return func() { n.wantRefusal(o, reason); n.wantNothingLeft() } }
 	flip := func(b []byte) []byte { b[len(b)/2]++; return b }
-	n.altered(kept.dataPath(table), nil, refused("lacks a file"))
-	n.altered(kept.dataPath(table), func(b []byte) []byte { return b[:len(b)-8192] }, refused("and the primary's has"))
-	n.altered(kept.dataPath(table), func(b []byte) []byte { return append(b, b...) }, refused("and the primary's has"))
-	p.altered(p.config().dataPath(seedPack), flip, refused("checksum is wrong"))
-	p.altered(p.config().dataPath(seedManifest), flip, refused("list of upgraded files"))
-	p.altered(p.config().dataPath(seedManifest), nil, refused("could not open file"))
-	segments, _ := filepath.Glob(p.config().walPath("0*"))
+	n.altered(kept.DataPath(table), nil, refused("lacks a file"))
+	n.altered(kept.DataPath(table), func(b []byte) []byte { return b[:len(b)-8192] }, refused("and the primary's has"))
+	n.altered(kept.DataPath(table), func(b []byte) []byte { return append(b, b...) }, refused("and the primary's has"))
+	p.altered(p.config().DataPath(upgrade.SeedPack), flip, refused("checksum is wrong"))
+	p.altered(p.config().DataPath(upgrade.SeedManifest), flip, refused("list of upgraded files"))
+	p.altered(p.config().DataPath(upgrade.SeedManifest), nil, refused("could not open file"))
+	segments, _ := filepath.Glob(p.config().WALPath("0*"))
 	p.altered(segments[0], nil, refused("has removed the WAL"))
 	n.wantRefusal(ReuseOptions{To: "other", Source: o.Source}, "another upgrade")
 
-	control, err := pgdata.ReadControlFile(kept.dataPath(liveControl), kept.dataVersion())
+	control, err := pgdata.ReadControlFile(kept.DataPath(spec.LiveControl), kept.DataVersion())
 	n.must("read the control file", err)
 	for at, reason := range map[int]string{
 		0: "system identifier", pgdata.ControlStateAt: "not shut down cleanly",
 		control.MinRecoveryAt + 4: "didn't write", control.MinRecoveryAt + 8: "didn't write",
 	} {
-		n.altered(kept.dataPath(liveControl), func(b []byte) []byte { b[at]++; return resummed(b, control.SumAt) }, refused(reason))
+		n.altered(kept.DataPath(spec.LiveControl), func(b []byte) []byte { b[at]++; return resummed(b, control.SumAt) }, refused(reason))
 	}
-	n.altered(kept.dataPath(liveControl), nil, func() { n.wantRefusal(o, "used already") })
+	n.altered(kept.DataPath(spec.LiveControl), nil, func() { n.wantRefusal(o, "used already") })
 }
 
 // untilStep is a context that ends when the work has come to a step.
@@ -335,7 +339,7 @@ func (c *untilStep) Done() <-chan struct{} {
 func (p upgradePair) interruptions(n *node) {
 	p.t.Helper()
 	o := p.options(false)
-	n.must("stage the other way", n.reusing(p.options(true), &Gauge{}).stage(n.ctx()))
+	n.must("stage the other way", n.upgrade.Reusing(p.options(true), &Gauge{}).Stage(n.ctx()))
 	for _, step := range []string{"comparing", "fetching", "linking", "syncing"} {
 		ctx := &untilStep{step: step}
 		ctx.Context, ctx.cancel = context.WithCancel(n.ctx())
@@ -345,24 +349,24 @@ func (p upgradePair) interruptions(n *node) {
 	n.must("abandon", n.AbandonReuse(n.ctx(), o))
 	n.wantNothingLeft()
 
-	r := n.reusing(o, &Gauge{})
+	r := n.upgrade.Reusing(o, &Gauge{})
 	// A kill between the move of the WAL's files and that of its link.
 	halfMoved := func() {
-		n.must("stage", r.stage(n.ctx()))
-		if exists(r.staged.dataPath(liveControl)) {
+		n.must("stage", r.Stage(n.ctx()))
+		if disk.Exists(r.Staged.DataPath(spec.LiveControl)) {
 			p.t.Fatal("the new data can be started while the old can")
 		}
-		n.must("disable", os.Rename(r.kept.dataPath(liveControl), r.kept.dataPath(disabledControl)))
-		n.must("move", os.Rename(r.staged.walPath("archive_status"), n.short("wal/archive_status")))
+		n.must("disable", os.Rename(r.Kept.DataPath(spec.LiveControl), r.Kept.DataPath(spec.DisabledControl)))
+		n.must("move", os.Rename(r.Staged.WALPath("archive_status"), n.short("wal/archive_status")))
 	}
 	// A failure of the last rename.
 	allMoved := func() {
-		n.must("stage", r.stage(n.ctx()))
-		n.must("obstruct", os.WriteFile(r.cfg.dataPath("obstacle"), nil, 0o600))
-		if err := r.publish(); err == nil || !exists(r.staged.dataPath(liveControl)) || exists(r.kept.dataPath(liveControl)) {
+		n.must("stage", r.Stage(n.ctx()))
+		n.must("obstruct", os.WriteFile(r.Cfg.DataPath("obstacle"), nil, 0o600))
+		if err := r.Publish(); err == nil || !disk.Exists(r.Staged.DataPath(spec.LiveControl)) || disk.Exists(r.Kept.DataPath(spec.LiveControl)) {
 			p.t.Fatalf("publish did not get to its last step: %v", err)
 		}
-		n.must("clear", os.Remove(r.cfg.dataPath("obstacle")))
+		n.must("clear", os.Remove(r.Cfg.DataPath("obstacle")))
 	}
 	for _, interrupt := range []func(){halfMoved, allMoved} {
 		interrupt()
@@ -385,8 +389,8 @@ func TestLinksAreUndoneOnlyBeforeTheFirstStart(t *testing.T) {
 		}
 	}
 	cfg := a.config()
-	a.altered(cfg.dataPath(seedControl), nil, func() { wantUndone(false) })
-	a.must("interrupt", os.Rename(cfg.dataPath(liveControl), cfg.dataPath(disabledControl)))
+	a.altered(cfg.DataPath(upgrade.SeedControl), nil, func() { wantUndone(false) })
+	a.must("interrupt", os.Rename(cfg.DataPath(spec.LiveControl), cfg.DataPath(spec.DisabledControl)))
 	wantUndone(true)
 	wantUndone(true)
 	a.exchange(upgraded, "", oldBin)
@@ -429,7 +433,7 @@ func TestATableOfSeveralSegmentsIsReused(t *testing.T) {
 	b.must("reuse", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}))
 	b.startReplica(a.node).awaitStreaming(a.node)
 	t.Logf("it streams after %s", time.Since(began))
-	if second := b.config().dataPath(b.sql("SELECT pg_relation_filepath('big')") + ".1"); fileSize(second) == 0 {
+	if second := b.config().DataPath(b.sql("SELECT pg_relation_filepath('big')") + ".1"); disk.Size(second) == 0 {
 		t.Errorf("%s is missing", second)
 	}
 	if got := b.sql("SELECT count(*) FROM big"); got != "140000" {

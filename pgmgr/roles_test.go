@@ -10,15 +10,16 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func (n *node) reconfigure(change func(*Config)) {
+func (n *node) reconfigure(change func(*spec.Config)) {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.Parameters = maps.Clone(cfg.Parameters)
 	change(&cfg)
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 func (n *node) shows(name, want string) {
@@ -35,7 +36,7 @@ func (n *node) shows(name, want string) {
 func TestAServerHasWhatItsRoleHas(t *testing.T) {
 	t.Parallel()
 	trust := []string{"local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"}
-	byRole := func(c *Config) {
+	byRole := func(c *spec.Config) {
 		c.Parameters["work_mem"] = "5MB"
 		c.RecoveryConf = map[string]string{"recovery_min_apply_delay": "7ms"}
 		c.PgHBA = trust
@@ -86,7 +87,7 @@ func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
 	rules := []string{"local all all trust", "host replication copy 127.0.0.1/32 scram-sha-256", "host all all 127.0.0.1/32 scram-sha-256"}
 	make := func(name string) *node {
 		n := emptyNode(t, name)
-		n.reconfigure(func(c *Config) {
+		n.reconfigure(func(c *spec.Config) {
 			c.PgHBA, c.UsePgRewind, c.UseSlots = rules, false, false
 			c.Replication = Credentials{Username: "copy", Password: "secret"}
 		})
@@ -142,7 +143,7 @@ func TestProgramsMayHaveOtherNames(t *testing.T) {
 	}
 	a, b := emptyNode(t, "a"), emptyNode(t, "b")
 	for _, n := range []*node{a, b} {
-		n.reconfigure(func(c *Config) { c.BinDir, c.BinName = bin, names })
+		n.reconfigure(func(c *spec.Config) { c.BinDir, c.BinName = bin, names })
 	}
 	a.must("bootstrap", a.Bootstrap(a.ctx()))
 	a.startPrimary()

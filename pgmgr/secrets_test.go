@@ -30,7 +30,7 @@ func TestThePasswordOfAKeyReachesToolsButNoCommandLine(t *testing.T) {
 	b := emptyNode(t, "b")
 	cfg := b.config()
 	cfg.Replication, cfg.Rewind = files, files
-	b.must("reconfigure", b.Reconfigure(cfg))
+	b.must("reconfigure", b.Reconfigure(Config(cfg)))
 	seen := filepath.Join(t.TempDir(), "seen")
 	record := `echo "$0 $*" >> ` + seen + "\n"
 

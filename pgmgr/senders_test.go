@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -15,11 +16,11 @@ func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 	a := newNode(t, "a")
 	a.param("wal_level", "logical")
 	a.startPrimary().sql("SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
-	s := a.config().local("consumer")
-	s.params = map[string]string{"replication": "database"}
-	consumer, err := s.connect(a.ctx())
+	s := session.Local(a.config(), "consumer")
+	s.Params = map[string]string{"replication": "database"}
+	consumer, err := s.Connect(a.ctx())
 	a.must("log in", err)
-	defer hangUp(consumer)
+	defer session.HangUp(consumer)
 	consumer.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION SLOT cdc LOGICAL 0/0"})
 	a.must("start to consume", consumer.Frontend().Flush()) // it never confirms
 	a.insert(1)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -40,16 +42,16 @@ var harmlessSettings = strings.Fields(`
 func TestEveryParameterOfASessionIsPinnedOrHarmless(t *testing.T) {
 	for _, major := range []int{12, 13, 15, 17, 18, 19} {
 		t.Run(strconv.Itoa(major), func(t *testing.T) {
-			n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *Config) { c.BinDir = pgtest.BinDirOf(t, major) })
-			n.must("initdb", n.initdb(n.ctx(), n.config()))
+			n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *spec.Config) { c.BinDir = pgtest.BinDirOf(t, major) })
+			n.must("initdb", n.create.Initdb(n.ctx(), n.config()))
 			n.startPrimary()
 			defer n.stop()
-			s := n.config().local(appVerb)
-			s.version = 0 // as for another member: the server tells it
-			conn, err := s.connect(n.ctx())
+			s := session.Local(n.config(), session.AppOperation)
+			s.Version = 0 // as for another member: the server tells it
+			conn, err := s.Connect(n.ctx())
 			n.must("connect", err)
-			defer hangUp(conn)
-			open, err := column(n.ctx(), conn, `SELECT lower(name) || ':' || category FROM pg_settings
+			defer session.HangUp(conn)
+			open, err := session.Column(n.ctx(), conn, `SELECT lower(name) || ':' || category FROM pg_settings
 				WHERE context IN ('user', 'superuser', 'backend', 'superuser-backend') AND source <> 'client'`)
 			n.must("read pg_settings", err)
 			if len(open) < 100 {
@@ -57,7 +59,7 @@ func TestEveryParameterOfASessionIsPinnedOrHarmless(t *testing.T) {
 			}
 			for _, line := range open {
 				name, category, _ := strings.Cut(line, ":")
-				if slices.ContainsFunc(pinnedSettings, func(p pinned) bool { return p.name == name }) {
+				if slices.ContainsFunc(session.PinnedSettings, func(p session.Pinned) bool { return p.Name == name }) {
 					t.Errorf("%s is not pinned on this version", name)
 				} else if !slices.Contains(harmlessSettings, name) &&
 					!slices.ContainsFunc(harmlessCategories, func(c string) bool { return strings.HasPrefix(category, c) }) {

@@ -1,182 +1,53 @@
 package pgmgr
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/slots"
 )
 
-// slots returns the server's replication slots, as the monitor saw them.
-func (r monitorRow) slots() (out []events.SlotState) {
-	for _, s := range r.Slots {
-		slot := events.SlotState{
-			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: s.WALStatus == "lost",
-			Database: s.Database, Plugin: s.Plugin, Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
-			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
-		}
-		for _, sender := range r.Standbys {
-			if s.Active && sender.PID == s.ActivePID {
-				slot.Consumer = strings.TrimSpace(sender.Name + " " + sender.Addr)
-			}
-		}
-		out = append(out, slot)
-	}
-	return out
-}
+// FailoverSlots says what FetchSlot does with a slot that has the failover property.
+type FailoverSlots = slots.FailoverSlots
 
-// SyncSlots creates and drops physical slots, on a replica too. Missing slots of want are created, and reserve WAL from
-// now on. Slots of drop are dropped if they are physical, inactive and not wanted. Slots in neither list are never
-// touched.
-//
-// It continues after a slot fails, and returns all errors joined.
+// The choices.
+const (
+	CopyThem  = slots.CopyThem
+	LeaveThem = slots.LeaveThem
+	SeedThem  = slots.SeedThem
+)
+
+// SyncSlots creates and drops physical slots, on a replica too.
 func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, dropped []string, err error) {
-	const op = "synchronize slots"
-	err = m.withLocal(ctx, op, func(conn *pgconn.PgConn) error {
-		have, err := column(ctx, conn, "SELECT slot_name FROM pg_catalog.pg_replication_slots")
-		if err != nil {
-			return fmt.Errorf("list slots: %w", err)
-		}
-		var errs []error
-		for _, name := range want {
-			if slices.Contains(have, name) || slices.Contains(created, name) {
-				continue
-			}
-			_, err := row(ctx, conn, "SELECT pg_catalog.pg_create_physical_replication_slot($1, true)", name)
-			if err != nil && sqlCode(err) != codeDuplicateObject {
-				errs = append(errs, fmt.Errorf("create slot %s: %w", name, err))
-				continue
-			}
-			created = append(created, name)
-		}
-		for _, name := range drop {
-			if slices.Contains(want, name) || !slices.Contains(have, name) {
-				continue
-			}
-			gone, err := column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots
-				WHERE slot_name = $1 AND slot_type = 'physical' AND NOT active`, name)
-			switch {
-			case err != nil && sqlCode(err) != codeObjectInUse && sqlCode(err) != codeUndefinedObject:
-				errs = append(errs, fmt.Errorf("drop slot %s: %w", name, err))
-			case err == nil && len(gone) > 0:
-				dropped = append(dropped, name)
-			}
-		}
-		return errors.Join(errs...)
-	})
-	return created, dropped, err
+	return m.slots.SyncSlots(ctx, want, drop)
 }
 
-// slotSynced reads the column synced of pg_replication_slots r, which exists since PostgreSQL 17.
-const slotSynced = `COALESCE((pg_catalog.to_jsonb(r)->>'synced')::pg_catalog.bool, false)`
-
-// DropLogicalSlots drops logical slots, and copies of them that are staged for the next start. It drops none if the
-// server's role has changed since the decision. It skips slots that are in use, and slots that PostgreSQL itself
-// synchronizes. It continues after a slot fails, and returns all errors joined.
+// DropLogicalSlots drops logical slots, and copies of them that are staged for the next start.
 func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby bool) (dropped []string, err error) {
-	err = m.withLocal(ctx, "drop logical slots", func(conn *pgconn.PgConn) error {
-		var errs []error
-		for _, name := range names {
-			m.holds.keep(name, nil)
-			errs = append(errs, os.RemoveAll(m.config().fetchedPath(name)))
-			gone, err := column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots r
-				WHERE slot_name = $1 AND slot_type = 'logical' AND NOT active AND pg_catalog.pg_is_in_recovery() = $2
-				AND NOT ($2 AND `+slotSynced+`)`, name, strconv.FormatBool(standby))
-			switch {
-			case err != nil && sqlCode(err) != codeObjectInUse && sqlCode(err) != codeUndefinedObject:
-				errs = append(errs, fmt.Errorf("drop slot %s: %w", name, err))
-			case err == nil && len(gone) > 0:
-				dropped = append(dropped, name)
-			}
-		}
-		return errors.Join(errs...)
-	})
-	return dropped, err
+	return m.slots.DropLogicalSlots(ctx, names, standby)
 }
 
-// withDatabase is withLocal in the database of a logical slot. An empty name means the agent's usual database.
-func (m *Manager) withDatabase(ctx context.Context, op, database string, f func(*pgconn.PgConn) error) error {
-	cfg := m.config()
-	s := cfg.local(appVerb)
-	s.database = cmp.Or(database, s.database)
-	conn, err := cfg.connectLocal(ctx, s)
-	if err != nil {
-		return orUnavailable(op, err)
-	}
-	defer hangUp(conn)
-	if err = f(conn); ctx.Err() != nil || isConnLost(err) {
-		return orClassed(ErrUnknown, op, err)
-	}
-	return orUnavailable(op, err)
-}
-
-// CreateLogicalSlot creates the slot on a primary, unless one of that name exists. It waits for running write
-// transactions to end, however long that takes. With failover (PostgreSQL 17 or later), standbys that use PostgreSQL's
-// slot synchronization copy the slot.
+// CreateLogicalSlot creates the slot on a primary, unless one of that name exists.
 func (m *Manager) CreateLogicalSlot(ctx context.Context, slot events.PermanentSlot, failover bool) error {
-	options := ""
-	if failover {
-		options = ", failover => true"
-	}
-	return m.withDatabase(ctx, "create slot "+slot.Name, slot.Database, func(conn *pgconn.PgConn) error {
-		_, err := column(ctx, conn, `SELECT pg_catalog.pg_create_logical_replication_slot($1, $2`+options+`)
-			WHERE NOT pg_catalog.pg_is_in_recovery()`, slot.Name, slot.Plugin)
-		if sqlCode(err) == codeDuplicateObject {
-			return nil
-		}
-		return err
-	})
+	return m.slots.CreateLogicalSlot(ctx, slot, failover)
 }
 
-// EnableFailover gives a logical slot on the primary the failover property, without which synchronized_standby_slots doesn't
-// apply to it. PostgreSQL changes no slot that is in use, so its consumer is disconnected.
+// EnableFailover gives a logical slot on the primary the failover property, without which synchronized_standby_slots doesn't apply to it.
 func (m *Manager) EnableFailover(ctx context.Context, slot events.PermanentSlot) error {
-	op, cfg := "enable failover for slot "+slot.Name, m.config()
-	s := cfg.local(appVerb)
-	s.database, s.params = slot.Database, map[string]string{"replication": "database"}
-	conn, err := cfg.connectLocal(ctx, s)
-	if err != nil {
-		return orUnavailable(op, err)
-	}
-	defer hangUp(conn)
-	// A replication connection takes no parameters; a slot's name has only letters, digits and underscores.
-	_, err = conn.Exec(ctx, `SELECT pg_catalog.pg_terminate_backend(active_pid, 5000) FROM pg_catalog.pg_replication_slots
-		WHERE slot_name = '`+slot.Name+`' AND active AND NOT failover`).ReadAll()
-	if err == nil {
-		_, err = conn.Exec(ctx, `ALTER_REPLICATION_SLOT "`+slot.Name+`" (FAILOVER true)`).ReadAll()
-	}
-	return orUnavailable(op, err)
+	return m.slots.EnableFailover(ctx, slot)
 }
 
-// AdvanceSlots advances the slots of one database, or physical slots if database is empty. A slot that is already at
-// its position is only marked as used. It skips slots that are in use, missing or further ahead. It also skips logical
-// slots on a primary, which only their consumers may advance. A copy whose WAL turns out to be missing is dropped,
-// because PostgreSQL does not always show it as lost, and it would retain all later WAL.
+// AdvanceSlots advances the slots of one database, or physical slots if database is empty.
 func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events.SlotAt) error {
-	return m.withDatabase(ctx, "advance slots", database, func(conn *pgconn.PgConn) error {
-		var errs []error
-		for _, at := range to {
-			_, err := column(ctx, conn, `SELECT pg_catalog.pg_replication_slot_advance(slot_name, $2) FROM pg_catalog.pg_replication_slots
-				WHERE slot_name = $1 AND NOT active AND COALESCE(confirmed_flush_lsn, restart_lsn) <= $2
-				AND (slot_type = 'physical' OR pg_catalog.pg_is_in_recovery())`, at.Name, at.LSN.String())
-			code := sqlCode(err)
-			if err == nil || code == codeObjectInUse || code == codeUndefinedObject {
-				continue
-			}
-			errs = append(errs, fmt.Errorf("slot %s: %w", at.Name, err))
-			if code == codeUndefinedFile {
-				_, err = m.DropLogicalSlots(ctx, []string{at.Name}, true)
-				errs = append(errs, err)
-			}
-		}
-		return errors.Join(errs...)
-	})
+	return m.slots.AdvanceSlots(ctx, database, to)
+}
+
+// FetchSlot reads a logical slot from the primary as the rewind user, and stages it for the next start of this standby.
+func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot events.PermanentSlot, failover FailoverSlots) error {
+	return m.slots.FetchSlot(ctx, primary, slot, failover)
+}
+
+// CopyProtectedFrom returns the position from which this standby's copy of a logical slot has all the catalog rows that it needs.
+func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream, slot, through string) (from events.LSN, err error) {
+	return m.slots.CopyProtectedFrom(ctx, primary, slot, through)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/slots"
 )
 
 var cdc = events.PermanentSlot{Name: "cdc", Database: "postgres", Plugin: "test_decoding"}
@@ -24,7 +26,7 @@ func decodingPair(t *testing.T) (a, b *node) {
 	}
 	cfg := b.config()
 	cfg.UseSlots = true
-	b.must("use slots", b.Reconfigure(cfg))
+	b.must("use slots", b.Reconfigure(Config(cfg)))
 	a.startPrimary().sqlSlots(b)
 	a.sql("CREATE TABLE changes (n int)")
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
@@ -41,7 +43,7 @@ func TestACopyDecodesAllThatTheConsumerHasNotConfirmed(t *testing.T) {
 	a, b := decodingPair(t)
 	open, err := a.session()
 	a.must("connect", err)
-	defer hangUp(open)
+	defer session.HangUp(open)
 	for range 3 {
 		a.must("begin", open.Exec(a.ctx(), "COMMIT; BEGIN; INSERT INTO changes VALUES (1)").Close())
 		a.sql("CHECKPOINT")
@@ -92,13 +94,13 @@ func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
 	refused(b.FetchSlot(b.ctx(), a.upstream(), other, CopyThem), "another database or plugin")
 
 	b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem))
-	path := filepath.Join(b.config().fetchedPath("cdc"), "state")
+	path := filepath.Join(slots.FetchedPath(b.config(), "cdc"), "state")
 	state, err := os.ReadFile(path)
 	b.must("read", err)
 	control, err := b.Control(b.ctx())
 	b.must("control", err)
-	takes := func(level, slots string) error {
-		return b.config().checkSlotUsable("cdc", state, control, map[string]string{"wal_level": level, "max_replication_slots": slots})
+	takes := func(level, most string) error {
+		return slots.CheckSlotUsable(b.config(), "cdc", state, control, map[string]string{"wal_level": level, "max_replication_slots": most})
 	}
 	b.sqlSlots(a)
 	refused(takes("replica", "10"), "wal_level")
@@ -115,13 +117,6 @@ func TestNoCopyIsTakenThatWouldHarm(t *testing.T) {
 	refused(b.FetchSlot(b.ctx(), a.upstream(), cdc, CopyThem), "doesn't stream")
 	if left := b.observe().SlotCopies; len(left) > 0 {
 		t.Errorf("%v would have the standby restarted again", left)
-	}
-}
-
-func TestTransactionIDsGoRound(t *testing.T) {
-	t.Parallel()
-	if !xidBefore("4294967290", "5") || xidBefore("5", "4294967290") || xidBefore("5", "5") || !xidBefore("5", "6") {
-		t.Error("they are compared as plain numbers")
 	}
 }
 
@@ -155,13 +150,6 @@ func TestACopyOfACopyCanBeAdvanced(t *testing.T) {
 	a.must("advance", a.AdvanceSlots(a.ctx(), "postgres", []events.SlotAt{{Name: "absent", LSN: to}, {Name: "cdc", LSN: to}}))
 	if got := a.observe().Slots[1]; got.Synced || got.Confirmed != to {
 		t.Errorf("%+v, want it at %s", got, to)
-	}
-}
-
-func TestTransactionIDsGetTheirEpoch(t *testing.T) {
-	t.Parallel()
-	if withEpoch(5, 7<<32|9) != 7<<32|5 || withEpoch(4294967290, 7<<32|9) != 6<<32|4294967290 {
-		t.Error("the primary would ignore the feedback")
 	}
 }
 

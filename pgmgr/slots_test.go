@@ -83,11 +83,11 @@ func TestAReplicaFeedsAnotherThroughASlotOfItsOwn(t *testing.T) {
 	c := emptyNode(t, "c")
 	cfg := c.config()
 	cfg.UseSlots = true
-	c.must("reconfigure", c.Reconfigure(cfg))
+	c.must("reconfigure", c.Reconfigure(Config(cfg)))
 	c.must("clone", c.Clone(c.ctx(), a.upstream(), CloneOptions{}))
 	c.startReplica(b)
 	c.eventually("is refused without a slot", func() error {
-		log, err := os.ReadFile(b.config().logFile())
+		log, err := os.ReadFile(b.config().LogFile())
 		if err == nil && !strings.Contains(string(log), `replication slot "c" does not exist`) {
 			err = errors.New("nothing in the log yet")
 		}
@@ -103,7 +103,7 @@ func slotted(t *testing.T, name string, from *node) *node {
 	n := emptyNode(t, name)
 	cfg := n.config()
 	cfg.UseSlots = true
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 	from.sqlSlots(n)
 	n.must("clone", n.Clone(n.ctx(), from.upstream(), CloneOptions{}))
 	n.startReplica(from).awaitStreaming(from)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -28,7 +30,7 @@ func (n *node) keepsLocks(why string, locks ...string) {
 	n.t.Helper()
 	n.must("clear stale locks", n.ClearStaleLocks(n.ctx()))
 	for _, lock := range locks {
-		if !exists(lock) {
+		if !disk.Exists(lock) {
 			n.t.Fatalf("%s was removed, although %s", lock, why)
 		}
 	}
@@ -39,9 +41,9 @@ func TestOnlyADeadServersLockFilesAreRemoved(t *testing.T) {
 	cfg := n.config()
 	// The agent's configuration doesn't know the second directory.
 	n.must("set the directories",
-		os.WriteFile(cfg.dataPath(autoConf), fmt.Appendf(nil, "unix_socket_directories = '%s, %s'\n", cfg.RunDir, second), 0o600))
+		os.WriteFile(cfg.DataPath(spec.AutoConf), fmt.Appendf(nil, "unix_socket_directories = '%s, %s'\n", cfg.RunDir, second), 0o600))
 	socket := fmt.Sprintf(".s.PGSQL.%d", cfg.Port)
-	locks := []string{filepath.Join(cfg.RunDir, socket+".lock"), filepath.Join(second, socket+".lock"), cfg.dataPath("postmaster.pid")}
+	locks := []string{filepath.Join(cfg.RunDir, socket+".lock"), filepath.Join(second, socket+".lock"), cfg.DataPath("postmaster.pid")}
 	n.startPrimary()
 	n.keepsLocks("the server runs", locks...)
 	n.withPID(os.Getpid(), locks[0])

@@ -10,6 +10,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -19,7 +22,7 @@ func TestACopyIsEndedOnlyWhenItStandsStill(t *testing.T) {
 	t.Parallel()
 	const timeout = 5 * time.Second
 	a := newNode(t, "a").startPrimary()
-	b := emptyNode(t, "b").with(func(c *Config) { c.StallTimeout = timeout })
+	b := emptyNode(t, "b").with(func(c *spec.Config) { c.StallTimeout = timeout })
 	b.slowClone()
 	ended := make(chan error, 1)
 	go func() { ended <- b.Clone(b.ctx(), a.upstream(), CloneOptions{}) }()
@@ -32,7 +35,7 @@ func TestACopyIsEndedOnlyWhenItStandsStill(t *testing.T) {
 	if len(ended) > 0 {
 		t.Fatalf("a copy that advances has ended: %v", <-ended)
 	}
-	sender := atoi(a.sql("SELECT pid FROM pg_stat_replication WHERE state = 'backup'"))
+	sender := spec.Atoi(a.sql("SELECT pid FROM pg_stat_replication WHERE state = 'backup'"))
 	a.must("stop the sender", syscall.Kill(sender, syscall.SIGSTOP))
 	err := <-ended
 	a.must("let the sender go on", syscall.Kill(sender, syscall.SIGCONT))
@@ -67,7 +70,7 @@ func TestAStandbyWithUnreplayedWALBeyondTheForkIsRewound(t *testing.T) {
 
 func TestABacklogThatCannotBeSavedIsArchivedOrKept(t *testing.T) {
 	t.Parallel()
-	archive := pgtest.EmptyDataDir(t)
+	repo := pgtest.EmptyDataDir(t)
 	a := newNode(t, "a")
 	a.param("archive_mode", "on")
 	a.param("archive_command", "false")
@@ -79,19 +82,19 @@ func TestABacklogThatCannotBeSavedIsArchivedOrKept(t *testing.T) {
 	b.promote()
 	b.checkpointed()
 
-	queue := a.config().spool(spoolQueue)
-	a.must("make a spool that takes nothing", errors.Join(a.config().makeSpool(), os.Chmod(queue, 0o500)))
+	queue := archive.SpoolPath(a.config(), archive.SpoolQueue)
+	a.must("make a spool that takes nothing", errors.Join(archive.MakeSpool(a.config()), os.Chmod(queue, 0o500)))
 	defer func() { a.must("open the spool", os.Chmod(queue, 0o700)) }()
 	for verb, err := range map[string]error{
 		"rewind": a.Rewind(a.ctx(), b.upstream()), "clone": a.Clone(a.ctx(), b.upstream(), CloneOptions{Replace: true}),
 	} {
-		if !errors.Is(err, ErrBacklog) || a.config().queuedPath(segment) == "" {
+		if !errors.Is(err, ErrBacklog) || archive.QueuedPath(a.config(), segment) == "" {
 			t.Fatalf("%s with a backlog that can go nowhere: %v", verb, err)
 		}
 	}
-	a.param("archive_command", "cp %p "+archive+"/%f")
+	a.param("archive_command", "cp %p "+repo+"/%f")
 	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
-	if !exists(archive + "/" + segment) {
+	if !disk.Exists(repo + "/" + segment) {
 		t.Errorf("%s was not archived", segment)
 	}
 }
@@ -108,10 +111,10 @@ func TestTheQueueIsArchivedForItsOwnClusterOnly(t *testing.T) {
 	a.kill()
 	a.must("save the backlog", a.SaveBacklog(a.ctx()))
 	a.param("archive_command", "cp %p "+archive+"/%f")
-	if _, err := a.ArchiveQueued(a.ctx(), "7000000000000000001"); err == nil || exists(archive+"/"+segment) {
+	if _, err := a.ArchiveQueued(a.ctx(), "7000000000000000001"); err == nil || disk.Exists(archive+"/"+segment) {
 		t.Errorf("archived for another cluster: %v", err)
 	}
-	if _, err := a.ArchiveQueued(a.ctx(), a.observe().Data.SystemID); err != nil || !exists(archive+"/"+segment) {
+	if _, err := a.ArchiveQueued(a.ctx(), a.observe().Data.SystemID); err != nil || !disk.Exists(archive+"/"+segment) {
 		t.Errorf("not archived for its own: %v", err)
 	}
 }

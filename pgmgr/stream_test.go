@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -38,7 +40,7 @@ func TestClonedReplicaStreamsAndIsObserved(t *testing.T) {
 	if pa.Data.Standby || !rb.Data.Standby || pa.Data.ControlState != pgdata.StateInProduction || !pa.Data.CanRewind {
 		t.Errorf("data directories: %+v and %+v", pa.Data, rb.Data)
 	}
-	if pa.ServerVersion < minVersion || pa.StartedAt == "" {
+	if pa.ServerVersion < instance.MinVersion || pa.StartedAt == "" {
 		t.Errorf("version %d, started at %q", pa.ServerVersion, pa.StartedAt)
 	}
 	if got := b.sql("SELECT count(*) FROM t"); got != "10" {
@@ -65,21 +67,21 @@ func TestObserveOnAKeptConnectionTakesOneRoundTrip(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	a.observe()
 	a.eventually("the control file is old enough to be trusted", func() error {
-		id, err := identify(filepath.Join(a.config().DataDir, "global", "pg_control"))
-		if err == nil && time.Since(id.mtime) < 2*settled {
+		id, err := instance.Identify(filepath.Join(a.config().DataDir, "global", "pg_control"))
+		if err == nil && time.Since(id.Mtime) < 2*instance.Settled {
 			err = errors.New("just written")
 		}
 		return err
 	})
 	before := strings.Count(a.logs.String(), "tool=pg_controldata")
-	backend := a.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + appMonitor + "'")
+	backend := a.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + session.AppMonitor + "'")
 	const rounds = 50
 	began := time.Now()
 	for range rounds {
 		a.observe()
 	}
 	t.Logf("a heartbeat takes %s", (time.Since(began) / rounds).Round(time.Microsecond))
-	if again := a.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + appMonitor + "'"); again != backend {
+	if again := a.sql("SELECT pid FROM pg_stat_activity WHERE application_name = '" + session.AppMonitor + "'"); again != backend {
 		t.Errorf("the connection was replaced: backend %s, then %s", backend, again)
 	}
 	if n := strings.Count(a.logs.String(), "tool=pg_controldata") - before; n > 1 {

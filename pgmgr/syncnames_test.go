@@ -9,6 +9,10 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func named(names ...events.NodeName) events.SyncNames { return events.SyncNames{Names: names} }
@@ -18,7 +22,7 @@ func (n *node) synced(strict bool) *node {
 	n.t.Helper()
 	cfg := n.config()
 	cfg.Sync, cfg.SyncStrict = true, strict
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 	return n
 }
 
@@ -80,7 +84,7 @@ func TestCommitsWaitForTheStandbyThatIsNamed(t *testing.T) {
 func TestHeldNamesAreKept(t *testing.T) {
 	t.Parallel()
 	a := emptyNode(t, "a")
-	a.param(gucSyncNames, "")
+	a.param(spec.GUCSyncNames, "")
 	a.must("bootstrap", a.Bootstrap(a.ctx()))
 	a.startPrimary().synced(false)
 	a.sql("ALTER SYSTEM SET synchronous_standby_names = 'by_hand'")
@@ -113,9 +117,9 @@ func TestHeldNamesAreKept(t *testing.T) {
 	cfg.Sync = false
 	params := map[string]string{}
 	maps.Copy(params, cfg.Parameters)
-	params[gucSyncNames] = "own"
+	params[spec.GUCSyncNames] = "own"
 	cfg.Parameters = params
-	a.must("reconfigure", a.Reconfigure(cfg))
+	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	if _, err := a.WriteConfig(a.ctx(), RolePrimary, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -169,12 +173,12 @@ func TestNobodyIsNamedWithoutAConnectionLeft(t *testing.T) {
 	var clients sync.WaitGroup
 	for {
 		conn, err := a.session()
-		if sqlCode(err) == codeTooManyConnections {
+		if fail.SQLCode(err) == fail.CodeTooManyConnections {
 			break
 		}
 		a.must("connect", err)
 		clients.Go(func() {
-			defer hangUp(conn)
+			defer session.HangUp(conn)
 			if _, err := conn.Exec(a.ctx(), "INSERT INTO t VALUES (1)").ReadAll(); err != nil {
 				t.Errorf("a commit that waited: %v", err)
 			}
@@ -191,15 +195,16 @@ func TestNobodyIsNamedWithoutAConnectionLeft(t *testing.T) {
 func TestAConfigurationThatCannotBeReadEndsNobodysWaiting(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cfg := Config{DataDir: dir, Sync: true}
-	m := &Manager{}
-	if held, err := m.heldFor(cfg, RolePrimary); err != nil || held != (heldNames{on: true, text: events.SyncNames{Hold: true}.Text()}) {
+	cfg := spec.Config{DataDir: dir, Sync: true}
+	m := withoutKeeper(cfg)
+	if held, err := m.conffile.HeldFor(cfg, RolePrimary); err != nil ||
+		held != (conffile.HeldNames{On: true, Text: events.SyncNames{Hold: true}.Text()}) {
 		t.Errorf("without a file: %+v, %v", held, err)
 	}
-	if err := os.Mkdir(cfg.confPath("postgresql.conf"), 0o700); err != nil {
+	if err := os.Mkdir(cfg.ConfPath("postgresql.conf"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if held, err := m.heldFor(cfg, RolePrimary); !errors.Is(err, ErrUnavailable) {
+	if held, err := m.conffile.HeldFor(cfg, RolePrimary); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("with a file that can't be read: %+v, %v", held, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -32,7 +33,7 @@ func (n *node) mapped(from string) (to string) {
 	to = n.short("copy for " + n.name)
 	cfg := n.config()
 	cfg.Basebackup = []Option{{Name: "no-sync"}, {Name: "tablespace-mapping", Value: from + "=" + to}}
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 	return to
 }
 
@@ -60,7 +61,7 @@ func TestACopyWithATablespaceIsMadeAnew(t *testing.T) {
 	slow := fast
 	slow.Basebackup = append([]Option{{Name: "max-rate", Value: "32"}}, fast.Basebackup...)
 	for _, until := range []string{filepath.Join(to, "PG_*"), filepath.Join(b.config().DataDir, "PG_VERSION")} {
-		b.must("reconfigure", b.Reconfigure(slow))
+		b.must("reconfigure", b.Reconfigure(Config(slow)))
 		if strings.HasSuffix(until, "PG_VERSION") {
 			a.sql("TRUNCATE spaced")
 		}
@@ -70,7 +71,7 @@ func TestACopyWithATablespaceIsMadeAnew(t *testing.T) {
 		})
 		b.wantClass("interrupted clone", err, ErrUnavailable)
 		b.wantRecreatable()
-		b.must("reconfigure", b.Reconfigure(fast))
+		b.must("reconfigure", b.Reconfigure(Config(fast)))
 		b.must("clone again", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	}
 	b.startReplica(a).awaitStreaming(a)
@@ -88,10 +89,10 @@ func TestTablespacesOfOthersAreNeverEmptied(t *testing.T) {
 	if err != nil {
 		t.Fatalf("copy by hand: %v: %s", err, out)
 	}
-	if own := b.ownTablespaces(); len(own) > 0 {
+	if own := b.instance.OwnTablespaces(); len(own) > 0 {
 		t.Errorf("a copy made by hand takes %q for its own", own)
 	}
-	if own := a.ownTablespaces(); !slices.Equal(own, []string{from}) {
+	if own := a.instance.OwnTablespaces(); !slices.Equal(own, []string{from}) {
 		t.Errorf("the original owns %q", own)
 	}
 	a.startPrimary()
@@ -123,22 +124,10 @@ func (n *node) refusesToReplace(of *node, location string) {
 	if !strings.Contains(err.Error(), location) {
 		n.t.Errorf("the error doesn't name %s: %v", location, err)
 	}
-	if !exists(filepath.Join(n.config().DataDir, "global", "pg_control")) {
+	if !disk.Exists(filepath.Join(n.config().DataDir, "global", "pg_control")) {
 		n.t.Error("the data directory was wiped")
 	}
 	if found, err := filepath.Glob(filepath.Join(location, "PG_*", "*", "*")); err != nil || len(found) == 0 {
 		n.t.Errorf("%s was emptied: %v", location, err)
-	}
-}
-
-func TestTablespaceMapping(t *testing.T) {
-	t.Parallel()
-	c := Config{Basebackup: []Option{
-		{Name: "label", Value: "/c=/x"}, {Name: "tablespace-mapping", Value: "/a/=/b"}, {Name: "tablespace-mapping", Value: `/o\=d=/n\=w`},
-	}}
-	for from, want := range map[string]string{"/a": "/b", "/o=d": "/n=w", "/c": "/c", "/a/a": "/a/a"} {
-		if got := c.mapTablespace(from); got != want {
-			t.Errorf("%s is mapped to %s, want %s", from, got, want)
-		}
 	}
 }

@@ -17,7 +17,7 @@ func TestADelayedReplicaThatReceivedMoreThanTheNewPrimaryKeepsItsDelay(t *testin
 		late.stop()
 		cfg := late.config()
 		cfg.RecoveryConf, cfg.UsePgRewind = map[string]string{"recovery_min_apply_delay": by}, false
-		late.must("configure", late.Reconfigure(cfg))
+		late.must("configure", late.Reconfigure(Config(cfg)))
 	}
 	delay("1h")
 	late.startReplica(a).awaitStreaming(a)

@@ -11,13 +11,15 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // upgradable is a running member of PostgreSQL 15, with its configuration apart from the data if asked.
 func upgradable(t *testing.T, apart bool) *node {
 	t.Helper()
-	n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *Config) {
+	n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *spec.Config) {
 		c.BinDir, c.PgHBA = pgtest.BinDirOf(t, 15), []string{"local all all trust"}
 		if apart {
 			c.ConfigDir = pgtest.EmptyDataDir(t)
@@ -52,22 +54,22 @@ func TestTheCheckOfAnUpgradeStartsTheNewVersionWithTheRealConfiguration(t *testi
 	n.param("max_locks_per_transaction", "100")
 	f := n.checkUpgradeTo(19, true)
 	if wantFinding(t, f.Notes, "max_locks_per_transaction is set to 100",
-		"set it to 200"); len(f.Problems) > 0 || exists(cfg.RunDir+"/archived") {
-		t.Fatalf("a sound member: %+v; archived: %t", f, exists(cfg.RunDir+"/archived"))
+		"set it to 200"); len(f.Problems) > 0 || disk.Exists(cfg.RunDir+"/archived") {
+		t.Fatalf("a sound member: %+v; archived: %t", f, disk.Exists(cfg.RunDir+"/archived"))
 	}
 
-	n.with(func(c *Config) {
+	n.with(func(c *spec.Config) {
 		c.PgHBA = append(c.PgHBA, `host all all 127.0.0.1/32 radius radiusservers=127.0.0.1 radiussecrets=x`)
 	})
 	wantFinding(t, n.checkUpgradeTo(19, false).Problems, "19 doesn't start",
-		`invalid authentication method "radius"`, cfg.confPath(hbaConf))
-	n.with(func(c *Config) { c.PgHBA = cfg.PgHBA })
+		`invalid authentication method "radius"`, cfg.ConfPath(spec.HBAConf))
+	n.with(func(c *spec.Config) { c.PgHBA = cfg.PgHBA })
 
 	// One check finds all that doesn't keep the server from starting.
-	n.appendTo(cfg.confPath(identConf), "half a")
-	n.appendTo(cfg.baseConf(), "session_preload_libraries = 'auto_explain, old_snapshot'\narchive_library = 'no_archiver'")
+	n.appendTo(cfg.ConfPath(spec.IdentConf), "half a")
+	n.appendTo(cfg.BaseConf(), "session_preload_libraries = 'auto_explain, old_snapshot'\narchive_library = 'no_archiver'")
 	n.sql("CREATE DATABASE other")
-	_, err := n.askIn(n.ctx(), "other", "CREATE FUNCTION sync(text) RETURNS void LANGUAGE c AS '$libdir/adminpack', 'pg_file_sync'")
+	_, err := n.instance.AskIn(n.ctx(), "other", "CREATE FUNCTION sync(text) RETURNS void LANGUAGE c AS '$libdir/adminpack', 'pg_file_sync'")
 	n.must("create a function", err)
 	n.sql(`CREATE FUNCTION renamed() RETURNS void LANGUAGE c AS '$libdir/cube', 'cube_in'; UPDATE pg_proc SET prosrc = 'cube_gone' WHERE proname = 'renamed';
 		CREATE ROLE app; ALTER ROLE app SET local_preload_libraries = 'no_plugin';
@@ -75,7 +77,7 @@ func TestTheCheckOfAnUpgradeStartsTheNewVersionWithTheRealConfiguration(t *testi
 	n.sql("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")
 	n.sql("SELECT pg_create_logical_replication_slot('bound', setting || '/test_decoding') FROM pg_config WHERE name = 'PKGLIBDIR'")
 	f = n.checkUpgradeTo(19, false)
-	wantFinding(t, f.Problems, cfg.confPath(identConf), "missing entry")
+	wantFinding(t, f.Problems, cfg.ConfPath(spec.IdentConf), "missing entry")
 	wantFinding(t, f.Problems, "session_preload_libraries needs the library old_snapshot")
 	wantFinding(t, f.Problems, "archive_library needs the library no_archiver")
 	wantFinding(t, f.Problems, "function sync in database other", "adminpack")
@@ -83,7 +85,7 @@ func TestTheCheckOfAnUpgradeStartsTheNewVersionWithTheRealConfiguration(t *testi
 	wantFinding(t, f.Problems, "session_preload_libraries of a role", "$libdir/old_snapshot")
 	wantFinding(t, f.Notes, "local_preload_libraries of a role", "plugins/no_plugin", "neither version")
 	wantFinding(t, f.Problems, "the logical slot bound needs the library")
-	if left, _ := filepath.Glob(cfg.confPath(".*trial*")); len(f.Problems) != 7 || len(left) > 0 {
+	if left, _ := filepath.Glob(cfg.ConfPath(".*trial*")); len(f.Problems) != 7 || len(left) > 0 {
 		t.Errorf("the check has found %q, and left %v", f.Problems, left)
 	}
 }
@@ -93,31 +95,31 @@ func TestTheCheckOfAnUpgradeReadsEveryFile(t *testing.T) {
 	t.Parallel()
 	n := upgradable(t, false)
 	cfg := n.config()
-	n.must("make directories", errors.Join(os.Mkdir(cfg.dataPath("conf.d"), 0o700), os.Mkdir(cfg.dataPath("pg_ssl"), 0o700)))
+	n.must("make directories", errors.Join(os.Mkdir(cfg.DataPath("conf.d"), 0o700), os.Mkdir(cfg.DataPath("pg_ssl"), 0o700)))
 	out, err := exec.CommandContext(n.ctx(), pgtest.Tool(t, "openssl", "/usr/bin/openssl"), "req", "-x509", "-nodes", "-subj", "/CN=a",
-		"-newkey", "rsa:2048", "-keyout", cfg.dataPath("server.key"), "-out", cfg.dataPath("server.crt")).CombinedOutput()
-	n.must(string(out), errors.Join(err, copyFile(cfg.dataPath("server.crt"), cfg.dataPath("pg_ssl/ca.crt"))))
-	n.appendTo(cfg.baseConf(), "include_dir 'conf.d'\nssl = on")
-	n.appendTo(cfg.dataPath("admins"), "postgres")
-	n.with(func(c *Config) { c.PgHBA = append(c.PgHBA, "hostssl all @admins 127.0.0.1/32 cert") })
+		"-newkey", "rsa:2048", "-keyout", cfg.DataPath("server.key"), "-out", cfg.DataPath("server.crt")).CombinedOutput()
+	n.must(string(out), errors.Join(err, disk.CopyFile(cfg.DataPath("server.crt"), cfg.DataPath("pg_ssl/ca.crt"))))
+	n.appendTo(cfg.BaseConf(), "include_dir 'conf.d'\nssl = on")
+	n.appendTo(cfg.DataPath("admins"), "postgres")
+	n.with(func(c *spec.Config) { c.PgHBA = append(c.PgHBA, "hostssl all @admins 127.0.0.1/32 cert") })
 	if f := n.checkUpgradeTo(17, true); len(f.Problems) > 0 {
 		t.Fatalf("a sound member: %q", f.Problems)
 	}
 	for _, c := range []struct{ file, line, says string }{
-		{"conf.d/old.conf", "vacuum_defer_cleanup_age = 1", cfg.dataPath("conf.d/old.conf")},
-		{autoConf, "old_snapshot_threshold = 10", `unrecognized configuration parameter "old_snapshot_threshold"`},
-		{autoConf, "shared_preload_libraries = 'adminpack'", `could not access file "adminpack"`},
-		{autoConf, "ssl_key_file = 'gone.key'", "gone.key"},
-		{autoConf, "ssl_ca_file = '" + cfg.dataPath("pg_ssl/ca.crt") + "'", "isn't copied to the new data directory"},
-		{autoConf, "huge_pages = on\nshared_buffers = 4TB", "raise vm.nr_hugepages"},
+		{"conf.d/old.conf", "vacuum_defer_cleanup_age = 1", cfg.DataPath("conf.d/old.conf")},
+		{spec.AutoConf, "old_snapshot_threshold = 10", `unrecognized configuration parameter "old_snapshot_threshold"`},
+		{spec.AutoConf, "shared_preload_libraries = 'adminpack'", `could not access file "adminpack"`},
+		{spec.AutoConf, "ssl_key_file = 'gone.key'", "gone.key"},
+		{spec.AutoConf, "ssl_ca_file = '" + cfg.DataPath("pg_ssl/ca.crt") + "'", "isn't copied to the new data directory"},
+		{spec.AutoConf, "huge_pages = on\nshared_buffers = 4TB", "raise vm.nr_hugepages"},
 	} {
-		undo := n.appendTo(cfg.dataPath(c.file), c.line)
+		undo := n.appendTo(cfg.DataPath(c.file), c.line)
 		wantFinding(t, n.checkUpgradeTo(17, false).Problems, c.says)
 		undo()
 	}
-	n.with(func(c *Config) { c.Replica.PgHBA = []string{"local all all nonsense"} })
+	n.with(func(c *spec.Config) { c.Replica.PgHBA = []string{"local all all nonsense"} })
 	wantFinding(t, n.checkUpgradeTo(17, false).Problems, "as a replica", "nonsense")
-	n.with(func(c *Config) { c.Replica.PgHBA = nil })
+	n.with(func(c *spec.Config) { c.Replica.PgHBA = nil })
 
 	n.sql("CREATE VIEW gone AS SELECT checkpoints_timed FROM pg_stat_bgwriter")
 	wantFinding(t, n.checkUpgradeTo(17, true).Problems, "can't load the schema", "checkpoints_timed", "CREATE VIEW public.gone")
@@ -145,7 +147,7 @@ func TestAnUpgradeTo19GetsItsDefaultsAndAllStatistics(t *testing.T) {
 	_, err := n.Upgrade(n.ctx(), "new", o, &Gauge{})
 	n.must("upgrade", err)
 	n.must("exchange", errors.Join(n.Shelve(n.ctx(), ""), n.Unshelve("new")))
-	n.with(func(c *Config) { c.BinDir = o.BinDir }).startPrimary()
+	n.with(func(c *spec.Config) { c.BinDir = o.BinDir }).startPrimary()
 	n.must("analyze", n.Analyze(n.ctx(), &Gauge{}))
 	if got := n.sql("SELECT setting || ' ' || boot_val FROM pg_settings WHERE name = 'max_locks_per_transaction'"); got != "128 128" {
 		t.Errorf("max_locks_per_transaction and PostgreSQL's default are %s", got)
@@ -157,5 +159,5 @@ func TestAnUpgradeTo19GetsItsDefaultsAndAllStatistics(t *testing.T) {
 	n.sql("DELETE FROM spaced")
 	n.stop()
 	n.must("go back", errors.Join(n.Shelve(n.ctx(), "new"), n.Unshelve(""), n.ClearShelves()))
-	n.with(func(c *Config) { c.BinDir = f.BinDir }).startPrimary().wantSpaced("10000")
+	n.with(func(c *spec.Config) { c.BinDir = f.BinDir }).startPrimary().wantSpaced("10000")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -24,13 +25,13 @@ func TestTheCheckOfAnUpgradeTellsWhichStandbysNeedACopy(t *testing.T) {
 	}
 	usual := len(notes())
 	a.sql("CREATE ROLE weak LOGIN PASSWORD 'weak'")
-	b.with(func(c *Config) { c.Rewind = Credentials{Username: "weak", Password: "weak"} })
+	b.with(func(c *spec.Config) { c.Rewind = Credentials{Username: "weak", Password: "weak"} })
 	found := notes()
 	if wantFinding(t, found, "FULL COPY", "as weak", "permission denied"); len(found) != usual+1 {
 		t.Errorf("%d notes before, and now %q", usual, found)
 	}
 	b.stop()
-	b.with(func(c *Config) {
+	b.with(func(c *spec.Config) {
 		c.Rewind.Username, c.RecoveryConf = "nobody", map[string]string{"recovery_min_apply_delay": "1h"}
 	})
 	b.startReplica(a.node)
@@ -47,11 +48,11 @@ func TestAStandbyThatReusesItsFilesKeepsItsOwnCertificate(t *testing.T) {
 		cfg := n.config()
 		out, err := exec.CommandContext(n.ctx(), pgtest.Tool(t, "openssl", "/usr/bin/openssl"), "req",
 			"-x509", "-nodes", "-subj", "/CN="+n.name,
-			"-newkey", "rsa:2048", "-keyout", n.short("key"), "-out", cfg.dataPath("server.crt")).CombinedOutput()
-		n.must(string(out), errors.Join(err, os.Symlink(n.short("key"), cfg.dataPath("server.key"))))
+			"-newkey", "rsa:2048", "-keyout", n.short("key"), "-out", cfg.DataPath("server.crt")).CombinedOutput()
+		n.must(string(out), errors.Join(err, os.Symlink(n.short("key"), cfg.DataPath("server.key"))))
 		n.param("ssl", "on")
 	}
-	own, err := os.ReadFile(b.config().dataPath("server.crt"))
+	own, err := os.ReadFile(b.config().DataPath("server.crt"))
 	b.must("read", err)
 	f := b.checkUpgradeTo(17, false)
 	if wantFinding(t, f.Notes, "server.key is in the data directory"); len(f.Problems) > 0 {
@@ -63,7 +64,7 @@ func TestAStandbyThatReusesItsFilesKeepsItsOwnCertificate(t *testing.T) {
 	a.startPrimary()
 	b.must("reuse", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}))
 	b.startReplica(a.node).awaitStreaming(a.node)
-	if now, _ := os.ReadFile(b.config().dataPath("server.crt")); string(now) != string(own) ||
+	if now, _ := os.ReadFile(b.config().DataPath("server.crt")); string(now) != string(own) ||
 		b.sql("SHOW ssl") != "on" || b.config().Stamp() != upgraded {
 		t.Errorf("it has another certificate, or TLS is off, or it is of generation %q", b.config().Stamp())
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestPartitionedTablesGetStatistics(t *testing.T) {
@@ -24,7 +25,7 @@ func TestPartitionedTablesGetStatistics(t *testing.T) {
 func TestADataDirectoryThatDebianKnowsIsFound(t *testing.T) {
 	root, data := t.TempDir(), t.TempDir()
 	t.Setenv("PG_CLUSTER_CONF_ROOT", root)
-	m := &Manager{cfg: Config{DataDir: data}}
+	m := withoutKeeper(spec.Config{DataDir: data})
 	writeAll(t, root, map[string]string{"15/other/postgresql.conf": "data_directory = '/elsewhere'", "15/old/postgresql.conf": ""})
 	if got := m.DebianWarning(); got != "" {
 		t.Errorf("for other clusters: %s", got)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -40,7 +41,7 @@ func (n *node) awaitAnswer(sql, want string) {
 // amcheck checks all tables and indexes of the running primary. PostgreSQL 13 has no pg_amcheck.
 func (n *node) amcheck() {
 	n.t.Helper()
-	if cfg := n.config(); cfg.dataVersion() >= 14 {
+	if cfg := n.config(); cfg.DataVersion() >= 14 {
 		n.sql("CREATE EXTENSION IF NOT EXISTS amcheck; ALTER EXTENSION amcheck UPDATE")
 		n.tool("pg_amcheck", "--heapallindexed", "-h", cfg.RunDir, "-p", strconv.Itoa(cfg.Port), "-U", "postgres", "postgres")
 	}
@@ -69,7 +70,7 @@ func (p publisher) publish() { p.sql("INSERT INTO " + feedTable + " VALUES (1)")
 
 // streams counts how often a subscription has asked for changes.
 func (p publisher) streams() int {
-	log, err := os.ReadFile(p.config().logFile())
+	log, err := os.ReadFile(p.config().LogFile())
 	p.must("read the log", err)
 	return strings.Count(string(log), "replication command: START_REPLICATION")
 }
@@ -119,14 +120,14 @@ func upgradeASubscriber(t *testing.T, from, to int) {
 	p.awaitAnswer("SELECT count(*) FROM pg_replication_slots WHERE active", "0")
 	p.sql("SELECT pg_drop_replication_slot('feed'), pg_copy_logical_replication_slot('earlier', 'feed')")
 	p.publish()
-	a.appendTo(a.config().baseConf(), "shared_preload_libraries = pg_prewarm")
+	a.appendTo(a.config().BaseConf(), "shared_preload_libraries = pg_prewarm")
 	streams := p.streams()
 
 	a.upgrade()
-	if a.wantNoWorkerRan(a.config().retainedDir(""), a.config().DataDir); p.streams() != streams {
+	if a.wantNoWorkerRan(a.config().RetainedDir(""), a.config().DataDir); p.streams() != streams {
 		t.Error("the subscription has run during the upgrade")
 	}
-	a.with(func(c *Config) { c.Held = true }).startPrimary()
+	a.with(func(c *spec.Config) { c.Held = true }).startPrimary()
 	b.exchange("", upgraded, a.next)
 	b.must("reuse", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}))
 	b.startReplica(a.node).awaitStreaming(a.node)
@@ -135,7 +136,7 @@ func upgradeASubscriber(t *testing.T, from, to int) {
 		t.Error("the subscription has run during the hold")
 	}
 
-	a.with(func(c *Config) { c.Held = false }).startPrimary()
+	a.with(func(c *spec.Config) { c.Held = false }).startPrimary()
 	if got := a.sql("SELECT string_agg(subname, ' ') FROM pg_subscription WHERE subenabled"); got != "feed" {
 		t.Fatalf("the enabled subscriptions are %q", got)
 	}
@@ -149,17 +150,17 @@ func TestTheCheckOfAnUpgradeRunsNoWorkerAndRefusesAnUnfinishedTableCopy(t *testi
 	t.Parallel()
 	n, p := upgradable(t, false), newPublisher(t)
 	n.subscribe(p)
-	n.appendTo(n.config().baseConf(), "shared_preload_libraries = pg_prewarm")
+	n.appendTo(n.config().BaseConf(), "shared_preload_libraries = pg_prewarm")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*waitLimit)
 	defer cancel()
 	o := events.UpgradeOptions{BinDir: pgtest.BinDirOf(t, 17)}
 	f := n.CheckUpgrade(ctx, upgraded, o, true)
-	if n.wantNoWorkerRan(n.config().retainedDir(upgraded)); len(f.Problems) > 0 {
+	if n.wantNoWorkerRan(n.config().RetainedDir(upgraded)); len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
 
 	to18 := events.Findings{From: 15, To: 18}
-	n.checkSubscriptions(ctx, make([]string, 11), &to18)
+	n.upgrade.CheckSubscriptions(ctx, make([]string, 11), &to18)
 	wantFinding(t, to18.Problems, "max_active_replication_origins", "more than 11")
 
 	p.sql("CREATE TABLE stuck AS SELECT 0 AS i")
@@ -212,7 +213,7 @@ func TestAHeldClusterRunsNoWorkerUntilItIsOpenedAndRestarted(t *testing.T) {
 		t.Error("a library without workers costs a restart")
 	}
 	a.stop()
-	a.appendTo(a.config().dataPath(autoConf), "shared_preload_libraries = 'pg_stat_statements, pg_prewarm'\nmax_worker_processes = 8")
+	a.appendTo(a.config().DataPath(spec.AutoConf), "shared_preload_libraries = 'pg_stat_statements, pg_prewarm'\nmax_worker_processes = 8")
 	a.startPrimary()
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.hold(true).startReplica(a).awaitStreaming(a)

@@ -15,11 +15,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -54,7 +58,7 @@ func emptyNode(t *testing.T, name string) *node {
 	return nodeOn(t, name, pgtest.EmptyDataDir(t), nil)
 }
 
-func nodeOn(t *testing.T, name, data string, change func(*Config)) *node {
+func nodeOn(t *testing.T, name, data string, change func(*spec.Config)) *node {
 	t.Helper()
 	run := pgtest.SocketDir(t)
 	cfg := testConfig(t, name, data, run)
@@ -63,7 +67,7 @@ func nodeOn(t *testing.T, name, data string, change func(*Config)) *node {
 	}
 	n := &node{t: t, name: name, logs: &logBuffer{}}
 	n.k = launchKeeper(t, run, data)
-	m, err := New(cfg, n.k, slog.New(slog.NewTextHandler(n.logs, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	m, err := New(Config(cfg), n.k, slog.New(slog.NewTextHandler(n.logs, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if err != nil {
 		t.Fatalf("make the manager: %v", err)
 	}
@@ -71,7 +75,7 @@ func nodeOn(t *testing.T, name, data string, change func(*Config)) *node {
 	t.Cleanup(func() {
 		m.Close(context.Background())
 		if t.Failed() {
-			server, err := os.ReadFile(cfg.logFile())
+			server, err := os.ReadFile(cfg.LogFile())
 			t.Logf("log of %s:\n%s\nserver of %s (%v):\n%s", name, n.logs.String(), name, err, server)
 		}
 	})
@@ -96,9 +100,9 @@ func launchKeeper(t *testing.T, run, data string) *keeper.Client {
 	return k
 }
 
-func testConfig(t *testing.T, name, data, run string) Config {
+func testConfig(t *testing.T, name, data, run string) spec.Config {
 	t.Helper()
-	return Config{
+	return spec.Config{
 		BinDir: pgtest.BinDir(t), DataDir: data, RunDir: run, Scope: "test", Name: name,
 		ListenAddresses: "127.0.0.1", Port: pgtest.FreePort(t), LocalHost: run,
 		Superuser: Credentials{Username: "postgres"}, Replication: Credentials{Username: "postgres"},
@@ -146,7 +150,7 @@ func (n *node) param(name, value string) {
 	cfg := n.config()
 	cfg.Parameters = maps.Clone(cfg.Parameters)
 	cfg.Parameters[name] = value
-	n.must("reconfigure", n.Reconfigure(cfg))
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
 }
 
 func (n *node) must(what string, err error) {
@@ -205,7 +209,7 @@ func (n *node) trySQL(statements string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer hangUp(conn)
+	defer session.HangUp(conn)
 	ctx, cancel := context.WithTimeout(n.t.Context(), waitLimit)
 	defer cancel()
 	results, err := conn.Exec(ctx, statements).ReadAll()
@@ -223,9 +227,9 @@ func (n *node) session() (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), waitLimit)
 	defer cancel()
 	cfg := n.config()
-	s := cfg.local("test client")
-	s.params = map[string]string{"search_path": "public"}
-	return cfg.connectLocal(ctx, s)
+	s := session.Local(cfg, "test client")
+	s.Params = map[string]string{"search_path": "public"}
+	return session.ConnectLocal(ctx, cfg, s)
 }
 
 func (n *node) observe() events.PostgresState {
@@ -363,7 +367,14 @@ func (n *node) insert(rows int) {
 
 func (n *node) readConf() string {
 	n.t.Helper()
-	b, err := os.ReadFile(n.config().confPath("postgresql.conf"))
+	b, err := os.ReadFile(n.config().ConfPath("postgresql.conf"))
 	n.must("read postgresql.conf", err)
 	return string(b)
+}
+
+func (m *Manager) config() spec.Config { return m.instance.Config() }
+
+// withoutKeeper returns a Manager for operations that need no keeper.
+func withoutKeeper(cfg spec.Config) *Manager {
+	return assemble(instance.Offline(cfg, slog.New(slog.DiscardHandler)))
 }

@@ -180,7 +180,7 @@ section_mutants() { go run ./scripts/mutants -sample; }
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/daemon/agent)
 # The long tests of these packages need no server and no real time.
-readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree)
+readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree ./pgmgr/internal/...)
 # skips says how a skipped test is treated.
 skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo report; fi; }
 

@@ -101,8 +101,8 @@ func TestExplainedMessagesExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	var source strings.Builder
-	for _, pattern := range []string{"cmd/regent*", "internal/*", "internal/*/*", "fsm", "fsm/*", "pgmgr", "pgmgr/*", "dcs", "dcs/*",
-		"dcs/embedded/*", "events/*"} {
+	for _, pattern := range []string{"cmd/regent*", "internal/*", "internal/*/*", "fsm", "fsm/*", "fsm/internal/*",
+		"pgmgr", "pgmgr/*", "pgmgr/internal/*", "cmd/regent-keeper/internal/*", "dcs", "dcs/*", "dcs/embedded/*", "events/*"} {
 		files, err := filepath.Glob(filepath.Join("../../..", pattern, "*.go"))
 		if err != nil {
 			t.Fatal(err)

@@ -1,0 +1,39 @@
+package archive
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestOnlyTheBeginningOfTheSameFileIsCompleted(t *testing.T) {
+	segment := bytes.Repeat([]byte("0123456789"), 1000)
+	for name, c := range map[string]struct{ before, after []byte }{
+		"empty": {[]byte{}, segment}, "cut off": {segment[:4321], segment}, "another": {[]byte("9876"), []byte("9876")},
+	} {
+		ours, theirs := filepath.Join(t.TempDir(), "ours"), filepath.Join(t.TempDir(), "theirs")
+		for path, content := range map[string][]byte{ours: segment, theirs: c.before} {
+			if err := os.WriteFile(path, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		completeCopy(ours, theirs)
+		if got, _ := os.ReadFile(theirs); !bytes.Equal(got, c.after) || sameWALFile(ours, theirs) != bytes.Equal(got, segment) {
+			t.Errorf("%s: it has %d bytes, and counts as the same: %t", name, len(got), sameWALFile(ours, theirs))
+		}
+	}
+}
+
+func TestTheArchivesPathIsTakenFromARefusalOnly(t *testing.T) {
+	for command, want := range map[string]string{
+		"test ! -f /a/%f && cp %p /a/%f":                    "/a/%f",
+		`sleep 1; [ ! -e "/a/%f.gz" ] && gzip < %p > /a/%f`: "/a/%f.gz",
+		"ssh far test ! -f /a/%f && scp %p far:/a/%f":       "",
+		"cp %p /staging/%f && upload /staging/%f":           "",
+	} {
+		if got := append(noOverwriteTest.FindStringSubmatch(command), "", "")[1]; got != want {
+			t.Errorf("%s: %q, want %q", command, got, want)
+		}
+	}
+}

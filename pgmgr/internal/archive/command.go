@@ -1,0 +1,122 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// PauseArchiving keeps the queue from being archived until resume is called.
+func (m *Manager) PauseArchiving() (resume func()) {
+	m.archive.replacing.Store(true)
+	return func() { m.archive.replacing.Store(false) }
+}
+
+// walCommand is one call of archive_command or restore_command. name is %f, and path is %p.
+type walCommand struct {
+	line, name, path string
+	dir              string
+	// lock is inherited by the command. It is nil outside the data directory.
+	lock *os.File
+	env  []string
+}
+
+func (w walCommand) run(ctx context.Context) error {
+	mask := os.FileMode(0o077)
+	if dir, err := os.Stat(w.dir); err == nil && dir.Mode()&0o050 != 0 {
+		mask = 0o027
+	}
+	out := &instance.Tail{Max: instance.OutputKept}
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", fmt.Sprintf("umask %03o; %s", mask, expandWAL(w.line, w.name, w.path)))
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.dir, append(append(instance.CleanEnv(), instance.CommandMark), w.env...), out, out
+	if w.lock != nil {
+		cmd.ExtraFiles = []*os.File{w.lock}
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 200 * time.Millisecond // background processes that it starts may keep its output open
+	runtime.LockOSThread()                 // the parent-death signal follows the thread
+	defer runtime.UnlockOSThread()
+	err := cmd.Run()
+	if cmd.ProcessState != nil && !cmd.ProcessState.Exited() {
+		_ = cmd.Cancel() // children that closed the lock; there may be none
+	}
+	switch {
+	case err == nil || errors.Is(err, exec.ErrWaitDelay):
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case len(out.Buf) == 0:
+		return err
+	default:
+		return fmt.Errorf("%w: %.300s", err, toolsError(out.String()))
+	}
+}
+
+// toolsError returns a backup tool's output from its first error on, or else its last lines. Details or a stack trace
+// follow the error.
+func toolsError(out string) string {
+	at := instance.AnError.FindStringIndex(out)
+	if at == nil {
+		return instance.LastLines(out, 4)
+	}
+	return strings.Join(strings.Fields(out[strings.LastIndexByte(out[:at[0]], '\n')+1:]), " ")
+}
+
+func expandWAL(command, name, path string) string {
+	return strings.NewReplacer("%%", "%", "%f", name, "%p", path, "%r", strings.Repeat("0", 24)).Replace(command)
+}
+
+// plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.
+var plainPath = regexp.MustCompile(`^[\w./+@:,=-]+$`)
+
+// FetchArchived fetches a file with restore_command. The caller removes it. It fetches nothing in a standby cluster,
+// where the command reads another cluster's archive. A member without data runs the command in the spool.
+func (m *Manager) FetchArchived(ctx context.Context, cfg spec.Config, name string) (path string, ok bool) {
+	w := walCommand{line: cfg.StandbyRestoreCommand(), name: name}
+	if w.line == "" || cfg.Standby != nil {
+		return "", false
+	}
+	if !strings.Contains(w.line, "--spool-path") {
+		w.env = []string{"PGBACKREST_ARCHIVE_ASYNC=n"} // it would discard what it has prefetched for the server
+	}
+	file := tempWALName()
+	var err error
+	if w.lock, err = m.EnterDataDir(cfg); err == nil {
+		defer func() { _ = w.lock.Close() }()
+		w.dir, w.path, path = cfg.DataDir, "pg_wal/"+file, cfg.WALPath(file)
+		return path, w.run(ctx) == nil && disk.Exists(path)
+	}
+	w.dir, w.path, path = SpoolPath(cfg), SpoolPath(cfg, file), SpoolPath(cfg, file)
+	if !plainPath.MatchString(path) {
+		w.path = "/proc/self/cwd/" + file
+	}
+	return path, MakeSpool(cfg) == nil && w.run(ctx) == nil && disk.Exists(path)
+}
+
+// archiveSetting returns the value that a parameter has when this member is a primary. No server needs to run.
+func (m *Manager) archiveSetting(ctx context.Context, cfg spec.Config, name string) (string, error) {
+	auto, _ := os.ReadFile(cfg.DataPath(spec.AutoConf)) // there is none during a reinitialization
+	if value, ok := pgconf.LastSetting(string(auto), name); ok {
+		return value, nil
+	}
+	for given, value := range cfg.OfRole(spec.RolePrimary).Parameters {
+		if strings.EqualFold(given, name) {
+			return value, nil
+		}
+	}
+	value, err := m.SettingInFiles(ctx, cfg, name)
+	return strings.TrimPrefix(value, "(disabled)"), err
+}

@@ -1,0 +1,278 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// archiveTimeout is how long archive_command or restore_command may take for one file. After that it is killed, and
+// retried later.
+const archiveTimeout = 10 * time.Minute
+
+// ArchiveQueued archives the queued files, oldest first, and returns how many it archived. A file that fails does
+// not hold up the others. After three failures the archive is assumed to be down.
+func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
+	cfg := m.Config()
+	names, ready, err := waitingFiles(cfg)
+	if err != nil || len(names) == 0 {
+		return 0, err
+	}
+	if err := spooledFor(cfg, cluster); err != nil {
+		m.archive.failure.Store(new(err.Error()))
+		return 0, err
+	}
+	archiver, interruptions := m.hasArchiver(), m.Interruptions.Load()
+	if !archiver && len(ready) > 0 {
+		return 0, ErrUnchecked
+	}
+	interrupted := func() bool {
+		return m.archive.replacing.Load() || m.Interruptions.Load() != interruptions || m.hasArchiver() != archiver
+	}
+	var failures []error
+	for _, name := range m.archive.failedLast(names) {
+		err := instance.ErrNoDataDir
+		if !interrupted() {
+			err = m.pushQueued(ctx, cfg, name, archiveTimeout)
+		}
+		if err == nil {
+			archived++
+		} else if errors.Is(err, instance.ErrNoDataDir) || interrupted() {
+			return archived, fmt.Errorf("archive %s: %w", name, instance.ErrNoDataDir) // no failure of the archive
+		} else if failures = append(failures, err); len(failures) == 3 || ctx.Err() != nil {
+			m.archive.resume.Store(&name)
+			break
+		}
+	}
+	if len(failures) == 0 {
+		m.archive.failure.Store(nil)
+		m.archive.resume.Store(nil)
+		return archived, nil
+	}
+	m.archive.failure.Store(new(failures[0].Error()))
+	return archived, failures[0]
+}
+
+// ErrUnchecked keeps the command from running beside files that may have diverged. Some tools archive all files that are
+// marked as ready (S41).
+var ErrUnchecked = errors.New("archiving waits until this member's WAL has been compared with the primary's")
+
+// failedLast rotates names to start after the file at which the last round stopped, so that every file gets its turn.
+func (a *archiving) failedLast(names []string) []string {
+	last := Deref(a.resume.Swap(nil))
+	for i, name := range names {
+		if name == last {
+			return append(names[i+1:len(names):len(names)], names[:i+1]...)
+		}
+	}
+	return names
+}
+
+// pushQueued archives a queued file, and removes it from the queue.
+func (m *Manager) pushQueued(ctx context.Context, cfg spec.Config, name string, waitLimit time.Duration) error {
+	path := QueuedPath(cfg, name)
+	if path == "" {
+		return nil // another member has archived it
+	}
+	switch err := m.push(ctx, cfg, path, waitLimit); {
+	case errors.Is(err, errRecycled):
+		return errors.Join(err, m.recordLoss(cfg, path))
+	case err != nil:
+		return err
+	}
+	return dequeue(cfg, name)
+}
+
+// push archives one file. It succeeds if archive_command does, or if the archive already has the same file (S42).
+func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLimit time.Duration) error {
+	name := filepath.Base(path)
+	if recycled(path) {
+		return fmt.Errorf("archive %s: %w", name, errRecycled)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
+	defer cancel()
+	m.Pushing.Lock()
+	defer m.Pushing.Unlock()
+	command, err := m.archiveCommand(ctx, cfg)
+	if err != nil {
+		return fmt.Errorf("archive %s: %w", name, err)
+	}
+	// The archiver must not get a duplicate. A history file that was rebuilt from the DCS differs in its comments.
+	archiver := m.hasArchiver()
+	if (archiver || command == "" || pgdata.IsHistory(name)) && m.archivedAlready(ctx, cfg, path) {
+		return nil
+	}
+	switch {
+	case archiver:
+		err = m.staged(ctx, cfg, path, func() error { return m.awaitArchiver(ctx, cfg, command, name) })
+	case command == "":
+		return fmt.Errorf("archive %s: with archive_library only a running primary can archive", name)
+	default:
+		err = m.staged(ctx, cfg, path, func() error { return m.runArchiveCommand(ctx, cfg, command, name) })
+	}
+	if err != nil && !m.archivedAlready(ctx, cfg, path) {
+		return fmt.Errorf("archive %s: %w", name, err)
+	}
+	return nil
+}
+
+func (m *Manager) runsAsPrimary() bool { return m.ForeignPostmaster() != 0 && !m.IsStandbyDir() }
+
+func (m *Manager) hasArchiver() bool {
+	mode := Deref(m.archive.seen.Load()).mode
+	return mode != "off" && m.ForeignPostmaster() != 0 && (mode == "always" || !m.IsStandbyDir())
+}
+
+// archiveCommand returns archive_command, or "" if there is an archive_library.
+func (m *Manager) archiveCommand(ctx context.Context, cfg spec.Config) (string, error) {
+	if cfg.Held {
+		return "", errors.New("nothing is archived during a hold")
+	}
+	if cfg.DataVersion() >= 15 {
+		if library, err := m.archiveSetting(ctx, cfg, "archive_library"); err != nil || library != "" {
+			return "", err
+		}
+	}
+	command, err := m.archiveSetting(ctx, cfg, "archive_command")
+	if err == nil && command == "" {
+		err = errors.New("archive_command is empty")
+	}
+	return command, err
+}
+
+// runArchiveCommand archives a file of pg_wal.
+func (m *Manager) runArchiveCommand(ctx context.Context, cfg spec.Config, command, name string) error {
+	lock, err := m.EnterDataDir(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
+	return walCommand{line: command, name: name, path: "pg_wal/" + name, dir: cfg.DataDir, lock: lock}.run(ctx)
+}
+
+// staged calls archive while the file is in pg_wal and marked as ready, which is where tools look for it.
+func (m *Manager) staged(ctx context.Context, cfg spec.Config, path string, archive func() error) error {
+	name := filepath.Base(path)
+	if path == cfg.WALPath(name) {
+		return archive()
+	}
+	lock, err := m.EnterDataDir(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
+	// The order matters. A checkpoint removes an old segment that is marked as done, and the archiver removes a .ready
+	// mark that has no file.
+	if err := os.RemoveAll(statusPath(cfg, name, statusDone)); err != nil {
+		return err
+	}
+	temporary, err := m.place(ctx, cfg, path)
+	if err != nil {
+		return err
+	}
+	if err = os.WriteFile(statusPath(cfg, name, statusReady), nil, 0o600); err == nil {
+		err = archive()
+	}
+	if temporary || !disk.Exists(cfg.WALPath(name)) {
+		return errors.Join(err, os.RemoveAll(statusPath(cfg, name, statusReady)), os.RemoveAll(statusPath(cfg, name, statusDone)),
+			removeIf(temporary, cfg.WALPath(name)))
+	}
+	return errors.Join(err, MarkDone(cfg, name))
+}
+
+func removeIf(wanted bool, path string) error {
+	if !wanted {
+		return nil
+	}
+	return os.RemoveAll(path)
+}
+
+// place makes sure that pg_wal has a queued file. temporary is true if the server has no use for it.
+//
+// A standby that was restored from a backup may still be behind that segment. It may then be writing a file of that
+// name, or be about to, or it may wait for this very segment.
+func (m *Manager) place(ctx context.Context, cfg spec.Config, path string) (temporary bool, err error) {
+	name := filepath.Base(path)
+	if there := cfg.WALPath(name); disk.Exists(there) {
+		if disk.SameFile(path, there) || sameWALFile(path, there) {
+			return false, nil
+		}
+		return false, errStillReceived
+	}
+	temporary = true
+	if pgdata.SegmentName.MatchString(name) && !m.runsAsPrimary() {
+		c, err := m.Control(ctx)
+		if err != nil {
+			return false, err
+		}
+		start, _ := c.SegmentStart(name) // the name has been matched
+		temporary = start+events.LSN(c.WALSegmentSize) <= c.RedoLSN
+	}
+	switch {
+	case !temporary && m.ForeignPostmaster() != 0 && Deref(m.archive.seen.Load()).streaming:
+		return false, errStillReceived
+	case path == linkPath(cfg, name):
+		return temporary, os.Link(path, cfg.WALPath(name))
+	}
+	return temporary, copyWALFile(ctx, cfg, path, cfg.WALPath(name))
+}
+
+var errStillReceived = errors.New("it waits until this standby has received that segment")
+
+// archiverPoll is how often a wait for PostgreSQL's archiver asks whether it has failed.
+const archiverPoll = 500 * time.Millisecond
+
+// awaitArchiver lets PostgreSQL's archiver take a staged file. It would do so in any case, and only it can call an
+// archive_library.
+func (m *Manager) awaitArchiver(ctx context.Context, cfg spec.Config, command, name string) error {
+	instance.SignalProcess(cfg, pgproc.KindArchiver, syscall.SIGUSR1)
+	began := time.Now()
+	for asked := began; m.hasArchiver() && routines.Wait(ctx, 20*time.Millisecond) == nil; {
+		if ready := disk.Exists(statusPath(cfg, name, statusReady)); !ready && disk.Exists(statusPath(cfg, name, statusDone)) {
+			return nil
+		} else if !ready {
+			break // a checkpoint removed the mark, so it is unknown whether the file was archived
+		}
+		if time.Since(asked) >= archiverPoll {
+			if asked = time.Now(); m.archiverFailed(ctx, cfg, time.Since(began)) != "" {
+				return m.afterArchiver(ctx, cfg, command, name)
+			}
+		}
+	}
+	return errors.Join(errors.New("PostgreSQL's archiver has not archived it"), context.Cause(ctx))
+}
+
+// archiverFailed returns the file at which the archiver's latest attempt failed, if that was within the given time.
+// This is not part of the monitoring query, because before PostgreSQL 15 it waits for the statistics collector.
+func (m *Manager) archiverFailed(ctx context.Context, cfg spec.Config, within time.Duration) string {
+	failed, err := m.AskIn(ctx, cfg.AgentDatabase(), fmt.Sprintf(`SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver
+		WHERE last_failed_time > greatest(last_archived_time, pg_catalog.now() - interval '%d ms')`, within.Milliseconds()))
+	if err != nil || len(failed) == 0 {
+		return ""
+	}
+	return failed[0]
+}
+
+// afterArchiver tries a file itself while the archiver fails, because the tool's error is only in PostgreSQL's log,
+// wherever that goes. It returns nil if the file could be archived after all.
+func (m *Manager) afterArchiver(ctx context.Context, cfg spec.Config, command, name string) error {
+	archivers := pgproc.OfKind(pgproc.OfServer(cfg.DataDir), pgproc.KindArchiver)
+	if command == "" || len(archivers) > 0 && archivers[0].HasChildren() {
+		return errArchiverFails
+	}
+	return m.runArchiveCommand(ctx, cfg, command, name)
+}
+
+var errArchiverFails = errors.New("PostgreSQL's archiver is failing")

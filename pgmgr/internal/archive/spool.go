@@ -1,0 +1,317 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// The spool is a directory next to the data directory, so pg_rewind and a reinitialization do not touch it. It holds
+// WAL that the archive may lack, and what this member knows about the archive. It shares no file with pg_wal.
+const (
+	spoolSuffix = ".unarchived"
+	// SpoolQueue holds files that the agent archives.
+	SpoolQueue = "pg_wal"
+	// SpoolReceived holds segments that a standby keeps in case it is promoted.
+	SpoolReceived = "received"
+	spoolLedger   = "state.json"
+	// spoolGap is removed by an operator who has dealt with the gap.
+	spoolGap = "gap.json"
+
+	statusReady = ".ready"
+	statusDone  = ".done"
+)
+
+// archivable matches what PostgreSQL archives.
+var archivable = regexp.MustCompile(`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history)$`)
+
+// ledger is what a member remembers of the archive.
+type ledger struct {
+	// Cluster identifies whose WAL the spool holds: the system identifier, plus the generation after a restore or a major
+	// upgrade.
+	Cluster string          `json:"cluster"`
+	Known   events.Archived `json:"known,omitzero"`
+	// Led is the last timeline that this member wrote. Earlier WAL that was not known to be archived has been queued.
+	Led events.Timeline `json:"led,omitempty"`
+	// Saved is true once the WAL of that timeline that PostgreSQL had not archived has been queued too.
+	Saved bool `json:"saved,omitempty"`
+	// Linked is true while part of the queue is in the data directory, and would be lost with it.
+	Linked bool `json:"linked,omitempty"`
+	// Last is the segment with the shutdown checkpoint of a primary whose cluster became a standby cluster. End is where
+	// its WAL ends. The segment is kept in SpoolReceived.
+	Last string     `json:"last,omitempty"`
+	End  events.LSN `json:"end,omitempty"`
+}
+
+// archiving is the Manager's state for the archive.
+type archiving struct {
+	// mu is held while the ledger is changed, and while WAL is copied out of the data directory.
+	mu    sync.Mutex
+	watch archiveWatch
+	// replacing is true during a rewind or a reinitialization.
+	replacing atomic.Bool
+
+	// seen is the last observation in which the server answered. report is the result of the last survey.
+	seen   atomic.Pointer[archiveInput]
+	report atomic.Pointer[events.Archiving]
+	// failure is why the agent could not archive a file. resume is the file at which it stopped.
+	failure, resume atomic.Pointer[string]
+}
+
+// SpoolPath returns a path in the spool. If the data directory's parent is not writable, the spool is in the run directory.
+func SpoolPath(c spec.Config, parts ...string) string {
+	root := filepath.Clean(c.DataDir) + spoolSuffix
+	if other := filepath.Join(c.RunDir, "unarchived"); disk.Exists(other) || !disk.Exists(root) && !writable(filepath.Dir(root)) {
+		root = other
+	}
+	return filepath.Join(append([]string{root}, parts...)...)
+}
+
+// MakeSpool creates the spool's directories.
+func MakeSpool(c spec.Config) error {
+	return errors.Join(os.MkdirAll(SpoolPath(c, SpoolQueue), 0o700), os.MkdirAll(SpoolPath(c, SpoolReceived), 0o700))
+}
+
+// readSpooled reads one of the spool's JSON files. If the file is missing, into is unchanged.
+func readSpooled(c spec.Config, name string, into any) error {
+	b, err := os.ReadFile(SpoolPath(c, name))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, into)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", SpoolPath(c, name), err)
+	}
+	return nil
+}
+
+func writeSpooled(c spec.Config, name string, content any) error {
+	b, err := json.Marshal(content)
+	if err != nil {
+		return err
+	}
+	return disk.WritePrivate(SpoolPath(c, name), append(b, '\n'))
+}
+
+// spooledFor fails unless the spool's WAL belongs to that cluster, because another cluster's archive_command writes to
+// another archive. The WAL must also belong to the current generation. A restore keeps the system identifier, but may
+// have discarded that WAL.
+func spooledFor(c spec.Config, cluster events.SystemID) error {
+	var l ledger
+	if err := readSpooled(c, spoolLedger, &l); err != nil {
+		return err
+	}
+	generation, same := strings.CutPrefix(l.Cluster, string(cluster))
+	if !cluster.Valid() || !same {
+		return fmt.Errorf("the WAL in %s is not known to be of cluster %s", SpoolPath(c), cluster)
+	}
+	replaced := disk.Exists(c.RetainedDir(generation)) // the only evidence during a copy
+	if disk.Exists(c.DataPath(spec.LiveControl)) {
+		replaced = c.Stamp() != generation
+	}
+	if replaced {
+		return fmt.Errorf("the WAL in %s belongs to data that a restore or --revert has replaced", SpoolPath(c))
+	}
+	return nil
+}
+
+// openLedger reads the ledger of the cluster in the data directory. Another cluster's spool is renamed if it holds WAL,
+// which doesn't belong into this cluster's archive.
+func (m *Manager) openLedger(cfg spec.Config, c pgdata.Control) (l ledger, err error) {
+	cluster := string(c.SystemID) + cfg.Stamp()
+	if err := readSpooled(cfg, spoolLedger, &l); err != nil {
+		m.Log.Warn("cannot read this member's record of the WAL archive; starting a new one", "err", err)
+		l = ledger{}
+	}
+	if l.Cluster != "" && l.Cluster != cluster {
+		queued, err := ArchivableIn(SpoolPath(cfg, SpoolQueue))
+		if err == nil && len(queued) > 0 {
+			to := SpoolPath(cfg) + "." + l.Cluster
+			m.Log.Warn("WAL of the former data was never archived; it is kept in this directory", "directory", to, "files", len(queued))
+			err = os.Rename(SpoolPath(cfg), to)
+		} else if err == nil {
+			err = os.RemoveAll(SpoolPath(cfg))
+		}
+		if l = (ledger{}); err != nil {
+			return l, err
+		}
+	}
+	if l.Linked && !disk.Exists(linkPath(cfg, "")) {
+		m.Log.Warn("WAL that this member had yet to archive was deleted with its data directory")
+		l.Led, l.Saved, l.Linked = 0, false, false // an empty queue no longer proves anything
+	}
+	l.Cluster = cluster
+	return l, MakeSpool(cfg)
+}
+
+// ArchivableIn lists the WAL files of a directory in the order in which PostgreSQL archives: history files first.
+func ArchivableIn(dir string) ([]string, error) { return listWAL(dir, "") }
+
+// ReadyFiles lists what waits for PostgreSQL's archiver.
+func ReadyFiles(c spec.Config) ([]string, error) {
+	names, err := listWAL(c.DataPath("pg_wal/archive_status"), statusReady)
+	return slices.DeleteFunc(names, func(name string) bool { return !disk.Exists(c.WALPath(name)) }), err
+}
+
+func listWAL(dir, suffix string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("list WAL: %w", err)
+	}
+	var histories []string
+	for _, e := range entries {
+		switch name, ok := strings.CutSuffix(e.Name(), suffix); {
+		case !ok || !archivable.MatchString(name):
+		case pgdata.IsHistory(name):
+			histories = append(histories, name)
+		default:
+			names = append(names, name)
+		}
+	}
+	return append(histories, names...), nil
+}
+
+func statusPath(c spec.Config, name, status string) string {
+	return c.DataPath("pg_wal/archive_status/" + name + status)
+}
+
+// MarkDone tells PostgreSQL's archiver to skip a file, because it is in the archive or in the spool.
+func MarkDone(c spec.Config, name string) error {
+	err := os.Rename(statusPath(c, name, statusReady), statusPath(c, name, statusDone))
+	if errors.Is(err, os.ErrNotExist) {
+		return os.WriteFile(statusPath(c, name, statusDone), nil, 0o600)
+	}
+	return err
+}
+
+// tempWAL begins the names that PostgreSQL removes from pg_wal after a crash.
+const tempWAL = "xlogtemp."
+
+func tempWALName() string { return tempWAL + rand.Text() }
+
+// copyToSpool copies a file into a directory of the spool that has so many files already. All of them together take at
+// most half of the space that was free.
+func copyToSpool(ctx context.Context, c spec.Config, from, dir string, has int) error {
+	to := SpoolPath(c, dir, filepath.Base(from))
+	if err := disk.Room(SpoolPath(c, dir), int64(has+2)*disk.Size(from)/2); err != nil && !disk.Exists(to) {
+		return err
+	}
+	return copyWALFile(ctx, c, from, to)
+}
+
+// copyWALFile copies a file atomically and durably. It returns os.ErrNotExist if the file is missing, or if PostgreSQL
+// recycled it meanwhile.
+func copyWALFile(ctx context.Context, c spec.Config, from, to string) error {
+	if disk.Exists(to) {
+		return nil
+	}
+	before, err := os.Stat(from)
+	if err != nil {
+		return err
+	}
+	tmp := filepath.Join(filepath.Dir(to), tempWAL+"0")
+	if err := errors.Join(context.Cause(ctx), os.RemoveAll(tmp), disk.Room(filepath.Dir(to), before.Size())); err != nil {
+		return err
+	}
+	err = disk.CopyFile(from, tmp)
+	if after, gone := os.Stat(from); err == nil && (gone != nil || !os.SameFile(before, after)) {
+		err = os.ErrNotExist
+	}
+	if err == nil {
+		err = errors.Join(os.Chmod(tmp, instance.ModeFor(c, to)), os.Chtimes(tmp, before.ModTime(), before.ModTime()), os.Rename(tmp, to))
+	}
+	if err != nil {
+		_ = os.Remove(tmp) // the next copy removes it too
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(to))
+}
+
+// HistoryOf is a timeline with its ancestors, and the size of its segments.
+type WALHistory struct {
+	Timeline events.Timeline
+	Lineage  pgdata.Lineage
+	Size     events.LSN
+}
+
+// HistoryOf reads a timeline's history from the data directory.
+func HistoryOf(c spec.Config, tl events.Timeline, control pgdata.Control) (WALHistory, error) {
+	l, ok, err := pgdata.ReadLineage(c.DataDir, tl)
+	if err == nil && (!ok || control.WALSegmentSize <= 0) {
+		err = fmt.Errorf("the history of timeline %d or the size of its segments is unknown", tl)
+	}
+	return WALHistory{Timeline: tl, Lineage: l, Size: events.LSN(control.WALSegmentSize)}, err
+}
+
+// Floor is where the segment with that position begins.
+func (h WALHistory) Floor(at events.LSN) events.LSN { return at - at%h.Size }
+
+// Begins is where the timeline's first segment begins.
+func (h WALHistory) Begins() events.LSN {
+	if len(h.Lineage) == 0 {
+		return 0
+	}
+	return h.Floor(h.Lineage[len(h.Lineage)-1].LSN)
+}
+
+// Segment returns the file from which a recovery reads that position. A segment with a fork belongs to the newer
+// timeline.
+func (h WALHistory) Segment(at events.LSN) string {
+	tl := h.Timeline
+	if i := slices.IndexFunc(h.Lineage, func(l events.HistoryLine) bool { return at < h.Floor(l.LSN) }); i >= 0 {
+		tl = h.Lineage[i].Timeline
+	}
+	return pgdata.Control{WALSegmentSize: int(h.Size)}.WALFile(tl, at)
+}
+
+// Start is where a segment begins; ok is false for other files.
+func (h WALHistory) Start(name string) (at events.LSN, ok bool) {
+	if !pgdata.SegmentName.MatchString(name) {
+		return 0, false
+	}
+	begins, err := pgdata.SegmentStart(name, uint64(h.Size))
+	return events.LSN(begins), err == nil
+}
+
+// within returns the part of an archived range that belongs to this history.
+func (h WALHistory) within(a events.Archived) events.Archived {
+	if a.Timeline == h.Timeline {
+		return a
+	}
+	fork, ancestor := h.Lineage.ForkOf(a.Timeline)
+	if !ancestor {
+		return events.Archived{}
+	}
+	a.To = min(a.To, h.Floor(fork))
+	a.From = min(a.From, a.To)
+	return a
+}
+
+// covers reports whether a file of this history is among what is known to be archived.
+func (h WALHistory) covers(a events.Archived, name string) bool {
+	if pgdata.IsHistory(name) {
+		tl := pgdata.ParseTimelineHex(name[:8])
+		_, ancestor := h.Lineage.ForkOf(tl)
+		return tl <= a.Timeline && (ancestor || tl == h.Timeline)
+	}
+	at, ok := h.Start(name)
+	return ok && at >= a.From && at < a.To && name == h.Segment(at)
+}

@@ -1,0 +1,346 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// ArchivePeers is what the caller knows of the cluster.
+type ArchivePeers struct {
+	// Ready is true if the local server answered the last probe.
+	Ready bool
+	// Sound is true if this standby streams or leads a standby cluster, so that its WAL is part of the cluster's history.
+	Sound bool
+	// Known is what the other members know to be archived.
+	Known []events.Archived
+	// Untracked is true if the primary does not publish what it has archived, because it runs Patroni or an earlier
+	// release.
+	Untracked bool
+}
+
+// archiveWatch is what one survey remembers for the next.
+type archiveWatch struct {
+	// head is the first file that waits for PostgreSQL's archiver. ask is when to check why it is still waiting.
+	head    string
+	ask     time.Time
+	failing string
+	// explained is when the agent last ran archive_command on it.
+	explained time.Time
+	// gapAt is when to ask the archive for a gap again.
+	gapAt time.Time
+	// full is set once it was logged that this standby has no room to keep more segments.
+	full bool
+}
+
+// gap is a range of WAL that a new primary could not supply to the archive.
+type gap struct {
+	From events.LSN `json:"from"`
+	To   events.LSN `json:"to"`
+	// Segments describes the range for the operator.
+	Segments string `json:"segments"`
+}
+
+// survey is one check of a running server's WAL against what is known to be archived.
+type survey struct {
+	*Manager
+	cfg     spec.Config
+	history WALHistory
+	ledger  ledger
+	// at is how far WAL is on disk.
+	at events.LSN
+	// supplied counts the files that this survey has copied to the queue.
+	supplied int
+}
+
+// ArchiveReport returns the last survey's result, which the next observation will include.
+func (m *Manager) ArchiveReport() events.Archiving { return Deref(m.archive.report.Load()) }
+
+// archiveInput is what a survey needs from an observation. The survey does not use the monitor's connection, so it
+// never delays the observer.
+type archiveInput struct {
+	mode       string
+	pid        int
+	recovering bool
+	streaming  bool
+	timeline   events.Timeline
+	flushed    events.LSN
+}
+
+// NoteObservation gives the next survey an observation in which the server answered.
+func (m *Manager) NoteObservation(st events.PostgresState, mode string) {
+	m.archive.seen.Store(archiveInputOf(st, mode))
+}
+
+func archiveInputOf(st events.PostgresState, mode string) *archiveInput {
+	return &archiveInput{
+		mode: mode, pid: st.PID, recovering: st.InRecovery, streaming: st.Streaming, timeline: st.Timeline, flushed: instance.FlushedLSN(st),
+	}
+}
+
+// SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be archived,
+// and a new primary queues them. Call it about once a second. It may run concurrently with any operation, and Observe
+// reports the result. queued is how many files wait for ArchiveQueued.
+func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued int, err error) {
+	cfg := m.Config()
+	mode := Deref(m.archive.seen.Load()).mode
+	if (mode == "" || mode == "off") && !disk.Exists(SpoolPath(cfg)) {
+		m.archive.report.Store(nil)
+		return 0, nil
+	}
+	// While an operation holds the lock to save the backlog, the files are still counted.
+	stuck := m.ArchiveReport().Failing
+	if m.archive.mu.TryLock() {
+		if peers.Ready {
+			err = m.surveyServer(ctx, cfg, peers)
+		} else {
+			m.archive.watch.failing = ""
+		}
+		stuck = m.archive.watch.failing
+		m.archive.mu.Unlock()
+	}
+	var l ledger
+	var g gap
+	names, ready, unlisted := waitingFiles(cfg)
+	err = errors.Join(err, unlisted, readSpooled(cfg, spoolLedger, &l), readSpooled(cfg, spoolGap, &g))
+	if mode == "off" {
+		ready = nil
+	}
+	r := events.Archiving{Known: l.Known, Waiting: len(names) + len(ready), Gap: g.Segments}
+	if r.Waiting == 0 {
+		m.archive.failure.Store(nil)
+	} else {
+		r.Failing = cmp.Or(Deref(m.archive.failure.Load()), stuck)
+		r.Since = min(oldestOf(names, func(name string) string { return QueuedPath(cfg, name) }),
+			oldestOf(ready, func(name string) string { return statusPath(cfg, name, statusReady) }))
+	}
+	m.archive.report.Store(&r)
+	return len(names), err
+}
+
+// oldestOf returns when the first history file or the first segment was written, in Unix seconds. If there is none, it
+// returns the current time.
+func oldestOf(names []string, path func(string) string) int64 {
+	oldest := time.Now()
+	for _, name := range names {
+		if at := disk.Modified(path(name)); !at.IsZero() && at.Before(oldest) {
+			oldest = at
+		}
+		if !pgdata.IsHistory(name) {
+			break
+		}
+	}
+	return oldest.Unix()
+}
+
+func (m *Manager) surveyServer(ctx context.Context, cfg spec.Config, peers ArchivePeers) (err error) {
+	seen, c := m.archive.seen.Load(), m.KnownControl()
+	if seen == nil || seen.pid == 0 || seen.pid != m.ForeignPostmaster() || seen.recovering != m.IsStandbyDir() || c.WALSegmentSize <= 0 {
+		return nil // what runs now has not been observed yet
+	}
+	s := survey{Manager: m, cfg: cfg, at: seen.flushed}
+	if s.history, err = HistoryOf(cfg, seen.timeline, c); err != nil {
+		return err
+	}
+	s.history.Lineage = instance.Straightened(s.history.Lineage)
+	for disk.Exists(statusPath(cfg, s.history.Segment(s.at), statusDone)) { // segments that were completed since
+		s.at = s.history.Floor(s.at) + s.history.Size
+	}
+	if s.ledger, err = m.openLedger(cfg, c); err != nil {
+		return err
+	}
+	switch {
+	case seen.mode == "off":
+		s.ledger = ledger{Cluster: s.ledger.Cluster}
+		err = s.dropReceived(^events.LSN(0))
+	case seen.recovering:
+		err = errors.Join(s.asStandby(ctx, peers, seen.mode == "always"), s.unblockStandby(ctx, seen.mode == "always"))
+	default:
+		err = s.asPrimary(ctx, peers, seen.mode == "always")
+	}
+	// With an archiver, the .ready mark protects a file while it is archived.
+	s.ledger.Linked = holdsWAL(linkPath(cfg, ""))
+	shared := s.ledger.Linked || !m.hasArchiver() && holdsWAL(SpoolPath(cfg, SpoolQueue))
+	return errors.Join(err, m.stopRecycling(ctx, cfg, shared), s.checkGap(ctx), writeSpooled(cfg, spoolLedger, s.ledger))
+}
+
+// holdsWAL is true for a directory that cannot be listed, too.
+func holdsWAL(dir string) bool {
+	names, err := ArchivableIn(dir)
+	return err != nil || len(names) > 0
+}
+
+func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool) error {
+	l := &s.ledger
+	if peers.Sound {
+		if err := s.queueLeftovers(ctx, always); err != nil {
+			return err
+		}
+	}
+	if s.cfg.Standby != nil || peers.Untracked { // the upstream does not publish what it archives
+		l.Known = events.Archived{}
+		return s.dropReceived(^events.LSN(0))
+	}
+	if fork, ended := s.history.Lineage.ForkOf(l.Led); ended && l.Saved {
+		if err := s.advance(s.history.Floor(fork), l.Led); err != nil {
+			return err
+		}
+	}
+	if err := s.learn(peers.Known); err != nil {
+		return err
+	}
+	known := s.history.within(l.Known)
+	switch {
+	case always:
+		return s.dropReceived(^events.LSN(0))
+	case known.Timeline == 0:
+		return nil // after a start the standby may not have reached that timeline yet
+	}
+	return errors.Join(s.dropReceived(known.To), s.keepReceived(ctx, known.To))
+}
+
+// queueLeftovers queues the unarchived WAL of a former primary that was started without an upstream.
+func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
+	_, ready, err := waitingFiles(s.cfg)
+	if err == nil && !always {
+		err = s.queue(ctx, s.cfg, ready)
+	}
+	l := &s.ledger
+	if err != nil || l.Last == "" {
+		return err
+	}
+	tl := pgdata.ParseTimelineHex(l.Last[:8])
+	newer, err := pgdata.NewerHistories(s.cfg.DataDir, tl)
+	if err != nil {
+		return err
+	}
+	for _, other := range newer {
+		if fork, ok := other.ForkOf(tl); ok && fork < l.End {
+			l.Last = "" // another cluster forked from this timeline before the segment's end
+			return nil
+		}
+	}
+	if err := os.Rename(SpoolPath(s.cfg, SpoolReceived, l.Last),
+		SpoolPath(s.cfg, SpoolQueue, l.Last)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	l.Last = ""
+	return atomicfile.SyncDir(SpoolPath(s.cfg, SpoolQueue))
+}
+
+// learn adds what other members know to be archived, and removes those files from the queue.
+func (s *survey) learn(others []events.Archived) error {
+	queued, err := QueuedFiles(s.cfg)
+	if err != nil {
+		return err
+	}
+	for _, other := range others {
+		own, other := s.history.within(s.ledger.Known), s.history.within(other)
+		switch {
+		case other.Timeline == 0:
+			continue
+		case own.Timeline != 0 && other.From <= own.To && own.From <= other.To:
+			s.ledger.Known = events.Archived{
+				Timeline: max(own.Timeline, other.Timeline), From: min(own.From, other.From), To: max(own.To, other.To),
+			}
+		case other.To > own.To && len(queued) == 0 && s.ledger.Led != s.history.Timeline:
+			s.ledger.Known = other // only with an empty queue, since queued files may still close the gap
+		}
+		for _, name := range queued {
+			if s.history.covers(other, name) {
+				err = errors.Join(err, dequeue(s.cfg, name))
+			}
+		}
+	}
+	return err
+}
+
+// advance moves the end of the range that is known to be archived forward, at most to limit. It covers only WAL that
+// this member is responsible for. Everything that the member had to supply has been queued. Everything that it wrote on
+// the timeline is queued, waits for the archiver, or is archived.
+func (s *survey) advance(limit events.LSN, led events.Timeline) error {
+	known := s.history.within(s.ledger.Known)
+	queued, err := QueuedFiles(s.cfg)
+	if err != nil || known.Timeline == 0 || known.Timeline > led {
+		return err
+	}
+	if slices.ContainsFunc(queued, pgdata.IsHistory) || disk.Exists(statusPath(s.cfg, pgdata.HistoryFile(led), statusReady)) {
+		return nil
+	}
+	var lacks gap
+	if err := readSpooled(s.cfg, spoolGap, &lacks); err != nil {
+		return err
+	}
+	for ; known.To < limit; known.To += s.history.Size {
+		if lacks.From <= known.To && known.To < lacks.To { // not this member's responsibility: the range restarts after the gap
+			known.From = known.To + s.history.Size
+			continue
+		}
+		name := s.history.Segment(known.To)
+		waits := disk.Exists(s.cfg.WALPath(name)) && !disk.Exists(statusPath(s.cfg, name, statusDone))
+		if waits && !s.ledger.Saved || slices.Contains(queued, name) {
+			break
+		}
+	}
+	known.Timeline = led
+	s.ledger.Known = known
+	return nil
+}
+
+func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool) error {
+	if err := s.learn(peers.Known); err != nil {
+		return err
+	}
+	_, ready, err := waitingFiles(s.cfg)
+	if err != nil {
+		return err
+	}
+	l, h := &s.ledger, s.history
+	l.Last = ""
+	switch known := h.within(l.Known); {
+	case known.Timeline == 0:
+		l.Known = s.firstKnown(ready)
+	case l.Led != h.Timeline && !always:
+		if err := s.inherit(ctx, known); err != nil {
+			return fmt.Errorf("queue the WAL that the former primary may not have archived: %w", err)
+		}
+	}
+	l.Led, l.Saved = h.Timeline, false
+	return errors.Join(s.dropReceived(^events.LSN(0)), s.advance(h.Floor(s.at), h.Timeline), s.unblock(ctx, ready))
+}
+
+// firstKnown returns where a primary starts tracking when nothing is known about earlier WAL.
+func (s *survey) firstKnown(ready []string) events.Archived {
+	h := s.history
+	first := events.Archived{Timeline: h.Timeline, To: h.Floor(s.at)}
+	for _, name := range ready {
+		if at, ok := h.Start(name); ok && at >= h.Begins() {
+			first.To = min(first.To, at)
+		}
+	}
+	if len(h.Lineage) > 0 && slices.Contains(ready, pgdata.HistoryFile(h.Timeline)) {
+		first = events.Archived{Timeline: h.Lineage[len(h.Lineage)-1].Timeline, To: h.Begins()}
+	}
+	first.From = first.To
+	return first
+}
+
+// Deref is the value behind p, zero for nil.
+func Deref[T any](p *T) T {
+	var zero T
+	if p == nil {
+		return zero
+	}
+	return *p
+}

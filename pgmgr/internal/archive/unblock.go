@@ -1,0 +1,138 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+const (
+	// gapEvery is how often the archive is checked for the segments of a gap. evidenceWithin limits each check.
+	gapEvery       = time.Minute
+	evidenceWithin = 30 * time.Second
+	// stuckAfter is how long a file may be first in the archiver's queue before the agent checks whether the archiver is
+	// failing.
+	stuckAfter = 3 * time.Second
+)
+
+// unblock helps PostgreSQL's archiver past a file that is already in the archive. That happens if the server stopped
+// after copying the file but before marking it as done. A command that refuses to overwrite then fails forever.
+func (s *survey) unblock(ctx context.Context, ready []string) error {
+	w := &s.archive.watch
+	if len(ready) == 0 || ready[0] != w.head {
+		w.head, w.ask, w.failing, w.explained = "", time.Now().Add(stuckAfter), "", time.Time{}
+		if len(ready) > 0 {
+			w.head = ready[0]
+		}
+		return nil
+	}
+	if time.Now().Before(w.ask) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, evidenceWithin)
+	defer cancel()
+	defer func() { w.ask = time.Now().Add(3 * stuckAfter) }()
+	failed := s.archiverFailed(ctx, s.cfg, 24*time.Hour)
+	if !slices.Contains(ready, failed) {
+		return nil
+	}
+	if w.explained.IsZero() {
+		w.failing = s.archiverFailure(ctx, failed, nil)
+	}
+	if !s.Pushing.TryLock() {
+		return nil
+	}
+	defer s.Pushing.Unlock()
+	for _, name := range ready[slices.Index(ready, failed):] {
+		if s.archivedAlready(ctx, s.cfg, s.cfg.WALPath(name)) {
+			s.Log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
+		} else if name != failed || !s.explainFailure(ctx, name) {
+			break
+		}
+		if err := MarkDone(s.cfg, name); err != nil {
+			return err
+		}
+		w.failing = ""
+		instance.SignalProcess(s.cfg, pgproc.KindArchiver, syscall.SIGUSR1) // after three failures it sleeps for a minute
+	}
+	return nil
+}
+
+// explainFailure gets the tool's own error for the file at which the archiver fails, at most once a minute. It reports
+// whether that attempt has archived the file.
+func (s *survey) explainFailure(ctx context.Context, name string) (archived bool) {
+	w := &s.archive.watch
+	if time.Since(w.explained) < time.Minute {
+		return false
+	}
+	command, err := s.archiveCommand(ctx, s.cfg)
+	if err == nil {
+		err = s.afterArchiver(ctx, s.cfg, command, name)
+	}
+	if err != nil && !errors.Is(err, errArchiverFails) {
+		w.failing, w.explained = s.archiverFailure(ctx, name, err), time.Now()
+	}
+	return err == nil
+}
+
+// archiverFailure describes the archiver's failure at a file, with the path of PostgreSQL's log. If the agent has no
+// error of its own, it takes the one in that log.
+func (s *survey) archiverFailure(ctx context.Context, name string, err error) string {
+	log := s.cfg.LogFile()
+	if found, _ := s.AskIn(ctx, s.cfg.AgentDatabase(), "SELECT pg_catalog.pg_current_logfile()"); len(found) > 0 && found[0] != "" {
+		log = pgconf.RelativeTo(s.cfg.DataDir, found[0]) // logging_collector is on
+	}
+	if err == nil {
+		err = errors.New(cmp.Or(lastArchiveError(endOf(log)), errArchiverFails.Error()))
+	}
+	return fmt.Sprintf("archive %s: %v; PostgreSQL's log is %s", name, err, log)
+}
+
+// endOf returns the last part of a file, or "" if it can't be read.
+func endOf(path string) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	end := make([]byte, min(info.Size(), 64<<10))
+	if pgdata.ReadAt(path, end, info.Size()-int64(len(end))) != nil {
+		return ""
+	}
+	return string(end)
+}
+
+var archiveCommandFailed = regexp.MustCompile(`archive command (failed with exit code \d+|was terminated by signal \d+)`)
+
+// lastArchiveError finds the last failure of archive_command in PostgreSQL's log. It takes only PostgreSQL's own words,
+// because the lines around them may be anybody's, and hold data.
+func lastArchiveError(log string) string {
+	if all := archiveCommandFailed.FindAllString(log, -1); len(all) > 0 {
+		return all[len(all)-1]
+	}
+	return ""
+}
+
+// unblockStandby is unblock for a standby with archive_mode=always. If the members share an archive, the primary
+// usually archives a file first. Other standbys run no archiver.
+func (s *survey) unblockStandby(ctx context.Context, always bool) error {
+	if !always {
+		s.archive.watch.failing = ""
+		return nil
+	}
+	ready, err := ReadyFiles(s.cfg)
+	if err != nil {
+		return err
+	}
+	return s.unblock(ctx, ready)
+}

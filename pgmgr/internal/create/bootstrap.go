@@ -1,0 +1,245 @@
+package create
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// Bootstrap creates a new cluster in the empty data directory. It runs initdb with the configured options and the
+// superuser's name and password, appends bootstrap's pg_hba lines, and writes the configuration of a primary. A custom
+// bootstrap method may replace initdb. Its data has then finished recovery when Bootstrap returns.
+//
+// The server is not started. The caller starts it as a primary and then calls PostBootstrap. Until then the directory
+// counts as empty.
+//
+// A directory left by an interrupted bootstrap or clone is re-created. Bootstrap returns ErrRefused if the directory
+// holds anything else, or if a server runs. Each successful call creates a cluster with a new system identifier, so the
+// caller must ensure that no other member bootstraps.
+func (m *Manager) Bootstrap(ctx context.Context) error {
+	const op = "bootstrap"
+	cfg := m.Config()
+	verb, byMethod := instance.VerbBootstrap, cfg.Bootstrap.Name != ""
+	if byMethod {
+		verb = instance.VerbMethod
+		defer m.MarkMethodRunning()()
+		if cfg.Bootstrap.Command == "" {
+			return fail.Broken(op, fmt.Errorf("bootstrap.method names %s, which has no command", cfg.Bootstrap.Name))
+		}
+	}
+	if err := m.takeEmptyDir(ctx, op, verb); err != nil {
+		return err
+	}
+	if err := os.Remove(PostBootstrapNote(cfg)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fail.Unavailable(op, err)
+	}
+	var recovery map[string]string
+	var err error
+	if byMethod {
+		recovery, err = m.FillByMethod(ctx, cfg)
+	} else {
+		err = m.Initdb(ctx, cfg)
+	}
+	if err != nil {
+		return m.discard(ctx, op, err)
+	}
+	if err := errors.Join(conffile.ForgetGenerated(cfg), m.Conf.FillConfigDir(cfg)); err != nil {
+		return m.discard(ctx, op, fail.Unavailable("fill the directory of configuration files", err))
+	}
+	if err := appendBootstrapHBA(cfg); err != nil {
+		return m.discard(ctx, op, fail.Unavailable("write pg_hba.conf", err))
+	}
+	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+		return m.discard(ctx, op, err)
+	}
+	if byMethod {
+		if err := m.Settle(ctx, cfg, recovery); err != nil {
+			return m.discard(ctx, op, fmt.Errorf("recover the data of method %s: %w", cfg.Bootstrap.Name, err))
+		}
+	}
+	m.ForgetControl()
+	k, _ := m.Marked()
+	k.Whole = true
+	return m.WriteMarker(k)
+}
+
+// takeEmptyDir ensures that the directory may be filled, and sets the marker. It wipes what an interrupted operation of
+// this agent left.
+func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces ...string) error {
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	empty, err := m.IsDataDirEmpty()
+	if err != nil {
+		return err
+	}
+	if !empty {
+		k, marked := m.Marked()
+		if !marked || !k.Disposable() {
+			return fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
+		}
+		m.Log.Info("re-creating the data directory", "left_by", k.Verb)
+		if err := m.Wipe(ctx, op); err != nil {
+			return err
+		}
+	}
+	return m.Mark(verb, tablespaces...)
+}
+
+// discard empties a directory that a failed operation has partly filled, and returns that operation's error. If wiping
+// fails or is interrupted, the marker stays and the next call wipes. Files that pg_basebackup or initdb did not write
+// are kept, because they may be the cause of the failure.
+func (m *Manager) discard(ctx context.Context, op string, cause error) error {
+	if k, _ := m.Marked(); k.Unread != "" || k.Foreign && (k.Verb == instance.VerbClone || k.Verb == instance.VerbBootstrap) {
+		m.Log.Warn("the data directory is left as it is after a failure", "reason", k.Describe())
+	} else if ctx.Err() == nil {
+		if err := m.Wipe(ctx, op); err != nil {
+			m.Log.Warn("the incomplete data directory can't be emptied yet", "err", err)
+		}
+	}
+	return fail.OrUnavailable(op, cause)
+}
+
+// Initdb runs initdb with the password in a file that only this user reads and
+// that is gone afterwards.
+func (m *Manager) Initdb(ctx context.Context, cfg spec.Config) error {
+	args := []string{"--pgdata=" + cfg.DataDir, "--username=" + cfg.Superuser.Username}
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	for _, o := range append(authOptions(cfg, version), cfg.InitDB...) {
+		args = append(args, o.Arg())
+	}
+	if cfg.Superuser.Password != "" {
+		file := filepath.Join(cfg.RunDir, "initdb.pwfile")
+		defer func() { _ = os.Remove(file) }()
+		if _, err := atomicfile.Update(file, []byte(cfg.Superuser.Password+"\n"), 0o600); err != nil {
+			return fail.Unavailable("write password file", err)
+		}
+		args = append(args, "--pwfile="+file)
+	}
+	_, err = m.Run(ctx, instance.Tool{Name: "initdb", Args: args, Writes: true})
+	return err
+}
+
+// authOptions makes PostgreSQL before 14 store SCRAM passwords if pg_hba asks for SCRAM. Those versions default to md5,
+// and then no role could log in, not even the agent's. The option goes to initdb, which stores the superuser's password
+// and also writes password_encryption into the configuration.
+func authOptions(c spec.Config, version int) []spec.Option {
+	const scram = "scram-sha-256"
+	asked := func(line string) bool { return strings.Contains(line, scram) }
+	chosen := func(o spec.Option) bool { return o.Name == "auth" || strings.HasPrefix(o.Name, "auth-") }
+	// initdb's own rules would ask for a password that the superuser does not have, except over the Unix socket.
+	keptOut := c.Superuser.Password == "" && !c.UseUnixSocket && len(c.PgHBA) == 0
+	none := c.Superuser.Password+c.Replication.Password+c.Rewind.Password == ""
+	if version >= 140000 || none || keptOut || slices.ContainsFunc(c.InitDB, chosen) {
+		return nil
+	}
+	switch c.Parameters["password_encryption"] {
+	case scram:
+	case "":
+		if !slices.ContainsFunc(c.PgHBA, asked) && !slices.ContainsFunc(c.BootstrapHBA, asked) {
+			return nil
+		}
+	default:
+		return nil
+	}
+	return []spec.Option{{Name: "auth-host", Value: scram}}
+}
+
+// appendBootstrapHBA appends bootstrap's lines to initdb's pg_hba.conf. It happens
+// under the marker, so a repeated bootstrap begins with a fresh file.
+func appendBootstrapHBA(c spec.Config) error {
+	if len(c.BootstrapHBA) == 0 || len(c.PgHBA) > 0 || c.Parameters["hba_file"] != "" {
+		return nil
+	}
+	path, added := c.ConfPath(spec.HBAConf), "\n"+conffile.JoinLines(c.BootstrapHBA)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		err = nil // a method may bring no configuration
+	}
+	if err != nil || strings.HasSuffix(string(b), added) { // a file outside the data directory keeps the lines of a failed bootstrap
+		return err
+	}
+	_, err = atomicfile.Update(path, []byte(string(b)+added), 0o600)
+	return err
+}
+
+// rewindFunctions returns the functions that a role must be allowed to execute on pg_rewind's source.
+func rewindFunctions() []string {
+	return []string{
+		"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
+		"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)",
+	}
+}
+
+// muteLogging keeps passwords out of the server's log and its statistics, and lets commits complete without a
+// synchronous standby. Settings of extensions that are not loaded are harmless placeholders.
+const muteLogging = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_min_error_statement = 'panic';
+SET log_duration = off; SET debug_print_parse = off; SET debug_print_rewritten = off; SET debug_print_plan = off;
+SET "pg_stat_statements.track_utility" = 'off'; SET "pgaudit.log" = 'none'; SET "auto_explain.log_min_duration" = '-1';
+SET synchronous_commit = 'local'; SET statement_timeout = 0; SET client_min_messages = 'error'`
+
+// muteNewer returns the settings that only some versions have. They may fail.
+func muteNewer() []string {
+	return []string{
+		"SET log_transaction_sample_rate = 0", "SET log_min_duration_sample = -1", "SET log_statement_sample_rate = 0",
+		"SET log_parameter_max_length_on_error = 0",
+	}
+}
+
+// EnsureRole creates or alters one role. The error names the role and the server's
+// message, never the statement.
+func EnsureRole(ctx context.Context, conn *pgconn.PgConn, c spec.Credentials, options string) error {
+	if c.Username == "" {
+		return nil
+	}
+	if c.Password != "" {
+		options += " PASSWORD " + pgconf.QuoteLiteral(c.Password)
+	}
+	name := pgconf.QuoteIdent(c.Username)
+	_, err := conn.Exec(ctx, "CREATE ROLE "+name+" WITH "+options).ReadAll()
+	if fail.SQLCode(err) == fail.CodeDuplicateObject {
+		_, err = conn.Exec(ctx, "ALTER ROLE "+name+" WITH "+options).ReadAll()
+	}
+	if err != nil {
+		return fmt.Errorf("create role %s: %w", c.Username, err)
+	}
+	return nil
+}
+
+// EnsureRewindRole creates or updates pg_rewind's role, if it is not the superuser.
+func EnsureRewindRole(ctx context.Context, conn *pgconn.PgConn, cfg spec.Config) error {
+	if cfg.Rewind.Username == "" || cfg.Rewind.Username == cfg.Superuser.Username {
+		return nil
+	}
+	options := "LOGIN"
+	if cfg.Rewind.Username == cfg.Replication.Username {
+		options = "REPLICATION LOGIN"
+	}
+	if err := EnsureRole(ctx, conn, cfg.Rewind, options); err != nil {
+		return err
+	}
+	var grants []string
+	for _, f := range rewindFunctions() {
+		grants = append(grants, "GRANT EXECUTE ON FUNCTION pg_catalog."+f+" TO "+pgconf.QuoteIdent(cfg.Rewind.Username))
+	}
+	if _, err := conn.Exec(ctx, strings.Join(grants, ";")).ReadAll(); err != nil {
+		return fmt.Errorf("grant the privileges for pg_rewind to %s: %w", cfg.Rewind.Username, err)
+	}
+	return nil
+}

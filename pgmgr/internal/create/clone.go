@@ -1,0 +1,225 @@
+package create
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// CloneOptions say what Clone may do.
+type CloneOptions struct {
+	// Replace allows wiping a cluster in the data directory. Without it Clone fills only an empty directory, or one left
+	// by an interrupted operation.
+	Replace bool
+	// Primary is the server that the old data is compared with before it is wiped, so that diverged WAL can be saved. If
+	// it is nil, the upstream is used.
+	Primary *events.Upstream
+}
+
+// Clone fills the data directory with a base backup of upstream, or by the configured replica methods. Nothing is wiped
+// before upstream has answered and has proven to belong to the same cluster. The new directory must be started as a
+// standby.
+//
+// If the call fails or is interrupted, nothing startable is left, and the next call starts over. It returns ErrRefused
+// if a server runs, or if there is a cluster and Replace is not set. It returns ErrBroken if the local data belongs to
+// another cluster than upstream. An operator must then remove the directory.
+func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
+	const op = "clone"
+	defer m.Archive.PauseArchiving()()
+	cfg := m.Config()
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	empty, err := m.IsDataDirEmpty()
+	if err != nil {
+		return err
+	}
+	k, marked := m.Marked()
+	if !empty && !o.Replace && !(marked && k.Disposable()) {
+		return fail.Refused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+	}
+	id, err := m.IdentifyUpstream(ctx, cfg, upstream)
+	if err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if !empty && (!marked || k.Foreign) {
+		if c, err := m.Control(ctx); err == nil && c.SystemID != id.SystemID {
+			return fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", c.SystemID, id.SystemID, upstream.Name))
+		}
+	}
+	tablespaces, err := m.RoomForTablespaces(ctx, cfg, upstream)
+	if err != nil {
+		return fail.OrUnavailable(op, err)
+	}
+	wal, err := m.WALOutside(empty)
+	if err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	if err := m.Archive.SaveBacklogFor(ctx, cmp.Or(o.Primary, &upstream)); err != nil {
+		return err
+	}
+	if !empty && (!marked || k.Foreign || k.Verb == instance.VerbRecover) {
+		m.KeepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
+	}
+	keep := ^events.LSN(0)
+	if c, err := m.Control(ctx); err == nil {
+		keep = c.RedoLSN // the data must be able to start until it is marked
+	}
+	if err := m.Archive.MoveQueueOut(ctx, keep); err != nil {
+		return err
+	}
+	return m.Fill(ctx, cfg, Copying{Upstream: upstream, systemID: id.SystemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
+}
+
+// Restore is Clone for when there is no member to copy from. A replica method creates the replica from a backup, which
+// must be of this cluster. Only an empty data directory is filled, or one left by an interrupted operation.
+func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
+	const op = "restore"
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	empty, err := m.IsDataDirEmpty()
+	if err != nil {
+		return err
+	}
+	if k, marked := m.Marked(); !empty && !(marked && k.Disposable()) {
+		return fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
+	}
+	wal, err := m.WALOutside(empty)
+	if err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	return m.Fill(ctx, m.Config(), Copying{systemID: cluster, wal: wal})
+}
+
+// Fill copies the data, and then removes the notes that were kept in case of an interruption.
+func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
+	if err := m.copyByAnyMethod(ctx, cfg, c); err != nil {
+		return err
+	}
+	if err := os.Remove(instance.WALLinkPath(cfg)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fail.Unavailable("clone", err)
+	}
+	return m.Unmark()
+}
+
+// KeepBeforeClone saves this directory's diverged WAL. If the comparison with the primary is inconclusive, nothing is
+// saved.
+func (m *Manager) KeepBeforeClone(ctx context.Context, primary *events.Upstream) {
+	d, _, _, err := m.Rejoin.Compare(ctx, *primary)
+	if err == nil && d.Verdict != "" {
+		err = errors.New(d.Why)
+	}
+	switch {
+	case err != nil:
+		m.Log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "err", err)
+	case d.Why != "":
+		m.Rejoin.KeepDiverged(ctx, d)
+	}
+}
+
+// basebackup runs pg_basebackup. The checkpoint is fast unless an option says
+// otherwise: a spread one makes a new member wait for minutes, on an idle cluster
+// too.
+func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Upstream, wal string) error {
+	login, err := m.ToolLogin(ctx, instance.VerbClone, up, cfg.Replication)
+	if err != nil {
+		return err
+	}
+	defer login.Forget()
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	args := []string{"--pgdata=" + cfg.DataDir, "-X", "stream", "--no-password", "--dbname=" + login.Conninfo}
+	if !slices.ContainsFunc(cfg.Basebackup, func(o spec.Option) bool { return o.Name == "checkpoint" }) {
+		args = append(args, "--checkpoint=fast")
+	}
+	k, _ := m.Marked()
+	label := k.Label()
+	for _, o := range cfg.Basebackup {
+		if o.Name == "waldir" {
+			continue
+		}
+		if o.Name == "compress" && (version < 150000 || !strings.HasPrefix(o.Value, "server")) {
+			m.Log.Warn("ignoring an option of pg_basebackup: only server-side compression can be used for a data directory, "+
+				"and it needs PostgreSQL 15",
+				"option", o.Arg())
+			continue
+		}
+		if o.Name == "label" {
+			label = o.Value + ", " + label // the end of the label identifies the copy
+			continue
+		}
+		args = append(args, o.Arg())
+	}
+	if wal != "" {
+		args = append(args, "--waldir="+wal)
+	}
+	args = append(args, "--label="+label)
+	if !slices.Contains(args, "--no-estimate-size") {
+		args = append(args, "--progress")
+	}
+	_, err = m.Rejoin.RunCopy(ctx, instance.Tool{Name: "pg_basebackup", Args: args, Env: login.Env, Writes: true, Reports: "clone"}, up)
+	return err
+}
+
+// Seed fills an empty data directory from the remote, with the standby cluster's methods. If the remote has no address
+// or does not answer, only methods that need no server are tried. The data must have the system identifier cluster,
+// unless that is empty.
+func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
+	const op = "copy the remote"
+	cfg := m.Config()
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	empty, err := m.IsDataDirEmpty()
+	switch k, marked := m.Marked(); {
+	case err != nil:
+		return err
+	case cfg.Standby == nil:
+		return fail.Refused(op, errors.New("this is not a standby cluster"))
+	case !empty && !(marked && k.Disposable()):
+		return fail.Refused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+	}
+	cfg.Copies = cfg.Standby.Copies
+	c, err := m.remoteCopying(ctx, cfg, remote)
+	switch {
+	case err != nil && !slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.NoLeader }):
+		return fail.OrUnavailable(op, err)
+	case err != nil:
+		m.Log.Info("only methods that need no server are tried", "reason", err)
+		c = Copying{systemID: cluster}
+	case cluster != "" && c.systemID != cluster:
+		return fail.Broken(op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
+	}
+	if c.wal, err = m.WALOutside(empty); err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	return m.Fill(ctx, cfg, c)
+}
+
+func (m *Manager) remoteCopying(ctx context.Context, cfg spec.Config, remote events.Upstream) (c Copying, err error) {
+	if remote.Host == "" {
+		return c, errors.New("standby_cluster names no host, so the copy needs a method with no_leader")
+	}
+	if c.Upstream, err = m.OneOf(ctx, remote); err != nil {
+		return c, err
+	}
+	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
+	if err != nil {
+		return c, err
+	}
+	c.systemID = id.SystemID
+	c.tablespaces, err = m.RoomForTablespaces(ctx, cfg, c.Upstream)
+	return c, err
+}

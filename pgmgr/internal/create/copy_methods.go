@@ -1,0 +1,143 @@
+package create
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// Copying holds the inputs for a method that creates a replica.
+type Copying struct {
+	Upstream    events.Upstream // if zero, only methods that need no upstream are tried
+	systemID    events.SystemID // empty: any
+	tablespaces []string        // the locations of the copy's tablespaces
+	wal         string          // the WAL directory outside the data directory, or ""
+	replace     bool            // what the data directory holds may be removed
+}
+
+// copyByAnyMethod tries the configured methods in order, until one succeeds.
+func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copying) error {
+	methods := cfg.Copies
+	if len(methods) == 0 {
+		methods = []spec.Method{{Name: "basebackup"}}
+	}
+	if c.Upstream.Name == "" {
+		methods = slices.DeleteFunc(slices.Clone(methods), func(m spec.Method) bool { return !m.NoLeader || m.Command == "" })
+	}
+	if len(methods) == 0 {
+		return fail.Refused("clone", errors.New("no replica method is configured that works without a leader"))
+	}
+	for i, method := range methods {
+		if err := m.mayFill(c); err != nil {
+			return err
+		}
+		err := m.copyBy(ctx, cfg, method, c)
+		c.replace = c.replace || method.Command != "" // a custom method may leave anything behind
+		if err == nil || ctx.Err() != nil || i == len(methods)-1 {
+			return err
+		}
+		m.Log.Warn("a replica creation method failed; trying the next one", "method", method.Name, "next", methods[i+1].Name, "err", err)
+	}
+	return nil
+}
+
+// mayFill checks the directory again before anything is removed. A volume may have been mounted while the upstream was
+// queried.
+func (m *Manager) mayFill(c Copying) error {
+	empty, err := m.IsDataDirEmpty()
+	if k, _ := m.Marked(); err == nil && !empty && !c.replace && !k.Disposable() {
+		return fail.Refused("clone", fmt.Errorf("%s isn't empty", m.Config().DataDir))
+	}
+	return err
+}
+
+// copyBy fills the data directory with one method. After a failure it removes the partial data, unless the method has
+// keep_data.
+func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Method, c Copying) error {
+	const op = "clone"
+	if err := m.makeRoom(ctx, method, c); err != nil {
+		return err
+	}
+	var err error
+	if method.Command == "" {
+		err = m.basebackup(ctx, cfg, c.Upstream, c.wal)
+	} else {
+		err = m.copyByMethod(ctx, cfg, method, c)
+	}
+	m.ForgetControl()
+	if err == nil {
+		control, unread := m.Control(ctx)
+		if unread != nil || c.systemID != "" && control.SystemID != c.systemID {
+			err = fail.Unavailable("check the copy", errors.Join(unread,
+				fmt.Errorf("system identifier is %q, and the cluster's is %s", control.SystemID, c.systemID)))
+		}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case method.KeepData:
+		return fail.OrUnavailable(op, err)
+	default:
+		return m.discard(ctx, op, err)
+	}
+}
+
+// makeRoom sets the marker, and empties the directory unless the method has keep_data.
+func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) error {
+	const op = "clone"
+	verb := instance.VerbClone
+	if method.Command != "" {
+		verb = instance.VerbCopy
+	}
+	empty, err := m.IsDataDirEmpty()
+	if err != nil {
+		return err
+	}
+	if !empty && method.KeepData {
+		if err := m.Mark(verb, c.tablespaces...); err != nil {
+			return err
+		}
+		if err := os.Remove(m.Config().DataPath(instance.PostmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fail.Unavailable(op, err) // without this file the data counts as the method's own; see made
+		}
+		return nil
+	}
+	if !empty {
+		if err := m.RemoveDataDir(ctx); err != nil {
+			return err
+		}
+	}
+	if err := m.takeEmptyDir(ctx, op, verb, c.tablespaces...); err != nil {
+		return err
+	}
+	return fail.Unavailable(op, instance.EmptyWAL(c.wal))
+}
+
+// copyByMethod runs an operator's method.
+func (m *Manager) copyByMethod(ctx context.Context, cfg spec.Config, method spec.Method, c Copying) error {
+	defer m.MarkMethodRunning()()
+	var login instance.ToolLogin
+	var size int64
+	if c.Upstream.Name != "" {
+		size = sizeAt(ctx, cfg, c.Upstream)
+		var err error
+		if login, err = m.ToolLogin(ctx, instance.VerbClone, c.Upstream, cfg.Replication); err != nil {
+			return err
+		}
+		defer login.Forget()
+	}
+	args := method.Args
+	if !method.NoParams {
+		args = append(args[:len(args):len(args)], "--scope="+cfg.Scope, "--role=replica",
+			"--datadir="+cfg.DataDir, "--connstring="+login.Conninfo)
+	}
+	defer m.Weigh(ctx, size)()
+	return m.runMethod(ctx, method, args, login.Env)
+}

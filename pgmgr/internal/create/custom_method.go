@@ -1,0 +1,69 @@
+package create
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// stillEvery is how often the log reports that a method is still running, with its latest output.
+const stillEvery = 5 * time.Minute
+
+// runMethod runs the command to completion, however long that takes, and then kills what it has left running.
+func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env []string) error {
+	lock, err := m.LockMethod(ctx)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	m.Log.Info("running a custom method to fill the data directory", "method", method.Name)
+	said, err := script.Command{
+		Line: method.Command, Args: args, Env: env, Held: lock, Every: stillEvery,
+		Still: func(said string) {
+			m.Log.Info("the method is still running", "method", method.Name, "since",
+				time.Since(began).Round(time.Second), "said", instance.LastLines(said, 1))
+		},
+	}.Run(ctx)
+	_ = lock.Close()
+	if left := m.EndLeftovers(context.WithoutCancel(ctx)); err == nil {
+		err = left
+	}
+	if err != nil {
+		m.Log.Warn("the method failed", "method", method.Name, "err", err, "said", said)
+		return fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
+	}
+	m.Log.Info("the method has finished", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said",
+		instance.LastLines(said, 1))
+	return nil
+}
+
+// withComplaint adds a script's error output to err, unless err already contains it.
+func withComplaint(err error, said string) error {
+	if words := instance.Complaint(said); !strings.Contains(err.Error(), words) {
+		return fmt.Errorf("%w (%s)", err, words)
+	}
+	return err
+}
+
+// sizeAt estimates the size of a copy of a member. It returns 0 if the member does not answer.
+func sizeAt(ctx context.Context, c spec.Config, up events.Upstream) int64 {
+	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	defer cancel()
+	conn, err := session.UpstreamSession(c, up, c.Superuser, false).Connect(ctx)
+	if err != nil {
+		return 0
+	}
+	defer session.HangUp(conn)
+	size, err := session.Row(ctx, conn, "SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database")
+	if err != nil {
+		return 0
+	}
+	return int64(spec.Atoi(size[0]))
+}

@@ -1,0 +1,248 @@
+package create
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// A restored backup must finish recovery before it can serve as a primary. That happens within the bootstrap, in a
+// private server that listens only on a socket in the run directory and archives nothing. The result is the same as
+// after initdb: a cluster that was shut down cleanly.
+
+// FillByMethod runs the operator's method, and returns the settings with which its result is to recover.
+func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...string) (recovery map[string]string, err error) {
+	method := cfg.Bootstrap
+	var args []string
+	if !method.NoParams {
+		args = []string{"--scope=" + cfg.Scope, "--datadir=" + cfg.DataDir}
+	}
+	end := m.Weigh(ctx, 0)
+	err = m.runMethod(ctx, method, append(args, method.Args...), env)
+	if end(); err != nil {
+		return nil, err
+	}
+	m.ForgetControl()
+	if err := m.CheckDataVersion(ctx); err != nil {
+		return nil, fmt.Errorf("check the data of method %s: %w", method.Name, err)
+	}
+	recovery = map[string]string{}
+	switch {
+	case len(method.RecoveryConf) > 0:
+		maps.Copy(recovery, method.RecoveryConf)
+	case method.KeepRecoveryConf:
+		if recovery, err = leftRecovery(cfg); err != nil {
+			return nil, err
+		}
+	}
+	if err := os.Remove(cfg.DataPath(spec.RecoveryConf)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	return recovery, nil
+}
+
+// leftRecovery returns the recovery settings that a method has written to any of the configuration files.
+func leftRecovery(c spec.Config) (map[string]string, error) {
+	found := map[string]string{}
+	for _, file := range []string{c.BaseConf(), c.ConfFile(), c.DataPath(spec.AutoConf), c.DataPath(spec.RecoveryConf)} {
+		b, err := os.ReadFile(file)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, fmt.Errorf("find the settings for recovery: %w", err)
+		}
+		for _, name := range pgconf.RecoveryGUCs() {
+			if value, ok := pgconf.LastSetting(string(b), name); ok {
+				found[name] = value
+			}
+		}
+	}
+	return found, nil
+}
+
+// Settle recovers the directory up to its target, promotes it to a new timeline, and shuts it down. The superuser gets
+// the configured name and password. settings, as name=value, override all others.
+func (m *Manager) Settle(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
+	control, err := m.Control(ctx)
+	if err != nil {
+		return err
+	}
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	// A backup without a signal file would be started on the timeline that it was taken from.
+	if len(recovery) > 0 || m.IsStandbyDir() || disk.Exists(cfg.DataPath(spec.BackupLabel)) || control.WasStandby() {
+		if err := askForRecovery(cfg, version, recovery); err != nil {
+			return fmt.Errorf("prepare the recovery: %w", err)
+		}
+		if err := m.Archive.BridgeGaps(ctx, cfg, RestoreCommand(cfg, version, recovery), control.Timeline()); err != nil {
+			return fmt.Errorf("prepare the recovery: %w", err)
+		}
+	}
+	m.Log.Info("starting the new cluster privately to finish its recovery; see its log file", "file", cfg.LogFile())
+	err = m.RunAlone(ctx, cfg, version, control, settings, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return settleSuperuser(ctx, conn, cfg.Superuser)
+	})
+	if err != nil {
+		return err
+	}
+	m.ForgetControl()
+	if control, err = m.Control(ctx); err == nil && control.State != pgdata.StateShutDown {
+		err = fmt.Errorf("the data directory was left in state %q", control.State)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(archive.DropBridges(cfg, control.Timeline()), m.tidyRestored(cfg, control))
+}
+
+// RestoreCommand returns the restore_command that a recovery with these settings uses.
+func RestoreCommand(c spec.Config, version int, recovery map[string]string) string {
+	return cmp.Or(recovery["restore_command"], c.Recovery(version, spec.RolePrimary, nil)["restore_command"])
+}
+
+// askForRecovery writes the settings to the file that PostgreSQL reads last.
+func askForRecovery(c spec.Config, version int, recovery map[string]string) error {
+	if RestoreCommand(c, version, recovery) == "" {
+		recovery["restore_command"] = "false" // PostgreSQL requires one; the backup's own WAL has to suffice
+	}
+	old, err := os.ReadFile(c.DataPath(spec.AutoConf))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	conf := strings.TrimRight(string(old), "\n") + "\n"
+	for _, name := range slices.Sorted(maps.Keys(recovery)) {
+		if known := strings.ToLower(name); slices.Contains(pgconf.RecoveryGUCs(), known) &&
+			!strings.HasPrefix(known, "primary_") && recovery[name] != "" {
+			conf += known + " = " + pgconf.Quote(recovery[name]) + "\n"
+		}
+	}
+	if _, err := atomicfile.Update(c.DataPath(spec.AutoConf), []byte(conf), 0o600); err != nil {
+		return err
+	}
+	if _, err := atomicfile.Update(c.DataPath(spec.RecoverySignal), nil, 0o600); err != nil {
+		return err
+	}
+	if err := os.Remove(c.DataPath(spec.StandbySignal)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// RunAlone starts the private server, waits until it accepts writes, runs work as the superuser, and shuts it down.
+func (m *Manager) RunAlone(
+	ctx context.Context, cfg spec.Config, version int, control pgdata.Control, settings []string, work func(context.Context,
+		*pgconn.PgConn) error,
+) error {
+	rules := filepath.Join(cfg.RunDir, "restore.hba")
+	defer func() { _ = os.Remove(rules) }()
+	if _, err := atomicfile.Update(rules, []byte("local all all trust\n"), 0o600); err != nil {
+		return err
+	}
+	params, _ := cfg.ServerParameters(version)
+	line, _ := cfg.CommandLine(params, control, true)
+	args := line[1:]
+	for _, set := range append([]string{
+		"listen_addresses=", "unix_socket_directories=" + cfg.RunDir, "unix_socket_permissions=0700", "hba_file=" + rules,
+		"archive_mode=off", "hot_standby=off", "recovery_target_action=promote", "synchronous_standby_names=",
+		"logging_collector=off", "log_destination=stderr", "restart_after_crash=off", "lc_messages=C",
+	}, settings...) {
+		args = append(args, "-c", set)
+	}
+	log, err := os.OpenFile(cfg.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Close() }()
+	run, kill := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := m.Run(run, instance.Tool{Name: "postgres", Args: args, Log: log, Commands: true})
+		ended <- err
+	}()
+	conn, err := awaitAlone(run, cfg, ended)
+	if err == nil {
+		err = work(run, conn)
+		session.HangUp(conn)
+		if pid := spec.PIDFile(cfg.DataDir); err == nil && pid > 0 {
+			err = syscall.Kill(pid, syscall.SIGINT)
+		}
+		if err != nil {
+			kill()
+		}
+		err = errors.Join(err, <-ended)
+	}
+	kill()
+	return errors.Join(err, m.EndLeftovers(context.WithoutCancel(ctx))) // its restore_command may hang
+}
+
+// awaitAlone connects to the private server as soon as its recovery has ended. After an error the server has exited.
+func awaitAlone(ctx context.Context, c spec.Config, ended <-chan error) (*pgconn.PgConn, error) {
+	names := slices.Compact([]string{c.Superuser.Username, "postgres"}) // a restored cluster may know only the latter
+	s := session.Target{Host: c.RunDir, Port: c.Port, Database: "template1", App: session.AppOperation, Version: c.DataVersion(),
+		Superuser: true}
+	for try := 0; ; {
+		if !disk.Exists(c.DataPath(spec.RecoverySignal)) { // until then each attempt would add two lines to the log
+			s.As = spec.Credentials{Username: names[try%len(names)], SSLMode: "disable"}
+			conn, err := s.Connect(ctx)
+			if err == nil {
+				return conn, nil
+			}
+			const allowsNoConnections = "55000"
+			if code := fail.SQLCode(err); code == allowsNoConnections || code == fail.CodeNoSuchDatabase {
+				s.Database = "postgres"
+			}
+			try++
+		}
+		select {
+		case err := <-ended:
+			return nil, errors.Join(err, errors.New("the server exited during recovery"))
+		case <-time.After(min(time.Second, time.Duration(try+1)*10*server.ReadyPoll)):
+		}
+	}
+}
+
+func settleSuperuser(ctx context.Context, conn *pgconn.PgConn, who spec.Credentials) error {
+	if err := muteSession(ctx, conn); err != nil {
+		return err
+	}
+	return EnsureRole(ctx, conn, who, "SUPERUSER LOGIN")
+}
+
+// tidyRestored removes what only the recovery needed. It marks the new timeline's history file as ready for archiving,
+// because archiving was off when it was written. Otherwise the next restore would reuse the number.
+func (m *Manager) tidyRestored(cfg spec.Config, control pgdata.Control) error {
+	if _, err := conffile.CleanAutoConf(cfg, conffile.HeldNames{}); err != nil {
+		return err
+	}
+	if history := pgdata.HistoryFile(control.Timeline()); disk.Exists(cfg.DataPath(filepath.Join("pg_wal", history))) {
+		if _, err := atomicfile.Update(cfg.DataPath(filepath.Join("pg_wal", "archive_status", history+".ready")), nil, 0o600); err != nil {
+			return err
+		}
+	}
+	if err := os.Remove(cfg.DataPath(instance.PostmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err // without this file the data counts as never started; see made
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package create
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// PostBootstrap prepares the running primary of a new cluster for its members. In this order, it sets up the superuser,
+// runs the post_bootstrap script, and creates the replication role, the rewind role with the privileges for pg_rewind,
+// and the configured users. Existing roles get the configured password and attributes. No role is ever dropped, and no
+// password appears in the server's log. A second call does the same, but skips a script that has succeeded.
+//
+// If the script fails, the server is stopped, and its directory is marked like that of an interrupted bootstrap. The
+// script may have done half of its work, and must not find that on its next run.
+func (m *Manager) PostBootstrap(ctx context.Context) error {
+	const op = "create roles"
+	cfg := m.Config()
+	err := m.AsSuperuser(ctx, op, func(conn *pgconn.PgConn) error { return EnsureRole(ctx, conn, cfg.Superuser, "SUPERUSER LOGIN") })
+	if err == nil {
+		err = m.runPostBootstrap(ctx, cfg)
+	}
+	if err != nil {
+		return err
+	}
+	return m.AsSuperuser(ctx, op, func(conn *pgconn.PgConn) error {
+		if err := EnsureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
+			return err
+		}
+		if err := EnsureRewindRole(ctx, conn, cfg); err != nil {
+			return err
+		}
+		return ensureUsers(ctx, conn, cfg)
+	})
+}
+
+// AsSuperuser runs f on the local primary, with statement logging turned off.
+func (m *Manager) AsSuperuser(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
+	return m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		recovering, err := session.IsRecovering(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if recovering {
+			return fail.Refused("check the role", errors.New("the server is a standby"))
+		}
+		if err := muteSession(ctx, conn); err != nil {
+			return err
+		}
+		return f(conn)
+	})
+}
+
+func muteSession(ctx context.Context, conn *pgconn.PgConn) error {
+	if _, err := conn.Exec(ctx, muteLogging).ReadAll(); err != nil {
+		return fmt.Errorf("turn off statement logging: %w", err)
+	}
+	for _, set := range muteNewer() {
+		_, _ = conn.Exec(ctx, set).ReadAll()
+	}
+	return nil
+}
+
+// ensureUsers creates the configured users, except the agent's own roles.
+func ensureUsers(ctx context.Context, conn *pgconn.PgConn, cfg spec.Config) error {
+	own := []string{cfg.Superuser.Username, cfg.Replication.Username, cfg.Rewind.Username}
+	for _, u := range cfg.Users {
+		if slices.Contains(own, u.Login.Username) {
+			continue
+		}
+		options := strings.Join(u.Options, " ")
+		if !slices.ContainsFunc(u.Options, func(o string) bool { return strings.HasSuffix(strings.ToUpper(o), "LOGIN") }) {
+			options += " LOGIN"
+		}
+		if err := EnsureRole(ctx, conn, u.Login, options); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PostBootstrapNote is the file that says that the script has succeeded. Each bootstrap removes it.
+func PostBootstrapNote(c spec.Config) string { return filepath.Join(c.RunDir, "post_bootstrap.done") }
+
+// runPostBootstrap runs the operator's script, if there is one that hasn't succeeded on this cluster.
+func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
+	const op = "run post_bootstrap"
+	if cfg.PostBootstrap == "" {
+		return nil
+	}
+	if disk.Exists(PostBootstrapNote(cfg)) {
+		return nil
+	}
+	here := events.Upstream{Name: events.NodeName(cfg.Name), Host: cfg.LocalAddress(), Port: cfg.Port}
+	login, err := m.ToolLogin(ctx, "post_bootstrap", here, cfg.Superuser)
+	if err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	defer login.Forget()
+	env := append([]string{"PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0"}, login.Env...)
+	said, err := script.Command{Line: cfg.PostBootstrap, Args: []string{login.Conninfo}, Env: env}.Run(ctx)
+	switch {
+	case err == nil:
+		m.Log.Info("post_bootstrap has finished", "said", instance.LastLines(said, 1))
+		_, err = atomicfile.Update(PostBootstrapNote(cfg), nil, 0o600)
+		return fail.Unavailable(op, err)
+	case ctx.Err() != nil:
+		return fail.Unknown(op, err)
+	}
+	m.Log.Error("post_bootstrap failed, so the new cluster is discarded", "err", err, "said", said)
+	err = withComplaint(err, said)
+	if stopped := m.Server.Stop(ctx, server.StopOptions{}); stopped != nil {
+		return errors.Join(fail.Unavailable(op, err), stopped)
+	}
+	return errors.Join(fail.Unavailable(op, err), m.Mark(instance.VerbMethod))
+}

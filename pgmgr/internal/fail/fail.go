@@ -1,0 +1,176 @@
+// Package fail gives the errors of operations their classes, and interprets PostgreSQL's errors.
+package fail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// These are the error classes. Every error of an operation wraps one of them.
+var (
+	// ErrRefused means that the operation is not possible now, and nothing changed. A retry is useless until the
+	// circumstances change.
+	ErrRefused = errors.New("refused")
+	// ErrUnavailable means that the operation did not take effect, and may be retried.
+	ErrUnavailable = errors.New("unavailable")
+	// ErrUnknown means that the operation may have taken effect, or still may. Observe before acting again.
+	ErrUnknown = errors.New("outcome unknown")
+	// ErrBroken means that an operator is needed (wrong cluster, unusable configuration, missing binary).
+	ErrBroken = errors.New("broken")
+)
+
+// ClassOf maps an operation's error to the class of its outcome. ErrBroken maps to Refused, because the state machine
+// cannot repair it either. The error text says what is broken. An error without a class counts as Unknown, which is the
+// safe choice.
+func ClassOf(err error) events.Class {
+	switch {
+	case err == nil:
+		return events.Done
+	case errors.Is(err, ErrRefused), errors.Is(err, ErrBroken), errors.Is(err, keeper.ErrRefused):
+		return events.Refused
+	case errors.Is(err, ErrUnavailable), errors.Is(err, keeper.ErrUnavailable):
+		return events.Unavailable
+	default:
+		return events.Unknown
+	}
+}
+
+// Refused wraps err with what was tried, as ErrRefused. Like the other wrappers, it returns nil for nil.
+func Refused(op string, err error) error { return classed(ErrRefused, op, err) }
+
+// Unavailable is the same for ErrUnavailable.
+func Unavailable(op string, err error) error { return classed(ErrUnavailable, op, err) }
+
+// Unknown is the same for ErrUnknown.
+func Unknown(op string, err error) error { return classed(ErrUnknown, op, err) }
+
+// Broken is the same for ErrBroken.
+func Broken(op string, err error) error { return classed(ErrBroken, op, err) }
+
+// OrUnavailable is OrClassed for ErrUnavailable.
+func OrUnavailable(op string, err error) error { return OrClassed(ErrUnavailable, op, err) }
+
+// classed wraps err with what was tried and the class of the failure.
+func classed(class error, op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, class) {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	return fmt.Errorf("%s: %w: %w", op, class, err)
+}
+
+// HasClass reports whether some layer below already named a class.
+func HasClass(err error) bool {
+	return errors.Is(err, ErrRefused) || errors.Is(err, ErrUnavailable) ||
+		errors.Is(err, ErrUnknown) || errors.Is(err, ErrBroken)
+}
+
+// OrClassed keeps the class that err carries, and gives it class if it has none.
+func OrClassed(class error, op string, err error) error {
+	if err != nil && HasClass(err) {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	return classed(class, op, err)
+}
+
+// FromKeeper translates an error of the keeper's client.
+func FromKeeper(op string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, keeper.ErrRefused):
+		return Refused(op, err)
+	case errors.Is(err, keeper.ErrUnavailable):
+		return Unavailable(op, err)
+	default:
+		return Unknown(op, err)
+	}
+}
+
+// These SQLSTATE codes tell why a server that answers rejects a request.
+const (
+	CodeCannotConnectNow   = "57P03"
+	CodeTooManyConnections = "53300"
+	CodeInvalidPassword    = "28P01"
+	CodeInvalidAuth        = "28000"
+	CodeNoSuchDatabase     = "3D000"
+	CodeNotAllowed         = "42501"
+	CodeDuplicateObject    = "42710"
+	CodeUndefinedObject    = "42704"
+	CodeWrongState         = "55000"
+	CodeObjectInUse        = "55006"
+	CodeUndefinedFile      = "58P01"
+)
+
+// SQLCode is the SQLSTATE of a server's answer, "" if it isn't one.
+func SQLCode(err error) string {
+	var pe *pgconn.PgError
+	if errors.As(err, &pe) {
+		return pe.Code
+	}
+	return ""
+}
+
+// RefusesAgent reports whether the server rejected the agent's connection for a reason that does not mean the server is
+// faulty. That includes "too many connections": a full server still serves its clients, and they would fill a new
+// primary too.
+func RefusesAgent(err error) bool {
+	return slices.Contains([]string{CodeInvalidPassword, CodeInvalidAuth, CodeNoSuchDatabase, CodeNotAllowed, CodeTooManyConnections},
+		SQLCode(err))
+}
+
+// Hangs reports whether the server gave no answer, or said that it is starting or shutting down.
+func Hangs(err error) bool {
+	if code := SQLCode(err); code != "" {
+		return code == CodeCannotConnectNow
+	}
+	return errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err)
+}
+
+// WhyNotReady turns a failed local connection or query into the text of events.PostgresState.Why.
+func WhyNotReady(err error) string {
+	var pe *pgconn.PgError
+	switch {
+	case errors.As(err, &pe) && pe.Code == CodeCannotConnectNow:
+		return strings.TrimPrefix(pe.Message, "the database system is ")
+	case errors.As(err, &pe) && pe.Code == CodeTooManyConnections:
+		return "out of connections: " + pe.Message
+	case errors.As(err, &pe) && (pe.Code == CodeInvalidPassword || pe.Code == CodeInvalidAuth):
+		return "the superuser's connection is refused: " + pe.Message
+	case errors.As(err, &pe):
+		return "the monitoring query failed: " + pe.Message + " (" + pe.Code + ")"
+	case errors.Is(err, context.DeadlineExceeded), pgconn.Timeout(err):
+		return "hung: no answer in time"
+	case IsConnRefused(err):
+		return "not listening"
+	default:
+		return "no connection: " + err.Error()
+	}
+}
+
+// IsConnRefused recognizes a server that doesn't listen (yet, or any more).
+func IsConnRefused(err error) bool {
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
+}
+
+// IsConnLost reports whether the connection ended during a statement, with or without a FATAL message from the server.
+func IsConnLost(err error) bool {
+	var pe *pgconn.PgError
+	if errors.As(err, &pe) {
+		return pe.Severity == "FATAL" || pe.SeverityUnlocalized == "FATAL"
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}

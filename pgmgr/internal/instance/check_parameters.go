@@ -1,0 +1,97 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// quoted matches the names that PostgreSQL's messages put in quotes.
+const quoted = `"([^"]+)"`
+
+// AskPostgres has postgres read a file with the parameters. It removes those that postgres complains about, and repeats
+// until there is no complaint. A complaint about anything else rejects no parameter, and is left for the start to
+// report.
+func (in *Instance) AskPostgres(ctx context.Context, cfg spec.Config, params map[string]string) (map[string]string, error) {
+	const op = "check parameters"
+	left, rejected := maps.Clone(params), map[string]string{}
+	file, err := os.CreateTemp(cfg.RunDir, "check-*.conf")
+	if err != nil {
+		return nil, fail.Unavailable(op, err)
+	}
+	defer func() { _ = os.Remove(file.Name()) }()
+	if err := file.Close(); err != nil {
+		return nil, fail.Unavailable(op, err)
+	}
+	for {
+		if err := os.WriteFile(file.Name(), []byte(pgconf.Format(left)), 0o600); err != nil {
+			return nil, fail.Unavailable(op, err)
+		}
+		out, err := in.Run(ctx,
+			Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + file.Name(), "-C", "config_file"}})
+		if err == nil {
+			return rejected, nil
+		}
+		if ctx.Err() != nil || fail.HasClass(err) {
+			return nil, fail.OrUnavailable(op, err)
+		}
+		found := complaints(out, left)
+		if len(found) == 0 {
+			in.Log.Warn("the server's configuration can't be checked", "output", LastLines(out, 3))
+			return rejected, nil
+		}
+		for name, why := range found {
+			rejected[name] = why
+			delete(left, name)
+		}
+	}
+}
+
+// SettingInFiles returns the value that the configuration files give a parameter. No server needs to run.
+func (in *Instance) SettingInFiles(ctx context.Context, cfg spec.Config, name string) (string, error) {
+	out, err := in.Run(ctx, Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + cfg.ConfFile(), "-C", name}})
+	if err != nil {
+		return "", fmt.Errorf("read %s: %w", name, err)
+	}
+	lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n") // warnings come before it
+	return lines[len(lines)-1], nil
+}
+
+// logLine splits a line of postgres's output into its level and its message. The place in the file is left out.
+var logLine = regexp.MustCompile(`\b([A-Z]+):  (.*?)(?: in file "[^"]*" line \d+)?$`)
+
+// complaints finds the parameters that postgres's messages name. Each gets its message, with the details and hints.
+func complaints(out string, params map[string]string) map[string]string {
+	names := regexp.MustCompile(quoted)
+	found, last := map[string]string{}, ""
+	for line := range strings.Lines(out) {
+		level, text := "", strings.TrimSpace(line)
+		if parts := logLine.FindStringSubmatch(text); parts != nil {
+			level, text = parts[1], parts[2]
+		}
+		if level == "HINT" || level == "DETAIL" {
+			if last != "" {
+				found[last] = strings.TrimSuffix(found[last], ".") + ". " + text
+			}
+			continue
+		}
+		last = ""
+		for _, match := range names.FindAllStringSubmatch(text, -1) {
+			name := strings.ToLower(match[1])
+			if _, ok := params[name]; ok {
+				if found[name] == "" {
+					found[name], last = text, name
+				}
+				break // a value in quotes may be another parameter's name
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,99 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// controlCache keeps the last reading together with the file's identity.
+type controlCache struct {
+	mu    sync.Mutex
+	id    FileID
+	data  pgdata.Control
+	valid bool
+}
+
+// FileID changes when a file is written or replaced.
+type FileID struct {
+	inode uint64
+	size  int64
+	Mtime time.Time
+}
+
+// Settled is how old a file's modification time must be for its FileID to be trusted. File systems use the kernel's
+// tick for timestamps, so two writes within one tick look like one.
+const Settled = 50 * time.Millisecond
+
+// Control reads the control file with pg_controldata. The file is not parsed here, because its layout changes between
+// versions. To avoid a fork per observation, the result is cached while the file is unchanged.
+func (in *Instance) Control(ctx context.Context) (pgdata.Control, error) {
+	const op = "read control data"
+	path := filepath.Join(in.Config().DataDir, "global", "pg_control")
+	in.control.mu.Lock()
+	defer in.control.mu.Unlock()
+	id, err := Identify(path)
+	if err != nil {
+		return pgdata.Control{}, fail.Broken(op, err)
+	}
+	if in.control.valid && id == in.control.id {
+		return in.control.data, nil
+	}
+	c, err := in.ReadControl(ctx)
+	if err != nil {
+		return pgdata.Control{}, err
+	}
+	in.control.id, in.control.data = id, c
+	in.control.valid = time.Since(id.Mtime) > Settled
+	return c, nil
+}
+
+// KnownControl returns the last reading, however old, or the zero value if there was none. Its constant fields are
+// correct, and its timeline is not newer than the file's.
+func (in *Instance) KnownControl() pgdata.Control {
+	in.control.mu.Lock()
+	defer in.control.mu.Unlock()
+	return in.control.data
+}
+
+// ReadControl runs pg_controldata. It retries on a wrong checksum, which occurs if the server writes the file at the
+// same moment.
+func (in *Instance) ReadControl(ctx context.Context) (pgdata.Control, error) {
+	const op, tries = "read control data", 5
+	for try := 1; ; try++ {
+		out, err := in.Run(ctx, Tool{Name: "pg_controldata", Args: []string{"-D", in.Config().DataDir}})
+		if err != nil {
+			if ctx.Err() != nil {
+				return pgdata.Control{}, fail.Unavailable(op, err)
+			}
+			return pgdata.Control{}, fail.OrClassed(fail.ErrBroken, op, err)
+		}
+		c, err := pgdata.ParseControl(out)
+		if err == nil {
+			return c, nil
+		}
+		if try == tries || !errors.Is(err, pgdata.ErrTornControl) {
+			return pgdata.Control{}, fail.Broken(op, err)
+		}
+	}
+}
+
+// Identify reads a file's identity.
+func Identify(path string) (FileID, error) {
+	st, err := os.Stat(path)
+	if err != nil {
+		return FileID{}, err
+	}
+	id := FileID{size: st.Size(), Mtime: st.ModTime()}
+	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
+		id.inode = sys.Ino
+	}
+	return id, nil
+}

@@ -1,0 +1,143 @@
+package instance
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+const (
+	// CacheName is the file in the data directory in which Patroni keeps the dynamic configuration.
+	CacheName = "patroni.dynamic.json"
+	// maxCache is larger than any value that a DCS accepts.
+	maxCache = 4 << 20
+)
+
+// ReadCache reads patroni.dynamic.json. It returns nil unless the data directory holds a whole cluster. A missing file is no error.
+// The call blocks on a volume that hangs.
+func (in *Instance) ReadCache() (*events.ConfigCache, error) {
+	cfg, system := in.Config(), make([]byte, 8) // the control file's first field in every version
+	err := pgdata.ReadAt(cfg.DataPath(spec.LiveControl), system, 0)
+	if _, marked := in.Marked(); marked || errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	id, unread := ReadIdentity(cfg)
+	if err := errors.Join(err, unread); err != nil {
+		return nil, fail.Unavailable("identify the data", err)
+	}
+	found := &events.ConfigCache{
+		File:     events.CacheFile{System: events.SystemID(strconv.FormatUint(binary.NativeEndian.Uint64(system), 10)), Data: id},
+		Restored: disk.Exists(cfg.DataPath(spec.BackupLabel)),
+	}
+	text, err := readCacheFile(cfg.DataPath(CacheName))
+	if errors.Is(err, os.ErrNotExist) {
+		return found, nil
+	}
+	if err == nil {
+		found.File.Sum = cacheSum(text)
+		found.Config, err = parseCache(text)
+	}
+	if err != nil {
+		return nil, fail.Broken("read "+cfg.DataPath(CacheName), err)
+	}
+	return found, nil
+}
+
+func readCacheFile(path string) ([]byte, error) {
+	switch info, err := os.Stat(path); {
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, errors.New("it is not a regular file")
+	case info.Size() > maxCache:
+		return nil, fmt.Errorf("it has %s, which is too large for a configuration", events.Size(info.Size()))
+	}
+	return os.ReadFile(path)
+}
+
+func cacheSum(text []byte) string {
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:16])
+}
+
+// parseCache returns the mapping without white space, or nil if it has no key.
+func parseCache(text []byte) (json.RawMessage, error) {
+	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // some editors write a byte order mark
+	var all map[string]json.RawMessage
+	var syntax *json.SyntaxError
+	switch err := json.Unmarshal(text, &all); {
+	case len(bytes.Trim(text, " \t\r\n\x00")) == 0:
+		return nil, errors.New("it is empty")
+	case !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0:
+		return nil, errors.New("it is not UTF-8 text")
+	case errors.As(err, &syntax):
+		return nil, fmt.Errorf("line %d is not valid JSON: %w", 1+bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n")), err)
+	case err != nil || all == nil:
+		return nil, errors.New("it is not a JSON object")
+	case len(all) == 0:
+		return nil, nil
+	}
+	var compact bytes.Buffer
+	err := json.Compact(&compact, text)
+	return compact.Bytes(), err
+}
+
+// WriteCache replaces patroni.dynamic.json atomically. Later observations report the new file. It returns ErrRefused if
+// the directory no longer holds the data with that identity, or if an operation is working on it. The call blocks on a
+// hung volume, but does not delay a start or stop.
+func (in *Instance) WriteCache(data events.DataID, text []byte) error {
+	cfg := in.Config()
+	path := cfg.DataPath(CacheName)
+	op := "write " + path
+	in.marking.Lock()
+	defer in.marking.Unlock()
+	id, err := ReadIdentity(cfg)
+	if err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if _, marked := in.Marked(); marked || id == "" || id != data {
+		return fail.Refused(op, errors.New("the data is being replaced"))
+	}
+	dir, err := os.Stat(cfg.DataDir)
+	if err == nil {
+		err = keepDamagedCache(cfg)
+	}
+	if err == nil {
+		_, err = atomicfile.Update(path, text, 0o600|dir.Mode().Perm()&0o040)
+	}
+	if err == nil {
+		in.Cached.Store(&events.CacheFile{Data: data, Sum: cacheSum(text)})
+	}
+	return fail.Unavailable(op, err)
+}
+
+// keepDamagedCache copies a file that cannot be parsed to the run directory, because it may be an operator's edit. It
+// fails for an unreadable file, which is then not replaced.
+func keepDamagedCache(c spec.Config) error {
+	old, err := readCacheFile(c.DataPath(CacheName))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the existing file can't be read; fix or delete it: %w", err)
+	}
+	if _, damage := parseCache(old); damage != nil && len(old) > 0 {
+		_, err = atomicfile.Update(filepath.Join(c.RunDir, CacheName+".damaged"), old, 0o600)
+	}
+	return err
+}

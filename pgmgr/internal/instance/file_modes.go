@@ -1,0 +1,95 @@
+package instance
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// ModeFor returns the mode for one of PostgreSQL's files. As in PostgreSQL, the group may read it if it may read the data
+// directory, so that a backup tool needs no more rights.
+func ModeFor(c spec.Config, path string) os.FileMode {
+	if dir, err := os.Stat(c.DataDir); err == nil && spec.Within(path, c.DataDir) {
+		return 0o600 | dir.Mode().Perm()&0o040
+	}
+	return 0o600
+}
+
+// UpdateFile replaces one of PostgreSQL's files, unless it already has the content and the mode.
+func UpdateFile(c spec.Config, path string, content []byte) (changed bool, err error) {
+	return atomicfile.Update(path, content, ModeFor(c, path))
+}
+
+// RepairMode gives the data directory a mode that PostgreSQL accepts. Kubernetes makes a volume writable for its fsGroup
+// at every mount, which also hides whether the group could read it before.
+func (in *Instance) RepairMode() {
+	cfg := in.Config()
+	dir, err := os.Stat(cfg.DataDir)
+	if err != nil || dir.Mode().Perm()&0o020 == 0 || !LooksLikeCluster(cfg.DataDir) {
+		return
+	}
+	mode := os.FileMode(0o700)
+	if slices.ContainsFunc(cfg.InitDB, func(o spec.Option) bool { return o.Name == "allow-group-access" }) {
+		mode = 0o750
+	}
+	if err := os.Chmod(cfg.DataDir, mode); err == nil { // otherwise PostgreSQL says what is wrong
+		in.Log.Warn("the data directory was writable for its group; changed its mode", "from", dir.Mode().String(), "to", mode.String())
+	}
+}
+
+// serverDirs are PostgreSQL's own directories in a data directory.
+var serverDirs = []string{
+	"base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify", "pg_serial", "pg_snapshots", "pg_stat",
+	"pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase", "pg_wal", "pg_xact",
+}
+
+// ShareWithGroup lets the group read what was put into a stopped data directory, if it may read that. It touches no
+// file that the user may have put there, such as a private key.
+func ShareWithGroup(c spec.Config) {
+	if ModeFor(c, c.DataDir) == 0o600 {
+		return
+	}
+	share := func(path string) (changed bool) {
+		info, err := os.Lstat(path)
+		if err != nil || info.Mode()&0o040 != 0 {
+			return false
+		}
+		return os.Chmod(path, info.Mode()|info.Mode()&0o500>>3) == nil
+	}
+	shareAll := func(dir string) {
+		_ = filepath.WalkDir(dir+"/", func(path string, _ fs.DirEntry, _ error) error { share(path); return nil }) // it returns no error
+	}
+	for _, name := range []string{c.ConfName() + ".conf", c.ConfName() + ".base.conf", spec.HBAConf, spec.IdentConf, spec.AutoConf,
+		spec.RecoveryConf} {
+		share(c.DataPath(name))
+		share(c.DataPath(name + spec.CopyEnd))
+	}
+	for _, pattern := range []string{
+		"*.signal", "PG_VERSION", PostmasterOpts, spec.StampName, "pg_wal/*.history", "pg_wal/" + identityFile,
+	} {
+		names, _ := fs.Glob(os.DirFS(c.DataDir), pattern) // the patterns are valid
+		for _, name := range names {
+			share(c.DataPath(name))
+		}
+	}
+	shareAll(c.DataPath("pg_replslot"))
+	// The agent has made these itself only after an upgrade or a restore. They may be large.
+	for _, name := range serverDirs {
+		if info, err := os.Stat(c.DataPath(name)); err == nil && info.IsDir() && info.Mode()&0o040 == 0 {
+			shareAll(c.DataPath(name))
+		}
+	}
+	for _, dir := range TablespacesOf(c.DataDir) {
+		if info, err := os.Stat(dir); err == nil && info.Mode()&0o040 == 0 {
+			share(dir)
+			own, _ := fs.Glob(os.DirFS(dir), "PG_[0-9]*_[0-9]*") // the pattern is valid
+			for _, name := range own {
+				shareAll(filepath.Join(dir, name))
+			}
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// identityFile holds the data directory's identity and the member's name (S36). PostgreSQL ignores the file. pg_rewind
+// copies the source's, which is recognized by the name in it.
+//
+// The file is in pg_wal for two reasons. Backups and base backups omit that directory, and data that has lost its WAL
+// is no longer the same data. Within pg_wal it is in archive_status, which is removed as a whole when a WAL directory
+// is emptied for a new copy. An unknown file directly in pg_wal would stop the copy, also under an older release.
+const identityFile = "archive_status/regent.id"
+
+// servedData caches the identity of the data on which the server with that pid runs.
+type servedData struct {
+	mu  sync.Mutex
+	pid int
+	id  events.DataID
+}
+
+// IdentityPath returns the file that holds the data's identity.
+func IdentityPath(c spec.Config) string { return filepath.Join(c.DataDir, "pg_wal", identityFile) }
+
+// Identify returns the identity of the data. pid is the postmaster that runs on it, or 0 if none does. Data gets an
+// identity when a server first runs on it. It keeps it while that server runs, even if the file is removed. A backup
+// that has not been recovered yet has none.
+func (in *Instance) Identify(d events.DataDir, pid int) events.DataID {
+	cfg, known := in.Config(), &in.served
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	if pid == 0 || pid != known.pid {
+		known.pid, known.id = pid, ""
+	}
+	if d.Content != events.DataCluster || d.Restored && pid == 0 {
+		return known.id
+	}
+	id, err := ReadIdentity(cfg)
+	if id == "" && err == nil && pid != 0 {
+		if !servedBy(cfg, pid) {
+			return known.id // another directory has been moved into its place
+		}
+		if id = known.id; id == "" {
+			id = events.DataID(rand.Text()[:16])
+		}
+		_, err = UpdateFile(cfg, IdentityPath(cfg), []byte(string(id)+" "+cfg.Name+"\n"))
+	}
+	if err == nil { // otherwise the next probe retries, and no new identity is reported until then
+		known.id = id
+	}
+	return known.id
+}
+
+// servedBy reports whether the postmaster's working directory is the data directory. It returns true if this user may
+// not inspect the process.
+func servedBy(c spec.Config, pid int) bool {
+	its, err := os.Stat(fmt.Sprintf("/proc/%d/cwd", pid))
+	if errors.Is(err, os.ErrPermission) {
+		return true
+	}
+	ours, other := os.Stat(c.DataDir)
+	return err == nil && other == nil && os.SameFile(its, ours)
+}
+
+// MustHaveIdentity refuses stopped data that has another identity than want, or none. An empty want always passes.
+func (in *Instance) MustHaveIdentity(want events.DataID) error {
+	cfg := in.Config()
+	in.SetOwnLabelAside()
+	if id, err := ReadIdentity(cfg); want != "" && (id != want || disk.Exists(cfg.DataPath(spec.BackupLabel))) {
+		return fail.Refused("start PostgreSQL",
+			cmp.Or(err, errors.New("the data directory is not the one that the sync key records for this member")))
+	}
+	return nil
+}
+
+// MustReach refuses stopped data whose WAL is not known to reach a position, and then returns how far it is known to
+// reach. The check must come before the start: a primary writes at once, and soon passes any position with WAL of its
+// own.
+func (in *Instance) MustReach(ctx context.Context, want events.LSN) (events.LSN, error) {
+	if want == 0 {
+		return 0, nil
+	}
+	cfg := in.Config()
+	held, err := ReadHeld(ctx, cfg, cfg.DataDir)
+	if held.End >= want {
+		return 0, nil
+	}
+	return held.End, fail.Refused("start PostgreSQL",
+		cmp.Or(err, fmt.Errorf("the sync key records WAL up to %s for this member, and it has only %s", want, held.End)))
+}
+
+// ReadIdentity returns "" if the file is missing, or belongs to another member.
+func ReadIdentity(c spec.Config) (events.DataID, error) {
+	text, err := os.ReadFile(IdentityPath(c))
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	id, name, _ := strings.Cut(strings.TrimSuffix(string(text), "\n"), " ")
+	if name != c.Name {
+		return "", err
+	}
+	return events.DataID(id), err
+}
+
+// DropIdentityOfBackup runs before a start. A backup that was made by a volume snapshot still has the original's
+// identity file.
+func DropIdentityOfBackup(c spec.Config) error {
+	if !disk.Exists(c.DataPath(spec.BackupLabel)) {
+		return nil
+	}
+	if err := os.Remove(IdentityPath(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("remove the identity of the data that was backed up: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// The agent runs archive_command and restore_command as PostgreSQL does: in the data directory, on a file in pg_wal, with
+// the server's environment and umask. Tools rely on each of these. The commands share a lock, by which an operation
+// ends them before it replaces the directory.
+
+const (
+	commandLock = "archive.lock"
+	// CommandMark is in the environment, for processes that a command leaves behind without the lock.
+	CommandMark = "REGENT_WAL_COMMAND=1"
+	// commandGrace is how long an operation lets a command finish. A killed one may leave half a file in the archive.
+	commandGrace = 5 * time.Second
+)
+
+// ErrNoDataDir means that no command may run in the data directory now.
+var ErrNoDataDir = errors.New("it waits for an operation on the data directory")
+
+func (in *Instance) isPushing() bool {
+	free := in.Pushing.TryLock()
+	if free {
+		in.Pushing.Unlock()
+	}
+	return !free
+}
+
+// EnterDataDir returns the lock under which commands may run in the data directory. The caller closes it.
+func (in *Instance) EnterDataDir(cfg spec.Config) (*os.File, error) {
+	lock, err := os.OpenFile(filepath.Join(cfg.RunDir, commandLock), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	busy := unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	if k, marked := in.Marked(); busy != nil || marked && k.Verb != VerbRecover && !k.Foreign || !disk.Exists(cfg.WALPath("archive_status")) {
+		return nil, errors.Join(ErrNoDataDir, lock.Close())
+	}
+	return lock, nil
+}
+
+// WithoutCommands ends the commands that run in the data directory, and lets none start until do returns.
+func (in *Instance) WithoutCommands(ctx context.Context, do func() error) error {
+	in.Interruptions.Add(1)
+	for began := time.Now(); in.isPushing() && time.Since(began) < commandGrace && routines.Wait(ctx, lockRetry) == nil; {
+	}
+	lock, err := in.lockAgainstAll(ctx, commandLock)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
+	return do()
+}
+
+// killLeftByCommand kills a process if one of the agent's commands has left it behind, such as a shared ssh connection.
+func killLeftByCommand(pid int) {
+	if strings.Contains("\x00"+pgproc.Process{PID: pid}.Read("environ"), "\x00"+CommandMark+"\x00") {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // fine if it is gone
+	}
+}
+
+// LockWork takes the work lock for a tool that is about to start. The lock belongs to the open file, which only the
+// tool and its children inherit. So it is free exactly when none of them is left, no matter which agent started them.
+func (in *Instance) LockWork(ctx context.Context) (*os.File, error) {
+	return in.lock(ctx, "work.lock", in.IsWriter)
+}
+
+// LockMethod is LockWork for a custom method.
+func (in *Instance) LockMethod(ctx context.Context) (*os.File, error) {
+	return in.lockAgainstAll(ctx, "method.lock")
+}
+
+// lockAgainstAll takes a lock that the operator's commands inherit. Any binary that holds it is killed, except the
+// agent's own, because an agent holds the file briefly too.
+func (in *Instance) lockAgainstAll(ctx context.Context, name string) (*os.File, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, fail.Unavailable("find the agent's binary", err)
+	}
+	return in.lock(ctx, name, func(executable string) bool { return executable != filepath.Base(self) })
+}
+
+func (in *Instance) lock(ctx context.Context, name string, worker func(executable string) bool) (*os.File, error) {
+	path := filepath.Join(in.Config().RunDir, name)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fail.Unavailable("open work lock", err)
+	}
+	deadline := time.Now().Add(leftoverDelay)
+	for {
+		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if err == nil {
+			return f, nil
+		}
+		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
+			_ = f.Close()
+			return nil, fail.Unavailable("take work lock "+path, err)
+		}
+		if n := KillLeftovers(disk.RealPath(path), worker); n > 0 {
+			in.Log.Warn("killed tools left over from an earlier run", "count", n, "lock", name)
+		}
+		select {
+		case <-ctx.Done():
+			_ = f.Close()
+			return nil, fail.Unavailable("take work lock "+path, context.Cause(ctx))
+		case <-time.After(lockRetry):
+		}
+	}
+}
+
+// EndLeftovers makes sure that no tool of an earlier run still changes the data
+// directory, and that no dead server's lock file keeps the next one from starting.
+func (in *Instance) EndLeftovers(ctx context.Context) error {
+	for _, take := range []func(context.Context) (*os.File, error){in.LockMethod, in.LockWork} {
+		lock, err := take(ctx)
+		if err == nil {
+			err = fail.Unavailable("release work lock", lock.Close())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return in.ClearStaleLocks(ctx)
+}
+
+// IsWriter reports whether a binary writes to a data directory, by its usual or its configured name.
+func (in *Instance) IsWriter(executable string) bool {
+	c := in.Config()
+	names := []string{"initdb", "postgres", "pg_basebackup", "pg_rewind"}
+	for _, name := range names {
+		if other := c.BinName[name]; other != "" {
+			names = append(names, filepath.Base(other))
+		}
+	}
+	return slices.Contains(names, executable)
+}
+
+// KillLeftovers kills the processes that have the lock file open and whose binary's name worker accepts, and returns
+// their number. The name check spares agents, which hold the file briefly too.
+func KillLeftovers(lock string, worker func(executable string) bool) int {
+	killed := 0
+	for _, pid := range pgproc.All() {
+		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+		if err != nil || !worker(strings.TrimSuffix(filepath.Base(exe), " (deleted)")) {
+			continue
+		}
+		fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+		if err != nil {
+			continue
+		}
+		for _, fd := range fds {
+			if to, err := os.Readlink(fd); err == nil && to == lock {
+				if syscall.Kill(pid, syscall.SIGKILL) == nil {
+					killed++
+				}
+				break
+			}
+		}
+	}
+	return killed
+}

@@ -1,0 +1,158 @@
+package instance
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// A killed server leaves postmaster.pid behind, and a lock file next to each Unix socket. PostgreSQL assumes that such
+// a file belongs to a running server if any process of its user has that pid. That is likely in a container, where
+// every start reuses the same few pids.
+
+// ClearStaleLocks removes the lock files of a dead server whose pid has been reused. A file whose pid is free is left
+// for PostgreSQL to remove.
+func (in *Instance) ClearStaleLocks(ctx context.Context) error {
+	cfg := in.Config()
+	in.RepairMode()
+	var locks []string
+	for _, dir := range in.socketDirs(ctx) {
+		lock := filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d.lock", cfg.Port))
+		if stale(ctx, lock, "") {
+			locks = append(locks, lock)
+		}
+	}
+	// Remove postmaster.pid last, because it signals that there may be other stale files.
+	if lock := cfg.DataPath("postmaster.pid"); stale(ctx, lock, cfg.DataDir) {
+		locks = append(locks, lock)
+	}
+	for _, lock := range locks {
+		in.Log.Warn("removing the lock file of a dead server; another process has its pid", "file", lock)
+		if err := os.Remove(lock); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fail.Unavailable("remove stale lock file", err)
+		}
+	}
+	return nil
+}
+
+// socketDirs are the directories in which the server may want to make its sockets.
+func (in *Instance) socketDirs(ctx context.Context) []string {
+	cfg := in.Config()
+	lists := []string{cfg.Parameters["unix_socket_directories"], spec.ListensAt(cfg.DataDir).SocketDir, cfg.RunDir}
+	if len(lists[0]) == 0 {
+		lists = append(lists, "/var/run/postgresql", "/tmp") // the defaults of packages and of the source
+	}
+	if stale(ctx, cfg.DataPath("postmaster.pid"), cfg.DataDir) {
+		// The directories may be set in files that the agent does not write. Unreadable files will fail the start, which
+		// reports why.
+		args := []string{"-D", cfg.DataDir, "--config-file=" + cfg.ConfFile(), "-C", "unix_socket_directories"}
+		if out, err := in.Run(ctx, Tool{Name: "postgres", Args: args}); err == nil {
+			lists = append(lists, LastLines(out, 1))
+		}
+	}
+	var dirs []string
+	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		switch dir = strings.Trim(dir, ` "`); {
+		case dir == "" || dir[0] == '@': // an abstract socket has no lock file
+		case filepath.IsAbs(dir):
+			dirs = append(dirs, filepath.Clean(dir))
+		default:
+			dirs = append(dirs, cfg.DataPath(dir))
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
+
+// stale reports whether a lock file names a live process although its server is dead. The server counts as dead if none
+// runs in the file's data directory (or in dataDir, if given), and none answers on its socket. The socket reveals a
+// server in another pid namespace.
+func stale(ctx context.Context, lock, dataDir string) bool {
+	b, err := os.ReadFile(lock)
+	lines := strings.Split(string(b), "\n") // pid, data directory, start time, port, socket directory (pidfile.h)
+	if err != nil || len(lines) < 3 {
+		return false
+	}
+	pid := spec.Atoi(strings.TrimPrefix(lines[0], "-")) // negative in single-user mode
+	if pid <= 0 || syscall.Kill(pid, 0) != nil {
+		return false
+	}
+	dir := disk.RealPath(cmp.Or(dataDir, lines[1]))
+	if serves(pid, dir) || unreadableServer(pid) || slices.ContainsFunc(pgproc.All(), func(p int) bool { return serves(p, dir) }) {
+		return false
+	}
+	socket := strings.TrimSuffix(lock, ".lock")
+	if dataDir != "" {
+		// A copy of a running server's directory has that server's file, and its socket says nothing about the copy.
+		if len(lines) < 6 || lines[4] == "" || disk.RealPath(lines[1]) != dir {
+			return true
+		}
+		socket = filepath.Join(lines[4], ".s.PGSQL."+strings.TrimSpace(lines[3]))
+	}
+	return noListener(ctx, socket)
+}
+
+// serves reports whether a process belongs to a server in that data directory. A shell in that directory does not. A
+// server with an unusual binary name is recognized by its System V shared memory.
+func serves(pid int, dir string) bool {
+	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
+		return false
+	}
+	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	if err != nil || keeper.IsServer(strings.TrimSuffix(exe, " (deleted)")) {
+		return true
+	}
+	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	return err != nil || bytes.Contains(maps, []byte("/SYSV"))
+}
+
+// unreadableServer reports whether pid is a live server whose working directory cannot be read, as happens with file
+// capabilities.
+func unreadableServer(pid int) bool {
+	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); !errors.Is(err, os.ErrPermission) {
+		return false
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	_, rest, _ := strings.Cut(string(stat), "(")
+	name, state, _ := strings.Cut(rest, ") ")
+	return err != nil || keeper.IsServer(name) && !strings.HasPrefix(state, "Z")
+}
+
+// noListener reports whether the kernel confirms that nothing listens on the socket.
+func noListener(ctx context.Context, socket string) bool {
+	conn, err := (&net.Dialer{Timeout: session.ConnectTimeout}).DialContext(ctx, "unix", socket)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return fail.IsConnRefused(err)
+}
+
+// ClearStalePID removes a postmaster.pid whose pid has been reused by another process, because PostgreSQL would take
+// that for a running server. Any other stale file is left to PostgreSQL, whose own checks (shared memory) are better.
+func (in *Instance) ClearStalePID() error {
+	dir := in.Config().DataDir
+	pid := spec.PIDFile(dir)
+	if pid <= 0 || in.ForeignPostmaster() != 0 || !disk.Exists(fmt.Sprintf("/proc/%d", pid)) {
+		return nil
+	}
+	in.Log.Warn("removing a stale postmaster.pid", "pid", pid)
+	if err := os.Remove(filepath.Join(dir, "postmaster.pid")); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("remove stale postmaster.pid: %w", err)
+	}
+	return nil
+}

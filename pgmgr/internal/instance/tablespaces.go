@@ -1,0 +1,211 @@
+package instance
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// A tablespace's files are outside the data directory, in a directory PG_<major>_<catalog> at the location that a link
+// in pg_tblspc points to. pg_basebackup needs that location empty, so replacing a copy means removing those files too.
+// A link alone does not prove who owns them: in a data directory that was copied by hand, it points to the original's
+// files.
+
+// OwnTablespaces lists the locations whose files belong to this data directory and to no other.
+func (in *Instance) OwnTablespaces() []string {
+	c := in.Config()
+	k, marked := in.Marked()
+	var own []string
+	if marked && !k.Foreign {
+		own = k.Tablespaces
+	}
+	worked := marked && !k.remakes() && !k.Foreign && !k.Started.IsZero() // pg_rewind or recovery wrote there
+	if worked || RanOrCopiedHere(c) {
+		own = slices.Concat(own, TablespacesOf(c.DataDir))
+	}
+	if len(own) == 0 {
+		return nil
+	}
+	others := OthersTablespaces(c)
+	slices.Sort(own)
+	return slices.DeleteFunc(slices.Compact(own), func(dir string) bool { return slices.Contains(others, disk.RealPath(dir)) })
+}
+
+// RanOrCopiedHere reports whether the data directory is where its server last ran, or where the agent's base backup or
+// pg_rewind filled it. A copy made by hand still records the original's path.
+func RanOrCopiedHere(c spec.Config) bool {
+	opts, err := os.ReadFile(filepath.Join(c.DataDir, PostmasterOpts))
+	if err == nil {
+		ran := regexp.MustCompile(` "-D" "([^"]+)"`).FindSubmatch(opts)
+		return ran != nil && disk.RealPath(string(ran[1])) == disk.RealPath(c.DataDir)
+	}
+	label, err := os.ReadFile(filepath.Join(c.DataDir, spec.BackupLabel))
+	return err == nil && (bytes.Contains(label, []byte("BACKUP METHOD: pg_rewind\n")) ||
+		bytes.Contains(label, []byte(labelStart)) && bytes.Contains(label, []byte(" to "+c.DataDir+"\n")))
+}
+
+// TablespacesOf are the locations that a data directory's links lead to.
+func TablespacesOf(dataDir string) []string {
+	dir := filepath.Join(dataDir, "pg_tblspc")
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil
+	}
+	var found []string
+	for _, e := range entries {
+		if to, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && filepath.IsAbs(to) {
+			found = append(found, filepath.Clean(to))
+		}
+	}
+	return found
+}
+
+// OthersTablespaces returns the resolved tablespace locations of other servers that run on this host. The upstream may
+// be one of them.
+func OthersTablespaces(c spec.Config) []string {
+	seen := map[string]bool{disk.RealPath(c.DataDir): true}
+	var found []string
+	for _, pid := range pgproc.All() {
+		cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+		if err != nil || seen[cwd] {
+			continue
+		}
+		seen[cwd] = true
+		for _, dir := range TablespacesOf(cwd) {
+			if !mountedApart(pid, disk.RealPath(dir)) {
+				found = append(found, disk.RealPath(dir))
+			}
+		}
+	}
+	return found
+}
+
+// mountedApart reports whether the process is known to have another directory at that path, as in a container.
+func mountedApart(pid int, path string) bool {
+	mine, err := os.Stat(path)
+	theirs, unseen := os.Stat(fmt.Sprintf("/proc/%d/root%s", pid, path))
+	return err == nil && unseen == nil && !os.SameFile(mine, theirs)
+}
+
+// tablespaceDirName matches the directory that this major version creates in a location.
+func (in *Instance) tablespaceDirName(ctx context.Context) (*regexp.Regexp, error) {
+	version, err := in.ServerVersion(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return regexp.Compile(fmt.Sprintf(`^PG_%d_\d+$`, version/10000))
+}
+
+// emptyTablespaces removes this copy's files from its tablespaces' locations.
+func (in *Instance) emptyTablespaces(ctx context.Context, locations []string) error {
+	if len(locations) == 0 {
+		return nil
+	}
+	dirName, err := in.tablespaceDirName(ctx)
+	if err != nil {
+		return err
+	}
+	for _, dir := range locations {
+		entries, err := os.ReadDir(dir)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("empty the tablespace: %w", err)
+		}
+		for _, e := range entries {
+			if !dirName.MatchString(e.Name()) {
+				continue
+			}
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
+				return fmt.Errorf("empty the tablespace: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// RoomForTablespaces returns the locations that a copy of upstream will fill. It checks that they will be empty once
+// the data directory is wiped. pg_basebackup would refuse them only after the wipe, and after a checkpoint on the
+// upstream.
+func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
+	locations, err := upstreamTablespaces(ctx, cfg, up)
+	if err != nil {
+		in.Log.Warn("cannot query the upstream's tablespaces; checking those of the local data directory instead", "err", err)
+		locations = TablespacesOf(cfg.DataDir)
+	}
+	if len(locations) == 0 {
+		return nil, nil
+	}
+	dirName, err := in.tablespaceDirName(ctx)
+	if err != nil {
+		return nil, err
+	}
+	own := in.OwnTablespaces()
+	for _, dir := range locations {
+		if spec.Within(dir, cfg.DataDir) {
+			continue // it is removed with the data directory
+		}
+		entries, err := os.ReadDir(dir)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, fail.Broken("read the tablespace directory", err)
+		}
+		for _, e := range entries {
+			if slices.Contains(own, dir) && dirName.MatchString(e.Name()) {
+				continue
+			}
+			return nil, fail.Broken("make room for a tablespace", fmt.Errorf(
+				"%s holds %s, which may not be this member's: empty it, or name another place with basebackup's tablespace-mapping",
+				dir, e.Name()))
+		}
+	}
+	return locations, nil
+}
+
+// upstreamTablespaces are the places on this host where base backup will put the
+// upstream's tablespaces.
+func upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
+	conn, err := session.UpstreamSession(cfg, up, cfg.RewindCredentials(), false).Connect(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", up.Name, err)
+	}
+	defer session.HangUp(conn)
+	res := conn.ExecParams(ctx, "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace", nil, nil, nil, nil).Read()
+	if res.Err != nil {
+		return nil, fmt.Errorf("ask %s for its tablespaces: %w", up.Name, res.Err)
+	}
+	var locations []string
+	for _, r := range res.Rows {
+		// The built-in tablespaces have no location, and in-place ones (for tests) are in the data directory.
+		if dir := string(r[0]); filepath.IsAbs(dir) {
+			locations = append(locations, MapTablespace(cfg, filepath.Clean(dir)))
+		}
+	}
+	return locations, nil
+}
+
+// MapTablespace applies base backup's options "tablespace-mapping", OLD=NEW with "\=" for
+// an equals sign in a path.
+func MapTablespace(c spec.Config, dir string) string {
+	const escaped = "\x00"
+	for _, o := range c.Basebackup {
+		from, to, ok := strings.Cut(strings.ReplaceAll(o.Value, `\=`, escaped), "=")
+		if o.Name == "tablespace-mapping" && ok && filepath.Clean(strings.ReplaceAll(from, escaped, "=")) == dir {
+			return filepath.Clean(strings.ReplaceAll(to, escaped, "="))
+		}
+	}
+	return dir
+}

@@ -1,0 +1,72 @@
+package instance
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// ToolLogin is how one of PostgreSQL's tools logs in to another member. Every local user can read its command line, so
+// the secrets go into private files.
+type ToolLogin struct {
+	Conninfo string   // for the command line
+	Env      []string // for the environment
+	files    []string
+}
+
+// ToolLogin writes the files for one run of a tool. They are separate from those that the running server uses. Call
+// forget when the tool has finished.
+func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstream, who spec.Credentials) (l ToolLogin, err error) {
+	defer func() {
+		if err != nil {
+			l.Forget()
+		}
+	}()
+	cfg := in.Config()
+	version, err := in.ServerVersion(ctx)
+	if err != nil {
+		return l, err
+	}
+	passFile := ""
+	if who.Password != "" {
+		if passFile, err = l.write(cfg.RunDir, "pgpass."+verb, spec.PassLines(up, who)); err != nil {
+			return l, err
+		}
+		l.Env = append(l.Env, "PGPASSFILE="+passFile)
+	}
+	// Omit the member's name, so that a base backup's WAL stream is not mistaken for the member's walreceiver.
+	info := who.ToolConninfo(up.Host, up.Port, cfg.AgentDatabase(), "", passFile, version)
+	if i := slices.IndexFunc(info, func(s pgconf.Setting) bool { return s.Name == "sslpassword" }); i >= 0 {
+		// libpq accepts a key's password only in a connection string or a service file. The file's value is literal up to the
+		// end of the line, but trailing blanks are lost.
+		var file string
+		if file, err = l.write(cfg.RunDir, "service."+verb, "[regent]\nsslpassword="+info[i].Value+"\n"); err != nil {
+			return l, err
+		}
+		info[i] = pgconf.Setting{Name: "service", Value: "regent"}
+		l.Env = append(l.Env, "PGSERVICEFILE="+file)
+	}
+	l.Conninfo = info.String()
+	return l, nil
+}
+
+func (l *ToolLogin) write(dir, name, content string) (path string, err error) {
+	path = filepath.Join(dir, name)
+	l.files = append(l.files, path)
+	_, err = atomicfile.Update(path, []byte(content), 0o600)
+	return path, fail.Unavailable("write password file", err)
+}
+
+// Forget removes the files.
+func (l ToolLogin) Forget() {
+	for _, path := range l.files {
+		_ = os.Remove(path)
+	}
+}

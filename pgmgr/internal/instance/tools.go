@@ -1,0 +1,221 @@
+package instance
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+const (
+	// OutputKept is how much of the end of a tool's output is kept.
+	OutputKept = 64 << 10
+	// ReapDelay bounds how long a killed tool's pipes are read after its end.
+	ReapDelay = 3 * time.Second
+	// leftoverDelay bounds the wait for killed leftovers to disappear.
+	leftoverDelay = 10 * time.Second
+	lockRetry     = 5 * time.Millisecond
+)
+
+// Tool describes one run of one of PostgreSQL's binaries.
+type Tool struct {
+	Name  string
+	Args  []string
+	Env   []string // added to its environment
+	Stdin io.Reader
+	// Writes is true if the tool changes the data directory. Such tools hold the work lock, so one that a killed agent
+	// left running is found and killed before the next one starts.
+	Writes bool
+	// Commands is true if the tool runs the operator's commands, which may outlive it. They are found through the method
+	// lock.
+	Commands bool
+	// Reports is the name under which its progress is published. It is empty if the tool reports none.
+	Reports string
+	// Log, if not nil, also receives the tool's output.
+	Log io.Writer
+	// cLocale runs the tool in the C locale instead of the user's.
+	cLocale bool
+}
+
+// Run runs a tool to completion and returns its combined stdout and stderr, at most the last OutputKept bytes. When ctx
+// ends, the tool and everything it started are killed, and the context's error is returned. The tool also dies with
+// this process. Any children that survive are killed before the next tool that writes.
+//
+// A tool that fails because of the user's environment or settings is run once more with a workaround.
+func (in *Instance) Run(ctx context.Context, t Tool) (string, error) {
+	out, err := in.RunOnce(ctx, t)
+	switch {
+	case err == nil || ctx.Err() != nil:
+		return out, err
+	case t.Name == "initdb" && unusableLocale.MatchString(out):
+		in.Log.Warn("initdb cannot use the locale of the agent's environment (LANG, LC_*); trying the C locale", "err", err)
+		t.cLocale = true
+	case t.Name == "pg_basebackup" && strings.Contains(out, "temp_file_limit"):
+		// The source keeps the manifest in a temporary file, and only a superuser may lift the limit. pg_basebackup has cleaned up.
+		in.Log.Warn("the backup manifest exceeds temp_file_limit; copying without a manifest", "err", err)
+		t.Args = slices.DeleteFunc(slices.Clone(t.Args), func(arg string) bool { return strings.HasPrefix(arg, "--manifest-") })
+		t.Args = append(t.Args, "--no-manifest")
+	default:
+		return out, err
+	}
+	return in.RunOnce(ctx, t)
+}
+
+// unusableLocale matches initdb's errors for a locale that is not installed or does not fit the encoding. initdb
+// reports them before it writes anything.
+var unusableLocale = regexp.MustCompile(
+	`invalid locale settings|encoding mismatch|requires unsupported encoding|could not find suitable encoding`)
+
+// RunOnce is Run without the second attempt.
+func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
+	options, err := in.toolOptions(ctx, t.Name)
+	if err != nil {
+		return "", err
+	}
+	cfg := in.Config()
+	out := &Tail{Max: OutputKept}
+	cmd := exec.CommandContext(ctx, cfg.Tool(t.Name), withoutWorkers(t.Name, session.SingleUserArgs(cfg, t.Args))...)
+	cmd.Dir = cfg.RunDir
+	cmd.Env = t.environment(options)
+	cmd.Stdin, cmd.Stdout = t.Stdin, io.Writer(out)
+	if t.Log != nil {
+		cmd.Stdout = io.MultiWriter(out, t.Log)
+	}
+	if t.Reports != "" {
+		defer in.Gauge.Begin(t.Reports)()
+		cmd.Stdout = &Reports{Gauge: &in.Gauge, Rest: cmd.Stdout}
+	}
+	cmd.Stderr = cmd.Stdout
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = ReapDelay
+	if t.Writes || t.Commands {
+		take := in.LockWork
+		if t.Commands {
+			take = in.LockMethod
+		}
+		lock, err := take(ctx)
+		if err != nil {
+			return "", err
+		}
+		cmd.ExtraFiles = []*os.File{lock}
+		defer func() { _ = lock.Close() }()
+	}
+	// The parent-death signal follows the thread that forks, not the process.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	began := time.Now()
+	err = cmd.Run()
+	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", out.String())
+	switch {
+	case err == nil || errors.Is(err, exec.ErrWaitDelay): // the latter: a restore_command has left a prefetch running
+		if t.Writes && !t.Commands {
+			_ = unix.Flock(int(cmd.ExtraFiles[0].Fd()), unix.LOCK_UN) // else the next tool waits for that prefetch
+		}
+		return out.String(), nil
+	case ctx.Err() != nil:
+		return out.String(), fmt.Errorf("%s: %w", t.Name, context.Cause(ctx))
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
+		return out.String(), fail.Broken(t.Name, err)
+	default:
+		return out.String(), fmt.Errorf("%s: %w: %s", t.Name, err, Complaint(out.String()))
+	}
+}
+
+// Tail is a writer that keeps the end of what is written to it.
+type Tail struct {
+	Max int
+	Buf []byte
+}
+
+func (t *Tail) Write(p []byte) (int, error) {
+	t.Buf = append(t.Buf, p...)
+	if over := len(t.Buf) - t.Max; over > 0 {
+		t.Buf = slices.Delete(t.Buf, 0, over)
+	}
+	return len(p), nil
+}
+
+func (t *Tail) String() string { return string(bytes.ToValidUTF8(t.Buf, []byte("?"))) }
+
+// Complaint extracts the message of a failed tool: its last lines, preceded by the latest error line if that is not
+// among them. The error may be followed by the server's statement and by the tool's cleanup messages.
+func Complaint(s string) string {
+	last := LastLines(s, 4)
+	found := ""
+	for line := range strings.Lines(s) {
+		if AnError.MatchString(line) {
+			found = strings.TrimSpace(line)
+		}
+	}
+	if found == "" || strings.Contains(last, found) {
+		return last
+	}
+	return found + " | " + last
+}
+
+// AnError matches the prefixes with which PostgreSQL and its tools mark an error.
+var AnError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|ASSERT|error|fatal): `)
+
+// LastLines joins the last n lines of a tool's output for an error message.
+func LastLines(s string, n int) string {
+	lines := strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' })
+	if len(lines) > n {
+		lines = lines[len(lines)-n:]
+	}
+	return strings.Join(lines, " | ")
+}
+
+// MarkMethodRunning makes observers ignore any server that a method runs in the data directory, until done is called.
+func (in *Instance) MarkMethodRunning() (done func()) {
+	set := func(on bool) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.methodRunning = on
+	}
+	set(true)
+	return func() { set(false) }
+}
+
+// IsMethodRunning reports whether a custom method owns the data directory.
+func (in *Instance) IsMethodRunning() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.methodRunning
+}
+
+// toolOptions is PGOPTIONS for a tool that logs in at a server, and empty for the others.
+func (in *Instance) toolOptions(ctx context.Context, name string) (string, error) {
+	cfg := in.Config()
+	switch name {
+	case "pg_basebackup": // there is no data yet, and the source has the version of the binaries
+		version, err := in.ServerVersion(ctx)
+		return session.Target{Version: version / 10000}.PgOptions(), err
+	case "pg_rewind":
+		return session.UpstreamSession(cfg, events.Upstream{}, cfg.RewindCredentials(), false).PgOptions(), nil
+	case "pg_upgrade", "pg_dumpall", "psql", "vacuumdb":
+		// In a major upgrade these tools log in to both versions, so use the old version's parameters. The new data is in a
+		// retained directory next to the old.
+		if end := strings.LastIndex(cfg.DataDir, spec.RetainedInfix); end > strings.LastIndexByte(cfg.DataDir, '/') {
+			cfg.DataDir = cfg.DataDir[:end]
+		}
+		return session.Target{Version: cfg.DataVersion(), Superuser: true}.PgOptions(), nil
+	}
+	return "", nil
+}

@@ -1,0 +1,234 @@
+package instance
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// SetStandbyLeader says whether the configuration is written for that role from now on.
+func (in *Instance) SetStandbyLeader(leads bool) { in.standbyLeader.Store(leads) }
+
+// ConfigFor returns the current configuration for a server with that upstream.
+func (in *Instance) ConfigFor(up *events.Upstream) spec.Config {
+	c := in.Config()
+	if c.Standby != nil && (in.standbyLeader.Load() || c.IsRemote(up)) {
+		c.Replica = c.Standby.Leader
+	}
+	return c
+}
+
+// RemoteServer is one of the remote's servers, as it answered.
+type RemoteServer struct {
+	At       events.Upstream
+	System   events.SystemID
+	Primary  bool
+	Timeline events.Timeline
+	Position events.LSN
+}
+
+// AskRemote queries all of the remote's servers concurrently, and returns those that answered. The error describes the
+// others.
+func (in *Instance) AskRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
+	each := remote.Each()
+	found, errs := make([]RemoteServer, len(each)), make([]error, len(each))
+	var asked sync.WaitGroup
+	for i, at := range each {
+		asked.Go(func() {
+			var up UpstreamPosition
+			if up, errs[i] = in.UpstreamPosition(ctx, at); errs[i] == nil {
+				found[i] = RemoteServer{At: at, System: up.SystemID, Primary: !up.Recovering, Timeline: up.Timeline, Position: up.LSN}
+			}
+		})
+	}
+	asked.Wait()
+	found = slices.DeleteFunc(found, func(s RemoteServer) bool { return s.System == "" })
+	if err := errors.Join(errs...); err != nil {
+		return found, fail.Unavailable("ask the remote", session.OneLine(err))
+	}
+	return found, nil
+}
+
+// OneOf picks the server that an operation uses. Of several, that is the primary on the newest timeline.
+func (in *Instance) OneOf(ctx context.Context, up events.Upstream) (events.Upstream, error) {
+	if up.More == "" {
+		return up, nil
+	}
+	found, err := in.AskRemote(ctx, up)
+	if len(found) == 0 {
+		return up, err
+	}
+	var best RemoteServer
+	for _, s := range found {
+		if s.Primary && s.Timeline > best.Timeline {
+			best = s
+		}
+	}
+	if !best.Primary {
+		return up, fail.Unavailable("ask the remote", fmt.Errorf("none of %s answers as a primary", up.Addr()))
+	}
+	return best.At, nil
+}
+
+// IdentifyUpstream runs IDENTIFY_SYSTEM on the upstream.
+func (in *Instance) IdentifyUpstream(ctx context.Context, cfg spec.Config, up events.Upstream) (session.Identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
+	if err != nil {
+		return session.Identity{}, fmt.Errorf("connect to %s for replication: %w", up.Name, err)
+	}
+	defer session.HangUp(conn)
+	return session.IdentifySystem(ctx, conn)
+}
+
+// UpstreamPosition is the upstream's history.
+type UpstreamPosition struct {
+	session.Identity
+	Recovering bool
+	Lineage    pgdata.Lineage
+}
+
+// UpstreamPosition reads the upstream's identity and history over a replication
+// connection, and whether it is in recovery.
+func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstream) (UpstreamPosition, error) {
+	var up UpstreamPosition
+	cfg := in.Config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
+	if err != nil {
+		return up, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+	}
+	defer session.HangUp(conn)
+	if up.Identity, err = session.IdentifySystem(ctx, conn); err != nil {
+		return up, err
+	}
+	if up.Timeline > 1 {
+		r, err := session.ReplicationCommand(ctx, conn, "TIMELINE_HISTORY "+strconv.Itoa(int(up.Timeline)))
+		if err != nil {
+			return up, err
+		}
+		if len(r) < 2 {
+			return up, errors.New("TIMELINE_HISTORY: too few columns")
+		}
+		if up.Lineage, err = pgdata.ParseHistory(string(r[1])); err != nil {
+			return up, err
+		}
+	}
+	// Since PostgreSQL 14 the server reports this at login. Older servers reveal it through transaction_read_only, which
+	// this session never sets itself.
+	status := conn.ParameterStatus("in_hot_standby")
+	if status == "" {
+		r, err := session.ReplicationCommand(ctx, conn, "SHOW transaction_read_only")
+		if err != nil {
+			return up, err
+		}
+		status = string(r[0])
+	}
+	up.Recovering = status == "on"
+	return up, nil
+}
+
+// WALRemoved reports whether the upstream says that it no longer has the segment that begins at from.
+func (in *Instance) WALRemoved(ctx context.Context, upstream events.Upstream, from events.LSN, tl events.Timeline) bool {
+	ctx, cancel := context.WithTimeout(ctx, session.GoneTimeout)
+	defer cancel()
+	cfg := in.Config()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
+	if err != nil {
+		return false
+	}
+	defer session.HangUp(conn)
+	if err := session.AskWAL(conn, from, tl); err != nil {
+		return false
+	}
+	for {
+		msg, err := conn.ReceiveMessage(ctx)
+		if err != nil {
+			return fail.SQLCode(err) == fail.CodeUndefinedFile
+		}
+		switch msg := msg.(type) {
+		case *pgproto3.ErrorResponse:
+			return msg.Code == fail.CodeUndefinedFile
+		case *pgproto3.CopyData, *pgproto3.CopyDone, *pgproto3.ReadyForQuery:
+			return false
+		}
+	}
+}
+
+// TimelineCollision checks whether a local timeline is the upstream's, or a different one with the same number. If a
+// primary dies before any member has learned of its timeline, the next primary reuses the number, and may even branch
+// off at the same position. The first record of a timeline tells them apart, because it holds the time of the
+// promotion. The result is "" if they are the same, or if either side no longer has that record.
+func (in *Instance) TimelineCollision(
+	ctx context.Context, c pgdata.Control, tl events.Timeline, up UpstreamPosition, upstream events.Upstream,
+) (string, error) {
+	ancestors := up.Lineage.Before(tl)
+	if len(ancestors) == 0 {
+		return "", nil
+	}
+	forkLSN := ancestors[len(ancestors)-1].LSN
+	r, err := in.WALRecordAt(ctx, c, tl, forkLSN)
+	if errors.Is(err, ErrNoRecord) || err == nil && r.Start-forkLSN > events.LSN(pgdata.WALLongHeader) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	same, there, err := in.SameWAL(ctx, c, tl, r, upstream)
+	if err != nil || same || !there {
+		return "", err
+	}
+	return fmt.Sprintf("the local timeline %d differs from %s's timeline of that number: both began at %s, with different WAL",
+		tl, upstream.Name, forkLSN), nil
+}
+
+// SameWAL compares a record, with what is before it on its page, with the upstream's
+// WAL of that timeline. there is false when the upstream has no such segment.
+func (in *Instance) SameWAL(
+	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream,
+) (same, there bool, err error) {
+	cfg := in.Config()
+	name, size := c.WALFile(tl, r.Start), events.LSN(max(c.WALSegmentSize, 1))
+	from := r.Start % size / events.LSN(max(c.WALBlockSize, 1)) * events.LSN(max(c.WALBlockSize, 1))
+	length := min(r.End-(r.Start-r.Start%size), size) - from
+	ours := make([]byte, length)
+	if err := pgdata.ReadAt(filepath.Join(cfg.DataDir, "pg_wal", name), ours, int64(from)); err != nil {
+		return false, false, err
+	}
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
+	if fail.RefusesAgent(err) && cfg.RewindCredentials().Password == "" {
+		// The superuser has no password, so it can log in only locally, as the operating system's user.
+		if conn, err = session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx); err == nil {
+			defer session.HangUp(conn)
+			theirs, there, err := session.StreamWAL(ctx, conn, r.Start-r.Start%size+from, len(ours), tl)
+			return there && bytes.Equal(theirs, ours), there, err
+		}
+	}
+	if err != nil {
+		return false, false, fmt.Errorf("connect to %s: %w", upstream.Name, err)
+	}
+	defer session.HangUp(conn)
+	theirs, err := session.Row(ctx, conn, "SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('pg_wal/"+name+"', "+
+		strconv.Itoa(int(from))+", "+strconv.Itoa(int(length))+", true), 'hex')")
+	if err != nil {
+		return false, false, fmt.Errorf("read WAL of %s: %w", upstream.Name, err)
+	}
+	return strings.EqualFold(theirs[0], hex.EncodeToString(ours)), theirs[0] != "", nil
+}

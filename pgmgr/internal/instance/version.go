@@ -1,0 +1,99 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// MinVersion is the oldest server that is supported.
+const MinVersion = 120000
+
+// versionCache caches the version of the binary with this FileID.
+type versionCache struct {
+	mu      sync.Mutex
+	id      FileID
+	version int
+}
+
+// ServerVersion is the version of the installed binary in the form of
+// server_version_num (150020 for 15.20). A running server may be older, until its
+// next restart.
+func (in *Instance) ServerVersion(ctx context.Context) (int, error) {
+	const op = "find the server's version"
+	path := in.Config().BinaryPath("postgres")
+	id, err := Identify(path)
+	if err != nil {
+		return 0, fail.Broken(op, fmt.Errorf("no usable postgres binary: %w", err))
+	}
+	in.version.mu.Lock()
+	defer in.version.mu.Unlock()
+	if in.version.version != 0 && in.version.id == id {
+		return in.version.version, nil
+	}
+	out, err := in.Run(ctx, Tool{Name: "postgres", Args: []string{"--version"}})
+	if err != nil {
+		if ctx.Err() != nil {
+			return 0, fail.Unavailable(op, err)
+		}
+		return 0, fail.OrClassed(fail.ErrBroken, op, err)
+	}
+	v, err := parseVersion(out)
+	if err != nil {
+		return 0, fail.Broken(op, err)
+	}
+	if v < MinVersion {
+		return 0, fail.Broken(op, fmt.Errorf("PostgreSQL %d is too old, 12 is needed", v/10000))
+	}
+	in.version.id, in.version.version = id, v
+	return v, nil
+}
+
+// parseVersion reads "postgres (PostgreSQL) 15.20 (Debian …)"; betas and
+// development versions count as the release's first.
+func parseVersion(out string) (int, error) {
+	match := regexp.MustCompile(`\) (\d+)(?:\.(\d+))?`).FindStringSubmatch(out)
+	if match == nil {
+		return 0, fmt.Errorf("unexpected answer to postgres --version: %q", strings.TrimSpace(out))
+	}
+	major, err := strconv.Atoi(match[1])
+	if err != nil {
+		return 0, fmt.Errorf("parse version: %w", err)
+	}
+	return major*10000 + spec.Atoi(match[2]), nil
+}
+
+// CheckDataVersion refuses a data directory of another major version.
+func (in *Instance) CheckDataVersion(ctx context.Context) error {
+	version, err := in.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	b, err := os.ReadFile(filepath.Join(in.Config().DataDir, "PG_VERSION"))
+	if err != nil {
+		return fail.Broken("read PG_VERSION", err)
+	}
+	if data := strings.TrimSpace(string(b)); data != strconv.Itoa(version/10000) {
+		return fail.Broken("check the data directory's version",
+			fmt.Errorf("the data is from PostgreSQL %s, but the installed binaries are %d: set postgresql.bin_dir to those of %s, or "+
+				"name another data_dir",
+				data, version/10000, data))
+	}
+	return nil
+}
+
+// ProgramsMajor returns the major version of the binaries.
+func ProgramsMajor(ctx context.Context, c spec.Config) (int, error) {
+	c.RunDir = "/"
+	version, err := Offline(c, slog.New(slog.DiscardHandler)).ServerVersion(ctx)
+	return version / 10000, err
+}

@@ -1,0 +1,437 @@
+// Package monitor keeps the one connection over which the server is observed, and runs the monitoring query.
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+const (
+	// statementTimeout is the server's limit for the monitoring query.
+	statementTimeout = 2 * time.Second
+	monitorStatement = "regent_monitor"
+)
+
+// Monitor holds the one connection that observations use, with the monitoring query prepared.
+type Monitor struct {
+	// mu is held for the whole round trip, so observations queue up.
+	mu   sync.Mutex
+	Conn *pgconn.PgConn
+	by   login // the login that opened conn, or a newer one that was refused
+	// loadTime is the last configuration load whose pending restarts are known. pg_settings is the expensive part of the
+	// query, and changes only with a load.
+	loadTime string
+	pending  spec.Changes
+	// reads are the configuration files that the server was started with, by the names of their settings.
+	reads map[string]string
+	// timeline is the highest that the standby is known to have received or replayed since its start. It is current only
+	// while replay stays at timelineAt, because WAL from pg_wal or the archive may lead to a later timeline.
+	timeline   events.Timeline
+	timelineAt ReplayPlace
+}
+
+// login holds the configured settings with which the agent connects.
+type login struct {
+	as             spec.Credentials
+	host, database string
+}
+
+func loginOf(c spec.Config) login {
+	return login{as: c.Superuser, host: c.LocalAddress(), database: c.AgentDatabase()}
+}
+
+// monitorSQL returns the statement that yields everything an observation needs in one row. Its parameter is the time of
+// the last configuration load that the caller knows.
+func monitorSQL() string {
+	return `
+SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
+  r.recovering,
+  CASE WHEN NOT r.recovering THEN pg_catalog.pg_current_wal_flush_lsn() END AS flushed,
+  CASE WHEN NOT r.recovering THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END AS timeline_hex,
+  CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
+  CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
+  CASE WHEN r.recovering THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
+  CASE WHEN r.recovering THEN (SELECT COALESCE(wait_event, 'nothing') FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_waits,
+  CASE WHEN r.recovering THEN (SELECT pg_catalog.max(pid) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_pid,
+  pg_catalog.current_setting('archive_mode') AS archive_mode,
+  pg_catalog.current_setting('` + spec.GUCWorkers + `') = '0' AS no_workers,
+  CASE WHEN r.recovering AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
+  pg_catalog.pg_last_xact_replay_timestamp()::pg_catalog.text AS replayed_at,
+  (SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()) AS checkpoint_timeline,
+  (SELECT min_recovery_end_timeline FROM pg_catalog.pg_control_recovery()) AS recovery_timeline,
+  pg_catalog.current_setting('server_version_num')::pg_catalog.int4 AS version,
+  pg_catalog.pg_postmaster_start_time()::pg_catalog.text AS started_at,
+  pg_catalog.current_setting('primary_conninfo') AS conninfo,
+  pg_catalog.current_setting('` + spec.GUCSyncNames + `') AS sync_names,
+  pg_catalog.current_setting('` + spec.GUCSyncHeld + `', true) AS sync_held,
+  pg_catalog.current_setting('recovery_target_timeline') AS target_timeline,
+  pg_catalog.current_setting('synchronous_commit') AS sync_commit,
+  (EXTRACT(epoch FROM pg_catalog.current_setting('recovery_min_apply_delay')::pg_catalog.interval) * 1000)::pg_catalog.int8 AS apply_delay_ms,
+  (EXTRACT(epoch FROM pg_catalog.current_setting('idle_replication_slot_timeout', true)::pg_catalog.interval))::pg_catalog.int8 AS slot_timeout_s,
+  pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
+  (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
+  (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
+     FROM pg_catalog.pg_stat_replication ORDER BY application_name, pid) s) AS standbys,
+  (SELECT pg_catalog.json_agg(s) FROM (SELECT *
+     FROM pg_catalog.pg_replication_slots WHERE NOT temporary ORDER BY slot_name) s) AS slots,
+  pg_catalog.pg_conf_load_time()::pg_catalog.text AS loaded_at,
+  CASE WHEN pg_catalog.pg_conf_load_time()::pg_catalog.text IS DISTINCT FROM $1::pg_catalog.text THEN EXISTS (
+     SELECT 1 FROM pg_catalog.pg_settings WHERE ` + pendingWhere + `) END AS pending_restart,
+  CASE WHEN pg_catalog.pg_conf_load_time()::pg_catalog.text IS DISTINCT FROM $1::pg_catalog.text THEN (
+     SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings
+     WHERE name IN ('config_file', 'hba_file', 'ident_file')) END AS reads,
+  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend'
+     AND pid <> pg_catalog.pg_backend_pid() AND application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')) AS clients
+  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r) o`
+}
+
+// Row is the answer. A value is zero when the server isn't in the role that has it.
+type Row struct {
+	Recovering         bool            `json:"recovering"`
+	Flushed            lsnText         `json:"flushed"`
+	TimelineHex        string          `json:"timeline_hex"`
+	Received           lsnText         `json:"received"`
+	Replayed           lsnText         `json:"replayed"`
+	ReplayPaused       bool            `json:"replay_paused"`
+	StartupWaits       string          `json:"startup_waits"`
+	StartupPID         int             `json:"startup_pid"`
+	ArchiveMode        string          `json:"archive_mode"`
+	NoWorkers          bool            `json:"no_workers"`
+	Limits             map[string]int  `json:"limits"`
+	ReplayedAt         string          `json:"replayed_at"`
+	CheckpointTimeline events.Timeline `json:"checkpoint_timeline"`
+	RecoveryTimeline   events.Timeline `json:"recovery_timeline"`
+	Version            int             `json:"version"`
+	StartedAt          string          `json:"started_at"`
+	Conninfo           string          `json:"conninfo"`
+	SyncNames          string          `json:"sync_names"`
+	SyncHeld           string          `json:"sync_held"`
+	TargetTimeline     string          `json:"target_timeline"`
+	SyncCommit         string          `json:"sync_commit"`
+	ApplyDelayMS       int64           `json:"apply_delay_ms"`
+	SlotTimeoutS       int64           `json:"slot_timeout_s"`
+	SyncsSlots         string          `json:"syncs_slots"`
+	Receiver           *struct {
+		Status      string          `json:"status"`
+		ReceivedTLI events.Timeline `json:"received_tli"`
+		Conninfo    string          `json:"conninfo"`
+	} `json:"receiver"`
+	Standbys []struct {
+		PID          int     `json:"pid"`
+		User         string  `json:"usename"`
+		Name         string  `json:"application_name"`
+		Addr         string  `json:"client_addr"`
+		State        string  `json:"state"`
+		Flushed      lsnText `json:"flush_lsn"`
+		Replayed     lsnText `json:"replay_lsn"`
+		SyncState    string  `json:"sync_state"`
+		SyncPriority int     `json:"sync_priority"`
+	} `json:"standbys"`
+	Slots []struct {
+		Name        string  `json:"slot_name"`
+		Type        string  `json:"slot_type"`
+		Active      bool    `json:"active"`
+		RestartLSN  lsnText `json:"restart_lsn"`
+		Database    string  `json:"database"`
+		Plugin      string  `json:"plugin"`
+		Synced      bool    `json:"synced"`
+		Failover    bool    `json:"failover"`
+		TwoPhase    bool    `json:"two_phase"`
+		ActivePID   int     `json:"active_pid"`
+		Confirmed   lsnText `json:"confirmed_flush_lsn"`
+		Xmin        *string `json:"xmin"`
+		CatalogXmin *string `json:"catalog_xmin"`
+		WALStatus   string  `json:"wal_status"` // since PostgreSQL 13, hence the whole row
+	} `json:"slots"`
+	LoadedAt       string `json:"loaded_at"`
+	PendingRestart *bool  `json:"pending_restart"`
+	// Reads is null for a role that may not see it.
+	Reads   map[string]string `json:"reads"`
+	Clients int               `json:"clients"`
+}
+
+// WaitsForWAL reports whether the startup process has reached the end of the available WAL. It goes by the wait event,
+// whose names differ between PostgreSQL 12 and later versions. The event is empty for a role that may not see it.
+func (r Row) WaitsForWAL() bool {
+	switch r.StartupWaits {
+	case "", "RecoveryWalAll", "RecoveryWalStream", "RecoveryRetrieveRetryInterval":
+		return true
+	default:
+		return false
+	}
+}
+
+// lsnText is an LSN in PostgreSQL's form; null is zero.
+type lsnText events.LSN
+
+// UnmarshalJSON reads "X/Y" or null.
+func (l *lsnText) UnmarshalJSON(b []byte) error {
+	if string(b) == "null" {
+		*l = 0
+		return nil
+	}
+	s, err := strconv.Unquote(string(b))
+	if err != nil {
+		return fmt.Errorf("read LSN %s: %w", b, err)
+	}
+	v, err := events.ParseLSN(s)
+	*l = lsnText(v)
+	return err
+}
+
+// Ask performs the round trip, connecting first if need be. A kept connection
+// that turns out to be dead (the server was restarted) is replaced once.
+func (mo *Monitor) Ask(ctx context.Context, cfg spec.Config) (Row, error) {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	if mo.Conn != nil {
+		row, err := mo.query(ctx)
+		if err == nil || !fail.IsConnLost(err) {
+			return row, err
+		}
+	}
+	if mo.Conn == nil {
+		if err := mo.connect(ctx, cfg); err != nil {
+			return Row{}, err
+		}
+	}
+	return mo.query(ctx)
+}
+
+// Renew replaces the session if the configured login has changed. If the new login fails, the old session stays,
+// because the error is in a setting and not in the server.
+func (mo *Monitor) Renew(ctx context.Context, cfg spec.Config) error {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	now, former := loginOf(cfg), mo.Conn
+	if former == nil || mo.by == now {
+		return nil
+	}
+	mo.by = now // the new login is tried only once
+	if err := mo.connect(ctx, cfg); err != nil {
+		return err
+	}
+	session.HangUp(former)
+	return nil
+}
+
+// connect opens the session and prepares the query. The session has a fixed search_path, a generic plan and a statement
+// timeout.
+func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
+	s := session.Local(cfg, session.AppMonitor)
+	s.Params = map[string]string{
+		"statement_timeout": strconv.FormatInt(statementTimeout.Milliseconds(), 10),
+		"search_path":       "pg_catalog", "plan_cache_mode": "force_generic_plan", "jit": "off", "datestyle": "ISO",
+	}
+	conn, err := session.ConnectLocal(ctx, cfg, s)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	defer cancel()
+	if _, err := conn.Prepare(ctx, monitorStatement, monitorSQL(), nil); err != nil {
+		session.HangUp(conn)
+		return err
+	}
+	mo.Conn, mo.by, mo.loadTime = conn, loginOf(cfg), ""
+	return nil
+}
+
+// query runs the prepared statement. Any failure other than an SQL error drops the connection.
+func (mo *Monitor) query(ctx context.Context) (Row, error) {
+	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	defer cancel()
+	r, err := mo.read(ctx)
+	var pending spec.Changes
+	if err == nil && r.PendingRestart != nil && *r.PendingRestart {
+		pending, err = askPending(ctx, mo.Conn)
+	}
+	if err != nil {
+		if fail.SQLCode(err) == "" || mo.Conn.IsClosed() {
+			session.HangUp(mo.Conn)
+			mo.Conn = nil
+		}
+		return Row{}, err
+	}
+	if r.PendingRestart != nil {
+		mo.loadTime, mo.pending, mo.reads = r.LoadedAt, pending, r.Reads
+	}
+	return r, nil
+}
+
+// read runs the prepared statement alone.
+func (mo *Monitor) read(ctx context.Context) (r Row, err error) {
+	res := mo.Conn.ExecPrepared(ctx, monitorStatement, [][]byte{[]byte(mo.loadTime)}, nil, nil).Read()
+	switch {
+	case res.Err != nil:
+		return r, res.Err
+	case len(res.Rows) != 1:
+		return r, session.ErrNoRow
+	}
+	err = json.Unmarshal(res.Rows[0][0], &r)
+	return r, err
+}
+
+// TimelineOf returns the highest timeline that a standby is known to have received or replayed. current is false if
+// replay may have reached a later one. The control file can lag behind until the next restartpoint.
+func (mo *Monitor) TimelineOf(r Row) (tl events.Timeline, current bool) {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	if mo.timelineAt.startedAt == r.StartedAt {
+		tl = mo.timeline
+	}
+	return max(tl, r.RecoveryTimeline, r.CheckpointTimeline), mo.timelineAt == r.Place()
+}
+
+// Learn records a timeline that the server has named no earlier than it gave the row.
+func (mo *Monitor) Learn(r Row, tl events.Timeline) {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	if mo.timelineAt.startedAt == r.StartedAt {
+		tl = max(tl, mo.timeline)
+	}
+	mo.timeline, mo.timelineAt = tl, r.Place()
+}
+
+// PendingChanges returns the changes that need a restart, and the files that the server reads. Both maps are replaced
+// and never modified, so they can be shared.
+func (mo *Monitor) PendingChanges() (pending spec.Changes, reads map[string]string) {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	return mo.pending, mo.reads
+}
+
+func (mo *Monitor) Close(context.Context) {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	session.HangUp(mo.Conn)
+	mo.Conn = nil
+}
+
+// pendingSQL lists the changes that need a restart: the current value with its unit, and the last value in the files.
+// Not every role may read pg_file_settings. If files is false, the new value is null.
+func pendingSQL(files bool) string {
+	next, undone := "NULL", "false"
+	if files {
+		next = "(SELECT f.setting FROM pg_catalog.pg_file_settings f WHERE pg_catalog.lower(f.name) = s.name ORDER BY f.seqno DESC LIMIT 1)"
+		// PostgreSQL leaves the flag set when a line that was added is removed again.
+		undone = "s.source = 'default' AND " + next + " IS NULL"
+	}
+	return `SELECT name, pg_catalog.current_setting(name), ` + next +
+		` FROM pg_catalog.pg_settings s WHERE NOT (` + undone + `) AND ` + pendingWhere
+}
+
+// pendingWhere leaves out what the agent itself changes with a member's role.
+const pendingWhere = `pending_restart
+       AND name NOT IN ('hot_standby', 'restore_command', 'primary_conninfo', 'primary_slot_name', 'data_directory')
+       AND name NOT LIKE 'recovery\_target%'`
+
+// askPending reads the changes that wait for a restart.
+func askPending(ctx context.Context, conn *pgconn.PgConn) (spec.Changes, error) {
+	result := conn.ExecParams(ctx, pendingSQL(true), nil, nil, nil, nil).Read()
+	if result.Err != nil && fail.SQLCode(result.Err) != "" {
+		result = conn.ExecParams(ctx, pendingSQL(false), nil, nil, nil, nil).Read()
+	}
+	if result.Err != nil {
+		return nil, result.Err
+	}
+	out := spec.Changes{}
+	for _, row := range result.Rows {
+		if len(row) != 3 {
+			return nil, errors.New("read pg_settings: expected three columns")
+		}
+		c := spec.Change{Old: string(row[1]), New: "?"}
+		if row[2] != nil {
+			c.New = string(row[2])
+		}
+		out[string(row[0])] = c
+	}
+	return out, nil
+}
+
+// BlockersSQL selects the sessions that replay is waiting for. PostgreSQL identifies them only for a lock conflict, and
+// pg_blocking_pids does not know the startup process. For a snapshot, buffer pin or tablespace conflict, the query
+// selects every session with an open transaction. $1 is whether the startup process's title says "waiting", which is
+// the only sign of a snapshot conflict in PostgreSQL 12.
+const BlockersSQL = `
+FROM pg_catalog.pg_stat_activity s, pg_catalog.pg_stat_activity a
+WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
+  AND a.application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')
+  AND CASE WHEN s.wait_event_type = 'Lock' THEN a.pid IN (
+             SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
+             WHERE wanted.pid = s.pid AND NOT wanted.granted AND held.granted)
+           WHEN s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool
+             THEN a.xact_start IS NOT NULL
+      END
+ORDER BY a.xact_start`
+
+// BlockerWords describes a session. It omits the query text, which may hold secrets, because the API serves this
+// without authentication.
+const BlockerWords = `pg_catalog.format('pid %s (user %s, application "%s")', a.pid, a.usename, a.application_name)`
+
+// ReplayBlocker describes the oldest session that replay is waiting for. It returns "" if there is none, or if the
+// query fails.
+func (mo *Monitor) ReplayBlocker(ctx context.Context) string {
+	mo.mu.Lock()
+	defer mo.mu.Unlock()
+	if mo.Conn == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	defer cancel()
+	r, err := session.Row(ctx, mo.Conn, "SELECT "+BlockerWords+BlockersSQL, "false")
+	if err != nil {
+		if mo.Conn.IsClosed() {
+			mo.Conn = nil
+		}
+		return ""
+	}
+	return r[0]
+}
+
+// limitsSQL reads the current values of the parameters that a standby needs as high as its primary.
+func limitsSQL() string {
+	return `(SELECT pg_catalog.json_object_agg(name, setting::pg_catalog.int4) FROM pg_catalog.pg_settings WHERE name IN (
+    '` + strings.Join(pgdata.StandbyLimitNames(), "', '") + `'))`
+}
+
+// ReplayPlace is how far a server has replayed since it was started.
+type ReplayPlace struct {
+	startedAt string
+	replayed  lsnText
+}
+
+// Place returns how far the server has replayed.
+func (r Row) Place() ReplayPlace { return ReplayPlace{r.StartedAt, r.Replayed} }
+
+// SlotStates returns the server's replication slots, as the monitor saw them.
+func (r Row) SlotStates() (out []events.SlotState) {
+	for _, s := range r.Slots {
+		slot := events.SlotState{
+			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: s.WALStatus == "lost",
+			Database: s.Database, Plugin: s.Plugin, Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
+			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
+		}
+		for _, sender := range r.Standbys {
+			if s.Active && sender.PID == s.ActivePID {
+				slot.Consumer = strings.TrimSpace(sender.Name + " " + sender.Addr)
+			}
+		}
+		out = append(out, slot)
+	}
+	return out
+}

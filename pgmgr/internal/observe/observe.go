@@ -1,0 +1,190 @@
+package observe
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
+	"github.com/pgregent/regent/pgmgr/internal/slots"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// Observe checks the data directory and the keeper. If a server runs, it sends one query over a persistent connection.
+// It changes nothing, and usually takes a few milliseconds, or about six seconds if the server hangs.
+//
+// A server that does not answer is not an error. It is reported as Running but not Ready, and Why gives the reason. The
+// error is for a keeper that can't be asked. Running then comes from the process table, and everything else is as
+// observed.
+//
+// A server in the data directory that the keeper does not know is reported as Running with its PID, and the keeper can
+// adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
+func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
+	st := events.PostgresState{Data: m.ObserveData(ctx), Archive: m.Archive.ArchiveReport()}
+	if st.Data.Content == events.DataCluster || st.Data.Problem != "" {
+		st.Data.GivenUp = m.Rejoin.LastDiverged()
+	}
+	if m.IsMethodRunning() {
+		return st, nil
+	}
+	ks, err := m.ServerStatus(ctx)
+	st.Running, st.PID = ks.Alive, ks.PID
+	if w := ks.Watchdog; w != nil && w.Mode == keeper.WatchdogRequired && !w.Active {
+		st.Watchdog = w.Problem
+	}
+	if st.PID == 0 {
+		st.PID = m.UnmanagedPID(ks)
+		st.Running = st.Running || st.PID != 0
+	}
+	if !st.Running {
+		m.NoteExit(ks.LastExit)
+	}
+	if st.Data.Restored && !st.Running && m.SetOwnLabelAside() || st.PID != 0 && m.NoteLabel(st.PID) {
+		st.Data.Restored = false
+	}
+	st.Data.ID = m.Identify(st.Data, st.PID)
+	if file := m.Cached.Load(); file != nil && file.Data == st.Data.ID && st.Data.Content == events.DataCluster {
+		st.Data.CacheSum = file.Sum
+	}
+	switch x := ks.LastExit; {
+	case st.Running:
+		m.observeServer(ctx, &st)
+	case x != nil:
+		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
+	}
+	return st, fail.FromKeeper("observe PostgreSQL", err)
+}
+
+// observeServer fills in what the server itself says.
+func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
+	if still := StandstillOf(st.PID); m.Standstills.lasts(still) >= StandstillHangs {
+		st.Why, st.Hung = "the postmaster "+still.Why, true
+		return
+	}
+	if m.observeRecovery(st) {
+		return
+	}
+	cfg := m.Config()
+	if err := m.Monitor.Renew(ctx, cfg); err != nil {
+		m.Log.Error("PostgreSQL rejects the agent's newly configured login; the agent keeps using its existing connection",
+			"err", err)
+	}
+	r, err := m.Monitor.Ask(ctx, cfg)
+	if err != nil {
+		m.observeFailure(ctx, st, err)
+		return
+	}
+	st.Ready = true
+	st.InRecovery = r.Recovering
+	st.Archive.On = r.ArchiveMode != "off"
+	defer func() { m.Archive.NoteObservation(*st, r.ArchiveMode) }()
+	st.CheckpointTimeline = r.CheckpointTimeline
+	st.ServerVersion, st.StartedAt, st.Port = r.Version, r.StartedAt, spec.ListensAt(cfg.DataDir).Port
+	pending, reads := m.Monitor.PendingChanges()
+	others := conffile.ReadsOthers(cfg, reads)
+	m.Conf.WarnOtherFiles(*st, others)
+	pending = pending.And(m.RaisedNow()).And(others).And(missingWorkers(cfg, r))
+	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.Document()
+	st.ClientBackends = r.Clients
+	for _, s := range r.Standbys {
+		st.Standbys = append(st.Standbys, events.StandbyState{
+			User: s.User, Name: events.MemberOfStandby(s.Name), Addr: s.Addr, State: s.State,
+			Flushed: events.LSN(s.Flushed), Replayed: events.LSN(s.Replayed),
+			SyncState: s.SyncState, SyncPriority: s.SyncPriority,
+		})
+	}
+	st.Slots, st.SyncsSlots = r.SlotStates(), r.SyncsSlots == "on"
+	st.SlotTimeout = time.Duration(r.SlotTimeoutS) * time.Second
+	if !r.Recovering {
+		st.Position = events.LSN(r.Flushed)
+		st.Timeline = pgdata.ParseTimelineHex(r.TimelineHex)
+		st.SyncNames, st.SyncHeld = r.SyncNames, r.SyncHeld == "on"
+		st.RemoteApply = r.SyncCommit == "remote_apply"
+		st.LocalCommit = r.SyncCommit == "local" || r.SyncCommit == "off"
+		return
+	}
+	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
+	st.ReplayPaused, st.ReplayedAt = r.ReplayPaused, r.ReplayedAt
+	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
+	st.ReplayDelayed, st.ApplyDelay = r.StartupWaits == "RecoveryApplyDelay", time.Duration(r.ApplyDelayMS)*time.Millisecond
+	if mayConflict(r.StartupWaits) {
+		st.ReplayBlockedBy = m.Monitor.ReplayBlocker(ctx)
+	}
+	if low := m.Outgrown(ctx, r.Limits); len(low) > 0 {
+		pending = pending.And(low)
+		st.Outgrown, st.PendingRestart, st.PendingReason = low.Words(), true, pending.Document()
+	}
+	if st.SlotCopies = slots.FetchedSlots(cfg); len(st.SlotCopies) > 0 {
+		st.PendingRestart, st.PendingReason = true, pending.And(spec.Changes{"slots": {New: strings.Join(st.SlotCopies, ",")}}).Document()
+	}
+	st.PinnedTo = events.Timeline(spec.Atoi(r.TargetTimeline)) // "latest" gives 0, meaning not pinned
+	st.ConfiguredUpstream = spec.HostPort(r.Conninfo)
+	if r.Receiver != nil {
+		st.Upstream, st.Streaming = spec.HostPort(r.Receiver.Conninfo), r.Receiver.Status == "streaming"
+	}
+	st.Timeline = m.standbyTimeline(ctx, cfg, r)
+}
+
+// observeFailure says why the monitoring query has failed, and whether the server works for others.
+func (m *Manager) observeFailure(ctx context.Context, st *events.PostgresState, failure error) {
+	st.Why, st.Refused, st.Hung = fail.WhyNotReady(failure), fail.RefusesAgent(failure), fail.Hangs(failure)
+	if !mayBeBlocked(failure) || StandstillOf(st.PID).Why != "" {
+		return
+	}
+	why := m.blocked(ctx)
+	if why == "" && m.writesWAL() {
+		why = "the server still writes WAL"
+	}
+	if why == "" {
+		return
+	}
+	if fail.Hangs(failure) {
+		st.Why = "no answer in time"
+	}
+	st.Why += "; " + why
+	st.Blocked, st.Refused, st.Hung = true, true, false
+}
+
+// standbyTimeline finds the timeline of a standby. If it has replayed WAL without a walreceiver, this takes a second
+// request over a replication connection, because no SQL function returns the replayed timeline.
+func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monitor.Row) events.Timeline {
+	if r.Receiver != nil && r.Receiver.ReceivedTLI != 0 {
+		m.Monitor.Learn(r, r.Receiver.ReceivedTLI)
+	}
+	tl, current := m.Monitor.TimelineOf(r)
+	if current {
+		return tl
+	}
+	id, err := m.IdentifyLocal(ctx, cfg)
+	if err != nil {
+		m.Log.Debug("the standby's replayed timeline is taken from the control file", "err", err)
+		return tl
+	}
+	m.Monitor.Learn(r, id.Timeline)
+	return max(tl, id.Timeline)
+}
+
+// mayConflict reports whether a wait event of the startup process is one of a recovery conflict.
+func mayConflict(waitEvent string) bool {
+	switch waitEvent {
+	case "relation", "virtualxid", "BufferPin", "BufferCleanup":
+		return true
+	default:
+		return strings.HasPrefix(waitEvent, "RecoveryConflict")
+	}
+}
+
+// missingWorkers returns the restart that is pending on a server that was started with NoWorkers. PostgreSQL itself
+// would report it only after a reload.
+func missingWorkers(c spec.Config, r monitor.Row) spec.Changes {
+	if !r.NoWorkers {
+		return nil
+	}
+	params, _ := c.ServerParameters(r.Version)
+	return spec.Changes{spec.GUCWorkers: {Old: "0", New: params[spec.GUCWorkers]}}
+}

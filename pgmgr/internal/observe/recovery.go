@@ -1,0 +1,95 @@
+package observe
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+const (
+	// recoveryStalls is how long a starting server may make no progress before it counts as hung.
+	recoveryStalls = 30 * time.Second
+	// quickStart is how long a start is not monitored, because most finish by then.
+	quickStart = 200 * time.Millisecond
+)
+
+// recoveryWatch follows the recovery of a server that accepts no connections yet, from one observation to the next.
+type recoveryWatch struct {
+	mu    sync.Mutex
+	work  *instance.Activity // nil: no server is in that state
+	pid   int
+	began time.Time
+	// from and to are roughly where the recovery begins and ends.
+	from, to events.LSN
+	progress *instance.Progress
+}
+
+// observeRecovery reports whether the server is starting, or is recovering from the crash of a backend. If so, it fills
+// in st.
+func (m *Manager) observeRecovery(st *events.PostgresState) bool {
+	w, dir := &m.recovery, m.Config().DataDir
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !spec.Starting(dir, st.PID) && st.Data.ControlState != pgdata.StateCrashRecovery || st.PID == 0 {
+		w.work, w.progress = nil, nil
+		return false
+	}
+	if w.work == nil || w.pid != st.PID {
+		w.work, w.pid, w.began, w.from, w.progress = instance.NewActivity(dir), st.PID, time.Now(), 0, nil
+	}
+	if time.Since(w.began) >= quickStart {
+		all := pgproc.OfServer(dir)
+		startup := pgproc.OfKind(all, pgproc.KindStartup)
+		w.work.Note(append(pgproc.OfKind(all, pgproc.KindCheckpointer), startup...))
+		for _, p := range startup {
+			w.measure(dir, p, m.KnownControl())
+		}
+	}
+	st.Why, st.Hung, st.Advancing = "starting up", true, w.work.StalledFor() < recoveryStalls
+	if st.Data.ControlState == pgdata.StateCrashRecovery {
+		st.Why = "in crash recovery"
+	}
+	return true
+}
+
+// measure estimates the progress from the WAL segment that the startup process has open. The position within the
+// segment is not available.
+func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata.Control) {
+	fds := fmt.Sprintf("/proc/%d/fd/", startup.PID)
+	files, _ := os.ReadDir(fds)
+	for _, f := range files {
+		target, _ := os.Readlink(fds + f.Name())
+		start, ok := c.SegmentStart(filepath.Base(target))
+		if !ok {
+			continue
+		}
+		size := events.LSN(c.WALSegmentSize)
+		if w.from == 0 {
+			w.from, w.to = min(c.RedoLSN, start), c.LastWritten(dataDir)+size
+		}
+		at := start + size/2
+		w.progress = new(instance.Measured("recovery",
+			int64(at)-int64(min(w.from, start)), int64(max(w.to, start+size)-w.from), time.Since(w.began)))
+	}
+}
+
+// recoveryProgress returns the progress of the recovery at the last observation, or nil if there is no recovery.
+func (m *Manager) recoveryProgress() *instance.Progress {
+	m.recovery.mu.Lock()
+	defer m.recovery.mu.Unlock()
+	return m.recovery.progress
+}
+
+// Progress returns the progress of the running operation, or nil if no long operation is running.
+func (m *Manager) Progress() *instance.Progress {
+	return cmp.Or(m.ToolProgress(), m.recoveryProgress())
+}

@@ -1,0 +1,434 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// localPosition is how far this host's history reaches.
+type localPosition struct {
+	control  pgdata.Control
+	timeline events.Timeline
+	// lsn is a position that the local WAL certainly reaches. There may be more WAL after it.
+	lsn events.LSN
+	// writable is true if the server runs or last ran as a primary, so it wrote the end of its WAL itself.
+	writable bool
+	running  bool
+	// newerHistories are the history files in pg_wal of timelines newer than the local one.
+	newerHistories map[events.Timeline]pgdata.Lineage
+}
+
+// Judge checks whether this host has diverged from the upstream. It compares the timelines' ancestry, and does not rely
+// on pg_rewind (S23). The server may be up or down. The check changes nothing and takes some tens of milliseconds.
+//
+//   - VerdictFollow: the upstream has all local WAL, so streaming is enough.
+//   - VerdictRewind or VerdictClone: there is local WAL that the upstream lacks, or there are timelines that would
+//     keep recovery from following. The verdict names the remedy.
+//   - VerdictWait: the upstream is in recovery although upstream.Recovering is false, or a rewind is needed and the
+//     upstream has not had its first checkpoint on its timeline.
+//
+// Always check against the primary, even if another replica will be followed. Judge returns ErrUnavailable if the
+// upstream does not answer. It returns ErrBroken if the upstream belongs to another cluster, or if there is a marker
+// that may not refer to this data.
+func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
+	switch k, ok := m.Marked(); {
+	case k.Foreign || k.Unread != "": // nothing shows that this data is damaged (S45)
+		return events.Divergence{}, fail.Broken("check for divergence", fmt.Errorf("the data directory was %s", k.Describe()))
+	case ok && k.Verb != instance.VerbRecover:
+		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.Describe()}, nil
+	}
+	upstream, err := m.OneOf(ctx, upstream)
+	if err != nil {
+		return events.Divergence{}, err
+	}
+	d, local, up, err := m.Compare(ctx, upstream)
+	if err != nil || d.Verdict != "" {
+		return d, err
+	}
+	if d.Why == "" {
+		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, local, up, upstream)
+		return d, nil
+	}
+	return m.remedy(ctx, d, local, up, upstream)
+}
+
+// Compare finds out why the histories differ, and where they fork. Why is empty if the local history is part of the
+// upstream's. The verdict is left open, unless the upstream is a standby that cannot be compared with yet.
+func (m *Manager) Compare(
+	ctx context.Context, upstream events.Upstream,
+) (events.Divergence, localPosition, instance.UpstreamPosition, error) {
+	const op = "check for divergence"
+	local, err := m.localPosition(ctx)
+	if err != nil {
+		return events.Divergence{}, local, instance.UpstreamPosition{}, err
+	}
+	up, err := m.UpstreamPosition(ctx, upstream)
+	if err != nil {
+		return events.Divergence{}, local, up, fail.Unavailable(op, err)
+	}
+	if local.control.SystemID != up.SystemID {
+		return events.Divergence{}, local, up, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s",
+			local.control.SystemID, up.SystemID, upstream.Name))
+	}
+	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.Timeline}
+	if upstream.Recovering && trails(m.Config(), up, local) {
+		d.Verdict, d.Why = events.VerdictFollow,
+			fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
+		return d, local, up, nil
+	}
+	if up.Recovering && !upstream.Recovering {
+		d.Verdict, d.Why = events.VerdictWait, fmt.Sprintf("%s is still in recovery", upstream.Name)
+		return d, local, up, nil
+	}
+	if fork, ok := up.Lineage.ForkOf(local.timeline); ok {
+		d.ForkLSN = fork
+	}
+	if d.Why, err = m.divergence(ctx, local, up, upstream); err != nil {
+		return d, local, up, fail.OrUnavailable(op, err)
+	}
+	if d.Why != "" && d.ForkLSN == 0 {
+		d.ForkLSN = forkPoint(m.Config(), local, up)
+	}
+	return d, local, up, nil
+}
+
+// forkPoint returns where the local history and the upstream's fork, according to the history files, when the local
+// timeline is not an ancestor. The files say nothing about two primaries on one timeline. In that case it returns the
+// end of the shorter history.
+func forkPoint(c spec.Config, local localPosition, up instance.UpstreamPosition) events.LSN {
+	own, _, err := pgdata.ReadLineage(c.DataDir, local.timeline)
+	if err != nil {
+		return min(local.lsn, up.LSN)
+	}
+	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
+	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
+	for i := range min(len(ours), len(theirs)) {
+		if ours[i].Timeline != theirs[i].Timeline || ours[i].LSN != theirs[i].LSN {
+			return min(ours[i].LSN, theirs[i].LSN)
+		}
+	}
+	return min(local.lsn, up.LSN)
+}
+
+func followWhy(d events.Divergence) string {
+	if d.LocalTimeline == d.UpstreamTimeline {
+		return fmt.Sprintf("both are on timeline %d", d.LocalTimeline)
+	}
+	return fmt.Sprintf("the local WAL on timeline %d doesn't go beyond %s, where the upstream's history left that timeline",
+		d.LocalTimeline, d.ForkLSN)
+}
+
+// divergence returns why the histories differ, or "" if the local one is part of the upstream's.
+func (m *Manager) divergence(
+	ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream,
+) (string, error) {
+	why := lineageConflict(m.Config(), local, up)
+	if why == "" {
+		var err error
+		if why, err = m.timelineCollisions(ctx, local, up, upstream); err != nil {
+			return "", err
+		}
+	}
+	if why == "" && local.timeline < up.Timeline {
+		fork, _ := up.Lineage.ForkOf(local.timeline)
+		beyond, err := m.reachesBeyond(ctx, local, fork)
+		if err != nil {
+			return "", err
+		}
+		if beyond != "" {
+			why = fmt.Sprintf("%s's history left timeline %d at %s, and %s", upstream.Name, local.timeline, fork, beyond)
+		}
+	}
+	if why == "" && local.timeline == up.Timeline {
+		if local.lsn > up.LSN {
+			return fmt.Sprintf("this member has WAL up to %s on timeline %d, and %s only up to %s",
+				local.lsn, local.timeline, upstream.Name, up.LSN), nil
+		}
+		if local.writable {
+			return m.compareSameTimeline(ctx, local, upstream)
+		}
+	}
+	return why, nil
+}
+
+// lineageConflict compares timelines. The local one must be the upstream's or one of its ancestors, and have the same
+// history. No local history file may lead recovery elsewhere.
+func lineageConflict(cfg spec.Config, local localPosition, up instance.UpstreamPosition) string {
+	t := local.timeline
+	if t > up.Timeline {
+		return fmt.Sprintf("this member is on timeline %d, which the upstream on timeline %d doesn't have", t, up.Timeline)
+	}
+	if _, ok := up.Lineage.ForkOf(t); !ok && t < up.Timeline {
+		return fmt.Sprintf("timeline %d isn't an ancestor of the upstream's timeline %d", t, up.Timeline)
+	}
+	if own, ok, err := pgdata.ReadLineage(cfg.DataDir, t); err == nil && ok && !pgdata.SameSwitches(own, up.Lineage.Before(t)) {
+		return fmt.Sprintf("timeline %d branched off at another position here than in the upstream's history", t)
+	}
+	for otherTimeline, l := range local.newerHistories {
+		_, ancestor := up.Lineage.ForkOf(otherTimeline)
+		if otherTimeline > up.Timeline || !ancestor && otherTimeline != up.Timeline || !pgdata.SameSwitches(l, up.Lineage.Before(otherTimeline)) {
+			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(otherTimeline))
+		}
+	}
+	return ""
+}
+
+// reachesBeyond describes the local WAL beyond the fork, or returns "" if there is none. The control file gives only a
+// lower bound. The pg_wal of a standby or a crashed primary may hold more, which the next start would replay. A valid
+// record at the fork proves that it does.
+func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork events.LSN) (string, error) {
+	if local.lsn > fork {
+		return fmt.Sprintf("this member is at %s", local.lsn), nil
+	}
+	r, err := m.WALRecordAt(ctx, local.control, local.timeline, fork)
+	if err == nil {
+		return fmt.Sprintf("the local WAL goes on to %s", max(r.End, m.WALEnd(ctx, local.control, fork))), nil
+	}
+	if !errors.Is(err, instance.ErrNoRecord) {
+		return "", err
+	}
+	if local.running || !local.writable || local.control.State != pgdata.StateShutDown {
+		return "", nil
+	}
+	// A primary that shut down cleanly has all the WAL that any member received on its timeline. So the fork must be
+	// exactly at its end.
+	end, _, err := m.ShutdownLSN(ctx)
+	if err != nil {
+		return "", err
+	}
+	if end != fork {
+		return fmt.Sprintf("the local timeline ended at %s", end), nil
+	}
+	return "", nil
+}
+
+// remedy chooses how to repair a divergence.
+func (m *Manager) remedy(
+	ctx context.Context, d events.Divergence, local localPosition, up instance.UpstreamPosition, upstream events.Upstream,
+) (events.Divergence, error) {
+	cfg := m.Config()
+	switch {
+	case onlyUnreplayed(cfg, local, up):
+		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; this delayed replica has replayed none of that"
+		return d, nil
+	case !cfg.UsePgRewind:
+		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind isn't allowed (use_pg_rewind)"
+		return d, nil
+	case !local.control.CanRewind():
+		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind needs wal_log_hints or data checksums"
+		return d, nil
+	}
+	tl, err := m.upstreamCheckpoint(ctx, upstream)
+	if err != nil {
+		return d, fail.Unavailable("check for divergence", err)
+	}
+	if tl != up.Timeline && (!up.Recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
+		d.Verdict, d.Why = events.VerdictWait, d.Why+
+			fmt.Sprintf("; %s hasn't had its first checkpoint on timeline %d", upstream.Name, up.Timeline)
+		return d, nil
+	}
+	d.Verdict = events.VerdictRewind
+	return d, nil
+}
+
+// localPosition reads the local position from the server if it answers, and otherwise from the files.
+func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
+	const op = "find the local position"
+	m.SetOwnLabelAside()
+	c, err := m.Control(ctx)
+	if err != nil {
+		return localPosition{}, err
+	}
+	p := localPosition{control: c, timeline: c.Timeline()}
+	ks, err := m.Keeper.Status(ctx)
+	if err != nil {
+		return p, fail.FromKeeper(op, err)
+	}
+	answered := false
+	if ks.Alive {
+		p.running = true
+		answered = m.askPosition(ctx, &p) == nil
+	}
+	if !answered {
+		p.fromControl(m.Config())
+	}
+	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
+	return p, fail.Broken(op, err)
+}
+
+// fromControl fills in what the control file says of a server that is down. A
+// base backup or a finished rewind is followed like a standby, whatever state was
+// copied with it.
+func (p *localPosition) fromControl(cfg spec.Config) {
+	switch {
+	case p.control.WasStandby() && p.control.MinRecoveryLSN > p.control.CheckpointLSN:
+		p.lsn = p.control.MinRecoveryLSN
+	case disk.Exists(cfg.DataPath(spec.BackupLabel)), p.control.WasStandby() && !p.control.StoppedInCrashRecovery():
+		p.lsn = p.control.CheckpointLSN
+	default:
+		p.lsn, p.writable = p.control.CheckpointLSN, true
+	}
+}
+
+// askPosition asks the running server.
+func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
+	cfg := m.Config()
+	return m.WithLocal(ctx, "find the local position", func(conn *pgconn.PgConn) error {
+		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn() END,
+			CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END,
+			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),
+			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0)`)
+		if err != nil {
+			return fmt.Errorf("query the position: %w", err)
+		}
+		at := r[2]
+		if p.writable = r[0] != ""; p.writable {
+			at, p.timeline = r[0], max(p.timeline, pgdata.ParseTimelineHex(r[1]))
+		} else {
+			p.timeline = max(p.timeline, events.Timeline(spec.Atoi(r[3])))
+			if id, err := m.IdentifyLocal(ctx, cfg); err == nil {
+				p.timeline = max(p.timeline, id.Timeline)
+			}
+		}
+		p.lsn, err = events.ParseLSN(at)
+		return err
+	})
+}
+
+// AskPrimary asks another member's server directly, not through its agent, whether it is a primary of this cluster, and
+// how far its WAL goes. It returns ErrUnavailable if the server does not answer or is not a primary, and ErrBroken if
+// it belongs to another cluster.
+func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LSN, events.Timeline, error) {
+	const op = "ask for a primary"
+	control, err := m.Control(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	up, err := m.UpstreamPosition(ctx, of)
+	switch {
+	case err != nil:
+		return 0, 0, fail.Unavailable(op, err)
+	case up.Recovering:
+		return 0, 0, fail.Unavailable(op, fmt.Errorf("%s is in recovery", of.Name))
+	case up.SystemID != control.SystemID:
+		return 0, 0, fail.Broken(op, fmt.Errorf("%s belongs to cluster %s, and this member to %s", of.Name, up.SystemID, control.SystemID))
+	}
+	return up.LSN, up.Timeline, nil
+}
+
+// upstreamCheckpoint is the timeline of the upstream's last checkpoint.
+func (m *Manager) upstreamCheckpoint(ctx context.Context, upstream events.Upstream) (events.Timeline, error) {
+	cfg := m.Config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("connect to %s: %w", upstream.Name, err)
+	}
+	defer session.HangUp(conn)
+	r, err := session.Row(ctx, conn, "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()")
+	if err != nil {
+		return 0, fmt.Errorf("ask %s for its checkpoint: %w", upstream.Name, err)
+	}
+	return events.Timeline(spec.Atoi(r[0])), nil
+}
+
+// walGone reports whether the upstream has removed the WAL that a running standby needs next. It requests that WAL as a
+// walreceiver would, without a slot. If in doubt, it returns false.
+func (m *Manager) walGone(ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream) bool {
+	size := events.LSN(max(local.control.WALSegmentSize, 1))
+	from := local.lsn - local.lsn%size
+	if !local.running || local.writable || local.lsn == 0 || from == up.LSN-up.LSN%size {
+		return false // a stopped server's end of WAL is unknown, and the current segment is never removed
+	}
+	return m.WALRemoved(ctx, upstream, from, local.timeline)
+}
+
+// trails reports whether the upstream is a standby whose history is a prefix of the local one. A primary never gets WAL
+// that it lacks, but a standby may still receive it.
+func trails(c spec.Config, up instance.UpstreamPosition, local localPosition) bool {
+	if !up.Recovering || up.Timeline > local.timeline {
+		return false
+	}
+	own, _, err := pgdata.ReadLineage(c.DataDir, local.timeline)
+	if err != nil || !pgdata.SameSwitches(own.Before(up.Timeline), up.Lineage) {
+		return false
+	}
+	if up.Timeline == local.timeline { // a stopped primary's position is where its last record begins
+		return up.LSN < local.lsn || up.LSN == local.lsn && local.writable
+	}
+	fork, ok := own.ForkOf(up.Timeline)
+	return ok && up.LSN <= fork
+}
+
+// Namesake checks for a timeline collision: two different timelines with the same number. It returns why the upstream's
+// timeline tl differs from this host's, or "" if they are the same or the upstream has no such timeline. PostgreSQL
+// compares only the number, and would overwrite one with the other. The upstream may be a standby.
+func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream events.Upstream) (string, error) {
+	if tl <= 1 {
+		return "", nil
+	}
+	up, err := m.UpstreamPosition(ctx, upstream)
+	if _, ancestor := up.Lineage.ForkOf(tl); err != nil || !ancestor && up.Timeline != tl {
+		return "", err
+	}
+	if own, ok, err := pgdata.ReadLineage(m.Config().DataDir, tl); err == nil && ok && !pgdata.SameSwitches(own, up.Lineage.Before(tl)) {
+		return fmt.Sprintf("timeline %d branched off at another position here than at %s", tl, upstream.Name), nil
+	}
+	control, err := m.Control(ctx)
+	if err != nil {
+		return "", err
+	}
+	return m.TimelineCollision(ctx, control, tl, up, upstream)
+}
+
+// compareSameTimeline compares two servers that were both primaries on one timeline, which history files cannot tell
+// apart. The WAL around the last local checkpoint must be byte for byte the same at the upstream.
+func (m *Manager) compareSameTimeline(ctx context.Context, local localPosition, upstream events.Upstream) (string, error) {
+	c := local.control
+	r, err := m.WALRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
+	if errors.Is(err, instance.ErrNoRecord) {
+		return "the WAL of the last local checkpoint is gone, so nothing proves that the upstream has it too", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	same, there, err := m.SameWAL(ctx, c, c.CheckpointTL, r, upstream)
+	switch {
+	case err != nil:
+		return "", err
+	case !there && !m.WALRemoved(ctx, upstream, r.Start-r.Start%events.LSN(max(c.WALSegmentSize, 1)), c.CheckpointTL):
+		return "", fmt.Errorf("%s did not send its WAL at %s to compare", upstream.Name, r.Start) // a timeout proves nothing (S45)
+	case !there:
+		return fmt.Sprintf("both were primaries on timeline %d, and %s no longer has the WAL at %s to compare",
+			local.timeline, upstream.Name, r.Start), nil
+	case !same:
+		return fmt.Sprintf("both were primaries on timeline %d, and their WAL differs at %s", local.timeline, r.Start), nil
+	}
+	return "", nil
+}
+
+// timelineCollisions checks the local timeline, and newer ones that were partly received and that the control file does
+// not know yet.
+func (m *Manager) timelineCollisions(ctx context.Context, local localPosition, up instance.UpstreamPosition,
+	upstream events.Upstream) (string, error) {
+	for _, tl := range append(slices.Sorted(maps.Keys(local.newerHistories)), local.timeline) {
+		if why, err := m.TimelineCollision(ctx, local.control, tl, up, upstream); why != "" || err != nil {
+			return why, err
+		}
+	}
+	return "", nil
+}

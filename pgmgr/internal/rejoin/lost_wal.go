@@ -1,0 +1,190 @@
+package rejoin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+const (
+	// divergedSuffix is appended to the data directory's path to name the directory for copies of diverged WAL. Stored and
+	// exported names call that WAL "given up".
+	divergedSuffix = ".given-up"
+	// divergedSets is how many of the newest copies are kept. divergedBytes limits the size of each.
+	divergedSets  = 3
+	divergedBytes = 1 << 30
+	// divergedNote is the file that describes a copy. It is written last, so a copy without it is incomplete.
+	divergedNote = "given-up.json"
+	// divergedAcknowledged is the file that marks a copy whose loss is no longer reported.
+	divergedAcknowledged = "acknowledged"
+)
+
+// KeepDiverged saves the WAL that only this data directory has, before a rewind or a reinitialization discards it, and
+// logs how much is lost. The copy starts at the segment of the fork, and goes next to the data directory. An operator
+// who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
+// matters more. d must be a result that calls for a rewind or a clone.
+func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
+	g := events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
+	c, err := m.Control(ctx)
+	if err == nil && c.WALSegmentSize <= 0 {
+		err = errors.New("the control file has no WAL segment size")
+	}
+	var names []string
+	if err == nil {
+		names, err = instance.WALFrom(m.Config(), c, d.ForkLSN)
+	}
+	if err == nil && len(names) > 0 {
+		g.End = max(g.End, m.LastRecord(ctx, c, names[len(names)-1]).End)
+		g.Folder, err = keepWAL(ctx, m.Config(), g, names, int64(c.WALSegmentSize))
+	}
+	m.diverged.Store(&g)
+	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes()}
+	if err != nil {
+		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
+		return
+	}
+	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", append(args, "folder", g.Folder)...)
+}
+
+// RecallDiverged finds the last loss that an earlier agent has reported, unless it was acknowledged.
+func (m *Manager) RecallDiverged() {
+	switch kept, _, err := KeptWAL(m.Config()); {
+	case err != nil:
+		m.Log.Warn("cannot read the copies of this member's diverged WAL", "err", err)
+	case len(kept) > 0 && !disk.Exists(filepath.Join(kept[len(kept)-1].Folder, divergedAcknowledged)):
+		m.diverged.Store(&kept[len(kept)-1])
+	}
+}
+
+// LastDiverged returns the diverged WAL that was discarded last. It returns nil if there was none, or if its copy has
+// been deleted.
+func (m *Manager) LastDiverged() *events.GivenUp {
+	g := m.diverged.Load()
+	if g != nil && g.Folder != "" && !disk.Exists(g.Folder) {
+		return nil
+	}
+	return g
+}
+
+// AcknowledgeGivenUp stops the reporting of the last discarded WAL, also for later agents. The copy stays.
+func (m *Manager) AcknowledgeGivenUp() error {
+	g := m.LastDiverged()
+	if g != nil && g.Folder != "" {
+		if _, err := atomicfile.Update(filepath.Join(g.Folder, divergedAcknowledged), nil, 0o600); err != nil {
+			return fail.Unavailable("acknowledge lost WAL", err)
+		}
+	}
+	m.diverged.CompareAndSwap(g, nil) // a newer loss must still be reported
+	return nil
+}
+
+// KeptWAL lists the copies of diverged WAL, oldest first, and the directories of incomplete copies. It ignores
+// directories with other names.
+func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, err error) {
+	all := c.DataDir + divergedSuffix
+	entries, err := os.ReadDir(all)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, nil, fmt.Errorf("list the copies of diverged WAL: %w", err)
+	}
+	for _, e := range entries {
+		if !divergedName.MatchString(e.Name()) {
+			continue
+		}
+		g, copyDir := events.GivenUp{}, filepath.Join(all, e.Name())
+		b, err := os.ReadFile(filepath.Join(copyDir, divergedNote))
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+			broken = append(broken, copyDir)
+			continue
+		case err != nil:
+			return nil, nil, fmt.Errorf("read the description of diverged WAL: %w", err)
+		}
+		if err := json.Unmarshal(b, &g); err != nil {
+			return nil, nil, fmt.Errorf("read the description of diverged WAL: %s: %w", copyDir, err)
+		}
+		g.Folder = copyDir
+		kept = append(kept, g)
+	}
+	return kept, broken, nil
+}
+
+// divergedName matches the directories that keepWAL creates. They sort by time.
+var divergedName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
+
+// keepWAL copies segments and all history files to a new directory, unless an earlier attempt at the same rejoin has
+// done so. It then removes the oldest copies.
+func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64) (string, error) {
+	kept, broken, err := KeptWAL(c)
+	if err != nil {
+		return "", err
+	}
+	for _, k := range kept {
+		if k.Timeline == g.Timeline && k.Fork == g.Fork && k.End == g.End {
+			return k.Folder, nil
+		}
+	}
+	total := int64(len(names)) * size
+	if total > divergedBytes {
+		return "", fmt.Errorf("keep %d segments: that is more than %d MB", len(names), divergedBytes>>20)
+	}
+	for _, copyDir := range broken {
+		if err := os.RemoveAll(copyDir); err != nil {
+			return "", fmt.Errorf("remove an incomplete copy: %w", err)
+		}
+	}
+	all := c.DataDir + divergedSuffix
+	g.Folder = filepath.Join(all, fmt.Sprintf("%s-timeline-%d", time.Now().UTC().Format("20060102T150405Z"), g.Timeline))
+	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(g.Folder, 0o700)); err != nil {
+		return "", fmt.Errorf("keep WAL: %w", err)
+	}
+	err = disk.Room(g.Folder, total)
+	if err == nil {
+		err = copyWAL(ctx, c, g, names)
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("keep WAL: %w", err), os.RemoveAll(g.Folder))
+	}
+	for _, k := range kept[:max(0, len(kept)+1-divergedSets)] {
+		if err := os.RemoveAll(k.Folder); err != nil {
+			return g.Folder, fmt.Errorf("remove the oldest copy of diverged WAL: %w", err)
+		}
+	}
+	return g.Folder, nil
+}
+
+func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string) error {
+	dir := filepath.Join(c.DataDir, "pg_wal")
+	histories, err := filepath.Glob(filepath.Join(dir, "*.history"))
+	if err != nil {
+		return err
+	}
+	for _, path := range histories {
+		names = append(names, filepath.Base(path))
+	}
+	for _, name := range names {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := disk.CopyFile(filepath.Join(dir, name), filepath.Join(g.Folder, name)); err != nil {
+			return err
+		}
+	}
+	b, err := json.Marshal(g)
+	if err != nil {
+		return err
+	}
+	_, err = atomicfile.Update(filepath.Join(g.Folder, divergedNote), b, 0o600)
+	return errors.Join(err, atomicfile.SyncDir(g.Folder))
+}

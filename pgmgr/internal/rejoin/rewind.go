@@ -1,0 +1,339 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// nothingToDo is what pg_rewind says when it sees no divergence.
+const nothingToDo = "no rewind required"
+
+// Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream. It succeeds at once if the
+// directory can follow already. The server must be down, and must be started as a standby afterwards. A delayed replica
+// that has replayed nothing beyond the fork only loses its WAL after the fork.
+//
+// A directory is first recovered in single-user mode if it was not shut down cleanly, or if its checkpoint is not on
+// its newest timeline. In the latter case pg_rewind before PostgreSQL 16 would see no divergence (S23). A dry run
+// always comes before the real one.
+//
+//   - ErrRefused: pg_rewind cannot work here, or an earlier run was interrupted. Clone instead.
+//   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
+//   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
+func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
+	const op = "rewind"
+	defer m.Archive.PauseArchiving()()
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	upstream, err := m.OneOf(ctx, upstream)
+	if err != nil {
+		return err
+	}
+	d, err := m.Judge(ctx, upstream)
+	if err != nil {
+		return err
+	}
+	switch d.Verdict {
+	case events.VerdictFollow:
+		return m.rewound()
+	case events.VerdictWait:
+		return fail.Unavailable(op, errors.New(d.Why))
+	case events.VerdictClone:
+		return fail.Refused(op, errors.New(d.Why))
+	}
+	m.Log.Info("rewinding", "upstream", string(upstream.Name), "reason", d.Why)
+	if err := m.Archive.SaveBacklogFor(ctx, &upstream); err != nil {
+		return err
+	}
+	if d.Unreplayed {
+		m.KeepDiverged(ctx, d)
+		return fail.OrUnavailable(op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
+	}
+	if err := m.recoverForRewind(ctx); err != nil {
+		return err
+	}
+	login, err := m.ToolLogin(ctx, instance.VerbRewind, upstream, m.Config().RewindCredentials())
+	if err != nil {
+		return err
+	}
+	defer login.Forget()
+	rewind, err := m.rewindTool(ctx, login)
+	if err != nil {
+		return err
+	}
+	dry := rewind
+	dry.Args = append([]string{"--dry-run"}, rewind.Args...)
+	dry.Writes, dry.Reports = false, "trial run of the rewind" // it fetches as much as the real one
+	out, err := m.RunCopy(ctx, dry, upstream)
+	if err == nil && strings.Contains(out, nothingToDo) && m.unreplayedBeyond(ctx, d.ForkLSN) {
+		if err := m.RecoverAlone(ctx); err != nil {
+			return err
+		}
+		out, err = m.RunCopy(ctx, dry, upstream)
+	}
+	switch {
+	case err != nil:
+		return m.rewindFailure(ctx, op, upstream, err)
+	case strings.Contains(out, nothingToDo):
+		return m.dropStaleHistories(ctx, upstream)
+	}
+	m.KeepDiverged(ctx, d)
+	if err := m.Archive.MoveQueueOut(ctx, commonCheckpoint(out)); err != nil {
+		return err
+	}
+	return m.rewindForReal(ctx, rewind, upstream)
+}
+
+var rewindsFrom = regexp.MustCompile(`last common checkpoint at ([0-9A-F]+/[0-9A-F]+)`)
+
+// commonCheckpoint returns from where pg_rewind reads WAL, according to its output, or 0 if that doesn't say.
+func commonCheckpoint(out string) events.LSN {
+	found := rewindsFrom.FindStringSubmatch(out)
+	if found == nil {
+		return 0
+	}
+	at, _ := events.ParseLSN(found[1]) // 0 on failure
+	return at
+}
+
+// unreplayedBeyond reports whether a stopped standby has received WAL beyond the fork and not replayed it. pg_rewind
+// reads only the control file, and does not see that WAL.
+func (m *Manager) unreplayedBeyond(ctx context.Context, fork events.LSN) bool {
+	c, err := m.Control(ctx)
+	if err != nil || !c.WasStandby() || fork == 0 {
+		return false
+	}
+	_, err = m.WALRecordAt(ctx, c, c.Timeline(), fork)
+	return err == nil
+}
+
+// rewindTool is the command without --dry-run.
+func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (instance.Tool, error) {
+	cfg := m.Config().OfRole(spec.RoleReplica)
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return instance.Tool{}, err
+	}
+	args := []string{"--target-pgdata=" + cfg.DataDir, "--source-server=" + login.Conninfo, "--progress"}
+	if version >= 130000 {
+		args = append(args, "--no-ensure-shutdown")
+		// pg_rewind asks postgres for restore_command. Before PostgreSQL 14 it cannot be pointed to a configuration file
+		// elsewhere.
+		if ownFile := cfg.ConfFile() != cfg.DataPath("postgresql.conf"); cfg.Recovery(version, spec.RoleReplica, nil)["restore_command"] != "" {
+			if !ownFile || version >= 140000 {
+				args = append(args, "--restore-target-wal")
+			}
+			if ownFile && version >= 140000 {
+				args = append(args, "--config-file="+cfg.ConfFile())
+			}
+		}
+	}
+	for _, o := range cfg.RewindOptions {
+		args = append(args, o.Arg())
+	}
+	// The planner overestimates the query that lists the source's files, and JIT compilation would take most of a second.
+	env := append([]string{"PGOPTIONS=-c statement_timeout=0 -c jit=off"}, login.Env...)
+	return instance.Tool{Name: "pg_rewind", Args: args, Env: env, Writes: true}, nil
+}
+
+// rewindForReal runs pg_rewind under the marker. pg_rewind copies the source's configuration files too, so this
+// member's are restored afterwards.
+func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstream events.Upstream) error {
+	const op = "rewind"
+	kept, err := m.readConfigFiles()
+	if err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if err := m.Mark(instance.VerbRewind); err != nil {
+		return err
+	}
+	rewind.Reports = op
+	_, err = m.RunCopy(ctx, rewind, upstream)
+	m.ForgetControl()
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fail.Unknown(op, err)
+	case err != nil:
+		return fail.Refused(op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
+	}
+	for name, content := range kept {
+		if _, err := atomicfile.Update(name, content, 0o600); err != nil {
+			return fail.Unknown(op, err)
+		}
+	}
+	if err := archive.DisownBacklog(m.Config()); err != nil {
+		return fail.Unknown(op, err)
+	}
+	return m.Unmark()
+}
+
+// rewound removes the marker of a recovery once the directory can follow.
+func (m *Manager) rewound() error {
+	if _, ok := m.Marked(); ok {
+		return m.Unmark()
+	}
+	return nil
+}
+
+// readConfigFiles reads this member's own configuration files, and returns them by path.
+func (m *Manager) readConfigFiles() (map[string][]byte, error) {
+	kept := map[string][]byte{}
+	cfg := m.Config()
+	for _, path := range []string{cfg.BaseConf(), cfg.ConfPath(spec.HBAConf), cfg.ConfPath(spec.IdentConf)} {
+		b, err := os.ReadFile(path)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		kept[path] = b
+	}
+	return kept, nil
+}
+
+// rewindFailure classifies a failed dry run. If the upstream is healthy, a retry is useless.
+func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.Upstream, err error) error {
+	if ctx.Err() != nil || fail.HasClass(err) {
+		return fail.OrUnavailable(op, err)
+	}
+	if _, alive := m.IdentifyUpstream(ctx, m.Config(), upstream); alive != nil {
+		return fail.Unavailable(op, err)
+	}
+	return fail.Refused(op, err)
+}
+
+// dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
+// be history files of timelines without any changes, from a promotion that died before its first record. Those files
+// are renamed, and the directory can then follow. With any other cause pg_rewind is wrong, and the call is refused.
+func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstream) error {
+	const op = "rewind"
+	local, err := m.localPosition(ctx)
+	if err != nil {
+		return err
+	}
+	up, err := m.UpstreamPosition(ctx, upstream)
+	if err != nil {
+		return fail.Unavailable(op, err)
+	}
+	newerHistories := local.newerHistories
+	local.newerHistories = nil
+	why, err := m.divergence(ctx, local, up, upstream)
+	if err != nil {
+		return fail.OrUnavailable(op, err)
+	}
+	if why != "" {
+		return fail.Refused(op, fmt.Errorf("pg_rewind finds nothing to do, but %s", why))
+	}
+	for tl, l := range newerHistories {
+		if _, ok := up.Lineage.ForkOf(tl); (ok || tl == up.Timeline) && pgdata.SameSwitches(l, up.Lineage.Before(tl)) {
+			continue
+		}
+		m.Log.Warn("renaming the history file of a timeline that was never used", "file", pgdata.HistoryFile(tl))
+		if err := server.SetAsideHistory(m.Config(), tl); err != nil {
+			return fail.Unavailable(op, err)
+		}
+	}
+	return m.rewound()
+}
+
+// recoverForRewind makes the directory fit for pg_rewind: stopped cleanly, with its
+// last checkpoint on its newest timeline.
+func (m *Manager) recoverForRewind(ctx context.Context) error {
+	c, err := m.Control(ctx)
+	if err != nil {
+		return err
+	}
+	if c.Clean() && !c.StoppedInCrashRecovery() && c.CheckpointTL >= c.Timeline() {
+		return nil
+	}
+	return m.RecoverAlone(ctx)
+}
+
+// RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly
+// shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork.
+//
+// For a standby's directory this ends recovery without a new timeline. The directory can then only be rewound or
+// replaced, and Start refuses it.
+func (m *Manager) RecoverAlone(ctx context.Context) error {
+	const op = "recover in single-user mode"
+	cfg := m.Config()
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	if k, ok := m.Marked(); ok && k.Verb != instance.VerbRecover {
+		return fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
+	}
+	c, err := m.Control(ctx)
+	if err != nil {
+		return err
+	}
+	if c.State == pgdata.StateShutDown {
+		return nil
+	}
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+		return err
+	}
+	if err := m.ClearStalePID(); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if c.WasStandby() || m.IsStandbyDir() {
+		if err := m.Mark(instance.VerbRecover); err != nil {
+			return err
+		}
+	}
+	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
+		if err := os.Remove(filepath.Join(cfg.DataDir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fail.Unavailable(op, err)
+		}
+	}
+	params, _ := cfg.ServerParameters(version)
+	line, _ := cfg.CommandLine(params, c, true)
+	keep := "wal_keep_size=2147483647"
+	if version < 130000 {
+		keep = "wal_keep_segments=2147483647"
+	}
+	args := append([]string{"--single"}, line[1:]...)
+	for _, set := range []string{keep, "archive_mode=off", "logging_collector=off", "log_destination=stderr", "restart_after_crash=off"} {
+		args = append(args, "-c", set)
+	}
+	run, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	// The process counts as hung if it has not written postmaster.pid in time, as in killHungStart.
+	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
+	before := disk.Modified(lock)
+	defer time.AfterFunc(server.LockWithin, func() {
+		if disk.Modified(lock).Equal(before) {
+			cancel(fmt.Errorf("postgres had not locked its data directory after %s", server.LockWithin))
+		}
+	}).Stop()
+	_, err = m.Run(run, instance.Tool{Name: "postgres", Args: append(args, "template1"), Stdin: strings.NewReader(""), Writes: true})
+	m.ForgetControl()
+	if err != nil {
+		if run.Err() != nil {
+			return fail.Unavailable(op, fmt.Errorf("%w (%w)", err, context.Cause(run)))
+		}
+		return fail.OrClassed(fail.ErrRefused, op, err)
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// A delayed replica receives WAL at once, so after a failover it may have more of the old timeline than the new
+// primary. pg_rewind would make it replay all of that first, including the mistake that the delay is meant to protect
+// against. Its data has not diverged yet, so removing that WAL is enough.
+
+// delays reports whether recovery_min_apply_delay is configured.
+func delays(c spec.Config) bool {
+	delay := c.OfRole(spec.RoleReplica).Recovery(c.DataVersion()*10000, spec.RoleReplica, nil)["recovery_min_apply_delay"]
+	return strings.ContainsAny(delay, "123456789")
+}
+
+// onlyUnreplayed reports whether a delayed replica has nothing beyond the fork except unreplayed WAL of its current
+// timeline. No page on its disk is newer than the minimum recovery point.
+func onlyUnreplayed(c spec.Config, local localPosition, up instance.UpstreamPosition) bool {
+	fork, ancestor := up.Lineage.ForkOf(local.timeline)
+	control := local.control
+	return delays(c) && ancestor && lineageConflict(c, local, up) == "" && !local.writable && control.WasStandby() &&
+		control.Timeline() == local.timeline && control.CheckpointLSN < fork && control.MinRecoveryLSN <= fork && control.WALSegmentSize > 0
+}
+
+// dropUnreplayed ends a stopped standby's WAL of that timeline at the fork. It goes backwards, so an interruption leaves no hole.
+func (m *Manager) dropUnreplayed(ctx context.Context, timeline events.Timeline, fork events.LSN) error {
+	control, err := m.Control(ctx)
+	if err != nil {
+		return err
+	}
+	cfg := m.Config()
+	names, err := instance.WALFrom(cfg, control, fork)
+	if err != nil {
+		return err
+	}
+	size := int64(control.WALSegmentSize)
+	for _, name := range slices.Backward(names) {
+		if pgdata.ParseTimelineHex(name[:8]) != timeline {
+			continue
+		}
+		for _, state := range []string{".ready", ".done"} {
+			if err := os.Remove(filepath.Join(cfg.DataDir, "pg_wal", "archive_status",
+				name+state)); err != nil && !errors.Is(err, os.ErrNotExist) {
+				return err
+			}
+		}
+		path := filepath.Join(cfg.DataDir, "pg_wal", name)
+		if kept := int64(fork) % size; name == control.WALFile(timeline, fork) && kept > 0 {
+			err = zeroFrom(path, kept, size)
+		} else {
+			err = server.RemoveSegment(path)
+		}
+		if err != nil {
+			return fmt.Errorf("remove the WAL after %s: %w", fork, err)
+		}
+	}
+	return nil
+}
+
+func zeroFrom(path string, from, size int64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, size-from), from)
+	return errors.Join(err, f.Sync(), f.Close())
+}

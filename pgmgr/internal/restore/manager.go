@@ -1,0 +1,40 @@
+// Package restore restores a backup up to a point in time, either in place of the cluster's data or beside it.
+package restore
+
+import (
+	"log/slog"
+
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
+	"github.com/pgregent/regent/pgmgr/internal/rejoin"
+	"github.com/pgregent/regent/pgmgr/internal/retained"
+	"github.com/pgregent/regent/pgmgr/internal/server"
+	"github.com/pgregent/regent/pgmgr/internal/slots"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/internal/upgrade"
+)
+
+// Manager carries out this package's operations on one instance.
+type Manager struct {
+	*instance.Instance
+	Archive  *archive.Manager
+	Conf     *conffile.Manager
+	Create   *create.Manager
+	Retained *retained.Manager
+	Upgrade  *upgrade.Manager
+}
+
+// offline returns a Manager without a keeper, for data that no agent serves.
+func offline(cfg spec.Config, log *slog.Logger) *Manager {
+	in := instance.Offline(cfg, log)
+	m := &Manager{Instance: in, Archive: &archive.Manager{Instance: in}, Retained: &retained.Manager{Instance: in}}
+	m.Conf = &conffile.Manager{Instance: in, Archive: m.Archive, Monitor: new(monitor.Monitor)}
+	srv := &server.Manager{Instance: in, Archive: m.Archive, Conf: m.Conf, Monitor: m.Conf.Monitor, Slots: &slots.Manager{Instance: in}}
+	join := &rejoin.Manager{Instance: in, Archive: m.Archive, Conf: m.Conf, Server: srv}
+	m.Create = &create.Manager{Instance: in, Archive: m.Archive, Conf: m.Conf, Rejoin: join, Server: srv}
+	m.Upgrade = &upgrade.Manager{Instance: in, Retained: m.Retained}
+	return m
+}

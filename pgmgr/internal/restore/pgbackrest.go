@@ -1,0 +1,341 @@
+package restore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kballard/go-shellquote"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/retained"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// pgBackRest is the only backup tool with special support. A restore queries it for its backups, and tells it which one
+// to restore and where.
+
+// infoTimeout limits a query of the repository.
+const infoTimeout = time.Minute
+
+// backRestLine is a method's call of pgBackRest. Each option is one word: --name or --name=value.
+type backRestLine struct {
+	executable string
+	options    []string
+}
+
+// AsBackRest parses the method's command. It returns false if that is not `pgbackrest restore`.
+func AsBackRest(m spec.Method) (backRestLine, bool) {
+	words, err := script.Split(m.Command)
+	if err != nil || filepath.Base(words[0]) != "pgbackrest" {
+		return backRestLine{}, false
+	}
+	b, restores := backRestLine{executable: words[0]}, false
+	for _, word := range slices.Concat(words[1:], m.Args) {
+		switch last := len(b.options) - 1; {
+		case strings.HasPrefix(word, "--"):
+			b.options = append(b.options, word)
+		case word == "restore" && !restores:
+			restores = true
+		case last >= 0 && !strings.Contains(b.options[last], "="):
+			b.options[last] += "=" + word
+		default:
+			return backRestLine{}, false
+		}
+	}
+	return b, restores
+}
+
+// into returns the method with its command replaced by this one.
+func (b backRestLine) into(m spec.Method) spec.Method {
+	m.Command, m.Args = shellquote.Join(slices.Concat([]string{b.executable}, b.options, []string{"restore"})...), nil
+	return m
+}
+
+func optionNamed(names string) func(string) bool {
+	return regexp.MustCompile(`^--(no-|reset-)?(` + names + `)(=|$)`).MatchString
+}
+
+func (b backRestLine) value(name string) string {
+	for _, o := range b.options {
+		if value, ok := strings.CutPrefix(o, "--"+name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// timeline returns the recovery_target_timeline that the options name, or "".
+func (b backRestLine) timeline() string {
+	return cmp.Or(b.value("target-timeline"), b.value("recovery-option=recovery_target_timeline"),
+		b.value("recovery-option=recovery-target-timeline"))
+}
+
+// with replaces the options whose names match: pgBackRest refuses one that is given twice.
+func (b backRestLine) with(names string, options ...string) backRestLine {
+	b.options = append(slices.DeleteFunc(slices.Clone(b.options), optionNamed(names)), options...)
+	return b
+}
+
+// aimed passes the operator's target on. pgBackRest chooses a backup by it, and checks that the backup is on the timeline.
+func (b backRestLine) aimed(o events.RestoreOptions) backRestLine {
+	if (o.By == "time" || o.By == "lsn") && !slices.ContainsFunc(o.Args, optionNamed("type")) {
+		b = b.with("type|target", "--type="+o.By, "--target="+o.Target)
+	}
+	if o.Timeline == "" {
+		return b
+	}
+	return b.along(o.Timeline)
+}
+
+// along sets the timeline.
+func (b backRestLine) along(timeline string) backRestLine {
+	if slices.Contains([]string{"immediate", "none", "preserve"}, b.value("type")) { // these take no timeline
+		b = b.with("type|target-action")
+	}
+	return b.with("target-timeline", "--target-timeline="+timeline)
+}
+
+// backup is one backup as `pgbackrest info` reports it. Tablespace is reported only if the backup is requested by its
+// label.
+type backup struct {
+	Label    string
+	Database struct {
+		ID   int
+		Repo int `json:"repo-key"`
+	}
+	Info       struct{ Size int64 }
+	Timestamp  struct{ Stop int64 }
+	LSN        struct{ Stop string }
+	Archive    struct{ Stop string }
+	Tablespace []struct {
+		OID               int64
+		Name, Destination string
+	}
+
+	Major  int
+	system events.SystemID
+	// archive is the directory of its WAL in the repository.
+	archive string
+}
+
+// timeline is the one on which the backup ended, or 0 if that is unknown.
+func (k backup) timeline() events.Timeline {
+	return pgdata.ParseTimelineHex(k.Archive.Stop[:min(8, len(k.Archive.Stop))])
+}
+
+func (k backup) ended() string {
+	return time.Unix(k.Timestamp.Stop, 0).UTC().Format(events.TargetTimeLayout)
+}
+
+// errNotAsked means that the answer cannot be parsed, so nothing is known that speaks against the restore.
+var errNotAsked = errors.New("the answer of `pgbackrest info` can't be read")
+
+// ask runs a command that only reads the method's repositories.
+func (b backRestLine) ask(ctx context.Context, command string, more ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	shared := optionNamed(`stanza|config.*|repo.*|cmd-ssh|(io|protocol)-timeout|sck-.*|tcp-.*`)
+	args := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !shared(o) })
+	cmd := exec.CommandContext(ctx, b.executable,
+		slices.Concat(args, []string{"--log-level-console=off", "--log-level-stderr=error", command}, more)...)
+	var said bytes.Buffer
+	cmd.Stderr, cmd.WaitDelay = &said, instance.ReapDelay
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("pgbackrest %s: %w: %s", command, cmp.Or(context.Cause(ctx), err), instance.Complaint(said.String()))
+	}
+	return out, nil
+}
+
+// Backups lists the backups in the method's repositories, oldest first. It fails if there are none.
+func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, error) {
+	out, err := b.ask(ctx, "info", append(more, "--output=json")...)
+	if err != nil {
+		return nil, err
+	}
+	type status struct{ Message string }
+	var stanzas []struct {
+		Name   string
+		Status status
+		Repo   []struct{ Status status }
+		Backup []backup
+		DB     []struct {
+			ID      int
+			Repo    int `json:"repo-key"`
+			Version string
+			System  json.Number `json:"system-id"`
+		}
+	}
+	switch err := json.Unmarshal(out, &stanzas); {
+	case err != nil || len(stanzas) > 1:
+		return nil, errors.Join(errNotAsked, err)
+	case len(stanzas) == 0:
+		return nil, errors.New("pgBackRest's repository has no stanza")
+	}
+	s := stanzas[0]
+	if len(s.Backup) == 0 {
+		why := []string{s.Status.Message}
+		for _, repo := range s.Repo {
+			why = append(why, strings.Join(strings.Fields(repo.Status.Message), " "))
+		}
+		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, strings.Join(slices.Compact(why), ": "))
+	}
+	for i, k := range s.Backup {
+		for _, db := range s.DB {
+			if db.ID == k.Database.ID && db.Repo == k.Database.Repo {
+				s.Backup[i].Major, s.Backup[i].system = spec.Atoi(db.Version), events.SystemID(db.System)
+				s.Backup[i].archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
+			}
+		}
+	}
+	return s.Backup, nil
+}
+
+// course chooses the timeline by the history files in the repositories. archive-get can't fetch them, because it needs the
+// cluster's data directory. The result is nil if the repositories can't be read in this way, as with a release before 2.33.
+func (b backRestLine) course(
+	ctx context.Context, all []backup, major int, own ownData, o events.RestoreOptions, named string,
+) (*course, error) {
+	all = slices.DeleteFunc(slices.Clone(all), func(k backup) bool { return k.Major != major || k.timeline() == 0 })
+	if len(all) == 0 {
+		return nil, nil
+	}
+	system := all[len(all)-1].system
+	if i := slices.IndexFunc(all, func(k backup) bool { return k.Label == b.value("set") }); i >= 0 {
+		system = all[i].system
+	}
+	all = slices.DeleteFunc(all, func(k backup) bool { return k.system != system })
+	h, archives := chronology{own: own.of(system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int]string{}
+	for _, k := range all {
+		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archive
+	}
+	unreadable := false
+	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
+		const missing = 1 // the exit code with --ignore-missing
+		for _, repo := range slices.Sorted(maps.Keys(archives)) {
+			out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing",
+				archives[repo]+"/"+pgdata.HistoryFile(tl))
+			if l, unread := pgdata.ParseHistory(string(out)); err == nil && unread == nil {
+				return l, true
+			}
+			exit := new(exec.ExitError)
+			unreadable = unreadable || !errors.As(err, &exit) || exit.ExitCode() != missing
+		}
+		return nil, false
+	}
+	c, err := h.choose(o, named)
+	if unreadable {
+		return nil, context.Cause(ctx)
+	}
+	c.system = system
+	return &c, err
+}
+
+// unfit explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.
+func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions, c *course) string {
+	if k.Major != 0 && k.Major != major {
+		return fmt.Sprintf("is from PostgreSQL %d, and this member runs %d", k.Major, major)
+	}
+	if wanted := spec.Atoi(b.value("target-timeline")); wanted > 0 && int(k.timeline()) > wanted {
+		return fmt.Sprintf("is on timeline %d, which comes after timeline %d", k.timeline(), wanted)
+	}
+	stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
+	if c != nil && (k.system != c.system || !c.includes(k.timeline(), stop)) {
+		return fmt.Sprintf("is on timeline %d, and not in the history of %s", k.timeline(), c)
+	}
+	switch o.By {
+	case "time":
+		// The backup's end is known only to the second, so the target must be in a later second, as pgBackRest also requires.
+		if target, err := time.Parse(events.TargetTimeLayout, o.Target); err == nil && k.Timestamp.Stop >= target.Unix() {
+			return "ended at " + k.ended() + ", which is not before the target"
+		}
+	case "lsn":
+		if target, err := events.ParseLSN(o.Target); err == nil && unknown == nil && stop > target {
+			return "ended at " + stop.String() + ", which is after the target"
+		}
+	}
+	return ""
+}
+
+// Choose finds the backup to restore: that of --set, else the newest that fits in the first repository that has one.
+func (b backRestLine) Choose(ctx context.Context, all []backup, major int, o events.RestoreOptions, c *course) (backup, error) {
+	all = slices.Clone(all)
+	if set := b.value("set"); set != "" && set != "latest" {
+		if all = slices.DeleteFunc(all, func(k backup) bool { return k.Label != set }); len(all) == 0 {
+			return backup{}, fmt.Errorf("pgBackRest has no backup %s: `pgbackrest info` lists them", set)
+		}
+	}
+	slices.Reverse(all)
+	slices.SortStableFunc(all, func(x, y backup) int { return x.Database.Repo - y.Database.Repo })
+	i := slices.IndexFunc(all, func(k backup) bool { return b.unfit(k, major, o, c) == "" })
+	if i < 0 {
+		k := slices.MinFunc(all, func(x, y backup) int { return cmp.Compare(x.Timestamp.Stop, y.Timestamp.Stop) })
+		if j := slices.IndexFunc(all, func(k backup) bool { return k.Major == major }); k.Major != major && j >= 0 {
+			k = all[j]
+		}
+		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s", k.Label, b.unfit(k, major, o, c))
+	}
+	k := all[i]
+	if details, err := b.Backups(ctx, "--set="+k.Label); err == nil { // older releases report no details
+		for _, d := range details {
+			if d.Label == k.Label && d.Tablespace != nil {
+				k.Tablespace = d.Tablespace
+			}
+		}
+	}
+	return k, nil
+}
+
+// pinned adds the chosen backup to the command, so that the restore uses the backup that was checked. If the target is
+// a name or a transaction, and the method has a time or an LSN of its own, that one chooses the backup instead.
+func (b backRestLine) pinned(k backup, o events.RestoreOptions) (line backRestLine, pinned bool) {
+	if own := b.value("type"); (own == "time" || own == "lsn") && b.value("target") != o.Target && b.value("set") == "" {
+		return b, false
+	}
+	return b.with("set", "--set="+k.Label), true
+}
+
+// placed makes pgBackRest restore tablespaces and WAL to where this member had them. A backup records the locations of
+// the member on which it was taken. Mappings that the command already has are kept. locations are where the tablespaces
+// will be.
+func (b backRestLine) placed(cfg spec.Config, k backup, had []retained.ExternalDir) (line backRestLine, locations []string) {
+	own := map[string]string{}
+	for _, o := range had {
+		own[filepath.Base(o.Link)] = o.Place
+	}
+	mapped := func(option, key string) bool {
+		return slices.ContainsFunc(b.options, func(o string) bool { return strings.HasPrefix(o, "--"+option+"="+key+"=") })
+	}
+	b.options = slices.Clone(b.options)
+	if wal := own["pg_wal"]; wal != "" && !mapped("link-map", "pg_wal") {
+		b.options = append(b.options, "--link-map=pg_wal="+wal)
+	}
+	for _, space := range k.Tablespace {
+		oid := strconv.FormatInt(space.OID, 10)
+		if b.value("tablespace-map-all") != "" || mapped("tablespace-map", oid) ||
+			mapped("tablespace-map", space.Name) || !filepath.IsAbs(space.Destination) {
+			continue
+		}
+		to := cmp.Or(own[oid], instance.MapTablespace(cfg, filepath.Clean(space.Destination)))
+		if locations = append(locations, to); to != disk.RealPath(space.Destination) {
+			b.options = append(b.options, "--tablespace-map="+oid+"="+to)
+		}
+	}
+	return b, locations
+}

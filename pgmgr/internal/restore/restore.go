@@ -1,0 +1,277 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/retained"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// restoreMethod finds the method that restores a backup: the bootstrap method, or else a replica method that needs no
+// member to copy from.
+func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) {
+	methods := []spec.Method{c.Bootstrap}
+	for _, m := range c.Copies {
+		if !m.NoParams {
+			m.Args = append(slices.Clone(m.Args), "--role=replica", "--connstring=")
+		}
+		if m.KeepRecoveryConf = true; m.NoLeader || m.NoParams {
+			methods = append(methods, m)
+		}
+	}
+	i := slices.IndexFunc(methods, func(m spec.Method) bool { return m.Command != "" && (o.Method == "" || m.Name == o.Method) })
+	if i < 0 {
+		return spec.Method{}, fmt.Errorf("no %s is configured that restores a backup: set bootstrap.method, or one of create_replica_methods "+
+			"with no_leader or no_params, and reload", strings.TrimSpace("method "+o.Method))
+	}
+	m := methods[i]
+	m.Args = slices.Concat(m.Args, o.Args)
+	words, err := script.Split(m.Command)
+	if err != nil || len(words) == 0 {
+		return m, errors.Join(fmt.Errorf("the command of method %s can't be parsed", m.Name), err)
+	}
+	if line, ok := AsBackRest(m); ok {
+		m = line.aimed(o).into(m)
+	}
+	if _, err := exec.LookPath(words[0]); err != nil {
+		return m, fmt.Errorf("method %s: %w", m.Name, err)
+	}
+	return m, nil
+}
+
+// RestorePlan describes how a member restores. The backup, and the fields that depend on it, are known only if the
+// backup tool can be queried.
+type RestorePlan struct {
+	method spec.Method
+	Backup backup
+	// Locations are those of the backup's tablespaces on this member.
+	Locations []string
+	// partial is true if some databases are left out.
+	partial bool
+	// course is nil if it can be chosen only when the backup is there.
+	course *course
+	own    ownData
+	// live is set if the archive keeps growing during the recovery.
+	live bool
+}
+
+// PlanRestore chooses the method and the backup. had lists the external directories of this member's data.
+func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had []retained.ExternalDir) (plan RestorePlan, err error) {
+	cfg := m.Config()
+	if plan.method, err = restoreMethod(cfg, o); err != nil {
+		return plan, err
+	}
+	plan.own = m.ReadOwn(ctx, o)
+	line, ok := AsBackRest(plan.method)
+	if !ok {
+		return plan, nil
+	}
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return plan, err
+	}
+	all, err := line.Backups(ctx)
+	if errors.Is(err, errNotAsked) {
+		return plan, nil
+	} else if err != nil {
+		return plan, err
+	}
+	named := namedTimeline(o, line.timeline(), plan.method.RecoveryConf["recovery_target_timeline"])
+	if plan.course, err = line.course(ctx, all, version/10000, plan.own, o, named); err != nil {
+		return plan, err
+	}
+	chosen, err := line.Choose(ctx, all, version/10000, o, plan.course)
+	if err != nil {
+		return plan, err
+	}
+	if line, ok = line.pinned(chosen, o); ok {
+		plan.Backup = chosen
+	}
+	if plan.course != nil { // pgBackRest would check the backup against the latest timeline
+		line = line.along(plan.course.setting(plan.Backup.timeline()))
+	}
+	line, plan.Locations = line.placed(cfg, plan.Backup, had)
+	plan.method, plan.partial = line.into(plan.method), slices.ContainsFunc(line.options, optionNamed("db-include|db-exclude"))
+	return plan, nil
+}
+
+// RestoreBackup creates a primary's data from a backup. It deletes what the data directory holds. The caller has
+// already retained the old data (Shelve), so any content is from an earlier call. After a failure the partial data
+// stays, under a marker.
+func (m *Manager) RestoreBackup(
+	ctx context.Context, generation string, o events.RestoreOptions, g *instance.Gauge,
+) (made retained.Made, err error) {
+	cfg := m.Config()
+	if err := m.ClearForRestore(ctx, cfg, generation); err != nil {
+		return made, err
+	}
+	plan, err := m.PlanRestore(ctx, o, m.Retained.Vacated())
+	if err != nil {
+		return made, err
+	}
+	if err := m.Mark(instance.VerbMethod); err != nil {
+		return made, err
+	}
+	cfg.Bootstrap, o.Bytes = plan.method, cmp.Or(plan.Backup.Info.Size, o.Bytes)
+	g.Follow(func() instance.Headway {
+		return instance.Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: retained.DataBytes(cfg), Of: o.Bytes}
+	})
+	recovery, err := m.Create.FillByMethod(ctx, cfg)
+	if err != nil {
+		return made, err
+	}
+	if err := conffile.ForgetGenerated(cfg); err != nil {
+		return made, err
+	}
+	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+		return made, err
+	}
+	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
+	if err != nil {
+		return made, err
+	}
+	if err := m.recordRestore(ctx, cfg, r.course.head, plan.own); err != nil {
+		return made, err
+	}
+	if made, err = retained.Describe(ctx, m.Instance, generation); err != nil {
+		return made, err
+	}
+	made.Result, made.Gap = r.text, r.gap
+	return made, m.Unmark()
+}
+
+// ClearForRestore deletes what an earlier call left in the data directory, and in the locations that the retained data
+// came from. Files there that cannot be attributed to an earlier call are kept as leftovers.
+func (m *Manager) ClearForRestore(ctx context.Context, cfg spec.Config, generation string) error {
+	if generation == "" { // that retained directory would be the original data
+		return fail.Refused("restore", errors.New("no generation is named"))
+	}
+	version, err := m.ServerVersion(ctx)
+	if err != nil {
+		return err
+	}
+	earlier, evictTo := spec.Config{DataDir: cfg.RetainedDir(generation)}, retained.Leftovers
+	if k, marked := m.Marked(); marked && k.Verb == instance.VerbMethod {
+		evictTo = generation
+	}
+	for _, step := range []func() error{
+		func() error { return m.EndLeftovers(ctx) },
+		m.Retained.EndMoves,
+		func() error { return m.Retained.Files.RemoveRetained(earlier, false) },
+		func() error { return m.Retained.Shelve(ctx, generation) },
+		func() error { return m.Retained.EvictAll(cfg, version/10000, evictTo) },
+		func() error { return m.Retained.Files.RemoveRetained(earlier, false) },
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordRestore writes into the new timeline's history what the cluster has left. own is the old data.
+func (m *Manager) recordRestore(ctx context.Context, cfg spec.Config, left events.Timeline, own ownData) error {
+	control, nextXID, _, err := m.checkpointOf(ctx, cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	d := departure{left: left, entered: control.Timeline(), at: time.Now()}
+	// Only after a primary's clean shutdown is the last checkpoint the end of the timeline.
+	if own = own.of(control.SystemID); own.control.CheckpointTL == left && own.control.State == pgdata.StateShutDown {
+		d.end, d.nextXID = own.control.CheckpointLSN, own.nextXID
+		d.firstXID = nextXID - 1 // setting up the superuser has used one since the fork
+	}
+	return recordDeparture(cfg, d)
+}
+
+// replayed returns a function that reports how much WAL a recovery has replayed, from the startup process's title.
+func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() instance.Headway {
+	title := regexp.MustCompile(`(?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})`)
+	control, _ := m.Control(ctx) // without it no progress is reported
+	if target, err := events.ParseLSN(o.Target); err == nil && o.By == "lsn" {
+		o.End = target
+	}
+	h := instance.Headway{Step: "replaying WAL", Of: max(int64(o.End)-int64(control.CheckpointLSN), 0)}
+	return func() instance.Headway {
+		for _, pid := range pgproc.WorkingIn(m.Config().DataDir) {
+			line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have ended
+			if at := title.FindStringSubmatch(string(line)); at != nil && control.WALSegmentSize > 0 {
+				lsn := int64(pgdata.ParseTimelineHex(at[1]))<<32 + int64(pgdata.ParseTimelineHex(at[2]))*int64(control.WALSegmentSize)
+				h.Bytes = max(h.Bytes, lsn-int64(control.CheckpointLSN))
+			}
+		}
+		return h
+	}
+}
+
+// EnsureRoles sets up the replication and rewind roles on the running primary, because a backup may have other
+// passwords.
+func (m *Manager) EnsureRoles(ctx context.Context) error {
+	cfg := m.Config()
+	return m.Create.AsSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
+		if err := create.EnsureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
+			return err
+		}
+		return create.EnsureRewindRole(ctx, conn, cfg)
+	})
+}
+
+// PrepareToLead verifies that the stopped data belongs to the cluster, and clears its synchronous standbys. If beyond
+// is not 0, it moves the data to a timeline after beyond. Standbys and restores follow the archive's latest timeline,
+// and that must not be a discarded one.
+func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error {
+	cfg := m.Config()
+	if err := m.EndLeftovers(ctx); err != nil {
+		return err
+	}
+	if d := m.ObserveData(ctx); d.Content != events.DataCluster || d.SystemID != cluster {
+		return fail.Broken("lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
+	}
+	if beyond != 0 {
+		if err := m.branchBeyond(ctx, cfg, beyond); err != nil {
+			return fmt.Errorf("begin a timeline after %d: %w", beyond, err)
+		}
+	}
+	held, err := m.Conf.HeldFor(cfg, spec.RoleReplica) // as before a promotion: in strict mode commits must wait for a standby
+	if err == nil {
+		_, err = m.Conf.WriteWithNames(ctx, spec.RolePrimary, nil, held)
+	}
+	return err
+}
+
+func (m *Manager) branchBeyond(ctx context.Context, cfg spec.Config, beyond events.Timeline) error {
+	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+		return err
+	}
+	// PostgreSQL takes the first number that has no history file.
+	for tl := m.KnownControl().Timeline() + 1; tl <= beyond; tl++ {
+		if err := archive.WriteBridge(cfg, tl); err != nil {
+			return err
+		}
+	}
+	err := m.Create.Settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"})
+	if err == nil {
+		err = m.recordRestore(ctx, cfg, beyond, ownData{})
+	}
+	return errors.Join(err, archive.DropBridges(cfg, beyond))
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// shortCheckpoint is the duration of a checkpoint that leaves almost nothing for the shutdown checkpoint to write.
+const shortCheckpoint = 300 * time.Millisecond
+
+// Checkpoint runs CHECKPOINT and returns when it is complete; on a standby it is a
+// restartpoint. It may take as long as the disk needs: bound it with ctx.
+func (m *Manager) Checkpoint(ctx context.Context) error {
+	return m.WithLocal(ctx, "checkpoint", func(conn *pgconn.PgConn) error {
+		_, err := conn.Exec(ctx, "SET statement_timeout = 0; CHECKPOINT").ReadAll()
+		return err
+	})
+}
+
+// PrepareStop writes out dirty buffers while the server still accepts clients. They dirty more buffers meanwhile, so it
+// repeats the checkpoint until one is short, or no longer clearly shorter than the one before.
+//
+// It takes as long as the disk needs. It fails if the checkpointer makes no progress for the timeout. A timeout of 0
+// means no limit. advanced, if not nil, is called whenever the checkpointer makes progress.
+func (m *Manager) PrepareStop(ctx context.Context, timeout time.Duration, advanced func()) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() { cancel(m.watchCheckpointer(ctx, timeout, advanced)) })
+	// The first checkpoint may have waited for one that was already running, so its duration does not predict the next.
+	for round, before := 1, time.Duration(0); ; round++ {
+		began := time.Now()
+		if err := m.Checkpoint(ctx); err != nil {
+			if ctx.Err() != nil {
+				return fail.Unknown("checkpoint", context.Cause(ctx))
+			}
+			return err
+		}
+		took := time.Since(began)
+		if took <= shortCheckpoint || round > 1 && took > before*4/5 {
+			return nil
+		}
+		m.Log.Info("repeating the checkpoint, to keep the one at shutdown short", "took", took.Round(time.Millisecond))
+		before = took
+	}
+}
+
+// watchCheckpointer reports the checkpointer's progress until ctx ends, or until it makes none for the timeout.
+func (m *Manager) watchCheckpointer(ctx context.Context, timeout time.Duration, advanced func()) error {
+	dir := m.Config().DataDir
+	work := instance.NewActivity(dir)
+	var checkpointer []pgproc.Process
+	defer m.Gauge.Begin("")()
+	for routines.Wait(ctx, instance.ActivityPoll) == nil {
+		if checkpointer == nil {
+			checkpointer = pgproc.OfKind(pgproc.OfServer(dir), pgproc.KindCheckpointer)
+		}
+		if work.Note(checkpointer) {
+			m.Gauge.Show("checkpoint", work.Written)
+			if advanced != nil {
+				advanced()
+			}
+		}
+		if timeout > 0 && work.StalledFor() >= timeout {
+			return fmt.Errorf("the checkpointer has made no progress for %s", timeout)
+		}
+	}
+	return nil
+}

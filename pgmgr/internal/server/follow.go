@@ -1,0 +1,121 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+const (
+	// reloadPoll is the interval between checks of whether a reload has taken effect.
+	reloadPoll = 3 * time.Millisecond
+	// reloadTimeout limits that wait. A reload normally takes milliseconds.
+	reloadTimeout = 5 * time.Second
+)
+
+// Follow makes a standby stream from upstream by a reload, or stop streaming if upstream is nil. It returns when the
+// change has taken effect: the walreceiver of the former upstream is gone. For nil no walreceiver is left, so no more
+// WAL arrives (S16) and a promotion does not wait for a retry. Follow does not wait for the new stream. If the server
+// is down, it only writes the files.
+//
+// Three kinds of server are restarted to change their upstream: PostgreSQL 12, which reads the setting only at its
+// start; a server that was started with other configuration files; and a server that is pinned to a timeline. Follow
+// returns ErrRefused if the server is a primary, or if upstream is nil and the server is of one of the first two kinds.
+func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
+	return m.follow(ctx, upstream, awaitUpstream)
+}
+
+// follow is Follow with a custom function that waits until the given primary_conninfo has taken effect.
+func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
+	const op = "follow"
+	ks, err := m.ServerStatus(ctx)
+	if err != nil {
+		return fail.FromKeeper(op, err)
+	}
+	if !ks.Alive {
+		_, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, upstream)
+		return err
+	}
+	restart := false
+	whole := ctx
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	err = m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		r, err := session.Row(ctx, conn, `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
+			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
+			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, `+pinnedSQL, m.Conf.OthersSince())
+		if err != nil {
+			return fmt.Errorf("query the role: %w", err)
+		}
+		version := spec.Atoi(r[1])
+		if r[0] != "t" {
+			return fail.Refused("change the upstream", errors.New("the server is a primary"))
+		}
+		want := m.ConfigFor(upstream).OfRole(spec.RoleReplica).Recovery(version, spec.RoleReplica, upstream)
+		same := r[2] == want["primary_conninfo"] && r[3] == want["primary_slot_name"]
+		if (version < 130000 || r[4] == "t" || r[5] == "t" && upstream != nil) && !same {
+			if restart = upstream != nil; restart {
+				return nil
+			}
+			return fail.Refused("leave the upstream", errNeedsRestart)
+		}
+		changed, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, upstream)
+		if err != nil {
+			return err
+		}
+		if changed || !same {
+			if err := m.SignalReload(ctx); err != nil {
+				return err
+			}
+		}
+		return await(ctx, conn, want["primary_conninfo"])
+	})
+	if err == nil && restart {
+		return m.RestartFollowing(whole, upstream)
+	}
+	return err
+}
+
+// RestartFollowing is Follow for a server on which a reload is not enough.
+func (m *Manager) RestartFollowing(ctx context.Context, upstream *events.Upstream) error {
+	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout}); err != nil {
+		return err
+	}
+	return m.Start(ctx, StartOptions{Standby: true, Upstream: upstream, Timeline: m.KnownControl().Timeline()})
+}
+
+// awaitUpstream returns when the setting is in effect and no walreceiver of another
+// upstream is left.
+func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error {
+	target := spec.HostPort(want)
+	for {
+		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'),
+			COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), ''),
+			(SELECT pid FROM pg_catalog.pg_stat_get_wal_receiver())`)
+		if err != nil {
+			return fmt.Errorf("query the walreceiver: %w", err)
+		}
+		streams := r[1]
+		if r[0] == want && (streams == "" || target != "" && spec.HostPort(streams) == target) {
+			return nil
+		}
+		if receiver := spec.Atoi(r[2]); want == "" && r[0] == "" && receiver > 0 {
+			_ = unix.Kill(receiver, unix.SIGTERM) // a startup process blocked by a query would not stop it; fine if it is gone
+		}
+		if err := routines.Wait(ctx, reloadPoll); err != nil {
+			return fail.Unknown("wait for the reload",
+				fmt.Errorf("the active primary_conninfo points to %q, and the walreceiver is connected to %q: %w",
+					spec.HostPort(r[0]), spec.HostPort(streams), err))
+		}
+	}
+}

@@ -1,0 +1,19 @@
+// Package server starts, stops, promotes and reloads PostgreSQL, and points a standby to its upstream.
+package server
+
+import (
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
+	"github.com/pgregent/regent/pgmgr/internal/slots"
+)
+
+// Manager carries out this package's operations on one instance.
+type Manager struct {
+	*instance.Instance
+	Archive *archive.Manager
+	Conf    *conffile.Manager
+	Monitor *monitor.Monitor
+	Slots   *slots.Manager
+}

@@ -1,0 +1,377 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+const (
+	// ReadyPoll is the initial interval between probes of a server that was just started. It grows with the wait.
+	ReadyPoll = 5 * time.Millisecond
+	// LockWithin is how soon a new server must have locked its data directory, which normally takes milliseconds. A server
+	// that has not done so is hung, and would be waited for forever. A long recovery comes only after that step.
+	LockWithin = 30 * time.Second
+	// logKept is how much of the server's log goes into the error of a failed start.
+	logKept = 4 << 10
+)
+
+// StartOptions say what is to be started.
+type StartOptions struct {
+	// Standby starts the server in recovery, following Upstream, or detached if that is nil. Otherwise the server starts
+	// as a primary, which needs a Grant.
+	Standby  bool
+	Upstream *events.Upstream
+	// Timeline is the cluster's last timeline, and Position is how far it is known to go. A standby follows no timeline
+	// from the archive that would discard any of that. 0 means unknown.
+	Timeline events.Timeline
+	Position events.LSN
+	// Grant arms the keeper before the server is started (S3).
+	Grant *keeper.Grant
+	// Timeout limits the wait until the server accepts connections. 0 means Config.StartTimeout.
+	Timeout time.Duration
+}
+
+// Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections. If
+// a server with the wanted role is already running, Start waits for it, and extends its grant or makes it follow the
+// upstream.
+//
+// Start returns ErrRefused if:
+//
+//   - a server with the other role is running, or one that the keeper does not know;
+//   - an operation left the directory unfinished;
+//   - a primary is wanted from a directory that was last in recovery or comes from a base backup. That would fork
+//     history without a new timeline. Start it as a standby and promote it.
+//
+// ErrUnavailable means that the server exited while starting, and the error has its last log lines. ErrUnknown means
+// that it runs but was not ready when the timeout or ctx ended.
+func (m *Manager) Start(ctx context.Context, o StartOptions) error {
+	const op = "start PostgreSQL"
+	cfg := m.Config()
+	ks, err := m.Keeper.Status(ctx)
+	if err != nil {
+		return fail.FromKeeper(op, err)
+	}
+	timeout := o.Timeout
+	if timeout <= 0 {
+		timeout = cfg.StartLimit()
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if pid := m.UnmanagedPID(ks); ks.PID == 0 && pid != 0 {
+		return fail.Refused(op, fmt.Errorf("a server unknown to the keeper is running in %s (pid %d)", cfg.DataDir, pid))
+	}
+	if ks.Alive {
+		return m.startRunning(ctx, ks, o)
+	}
+	if err = m.launch(ctx, o, m.PinBeforeStart(ctx, o)); errors.Is(err, fail.ErrUnavailable) {
+		if pin := m.timelineToPin(ctx, o, err); pin != 0 {
+			return m.launch(ctx, o, pin)
+		}
+	}
+	return err
+}
+
+// launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
+func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline) error {
+	const op = "start PostgreSQL"
+	m.RepairMode()
+	m.SetOwnLabelAside()
+	req, err := m.prepareStart(ctx, o)
+	if err != nil {
+		return err
+	}
+	if err := instance.DropIdentityOfBackup(m.Config()); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if pin != 0 {
+		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
+	}
+	logged := disk.Size(req.LogFile)
+	if _, err := m.Keeper.Start(ctx, req); err != nil {
+		return fail.FromKeeper(op, err)
+	}
+	m.Log.Info("started PostgreSQL; its log is in this file, unless logging_collector is on", "file", req.LogFile)
+	return m.awaitReady(ctx, op, req.LogFile, logged)
+}
+
+// startRunning is Start when a server is there already.
+func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOptions) error {
+	const op = "start PostgreSQL"
+	if ks.PID == 0 || ks.Fencing {
+		return fail.Refused(op, errors.New("the previous server is still shutting down"))
+	}
+	if err := m.permit(ctx, o); err != nil {
+		return fail.FromKeeper(op, err)
+	}
+	if err := m.awaitReady(ctx, op, "", 0); err != nil {
+		return err
+	}
+	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		recovering, err := session.IsRecovering(ctx, conn)
+		if err == nil && recovering != o.Standby {
+			return fail.Refused("check the role", fmt.Errorf("it is already running, in recovery: %t", recovering))
+		}
+		return err
+	})
+	if err != nil || !o.Standby {
+		return err
+	}
+	return m.Follow(ctx, o.Upstream)
+}
+
+// permit extends a running primary's deadline to the grant in the start options.
+func (m *Manager) permit(ctx context.Context, o StartOptions) error {
+	if o.Standby || o.Grant == nil {
+		return nil
+	}
+	return m.Keeper.Extend(ctx, *o.Grant)
+}
+
+// prepareStart checks the directory, updates its files, and builds the keeper's request.
+func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.StartRequest, error) {
+	const op = "start PostgreSQL"
+	none := keeper.StartRequest{}
+	cfg := m.Config()
+	if err := m.EndLeftovers(ctx); err != nil {
+		return none, fmt.Errorf("%s: %w", op, err)
+	}
+	k, marked := m.Marked()
+	if marked && (o.Standby || !k.Whole) {
+		return none, fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
+	}
+	if err := m.CheckDataVersion(ctx); err != nil {
+		return none, err
+	}
+	control, err := m.Control(ctx)
+	if err != nil {
+		return none, err
+	}
+	role := spec.RoleReplica
+	if !o.Standby {
+		role = spec.RolePrimary
+		if err := m.mayStartAsPrimary(control, o); err != nil {
+			return none, err
+		}
+	} else {
+		m.dropReserved(control)
+		m.dropHalfReceived(ctx, control)
+	}
+	if _, err := m.Conf.WriteConfig(ctx, role, o.Upstream); err != nil {
+		return none, err
+	}
+	if err := m.ClearStalePID(); err != nil {
+		return none, fail.Unavailable(op, err)
+	}
+	params, err := m.Conf.StartParameters(ctx, cfg)
+	if err != nil {
+		return none, err
+	}
+	if o.Standby && control.WasStandby() {
+		m.Slots.InstallSlots(control, params)
+	}
+	if o.Standby && cfg.SyncsSlots && cfg.Standby == nil {
+		m.Slots.YieldSlots()
+	}
+	instance.ShareWithGroup(cfg)
+	held := m.Conf.HoldWorkers(ctx, params, control, o.Standby)
+	args, raised := cfg.CommandLine(params, control, o.Standby)
+	args = append(args, held...)
+	if len(raised) > 0 {
+		m.Log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised",
+			string(raised.Document()))
+	}
+	m.SetRaised(raised)
+	if marked {
+		if err := m.Unmark(); err != nil { // from here on clients may write
+			return none, err
+		}
+	}
+	adj, err := os.ReadFile(instance.OomFile)
+	if err != nil {
+		adj = nil // not available on this system, so adjust nothing
+	}
+	req := keeper.StartRequest{Args: args, Env: instance.ServerEnv(string(adj)), LogFile: cfg.LogFile(), Grant: o.Grant}
+	req.Args[0] = cfg.BinaryPath("postgres")
+	if real, err := filepath.EvalSymlinks(req.Args[0]); err == nil && !keeper.IsServer(req.Args[0]) {
+		req.Args[0] = real // the keeper recognizes a server by its binary's name
+	}
+	return req, nil
+}
+
+// mayStartAsPrimary refuses a start that would create a second history on one timeline. Otherwise it removes the signal
+// files.
+func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
+	const op = "start PostgreSQL as a primary"
+	dir := m.Config().DataDir
+	switch {
+	case o.Grant == nil:
+		return fail.Refused(op, errors.New("there is no grant"))
+	case o.Upstream != nil:
+		return fail.Refused(op, errors.New("a primary has no upstream"))
+	case c.WasStandby():
+		return fail.Refused(op, fmt.Errorf("it was last run as a standby (%q), so it has to be promoted", c.State))
+	case disk.Exists(filepath.Join(dir, spec.BackupLabel)):
+		return fail.Refused(op, errors.New("it comes from a base backup or a rewind, so it has to be promoted"))
+	}
+	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fail.Unavailable(op, err)
+		}
+	}
+	return fail.Unavailable(op, atomicfile.SyncDir(dir))
+}
+
+// awaitReady waits until the server accepts connections or exits, or until ctx ends. It kills a server that hangs
+// before it has locked its data directory. It applies configuration changes meanwhile, because the start may be waiting
+// for one.
+func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int64) error {
+	waiting, stop := context.WithCancel(ctx)
+	down := make(chan error, 1)
+	go func() { down <- m.Keeper.WaitDown(waiting) }()
+	defer func() {
+		stop()
+		if down != nil {
+			<-down
+		}
+	}()
+	var last error
+	began := time.Now()
+	lockBy := began.Add(LockWithin)
+	_, written := m.Counts()
+	told := reloadState{count: written}
+	for {
+		if !lockBy.IsZero() && time.Now().After(lockBy) {
+			lockBy = time.Time{}
+			m.killHungStart(ctx)
+		}
+		m.configureStarting(ctx, &told)
+		err := m.tryConnect(ctx)
+		if err == nil {
+			return nil
+		}
+		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow {
+			return nil // it is up, even if it rejects the agent or is full
+		}
+		if errors.Is(err, fail.ErrBroken) {
+			return fmt.Errorf("%s: %w", op, err)
+		}
+		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
+			last = err // an attempt that the agent's own deadline cut short says nothing
+		}
+		select {
+		case err := <-down:
+			down = nil
+			if err != nil && ctx.Err() == nil {
+				return fail.FromKeeper(op, err)
+			}
+			if err == nil {
+				return fail.Unavailable(op, fmt.Errorf("the server exited while starting: %s", LogSince(logFile, logged)))
+			}
+			return m.notReady(ctx, op, last)
+		case <-ctx.Done():
+			return m.notReady(ctx, op, last)
+		case <-time.After(min(max(ReadyPoll, time.Since(began)/100), time.Second)):
+		}
+	}
+}
+
+// tryConnect tries to connect, unless postmaster.pid says that the server is still starting.
+func (m *Manager) tryConnect(ctx context.Context) error {
+	dir := m.Config().DataDir
+	if pid := m.ForeignPostmaster(); pid != 0 && spec.Starting(dir, pid) {
+		return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is starting up"}
+	}
+	conn, err := m.Connect(ctx)
+	session.HangUp(conn)
+	return err
+}
+
+// reloadState is the number of the last configuration that was applied to a starting server, and when to retry.
+type reloadState struct {
+	count int
+	again time.Time
+}
+
+// configureStarting applies the configuration to a starting server, if it has changed.
+func (m *Manager) configureStarting(ctx context.Context, told *reloadState) {
+	given, _ := m.Counts()
+	if given == told.count || time.Now().Before(told.again) {
+		return
+	}
+	told.again = time.Now().Add(time.Second)
+	_, err := m.rewriteConfig(ctx)
+	if err == nil {
+		err = m.SignalReload(ctx)
+	}
+	if err != nil {
+		m.Log.Debug("could not apply the new configuration to the starting server", "err", err)
+		return
+	}
+	told.count = given
+}
+
+// killHungStart kills a server that has not locked its data directory, so that it can be started again.
+func (m *Manager) killHungStart(ctx context.Context) {
+	ks, err := m.Keeper.Status(ctx)
+	if err != nil || ks.PID == 0 || spec.PIDFile(m.Config().DataDir) == ks.PID {
+		return
+	}
+	m.Log.Warn("PostgreSQL hangs before locking its data directory; killing it so that it can be started again",
+		"pid", ks.PID, "after", LockWithin)
+	if err := m.Keeper.Stop(ctx, keeper.StopKill); err != nil {
+		m.Log.Warn("cannot kill the hung PostgreSQL", "pid", ks.PID, "err", err)
+	}
+}
+
+func (m *Manager) notReady(ctx context.Context, op string, last error) error {
+	why := "no connection attempt has finished"
+	if last != nil {
+		why = fail.WhyNotReady(last)
+	}
+	return fail.Unknown(op, fmt.Errorf("it is running but doesn't accept connections (%s): %w", why, context.Cause(ctx)))
+}
+
+// LogSince is the end of what was logged after the file had the given size.
+func LogSince(path string, size int64) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return "it left no log"
+	}
+	defer func() { _ = f.Close() }()
+	if now := disk.Size(path); now-size > logKept {
+		size = now - logKept
+	}
+	b, err := io.ReadAll(io.NewSectionReader(f, size, logKept))
+	if err != nil || len(b) == 0 {
+		return "it left no log"
+	}
+	return instance.LastLines(string(b), 6)
+}
+
+// PollsSlowly reports whether a standby waits PostgreSQL's default wal_retrieve_retry_interval before it retries its
+// upstream. That is so if it has a restore_command, which a shorter interval would run almost continuously.
+func (m *Manager) PollsSlowly() bool { return m.Config().StandbyRestoreCommand() != "" }
+
+// RetryUpstream has a standby that waits for wal_retrieve_retry_interval try its archive and its upstream now.
+func (m *Manager) RetryUpstream() {
+	instance.SignalProcess(m.Config(), pgproc.KindStartup, syscall.SIGHUP)
+}

@@ -1,0 +1,282 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// StopOptions say how to stop. The zero value is a fast stop that waits for ever.
+type StopOptions struct {
+	// Mode is the first mode to use. The default is fast.
+	Mode keeper.StopMode
+	// Checkpoint marks a planned stop. It begins with PrepareStop, unless Prepared says that the caller has run that. The
+	// stop continues if PrepareStop fails, or makes no progress for CheckpointTimeout (0 means no limit).
+	Checkpoint, Prepared bool
+	CheckpointTimeout    time.Duration
+	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
+	// archiver, which get the rest after the start.
+	Restart bool
+	// Resumable are logical slots that the successor has too. A planned stop waits only briefly for their consumers, which
+	// get the rest from the successor.
+	Resumable []string
+	// LastCall is called after that checkpoint, right before clients lose the server.
+	LastCall func(context.Context)
+	// ImmediateAfter escalates to an immediate stop when the fast one has made no progress for that long. Walsenders that
+	// block it are terminated first, which restarts the timer. KillAfter escalates an immediate stop to killing all
+	// processes. 0 means never.
+	ImmediateAfter, KillAfter time.Duration
+	// Limit escalates a fast stop after that long, even if it makes progress. 0 means never.
+	Limit time.Duration
+	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's control file says "shut down". No
+	// client session is left then and none can begin, although the last processes may still archive or wait for a standby
+	// (S15). It gets what ShutdownLSN returns. After it returns, Stop keeps waiting and escalating.
+	OnShutDown func(end, idle events.LSN)
+	// OnProgress is called whenever the stop is seen to advance.
+	OnProgress func()
+	// OnKilled is called once if killed processes do not exit, because they wait in the kernel for a hung volume. None of
+	// them will run again (S1). Stop keeps waiting for them.
+	OnKilled func()
+}
+
+const (
+	// controlPoll is how often a stop checks whether the control file has changed.
+	controlPoll = 2 * time.Millisecond
+	// archiverGrace is how long the archiver may continue after the shutdown checkpoint. It then exits after its current
+	// file.
+	archiverGrace = 2 * time.Second
+	// restartGrace is how long a restart waits for logical consumers before the shutdown checkpoint, and after it for
+	// standbys that accept no WAL. The other standbys get archiverGrace.
+	restartGrace = 500 * time.Millisecond
+	// killGrace is how long killed processes get to exit before they count as hung in the kernel.
+	killGrace = 500 * time.Millisecond
+)
+
+var errEscalate = errors.New("the stop takes too long")
+
+// Stop stops the server, and returns nil only when no process of the data directory is left (S1). It succeeds if the
+// server is already down. ErrUnknown means that ctx ended first, and the server continues to stop.
+func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
+	const op = "stop PostgreSQL"
+	ks, err := m.Keeper.Status(ctx)
+	if err != nil {
+		return fail.FromKeeper(op, err)
+	}
+	if pid := m.UnmanagedPID(ks); ks.PID == 0 && pid != 0 {
+		return fail.Refused(op, fmt.Errorf("the running server (pid %d) is not managed by the keeper", pid))
+	}
+	if !ks.Alive {
+		return nil
+	}
+	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir}
+	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
+		s.standbys, s.resumable = m.beforePlannedStop(ctx, o)
+	}
+	for {
+		if err := m.Keeper.Stop(ctx, s.mode); err != nil {
+			return fail.FromKeeper(op, err)
+		}
+		err := s.await(ctx)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return fail.Unknown(op, context.Cause(ctx))
+		case !errors.Is(err, errEscalate):
+			return fail.FromKeeper(op, err)
+		}
+		next := keeper.StopKill
+		if s.mode == keeper.StopFast && o.ImmediateAfter > 0 {
+			next = keeper.StopImmediate
+		}
+		m.Log.Warn("the server doesn't stop in time", "mode", string(s.mode), "after", time.Since(s.began).Round(time.Millisecond),
+			"without_progress", s.work.StalledFor().Round(time.Millisecond), "next", string(next))
+		s.mode = next
+	}
+}
+
+// beforePlannedStop does what can be done while the server still accepts clients. No failure in it prevents the stop.
+// It returns the results of physicalSenders and sendersOf.
+func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys, resumable []int) {
+	if !o.Prepared {
+		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
+			m.Log.Warn("the checkpoint before the stop failed", "err", err)
+		}
+	}
+	if o.Restart {
+		// The shutdown would wait for the file that is being archived.
+		began := time.Now()
+		for _, archiver := range dismissArchiver(pgproc.OfServer(m.Config().DataDir)) {
+			for archiver.HasChildren() && time.Since(began) < o.ImmediateAfter && routines.Wait(ctx, 10*time.Millisecond) == nil {
+			}
+		}
+	}
+	standbys, resumable = m.physicalSenders(ctx), m.sendersOf(ctx, o.Resumable)
+	if o.LastCall != nil {
+		o.LastCall(ctx)
+	}
+	return standbys, resumable
+}
+
+// dismissArchiver makes the archiver finish its file and begin no other. An immediate stop would kill
+// archive_command instead, and could leave half a segment in the archive.
+func dismissArchiver(all []pgproc.Process) []pgproc.Process {
+	archivers := pgproc.OfKind(all, pgproc.KindArchiver)
+	for _, p := range archivers {
+		_ = syscall.Kill(p.PID, syscall.SIGTERM) // fine if it is gone
+	}
+	return archivers
+}
+
+// shutdown follows one stop through its modes.
+type shutdown struct {
+	m    *Manager
+	o    StopOptions
+	dir  string
+	mode keeper.StopMode
+	// began and work are those of the current mode.
+	began time.Time
+	work  *instance.Activity
+	// checkpointed is when the shutdown checkpoint was seen, or zero.
+	checkpointed time.Time
+	// standbys are walsenders that are known to be physical, resumable those of StopOptions.Resumable, and ended those that
+	// have been terminated.
+	standbys, resumable, ended []int
+}
+
+// await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
+func (s *shutdown) await(ctx context.Context) error {
+	s.began, s.work = time.Now(), instance.NewActivity(s.dir)
+	defer s.m.Gauge.Begin("")()
+	down := make(chan error, 1)
+	waiting, stop := context.WithCancel(ctx)
+	var waiter sync.WaitGroup
+	defer waiter.Wait()
+	defer stop()
+	waiter.Go(func() { down <- s.m.Keeper.WaitDown(waiting) })
+	review, control := time.NewTicker(instance.ActivityPoll), time.NewTicker(controlPoll)
+	defer review.Stop()
+	defer control.Stop()
+	var seen instance.FileID
+	for {
+		if s.o.OnShutDown == nil {
+			control.Stop()
+		}
+		select {
+		case err := <-down:
+			s.reportShutDown(ctx)
+			return err
+		case <-control.C:
+			// This misses a second write within one clock tick. Such a write is seen when the server is down.
+			if id, err := instance.Identify(s.dir + "/global/pg_control"); err == nil && id != seen {
+				seen = id
+				s.reportShutDown(ctx)
+			}
+		case <-review.C:
+			if s.overdue() {
+				return errEscalate
+			}
+		}
+	}
+}
+
+// reportShutDown calls OnShutDown once, when the control file says "shut down".
+func (s *shutdown) reportShutDown(ctx context.Context) {
+	if s.o.OnShutDown == nil {
+		return
+	}
+	end, idle, err := s.m.ShutdownLSN(ctx)
+	if err != nil {
+		return // not shut down yet, or not cleanly
+	}
+	report := s.o.OnShutDown
+	s.o.OnShutDown, s.checkpointed = nil, time.Now()
+	report(end, idle)
+}
+
+// overdue checks the server's processes, and reports whether the current mode has timed out.
+func (s *shutdown) overdue() bool {
+	took := time.Since(s.began)
+	switch s.mode {
+	case keeper.StopFast:
+		return s.stalls() || s.o.Limit > 0 && took >= s.o.Limit
+	case keeper.StopImmediate:
+		return s.o.KillAfter > 0 && took >= s.o.KillAfter
+	default:
+		// Twice, because a reading of /proc can miss a process that is forked meanwhile.
+		if s.o.OnKilled != nil && took >= killGrace && allKilled(s.dir) && allKilled(s.dir) {
+			s.o.OnKilled()
+			s.o.OnKilled = nil
+		}
+		return false
+	}
+}
+
+// allKilled reports whether processes of the data directory are left, and all of them have been killed.
+func allKilled(dataDir string) bool {
+	left := pgproc.WorkingIn(dataDir)
+	return len(left) > 0 && !slices.ContainsFunc(left, func(pid int) bool { return !pgproc.Process{PID: pid}.Killed() })
+}
+
+// stalls reports whether a fast stop has made no progress for too long. It first removes those obstacles whose removal
+// keeps the shutdown clean.
+func (s *shutdown) stalls() bool {
+	all := pgproc.OfServer(s.dir)
+	senders := pgproc.OfKind(all, pgproc.KindWALSender)
+	if s.work.Note(s.workers(all)) {
+		s.m.Gauge.Show("shutdown", s.work.Written)
+		if s.o.OnProgress != nil {
+			s.o.OnProgress()
+		}
+	}
+	if since := time.Since(s.checkpointed); !s.checkpointed.IsZero() {
+		if since >= archiverGrace {
+			dismissArchiver(all)
+		}
+		if s.o.Restart && (since >= archiverGrace || min(since, s.work.StalledFor()) >= restartGrace) {
+			s.endSenders(senders)
+		}
+	} else if time.Since(s.began) >= restartGrace {
+		s.endSenders(slices.DeleteFunc(slices.Clone(senders), func(p pgproc.Process) bool {
+			return s.physical(p) || !s.o.Restart && !slices.Contains(s.resumable, p.PID)
+		}))
+	}
+	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)
+	if timeout == 0 || s.work.StalledFor() < timeout {
+		return false
+	}
+	if s.checkpointed.IsZero() { // after the checkpoint, even a walsender that has sent everything may block the stop
+		senders = slices.DeleteFunc(senders, s.streamsFreely)
+	}
+	if !s.endSenders(senders) {
+		return true
+	}
+	s.work.Moved = time.Now()
+	return false
+}
+
+// workers returns the processes whose I/O counts as progress. The purpose of an unplanned stop is to end client
+// sessions, so nothing counts while one is left. The archiver never counts, because a command that retries forever
+// looks busy too. Nor does a logical walsender, which rereads the same page while it waits for its client to confirm.
+// No logical walsender is left after the shutdown checkpoint.
+func (s *shutdown) workers(all []pgproc.Process) []pgproc.Process {
+	clients := pgproc.OfKind(all, pgproc.KindClient)
+	if len(clients) > 0 && !s.o.Checkpoint {
+		return nil
+	}
+	senders := slices.DeleteFunc(pgproc.OfKind(all,
+		pgproc.KindWALSender), func(p pgproc.Process) bool { return s.checkpointed.IsZero() && !s.physical(p) })
+	return slices.Concat(clients, pgproc.OfKind(all, pgproc.KindCheckpointer), pgproc.OfKind(all, pgproc.KindStartup), senders)
+}

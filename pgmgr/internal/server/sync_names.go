@@ -1,0 +1,245 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+const (
+	// syncLoad limits the wait for all processes that use the setting to read it. syncProof limits the wait to observe a
+	// commit that waits for a standby.
+	syncLoad  = 2 * time.Second
+	syncProof = time.Second
+	syncPoll  = time.Millisecond
+)
+
+// SetSyncNames applies synchronous_standby_names to the running primary. It returns a WAL position beyond which every
+// commit waits as the names require. Without names, or with the user's own setting, it returns once the setting is
+// loaded, and the position has no meaning.
+//
+// The setting does not take effect everywhere at once. Whether commits wait depends on what the checkpointer has read,
+// and a running checkpoint can delay that by minutes. Which standbys they wait for depends on the walsenders. So both
+// are checked: no walsender of another standby counts any more, and a commit was seen to wait.
+//
+// ErrRefused means that the server is a standby. ErrUnavailable can also mean that the setting is not yet known to
+// apply everywhere, or that no commit was seen to wait yet. Repeating the call is safe.
+func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (events.LSN, error) {
+	const op = "set " + spec.GUCSyncNames
+	var at events.LSN
+	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		recovering, err := session.IsRecovering(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if recovering {
+			return fail.Refused("check the role", errors.New("the server is a standby"))
+		}
+		// Load the names even if the first step failed, so that commits are not left waiting for the placeholder name.
+		if err := errors.Join(m.suspendSyncStandbys(ctx, want), m.loadNames(ctx, conn, spec.RolePrimary, want)); err != nil {
+			return err
+		}
+		if len(want.Names) == 0 {
+			return nil
+		}
+		if err := m.seeCommitWait(ctx, conn); err != nil {
+			return err
+		}
+		// Everything that was acknowledged without the names was flushed before this.
+		r, err := session.Row(ctx, conn, "SELECT pg_catalog.pg_current_wal_flush_lsn()")
+		if err != nil {
+			return fmt.Errorf("query the position: %w", err)
+		}
+		at, err = events.ParseLSN(r[0])
+		return err
+	})
+	if fail.SQLCode(err) == fail.CodeTooManyConnections {
+		err = errors.Join(err, m.pushNames(ctx, want))
+	}
+	return at, err
+}
+
+// suspendSyncStandbys makes no standby count for a moment. It runs between two settings of which one has several names.
+// A walsender releases commits based on the number that it has read and the names that the other walsenders have read.
+// A mix of two settings can therefore wait for fewer standbys than either, and nothing shows which number a walsender
+// uses. After a moment in which none counts, every walsender that counts again has read the new setting.
+//
+// It uses its own session, because a timeout may close the session.
+func (m *Manager) suspendSyncStandbys(ctx context.Context, next events.SyncNames) error {
+	if len(next.Names) == 0 {
+		return nil
+	}
+	return m.WithLocal(ctx, "hold commits", func(conn *pgconn.PgConn) error {
+		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('`+spec.GUCSyncNames+`')`)
+		if err != nil {
+			return fmt.Errorf("query the setting: %w", err)
+		}
+		if r[0] == "" || len(next.Names) == 1 && len(events.ReadSyncNames(r[0]).Names) <= 1 {
+			return nil
+		}
+		return m.loadNames(ctx, conn, spec.RolePrimary, events.SyncNames{Hold: true})
+	})
+}
+
+// pushNames writes the setting and signals a reload, without a session. Commits that wait for a lost standby keep their
+// connections, and could use up the connection that is needed to release them.
+func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
+	if m.IsStandbyDir() {
+		return nil
+	}
+	if _, err := m.Conf.WriteWithNames(ctx, spec.RolePrimary, nil, conffile.HeldNames{On: !want.Own, Text: want.Text()}); err != nil {
+		return err
+	}
+	return m.SignalReload(ctx)
+}
+
+// loadNames writes the setting, signals a reload, and waits until the setting is in effect.
+func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role spec.Role, want events.SyncNames) error {
+	changed, err := m.Conf.WriteWithNames(ctx, role, nil, conffile.HeldNames{On: !want.Own, Text: want.Text()})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, syncLoad)
+	defer cancel()
+	for first := true; ; first = false {
+		loaded, what, err := namesLoaded(ctx, conn, want)
+		if err != nil || loaded && !(first && changed) {
+			return err
+		}
+		if first {
+			if err := m.SignalReload(ctx); err != nil {
+				return err
+			}
+		}
+		if err := routines.Wait(ctx, syncPoll); err != nil {
+			return fail.Unavailable("wait for the setting to take effect", fmt.Errorf("%s: %w", what, err))
+		}
+	}
+}
+
+// namesLoaded reports whether the setting is in effect for this session and for every walsender. If not, what says
+// where it is not.
+func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) (loaded bool, what string, err error) {
+	r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('`+spec.GUCSyncNames+`'),
+		COALESCE(pg_catalog.current_setting('`+spec.GUCSyncHeld+`', true), ''),
+		(SELECT COALESCE(pg_catalog.json_agg(application_name ORDER BY application_name), '[]')::pg_catalog.text
+			FROM pg_catalog.pg_stat_replication WHERE sync_priority > 0)`)
+	if err != nil {
+		return false, "", fmt.Errorf("query the setting: %w", err)
+	}
+	if want.Own {
+		return r[1] != "on", "the setting of synchronous mode is still in effect", nil
+	}
+	if r[0] != want.Text() || r[1] != "on" {
+		return false, fmt.Sprintf("%q is in effect", r[0]), nil
+	}
+	var counting []string
+	if err := json.Unmarshal([]byte(r[2]), &counting); err != nil {
+		return false, "", fmt.Errorf("read the walsenders' names: %w", err)
+	}
+	for _, name := range counting {
+		wanted := slices.ContainsFunc(want.Names, func(n events.NodeName) bool { return strings.EqualFold(events.StandbyName(n), name) })
+		if !wanted {
+			return false, fmt.Sprintf("the walsender of %s still counts", name), nil
+		}
+	}
+	return true, "", nil
+}
+
+// seeCommitWait returns once a new commit was seen to wait for a standby. With a nearby standby the wait takes a
+// fraction of a millisecond, so one session commits repeatedly while another watches.
+func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error {
+	const op = "verify that commits wait for a standby"
+	probe, err := m.Connect(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: connect: %w", op, err)
+	}
+	defer session.HangUp(probe)
+	pid := strconv.Itoa(int(probe.PID()))
+	ctx, cancel := context.WithTimeout(ctx, syncProof)
+	defer cancel()
+	enough, ended := make(chan struct{}), make(chan error, 1)
+	go func() { ended <- commitUntil(ctx, probe, enough) }()
+	seen, asked := false, error(nil)
+	for !seen && asked == nil && ctx.Err() == nil {
+		var r []string
+		r, asked = session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity
+			WHERE pid = $1::pg_catalog.int4 AND wait_event = 'SyncRep'`, pid)
+		seen = asked == nil && r[0] != "0"
+	}
+	close(enough)
+	select {
+	case err = <-ended: // the standby is answering
+	case <-time.After(session.CloseTimeout / 2):
+		cancel()
+		err = <-ended
+	}
+	if !seen {
+		return fail.Unavailable(op, errors.Join(asked, err))
+	}
+	if errors.Is(err, errNoWait) {
+		return nil
+	}
+	return m.release(context.WithoutCancel(ctx), conn, pid)
+}
+
+// release terminates the probe's session, which would block while the standby is down. A cancel is not enough: it ends
+// the wait of only one commit, and the session goes on to the next one of its batch.
+func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) error {
+	ctx, cancel := context.WithTimeout(ctx, session.CloseTimeout)
+	defer cancel()
+	_, err := session.Row(ctx, conn, `SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity
+		WHERE pid = $1::pg_catalog.int4 AND application_name = $2`, pid, session.AppOperation)
+	if err != nil {
+		return fmt.Errorf("end the session of the probe: %w", err)
+	}
+	return nil
+}
+
+// commitUntil commits transactions that change nothing, until enough is closed. PostgreSQL waits only for transactions
+// that have written WAL, so each one locks a row that is never otherwise touched.
+func commitUntil(ctx context.Context, conn *pgconn.PgConn, enough <-chan struct{}) error {
+	const (
+		quietly = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_duration = off;
+			SET default_transaction_read_only = off; SET synchronous_commit = 'on'`
+		commit = "BEGIN; SELECT 1 FROM pg_catalog.pg_am WHERE amname = 'heap' FOR KEY SHARE; COMMIT;"
+	)
+	if _, err := conn.Exec(ctx, quietly).ReadAll(); err != nil {
+		return err
+	}
+	for {
+		if _, err := conn.Exec(ctx, strings.Repeat(commit, 8)).ReadAll(); err != nil {
+			return err
+		}
+		select {
+		case <-enough:
+			return errNoWait
+		case <-time.After(syncPoll): // leave room for other commits
+		}
+	}
+}
+
+var errNoWait = errors.New("commits don't wait yet")
+
+// holdNames sets the standbys that commits will wait for, on a standby that is about to be promoted.
+func (m *Manager) holdNames(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) error {
+	loaded, _, err := namesLoaded(ctx, conn, want)
+	if err != nil || loaded {
+		return err
+	}
+	return m.loadNames(ctx, conn, spec.RoleReplica, want)
+}

@@ -1,0 +1,117 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// TimelineHistory reads the history of a timeline from this host's pg_wal, for the history key in the DCS. It returns
+// one line per switch, and the last line has the file's modification time. The history of timeline 1 is empty. It
+// returns ErrUnavailable if the file is missing.
+func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, error) {
+	if tl <= 1 {
+		return nil, nil
+	}
+	path := filepath.Join(m.Config().DataDir, "pg_wal", pgdata.HistoryFile(tl))
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fail.Unavailable("read timeline history", err)
+	}
+	l, err := pgdata.ParseHistory(string(b))
+	if err != nil {
+		return nil, fail.Broken("read timeline history", err)
+	}
+	if st, err := os.Stat(path); err == nil && len(l) > 0 {
+		l[len(l)-1].Timestamp = st.ModTime().UTC().Format("2006-01-02T15:04:05.000000-07:00")
+	}
+	return l, nil
+}
+
+// SetAsideHistory renames a history file, so that recovery does not see it but an operator still can.
+func SetAsideHistory(c spec.Config, tl events.Timeline) error {
+	dir := filepath.Join(c.DataDir, "pg_wal")
+	name := pgdata.HistoryFile(tl)
+	aside := fmt.Sprintf("%s.set-aside-%d", name, time.Now().UnixNano())
+	if err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, aside)); err != nil {
+		return fmt.Errorf("set %s aside: %w", name, err)
+	}
+	return atomicfile.SyncDir(dir)
+}
+
+// PostgreSQL numbers a new timeline after the highest one for which it finds a history file. Two members that branch
+// off one timeline without knowing of each other's promotion take the same number. pg_rewind then finds nothing to do
+// between them, and the earlier one can never follow the later one. So before a promotion, history files for the
+// timelines that other members have begun are put into pg_wal, as if they had been fetched from an archive.
+
+// reservedMark is the first line of such a file, and PostgreSQL ignores it. A start as a standby removes the file,
+// because it would send recovery after a timeline that no member has.
+const reservedMark = "# begun by another member, as the store says\n"
+
+// ReserveTimelines keeps the next promotion from reusing the number of a timeline that was begun elsewhere. lines is
+// the cluster's history, starting with the server's own timeline.
+func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
+	const op = "reserve timelines"
+	if len(lines) == 0 {
+		return nil
+	}
+	cfg := m.Config()
+	own, ok, err := pgdata.ReadLineage(cfg.DataDir, lines[0].Timeline)
+	if err == nil && !ok {
+		err = errors.New("its history file is missing")
+	}
+	if err != nil {
+		return fail.Refused(op, fmt.Errorf("history of timeline %d: %w", lines[0].Timeline, err))
+	}
+	var b strings.Builder
+	b.WriteString(reservedMark)
+	for _, l := range own {
+		fmt.Fprintf(&b, "%d\t%s\t%s\n", l.Timeline, l.LSN, l.Reason)
+	}
+	dir := filepath.Join(cfg.DataDir, "pg_wal")
+	for _, l := range lines {
+		fmt.Fprintf(&b, "%d\t%s\t%s\n", l.Timeline, l.LSN, strings.Join(strings.Fields(l.Reason), " "))
+		path := filepath.Join(dir, pgdata.HistoryFile(l.Timeline+1))
+		if _, err := os.Lstat(path); err == nil {
+			continue
+		}
+		// walName accepts this temporary name in pg_wal.
+		if err := atomicfile.WriteVia(path, ".tmp", []byte(b.String()), instance.ModeFor(cfg, path)); err != nil {
+			return fail.Unavailable(op, err)
+		}
+	}
+	if err := atomicfile.SyncDir(dir); err != nil { // for the files of an interrupted call
+		return fail.Unavailable(op, err)
+	}
+	return nil
+}
+
+// dropReserved removes the reservations of a promotion that did not happen. Those below the server's own timeline stay,
+// because its standbys request them.
+func (m *Manager) dropReserved(c pgdata.Control) {
+	cfg := m.Config()
+	newer, err := pgdata.NewerHistories(cfg.DataDir, c.Timeline())
+	if err != nil {
+		return // dropHalfReceived logs it
+	}
+	for tl := range newer {
+		path := filepath.Join(cfg.DataDir, "pg_wal", pgdata.HistoryFile(tl))
+		b, err := os.ReadFile(path)
+		if err == nil && strings.HasPrefix(string(b), reservedMark) {
+			err = os.Remove(path)
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			m.Log.Warn("cannot remove the history file of a reserved timeline", "timeline", uint32(tl), "err", err)
+		}
+	}
+}

@@ -1,0 +1,303 @@
+// Package session opens the agent's connections to PostgreSQL, and runs queries on them. No setting of the user's changes
+// what such a session does.
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/dial"
+	"github.com/pgregent/regent/internal/base/tlsconf"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+const (
+	// ConnectTimeout bounds a connection attempt, login included. With TLS that is six round trips.
+	ConnectTimeout = 3 * time.Second
+	// AnswerTimeout is the agent's limit for a quick query. A server that is frozen or swapping does not enforce its own.
+	AnswerTimeout = 2500 * time.Millisecond
+	// PendingLogins limits the unanswered logins to one database of this host.
+	PendingLogins = 3
+	// CloseTimeout limits a graceful close. After it the socket is closed anyway.
+	CloseTimeout = 500 * time.Millisecond
+)
+
+// These are the application names of the agent's sessions. Lists of client sessions leave them out. Operators' tools
+// recognize the first.
+const (
+	AppMonitor   = "Patroni heartbeat"
+	AppOperation = "Patroni restapi"
+)
+
+// Target is where and as whom to connect.
+type Target struct {
+	Host, Database, App string
+	Port                int
+	As                  spec.Credentials
+	Replication         bool
+	// local is true for this host's server.
+	local bool
+	// Version is the server's major version, or 0 if it is unknown. superuser is true if as is the configured superuser.
+	Version   int
+	Superuser bool
+	// Params are server parameters of the session.
+	Params map[string]string
+}
+
+// Local is a session of the superuser on this host's server.
+func Local(c spec.Config, app string) Target {
+	host, port := c.LocalAddress(), c.Port
+	if runs := spec.ListensAt(c.DataDir); runs.Port != 0 {
+		host, port = reachedAt(c, runs), runs.Port // a changed address or port takes effect only after a restart
+	}
+	return Target{
+		Host: host, Port: port, Database: c.AgentDatabase(), App: app, As: c.Superuser, Version: c.DataVersion(), Superuser: true, local: true,
+	}
+}
+
+// reachedAt returns the host for local connections to a server that listens as runs says, even if the configuration has
+// changed since it started.
+func reachedAt(c spec.Config, runs spec.Listening) string {
+	first, _, _ := strings.Cut(c.ListenAddresses, ",")
+	switch {
+	case c.UseUnixSocket && c.LocalHost == "" && runs.SocketDir != "":
+		return runs.SocketDir
+	case c.UseUnixSocket || strings.HasPrefix(c.LocalHost, "/") || runs.Address == "" || runs.Address == strings.TrimSpace(first):
+		return c.LocalAddress()
+	default:
+		return spec.Config{ListenAddresses: runs.Address}.LocalAddress()
+	}
+}
+
+// Connect opens the session. It is not affected by libpq's environment variables and service files, nor by the settings
+// of the server, the database or the role.
+func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
+	attempt, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	defer cancel()
+	cfg, err := s.PgConfig()
+	if err != nil {
+		return nil, fail.Broken("connection settings", err)
+	}
+	conn, err := s.LogIn(attempt, cfg)
+	if s.Superuser && fail.SQLCode(err) == fail.CodeNotAllowed {
+		s.Superuser = false // the role is not a real superuser, and may not set the preload libraries
+		return s.Connect(ctx)
+	}
+	if err != nil {
+		return nil, &unconnected{err}
+	}
+	// A server whose version wasn't known may have more parameters to pin.
+	pinned, reported := len(s.own()), conn.ParameterStatus("server_version")
+	if _, _ = fmt.Sscanf(reported, "%d", &s.Version); len(s.own()) > pinned {
+		HangUp(conn)
+		return s.Connect(ctx)
+	}
+	return conn, nil
+}
+
+// unconnected joins pgconn's error, which has one line per attempt (with and without TLS), into one line for status
+// output, logs and the journal.
+type unconnected struct{ err error }
+
+// OneLine wraps an error so that its text is one line.
+func OneLine(err error) error { return &unconnected{err} }
+
+func (u *unconnected) Error() string {
+	var parts []string
+	for line := range strings.Lines(u.err.Error()) {
+		if line = strings.TrimSpace(line); line != "" && !slices.Contains(parts, line) {
+			parts = append(parts, line)
+		}
+	}
+	return strings.Join(parts, " ")
+}
+
+func (u *unconnected) Unwrap() error { return u.err }
+
+// PgConfig returns the driver's configuration for the session.
+func (s Target) PgConfig() (*pgconn.Config, error) {
+	// pgconn decides only whether to use TLS. Its checks of certificates differ from libpq's.
+	mode := cmp.Or(s.As.SSLMode, "prefer")
+	if mode == "verify-ca" || mode == "verify-full" || s.As.SSLRootCert == "system" && mode != "disable" {
+		mode = "require"
+	}
+	info := pgconf.Conninfo{{Name: "sslcert"}, {Name: "sslkey"}, {Name: "sslrootcert"}}.Add("host", s.Host).
+		Add("port", strconv.Itoa(s.Port)).Add("user", s.As.Username).Add("password", s.As.Password).Add("dbname", s.Database).
+		Add("sslmode", mode)
+	if !strings.HasPrefix(s.Host, "/") { // a socket has no TLS
+		info = info.Add("channel_binding", s.As.ChannelBinding)
+	}
+	if s.As.Password == "" {
+		info = append(info, pgconf.Setting{Name: "passfile", Value: os.DevNull})
+	}
+	info, parsed, err := despiteEnvironment(info)
+	if err != nil {
+		return nil, err
+	}
+	defer parsed()
+	cfg, err := pgconn.ParseConfig(info.String())
+	if err != nil {
+		// The parser's message may quote the string, and the string has the password.
+		return nil, errors.New("the credentials can't be used: check sslmode and channel_binding")
+	}
+	if err := secure(s.As, cfg); err != nil {
+		return nil, fmt.Errorf("the credentials' TLS files can't be used: %w", err)
+	}
+	// Overwrite these, because the environment may have added to them.
+	cfg.RuntimeParams, cfg.ValidateConnect = s.own(), nil
+	cfg.LookupFunc = dial.Lookup
+	cfg.RuntimeParams["application_name"] = s.App
+	if s.Replication {
+		cfg.RuntimeParams["replication"] = "true"
+	}
+	for name, value := range s.Params {
+		cfg.RuntimeParams[name] = value
+	}
+	return cfg, nil
+}
+
+// secure replaces the TLS configuration of each attempt that has one.
+func secure(c spec.Credentials, cfg *pgconn.Config) (err error) {
+	files := tlsconf.Libpq{
+		Mode: c.SSLMode, Cert: c.SSLCert, Key: c.SSLKey, Password: c.SSLPassword, RootCert: c.SSLRootCert, CRL: c.SSLCRL, CRLDir: c.SSLCRLDir,
+	}
+	if cfg.TLSConfig != nil {
+		cfg.TLSConfig, err = files.Config(cfg.Host)
+	}
+	for _, next := range cfg.Fallbacks {
+		if next.TLSConfig != nil && err == nil {
+			next.TLSConfig, err = files.Config(next.Host)
+		}
+	}
+	return err
+}
+
+// ConnectLocal opens a session on this host's server, and verifies that it serves this member's data directory. If
+// another server has taken the port, that one would answer instead.
+func ConnectLocal(ctx context.Context, c spec.Config, s Target) (*pgconn.PgConn, error) {
+	conn, err := s.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", conn.PID()))
+	if err != nil {
+		return conn, nil // another user's process cannot be inspected, so assume it is the right one
+	}
+	dir := c.DataDir
+	if real, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = real
+	}
+	if cwd != dir {
+		HangUp(conn)
+		return nil, fail.Broken("connect to the local server",
+			fmt.Errorf("%s port %d is served from %s, not from %s", s.Host, s.Port, cwd, dir))
+	}
+	return conn, nil
+}
+
+// HangUp closes a connection without waiting long for the server.
+func HangUp(conn *pgconn.PgConn) {
+	if conn == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout)
+	defer cancel()
+	_ = conn.Close(ctx) // the socket is closed either way
+}
+
+// loginTurns has a semaphore for each database of this host.
+var loginTurns sync.Map
+
+// LogIn opens a session. A backend that waits for a lock during the login doesn't notice when its client gives up, so
+// repeated attempts would use up max_connections. A local login therefore keeps its turn until it is answered.
+func (s Target) LogIn(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
+	if !s.local || s.Replication {
+		return pgconn.ConnectConfig(ctx, cfg)
+	}
+	known, _ := loginTurns.LoadOrStore(fmt.Sprintln(s.Host, s.Port, s.Database), make(chan struct{}, PendingLogins))
+	turns := known.(chan struct{})
+	select {
+	case turns <- struct{}{}:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("earlier logins have no answer yet: %w", ctx.Err())
+	}
+	cfg.DialFunc = (&net.Dialer{Timeout: ConnectTimeout}).DialContext
+	var conn *pgconn.PgConn
+	answered := make(chan error)
+	go func() {
+		var err error
+		conn, err = pgconn.ConnectConfig(context.WithoutCancel(ctx), cfg)
+		<-turns
+		select {
+		case answered <- err:
+		case <-ctx.Done():
+			HangUp(conn)
+		}
+	}()
+	select {
+	case err := <-answered:
+		return conn, err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("the login gets no answer: %w", ctx.Err())
+	}
+}
+
+// UpstreamSession is a session on another member.
+func UpstreamSession(c spec.Config, up events.Upstream, who spec.Credentials, replication bool) Target {
+	return Target{
+		Host: up.Host, Port: up.Port, Database: c.AgentDatabase(), App: AppOperation, As: who, Replication: replication,
+		Version: c.DataVersion(), Superuser: !replication && who.Username == c.Superuser.Username,
+	}
+}
+
+// libpqDefaults maps each variable that pgconn reads, and that an agent's session may leave unset, to its keyword and
+// default value. PGUSER and PGPASSWORD are left out on purpose: as under Patroni, they supply what the configuration
+// lacks.
+var libpqDefaults = map[string]pgconf.Setting{
+	"PGCONNECT_TIMEOUT": {Name: "connect_timeout", Value: "0"}, "PGTARGETSESSIONATTRS": {Name: "target_session_attrs", Value: "any"},
+	"PGSSLCERT": {Name: "sslcert"}, "PGSSLKEY": {Name: "sslkey"}, "PGSSLPASSWORD": {Name: "sslpassword"},
+	"PGSSLROOTCERT": {Name: "sslrootcert"}, "PGSSLCERTMODE": {Name: "sslcertmode", Value: "allow"}, "PGSSLSNI": {Name: "sslsni"},
+	"PGSSLNEGOTIATION": {Name: "sslnegotiation"}, "PGCHANNELBINDING": {Name: "channel_binding"}, "PGREQUIREAUTH": {Name: "require_auth"},
+	"PGMINPROTOCOLVERSION": {Name: "min_protocol_version"}, "PGMAXPROTOCOLVERSION": {Name: "max_protocol_version"},
+}
+
+// despiteEnvironment adds the keywords that keep libpq's variables out of a connection string. pgconn has no way to ignore
+// them. Call done when the string has been parsed.
+func despiteEnvironment(c pgconf.Conninfo) (info pgconf.Conninfo, done func(), err error) {
+	for variable, def := range libpqDefaults {
+		if _, set := os.LookupEnv(variable); set {
+			info = append(info, def) // the later of two values wins
+		}
+	}
+	info = append(info, c...)
+	if os.Getenv("PGSERVICE") == "" {
+		return info, func() {}, nil
+	}
+	// A service cannot be unset, only replaced. Use an empty one in an in-memory file.
+	fd, err := unix.MemfdCreate("pg_service.conf", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+	}
+	done = func() { _ = unix.Close(fd) } // nothing of it is kept
+	if _, err := unix.Write(fd, []byte("[regent]\n")); err != nil {
+		done()
+		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+	}
+	return info.Add("service", "regent").Add("servicefile", fmt.Sprintf("/proc/self/fd/%d", fd)), done, nil
+}

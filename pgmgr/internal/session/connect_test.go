@@ -1,0 +1,61 @@
+package session
+
+import (
+	"errors"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// pgconn reports each attempt on its own line, but status output and logs need a single line.
+func TestAFailedConnectionIsOneLine(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	host, text, err := net.SplitHostPort(l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, err := strconv.Atoi(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	_, err = Target{Host: host, Port: port, Database: "postgres", As: spec.Credentials{Username: "u", Password: "p"}}.Connect(t.Context())
+	if err == nil || strings.ContainsAny(err.Error(), "\n\t") || strings.Count(err.Error(), "connection refused") != 1 {
+		t.Errorf("%v", err)
+	}
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("%v hides its cause", err)
+	}
+}
+
+func TestLibpqVariablesDoNotReachTheAgentsSessions(t *testing.T) {
+	for variable := range libpqDefaults {
+		t.Setenv(variable, "nonsense")
+	}
+	for _, variable := range []string{"PGSERVICE", "PGSERVICEFILE", "PGHOST", "PGPORT", "PGDATABASE", "PGSSLMODE", "PGOPTIONS", "PGTZ"} {
+		t.Setenv(variable, "nonsense")
+	}
+	s := Target{Host: "127.0.0.1", Port: 5, Database: "d", As: spec.Credentials{Username: "u", SSLMode: "require"}}
+	cfg, err := s.PgConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cfg.Host != s.Host || cfg.Port != 5 || cfg.Database != "d" || cfg.TLSConfig == nil ||
+		cfg.SSLNegotiation != "" || len(cfg.RuntimeParams) != len(s.own())+1 {
+		t.Errorf("the session is %+v", cfg)
+	}
+	s.As.SSLRootCert = os.DevNull
+	if _, err := s.PgConfig(); err == nil {
+		t.Error("the configured sslrootcert, which is empty, was ignored")
+	}
+}

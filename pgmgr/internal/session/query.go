@@ -1,0 +1,155 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+)
+
+// Row runs a statement and returns its first row as text; NULL is "".
+func Row(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string) ([]string, error) {
+	params := make([][]byte, len(args))
+	for i, a := range args {
+		params[i] = []byte(a)
+	}
+	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	if res.Err != nil {
+		return nil, res.Err
+	}
+	if len(res.Rows) == 0 {
+		return nil, ErrNoRow
+	}
+	return texts(res.Rows[0]), nil
+}
+
+// ErrNoRow means that a query returned nothing.
+var ErrNoRow = errors.New("no row")
+
+// Column runs a statement and returns its first column.
+func Column(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string) ([]string, error) {
+	params := make([][]byte, len(args))
+	for i, a := range args {
+		params[i] = []byte(a)
+	}
+	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	if res.Err != nil {
+		return nil, res.Err
+	}
+	var out []string
+	for _, r := range res.Rows {
+		out = append(out, string(r[0]))
+	}
+	return out, nil
+}
+
+func texts(row [][]byte) []string {
+	out := make([]string, len(row))
+	for i, v := range row {
+		out[i] = string(v)
+	}
+	return out
+}
+
+// ReplicationCommand runs a command of the replication protocol and returns its
+// first row.
+func ReplicationCommand(ctx context.Context, conn *pgconn.PgConn, command string) ([][]byte, error) {
+	results, err := conn.Exec(ctx, command).ReadAll()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", command, err)
+	}
+	if len(results) == 0 || len(results[0].Rows) == 0 {
+		return nil, fmt.Errorf("%s: %w", command, ErrNoRow)
+	}
+	return results[0].Rows[0], nil
+}
+
+// Identity is the answer to IDENTIFY_SYSTEM.
+type Identity struct {
+	SystemID events.SystemID
+	Timeline events.Timeline
+	LSN      events.LSN
+}
+
+// IdentifySystem asks over a replication connection.
+func IdentifySystem(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
+	r, err := ReplicationCommand(ctx, conn, "IDENTIFY_SYSTEM")
+	if err != nil {
+		return Identity{}, err
+	}
+	if len(r) < 3 {
+		return Identity{}, fmt.Errorf("IDENTIFY_SYSTEM: %d columns", len(r))
+	}
+	tl, err := strconv.ParseUint(string(r[1]), 10, 32)
+	if err != nil {
+		return Identity{}, fmt.Errorf("IDENTIFY_SYSTEM: timeline: %w", err)
+	}
+	lsn, err := events.ParseLSN(string(r[2]))
+	if err != nil {
+		return Identity{}, fmt.Errorf("IDENTIFY_SYSTEM: %w", err)
+	}
+	return Identity{SystemID: events.SystemID(r[0]), Timeline: events.Timeline(tl), LSN: lsn}, nil
+}
+
+// GoneTimeout limits a request for WAL. A healthy server answers at once.
+const GoneTimeout = 2 * time.Second
+
+// AskWAL asks for WAL as a walreceiver does, without a slot.
+func AskWAL(conn *pgconn.PgConn, from events.LSN, tl events.Timeline) error {
+	conn.Frontend().SendQuery(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION PHYSICAL %s TIMELINE %d", from, tl)})
+	return conn.Frontend().Flush()
+}
+
+// streamedHead is the size of the header before the WAL in a stream message: its kind, two positions and the time.
+const streamedHead = 25
+
+// StreamWAL reads length bytes of WAL from the upstream as a walreceiver does. It is for members that have only
+// replication access there. there is false if the upstream does not have that WAL.
+func StreamWAL(
+	ctx context.Context, conn *pgconn.PgConn, from events.LSN, length int, tl events.Timeline,
+) (wal []byte, there bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, GoneTimeout)
+	defer cancel()
+	if err := AskWAL(conn, from, tl); err != nil {
+		return nil, false, err
+	}
+	for len(wal) < length {
+		msg, err := conn.ReceiveMessage(ctx)
+		if err == nil {
+			if e, refused := msg.(*pgproto3.ErrorResponse); refused {
+				err = pgconn.ErrorResponseToPgError(e)
+			}
+		}
+		if ctx.Err() != nil || fail.SQLCode(err) != "" {
+			return nil, false, nil // the upstream's WAL ends earlier, or that part was removed
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		switch msg := msg.(type) {
+		case *pgproto3.CopyData:
+			if len(msg.Data) > streamedHead && msg.Data[0] == 'w' {
+				wal = append(wal, msg.Data[streamedHead:]...)
+			}
+		case *pgproto3.CopyDone, *pgproto3.ReadyForQuery:
+			return wal, true, nil // the timeline ended there
+		}
+	}
+	return wal[:length], true, nil
+}
+
+// IsRecovering asks whether the server is a standby.
+func IsRecovering(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
+	r, err := Row(ctx, conn, "SELECT pg_catalog.pg_is_in_recovery()")
+	if err != nil {
+		return false, fmt.Errorf("query the role: %w", err)
+	}
+	return r[0] == "t", nil
+}

@@ -1,0 +1,141 @@
+package spec
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// retryInterval is the default for wal_retrieve_retry_interval. With PostgreSQL's five seconds a standby is slow to
+// notice that its upstream is back. Each retry also runs restore_command, so PostgreSQL's default stays if one is
+// configured. See RetryUpstream.
+const retryInterval = "100ms"
+
+// ServerParameters are the parameters with their defaults and corrections, as
+// written to postgresql.conf. warnings name what was corrected.
+func (c Config) ServerParameters(version int) (params map[string]string, warnings []string) {
+	params = map[string]string{"wal_retrieve_retry_interval": retryInterval}
+	if c.StandbyRestoreCommand() != "" {
+		clear(params)
+	}
+	for name, value := range c.Parameters {
+		name = strings.ToLower(name)
+		switch bad := pgconf.BadParameter(name, value); {
+		case bad != "":
+			warnings = append(warnings, fmt.Sprintf("postgresql parameter %q is ignored: it %s", name, bad))
+		case name == "data_directory":
+			warnings = append(warnings, "postgresql parameter data_directory is ignored, data_dir says where it is")
+		case !slices.Contains(pgconf.RecoveryGUCs(), name):
+			params[name] = value
+		}
+	}
+	warnings = append(warnings, pgconf.ApplyDefaults(params, version)...)
+	params["listen_addresses"] = c.ListenAddresses
+	params["port"] = strconv.Itoa(c.Port)
+	params["cluster_name"] = c.Scope
+	return params, warnings
+}
+
+// CommandLine returns the postmaster's command line. For hot standby, some parameters must be at least as high as in
+// the control file. raised lists those that were raised to that.
+func (c Config) CommandLine(params map[string]string, control pgdata.Control, standby bool) (args []string, raised Changes) {
+	args = []string{c.Tool("postgres"), "-D", c.DataDir, "--config-file=" + c.ConfFile()}
+	raised = Changes{}
+	for _, name := range pgconf.CommandLineNames() {
+		value := params[name]
+		for _, limit := range control.StandbyLimits() {
+			if standby && limit.Name == name && Atoi(value) < limit.Value {
+				raised[name] = Change{Old: strconv.Itoa(limit.Value), New: value}
+				value = strconv.Itoa(limit.Value)
+			}
+		}
+		args = append(args, "--"+name+"="+value)
+	}
+	return args, raised
+}
+
+// Atoi reads a number that was validated before; anything else is 0.
+func Atoi(s string) int {
+	n, err := strconv.Atoi(s)
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+// Words describes the parameters that are too low.
+func (c Changes) Words() string {
+	var out []string
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		out = append(out, fmt.Sprintf("%s is %s, and must be %s", name, c[name].Old, c[name].New))
+	}
+	return strings.Join(out, "; ")
+}
+
+// Change is a parameter change that needs a restart, in Patroni's format. The new value is "?" if it is unknown.
+type Change struct {
+	Old string `json:"old_value"`
+	New string `json:"new_value"`
+}
+
+// Changes maps parameter names to their pending changes.
+type Changes map[string]Change
+
+// And merges in the parameters that a standby had to raise. If both have a parameter, the entry of c wins.
+func (c Changes) And(raised Changes) Changes {
+	out := Changes{}
+	maps.Copy(out, raised)
+	maps.Copy(out, c)
+	return out
+}
+
+// Document returns the JSON that is published, or nil if no change is pending.
+func (c Changes) Document() json.RawMessage {
+	if len(c) == 0 {
+		return nil
+	}
+	b, err := json.Marshal(c)
+	if err != nil {
+		return nil // strings always can be encoded
+	}
+	return b
+}
+
+// ParameterIn looks a parameter up, in any case.
+func ParameterIn(params map[string]string, name string) (string, bool) {
+	for key, value := range params {
+		if strings.EqualFold(key, name) {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// These are the parameters of synchronous mode.
+const (
+	GUCSyncNames = "synchronous_standby_names"
+	// GUCSyncHeld marks a configuration in which the agent, not the user, manages synchronous_standby_names. It is in the
+	// same file, so that a restarted agent or server finds both together.
+	GUCSyncHeld  = "regent.synchronous_mode"
+	GUCSyncSlots = "synchronized_standby_slots"
+)
+
+// These parameters decide which background workers run.
+const (
+	GUCWorkers = "max_worker_processes"
+	GUCPreload = "shared_preload_libraries"
+)
+
+// AsOptions renders settings for a server's command line, where they override all files.
+func AsOptions(settings map[string]string) (args []string) {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		args = append(args, "-c", name+"="+settings[name])
+	}
+	return args
+}

@@ -1,0 +1,194 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// These are the configuration files.
+const (
+	HBAConf   = "pg_hba.conf"
+	IdentConf = "pg_ident.conf"
+	AutoConf  = "postgresql.auto.conf" // always in the data directory
+	// CopyEnd is the suffix of the copies in the data directory of configuration files that are kept elsewhere.
+	CopyEnd = ".backup"
+)
+
+// DataPath is a file of the data directory.
+func (c Config) DataPath(name string) string { return filepath.Join(c.DataDir, name) }
+
+// ConfPath is a file of the directory of configuration files.
+func (c Config) ConfPath(name string) string {
+	return filepath.Join(cmp.Or(c.ConfigDir, c.DataDir), name)
+}
+
+// ConfName is the main configuration file's name without .conf.
+func (c Config) ConfName() string { return cmp.Or(c.ConfigBaseName, "postgresql") }
+
+// ConfFile is the generated configuration.
+func (c Config) ConfFile() string { return c.ConfPath(c.ConfName() + ".conf") }
+
+// BaseConf is the original configuration, which ConfFile includes.
+func (c Config) BaseConf() string { return c.ConfPath(c.ConfName() + ".base.conf") }
+
+// ConfApart reports whether the configuration files are outside the data directory, so that neither initdb nor a base
+// backup provides them.
+func (c Config) ConfApart() bool { return filepath.Clean(c.ConfPath("")) != filepath.Clean(c.DataDir) }
+
+// WrittenSetting returns the last value of a setting in the server's own files, or "" if they do not have it. Included files
+// are not read: Regent and Patroni both write the settings in question after the include.
+func (c Config) WrittenSetting(name string) (string, error) {
+	for _, file := range []string{c.DataPath(AutoConf), c.ConfFile()} {
+		b, err := os.ReadFile(file)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return "", err
+		}
+		if value, ok := pgconf.LastSetting(string(b), name); ok {
+			return value, nil
+		}
+	}
+	return "", nil
+}
+
+// DataVersion is the major version of the data directory, 0 if it holds none.
+func (c Config) DataVersion() int {
+	b, err := os.ReadFile(c.DataPath("PG_VERSION"))
+	if err != nil {
+		return 0
+	}
+	return Atoi(strings.TrimSpace(string(b)))
+}
+
+// These files make the server start in recovery.
+const (
+	StandbySignal  = "standby.signal"
+	RecoverySignal = "recovery.signal"
+	BackupLabel    = "backup_label"
+)
+
+// Listening is where a server listens: its port, its first socket directory and its first address, both
+// empty if there is none.
+type Listening struct {
+	Port               int
+	SocketDir, Address string
+}
+
+// ListensAt reads from postmaster.pid where the server listens, or listened when the host failed. That differs from the
+// configuration while a restart is pending.
+func ListensAt(dir string) Listening {
+	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	if err != nil {
+		return Listening{}
+	}
+	lines := strings.Split(string(b), "\n") // pid, directory, start time, port, socket directory, address (pidfile.h)
+	if len(lines) < 4 {
+		return Listening{}
+	}
+	port, err := strconv.Atoi(strings.TrimSpace(lines[3]))
+	if err != nil || port < 1 || port > 65535 {
+		return Listening{}
+	}
+	at := Listening{Port: port}
+	if len(lines) > 6 { // a line that is being written has no end yet
+		at.SocketDir, at.Address = strings.TrimSpace(lines[4]), strings.TrimSpace(lines[5])
+	}
+	return at
+}
+
+// PIDFile is the pid in postmaster.pid, 0 if there is none.
+func PIDFile(dir string) int {
+	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	if err != nil {
+		return 0
+	}
+	first, _, _ := strings.Cut(string(b), "\n")
+	pid, err := strconv.Atoi(strings.TrimSpace(first))
+	if err != nil {
+		return 0
+	}
+	return pid
+}
+
+// Starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
+// connect instead would put a FATAL line into its log each time.
+func Starting(dataDir string, pid int) bool {
+	const statusLine = 7 // pidfile.h
+	b, _ := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
+	lines := strings.Split(string(b), "\n")
+	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == "starting"
+}
+
+// RecoveryConf is the file with which older scripts request recovery. PostgreSQL refuses to start if it exists.
+const RecoveryConf = "recovery.conf"
+
+// These names belong to data that an upgrade or a restore has replaced and retains.
+const (
+	RetainedInfix = ".kept-"
+	// StampName is the file that records the generation of a data directory, and of each copy of it.
+	StampName = "regent.generation"
+	// DisabledControl is the name that pg_upgrade gives the control file of data whose files it has linked.
+	DisabledControl = "global/pg_control.old"
+	LiveControl     = "global/pg_control"
+	// VersionName substitutes for PG_VERSION in retained data that lacks it. The names of its tablespace directories
+	// depend on the version.
+	VersionName = "regent.version"
+	// RemovedEnd is appended to the name of a retained directory that is being deleted, so that a partly deleted one is
+	// not mistaken for usable.
+	RemovedEnd = ".removed"
+)
+
+// RetainedSuffix ends the names of a generation's retained directories.
+func RetainedSuffix(generation string) string {
+	return RetainedInfix + cmp.Or(generation, "original")
+}
+
+// RetainedDir returns where a generation's data is retained.
+func (c Config) RetainedDir(generation string) string { return c.Home() + RetainedSuffix(generation) }
+
+// Stamp returns the generation recorded in the data directory, or "" if there is none.
+func (c Config) Stamp() string {
+	b, _ := os.ReadFile(c.DataPath(StampName)) // an unreadable file means no generation
+	return string(b)
+}
+
+// Home returns the real path of the data directory, even while DataDir is a dangling link.
+func (c Config) Home() string {
+	dir := filepath.Clean(disk.RealPath(c.DataDir))
+	to, err := os.Readlink(dir)
+	switch {
+	case err != nil:
+		return dir
+	case filepath.IsAbs(to):
+		return filepath.Clean(to)
+	}
+	return filepath.Join(filepath.Dir(dir), to)
+}
+
+// WALPath is a file of pg_wal.
+func (c Config) WALPath(name string) string { return c.DataPath("pg_wal/" + name) }
+
+// BinariesDir returns the directory of the binaries, also if they are found in PATH.
+func (c Config) BinariesDir() string {
+	return cmp.Or(c.BinDir, filepath.Dir(disk.RealPath(c.BinaryPath("postgres"))))
+}
+
+// BinaryPath returns the path of a binary, or "" if it is not found.
+func (c Config) BinaryPath(name string) string {
+	path := c.Tool(name)
+	if c.BinDir != "" {
+		return path
+	}
+	path, err := exec.LookPath(path)
+	if err != nil {
+		return ""
+	}
+	return path
+}

@@ -1,0 +1,36 @@
+package spec
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+// FuzzHostPort checks that no connection string causes a panic.
+func FuzzHostPort(f *testing.F) {
+	for _, s := range []string{`a b='c' \`, "host=a,b port=1,", "host='", "\u00a0=\x85"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(_ *testing.T, text string) { HostPort(text) })
+}
+
+func TestHostAndPortOfAConninfo(t *testing.T) {
+	t.Parallel()
+	for in, want := range map[string]string{
+		"user=a host=h port=1": "h:1", "host=h": "h:5432", "": "", "port=3": "", "host = 'a b' port= 7": "a b:7",
+		"host=fd00::1 port=5433": "[fd00::1]:5433", "host=h port=x": "",
+	} {
+		if got := HostPort(in); got != want {
+			t.Errorf("host and port of %q: %q, want %q", in, got, want)
+		}
+	}
+}
+
+func TestPasswordFileIsEscaped(t *testing.T) {
+	t.Parallel()
+	up := events.Upstream{Host: "fe80::1", Port: 5432}
+	if got := PassLines(up, Credentials{Username: `a:b`, Password: `p\:x`},
+		Credentials{Username: "none"}); got != `fe80\:\:1:5432:*:a\:b:p\\\:x`+"\n" {
+		t.Errorf("password file: %q", got)
+	}
+}
