@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
 	run(t, root, apidiff, "write", filepath.Join(today, "names.gz"))
 	breaks := func(from, to string) []string {
 		report := run(t, ".", apidiff, "compare", filepath.Join(from, "names.gz"), filepath.Join(to, "names.gz"))
+		report = regexp.MustCompile(`, method set of \w+:`).ReplaceAllString(report, ":") // its wording for an alias
 		return strings.FieldsFunc(report, func(r rune) bool { return r == '\n' })
 	}
 	conflicts, unused := conflicts(t), conflicts(t)
