@@ -1,0 +1,182 @@
+package guard
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// fence is the state of a fencing in progress (S2). It sends SIGINT at D−B. If client backends remain, it sends SIGQUIT
+// at D−B/2 and kills the process tree at D−B/4. A fence cannot be canceled. It ends when the server is down.
+type fence struct {
+	begun    events.Instant
+	deadline events.Instant // D
+	budget   time.Duration  // B
+	stage    stage
+	// urgent is set once client backends have survived a stage. Later scans allow no settling time.
+	urgent bool
+	// last holds the backends that survived the previous stage.
+	last clients
+	// lastScanEmpty is set if the last scan found no client backend. The next scan may then take twice as long.
+	lastScanEmpty bool
+	// clear is set if no client backend was left after D−B/4. No new session can start, so later scans get a long timeout,
+	// which an overloaded host needs.
+	clear bool
+}
+
+type stage int
+
+const (
+	askedFast      stage = iota // SIGINT was sent
+	askedImmediate              // SIGQUIT was sent, or was not needed because no client backend was left
+	watching                    // past D−B/4: any client backend is killed on sight
+)
+
+// These intervals apply when a fence has nothing left to kill. It keeps scanning while the server finishes its shutdown
+// checkpoint and archiving, which may continue past D.
+const (
+	watchClose   = 20 * time.Millisecond  // until a second after D
+	watchWide    = 250 * time.Millisecond // afterwards; a watchdog may need a keepalive every second
+	watchTimeout = time.Second
+)
+
+// settle is how long a process must be seen to count as a client backend. This excludes backends that are exiting. A
+// scan may take longer than that by scanTimeout or by a sixteenth of the budget, whichever is more.
+const (
+	settle      = 10 * time.Millisecond
+	scanTimeout = 25 * time.Millisecond
+)
+
+func (f *fence) quitAt() events.Instant { return f.deadline.Add(-f.budget / 2) }
+func (f *fence) killAt() events.Instant { return f.deadline.Add(-f.budget / 4) }
+
+// beginFenceIfDue begins fencing if the armed deadline requires it. Both the timer and commands call it, because a
+// command may run before a late timer. Called with mu held.
+func (g *guard) beginFenceIfDue(now events.Instant) {
+	if g.armed == nil || g.fence != nil || now.Before(fenceBegin(*g.armed)) {
+		return
+	}
+	g.beginFence(now, g.armed.Deadline, g.armed.Budget, "the deadline was not extended in time")
+}
+
+// beginFence begins fencing. Called with mu held.
+func (g *guard) beginFence(now, deadline events.Instant, budget time.Duration, why string) {
+	f := &fence{begun: now, deadline: deadline, budget: budget}
+	g.fence = f
+	late := !now.Before(f.killAt())
+	if late {
+		// This process was frozen or starved until after the graceful stages (S24). It kills first and reports afterwards.
+		f.stage = watching
+		g.kill()
+	}
+	g.log.Warn("fence begun", "pid", g.pid, "why", why, "until_deadline", deadline.Sub(now))
+	g.emit(keeper.Event{Kind: keeper.FenceBegun, At: now, Note: why})
+	if late {
+		g.escalate("kill", "fencing began too late for a graceful stop")
+		return
+	}
+	g.signal(syscall.SIGINT)
+	g.setTimer(f.quitAt())
+}
+
+// runFence is the fence's goroutine. It wakes when the timer fires, and returns when the timer is closed.
+func (g *guard) runFence() {
+	for g.timer.wait() == nil {
+		g.fenceStep(mono.Now())
+	}
+	g.scans.Wait()
+}
+
+// fenceStep does what is due and sets the timer for what comes next.
+func (g *guard) fenceStep(now events.Instant) {
+	g.mu.Lock()
+	g.beginFenceIfDue(now)
+	f, skip := g.fence, g.fence == nil || g.killing || g.phase != running
+	var due stage
+	settling, waitLimit := settle, scanTimeout
+	var last clients
+	if !skip {
+		last = f.last
+		due, waitLimit = f.stage, max(scanTimeout, f.budget/16)
+		if f.urgent {
+			settling = 0
+		}
+		switch {
+		case f.clear:
+			waitLimit = watchTimeout
+		case f.lastScanEmpty:
+			waitLimit *= 2
+		}
+		switch {
+		case due == askedFast && now.Before(f.quitAt()):
+			g.setTimer(f.quitAt())
+			skip = true
+		case due == askedImmediate && now.Before(f.killAt()):
+			g.setTimer(f.killAt())
+			skip = true
+		}
+		if !now.Before(f.killAt()) {
+			due = watching // a keeper that runs late skips the stages that it missed
+		}
+	}
+	g.mu.Unlock()
+	if skip {
+		return // nothing is due, or the killer has taken over and needs no timer
+	}
+	// If a backend that survived the previous stage is still alive, no full scan is needed.
+	remain := last.stillAlive()
+	if !remain.any() {
+		remain = g.clientsRemain(f.begun, settling, settling+waitLimit)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.fence != f || g.phase != running {
+		return
+	}
+	g.fenceVerdict(f, due, remain)
+}
+
+// fenceVerdict escalates as far as the remaining clients require. Called with mu held.
+func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
+	g.triggerCallback() // the virtual IP must be gone before another member leads; remaining clients are ended next
+	if remain.any() {
+		f.urgent, f.last = true, remain
+		if due == askedFast {
+			g.escalate("immediate", remain.String())
+			g.signal(syscall.SIGQUIT)
+		} else {
+			g.kill()
+			// The killer does its own scan. Kill the known backends without waiting for it.
+			for pid := range remain.seen {
+				_ = unix.Kill(pid, unix.SIGKILL) // the killer reports what can't be killed
+			}
+			g.escalate("kill", remain.String())
+			return
+		}
+	}
+	now := mono.Now()
+	f.lastScanEmpty, f.clear = true, due == watching
+	g.watchdog.NoClients()
+	switch {
+	case due == askedFast:
+		f.stage = askedImmediate
+		g.setTimer(f.killAt())
+	case now.Before(f.deadline.Add(time.Second)):
+		f.stage = watching
+		g.setTimer(now.Add(watchClose))
+	default:
+		f.stage = watching
+		g.setTimer(now.Add(watchWide))
+	}
+}
+
+// escalate reports the next stage. Called with mu held.
+func (g *guard) escalate(to, why string) {
+	g.log.Warn("fence escalated", "pid", g.pid, "to", to, "why", why)
+	g.emit(keeper.Event{Kind: keeper.FenceEscalated, At: mono.Now(), Note: to + ": " + why})
+}
