@@ -13,6 +13,7 @@ func components() [][2]string {
 		{"internal/daemon/agent.", "patroni.ha"},
 		{"internal/daemon/api.", "patroni.api"},
 		{"pgmgr.", "patroni.postgresql"},
+		{"pgmgr/internal/", "patroni.postgresql"},
 		{"dcs/embedded.", "patroni.dcs.raft"},
 		{"dcs/etcd3.", "patroni.dcs.etcd3"},
 		{"dcs/consul.", "patroni.dcs.consul"},

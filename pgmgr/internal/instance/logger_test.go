@@ -1,0 +1,25 @@
+package instance_test
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/base/logging"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// The setting log.loggers and the field %(name)s go by the package that logs.
+func TestThePartsOfPgmgrLogAsPatroniPostgresql(t *testing.T) {
+	cfg := spec.Config{DataDir: t.TempDir()}
+	if err := errors.Join(os.WriteFile(cfg.DataPath("PG_VERSION"), nil, 0o600), os.Chmod(cfg.DataDir, 0o770)); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	instance.Offline(cfg, logging.Open(&out, logging.Options{Format: "%(name)s"}).Logger).RepairMode()
+	if got := strings.TrimSpace(out.String()); got != "patroni.postgresql" {
+		t.Errorf("the warning comes from %q", got)
+	}
+}
