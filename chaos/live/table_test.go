@@ -65,7 +65,6 @@ var withoutHealthReport = []string{
 	"01-replica-postgres-stopped", "05-replica-promoted", "06a-primary-crashed", "06a-stop-held-up", "06c-timeout-0", "12-reinit",
 	"12-restart",
 	"12-switchover", "26-killed-in-switchover", "30-store-slow", "37-logical-slot", "5-switchover",
-	"3-witness-cut-from-standby", // the assessment checks only the links of the leader
 }
 
 func TestEveryRowChecksWhatTheOperatorIsTold(t *testing.T) {

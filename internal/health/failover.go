@@ -66,7 +66,7 @@ func (f Failover) String() string {
 func (a *assessor) checkFailover() {
 	f, stable := &a.Failover, a.leader.settled() && !a.has(Suspended, "")
 	e, remedy := a.successor(), ""
-	switch down, majorityLost := a.majorityNeedsLeader(); {
+	switch repair, majorityLost := a.majorityNeedsLeader(); {
 	case slices.ContainsFunc(a.Reports, func(r Report) bool { return r.Phase == events.PhaseAside }) && e.winner.Member == "":
 		f.Obstacle = "an upgrade or restore is under way"
 	case a.Rules.Paused:
@@ -82,9 +82,7 @@ func (a *assessor) checkFailover() {
 		}
 	case majorityLost:
 		f.Obstacle = "the store would lose its majority together with " + string(a.Leader)
-		if down {
-			remedy = "Bring back the store's voters that are down."
-		} else if !a.has(SiteStoreMajority, "") { // which says the same
+		if remedy = repair; repair == "" && !a.has(SiteStoreMajority, "") { // which says the same
 			remedy = "Give the store three voters on three hosts. A witness can be one of them."
 		}
 	default:

@@ -77,9 +77,9 @@ type Report struct {
 	Disks       []Disk        `json:"disks,omitempty"`
 	// StoreHeard is how long ago the store last answered it, or 0 if that is not known.
 	StoreHeard time.Duration `json:"store_heard,omitempty"`
-	// StoreDown is set by the leader only.
+	// StoreDown are the servers that don't work as seen from this member. It is set by the leader, and by members with a site.
 	StoreDown []StoreServer `json:"store_down,omitempty"`
-	// StoreVoters is set by the leader, and for the embedded store by the others too.
+	// StoreVoters is set by the same members, and for the embedded store by the others too.
 	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`

@@ -53,7 +53,7 @@ func (a *assessor) siteLoss(site events.Site) SiteLoss {
 	there := func(r Report) bool { return site.Same(a.siteOf(r.Member)) }
 	perhaps := func(r Report) bool { return there(r) || a.siteOf(r.Member) == "" }
 	l := SiteLoss{
-		Site: site, Members: a.members(there), Voters: a.votersIn(site), Store: a.storeSurvives(site, a.leader.StoreDown),
+		Site: site, Members: a.members(there), Voters: a.votersIn(site), Store: a.storeSurvives(site, true),
 		Aftermath: a.without(perhaps),
 	}
 	best := a.without(there)

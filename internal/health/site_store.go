@@ -40,22 +40,26 @@ func (a *assessor) votersIn(site events.Site) (names []string) {
 	return names
 }
 
-// storeSurvives says whether a majority of the voters is outside the site, and not down.
-func (a *assessor) storeSurvives(site events.Site, down []StoreServer) Answer {
-	voters, surely, perhaps := a.leader.StoreVoters, 0, 0
+// storeSurvives says whether a majority of the voters is outside the site. With now, they must also work and reach each other.
+func (a *assessor) storeSurvives(site events.Site, now bool) Answer {
+	voters := a.leader.StoreVoters
+	var surely, perhaps []StoreVoter
 	for _, v := range voters {
 		switch its := a.voterSite(v); {
-		case its.Same(site) || v.among(down):
+		case its.Same(site) || now && a.foundDown(v.Name):
 		case its == "":
-			perhaps++
+			perhaps = append(perhaps, v)
 		default:
-			surely++
+			surely = append(surely, v)
 		}
 	}
+	majority := func(left []StoreVoter) bool {
+		return len(left) > len(voters)/2 && (!now || a.mostVotes(left) > len(voters)/2)
+	}
 	switch {
-	case surely > len(voters)/2:
+	case majority(surely):
 		return Yes
-	case surely+perhaps > len(voters)/2 || len(voters) == 0:
+	case majority(slices.Concat(surely, perhaps)) || len(voters) == 0:
 		return Unknown
 	default:
 		return No
@@ -67,7 +71,7 @@ func (a *assessor) checkStoreSites(sites []events.Site) {
 	var fatal, shares []string
 	unknown, voters := false, a.leader.StoreVoters
 	for _, site := range sites {
-		switch a.storeSurvives(site, nil) {
+		switch a.storeSurvives(site, false) {
 		case No:
 			fatal = append(fatal, string(site))
 			shares = append(shares, fmt.Sprintf("%s has %d of its %d voters", site, len(a.votersIn(site)), len(voters)))

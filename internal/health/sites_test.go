@@ -55,6 +55,16 @@ func (c spread) etcd() {
 	}
 }
 
+// miss has every member check the voters, and those that are named find the server down.
+func (c spread) miss(server string, members ...events.NodeName) {
+	for i := range c.Reports {
+		c.Reports[i].StoreVoters = c.of("e1").StoreVoters
+	}
+	for _, name := range members {
+		c.of(name).StoreDown = append(c.of(name).StoreDown, StoreServer{Name: server, Addr: server + ":2380", Why: "timeout"})
+	}
+}
+
 const remoteOnly = events.CrossSiteRemoteOnly
 
 var layouts = []struct {
@@ -86,6 +96,18 @@ var layouts = []struct {
 		"outage; outage", "site-store-majority", "The store would lose its majority. e1 would stop leading."},
 	{"a voter is down", "e1 w1", "e1 w1 n1", func(c spread) { c.of("e1").StoreDown = []StoreServer{{Name: "n1"}} },
 		"outage; survives; outage", "store-degraded no-successor", "The store would lose its majority. Nobody would take over."},
+	{"all find the witness down", "e1 e2 w1 w2", "e1 e2 w1 w2 n1", func(c spread) { c.miss("n1", "e1", "e2", "w1", "w2") },
+		"outage; survives; outage", "store-degraded", "n1 at n1:2380 doesn't work"},
+	{"the witness is cut from the standbys", "e1 e2 w1 w2", "e1 e2 w1 w2 n1", func(c spread) { c.miss("n1", "w1", "w2") },
+		"outage; survives; survives", "store-degraded", "n1 at n1:2380 can't be reached from w1, w2"},
+	{"the witness is cut from one standby", "e1 e2 w1 w2", "e1 e2 w1 w2 n1", func(c spread) { c.sync(remoteOnly, "w1"); c.miss("n1", "w2") },
+		"survives; survives; survives", "store-degraded", "can't be reached from w2"},
+	{"the witness is cut from the only standby", "e1 w1", "e1 w1 n1", func(c spread) { c.miss("n1", "w1") },
+		"outage; survives; survives", "store-degraded no-successor", "Repair the network between the store's voters."},
+	{"the witness is cut from the primary", "e1 w1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly, "w1"); c.miss("n1", "e1") },
+		"survives; survives; outage", "store-degraded", "If the leader died now: w1 would take over"},
+	{"two standbys' servers of etcd are apart", "e1 w1 n1", "e1 w1 n1", func(c spread) { c.etcd(); c.miss("etcd-n1", "w1") },
+		"outage; survives; survives", "store-degraded no-successor", "can't be reached from w1"},
 	{"a local synchronous standby", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync("", "e2") },
 		"outage; survives; survives", "site-commits-local", "Nobody would take over: w1 is not a synchronous standby."},
 	{"the same, in another case", "e1 e2 w1", "e1 w1 n1", func(c spread) { c.sync("", "e2"); c.of("e2").Key.Site = "East" },

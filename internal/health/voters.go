@@ -47,25 +47,61 @@ func (a *assessor) diesWithLeader(v StoreVoter) bool {
 	return len(beside) == 1 && beside[0].Name == a.Leader
 }
 
-// isDown reports whether the leader has found a voter down. That takes some seconds, so a voter also counts if it is the
-// agent of a member that doesn't answer.
-func (a *assessor) isDown(v StoreVoter) bool {
-	return v.among(a.leader.StoreDown) || v.Embedded && a.report(events.NodeName(v.Name)).Unreachable != ""
+// foundDown reports whether the leader has found a server down, and no standby knows better. A standby with a site checks the
+// servers too. Its silence counts only for the embedded store, whose servers can always be asked.
+func (a *assessor) foundDown(name string) bool {
+	v := StoreVoter{Name: name}
+	return v.among(a.leader.StoreDown) && !slices.ContainsFunc(a.Reports, func(r Report) bool {
+		listed := slices.ContainsFunc(r.StoreVoters, func(its StoreVoter) bool { return its.Embedded && its.Name == name })
+		return r.Key.Site != "" && listed && !v.among(r.StoreDown)
+	})
 }
 
-// majorityNeedsLeader reports whether a voter is down, and whether the store would have no majority without the leader's
-// host.
-func (a *assessor) majorityNeedsLeader() (someDown, needs bool) {
-	down, lost, left := 0, 0, 0
+// isDown is foundDown. That takes some seconds, so a voter also counts if it is the agent of a member that doesn't answer.
+func (a *assessor) isDown(v StoreVoter) bool {
+	return a.foundDown(v.Name) || v.Embedded && a.report(events.NodeName(v.Name)).Unreachable != ""
+}
+
+// misses reports whether one voter is known not to reach another. The members on its host speak for a server of etcd.
+func (a *assessor) misses(from, to StoreVoter) bool {
+	if from.Embedded {
+		return to.among(a.report(events.NodeName(from.Name)).StoreDown)
+	}
+	return slices.ContainsFunc(a.membersBeside(from), func(m events.Member) bool { return to.among(a.report(m.Name).StoreDown) })
+}
+
+// mostVotes returns how many votes the best connected of these voters could get from them.
+func (a *assessor) mostVotes(voters []StoreVoter) (most int) {
+	for _, candidate := range voters {
+		votes := 0
+		for _, v := range voters {
+			if !a.misses(candidate, v) && !a.misses(v, candidate) {
+				votes++
+			}
+		}
+		most = max(most, votes)
+	}
+	return most
+}
+
+// majorityNeedsLeader reports whether the store would have no majority without the leader's host. repair says what to do
+// about voters or links that are down, and is empty if none is.
+func (a *assessor) majorityNeedsLeader() (repair string, needs bool) {
+	var left []StoreVoter
+	lost := false
 	for _, v := range a.leader.StoreVoters {
 		switch {
 		case a.isDown(v):
-			down++
+			repair = "Bring back the store's voters that are down."
 		case a.diesWithLeader(v):
-			lost++
+			lost = true
 		default:
-			left++
+			left = append(left, v)
 		}
 	}
-	return down > 0, lost > 0 && left <= down+lost
+	votes := a.mostVotes(left)
+	if repair == "" && votes < len(left) {
+		repair = "Repair the network between the store's voters."
+	}
+	return repair, lost && votes <= len(a.leader.StoreVoters)/2
 }

@@ -197,13 +197,23 @@ func (a *assessor) checkStore() {
 	a.add(StoreUnreachable, severity, "", title, cmp.Or(r.Trouble.Cause, a.StoreError), cmp.Or(r.Trouble.Remedy, restoreStore))
 }
 
-// checkStoreServers reports the store's servers that are down while it still has a majority. Those of the embedded
-// store are mostly members.
+// checkStoreServers reports the store's servers that are down or cut off from some members, while it still has a majority.
+// Those of the embedded store are mostly members.
 func (a *assessor) checkStoreServers() {
-	for _, s := range a.leader.StoreDown {
-		if a.report(events.NodeName(s.Name)).Unreachable == "" {
-			a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s doesn't work.", s.Name, s.Addr), s.Why,
-				"Repair or replace it: if the store loses its majority, the primary stops.")
+	seen := map[string]bool{}
+	for _, r := range append([]Report{a.leader}, a.Reports...) {
+		for _, s := range r.StoreDown {
+			switch {
+			case seen[s.Name] || a.report(events.NodeName(s.Name)).Unreachable != "":
+			case a.foundDown(s.Name):
+				a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s doesn't work.", s.Name, s.Addr), s.Why,
+					"Repair or replace it: if the store loses its majority, the primary stops.")
+			default:
+				from := a.members(func(r Report) bool { return StoreVoter{Name: s.Name}.among(r.StoreDown) })
+				a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s can't be reached from %s.", s.Name, s.Addr, join(from)),
+					s.Why, "Check that it runs, and repair the network between them: another failure could cost the store its majority.")
+			}
+			seen[s.Name] = true
 		}
 	}
 }

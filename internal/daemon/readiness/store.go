@@ -23,10 +23,11 @@ const (
 )
 
 // StoreChecker finds servers of the store that are down while a majority still works. Normal requests to the store
-// don't reveal that. Only the leader checks, so the store is asked once per cluster.
+// don't reveal that. Without sites only the leader checks, so the store is asked once per cluster. A standby with a site checks
+// too, because the leader can't see a failed link between two other sites.
 //
-// A standby only lists the voters of the embedded store, and seldom. So they are known right after a failover, and under
-// a leader of an older release.
+// Any other standby only lists the voters of the embedded store, and seldom. So they are known right after a failover, and
+// under a leader of an older release.
 type StoreChecker struct {
 	store    dcs.Surveyor
 	snapshot func() *fsm.State
@@ -96,12 +97,12 @@ func (c *StoreChecker) membersChanged() bool {
 func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	s := c.snapshot()
 	works := s != nil && s.Store.DownSince == 0
-	leads := works && (s.Phase == fsm.Leading || s.Phase == fsm.Relaying)
-	if !leads {
+	checks := works && (s.Phase == fsm.Leading || s.Phase == fsm.Relaying || s.Settings.Site != "")
+	if !checks {
 		c.suspects = nil
 		c.latest.Store(new([]health.StoreServer))
 	}
-	if _, embedded := c.store.(siteTeller); !leads && !(works && embedded) {
+	if _, embedded := c.store.(siteTeller); !checks && !(works && embedded) {
 		c.voters.Store(new([]health.StoreVoter))
 		return idlePoll
 	}
@@ -111,7 +112,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if err != nil {
 		return serversEvery // keep the previous findings
 	}
-	if c.noteVoters(servers); !leads {
+	if c.noteVoters(servers); !checks {
 		if s.Phase != fsm.Following { // it may be about to lead
 			return serversEvery
 		}

@@ -56,6 +56,17 @@ func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
 	}
 }
 
+func TestAStandbyWithASiteChecksTheServersToo(t *testing.T) {
+	state := &fsm.State{Phase: fsm.Following}
+	state.Settings.Site = "west"
+	c := NewStoreChecker(&surveyed{down: "timeout"}, func() *fsm.State { return state })
+	for want := range 2 {
+		if c.check(t.Context()); len(c.Down()) != want {
+			t.Errorf("after %d failed checks, down are %v", want+1, c.Down())
+		}
+	}
+}
+
 type sited struct {
 	surveyed
 	site events.Site
