@@ -58,7 +58,8 @@ func (s *Store) reaches(ctx context.Context) []string {
 }
 
 // askReach returns the status of the voters that could lead without cutting a server off. Those that reach a silent
-// server which this leader does not reach are also in better. Both have nil for the other voters.
+// server which this leader does not reach are also in better, if they have a site. One without would not check the links
+// before it passed the leadership on. Both have nil for the other voters.
 func (s *Store) askReach(ctx context.Context, voters []raft.Server) (answers, better []*Status) {
 	if s.site() == "" {
 		return s.askStatus(ctx, voters, false), make([]*Status, len(voters))
@@ -71,7 +72,7 @@ func (s *Store) askReach(ctx context.Context, voters []raft.Server) (answers, be
 	lost := slices.DeleteFunc(s.silent(), func(name string) bool { return slices.Contains(own, name) })
 	answers = only(answers, func(st *Status) bool { return !slices.ContainsFunc(own, st.misses) })
 	return answers, only(answers, func(st *Status) bool {
-		return slices.ContainsFunc(lost, func(name string) bool { return slices.Contains(st.Reaches, name) })
+		return st.Site != "" && slices.ContainsFunc(lost, func(name string) bool { return slices.Contains(st.Reaches, name) })
 	})
 }
 

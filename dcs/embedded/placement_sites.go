@@ -62,7 +62,7 @@ func (l layout) rank(name events.NodeName, site events.Site) siteRank {
 		return withHolder
 	}
 	for member, its := range l.sites {
-		if member == name || its == site {
+		if member == name || its.Same(site) {
 			return withMembers
 		}
 	}

@@ -202,6 +202,41 @@ func TestADeadServerNeitherMovesTheRaftLeaderNorDelaysAMove(t *testing.T) {
 	})
 }
 
+// A lock holder without a site would give the leadership straight back, because it does not check the links.
+func TestTheRaftLeaderDoesNotGoBackAndForthWithAVoterWithoutASite(t *testing.T) {
+	testset.OnlyAll(t)
+	withSites(t, []events.Site{"", "west", "witness"}, func(c *sited) {
+		c.lead(2)
+		c.put(0, dcs.KeyLeader, "pg01")
+		c.pass(10 * time.Second)
+		c.far.cutLink("west", "witness")
+		c.settlesIn("west", "witness")
+	})
+}
+
+func TestRestartsAndBriefCutsDoNotMoveTheRaftLeader(t *testing.T) {
+	testset.OnlyAll(t)
+	withSites(t, []events.Site{"east", "west", "witness"}, func(c *sited) {
+		c.lead(2)
+		c.put(0, dcs.KeyLeader, "pg01")
+		c.pass(10 * time.Second)
+		term := c.any(2).raft.CurrentTerm()
+		for away := 500 * time.Millisecond; away < 4*time.Second; away += 130 * time.Millisecond {
+			c.close(1)
+			c.pass(away)
+			c.open(1)
+			c.pass(3 * time.Second)
+			c.far.cutLink("west", "witness")
+			c.pass(away / 4)
+			c.far.healLinks()
+			c.pass(3 * time.Second)
+			if now := c.any(2).raft.CurrentTerm(); now != term {
+				t.Fatalf("a restart of %s or a cut of %s took the term from %d to %d", away, away/4, term, now)
+			}
+		}
+	})
+}
+
 func TestAVoterOfAnOlderVersionIsNotKnownToMissAServer(t *testing.T) {
 	servers := []Server{{Name: "a"}, {Name: "b"}}
 	if old := (&Status{Servers: servers}); old.misses("b") {
@@ -209,6 +244,13 @@ func TestAVoterOfAnOlderVersionIsNotKnownToMissAServer(t *testing.T) {
 	}
 	if st := (&Status{Servers: servers, Reaches: []string{"a"}}); st.misses("a") || !st.misses("b") || st.misses("no server") {
 		t.Error("a voter that reaches only a should miss only b")
+	}
+}
+
+func TestASiteHasMembersHoweverItIsSpelled(t *testing.T) {
+	l := layout{holder: "a", sites: map[events.NodeName]events.Site{"a": "east", "b": "west"}}
+	if rank := l.rank("witness", "West"); rank != withMembers {
+		t.Errorf("a witness beside a standby has the rank %d", rank)
 	}
 }
 
