@@ -235,6 +235,12 @@ func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 	t.Parallel()
 	const never = 12 * time.Second
 	cutOff := func(w *world, p *node) { w.isolate(p, true); w.setOffline(p, true) }
+	isolateStrict := func(w *world, p *node) {
+		w.strict = true
+		w.maintenance(false)
+		w.run(2*time.Second, nil)
+		w.isolate(p, true)
+	}
 	for _, c := range []struct {
 		name    string
 		members int
@@ -249,6 +255,7 @@ func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 		{"without its agent", 3, func(_ *world, p *node) { p.kill() }, never},
 		{"restarted in place", 3, func(_ *world, p *node) { p.pg.die(false, false) }, never},
 		{"cut off from the standbys", 3, func(w *world, p *node) { w.isolate(p, true) }, never},
+		{"cut off from its only standby in strict mode", 2, isolateStrict, 5 * time.Second},
 		{"heard by one", 3, func(w *world, p *node) {
 			s := w.node(w.keys().Sync.Standbys[0])
 			w.setOffline(p, true)
