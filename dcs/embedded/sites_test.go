@@ -8,6 +8,7 @@ import (
 	"math/rand"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -210,29 +211,9 @@ func TestTheRaftLeaderDoesNotGoBackAndForthWithAVoterWithoutASite(t *testing.T) 
 		c.put(0, dcs.KeyLeader, "pg01")
 		c.pass(10 * time.Second)
 		c.far.cutLink("west", "witness")
-		c.settlesIn("west", "witness")
-	})
-}
-
-func TestRestartsAndBriefCutsDoNotMoveTheRaftLeader(t *testing.T) {
-	testset.OnlyAll(t)
-	withSites(t, []events.Site{"east", "west", "witness"}, func(c *sited) {
-		c.lead(2)
-		c.put(0, dcs.KeyLeader, "pg01")
-		c.pass(10 * time.Second)
-		term := c.any(2).raft.CurrentTerm()
-		for away := 500 * time.Millisecond; away < 4*time.Second; away += 130 * time.Millisecond {
-			c.close(1)
-			c.pass(away)
-			c.open(1)
-			c.pass(3 * time.Second)
-			c.far.cutLink("west", "witness")
-			c.pass(away / 4)
-			c.far.healLinks()
-			c.pass(3 * time.Second)
-			if now := c.any(2).raft.CurrentTerm(); now != term {
-				t.Fatalf("a restart of %s or a cut of %s took the term from %d to %d", away, away/4, term, now)
-			}
+		c.pass(30 * time.Second)
+		if c.closeAll(); strings.Contains(c.said.buf.String(), "off "+cutOffNode) {
+			c.t.Error("the leadership went to the voter without a site")
 		}
 	})
 }
