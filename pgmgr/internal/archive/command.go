@@ -7,9 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
-	"runtime"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -44,12 +42,8 @@ func (w walCommand) run(ctx context.Context) error {
 	if w.lock != nil {
 		cmd.ExtraFiles = []*os.File{w.lock}
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 200 * time.Millisecond // background processes that it starts may keep its output open
-	runtime.LockOSThread()                 // the parent-death signal follows the thread
-	defer runtime.UnlockOSThread()
-	err := cmd.Run()
+	err := instance.RunAsGroup(cmd)
 	if cmd.ProcessState != nil && !cmd.ProcessState.Exited() {
 		_ = cmd.Cancel() // children that closed the lock; there may be none
 	}

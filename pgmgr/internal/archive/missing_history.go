@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -54,7 +53,7 @@ func (m *Manager) InArchive(ctx context.Context, cfg spec.Config, restoreCommand
 	if err != nil {
 		return false, err
 	}
-	line := strings.NewReplacer("%%", "%", "%f", file, "%p", into, "%r", strings.Repeat("0", 24)).Replace(restoreCommand)
+	line := expandWAL(restoreCommand, file, into)
 	_, failed := script.Command{Line: `sh -c 'cd "$0" && exec sh -c "$1"'`, Args: []string{cfg.DataDir, line}, Held: lock}.Run(ctx)
 	_ = lock.Close()
 	if err := errors.Join(m.EndLeftovers(context.WithoutCancel(ctx)), context.Cause(ctx)); err != nil {

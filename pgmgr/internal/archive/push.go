@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -71,13 +72,8 @@ var ErrUnchecked = errors.New("archiving waits until this member's WAL has been 
 
 // failedLast rotates names to start after the file at which the last round stopped, so that every file gets its turn.
 func (a *archiving) failedLast(names []string) []string {
-	last := Deref(a.resume.Swap(nil))
-	for i, name := range names {
-		if name == last {
-			return append(names[i+1:len(names):len(names)], names[:i+1]...)
-		}
-	}
-	return names
+	next := slices.Index(names, Deref(a.resume.Swap(nil))) + 1
+	return slices.Concat(names[next:], names[:next])
 }
 
 // pushQueued archives a queued file, and removes it from the queue.

@@ -68,8 +68,7 @@ func (m *Manager) keepOriginalConf(cfg spec.Config) error {
 		}
 	}
 	m.Log.Warn("the original configuration is missing, an empty one is used", "file", base)
-	_, err = atomicfile.Update(base, []byte("# The original configuration was not found.\n"), 0o600)
-	return err
+	return disk.WritePrivate(base, []byte("# The original configuration was not found.\n"))
 }
 
 // includedDir finds the directory that Debian's configuration includes. PostgreSQL doesn't start without it.
@@ -106,26 +105,27 @@ func (m *Manager) FillConfigDir(cfg spec.Config) error {
 		return fmt.Errorf("create the configuration directory: %w", err)
 	}
 	for name, setting := range map[string]string{spec.HBAConf: "hba_file", spec.IdentConf: "ident_file"} {
-		if disk.Exists(cfg.ConfPath(name)) {
-			continue
-		}
 		for _, from := range []string{m.serverReads(setting), cfg.DataPath(name), cfg.DataPath(name + spec.CopyEnd)} {
 			if disk.Exists(cfg.ConfPath(name)) {
 				break
 			}
-			b, err := os.ReadFile(from)
-			if errors.Is(err, os.ErrNotExist) {
-				continue
-			}
-			if err == nil {
-				_, err = instance.UpdateFile(cfg, cfg.ConfPath(name), b)
-			}
-			if err != nil {
+			if err := copyIfThere(cfg, from, cfg.ConfPath(name)); err != nil {
 				return fmt.Errorf("copy %s: %w", from, err)
 			}
 		}
 	}
 	return nil
+}
+
+func copyIfThere(c spec.Config, from, to string) error {
+	b, err := os.ReadFile(from)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		_, err = instance.UpdateFile(c, to, b)
+	}
+	return err
 }
 
 // keepCopies copies configuration files that are kept elsewhere into the data directory, so that a base backup includes
@@ -135,14 +135,7 @@ func keepCopies(c spec.Config) error {
 		return nil
 	}
 	for _, path := range []string{c.BaseConf(), c.ConfPath(spec.HBAConf), c.ConfPath(spec.IdentConf)} {
-		b, err := os.ReadFile(path)
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		}
-		if err == nil {
-			_, err = instance.UpdateFile(c, c.DataPath(filepath.Base(path)+spec.CopyEnd), b)
-		}
-		if err != nil {
+		if err := copyIfThere(c, path, c.DataPath(filepath.Base(path)+spec.CopyEnd)); err != nil {
 			return fmt.Errorf("keep a copy in the data directory: %w", err)
 		}
 	}
@@ -156,8 +149,7 @@ func ForgetGenerated(c spec.Config) error {
 	if err != nil || !IsGenerated(b) {
 		return nil // there is none, or it is kept as the original
 	}
-	_, err = atomicfile.Update(c.ConfFile(), []byte(ConfHeader), 0o600)
-	return err
+	return disk.WritePrivate(c.ConfFile(), []byte(ConfHeader))
 }
 
 // ReadsOthers compares the configuration files that the running server reads with those that the agent writes. reads

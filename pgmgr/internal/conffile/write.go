@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -197,8 +196,7 @@ func writePassFile(c spec.Config, up events.Upstream) error {
 	for _, one := range up.Each() {
 		content = append(content, spec.PassLines(one, c.Replication)...)
 	}
-	_, err := atomicfile.Update(c.PassFile(), content, 0o600)
-	return err
+	return disk.WritePrivate(c.PassFile(), content)
 }
 
 // CleanAutoConf removes the recovery settings from postgresql.auto.conf. PostgreSQL reads that file last, so ALTER
@@ -234,8 +232,5 @@ func DropRecoverySignal(c spec.Config) error {
 	if !disk.Exists(c.DataPath(spec.RecoverySignal)) {
 		return nil // on a read-only disk, removing even a missing file fails
 	}
-	if err := os.Remove(c.DataPath(spec.RecoverySignal)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fail.Unavailable("remove "+spec.RecoverySignal, err)
-	}
-	return nil
+	return fail.Unavailable("remove "+spec.RecoverySignal, disk.Remove(c.DataPath(spec.RecoverySignal)))
 }

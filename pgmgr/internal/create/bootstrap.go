@@ -11,8 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -43,7 +43,7 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 	if err := m.takeEmptyDir(ctx, op, verb); err != nil {
 		return err
 	}
-	if err := os.Remove(PostBootstrapNote(cfg)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.Remove(PostBootstrapNote(cfg)); err != nil {
 		return fail.Unavailable(op, err)
 	}
 	var recovery map[string]string
@@ -79,24 +79,35 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 // takeEmptyDir ensures that the directory may be filled, and sets the marker. It wipes what an interrupted operation of
 // this agent left.
 func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces ...string) error {
-	if err := m.MustBeDown(ctx, op); err != nil {
-		return err
-	}
-	empty, err := m.IsDataDirEmpty()
+	empty, err := m.mustBeFillable(ctx, op, false)
 	if err != nil {
 		return err
 	}
 	if !empty {
-		k, marked := m.Marked()
-		if !marked || !k.Disposable() {
-			return fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
-		}
+		k, _ := m.Marked()
 		m.Log.Info("re-creating the data directory", "left_by", k.Verb)
 		if err := m.Wipe(ctx, op); err != nil {
 			return err
 		}
 	}
 	return m.Mark(verb, tablespaces...)
+}
+
+// mustBeFillable refuses while a server runs, and whatever mayFill refuses.
+func (m *Manager) mustBeFillable(ctx context.Context, op string, replace bool) (empty bool, err error) {
+	if err := m.MustBeDown(ctx, op); err != nil {
+		return false, err
+	}
+	return m.mayFill(op, replace)
+}
+
+// mayFill refuses a directory that holds anything but what an interrupted operation left, unless replace is set.
+func (m *Manager) mayFill(op string, replace bool) (empty bool, err error) {
+	empty, err = m.IsDataDirEmpty()
+	if k, _ := m.Marked(); err == nil && !empty && !replace && !k.Disposable() {
+		return false, fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
+	}
+	return empty, err
 }
 
 // discard empties a directory that a failed operation has partly filled, and returns that operation's error. If wiping
@@ -127,7 +138,7 @@ func (m *Manager) Initdb(ctx context.Context, cfg spec.Config) error {
 	if cfg.Superuser.Password != "" {
 		file := filepath.Join(cfg.RunDir, "initdb.pwfile")
 		defer func() { _ = os.Remove(file) }()
-		if _, err := atomicfile.Update(file, []byte(cfg.Superuser.Password+"\n"), 0o600); err != nil {
+		if err := disk.WritePrivate(file, []byte(cfg.Superuser.Password+"\n")); err != nil {
 			return fail.Unavailable("write password file", err)
 		}
 		args = append(args, "--pwfile="+file)
@@ -175,8 +186,7 @@ func appendBootstrapHBA(c spec.Config) error {
 	if err != nil || strings.HasSuffix(string(b), added) { // a file outside the data directory keeps the lines of a failed bootstrap
 		return err
 	}
-	_, err = atomicfile.Update(path, []byte(string(b)+added), 0o600)
-	return err
+	return disk.WritePrivate(path, []byte(string(b)+added))
 }
 
 // rewindFunctions returns the functions that a role must be allowed to execute on pg_rewind's source.
@@ -222,8 +232,11 @@ func EnsureRole(ctx context.Context, conn *pgconn.PgConn, c spec.Credentials, op
 	return nil
 }
 
-// EnsureRewindRole creates or updates pg_rewind's role, if it is not the superuser.
-func EnsureRewindRole(ctx context.Context, conn *pgconn.PgConn, cfg spec.Config) error {
+// EnsureMemberRoles creates or updates the replication role, and pg_rewind's role if that is not the superuser.
+func EnsureMemberRoles(ctx context.Context, conn *pgconn.PgConn, cfg spec.Config) error {
+	if err := EnsureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
+		return err
+	}
 	if cfg.Rewind.Username == "" || cfg.Rewind.Username == cfg.Superuser.Username {
 		return nil
 	}

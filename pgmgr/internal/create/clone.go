@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -36,17 +36,11 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	const op = "clone"
 	defer m.Archive.PauseArchiving()()
 	cfg := m.Config()
-	if err := m.MustBeDown(ctx, op); err != nil {
-		return err
-	}
-	empty, err := m.IsDataDirEmpty()
+	empty, err := m.mustBeFillable(ctx, op, o.Replace)
 	if err != nil {
 		return err
 	}
 	k, marked := m.Marked()
-	if !empty && !o.Replace && !(marked && k.Disposable()) {
-		return fail.Refused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
-	}
 	id, err := m.IdentifyUpstream(ctx, cfg, upstream)
 	if err != nil {
 		return fail.Unavailable(op, err)
@@ -84,15 +78,9 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 // must be of this cluster. Only an empty data directory is filled, or one left by an interrupted operation.
 func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 	const op = "restore"
-	if err := m.MustBeDown(ctx, op); err != nil {
-		return err
-	}
-	empty, err := m.IsDataDirEmpty()
+	empty, err := m.mustBeFillable(ctx, op, false)
 	if err != nil {
 		return err
-	}
-	if k, marked := m.Marked(); !empty && !(marked && k.Disposable()) {
-		return fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
 	}
 	wal, err := m.WALOutside(empty)
 	if err != nil {
@@ -106,7 +94,7 @@ func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
 	if err := m.copyByAnyMethod(ctx, cfg, c); err != nil {
 		return err
 	}
-	if err := os.Remove(instance.WALLinkPath(cfg)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.Remove(instance.WALLinkPath(cfg)); err != nil {
 		return fail.Unavailable("clone", err)
 	}
 	return m.Unmark()

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -35,7 +35,8 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copyin
 		return fail.Refused("clone", errors.New("no replica method is configured that works without a leader"))
 	}
 	for i, method := range methods {
-		if err := m.mayFill(c); err != nil {
+		// Check again before anything is removed. A volume may have been mounted while the upstream was queried.
+		if _, err := m.mayFill("clone", c.replace); err != nil {
 			return err
 		}
 		err := m.copyBy(ctx, cfg, method, c)
@@ -46,16 +47,6 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copyin
 		m.Log.Warn("a replica creation method failed; trying the next one", "method", method.Name, "next", methods[i+1].Name, "err", err)
 	}
 	return nil
-}
-
-// mayFill checks the directory again before anything is removed. A volume may have been mounted while the upstream was
-// queried.
-func (m *Manager) mayFill(c Copying) error {
-	empty, err := m.IsDataDirEmpty()
-	if k, _ := m.Marked(); err == nil && !empty && !c.replace && !k.Disposable() {
-		return fail.Refused("clone", fmt.Errorf("%s isn't empty", m.Config().DataDir))
-	}
-	return err
 }
 
 // copyBy fills the data directory with one method. After a failure it removes the partial data, unless the method has
@@ -104,7 +95,7 @@ func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) e
 		if err := m.Mark(verb, c.tablespaces...); err != nil {
 			return err
 		}
-		if err := os.Remove(m.Config().DataPath(instance.PostmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.Remove(m.Config().DataPath(instance.PostmasterOpts)); err != nil {
 			return fail.Unavailable(op, err) // without this file the data counts as the method's own; see made
 		}
 		return nil

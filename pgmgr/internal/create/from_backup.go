@@ -15,7 +15,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -57,7 +56,7 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 			return nil, err
 		}
 	}
-	if err := os.Remove(cfg.DataPath(spec.RecoveryConf)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.Remove(cfg.DataPath(spec.RecoveryConf)); err != nil {
 		return nil, err
 	}
 	return recovery, nil
@@ -138,16 +137,13 @@ func askForRecovery(c spec.Config, version int, recovery map[string]string) erro
 			conf += known + " = " + pgconf.Quote(recovery[name]) + "\n"
 		}
 	}
-	if _, err := atomicfile.Update(c.DataPath(spec.AutoConf), []byte(conf), 0o600); err != nil {
+	if err := disk.WritePrivate(c.DataPath(spec.AutoConf), []byte(conf)); err != nil {
 		return err
 	}
-	if _, err := atomicfile.Update(c.DataPath(spec.RecoverySignal), nil, 0o600); err != nil {
+	if err := disk.WritePrivate(c.DataPath(spec.RecoverySignal), nil); err != nil {
 		return err
 	}
-	if err := os.Remove(c.DataPath(spec.StandbySignal)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
+	return disk.Remove(c.DataPath(spec.StandbySignal))
 }
 
 // RunAlone starts the private server, waits until it accepts writes, runs work as the superuser, and shuts it down.
@@ -157,7 +153,7 @@ func (m *Manager) RunAlone(
 ) error {
 	rules := filepath.Join(cfg.RunDir, "restore.hba")
 	defer func() { _ = os.Remove(rules) }()
-	if _, err := atomicfile.Update(rules, []byte("local all all trust\n"), 0o600); err != nil {
+	if err := disk.WritePrivate(rules, []byte("local all all trust\n")); err != nil {
 		return err
 	}
 	params, _ := cfg.ServerParameters(version)
@@ -237,12 +233,9 @@ func (m *Manager) tidyRestored(cfg spec.Config, control pgdata.Control) error {
 		return err
 	}
 	if history := pgdata.HistoryFile(control.Timeline()); disk.Exists(cfg.DataPath(filepath.Join("pg_wal", history))) {
-		if _, err := atomicfile.Update(cfg.DataPath(filepath.Join("pg_wal", "archive_status", history+".ready")), nil, 0o600); err != nil {
+		if err := disk.WritePrivate(cfg.DataPath(filepath.Join("pg_wal", "archive_status", history+".ready")), nil); err != nil {
 			return err
 		}
 	}
-	if err := os.Remove(cfg.DataPath(instance.PostmasterOpts)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err // without this file the data counts as never started; see made
-	}
-	return nil
+	return disk.Remove(cfg.DataPath(instance.PostmasterOpts)) // without this file the data counts as never started; see made
 }

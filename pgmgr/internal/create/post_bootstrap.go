@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -39,10 +38,7 @@ func (m *Manager) PostBootstrap(ctx context.Context) error {
 		return err
 	}
 	return m.AsSuperuser(ctx, op, func(conn *pgconn.PgConn) error {
-		if err := EnsureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
-			return err
-		}
-		if err := EnsureRewindRole(ctx, conn, cfg); err != nil {
+		if err := EnsureMemberRoles(ctx, conn, cfg); err != nil {
 			return err
 		}
 		return ensureUsers(ctx, conn, cfg)
@@ -117,8 +113,7 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
 	switch {
 	case err == nil:
 		m.Log.Info("post_bootstrap has finished", "said", instance.LastLines(said, 1))
-		_, err = atomicfile.Update(PostBootstrapNote(cfg), nil, 0o600)
-		return fail.Unavailable(op, err)
+		return fail.Unavailable(op, disk.WritePrivate(PostBootstrapNote(cfg), nil))
 	case ctx.Err() != nil:
 		return fail.Unknown(op, err)
 	}

@@ -85,10 +85,18 @@ func CopyFile(from, to string) error {
 }
 
 // SizeOf adds up the sizes of the files below root, until ctx ends.
-func SizeOf(ctx context.Context, root string) (size int64) {
-	_ = filepath.WalkDir(root+"/", func(_ string, entry fs.DirEntry, err error) error { // files come and go meanwhile
-		if err == nil && entry.Type().IsRegular() {
-			if info, err := entry.Info(); err == nil {
+func SizeOf(ctx context.Context, root string) int64 { return sizeWithout(ctx, root+"/", "") }
+
+// TreeBytes adds up the sizes of the files below dir, except for WAL.
+func TreeBytes(dir string) int64 { return sizeWithout(context.Background(), dir, "pg_wal") }
+
+func sizeWithout(ctx context.Context, root, skippedDir string) (size int64) {
+	_ = filepath.WalkDir(root, func(_ string, e fs.DirEntry, err error) error { // files come and go meanwhile
+		if err == nil && e.IsDir() && e.Name() == skippedDir {
+			return fs.SkipDir
+		}
+		if err == nil && e.Type().IsRegular() {
+			if info, err := e.Info(); err == nil {
 				size += info.Size()
 			}
 		}
@@ -105,21 +113,28 @@ func MoveDir(from, to string) error {
 	return atomicfile.SyncDir(filepath.Dir(to))
 }
 
-// TreeBytes adds up the sizes of the files below dir, except for WAL.
-func TreeBytes(dir string) (sum int64) {
-	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // files come and go
-		if err != nil {
-			return nil
-		}
-		if e.IsDir() && e.Name() == "pg_wal" {
-			return fs.SkipDir
-		}
-		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
-			sum += info.Size()
-		}
+// Remove deletes a file, if it is there.
+func Remove(path string) error {
+	if err := os.Remove(path); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// RemoveEach deletes the entries of a directory whose names pick accepts, until ctx ends. A missing directory has none.
+func RemoveEach(ctx context.Context, dir string, pick func(name string) bool) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
 		return nil
-	})
-	return sum
+	}
+	for _, e := range entries {
+		if err == nil && pick(e.Name()) {
+			if err = context.Cause(ctx); err == nil {
+				err = os.RemoveAll(filepath.Join(dir, e.Name()))
+			}
+		}
+	}
+	return err
 }
 
 // ReplaceFile replaces a file durably, but not atomically, with a copy of another.

@@ -146,18 +146,8 @@ func (in *Instance) Wipe(ctx context.Context, op string) error {
 	if err := wipeWAL(in.Config()); err != nil {
 		return fail.Unavailable(op, err)
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.RemoveEach(ctx, dir, func(name string) bool { return name != removedName }); err != nil {
 		return fail.Unavailable(op, err)
-	}
-	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == removedName })
-	for _, e := range entries {
-		if ctx.Err() != nil {
-			return fail.Unavailable(op, context.Cause(ctx))
-		}
-		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
-			return fail.Unavailable(op, err)
-		}
 	}
 	if err := os.RemoveAll(filepath.Join(dir, removedName)); err != nil {
 		return fail.Unavailable(op, err)

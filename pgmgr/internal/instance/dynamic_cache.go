@@ -137,7 +137,7 @@ func keepDamagedCache(c spec.Config) error {
 		return fmt.Errorf("the existing file can't be read; fix or delete it: %w", err)
 	}
 	if _, damage := parseCache(old); damage != nil && len(old) > 0 {
-		_, err = atomicfile.Update(filepath.Join(c.RunDir, CacheName+".damaged"), old, 0o600)
+		err = disk.WritePrivate(filepath.Join(c.RunDir, CacheName+".damaged"), old)
 	}
 	return err
 }

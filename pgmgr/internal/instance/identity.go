@@ -121,7 +121,7 @@ func DropIdentityOfBackup(c spec.Config) error {
 	if !disk.Exists(c.DataPath(spec.BackupLabel)) {
 		return nil
 	}
-	if err := os.Remove(IdentityPath(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.Remove(IdentityPath(c)); err != nil {
 		return fmt.Errorf("remove the identity of the data that was backed up: %w", err)
 	}
 	return nil

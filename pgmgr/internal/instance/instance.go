@@ -54,9 +54,9 @@ type Instance struct {
 	// raised lists the parameters that the standby took from its control file, because they are higher there than
 	// configured. A restart is due once the primary has lowered its own.
 	raised spec.Changes
-	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
-	methodRunning bool
 
+	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
+	methodRunning atomic.Bool
 	standbyLeader atomic.Bool
 	// keeperSlow is set while the keeper doesn't answer in time.
 	keeperSlow atomic.Bool

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
@@ -94,16 +95,8 @@ func (k Marker) created(dir string) bool {
 
 func holdsOnly(dir, names string) bool {
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return false
-	}
 	known := regexp.MustCompile(names)
-	for _, e := range entries {
-		if !known.MatchString(e.Name()) {
-			return false
-		}
-	}
-	return true
+	return err == nil && !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !known.MatchString(e.Name()) })
 }
 
 // beginRemoval renames the control file to removedName. In one step that makes the directory unstartable, and leaves

@@ -116,11 +116,9 @@ func (in *Instance) lock(ctx context.Context, name string, worker func(executabl
 		if n := KillLeftovers(disk.RealPath(path), worker); n > 0 {
 			in.Log.Warn("killed tools left over from an earlier run", "count", n, "lock", name)
 		}
-		select {
-		case <-ctx.Done():
+		if err := routines.Wait(ctx, lockRetry); err != nil {
 			_ = f.Close()
-			return nil, fail.Unavailable("take work lock "+path, context.Cause(ctx))
-		case <-time.After(lockRetry):
+			return nil, fail.Unavailable("take work lock "+path, err)
 		}
 	}
 }
@@ -161,17 +159,10 @@ func KillLeftovers(lock string, worker func(executable string) bool) int {
 		if err != nil || !worker(strings.TrimSuffix(filepath.Base(exe), " (deleted)")) {
 			continue
 		}
-		fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-		if err != nil {
-			continue
-		}
-		for _, fd := range fds {
-			if to, err := os.Readlink(fd); err == nil && to == lock {
-				if syscall.Kill(pid, syscall.SIGKILL) == nil {
-					killed++
-				}
-				break
-			}
+		fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
+		isLock := func(fd string) bool { to, err := os.Readlink(fd); return err == nil && to == lock }
+		if slices.ContainsFunc(fds, isLock) && syscall.Kill(pid, syscall.SIGKILL) == nil {
+			killed++
 		}
 	}
 	return killed

@@ -126,10 +126,7 @@ func (in *Instance) WriteMarker(k Marker) error {
 	if err != nil {
 		return fmt.Errorf("write marker: %w", err)
 	}
-	if _, err := atomicfile.Update(in.MarkerPath(), append(b, '\n'), 0o600); err != nil {
-		return fail.Unavailable("write marker", err)
-	}
-	return nil
+	return fail.Unavailable("write marker", disk.WritePrivate(in.MarkerPath(), append(b, '\n')))
 }
 
 // Unmark removes the marker durably, once the directory is complete and on disk.

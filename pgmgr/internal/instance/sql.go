@@ -22,18 +22,28 @@ func (in *Instance) WithLocal(ctx context.Context, op string, f func(*pgconn.PgC
 	if err != nil {
 		return fail.OrUnavailable(op, fmt.Errorf("connect to the local server: %w", err))
 	}
+	return useSession(ctx, op, conn, f)
+}
+
+func useSession(ctx context.Context, op string, conn *pgconn.PgConn, f func(*pgconn.PgConn) error) error {
 	defer session.HangUp(conn)
-	err = f(conn)
-	if err != nil && !fail.HasClass(err) && (ctx.Err() != nil || fail.IsConnLost(err)) {
-		return fail.Unknown(op, err)
+	err := f(conn)
+	if ctx.Err() != nil || fail.IsConnLost(err) {
+		return fail.OrClassed(fail.ErrUnknown, op, err)
 	}
 	return fail.OrUnavailable(op, err)
 }
 
 // Connect opens a superuser session on this host's server.
 func (in *Instance) Connect(ctx context.Context) (*pgconn.PgConn, error) {
+	return in.connectTo(ctx, "")
+}
+
+func (in *Instance) connectTo(ctx context.Context, database string) (*pgconn.PgConn, error) {
 	cfg := in.Config()
-	return session.ConnectLocal(ctx, cfg, session.Local(cfg, session.AppOperation))
+	s := session.Local(cfg, session.AppOperation)
+	s.Database = cmp.Or(database, s.Database)
+	return session.ConnectLocal(ctx, cfg, s)
 }
 
 // identifyTimeout limits the extra query for a standby's timeline.
@@ -61,26 +71,16 @@ func (in *Instance) IdentifyLocal(ctx context.Context, cfg spec.Config) (session
 
 // WithDatabase is WithLocal in the database of a logical slot. An empty name means the agent's usual database.
 func (in *Instance) WithDatabase(ctx context.Context, op, database string, f func(*pgconn.PgConn) error) error {
-	cfg := in.Config()
-	s := session.Local(cfg, session.AppOperation)
-	s.Database = cmp.Or(database, s.Database)
-	conn, err := session.ConnectLocal(ctx, cfg, s)
+	conn, err := in.connectTo(ctx, database)
 	if err != nil {
 		return fail.OrUnavailable(op, err)
 	}
-	defer session.HangUp(conn)
-	if err = f(conn); ctx.Err() != nil || fail.IsConnLost(err) {
-		return fail.OrClassed(fail.ErrUnknown, op, err)
-	}
-	return fail.OrUnavailable(op, err)
+	return useSession(ctx, op, conn, f)
 }
 
 // AskIn runs a statement in one of the local server's databases, and returns its first column.
 func (in *Instance) AskIn(ctx context.Context, database, sql string) ([]string, error) {
-	cfg := in.Config()
-	s := session.Local(cfg, session.AppOperation)
-	s.Database = database
-	conn, err := session.ConnectLocal(ctx, cfg, s)
+	conn, err := in.connectTo(ctx, database)
 	if err != nil {
 		return nil, fmt.Errorf("connect to database %s: %w", database, err)
 	}

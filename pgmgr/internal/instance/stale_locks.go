@@ -43,7 +43,7 @@ func (in *Instance) ClearStaleLocks(ctx context.Context) error {
 	}
 	for _, lock := range locks {
 		in.Log.Warn("removing the lock file of a dead server; another process has its pid", "file", lock)
-		if err := os.Remove(lock); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.Remove(lock); err != nil {
 			return fail.Unavailable("remove stale lock file", err)
 		}
 	}
@@ -151,7 +151,7 @@ func (in *Instance) ClearStalePID() error {
 		return nil
 	}
 	in.Log.Warn("removing a stale postmaster.pid", "pid", pid)
-	if err := os.Remove(filepath.Join(dir, "postmaster.pid")); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.Remove(filepath.Join(dir, "postmaster.pid")); err != nil {
 		return fmt.Errorf("remove stale postmaster.pid: %w", err)
 	}
 	return nil

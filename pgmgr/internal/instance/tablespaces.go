@@ -2,6 +2,7 @@ package instance
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,20 +120,8 @@ func (in *Instance) emptyTablespaces(ctx context.Context, locations []string) er
 		return err
 	}
 	for _, dir := range locations {
-		entries, err := os.ReadDir(dir)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("empty the tablespace: %w", err)
-		}
-		for _, e := range entries {
-			if !dirName.MatchString(e.Name()) {
-				continue
-			}
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
-				return fmt.Errorf("empty the tablespace: %w", err)
-			}
+		if err := disk.RemoveEach(ctx, dir, dirName.MatchString); err != nil {
+			return cmp.Or(context.Cause(ctx), fmt.Errorf("empty the tablespace: %w", err))
 		}
 	}
 	return nil
@@ -183,14 +172,14 @@ func upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstrea
 		return nil, fmt.Errorf("connect to %s: %w", up.Name, err)
 	}
 	defer session.HangUp(conn)
-	res := conn.ExecParams(ctx, "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace", nil, nil, nil, nil).Read()
-	if res.Err != nil {
-		return nil, fmt.Errorf("ask %s for its tablespaces: %w", up.Name, res.Err)
+	all, err := session.Column(ctx, conn, "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace")
+	if err != nil {
+		return nil, fmt.Errorf("ask %s for its tablespaces: %w", up.Name, err)
 	}
 	var locations []string
-	for _, r := range res.Rows {
+	for _, dir := range all {
 		// The built-in tablespaces have no location, and in-place ones (for tests) are in the data directory.
-		if dir := string(r[0]); filepath.IsAbs(dir) {
+		if filepath.IsAbs(dir) {
 			locations = append(locations, MapTablespace(cfg, filepath.Clean(dir)))
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -60,8 +60,7 @@ func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstre
 func (l *ToolLogin) write(dir, name, content string) (path string, err error) {
 	path = filepath.Join(dir, name)
 	l.files = append(l.files, path)
-	_, err = atomicfile.Update(path, []byte(content), 0o600)
-	return path, fail.Unavailable("write password file", err)
+	return path, fail.Unavailable("write password file", disk.WritePrivate(path, []byte(content)))
 }
 
 // Forget removes the files.

@@ -102,8 +102,6 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 		cmd.Stdout = &Reports{Gauge: &in.Gauge, Rest: cmd.Stdout}
 	}
 	cmd.Stderr = cmd.Stdout
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = ReapDelay
 	if t.Writes || t.Commands {
 		take := in.LockWork
@@ -117,11 +115,8 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 		cmd.ExtraFiles = []*os.File{lock}
 		defer func() { _ = lock.Close() }()
 	}
-	// The parent-death signal follows the thread that forks, not the process.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	began := time.Now()
-	err = cmd.Run()
+	err = RunAsGroup(cmd)
 	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", out.String())
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay): // the latter: a restore_command has left a prefetch running
@@ -136,6 +131,17 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	default:
 		return out.String(), fmt.Errorf("%s: %w: %s", t.Name, err, Complaint(out.String()))
 	}
+}
+
+// RunAsGroup runs a command in a process group of its own, which is killed when the command's context ends. The command
+// also dies with this process.
+func RunAsGroup(cmd *exec.Cmd) error {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	// The parent-death signal follows the thread that forks, not the process.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	return cmd.Run()
 }
 
 // Tail is a writer that keeps the end of what is written to it.
@@ -176,29 +182,17 @@ var AnError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|ASSERT|error|fatal): `)
 // LastLines joins the last n lines of a tool's output for an error message.
 func LastLines(s string, n int) string {
 	lines := strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' })
-	if len(lines) > n {
-		lines = lines[len(lines)-n:]
-	}
-	return strings.Join(lines, " | ")
+	return strings.Join(lines[max(len(lines)-n, 0):], " | ")
 }
 
 // MarkMethodRunning makes observers ignore any server that a method runs in the data directory, until done is called.
 func (in *Instance) MarkMethodRunning() (done func()) {
-	set := func(on bool) {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		in.methodRunning = on
-	}
-	set(true)
-	return func() { set(false) }
+	in.methodRunning.Store(true)
+	return func() { in.methodRunning.Store(false) }
 }
 
 // IsMethodRunning reports whether a custom method owns the data directory.
-func (in *Instance) IsMethodRunning() bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.methodRunning
-}
+func (in *Instance) IsMethodRunning() bool { return in.methodRunning.Load() }
 
 // toolOptions is PGOPTIONS for a tool that logs in at a server, and empty for the others.
 func (in *Instance) toolOptions(ctx context.Context, name string) (string, error) {

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -52,7 +52,7 @@ func (in *Instance) WALOutside(empty bool) (string, error) {
 		in.Log.Warn("pg_wal was a link, and the copy will have its WAL in the data directory", "err", err)
 		return "", nil
 	}
-	if _, err := atomicfile.Update(WALLinkPath(cfg), []byte(dir), 0o600); err != nil {
+	if err := disk.WritePrivate(WALLinkPath(cfg), []byte(dir)); err != nil {
 		return "", fail.Unavailable("record the WAL directory", err)
 	}
 	return dir, nil
@@ -97,26 +97,10 @@ func mayEmptyWAL(c spec.Config, dir string) error {
 	return nil
 }
 
-// EmptyWAL removes the WAL that a former copy, or cluster, left there.
+// EmptyWAL removes the WAL that a former copy, or cluster, left there. dir may be "".
 func EmptyWAL(dir string) error {
-	if dir == "" {
-		return nil
-	}
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+	if err := disk.RemoveEach(context.Background(), dir, regexp.MustCompile(walName).MatchString); err != nil {
 		return fmt.Errorf("empty the WAL directory: %w", err)
-	}
-	names := regexp.MustCompile(walName)
-	for _, e := range entries {
-		if !names.MatchString(e.Name()) {
-			continue
-		}
-		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
-			return fmt.Errorf("empty the WAL directory: %w", err)
-		}
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (m *Manager) LastDiverged() *events.GivenUp {
 func (m *Manager) AcknowledgeGivenUp() error {
 	g := m.LastDiverged()
 	if g != nil && g.Folder != "" {
-		if _, err := atomicfile.Update(filepath.Join(g.Folder, divergedAcknowledged), nil, 0o600); err != nil {
+		if err := disk.WritePrivate(filepath.Join(g.Folder, divergedAcknowledged), nil); err != nil {
 			return fail.Unavailable("acknowledge lost WAL", err)
 		}
 	}
@@ -185,6 +185,5 @@ func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 	if err != nil {
 		return err
 	}
-	_, err = atomicfile.Update(filepath.Join(g.Folder, divergedNote), b, 0o600)
-	return errors.Join(err, atomicfile.SyncDir(g.Folder))
+	return errors.Join(disk.WritePrivate(filepath.Join(g.Folder, divergedNote), b), atomicfile.SyncDir(g.Folder))
 }

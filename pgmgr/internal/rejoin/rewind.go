@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -173,7 +172,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 		return fail.Refused(op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
 	}
 	for name, content := range kept {
-		if _, err := atomicfile.Update(name, content, 0o600); err != nil {
+		if err := disk.WritePrivate(name, content); err != nil {
 			return fail.Unknown(op, err)
 		}
 	}
@@ -303,7 +302,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 		}
 	}
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
-		if err := os.Remove(filepath.Join(cfg.DataDir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
 			return fail.Unavailable(op, err)
 		}
 	}

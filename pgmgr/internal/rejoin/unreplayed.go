@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -52,8 +53,7 @@ func (m *Manager) dropUnreplayed(ctx context.Context, timeline events.Timeline, 
 			continue
 		}
 		for _, state := range []string{".ready", ".done"} {
-			if err := os.Remove(filepath.Join(cfg.DataDir, "pg_wal", "archive_status",
-				name+state)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			if err := disk.Remove(cfg.WALPath("archive_status/" + name + state)); err != nil {
 				return err
 			}
 		}

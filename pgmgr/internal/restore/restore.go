@@ -227,12 +227,8 @@ func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() 
 // EnsureRoles sets up the replication and rewind roles on the running primary, because a backup may have other
 // passwords.
 func (m *Manager) EnsureRoles(ctx context.Context) error {
-	cfg := m.Config()
 	return m.Create.AsSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
-		if err := create.EnsureRole(ctx, conn, cfg.Replication, "REPLICATION LOGIN"); err != nil {
-			return err
-		}
-		return create.EnsureRewindRole(ctx, conn, cfg)
+		return create.EnsureMemberRoles(ctx, conn, m.Config())
 	})
 }
 

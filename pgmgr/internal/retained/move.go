@@ -1,6 +1,7 @@
 package retained
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -259,13 +260,8 @@ func (m *Manager) EvictAll(cfg spec.Config, major int, generation string) error 
 // data come last.
 func (m *Manager) Vacated() (found []ExternalDir) {
 	retainedDirs, _ := m.Shelves() // then none is known
-	used := func(dir string) int64 {
-		if info, err := os.Stat(filepath.Join(dir, spec.LiveControl)); err == nil {
-			return info.ModTime().Unix()
-		}
-		return 0
-	}
-	slices.SortStableFunc(retainedDirs, func(a, b string) int { return int(used(a) - used(b)) })
+	used := func(dir string) int64 { return disk.Modified(filepath.Join(dir, spec.LiveControl)).Unix() }
+	slices.SortStableFunc(retainedDirs, func(a, b string) int { return cmp.Compare(used(a), used(b)) })
 	for _, dir := range retainedDirs {
 		for _, o := range ExternalDirs((spec.Config{DataDir: dir})) {
 			place, moved := strings.CutSuffix(o.Place, dir[strings.LastIndex(dir, spec.RetainedInfix):])

@@ -202,10 +202,7 @@ func Within(path, dir string) bool {
 
 // AgentDatabase returns the database to which the agent connects.
 func (c Config) AgentDatabase() string {
-	if c.Database == "" {
-		return "postgres"
-	}
-	return c.Database
+	return cmp.Or(c.Database, "postgres")
 }
 
 // LocalAddress is where this host's server is reached: a socket directory or a host.

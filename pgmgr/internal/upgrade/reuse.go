@@ -307,7 +307,7 @@ func (r Reuse) makeDir(e SeedEntry, major int) error {
 	}
 	there := retained.ExternalDir{Place: place}
 	if e.Old != "" {
-		there.Prefix = fmt.Sprintf("PG_%d_", major)
+		there.Prefix = retained.TablespacePrefix(major)
 	}
 	err := there.Each(func(path string) error { return fmt.Errorf("%s is in the way", path) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -49,7 +49,7 @@ func WalkData(ctx context.Context, c spec.Config, dir string, visit func(path st
 	}
 	prefix := ""
 	if filepath.Dir(dir) == "pg_tblspc" {
-		prefix = fmt.Sprintf("PG_%d_", c.DataVersion())
+		prefix = retained.TablespacePrefix(c.DataVersion())
 	}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
