@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -128,10 +129,7 @@ func eachCommand(c *cobra.Command, visit func(*cobra.Command)) {
 }
 
 func paragraph(c *cobra.Command) string {
-	text := c.Long
-	if text == "" {
-		text = c.Short + "."
-	}
+	text := cmp.Or(c.Long, c.Short+".")
 	return strings.TrimSpace(text) + "\n"
 }
 

@@ -98,10 +98,7 @@ func (d *draft) inventPasswords() {
 const fillIn = "#FIXME"
 
 func orFillIn(s string) string {
-	if s == "" {
-		return fillIn
-	}
-	return s
+	return cmp.Or(s, fillIn)
 }
 
 // sampleDraft describes a new cluster on this host.

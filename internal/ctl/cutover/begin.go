@@ -166,10 +166,7 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 	if err != nil {
 		return err
 	}
-	drawn, err := session.DrawHex(3)
-	if err != nil {
-		return err
-	}
+	drawn := session.DrawHex(3)
 	p.To.ID = s.App.Env.Now().UTC().Format("20060102-") + drawn
 	update := func(ctx context.Context, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
 		return agents.Update(ctx, s.Store, c.Record.Serial, edit)
@@ -231,9 +228,5 @@ func confirmChange(ctx context.Context, s *session.Session, o options, question 
 	if o.force {
 		return nil
 	}
-	yes, err := s.App.Confirm(ctx, question)
-	if err == nil && !yes {
-		return session.Fail("Aborted %s", o.want.Kind)
-	}
-	return err
+	return s.App.Insist(ctx, question, "Aborted "+string(o.want.Kind))
 }

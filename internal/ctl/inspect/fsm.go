@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,10 +57,8 @@ func edges(all []fsm.Edge) session.Table {
 	t := session.Table{Header: []string{"From", "Trigger", "To", "Why"}, Right: make([]bool, 4)}
 	for _, p := range fsm.Phases() {
 		for _, e := range all {
-			for _, from := range e.From {
-				if from == p {
-					t.Rows = append(t.Rows, []string{string(from), string(e.Trigger), string(e.To), e.Why})
-				}
+			if slices.Contains(e.From, p) {
+				t.Rows = append(t.Rows, []string{string(p), string(e.Trigger), string(e.To), e.Why})
 			}
 		}
 	}

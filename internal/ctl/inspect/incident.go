@@ -60,7 +60,7 @@ func incidentCommand(a *session.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		text := []byte(printableLines(report.Markdown()))
+		text := []byte(session.Printable(report.Markdown()))
 		if format == "html" || format == "" && strings.HasPrefix(strings.ToLower(filepath.Ext(output)), ".htm") {
 			if text, err = report.HTML(); err != nil {
 				return err
@@ -77,14 +77,6 @@ func incidentCommand(a *session.App) *cobra.Command {
 		return nil
 	})
 	return cmd
-}
-
-func printableLines(text string) string {
-	lines := strings.Split(text, "\n")
-	for i := range lines {
-		lines[i] = session.Printable(lines[i])
-	}
-	return strings.Join(lines, "\n")
 }
 
 // sources are the members and the journal that know a cluster's history. They are found with or without the store.

@@ -125,12 +125,10 @@ func acknowledgeLoss(ctx context.Context, s *session.Session, slot string) error
 			return session.Fail("The leader is changing. Try again afterwards")
 		}
 		old, _ := c.Stored.Get(dcs.KeyStatus)
-		within, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-		_, err = s.Store.Commit(within, dcs.Txn{
+		err = s.Commit(ctx, dcs.Txn{
 			Guards: []dcs.Guard{{Key: dcs.KeyStatus, Version: c.Status.Version}, {Key: dcs.KeyLeader, Version: c.Leader.Version}},
 			Writes: []dcs.Write{dcs.Put(dcs.KeyStatus, dcs.EncodeStatus(old.Value, dcs.StatusData{Optime: c.Status.Optime, SlotLosses: rest}))},
 		})
-		cancel()
 		switch {
 		case err == nil:
 			s.App.Println("The loss of the slot " + session.Printable(slot) + " is acknowledged")

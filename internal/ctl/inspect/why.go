@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config/restclient"
@@ -118,20 +119,18 @@ func explainMember(ctx context.Context, a *session.App, o whyOptions, when time.
 	if err != nil {
 		return err
 	}
-	for _, m := range c.All {
-		if string(m.Name) != o.member {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(ctx, restclient.ConnectTimeout+5*time.Second)
-		defer cancel()
-		answer, err := a.AskMember(ctx, s.Config, m.APIURL, o.past(when))
-		if err != nil {
-			return fmt.Errorf("ask member %s: %w", o.member, err)
-		}
-		printAnswer(a, answer, o, when)
-		return nil
+	m, ok := c.Find(events.NodeName(o.member))
+	if !ok {
+		return session.Fail("Member %s is not a member of cluster %s", o.member, s.Name)
 	}
-	return session.Fail("Member %s is not a member of cluster %s", o.member, s.Name)
+	ctx, cancel := context.WithTimeout(ctx, restclient.ConnectTimeout+5*time.Second)
+	defer cancel()
+	answer, err := a.AskMember(ctx, s.Config, m.APIURL, o.past(when))
+	if err != nil {
+		return fmt.Errorf("ask member %s: %w", o.member, err)
+	}
+	printAnswer(a, answer, o, when)
+	return nil
 }
 
 // parseTime parses the usual ways to write a time. The default zone is the operator's. Without a date, it means the

@@ -24,13 +24,6 @@ type column struct {
 	pretty func(m session.Member) string
 }
 
-func (c column) tableHead() string {
-	if c.head != "" {
-		return c.head
-	}
-	return c.name
-}
-
 // columnsOf lists the columns to show; legacy: those of 3.0.4.
 func columnsOf(c session.Cluster, extended, legacy bool) []column {
 	var out []column
@@ -46,12 +39,7 @@ func columnsOf(c session.Cluster, extended, legacy bool) []column {
 }
 
 func anyValue(c session.Cluster, col column) bool {
-	for _, m := range c.All {
-		if m.Host != "" && !isEmpty(col.cell(c, m)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.All, func(m session.Member) bool { return m.Host != "" && !isEmpty(col.cell(c, m)) })
 }
 
 func allColumns(legacy bool) []column {

@@ -163,9 +163,7 @@ func edited(ctx context.Context, s *session.Session, c session.Cluster, o editOp
 
 // writeConfig replaces the configuration, unless it has changed since it was read.
 func writeConfig(ctx context.Context, s *session.Session, c session.Cluster, raw []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	_, err := s.Store.Commit(ctx, dcs.Txn{
+	err := s.Commit(ctx, dcs.Txn{
 		Guards: []dcs.Guard{{Key: dcs.KeyConfig, Absent: c.Config.Stored() == 0, Version: c.Config.Stored()}},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, raw)},
 	})
@@ -184,17 +182,18 @@ func writeConfig(ctx context.Context, s *session.Session, c session.Cluster, raw
 
 // readYAML reads a mapping from a file, or from stdin.
 func readYAML(a *session.App, file string) (pyjson.Value, error) {
-	var text []byte
-	var err error
-	if file == "-" {
-		text, err = io.ReadAll(a.Env.In)
-	} else {
-		text, err = os.ReadFile(file)
-	}
+	text, err := readInput(a, file)
 	if err != nil {
 		return pyjson.Value{}, session.Fail("%s can't be read: %v", file, err)
 	}
 	return parseYAML(file, text)
+}
+
+func readInput(a *session.App, file string) ([]byte, error) {
+	if file == "-" {
+		return io.ReadAll(a.Env.In)
+	}
+	return os.ReadFile(file)
 }
 
 func parseYAML(source string, text []byte) (pyjson.Value, error) {

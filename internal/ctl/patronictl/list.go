@@ -160,7 +160,7 @@ func memberTable(s *session.Session, c session.Cluster, o listOptions) string {
 	}
 	t := session.Table{Title: title(c, group, s.Legacy)}
 	for _, col := range cols {
-		t.Header, t.Right = append(t.Header, col.tableHead()), append(t.Right, col.right)
+		t.Header, t.Right = append(t.Header, cmp.Or(col.head, col.name)), append(t.Right, col.right)
 	}
 	for _, n := range arrange(c, o.tree) {
 		row := make([]string, len(cols))

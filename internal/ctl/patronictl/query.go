@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,13 +82,7 @@ func completeQuery(ctx context.Context, a *session.App, o *queryOptions) (err er
 
 // readSQL takes a file as editors save it, and guesses no encoding: a wrong guess would be written to the database.
 func readSQL(a *session.App, file string) (string, error) {
-	var raw []byte
-	var err error
-	if file == "-" {
-		raw, err = io.ReadAll(a.Env.In)
-	} else {
-		raw, err = os.ReadFile(file)
-	}
+	raw, err := readInput(a, file)
 	if err != nil {
 		return "", &session.ExitError{Code: session.CodeUsage, Err: session.Fail("Invalid value for '--file' / '-f': %v", err)}
 	}

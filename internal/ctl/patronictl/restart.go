@@ -107,7 +107,7 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 		return err
 	}
 	if o.pending && at == "" && !s.Legacy { // for a scheduled restart, each member checks that itself
-		if ms = flagged(ms); len(ms) == 0 {
+		if ms = session.Those(ms, func(m session.Member) bool { return m.PendingRestart }); len(ms) == 0 {
 			s.App.Println("No member waits for a restart")
 			return nil
 		}
@@ -169,17 +169,6 @@ func restartEach(
 	return nil
 }
 
-// flagged are the members for which a restart is pending.
-func flagged(ms []session.Member) []session.Member {
-	var out []session.Member
-	for _, m := range ms {
-		if m.PendingRestart {
-			out = append(out, m)
-		}
-	}
-	return out
-}
-
 // restartTime is when the restart is scheduled for, empty for now; it asks if no option says so.
 func restartTime(ctx context.Context, s *session.Session, o restartOptions) (string, error) {
 	if !o.asked.scheduled && !o.force {
@@ -208,13 +197,9 @@ func completeRestart(
 			return nil, err
 		}
 		if o.pending && at != "" && !s.Legacy {
-			yes, err := s.App.Confirm(ctx, "The nodes needing a restart will be identified at the scheduled time, and might be different "+
-				"from the ones showing pending restart right now. Is this fine?")
-			if err != nil {
+			if err := s.App.Insist(ctx, "The nodes needing a restart will be identified at the scheduled time, and might be different "+
+				"from the ones showing pending restart right now. Is this fine?", "Aborted scheduled restart"); err != nil {
 				return nil, err
-			}
-			if !yes {
-				return nil, session.Fail("Aborted scheduled restart")
 			}
 		}
 	}
@@ -374,9 +359,7 @@ func flushSwitchover(ctx context.Context, s *session.Session) error {
 	}
 	s.App.Env.Log.Warn("Failing over to DCS")
 	s.App.Println(s.App.Timestamp() + " Could not find any accessible member of cluster " + s.Name)
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	_, err = s.Store.Commit(ctx, dcs.Txn{
+	err = s.Commit(ctx, dcs.Txn{
 		Guards: []dcs.Guard{{Key: dcs.KeyFailover, Version: c.Failover.Version}},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{}))},
 	})

@@ -29,12 +29,7 @@ func atLeastCluster(cmd *cobra.Command, args []string) error {
 // chooseMembers shows the members, and returns the selected ones. It prompts for one only if acting on all would be
 // dangerous.
 func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, sel selection) ([]session.Member, error) {
-	var able []session.Member
-	for _, m := range c.All {
-		if sel.role == "" || hasRole(c, m, sel.role) {
-			able = append(able, m)
-		}
-	}
+	able := session.Those(c.All, func(m session.Member) bool { return sel.role == "" || hasRole(c, m, sel.role) })
 	if len(sel.names) == 0 && len(able) == 0 {
 		return nil, session.Fail("%s cluster doesn't have any members", s.Name)
 	}
@@ -59,15 +54,11 @@ func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, s
 	}
 	var out []session.Member
 	for _, name := range names {
-		found := false
-		for _, m := range able {
-			if string(m.Name) == name {
-				out, found = append(out, m), true
-			}
-		}
-		if !found {
+		i := slices.IndexFunc(able, func(m session.Member) bool { return string(m.Name) == name })
+		if i < 0 {
 			return nil, session.Fail("%s is not a member of cluster", name)
 		}
+		out = append(out, able[i])
 	}
 	return out, nil
 }
@@ -84,12 +75,7 @@ func roleWord(s *session.Session, role string) string {
 }
 
 func anyOf(ms []session.Member, names []string) bool {
-	for _, m := range ms {
-		if slices.Contains(names, string(m.Name)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(ms, func(m session.Member) bool { return slices.Contains(names, string(m.Name)) })
 }
 
 // confirmMembers asks for confirmation; at is when, empty for now.
@@ -99,14 +85,7 @@ func confirmMembers(ctx context.Context, s *session.Session, ms []session.Member
 		question = "Are you sure you want to schedule " + action + " of members " + session.JoinNames(ms) + " at " + at + "?"
 		aborted = "Aborted scheduled " + action
 	}
-	yes, err := s.App.Confirm(ctx, question)
-	if err != nil {
-		return err
-	}
-	if !yes {
-		return session.Failure(aborted)
-	}
-	return nil
+	return s.App.Insist(ctx, question, aborted)
 }
 
 // isoTime is a time as Python writes it.

@@ -97,12 +97,8 @@ func runConversion(ctx context.Context, s *session.Session, t *conversion) error
 	}
 	s.App.Printf("Current cluster topology\n%s", memberTable(s, c, listOptions{}))
 	if !t.force {
-		sure, err := s.App.Confirm(ctx, "Are you sure you want to "+t.verb+" "+s.Name+" cluster?")
-		if err != nil {
+		if err := s.App.Insist(ctx, "Are you sure you want to "+t.verb+" "+s.Name+" cluster?", "Aborted cluster "+t.noun); err != nil {
 			return err
-		}
-		if !sure {
-			return session.Fail("Aborted cluster %s", t.noun)
 		}
 	}
 	if err := requestConversion(ctx, s, leader, t); err != nil {

@@ -107,12 +107,8 @@ func requestLeaderChange(ctx context.Context, s *session.Session, m leaderChange
 			question = "Are you sure you want to schedule " + m.action + " of cluster " + s.Name + " at " + m.scheduled + demoting + "?"
 			aborting = "Aborting scheduled " + m.action
 		}
-		sure, err := s.App.Confirm(ctx, question)
-		if err != nil {
+		if err := s.App.Insist(ctx, question, aborting); err != nil {
 			return err
-		}
-		if !sure {
-			return session.Failure(aborting)
 		}
 	}
 	done, err := sendLeaderChange(ctx, s, c, m)
@@ -148,13 +144,7 @@ func completeLeaderChange(ctx context.Context, s *session.Session, c session.Clu
 	warnOfSlots(s, c, *m)
 	if !m.force && c.Synchronous() && c.Sync.Leader != "" && !c.InSync(events.NodeName(m.candidate)) &&
 		!strings.EqualFold(string(c.Sync.Leader), m.candidate) && !s.Legacy {
-		sure, err := s.App.Confirm(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?")
-		if err != nil {
-			return err
-		}
-		if !sure {
-			return session.Fail("Aborting %s", m.action)
-		}
+		return s.App.Insist(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?", "Aborting "+m.action)
 	}
 	return nil
 }
@@ -344,9 +334,7 @@ func writeRequest(ctx context.Context, s *session.Session, c session.Cluster, m 
 		ScheduledAt: m.scheduled, DropSlots: m.dropSlots,
 	}
 	guard := dcs.Guard{Key: dcs.KeyFailover, Absent: c.Failover.Version == 0, Version: c.Failover.Version}
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	_, err := s.Store.Commit(ctx, dcs.Txn{
+	err := s.Commit(ctx, dcs.Txn{
 		Guards: []dcs.Guard{guard},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(request))},
 	})

@@ -193,9 +193,5 @@ func (r *roll) confirm(ctx context.Context, force bool, action string) error {
 	if force {
 		return nil
 	}
-	yes, err := r.App.Confirm(ctx, "Are you sure you want to go on?")
-	if err == nil && !yes {
-		return session.Fail("Aborted %s", action)
-	}
-	return err
+	return r.App.Insist(ctx, "Are you sure you want to go on?", "Aborted "+action)
 }

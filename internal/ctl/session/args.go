@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,10 +11,7 @@ import (
 
 // AtMostOneArg refuses a second argument in click's words.
 func AtMostOneArg(cmd *cobra.Command, args []string) error {
-	if len(args) > 1 {
-		return Usage(cmd, "Got unexpected extra argument%s (%s)", Plural(len(args)-1), strings.Join(args[1:], " "))
-	}
-	return nil
+	return NoArgs(cmd, args[min(len(args), 1):])
 }
 
 // NoArgs refuses every argument.
@@ -73,17 +71,11 @@ func (c Choice) String() string {
 
 // Set accepts one of the words.
 func (c Choice) Set(s string) error {
-	for _, w := range c.Words {
-		if s == w {
-			*c.value = s
-			return nil
-		}
+	if !slices.Contains(c.Words, s) {
+		return ChoiceError(fmt.Sprintf("'%s' is not one of '%s'.", s, strings.Join(c.Words, "', '")))
 	}
-	quoted := make([]string, len(c.Words))
-	for i, w := range c.Words {
-		quoted[i] = "'" + w + "'"
-	}
-	return ChoiceError(fmt.Sprintf("'%s' is not one of %s.", s, strings.Join(quoted, ", ")))
+	*c.value = s
+	return nil
 }
 
 // Type is the placeholder in the help.

@@ -102,12 +102,7 @@ func IsOn(v pyjson.Value) bool {
 
 // InSync reports whether commits wait for the member. Names are compared case-insensitively.
 func (c Cluster) InSync(name events.NodeName) bool {
-	for _, s := range c.Sync.Standbys {
-		if strings.EqualFold(string(s), string(name)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.Sync.Standbys, func(s events.NodeName) bool { return strings.EqualFold(string(s), string(name)) })
 }
 
 // Role returns the role for the table. It comes from the leader and sync keys, not from the member's own key.
@@ -234,31 +229,22 @@ func JoinNames(ms []Member) string {
 	return strings.Join(names, ", ")
 }
 
+// Those returns the members that keep accepts.
+func Those(ms []Member, keep func(Member) bool) []Member {
+	return slices.DeleteFunc(slices.Clone(ms), func(m Member) bool { return !keep(m) })
+}
+
+func (c Cluster) leads(m Member) bool { return m.Name == c.Leader.Name }
+
 // LeaderFirst lists the members, the leader in front.
 func (c Cluster) LeaderFirst() []Member {
-	var first, rest []Member
-	for _, m := range c.All {
-		if m.Name == c.Leader.Name {
-			first = append(first, m)
-		} else {
-			rest = append(rest, m)
-		}
-	}
-	return append(first, rest...)
+	return append(Those(c.All, c.leads), slices.DeleteFunc(slices.Clone(c.All), c.leads)...)
 }
 
 // LeaderLast orders members so that clients lose their primary once, and replicas have what
 // they need before it restarts.
 func (c Cluster) LeaderLast(ms []Member) []Member {
-	var out, last []Member
-	for _, m := range ms {
-		if m.Name == c.Leader.Name {
-			last = append(last, m)
-		} else {
-			out = append(out, m)
-		}
-	}
-	return append(out, last...)
+	return append(slices.DeleteFunc(slices.Clone(ms), c.leads), Those(ms, c.leads)...)
 }
 
 // LoopWait returns the cluster's loop_wait.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,10 +76,7 @@ func (a *App) Ask(ctx context.Context, text, def string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if answer == "" {
-		return def, nil
-	}
-	return answer, nil
+	return cmp.Or(answer, def), nil
 }
 
 // Demand prompts for a line until one isn't empty.
@@ -106,6 +104,15 @@ func (a *App) Confirm(ctx context.Context, question string) (bool, error) {
 		}
 		a.Println("Error: invalid input")
 	}
+}
+
+// Insist is Confirm for a command that fails, with the text aborted, if the answer is no.
+func (a *App) Insist(ctx context.Context, question, aborted string) error {
+	yes, err := a.Confirm(ctx, question)
+	if err == nil && !yes {
+		return Failure(aborted)
+	}
+	return err
 }
 
 // AskSecret prompts for a password without echoing it. Without a terminal it doesn't ask.

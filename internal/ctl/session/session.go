@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/stores"
 )
@@ -37,9 +39,7 @@ func (a *App) Open(ctx context.Context, cluster string) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cluster == "" {
-		cluster = c.Scope
-	}
+	cluster = cmp.Or(cluster, c.Scope)
 	if own := c.CitusGroup(); a.Target.OwnGroup && a.Target.Group == "" && own != "" && a.Target.Group.Set(own) != nil {
 		return nil, Fail("citus.group of %s is not a group's number: %s", c.Source, Printable(own))
 	}
@@ -86,6 +86,14 @@ func (s *Session) View(ctx context.Context) (Cluster, error) {
 			s.Name, c.Move.To)
 	}
 	return c, nil
+}
+
+// Commit writes to the store, within ViewTimeout.
+func (s *Session) Commit(ctx context.Context, t dcs.Txn) error {
+	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
+	defer cancel()
+	_, err := s.Store.Commit(ctx, t)
+	return err
 }
 
 // copyAfter is how long Look waits for a current view before it also asks for one node's copy.
@@ -191,21 +199,15 @@ func (a *App) On(work func(ctx context.Context, s *Session) error) func(*cobra.C
 
 // Wait returns after d, or earlier with the error of ctx.
 func Wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
+	if routines.Pause(ctx, d) {
 		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return ctx.Err()
 }
 
 // DrawHex returns the given number of random bytes in hexadecimal.
-func DrawHex(bytes int) (string, error) {
+func DrawHex(bytes int) string {
 	b := make([]byte, bytes)
-	if _, err := rand.Read(b); err != nil {
-		return "", fmt.Errorf("generate a random number: %w", err)
-	}
-	return hex.EncodeToString(b), nil
+	_, _ = rand.Read(b) // it never fails
+	return hex.EncodeToString(b)
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -53,10 +54,7 @@ func (a *App) FileFlag(cmd *cobra.Command) {
 
 // ConfigFile is the file that was named, else the default one if it is there.
 func (a *App) ConfigFile() (string, error) {
-	file := a.Target.File
-	if file == "" {
-		file = a.Variable(fileVariable)
-	}
+	file := cmp.Or(a.Target.File, a.Variable(fileVariable))
 	if file != "" {
 		if f, err := os.Open(file); err != nil {
 			return "", Fail("Provided config file %s not existing or no read rights. Check the -c/--config-file parameter", file)
@@ -108,10 +106,7 @@ func (a *App) NamesOwnStore(c *config.Config, cluster string) bool {
 
 // StoreAddress finds the store: -d, else the file's section.
 func (a *App) StoreAddress(c *config.Config, scope string) (stores.Address, error) {
-	raw := a.Target.dcs
-	if raw == "" {
-		raw = a.Variable(dcsVariable)
-	}
+	raw := cmp.Or(a.Target.dcs, a.Variable(dcsVariable))
 	if raw != "" {
 		return stores.ParseAddress(raw, c, scope)
 	}

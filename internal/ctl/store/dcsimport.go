@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,9 +60,7 @@ func importCluster(ctx context.Context, a *session.App, name string, o importing
 	if err != nil {
 		return err
 	}
-	if name == "" {
-		name = c.Scope
-	}
+	name = cmp.Or(name, c.Scope)
 	former, runs, err := readFormer(ctx, a, o.from, c, name)
 	if err != nil {
 		return err
@@ -140,9 +139,7 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	if history, err := dcs.CompactJSON(f.History); err == nil {
 		t.Writes = append(t.Writes, dcs.Put(dcs.KeyHistory, history))
 	}
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	switch _, err := s.Store.Commit(ctx, t); {
+	switch err := s.Commit(ctx, t); {
 	case errors.Is(err, dcs.ErrRefused):
 		return session.Fail("Another client has created cluster %s in the new store meanwhile. Nothing was written", s.Name)
 	case errors.Is(err, dcs.ErrUnknown):

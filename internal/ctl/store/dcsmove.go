@@ -92,18 +92,12 @@ func migrate(ctx context.Context, s *session.Session, o moveToStore) error {
 		return err
 	}
 	if !o.force {
-		yes, err := s.App.Confirm(ctx, fmt.Sprintf("Are you sure you want to move cluster %s to %s?", s.Name, stores.Describe(to)))
-		if err != nil {
+		question := fmt.Sprintf("Are you sure you want to move cluster %s to %s?", s.Name, stores.Describe(to))
+		if err := s.App.Insist(ctx, question, "Aborted move"); err != nil {
 			return err
 		}
-		if !yes {
-			return session.Failure("Aborted move")
-		}
 	}
-	epoch, err := session.DrawHex(8)
-	if err != nil {
-		return err
-	}
+	epoch := session.DrawHex(8)
 	m := events.StoreMove{Epoch: epoch, Phase: events.MoveBoth, To: stores.Describe(to)}
 	for _, member := range c.All {
 		m.Members = append(m.Members, member.Name)
@@ -146,10 +140,7 @@ func mayMove(ctx context.Context, s *session.Session, c session.Cluster, to *con
 	case !c.Leader.Locked():
 		return session.Fail("Nobody leads: a cluster is moved while it runs")
 	}
-	key, err := session.DrawHex(16)
-	if err != nil {
-		return err
-	}
+	key := session.DrawHex(16)
 	want := stores.Digest(to, key)
 	reports, err := targetReports(ctx, s, c, key)
 	if err != nil {
@@ -211,9 +202,7 @@ func targetTakes(ctx context.Context, s *session.Session, to *config.Config) err
 
 // markMove changes the migration marker in the config key.
 func markMove(ctx context.Context, s *session.Session, c session.Cluster, m *events.StoreMove) error {
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	_, err := s.Store.Commit(ctx, dcs.MarkMove(c.Config, m))
+	err := s.Commit(ctx, dcs.MarkMove(c.Config, m))
 	switch {
 	case errors.Is(err, dcs.ErrRefused):
 		return session.Fail("The configuration has changed meanwhile; nothing was written. Run the command again")

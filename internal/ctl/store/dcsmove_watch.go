@@ -14,11 +14,7 @@ import (
 func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to string, timeout time.Duration) error {
 	said := map[events.NodeName]bool{}
 	for begun := s.App.Env.Now(); ; {
-		key, err := session.DrawHex(16)
-		if err != nil {
-			return err
-		}
-		reports, err := targetReports(ctx, s, c, key)
+		reports, err := targetReports(ctx, s, c, session.DrawHex(16))
 		if err != nil {
 			return err
 		}
@@ -86,11 +82,7 @@ func moveStatus(ctx context.Context, s *session.Session) error {
 	case m.Is(events.MoveIncoming):
 		s.App.Println("This store is the target of a move that has not ended")
 	}
-	key, err := session.DrawHex(16)
-	if err != nil {
-		return err
-	}
-	reports, err := targetReports(ctx, s, c, key)
+	reports, err := targetReports(ctx, s, c, session.DrawHex(16))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -286,10 +287,7 @@ func recoverRaft(ctx context.Context, a *session.App, force bool) error {
 		return err
 	}
 	a.Printf("This node's copy of the store of cluster %s, in %s:\n", c.Scope, c.Raft.DataDir)
-	holder := held.Holder
-	if holder == "" {
-		holder = "nobody"
-	}
+	holder := cmp.Or(held.Holder, "nobody")
 	a.Printf("  last entry   %d of term %d (compare with the other survivors: the higher term has more, then the higher entry)\n",
 		held.Index, held.Term)
 	a.Printf("  content      revision %d, %d keys; leader: %s\n", held.Revision, held.Keys, holder)

@@ -47,9 +47,7 @@ func sameLeader(c session.Cluster) dcs.Guard {
 }
 
 func commitRemoval(ctx context.Context, s *session.Session, txn dcs.Txn) error {
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
-	defer cancel()
-	_, err := s.Store.Commit(ctx, txn)
+	err := s.Commit(ctx, txn)
 	if errors.Is(err, dcs.ErrRefused) {
 		return errors.New("the cluster has changed meanwhile")
 	}

@@ -42,12 +42,9 @@ func RemoveMember(ctx context.Context, s *session.Session, name events.NodeName,
 	}
 	s.App.Printf("  its slot and the WAL kept for it, on %s\n", session.JoinNames(r.others))
 	if !force {
-		sure, err := s.App.Confirm(ctx, "Is "+string(name)+" gone for good? To come back it may need a new copy of the data")
-		if err != nil {
+		question := "Is " + string(name) + " gone for good? To come back it may need a new copy of the data"
+		if err := s.App.Insist(ctx, question, "Aborted remove"); err != nil {
 			return err
-		}
-		if !sure {
-			return session.Fail("Aborted remove")
 		}
 		if r, err = remainsOf(ctx, s, caller, name); err != nil { // the prompt may have been open for long
 			return err
