@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -124,9 +125,7 @@ func (c Config) endpoint() (scheme, address string, err error) {
 	default:
 		return "", "", unusable("scheme %q is neither http nor https", scheme)
 	}
-	if host == "" {
-		host = defaultHost
-	}
+	host = cmp.Or(host, defaultHost)
 	if h, p, err := net.SplitHostPort(host); err == nil {
 		if host = h; p != "" {
 			if port, err = strconv.Atoi(p); err != nil {
@@ -134,9 +133,7 @@ func (c Config) endpoint() (scheme, address string, err error) {
 			}
 		}
 	}
-	if port == 0 {
-		port = defaultPort
-	}
+	port = cmp.Or(port, defaultPort)
 	if port < 0 || port > 65535 {
 		return "", "", unusable("port %d", port)
 	}

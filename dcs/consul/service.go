@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -157,10 +158,7 @@ func (s *Store) registration(published []byte) (service *api.AgentServiceRegistr
 	if role == "primary" {
 		tags = append(tags, "master") // for clients that use the old name
 	}
-	interval := s.cfg.Register.CheckInterval
-	if interval == 0 {
-		interval = defaultCheckInterval
-	}
+	interval := cmp.Or(s.cfg.Register.CheckInterval, defaultCheckInterval)
 	return &api.AgentServiceRegistration{
 		ID: s.serviceID(), Name: serviceName(s.cfg.Scope), Tags: tags, EnableTagOverride: true,
 		Address: host(conn.Host), Port: port,

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -156,10 +157,5 @@ func isPermanent(err error) bool {
 }
 
 func contains(text string, any ...string) bool {
-	for _, part := range any {
-		if strings.Contains(text, part) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(any, func(part string) bool { return strings.Contains(text, part) })
 }

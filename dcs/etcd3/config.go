@@ -79,9 +79,6 @@ func normalEndpoint(raw string) (string, error) {
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
 		return "", fmt.Errorf("endpoint %q is not of the form http://host:port or https://host:port", raw)
 	}
-	port := u.Port()
-	if port == "" {
-		port = "2379"
-	}
+	port := cmp.Or(u.Port(), "2379")
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), port), nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -50,12 +51,7 @@ func (wireTap) HandleRPC(ctx context.Context, s stats.RPCStats) {
 // answer is recognized by its text.
 func anyOf(err error, kinds ...error) bool {
 	answer := rpctypes.Error(err)
-	for _, k := range kinds {
-		if errors.Is(answer, k) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(kinds, func(k error) bool { return errors.Is(answer, k) })
 }
 
 // tokenRefused reports whether the server does not know the token, or the token predates a change of users or roles.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"maps"
 	"path/filepath"
 	"strings"
@@ -115,10 +116,7 @@ func localHost(hosts string) string {
 			first = h
 		}
 	}
-	if first == "" {
-		return "localhost"
-	}
-	return first
+	return cmp.Or(first, "localhost")
 }
 
 func decodeCredentials(t *yamltree.Node) Credentials {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -61,10 +62,7 @@ type Dynamic struct {
 
 // Fencing returns the fencing mode of a member with the given file.
 func (d Dynamic) Fencing(local *Config) Fencing {
-	if d.fencing != "" {
-		return d.fencing
-	}
-	return local.Regent.Fencing
+	return cmp.Or(d.fencing, local.Regent.Fencing)
 }
 
 // ParseDynamic reads the content of /config, or of bootstrap.dcs, as leniently as Patroni does: a bad value gives its

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,9 +56,7 @@ func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem
 		}
 	}
 	s := Settings{Postgres: decodePostgres(merged)}
-	if s.Postgres.PgPass == "" {
-		s.Postgres.PgPass = local.Postgres.PgPass
-	}
+	s.Postgres.PgPass = cmp.Or(s.Postgres.PgPass, local.Postgres.PgPass)
 	m := newParameterMerge("postgresql.parameters", serverVersion)
 	m.addRecoveryConf(s.Postgres.RecoveryConf)
 	m.add(shared.Get("parameters"), true)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -145,22 +146,17 @@ func isControlled(name string) bool {
 	if name == "wal_keep_segments" || name == "wal_keep_size" {
 		return true
 	}
-	for _, c := range controlledParameters() {
-		if c.name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(controlledParameters(), func(c controlled) bool { return c.name == name })
 }
 
 // isRecovery reports whether a parameter used to be in recovery.conf.
 func isRecovery(name string) bool {
 	switch name {
 	case "restore_command", "archive_cleanup_command", "recovery_end_command", "recovery_min_apply_delay",
-		"promote_trigger_file", "trigger_file", "standby_mode", "primary_conninfo", "primary_slot_name":
+		"promote_trigger_file", "trigger_file":
 		return true
 	}
-	return name == "recovery_target" || strings.HasPrefix(name, "recovery_target_")
+	return refusedRecovery(name)
 }
 
 // refusedRecovery reports whether the agent controls a recovery setting. A member always follows the primary, on its

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net"
 	"net/url"
 	"strconv"
@@ -93,10 +94,7 @@ func readEndpoint(s, protocol string) (endpoint string, user *url.Userinfo, ok b
 	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return "", nil, false
 	}
-	port := u.Port()
-	if port == "" {
-		port = strconv.Itoa(etcdPort)
-	}
+	port := cmp.Or(u.Port(), strconv.Itoa(etcdPort))
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), port), u.User, true
 }
 

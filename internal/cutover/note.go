@@ -1,6 +1,7 @@
 package cutover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,10 +44,7 @@ func (p Postgres) WriteNote(n cutover.Note) error {
 // binDir returns the directory of the PostgreSQL binaries that match the data's version. It prefers the configured one.
 // It reads only BinDir, BinName and DataDir of file.
 func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
-	major := file.DataMajor()
-	if major == 0 {
-		major = n.Has.Major
-	}
+	major := cmp.Or(file.DataMajor(), n.Has.Major)
 	dir, known := n.Programs[major]
 	if !known {
 		return file.BinDir

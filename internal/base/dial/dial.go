@@ -5,6 +5,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func (b *book) lookup(ctx context.Context, host string) ([]string, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(e.addresses) == 0 {
-		return nil, fmt.Errorf("%s: %w: %w", host, ErrUnresolved, firstOf(ctx.Err(), e.err))
+		return nil, fmt.Errorf("%s: %w: %w", host, ErrUnresolved, cmp.Or(ctx.Err(), e.err))
 	}
 	return slices.Clone(e.addresses), nil
 }
@@ -132,13 +133,6 @@ func preferring(list []string, address string) []string {
 		return list
 	}
 	return slices.Concat(list[i:i+1], list[:i], list[i+1:])
-}
-
-func firstOf(a, b error) error {
-	if a != nil {
-		return a
-	}
-	return b
 }
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)

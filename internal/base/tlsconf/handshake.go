@@ -49,19 +49,6 @@ func Explain(err error, cfg *tls.Config) error {
 	return err
 }
 
-// Peer is the node name in the peer's certificate; empty without one.
-func Peer(conn net.Conn) string {
-	tc, ok := conn.(*tls.Conn)
-	if !ok {
-		return ""
-	}
-	certs := tc.ConnectionState().PeerCertificates
-	if len(certs) == 0 {
-		return ""
-	}
-	return certs[0].Subject.CommonName
-}
-
 // FirstByteIsTLS reports whether the first byte of a connection is the beginning of
 // a TLS handshake, so that a listener can tell the two kinds of peers apart.
 func FirstByteIsTLS(b byte) bool { return b == 0x16 }

@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/asn1"
@@ -18,9 +19,7 @@ var (
 // Pair reads a certificate and its key, which may be in the same file: then key is empty. The
 // password counts for an encrypted key only, in either of the forms that OpenSSL writes.
 func Pair(cert, key, password string) (tls.Certificate, error) {
-	if key == "" {
-		key = cert
-	}
+	key = cmp.Or(key, cert)
 	chain, err := os.ReadFile(cert)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("certificate: %w", err)

@@ -62,7 +62,10 @@ func talk(ctx context.Context, conn net.Conn, wrap func(context.Context, net.Con
 	if _, err := c.Read(make([]byte, 1)); err != nil {
 		return "", tlsconf.Explain(err, nil)
 	}
-	return tlsconf.Peer(c), nil
+	if tc, ok := c.(*tls.Conn); ok && len(tc.ConnectionState().PeerCertificates) > 0 {
+		return tc.ConnectionState().PeerCertificates[0].Subject.CommonName, nil
+	}
+	return "", nil
 }
 
 func as(

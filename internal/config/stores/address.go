@@ -132,11 +132,7 @@ func ParseAddress(raw string, c *config.Config, scope string) (Address, error) {
 	if scheme == "etcd3" {
 		changed.Etcd3.SRV, changed.Etcd3.Endpoints = "", nil
 		for _, addr := range addrs {
-			protocol := changed.Etcd3.Protocol
-			if protocol == "" {
-				protocol = "http"
-			}
-			changed.Etcd3.Endpoints = append(changed.Etcd3.Endpoints, protocol+"://"+addr)
+			changed.Etcd3.Endpoints = append(changed.Etcd3.Endpoints, cmp.Or(changed.Etcd3.Protocol, "http")+"://"+addr)
 		}
 	}
 	if named && namespace != "" && scope != "" {

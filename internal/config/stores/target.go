@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -31,9 +32,7 @@ func Describe(c *config.Config) string {
 		}
 		where = strings.Join(ends, ",")
 	case "consul":
-		if where = c.Consul.URL; where == "" {
-			where = c.Consul.Host
-		}
+		where = cmp.Or(c.Consul.URL, c.Consul.Host)
 	}
 	return strings.TrimSpace(c.Store + " " + where)
 }
@@ -99,10 +98,10 @@ func ReadMoved(runDir string) (Moved, error) {
 // Write saves the record.
 func (m Moved) Write(runDir string) error {
 	b, err := json.Marshal(m)
-	if err != nil {
-		return fmt.Errorf("remember which store the cluster was moved to: %w", err)
+	if err == nil {
+		err = atomicfile.WriteVia(filepath.Join(runDir, movedFile), ".new", b, 0o600)
 	}
-	if err := atomicfile.WriteVia(filepath.Join(runDir, movedFile), ".new", b, 0o600); err != nil {
+	if err != nil {
 		return fmt.Errorf("remember which store the cluster was moved to: %w", err)
 	}
 	return nil

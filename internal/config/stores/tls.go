@@ -2,9 +2,7 @@ package stores
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/tlsconf"
@@ -25,13 +23,9 @@ type clientFiles struct {
 func clientTLS(f clientFiles) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.ca != "" {
-		b, err := os.ReadFile(f.ca)
-		if err != nil {
-			return nil, fmt.Errorf("tls authority: %w", err)
-		}
-		cfg.RootCAs = x509.NewCertPool()
-		if !cfg.RootCAs.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("tls authority %s: no certificate in it", f.ca)
+		var err error
+		if cfg.RootCAs, err = tlsconf.Authorities(f.ca); err != nil {
+			return nil, err
 		}
 	}
 	if f.cert == "" {

@@ -1,6 +1,7 @@
 package story
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -78,10 +79,7 @@ type answerWriter struct {
 func (w *answerWriter) time(t time.Time) string { return t.In(w.zone).Format(TimeLayout) }
 
 func (w *answerWriter) heading(a Answer) {
-	who := string(a.Member)
-	if who == "" {
-		who = "the agent"
-	}
+	who := cmp.Or(string(a.Member), "the agent")
 	when, is := "At "+w.time(a.At), "was"
 	if a.Now {
 		when, is = "As of "+w.time(a.Time), "is"

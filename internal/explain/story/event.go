@@ -1,6 +1,7 @@
 package story
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -234,10 +235,7 @@ func observedSentence(p events.PostgresState) string {
 }
 
 func orNowhere(s string) string {
-	if s == "" {
-		return "an unknown upstream"
-	}
-	return s
+	return cmp.Or(s, "an unknown upstream")
 }
 
 func askedBy(client string) string {

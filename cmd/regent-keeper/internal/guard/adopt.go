@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -40,9 +41,7 @@ func (g *guard) adopt(pid int) error {
 	if err != nil {
 		return refuse("read postmaster.pid: %v", err)
 	}
-	if pid == 0 {
-		pid = file.pid
-	}
+	pid = cmp.Or(pid, file.pid)
 	if done, err := g.alreadyMine(pid); done || err != nil {
 		return err
 	}
