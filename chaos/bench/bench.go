@@ -219,6 +219,7 @@ func (o Options) trials(ctx context.Context, s *live.Session, l outageLine) (lin
 	line.busy()
 	defer line.busy()
 	var redo int64
+	var steps breakdown
 	for i := range o.Runs {
 		r, err := trial(ctx, s, l.name, l.steps, sandbox.RaftStore, sandbox.Regent)
 		if err != nil {
@@ -235,6 +236,14 @@ func (o Options) trials(ctx context.Context, s *live.Session, l outageLine) (lin
 			reporting.Printf(o.Out, "%s\nThe cluster's directory is kept: %s\n", strings.Join(r.Why, "\n"), r.Folder)
 			break
 		}
+		if l.floor == floorSwitchover || l.floor == floorStop {
+			if err := steps.add(s.Cluster(), r); err != nil {
+				return line, err
+			}
+		}
+	}
+	if len(steps) > 0 {
+		line.Notes = append(line.Notes, steps.String())
 	}
 	if l.floor == floorCrash {
 		line.Notes = append(line.Notes, fmt.Sprintf("crash recovery had at most %d kB of WAL to replay", redo/1024))

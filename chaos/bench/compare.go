@@ -65,6 +65,7 @@ type Comparison struct {
 }
 
 // Traffic holds each contestant's requests per second to the store while the cluster is idle, by kind of request.
+// It also has the milliseconds of CPU time that the members use in a second.
 type Traffic map[string][]float64
 
 // faults returns the faults for every contestant. Lost rows and two primaries are counted and do not end the
@@ -172,7 +173,10 @@ func (o CompareOptions) play(ctx context.Context, contestant int, all []outageLi
 	return nil
 }
 
-// idle counts the requests that etcd serves while nothing happens. Consul doesn't count them.
+// idleCPU is the kind of Traffic that is not a request.
+const idleCPU = "ms of CPU of agent, keeper and PostgreSQL"
+
+// idle counts the requests that etcd serves while nothing happens, and the members' CPU time. Consul doesn't count requests.
 func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffic) (err error) {
 	if o.Store != sandbox.Etcd3Store || o.Takeover || !o.wanted("idle") {
 		return nil
@@ -195,6 +199,9 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 		}
 		if counts[i], err = a.Stores.Members[0].Requests(ctx); err != nil {
 			return err
+		}
+		for _, n := range a.Cluster.Nodes() {
+			counts[i][idleCPU] += millis(reporting.FamilyCPU(n.Find(sandbox.Whole)))
 		}
 	}
 	for kind, count := range counts[1] {

@@ -85,6 +85,8 @@ func idleLines() []struct {
 			func(_, b idleSample) float64 { return round2(b.agentRSS) }},
 		{Line{Name: "keeper, RSS", Goal: "≤ 6 MB", Limit: 6, Unit: "MB"},
 			func(_, b idleSample) float64 { return round2(b.keeperRSS) }},
+		{Line{Name: "agent and keeper, RSS", Goal: "≤ 36 MB", Limit: 36, Unit: "MB"},
+			func(_, b idleSample) float64 { return round2(b.agentRSS + b.keeperRSS) }},
 		{Line{Name: "agent and keeper, idle CPU of one core", Goal: "≤ 1 %", Limit: 1, Unit: "%"},
 			func(a, b idleSample) float64 {
 				return round2(100 * float64(b.agentCPU-a.agentCPU+b.keeperCPU-a.keeperCPU) / float64(idleFor))

@@ -56,6 +56,8 @@ type Result struct {
 	Failed    int           `json:"failed_writes"`
 	Two       time.Duration `json:"two_primaries"`
 	Streaming time.Duration `json:"streaming_again"`
+	// OutageBegan is when the last insert before the outage was acknowledged.
+	OutageBegan time.Time `json:"-"`
 	// Acked counts the writer's acknowledged rows, and Failovers the new timelines.
 	Acked     int `json:"acknowledged"`
 	Failovers int `json:"failovers"`
@@ -152,6 +154,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	v := judge.Judge(e)
 	l.rememberLostRows(v)
 	result.take(v, e)
+	result.OutageBegan = l.load.Origin.Add(v.Outage.From)
 	if !v.OK() && !v.Inconclusive() {
 		result.severity = severityOf(e, r.severities)
 	}

@@ -30,22 +30,37 @@ func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error
 		}
 		*of = value / 1024
 	}
+	cpu, err = cpuOf(pid, 2)
+	return rss, anonymous, cpu, err
+}
+
+// FamilyCPU returns the CPU time of processes and of their children that have ended. A process that is gone counts with
+// its parent.
+func FamilyCPU(pids []int) (sum time.Duration) {
+	for _, pid := range pids {
+		cpu, _ := cpuOf(pid, 4)
+		sum += cpu
+	}
+	return sum
+}
+
+// cpuOf adds up the first n of: user time, system time, and the same two of the children.
+func cpuOf(pid, n int) (cpu time.Duration, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return 0, 0, 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
+		return 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
 	}
-	// The name in parentheses may hold anything; user and system time are the 12th and 13th
-	// fields after it.
+	// The name in parentheses may hold anything; the times begin with the 12th field after it.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	if len(fields) < 13 {
-		return 0, 0, 0, fmt.Errorf("look at what process %d uses: /proc has %d fields", pid, len(fields))
+	if len(fields) < 11+n {
+		return 0, fmt.Errorf("look at what process %d uses: /proc has %d fields", pid, len(fields))
 	}
-	for _, field := range fields[11:13] {
+	for _, field := range fields[11 : 11+n] {
 		ticks, err := strconv.ParseInt(field, 10, 64)
 		if err != nil {
-			return 0, 0, 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
+			return 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
 		}
 		cpu += time.Duration(ticks) * clockTick
 	}
-	return rss, anonymous, cpu, nil
+	return cpu, nil
 }
