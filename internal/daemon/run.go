@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/daemon/agent"
@@ -48,6 +49,7 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 		}
 		logs.Close()
 	}()
+	defer time.AfterFunc(startupDuration, func() { releaseStartupMemory(logs.Logger) }).Stop()
 	signals := make(chan os.Signal, 8)
 	defer signal.Stop(signals)
 	var r result

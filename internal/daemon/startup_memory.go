@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startupDuration is how long after its start a witness has reached its steady state.
+// startupDuration is how long after its start an agent or a witness has reached its steady state.
 const startupDuration = 10 * time.Second
 
 // releaseStartupMemory returns the memory that only the start needed. Most of it is pages of the binary: package
-// initialization touches nearly all of them, and a witness uses only a few afterwards. A page that is needed again
+// initialization touches nearly all of them, and only a few are used afterwards. A page that is needed again
 // comes from the kernel's page cache.
 func releaseStartupMemory(log *slog.Logger) {
 	debug.FreeOSMemory()

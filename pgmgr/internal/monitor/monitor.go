@@ -65,8 +65,10 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
   CASE WHEN r.recovering THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
-  CASE WHEN r.recovering THEN (SELECT COALESCE(wait_event, 'nothing') FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_waits,
-  CASE WHEN r.recovering THEN (SELECT pg_catalog.max(pid) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup') END AS startup_pid,
+  a.startup_waits, a.startup_pid, a.clients,
+  a.sessions >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
+    - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
+    - COALESCE(pg_catalog.current_setting('reserved_connections', true), '0')::pg_catalog.int4 AS used_up,
   pg_catalog.current_setting('archive_mode') AS archive_mode,
   pg_catalog.current_setting('` + spec.GUCWorkers + `') = '0' AS no_workers,
   CASE WHEN r.recovering AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
@@ -93,10 +95,14 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
      SELECT 1 FROM pg_catalog.pg_settings WHERE ` + pendingWhere + `) END AS pending_restart,
   CASE WHEN pg_catalog.pg_conf_load_time()::pg_catalog.text IS DISTINCT FROM $1::pg_catalog.text THEN (
      SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings
-     WHERE name IN ('config_file', 'hba_file', 'ident_file')) END AS reads,
-  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend'
-     AND pid <> pg_catalog.pg_backend_pid() AND application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')) AS clients
-  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r) o`
+     WHERE name IN ('config_file', 'hba_file', 'ident_file')) END AS reads
+  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r, (SELECT
+    pg_catalog.max(COALESCE(wait_event, 'nothing')) FILTER (WHERE backend_type = 'startup') AS startup_waits,
+    pg_catalog.max(pid) FILTER (WHERE backend_type = 'startup') AS startup_pid,
+    pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend') AS sessions,
+    pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend' AND pid <> pg_catalog.pg_backend_pid()
+      AND application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')) AS clients
+    FROM pg_catalog.pg_stat_activity) a) o`
 }
 
 // Row is the answer. A value is zero when the server isn't in the role that has it.
@@ -162,6 +168,8 @@ type Row struct {
 	// Reads is null for a role that may not see it.
 	Reads   map[string]string `json:"reads"`
 	Clients int               `json:"clients"`
+	// UsedUp is true if max_connections leaves no room for an ordinary role.
+	UsedUp bool `json:"used_up"`
 }
 
 // WaitsForWAL reports whether the startup process has reached the end of the available WAL. It goes by the wait event,

@@ -2,6 +2,8 @@
 package observe
 
 import (
+	"sync/atomic"
+
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -19,5 +21,7 @@ type Manager struct {
 
 	Standstills standstills
 	recovery    recoveryWatch
-	replayEnd   replayEnd
+	// usedUp is whether max_connections was used up at the last observation.
+	usedUp    atomic.Bool
+	replayEnd replayEnd
 }

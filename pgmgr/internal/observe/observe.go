@@ -75,6 +75,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 			"err", err)
 	}
 	r, err := m.Monitor.Ask(ctx, cfg)
+	m.usedUp.Store(r.UsedUp)
 	if err != nil {
 		m.observeFailure(ctx, st, err)
 		return

@@ -32,11 +32,6 @@ type Admission struct {
 	Full bool
 }
 
-const fullSQL = `SELECT pg_catalog.count(*) - 1 >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
-  - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
-  - COALESCE(pg_catalog.current_setting('reserved_connections', true), '0')::pg_catalog.int4
-  FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend'`
-
 // ProbeSession opens a new session. Only ctx limits the wait: a busy server may take long, and still work. The wait
 // ends early if the server shows another sign of work.
 func (m *Manager) ProbeSession(ctx context.Context) Admission {
@@ -48,7 +43,7 @@ func (m *Manager) ProbeSession(ctx context.Context) Admission {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan Admission, 1)
-	go func() { done <- admission(ctx, s, cfg) }()
+	go func() { done <- m.admission(ctx, s, cfg) }()
 	wait := recentWAL - secondOpinionWithin
 	if end, limited := ctx.Deadline(); limited {
 		wait = min(wait, time.Until(end)/10)
@@ -75,14 +70,11 @@ func (m *Manager) ProbeSession(ctx context.Context) Admission {
 
 const noAnswer = "a login gets no answer"
 
-func admission(ctx context.Context, s session.Target, cfg *pgconn.Config) Admission {
+func (m *Manager) admission(ctx context.Context, s session.Target, cfg *pgconn.Config) Admission {
 	conn, err := s.LogIn(ctx, cfg)
 	if err == nil {
-		defer session.HangUp(conn)
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		r, err := session.Row(ctx, conn, fullSQL)
-		return Admission{Full: err == nil && r[0] == "t"}
+		session.HangUp(conn)
+		return Admission{Full: m.usedUp.Load()} // a query on a new session would cost more than the login
 	}
 	var answer *pgconn.PgError
 	switch {
