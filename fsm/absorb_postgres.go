@@ -252,7 +252,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeDisarm(ev)
 	case OpenTarget{}.Kind(), GrantTarget{}.Kind(), RenewTarget{}.Kind(), CopyTarget{}.Kind(), AcquireTarget{}.Kind(),
 		ClaimMove{}.Kind(), WithdrawMove{}.Kind(), SwitchStore{}.Kind(), SettleMove{}.Kind():
-		e.outcomeMoving(ev)
+		e.outcomeMigration(ev)
 	case ExtendFence{}.Kind():
 		e.outcomeFence(ev)
 	}

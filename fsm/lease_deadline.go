@@ -17,7 +17,7 @@ func (s *State) leaseDeadline() events.Instant {
 	if end == 0 {
 		return 0
 	}
-	return s.Move.earlier(s.Now, end)
+	return s.Move.Limit(s.Now, end)
 }
 
 // leaseEnd returns until when the lease can be relied on, counted from before the last confirmed renewal was sent (S6).
@@ -273,4 +273,22 @@ func mustHold(applies func(s *State) bool) []rule {
 		},
 		standByRule(applies),
 	}
+}
+
+// acquire takes the leader key, if this member may lead (S61). The write is guarded by the keys that made it eligible.
+// The guard on the config key stops a member that has not yet heard of a migration (M1) or of synchronous mode. For the
+// latter, a member that considers the mode off uses the version of its current settings.
+func (e *effects) acquire() {
+	if !e.admits(e.wayToLock()) {
+		return
+	}
+	config := e.view().Config.Stored()
+	if e.view().Sync.Leader != "" && !e.Settings.Sync {
+		config = e.Settings.ConfigVersion
+	}
+	a := AcquireLeader{Lease: e.Lease.ID, Sync: e.view().Sync.Version, Config: config, Failsafe: e.view().Failsafe.Version}
+	if st := e.view().Status; st.Final != nil {
+		a.Optime = st.Optime
+	}
+	e.once(a)
 }

@@ -21,7 +21,7 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the primary has not been observed since the last operation"}
 	case s.InFlight(WriteSync{}):
 		return quorum.Step{Why: "the sync key is being written"}
-	case s.Move.sent():
+	case s.Move.MayHaveSwitched():
 		// The target's copy of the sync key may be authoritative by now, so commits must keep waiting for the standbys that
 		// it names.
 		return quorum.Step{Why: "the synchronous standbys don't change while the cluster switches to another DCS"}

@@ -310,7 +310,7 @@ func (s *State) deadlines() []SetTimer {
 		{"configure", s.Configuration.Again},
 		{"leave_sync", s.Sync.LeaveUntil},
 		{"move", s.Move.RetryAt},
-		{"target", s.Move.renewAt()},
+		{"target", s.Move.RenewAt()},
 	}
 	d = slices.Concat(d, s.failsafeDeadlines(), s.waitDeadlines(), s.takeoverDeadlines())
 	if s.Phase == Starting && s.Rejoin.Stage == rejoinStartAlone {
@@ -320,7 +320,7 @@ func (s *State) deadlines() []SetTimer {
 		d = append(d, SetTimer{TimerBelief, s.fenceAt()})
 	}
 	if s.Move.Leads {
-		d = append(d, SetTimer{"target_ending", s.Move.end().Add(-2 * events.StopBudget(s.Move.TTL))})
+		d = append(d, SetTimer{"target_ending", s.Move.FreshUntil()})
 	}
 	if s.Phase == Stopping && s.Calling() {
 		d = append(d, SetTimer{"calls", s.callsEnd()})

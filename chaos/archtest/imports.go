@@ -27,6 +27,7 @@ type arrow struct {
 // pure lists the packages that do no I/O and read no clock.
 var pure = []string{
 	"events", "fsm", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
+	"fsm/internal/migration",
 	"internal/health", "internal/base/pyjson",
 }
 
@@ -57,6 +58,10 @@ func arrows() []arrow {
 		{
 			who: []string{"fsm/slots"}, may: []string{"std", "events", "fsm/succession", "fsm/topology"},
 			reason: "the plan for slots gets what it needs as arguments, and knows who streams from whom",
+		},
+		{
+			who: []string{"fsm/internal/..."}, may: []string{"std", "events", "fsm/quorum", "fsm/succession"},
+			reason: "a part of the state gets what it needs as arguments; only fsm joins the parts and orders actions",
 		},
 		{
 			who: []string{"fsm"}, may: []string{"std", "events", "fsm/...", "github.com/looplab/fsm"},

@@ -39,7 +39,10 @@ const samples = "scripts/mutants/sample.txt"
 const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 
 // deciding are the packages whose files are mutated. A new file there needs no entry.
-var deciding = []string{"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover", "fsm"}
+var deciding = []string{
+	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover",
+	"fsm/internal/migration", "fsm",
+}
 
 // describing are the files of those packages that only describe decisions.
 var describing = []string{"fsm/graph.go", "fsm/report.go"}

@@ -60,5 +60,5 @@ func (e *env) waits() string {
 	if e.s.view().Move == nil {
 		return ""
 	}
-	return e.s.moveWaits()
+	return e.s.migration().Waits()
 }

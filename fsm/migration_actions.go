@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/migration"
 )
 
 // These are the actions of a DCS migration (ADR 0024). Those with "Target" in their name call the new store. The others
@@ -76,11 +77,11 @@ type ChangeStore struct {
 type BeginAnew struct{}
 
 // Kind implements Action.
-func (OpenTarget) Kind() string   { return "open-target" }
+func (OpenTarget) Kind() string   { return migration.Open }
 func (OpenTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
-func (ClaimMove) Kind() string   { return "claim-move" }
+func (ClaimMove) Kind() string   { return migration.Claim }
 func (ClaimMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
 // Kind implements Action.
@@ -88,23 +89,23 @@ func (WithdrawMove) Kind() string   { return "withdraw-move" }
 func (WithdrawMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
 // Kind implements Action.
-func (GrantTarget) Kind() string   { return "grant-target" }
+func (GrantTarget) Kind() string   { return migration.Grant }
 func (GrantTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
-func (RenewTarget) Kind() string   { return "renew-target" }
+func (RenewTarget) Kind() string   { return migration.Renew }
 func (RenewTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
-func (CopyTarget) Kind() string   { return "copy-target" }
+func (CopyTarget) Kind() string   { return migration.Copy }
 func (CopyTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
-func (AcquireTarget) Kind() string   { return "acquire-target" }
+func (AcquireTarget) Kind() string   { return migration.Acquire }
 func (AcquireTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // Kind implements Action.
-func (SwitchStore) Kind() string   { return "switch-store" }
+func (SwitchStore) Kind() string   { return migration.Switch }
 func (SwitchStore) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
 // Kind implements Action.
