@@ -259,7 +259,7 @@ func absorbLease(e *effects) {
 // acquired records that a write of this member has attached the leader key to its lease.
 func (e *effects) acquired(rev events.Revision) {
 	e.gain(rev)
-	e.leaseConfirmed()
+	e.Failsafe.LeaseConfirmed()
 	e.Lease.Leads = true
 	e.once(RefreshView{})
 }
@@ -308,7 +308,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	switch {
 	case leads:
 		e.Lease.Leads = true
-		e.leaseConfirmed()
+		e.Failsafe.LeaseConfirmed()
 	case misses:
 		e.Lease.Leads = false
 	}

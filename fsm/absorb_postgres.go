@@ -239,7 +239,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case PrepareStop{}.Kind():
 		e.outcomePrepare(ev)
 	case AskFailsafe{}.Kind():
-		e.outcomeAsk(ev)
+		e.Failsafe.EndRound(ev.ID)
 	case WriteSync{}.Kind():
 		e.outcomeWriteSync(ev)
 	case SetSyncNames{}.Kind():

@@ -83,7 +83,8 @@ func (s *State) standsAside() string { return s.situation().StandsAside(s.Config
 
 func (s *State) promises() succession.Promises {
 	f := s.Failsafe
-	return succession.Promises{To: f.Promise.To, Until: f.Promise.Until, Unproven: f.Unproven && s.Now < s.unprovenEnd(), OffSince: f.OffSince}
+	unproven := f.Unproven && s.Now < f.UnprovenEnd(s.Settings.TTL)
+	return succession.Promises{To: f.Promise.To, Until: f.Promise.Until, Unproven: unproven, OffSince: f.OffSince}
 }
 
 // race returns the current state of the race. The result is invalid once the state changes.

@@ -57,7 +57,7 @@ func TestWhenPromisesCarryTheLeadership(t *testing.T) {
 	leasedCases[bool]{
 		"more than the stop budget is left":   {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget - 1) }, true},
 		"only the stop budget is left":        {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget) }, false},
-		"the store has confirmed the lease":   {(*State).leaseConfirmed, false},
+		"the store has confirmed the lease":   {func(s *State) { s.Failsafe.LeaseConfirmed() }, false},
 		"the leader key has been handed over": {func(s *State) { s.Holder = Holder{} }, false},
 	}.check(t, failsafeCarried, (*effects).onPromises)
 }
@@ -176,18 +176,6 @@ func TestWhichWritesOfTheFailsafeKeyMayStillHappen(t *testing.T) {
 	})
 }
 
-func TestWhenTheWaitToDropAMemberFromTheFailsafeKeyBegins(t *testing.T) {
-	gone := func(s *State) { s.Store.View.Members = s.Store.View.Members[:1] }
-	leasedCases[events.Instant]{
-		"when its member key is gone": {gone, leasedAt},
-		"not while all are there":     {func(*State) {}, 0},
-		"not with the mode off":       {func(s *State) { gone(s); s.Settings.Failsafe = false }, 0},
-	}.check(t, failsafePrimary, func(e *effects) events.Instant {
-		e.keepFailsafeKey()
-		return e.Failsafe.GoneSince
-	})
-}
-
 func TestWhyAPrimaryInFailsafeModeIsDemoted(t *testing.T) {
 	const unrenewed, unasked = "no renewal was confirmed for 27s", "; failsafe mode is on, but the members were not asked in time"
 	leasedCases[string]{
@@ -269,24 +257,6 @@ func TestWhenFailsafeModeKeepsAMemberFromLeading(t *testing.T) {
 	}.check(t, start, func(e *effects) string { return e.situation().FailsafeBars(e.promises()) })
 }
 
-func TestWhichPromisesBindAfterARestart(t *testing.T) {
-	const then, now, until = events.Instant(10), events.Instant(20), events.Instant(30)
-	for name, c := range map[string]struct {
-		sameBoot, wasUnproven bool
-		until, unprovenSince  events.Instant
-	}{
-		"of the agent":                      {true, false, until, 0},
-		"of the host":                       {false, false, 0, now},
-		"of the agent, soon after the host": {true, true, until, then},
-	} {
-		old := FailsafeWork{Started: then, Unproven: c.wasUnproven, Promise: FailsafePromise{To: "a", Until: until, TTL: leasedTTL}}
-		f := old.begun(now, c.sameBoot, true)
-		if f.Promise.Until != c.until || f.Unproven != (c.unprovenSince != 0) || f.Unproven && f.Started != c.unprovenSince {
-			t.Errorf("%s: %+v", name, f)
-		}
-	}
-}
-
 func TestWhenFailsafeModeIsReportedAsActive(t *testing.T) {
 	active := func(e *effects) bool { return e.FailsafeActive(e.Now) }
 	leasedCases[bool]{
@@ -322,12 +292,4 @@ func TestWhichTimersFailsafeModeNeeds(t *testing.T) {
 		"a replica with a leader needs none":     {func(*State) {}, ""},
 		"without one, for when it may take over": {free, "failsafe_off unproven"},
 	}.check(t, failsafeReplica, timers)
-}
-
-func TestAMemberWhoseKeyHasJustGoneIsStillToBeAsked(t *testing.T) {
-	e := failsafePrimary()
-	e.Store.View.Members = e.Store.View.Members[:1]
-	if want, gone := e.wantedFailsafeMembers(); failsafeNames(want) != "a,b" || !gone {
-		t.Errorf("the failsafe key is to name %v; a member is gone: %v", want, gone)
-	}
 }

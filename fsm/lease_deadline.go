@@ -74,7 +74,7 @@ func (s *State) gain(rev events.Revision) {
 		return
 	}
 	if !s.holds() {
-		s.resetPromises(rev)
+		s.Failsafe.Reset(rev)
 		s.inheritSlots()
 	}
 	s.Holder = Holder{Revision: rev, Since: s.Now}
@@ -94,7 +94,7 @@ func (s *State) lose(cause events.LossCause) {
 	if s.holds() {
 		s.Check = LockCheck{Lost: s.keyVersion()}
 		s.Holder = Holder{Lost: cause}
-		s.resetPromises(0)
+		s.Failsafe.Reset(0)
 	}
 }
 

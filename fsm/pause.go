@@ -141,7 +141,7 @@ func (e *effects) adjust(set events.Settings) {
 	}
 	e.Settings = set
 	if before.Failsafe && !set.Failsafe {
-		e.Failsafe.turnedOff(e.Now)
+		e.Failsafe.TurnedOff(e.Now)
 	}
 	switch {
 	case !set.Pause:

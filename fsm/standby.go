@@ -221,7 +221,7 @@ func relayRule() rule {
 			e.resetWork()
 			e.Relay, e.Postgres.Led = RelayWork{}, 0
 			e.Unfit.reset()
-			e.Failsafe.endPromise()
+			e.Failsafe.EndPromise()
 		},
 		status: func(*State) string { return "promoted self to a standby leader by acquiring session lock" },
 	}

@@ -214,7 +214,7 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 		e.refresh()
 	}
 	if ev.Class == events.Unknown {
-		e.Failsafe.mayAcquireUntil(e.Now.Add(e.Settings.TTL))
+		e.Failsafe.MayAcquireUntil(e.Now.Add(e.Settings.TTL))
 	}
 	if e.Phase == Bootstrapping && ev.Class != events.Done {
 		// The cause of a refusal may be an earlier attempt with an unknown outcome.

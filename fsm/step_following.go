@@ -326,7 +326,7 @@ func (e *effects) promote() {
 		return
 	}
 	e.resetWork()
-	e.Failsafe.endPromise() // it has expired, or the leader that got it has handed over
+	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken()})

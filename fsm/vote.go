@@ -95,7 +95,7 @@ func (s *State) voteNeeded() bool {
 		return may || s.voter()
 	}
 	// In these cases a primary may rightly keep running without the leader key, and needs its standbys.
-	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Now < s.Failsafe.Promise.Until ||
+	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Failsafe.Binds(s.Now) ||
 		succession.MoveBars(s.view().Move) != "" || s.backsOff() || s.orphanMayLive()
 	return s.Settings.Sync && s.voter() && s.unlocked() && s.Store.DownSince == 0 && !serves
 }
