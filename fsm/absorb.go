@@ -135,7 +135,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.Rejoin.agentRestarted()
 	s.Revive.agentRestarted()
-	s.Lease.Former = old.Lease.all()
+	s.Lease.Former = old.Lease.All()
 	if old.Move.Lease != "" {
 		s.Lease.Former = append(s.Lease.Former, old.Move.Lease)
 	}
@@ -303,8 +303,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 		e.refresh()
 		return
 	}
-	e.Lease.Sent, e.Lease.TTL, e.Lease.Failures = ev.SentAt, ev.TTL, 0
-	e.Lease.Trust = min(ev.TTL, e.Settings.TTL)
+	e.Lease.Renewed(ev, e.Settings.TTL)
 	switch {
 	case leads:
 		e.Lease.Leads = true
@@ -316,7 +315,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	if leads && !e.holds() {
 		e.once(RefreshView{})
 	}
-	if e.mayActAsLeader() && e.Keeper.Armed {
+	if e.mayActAsLeader() {
 		e.extendFence()
 	}
 }

@@ -315,16 +315,10 @@ func (e *effects) outcomeGrant(ev events.ActionFinished) {
 		e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait / 4)
 	case e.Lease.ID != "" && (!e.outdated() || e.Lease.Next != nil):
 		e.order(RevokeLease{Lease: ev.Result.Lease})
+	case e.Lease.ID != "":
+		e.Lease.Next = new(e.Lease.Granted(ev.Result, e.Settings.TTL))
 	default:
-		l := Lease{
-			ID: ev.Result.Lease, TTL: ev.Result.TTL, Trust: min(ev.Result.TTL, e.Settings.TTL), Asked: e.Settings.TTL,
-			Sent: ev.Result.SentAt, Tried: ev.Result.SentAt, Void: e.Lease.Void,
-		}
-		if e.Lease.ID != "" {
-			e.Lease.Next = &l
-			return
-		}
-		e.Lease = l
+		e.Lease = e.Lease.Granted(ev.Result, e.Settings.TTL)
 		e.Publish.reset()
 	}
 }

@@ -70,7 +70,7 @@ func (s *State) askAt() events.Instant {
 	if !s.mayAsk() {
 		return 0
 	}
-	return s.Failsafe.AskAt(s.failsafe(), s.Lease.Sent.Add(events.Belief(s.Lease.trust())/2), s.promisedOnly())
+	return s.Failsafe.AskAt(s.failsafe(), s.Lease.Half(), s.promisedOnly())
 }
 
 // keepFailsafe asks the members for promises when the store has been unreachable for too long.

@@ -4,7 +4,13 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/fsm/internal/lease"
+)
+
+// The state of the lease and of its fence.
+type (
+	Lease  = lease.Lease
+	Keeper = lease.Keeper
 )
 
 // leaseDeadline returns the local lease deadline, D in the safety rules. Until then this member may act as the leader,
@@ -20,47 +26,18 @@ func (s *State) leaseDeadline() events.Instant {
 	return s.Move.Limit(s.Now, end)
 }
 
-// leaseEnd returns until when the lease can be relied on, counted from before the last confirmed renewal was sent (S6).
-// It is 0 without a lease, and if the lease keeps no other member from leading.
+// leaseEnd returns until when the lease keeps other members from leading, or 0 if it doesn't.
 func (s *State) leaseEnd() events.Instant {
-	if s.Lease.ID == "" || s.Lease.Sent == 0 || s.promisedOnly() {
+	if s.promisedOnly() {
 		return 0
 	}
-	end := s.Lease.Sent.Add(events.Belief(s.Lease.trust()))
-	if next := s.Lease.Next; next != nil && s.Lease.Moving {
-		// The leader key may be attached to either lease.
-		end = min(end, next.Sent.Add(events.Belief(next.trust())))
-	}
-	return end
+	return s.Lease.End()
 }
 
-// trust returns how much of the lease's ttl counts towards the local deadline.
-func (l *Lease) trust() time.Duration {
-	if l.Trust == 0 {
-		return l.TTL
-	}
-	return l.Trust
-}
-
-// budget returns B: how long before the lease deadline the stop of the server begins (S2).
-func (s *State) budget() time.Duration {
-	if s.Lease.ID == "" {
-		return events.StopBudget(s.Settings.TTL) // under promises alone (S12)
-	}
-	return events.StopBudget(s.Lease.trust())
-}
+func (s *State) budget() time.Duration { return s.Lease.Budget(s.Settings.TTL) }
 
 // fenceAt returns D−B, after which this member must no longer act as the leader.
 func (s *State) fenceAt() events.Instant { return s.leaseDeadline().Add(-s.budget()) }
-
-// holds reports whether the leader key is this member's, by the store's last answer. That alone does not allow it to
-// act as the leader: see mayActAsLeader.
-func (s *State) holds() bool { return s.Holder.Revision != 0 }
-
-// mayActAsLeader reports whether this member holds the leader key, and can rely on that now.
-func (s *State) mayActAsLeader() bool {
-	return s.holds() && s.Now.Before(s.fenceAt()) && !s.lockAtRisk()
-}
 
 // Leads reports whether this member holds the leader key at that time, and its lease deadline has not passed.
 func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(s.leaseDeadline()) }
@@ -68,227 +45,51 @@ func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(
 // BeliefEnd returns the local lease deadline. Exported and stored names call the time up to it the "belief".
 func (s *State) BeliefEnd() events.Instant { return s.leaseDeadline() }
 
-// gain records that the leader key is this member's at that revision.
-func (s *State) gain(rev events.Revision) {
-	if s.Holder.Revision == rev {
-		return
-	}
-	if !s.holds() {
-		s.Failsafe.Reset(rev)
-		s.inheritSlots()
-	}
-	s.Holder = Holder{Revision: rev, Since: s.Now}
-	s.floor(rev)
-}
-
-// floor marks all views as stale that are older than this member's own write to the leader key.
-func (s *State) floor(rev events.Revision) {
-	if rev > s.Store.Floor {
-		s.Store.Floor, s.Store.FloorAt = rev, s.Now
-	}
-}
-
-// lose records that the leader key is not this member's any more.
-func (s *State) lose(cause events.LossCause) {
-	s.Lease.Leads = false
-	if s.holds() {
-		s.Check = LockCheck{Lost: s.keyVersion()}
-		s.Holder = Holder{Lost: cause}
-		s.Failsafe.Reset(0)
-	}
-}
-
-// reset records that this member has released the leader key itself.
-func (h *Holder) reset() { *h = Holder{} }
-
-// notBefore makes the leadership begin no earlier than at that time.
-func (h *Holder) notBefore(since events.Instant) { h.Since = max(since, h.Since) }
-
-func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
-
-// reconcileLeadership updates Holder from the last view and the last renewal. A leader key that names this member makes
-// it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
-func (s *State) reconcileLeadership() {
-	l := s.leader()
-	taken, _ := s.syncTaken()
-	switch {
-	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor:
-	case s.foundLock():
-		s.useLock()
-	case s.holds() && l.Locked() && l.Name != s.Self:
-		s.lose(events.LossTaken)
-	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
-		s.lose(events.LossRefused)
-	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlivedLease():
-		s.lose(events.LossRefused)
-	}
-}
-
-// useLock makes this member the leader, if the leader key is on its lease and nothing speaks against that key.
-func (s *State) useLock() {
-	if !s.foundLock() || s.unclaimedMove() {
-		return
-	}
-	if verdict, _ := s.lockVerdict(); verdict != succession.Admit {
-		return
-	}
-	if s.gain(s.leader().Version); s.Lease.Inherited {
-		s.Store.Given = s.leader().Version // S33
-	}
-}
-
-// outlivedLease reports whether the view shows the leader key on a lease that is known to be gone, while this member
-// still leads by the promises of failsafe mode. The key is then gone as well, and will be taken back (S12).
-func (s *State) outlivedLease() bool {
-	l := s.leader()
-	return s.onPromises() && l.Name == s.Self && l.Lease == s.Lease.Void
-}
-
-// claimed reports whether the leader key names this member under a lease that may
-// still exist, and that remains to be confirmed by a renewal.
-func (s *State) claimed() bool {
-	l := s.leader()
-	return l.Name == s.Self && !s.holds() && l.Lease != "" && l.Lease != s.Lease.Void
-}
-
-// lockUnconfirmed reports whether the leader key names this member, and the agent is still finding out whether that
-// holds. Nothing is decided on such a view.
-func (s *State) lockUnconfirmed() (bool, string) {
-	l := s.leader()
-	switch {
-	case s.lockAtRisk() && (s.Store.DownSince == 0 || s.adoptable()) && !s.InFlight(ReleaseLeader{}) && !empty(s):
-		return true, "this member holds the leader lock, but an earlier request to release it may still arrive; rewriting the lock first"
-	case s.rereadsAfterResume():
-		return true, "maintenance mode has just ended, and a call to the DCS has failed; reading the leader lock again"
-	case l.Name != s.Self || s.holds():
-		return false, "the leader lock does not name this member, or is already confirmed"
-	case s.adoptable():
-		return true, "the leader lock names this member; confirming its lease while the keeper's deadline is still valid"
-	case s.Store.DownSince != 0:
-		return false, "the DCS does not answer, so the leader lock can't be confirmed"
-	case s.Store.View.Revision < s.Store.Floor:
-		return true, "the leader lock was released; reading who holds it now"
-	case s.claimed() && !s.remembered():
-		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; " +
-			"waiting for the end of that lease"
-	case s.claimed():
-		if verdict, why := s.lockVerdict(); s.foundLock() && verdict != succession.Admit {
-			return true, "the leader lock names this member; " + why
-		}
-		return true, "the leader lock names this member; confirming its lease"
-	case s.InFlight(RefreshView{}):
-		return true, "the leader lock has expired with its lease; reading who leads now"
-	default:
-		return false, "the lease of the leader lock has expired"
-	}
-}
-
-// adoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
-// deadline there is time to confirm the lease and rewrite the leader key, even if calls to the store fail (S10).
-func (s *State) adoptable() bool {
-	return s.Phase == Joining && (s.claimed() || s.lockAtRisk()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
-}
-
-// rereadLock reads the store, if only a read can confirm the leader key.
-func (e *effects) rereadLock() {
-	if e.Store.View.Revision < e.Store.Floor || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
-		e.refresh()
-	}
-}
-
-// renewEvery returns the interval between renewals (S7). A lease that carries only the member key protects no writes.
-// It is renewed half as often, which halves a replica's load on the store.
-func (s *State) renewEvery() time.Duration {
-	share := events.Belief(s.Lease.trust()) / 4
-	if !s.holds() && s.leader().Name != s.Self {
-		share *= 2
-	}
-	return min(s.Settings.LoopWait, share)
-}
-
-// renewAt is when the next renewal is due.
+// renewAt is when the next renewal is due, of this run's lease or of a previous run's.
 func (s *State) renewAt() events.Instant {
-	if s.Lease.ID == "" {
-		if !s.orphaned() || s.Lease.Tried == 0 {
-			return 0
-		}
+	switch {
+	case s.Lease.ID != "":
+		return s.Lease.RenewAt(s.Settings.LoopWait, s.holds() || s.leader().Name == s.Self)
+	case s.orphaned() && s.Lease.Tried != 0:
 		return s.Lease.Tried.Add(events.Belief(s.Settings.TTL) / 16)
 	}
-	if s.Lease.Failures > 0 {
-		return s.Lease.Tried.Add(events.Belief(s.Lease.trust()) / 16)
-	}
-	return s.Lease.Sent.Add(s.renewEvery())
+	return 0
 }
 
-// mustHold returns the rules that every phase needs which is safe only under the lease.
-func mustHold(applies func(s *State) bool) []rule {
-	return []rule{
-		{
-			id: "leadership-lost", trigger: LeadershipLost,
-			when: func(s *State) (bool, string) {
-				switch {
-				case !applies(s):
-					return false, "the lease isn't needed yet"
-				case s.holds():
-					return false, "this member holds the leader lock"
-				case s.Holder.Lost == "":
-					return true, "this member does not hold the leader lock"
-				case s.Holder.Lost == events.LossTaken:
-					return true, "another member holds the leader lock: " + string(s.leader().Name)
-				default:
-					return true, "the DCS says that this member has lost its lease (" + string(s.Holder.Lost) + ")"
-				}
-			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "leadership lost: " + orNone(string(e.Holder.Lost)), Mode: "immediate"})
-			},
-			status: func(s *State) string {
-				if s.Holder.Lost == events.LossTaken {
-					return "demoting self because I do not have the lock and I was a leader"
-				}
-				return "demoted self because failed to update leader lock in DCS"
-			},
-		},
-		{
-			id: "belief-ending", trigger: BeliefEnding,
-			when: func(s *State) (bool, string) {
-				if !applies(s) || s.mayActAsLeader() {
-					return false, "the local lease deadline is not near"
-				}
-				if s.Now.Before(s.fenceAt()) {
-					return !s.paused(), "the leader lock was being released in maintenance mode, and may be lost at any time"
-				}
-				return true, s.unconfirmed()
-			},
-			do: func(e *effects) {
-				mode := "fast"
-				if e.Now >= e.leaseDeadline() {
-					mode = "immediate" // a freeze has used up the stop budget (S24)
-				}
-				e.beginDemotion(DemoteWork{Why: "the DCS did not confirm the lease in time", Mode: mode, Offer: true})
-			},
-			status: func(*State) string {
-				return "demoted self because DCS is not accessible and I was a leader"
-			},
-		},
-		standByRule(applies),
+// fence returns the local lease deadline in the form that the keeper takes.
+func (s *State) fence() Fence {
+	k := &s.Keeper
+	return Fence{Revision: k.ToKeeper(s.Holder.Revision), Deadline: s.leaseDeadline(), Budget: s.budget(), Config: k.ToKeeper(s.Pause.Armable)}
+}
+
+// Freshest updates a fence to the current lease deadline. Renewals go on while an operation waits for its turn.
+func (s *State) Freshest(f Fence) Fence {
+	if now := s.fence(); now.Revision == f.Revision {
+		f.Deadline = max(f.Deadline, now.Deadline)
+	}
+	return f
+}
+
+// extendFence sends the keeper the new lease deadline, if there is one. It sends nothing while a Disarm is in flight.
+func (e *effects) extendFence() {
+	if f := e.fence(); !e.InFlight(Disarm{}) && e.Keeper.Extend(f.Revision, f.Deadline) {
+		e.order(ExtendFence{Fence: f})
 	}
 }
 
-// acquire takes the leader key, if this member may lead (S61). The write is guarded by the keys that made it eligible.
-// The guard on the config key stops a member that has not yet heard of a migration (M1) or of synchronous mode. For the
-// latter, a member that considers the mode off uses the version of its current settings.
-func (e *effects) acquire() {
-	if !e.admits(e.wayToLock()) {
-		return
+// outcomeFence handles a refused deadline. Other outcomes don't matter.
+func (e *effects) outcomeFence(ev events.ActionFinished) {
+	switch {
+	case ev.Class != events.Refused:
+	case e.rebaseKeeper(ev.Result.Keeper):
+		e.extendFence()
+	default:
+		e.Keeper.Why = ev.Why
+		e.order(ObservePostgres{})
 	}
-	config := e.view().Config.Stored()
-	if e.view().Sync.Leader != "" && !e.Settings.Sync {
-		config = e.Settings.ConfigVersion
-	}
-	a := AcquireLeader{Lease: e.Lease.ID, Sync: e.view().Sync.Version, Config: config, Failsafe: e.view().Failsafe.Version}
-	if st := e.view().Status; st.Final != nil {
-		a.Optime = st.Optime
-	}
-	e.once(a)
+}
+
+func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
+	f := e.fence()
+	return m != nil && e.Store.Read != 0 && e.holds() && (m.Armed || e.unfenced() == "") && e.Keeper.Rebase(f.Revision, f.Config, *m)
 }

@@ -1,288 +1,61 @@
 package fsm
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/events"
 )
 
-const (
-	leasedAt  = events.Instant(time.Hour)
-	leasedTTL = 30 * time.Second
-)
-
-// leasedPrimary is a, the primary. It took the leader key at revision 7, has just renewed its lease L, and its keeper has the deadline.
-func leasedPrimary() *effects {
-	s := &State{
-		Now: leasedAt, Self: "a", Phase: Leading,
-		Settings: events.Settings{TTL: leasedTTL, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second},
-		Lease:    Lease{ID: "L", TTL: leasedTTL, Trust: leasedTTL, Asked: leasedTTL, Sent: leasedAt, Tried: leasedAt, Leads: true},
-		Holder:   Holder{Revision: 7, Since: leasedAt.Add(-time.Minute)},
-		Keeper:   Keeper{Up: true, Armed: true, Sent: leasedAt.Add(events.Belief(leasedTTL)), Revision: 7},
-		Postgres: Postgres{Known: true, State: events.PostgresState{Running: true, Ready: true}},
-	}
-	s.Store = StoreState{
-		Known: true, At: leasedAt, Read: leasedAt, Floor: 7, FloorAt: s.Holder.Since,
-		View: events.ClusterView{Revision: 9, Leader: events.Leader{Name: "a", Lease: "L", Version: 7}},
-	}
-	return &effects{State: s, entry: events.Entry{Seq: 1}}
-}
-
-// leasedRestart makes it an agent that was restarted, and has found its primary and the leader key but has not renewed the lease yet.
-func leasedRestart(s *State) {
-	s.Phase, s.Holder, s.Lease = Joining, Holder{}, Lease{Former: []events.LeaseID{"L"}}
-	s.Store.Floor, s.Store.FloorAt, s.Keeper.Revision = 0, 0, 0
-}
-
-// leasedPause turns maintenance mode on, as confirmed by a read.
-func leasedPause(s *State) { s.Settings.Pause, s.Pause.Revision = true, 8 }
-
-// leasedInFlight is the change that an action of this kind has no outcome yet.
-func leasedInFlight(a Action) func(*State) {
-	return func(s *State) { s.Flight = append(s.Flight, Flight{Kind: a.Kind()}) }
-}
-
-// leasedOrders are the kinds of the actions that were ordered.
-func leasedOrders(e *effects) string {
-	var kinds []string
-	for _, o := range e.out {
-		kinds = append(kinds, o.Action.Kind())
-	}
-	return strings.Join(kinds, " ")
-}
-
-// leasedCases are changes to a state, by name, and what is expected after each.
-type leasedCases[T comparable] map[string]struct {
-	change func(*State)
-	want   T
-}
-
-func (cases leasedCases[T]) check(t *testing.T, start func() *effects, result func(*effects) T) {
-	t.Helper()
-	for name, c := range cases {
-		e := start()
-		c.change(e.State)
-		if got := result(e); got != c.want {
-			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
-		}
-	}
-}
-
-func TestUntilWhenALeaseIsReliedOn(t *testing.T) {
-	shorter := &Lease{ID: "N", TTL: 10 * time.Second, Sent: leasedAt}
-	long, short := leasedAt.Add(29100*time.Millisecond), leasedAt.Add(9700*time.Millisecond)
+// The operation was ordered with a deadline that is a second old.
+func TestAWaitingOperationGetsLaterDeadlinesOfItsOwnLeadershipOnly(t *testing.T) {
+	ordered := leasedPrimary().fence()
 	leasedCases[events.Instant]{
-		"for its ttl less the margin":                {func(*State) {}, long},
-		"for less, once the ttl was lowered":         {func(s *State) { s.Lease.Trust = 10 * time.Second }, short},
-		"not at all before a renewal":                {func(s *State) { s.Lease.Sent = 0 }, 0},
-		"a shorter lease without the key is ignored": {func(s *State) { s.Lease.Next = shorter }, long},
-		"one that may carry the key by now counts":   {func(s *State) { s.Lease.Next, s.Lease.Moving = shorter, true }, short},
-	}.check(t, leasedPrimary, (*effects).leaseEnd)
-}
-
-func TestTheStopBudgetIsThatOfTheLease(t *testing.T) {
-	leasedCases[time.Duration]{
-		"the lease is shorter than the ttl setting": {func(s *State) { s.Lease.TTL, s.Lease.Trust = 10*time.Second, 10*time.Second },
-			time.Second},
-		"without a lease the setting counts": {func(s *State) { s.Lease = Lease{} }, 3 * time.Second},
-	}.check(t, leasedPrimary, (*effects).budget)
-}
-
-func TestWhoIsReportedAsTheLeader(t *testing.T) {
-	leasedCases[bool]{
-		"the holder just before its deadline": {func(s *State) { s.Now = s.leaseDeadline() - 1 }, true},
-		"the holder at its deadline":          {func(s *State) { s.Now = s.leaseDeadline() }, false},
-		"a member with a lease but no key":    {func(s *State) { s.lose(events.LossTaken) }, false},
-	}.check(t, leasedPrimary, func(e *effects) bool { return e.Leads(e.Now) })
-}
-
-func TestFailsafePromisesBelongToOneLeadership(t *testing.T) {
-	e := leasedPrimary()
-	e.Failsafe = FailsafeWork{From: 7, Until: leasedAt.Add(time.Second)}
-	if e.gain(12); e.Failsafe.From != 7 || e.Failsafe.Until == 0 {
-		t.Errorf("after the key has moved to another lease of the same leader: %+v", e.Failsafe)
-	}
-	e.Holder = Holder{}
-	if e.gain(15); e.Failsafe.From != 15 || e.Failsafe.Until != 0 {
-		t.Errorf("in a new leadership: %+v", e.Failsafe)
-	}
-}
-
-func TestOnlyANewerWriteOfTheLeaderKeyMakesViewsStale(t *testing.T) {
-	for rev, newer := range map[events.Revision]bool{6: false, 7: false, 8: true} {
-		e := leasedPrimary()
-		if e.floor(rev); e.Store.Floor != max(rev, 7) || (e.Store.FloorAt == e.Now) != newer {
-			t.Errorf("after revision %d: views before %d are stale, since %d", rev, e.Store.Floor, e.Store.FloorAt)
-		}
-	}
-}
-
-// A renewal has just shown a leader key on this member's lease (S8).
-func TestWhenAViewMakesAMemberTheLeader(t *testing.T) {
-	leasedCases[bool]{
-		"the key names it, under its lease":      {func(*State) {}, true},
-		"the view is as old as its last write":   {func(s *State) { s.Store.View.Revision = s.Store.Floor }, true},
-		"the key names another member":           {func(s *State) { s.Store.View.Leader.Name = "b" }, false},
-		"the key is on another lease":            {func(s *State) { s.Store.View.Leader.Lease = "other" }, false},
-		"neither the key nor it has a lease":     {func(s *State) { s.Store.View.Leader.Lease, s.Lease = "", Lease{Leads: true} }, false},
-		"no linearizable read has been answered": {func(s *State) { s.Store.Read = 0 }, false},
-	}.check(t, leasedPrimary, func(e *effects) bool {
-		e.Holder = Holder{}
-		e.reconcileLeadership()
-		return e.holds()
+		"the same leadership": {func(*State) {}, ordered.Deadline.Add(time.Second)},
+		"a later leadership":  {func(s *State) { s.gain(12) }, ordered.Deadline},
+	}.check(t, leasedPrimary, func(e *effects) events.Instant {
+		e.Now, e.Lease.Sent = leasedAt.Add(time.Second), leasedAt.Add(time.Second)
+		return e.Freshest(ordered).Deadline
 	})
 }
 
-// The previous run may have sent a request that releases this version of the key (S33).
-func TestAKeyOnAnInheritedLeaseIsNotReliedOnAsItIs(t *testing.T) {
-	leasedCases[bool]{
-		"a lease of this run":       {func(*State) {}, true},
-		"a lease of the run before": {func(s *State) { s.Lease.Inherited = true }, false},
-	}.check(t, leasedPrimary, func(e *effects) bool {
-		e.Holder = Holder{}
-		e.reconcileLeadership()
-		return e.mayActAsLeader()
-	})
-}
-
-func leasedSyncKeyOfB(s *State) { s.Settings.Sync, s.Store.View.Sync.Leader = true, "b" }
-
-func TestTheRevisionOfALeadershipAfterAView(t *testing.T) {
-	leasedCases[events.Revision]{
-		"the leader key was written again":         {func(s *State) { s.Store.View.Leader.Version = 9 }, 7},
-		"the sync key still names the last leader": {leasedSyncKeyOfB, 7},
-		"the same, and the leader key is gone":     {func(s *State) { leasedSyncKeyOfB(s); s.Store.View.Leader = events.Leader{} }, 0},
-	}.check(t, leasedPrimary, func(e *effects) events.Revision {
-		e.reconcileLeadership()
-		return e.Holder.Revision
-	})
-}
-
-// The renewal of a successor may show the leader key on its lease before a view does.
-func TestAViewThatLagsDoesNotUndoARenewal(t *testing.T) {
-	leasedCases[bool]{
-		"it shows the former leader":       {func(s *State) { s.Store.View.Leader = events.Leader{Name: "b", Lease: "B", Version: 8} }, true},
-		"it shows a free key":              {func(s *State) { leasedSyncKeyOfB(s); s.Store.View.Leader = events.Leader{} }, true},
-		"it shows the key on an old lease": {func(s *State) { s.Store.View.Leader.Lease = "old" }, true},
-	}.check(t, leasedPrimary, func(e *effects) bool {
-		e.Holder = Holder{}
-		e.reconcileLeadership()
-		return e.Lease.Leads
-	})
-}
-
-func TestWhenPromisesHaveOutlivedTheLeaseOfTheLeaderKey(t *testing.T) {
-	start := func() *effects {
-		e := leasedPrimary()
-		e.Lease, e.Failsafe = Lease{Void: "L"}, FailsafeWork{Since: leasedAt, Until: leasedAt.Add(leasedTTL)}
-		return e
-	}
-	leasedCases[bool]{
-		"the view shows the key on the expired lease": {func(*State) {}, true},
-		"nobody has promised":                         {func(s *State) { s.Failsafe = FailsafeWork{} }, false},
-		"the key is on an unknown lease":              {func(s *State) { s.Store.View.Leader.Lease = "other" }, false},
-		"the key was deleted, and the lease lives":    {func(s *State) { s.Store.View.Leader, s.Lease = events.Leader{}, Lease{ID: "L"} }, false},
-	}.check(t, start, (*effects).outlivedLease)
-}
-
-func leasedAfterRestart() *effects {
-	e := leasedPrimary()
-	leasedRestart(e.State)
-	return e
-}
-
-func TestWhichLeaderKeyRemainsToBeConfirmed(t *testing.T) {
-	leasedCases[bool]{
-		"one with this member's name": {func(*State) {}, true},
-		"another member's":            {func(s *State) { s.Store.View.Leader.Name = "b" }, false},
-		"one without a lease":         {func(s *State) { s.Store.View.Leader.Lease, s.Lease.Void = "", "L" }, false},
-	}.check(t, leasedAfterRestart, (*effects).claimed)
-}
-
-func TestWhenARestartedAgentHasTimeToAdoptItsPrimary(t *testing.T) {
-	leasedCases[bool]{
-		"the lease is still to be confirmed":   {func(*State) {}, true},
-		"the key is still to be written again": {func(s *State) { s.Holder.Revision, s.Store.Given = 7, 7 }, true},
-		"another member leads":                 {func(s *State) { s.Store.View.Leader.Name = "b" }, false},
-		"the server has stopped":               {func(s *State) { s.serverGone() }, false},
-		"the agent has found its place":        {func(s *State) { s.Phase = Following }, false},
-	}.check(t, leasedAfterRestart, (*effects).adoptable)
-}
-
-func TestWhenDecisionsWaitForTheLeaderKeyToBeConfirmed(t *testing.T) {
-	sentAway := func(s *State) { s.Phase, s.Store.Given = Joining, 7 }
-	leasedCases[bool]{
-		"the holder reads the store":               {leasedInFlight(RefreshView{}), false},
-		"a release of the key may yet arrive":      {func(s *State) { sentAway(s); s.serverGone() }, true},
-		"the same, and the store is down":          {func(s *State) { sentAway(s); s.serverGone(); s.Store.DownSince = s.Now }, false},
-		"the same, but the primary is still armed": {func(s *State) { sentAway(s); s.Store.DownSince = s.Now }, true},
-		"the release is still under way":           {func(s *State) { sentAway(s); s.serverGone(); leasedInFlight(ReleaseLeader{})(s) }, false},
-		"a restart without the store, armed":       {func(s *State) { leasedRestart(s); s.Store.DownSince = s.Now }, true},
-		"a restart without the store or a server":  {func(s *State) { leasedRestart(s); s.serverGone(); s.Store.DownSince = s.Now }, false},
-	}.check(t, leasedPrimary, func(e *effects) bool {
-		waits, _ := e.lockUnconfirmed()
-		return waits
-	})
-}
-
-func TestWhenAMemberThatIsUnsureReadsTheStore(t *testing.T) {
+func TestWhenTheKeeperIsSentADeadline(t *testing.T) {
+	renewed := func(s *State) { s.Now, s.Lease.Sent = leasedAt+1, leasedAt+1 }
 	leasedCases[string]{
-		"the view is older than its own write": {func(s *State) { s.Store.Floor = 10 }, "refresh-view"},
-		"the view shows its own write":         {func(s *State) { s.Store.Floor = 9 }, ""},
-		"a call failed as maintenance mode ended": {func(s *State) {
-			s.Keeper.Armed, s.Store.ResumedAt, s.Store.RetryAt = false, s.Now, s.Now
-		}, "refresh-view"},
-	}.check(t, leasedAfterRestart, func(e *effects) string {
-		e.rereadLock()
+		"it has this one already":        {func(*State) {}, ""},
+		"after a renewal":                {renewed, "extend-fence"},
+		"the key has a new revision":     {func(s *State) { s.gain(12) }, "extend-fence"},
+		"not when it is not armed":       {func(s *State) { renewed(s); s.Keeper.Armed = false }, ""},
+		"not while it is being disarmed": {func(s *State) { renewed(s); leasedInFlight(Disarm{})(s) }, ""},
+	}.check(t, leasedPrimary, func(e *effects) string {
+		e.extendFence()
 		return leasedOrders(e)
 	})
 }
 
-// S7, with a loop_wait that sets no limit.
-func TestALeaseThatMayCarryTheLeaderKeyIsRenewedTwiceAsOften(t *testing.T) {
-	quarter := events.Belief(leasedTTL) / 4
-	leasedCases[time.Duration]{
-		"the holder":                       {func(*State) {}, quarter},
-		"the holder, whose key is deleted": {func(s *State) { s.Store.View.Leader = events.Leader{} }, quarter},
-		"a member that the key names":      {func(s *State) { s.Holder = Holder{} }, quarter},
-		"a replica":                        {func(s *State) { s.Holder, s.Store.View.Leader.Name = Holder{}, "b" }, 2 * quarter},
-	}.check(t, leasedPrimary, func(e *effects) time.Duration {
-		e.Settings.LoopWait = leasedTTL
-		return e.renewEvery()
-	})
-}
-
-func TestWhenTheLeaseOfTheRunBeforeIsTriedAgain(t *testing.T) {
-	leasedCases[events.Instant]{
-		"the first try waits for nothing":  {func(*State) {}, 0},
-		"the second follows after a pause": {func(s *State) { s.Lease.Tried = leasedAt }, leasedAt.Add(events.Belief(leasedTTL) / 16)},
-		"none once another member leads":   {func(s *State) { s.Lease.Tried, s.Store.View.Leader.Name = leasedAt, "b" }, 0},
-	}.check(t, leasedAfterRestart, (*effects).renewAt)
-}
-
-// leasedStep lets the machine decide at the state's own time.
-func leasedStep(e *effects) (State, Decision) {
-	return New().Step(*e.State, events.Entry{Seq: 1, At: e.Now, Event: events.Tick{}})
-}
-
-func TestPatronisStatusLineSaysHowTheLeaderKeyWasLost(t *testing.T) {
-	leasedCases[string]{
-		"to another member": {func(s *State) { s.lose(events.LossTaken) }, "demoting self because I do not have the lock and I was a leader"},
-		"with the lease":    {func(s *State) { s.lose(events.LossRefused) }, "demoted self because failed to update leader lock in DCS"},
-	}.check(t, leasedPrimary, func(e *effects) string {
-		_, d := leasedStep(e)
-		return d.Status
-	})
-}
-
-func TestAPrimaryIsStoppedImmediatelyFromItsDeadlineOn(t *testing.T) {
-	leasedCases[string]{
-		"just before the deadline": {func(s *State) { s.Now = s.leaseDeadline() - 1 }, "fast"},
-		"at the deadline":          {func(s *State) { s.Now = s.leaseDeadline() }, "immediate"},
-	}.check(t, leasedPrimary, func(e *effects) string {
-		after, _ := leasedStep(e)
-		return after.Demote.Mode
-	})
+// The keeper has refused a deadline of the leadership at revision 7, under version 3 of the config key.
+func TestWhichRefusalOfTheKeeperMeansThatTheStoreWasReplaced(t *testing.T) {
+	ahead := events.KeeperMarks{Leader: 400, Armed: true, Config: 300}
+	for name, c := range map[string]struct {
+		change   func(*State)
+		keeper   events.KeeperMarks
+		replaced bool
+	}{
+		"it knows a later leadership":             {func(*State) {}, ahead, true},
+		"the store has not been read":             {func(s *State) { s.Store.Read = 0 }, ahead, false},
+		"the leadership has ended since":          {func(s *State) { s.Holder, s.Keeper.Revision = Holder{}, 0 }, ahead, false},
+		"another leadership has begun since":      {func(s *State) { s.gain(12) }, ahead, false},
+		"maintenance mode, and it is still armed": {leasedPause, ahead, true},
+		"maintenance mode, and it is disarmed":    {leasedPause, events.KeeperMarks{Leader: 7, Waived: 8}, false},
+		"there is no config key, and no waiver":   {func(s *State) { s.Pause.Armable = 0 }, events.KeeperMarks{Leader: 7, Armed: true}, false},
+		"it was disarmed at an older version":     {func(*State) {}, events.KeeperMarks{Leader: 7, Waived: 2}, false},
+		"it was disarmed at the same version":     {func(*State) {}, events.KeeperMarks{Leader: 7, Waived: 3}, true},
+	} {
+		e := leasedPrimary()
+		e.Pause.Armable = 3
+		c.change(e.State)
+		if got := e.rebaseKeeper(&c.keeper); got != c.replaced || (e.Keeper.Base != 0) != c.replaced {
+			t.Errorf("%s: replaced: %v; revisions count from %d", name, got, e.Keeper.Base)
+		}
+	}
 }

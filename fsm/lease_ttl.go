@@ -2,15 +2,8 @@ package fsm
 
 import (
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/lease"
 )
-
-// A lease keeps the ttl with which it was granted, so a changed ttl needs a new lease. So does a stopped primary that a
-// previous run has left (S33). The leader moves its key to the new lease in one guarded transaction, and then revokes
-// the old lease. Until the outcome is known, the earlier of the two ends counts.
-//
-// A shorter ttl needs care. The keeper's deadline can't be moved back. Once the key is on the new lease, other members
-// may lead when that lease ends, even if the agent dies in between. So the renewals of the old lease first count for
-// less (Lease.Trust), and the key is moved only when the keeper's deadline lies within the new lease.
 
 // changeTTL gets a lease of the new ttl, when nothing else is going on.
 func (e *effects) changeTTL() {
@@ -19,7 +12,7 @@ func (e *effects) changeTTL() {
 		return
 	}
 	calm := e.Phase == Following ||
-		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.trust() <= e.Settings.TTL && e.Keeper.latest() <= e.leaseDeadline()
+		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.Trusted() <= e.Settings.TTL && e.Keeper.Latest() <= e.leaseDeadline()
 	if (calm || e.mayReplaceInherited()) && e.outdated() && e.Now >= e.Lease.GrantAfter && e.leader().Name != "" {
 		e.once(GrantLease{TTL: e.Settings.TTL})
 	}
@@ -36,25 +29,21 @@ func (s *State) mayReplaceInherited() bool {
 
 // moveLease puts the new lease in the place of the old one.
 func (e *effects) moveLease() {
-	next := *e.Lease.Next
-	switch l := e.leader(); {
-	case l.Name == e.Self && l.Lease == next.ID && e.Store.View.Revision >= e.Store.Floor:
+	l := e.leader()
+	at := lease.Situation{Now: e.Now, Read: e.Store.Read, KeeperUntil: e.Keeper.Latest(), Seen: l.Version, Held: e.keyVersion()}
+	switch step := e.Lease.Replace(at); {
+	case l.Name == e.Self && l.Lease == e.Lease.Next.ID && e.Store.View.Revision >= e.Store.Floor:
 		e.adoptNext(l.Version)
 	case e.InFlight(AcquireLeader{}), e.InFlight(SeizeLeader{}): // the key is being attached to the old lease
 	case !e.holds() && l.Name != e.Self:
 		e.adoptNext(0)
 	case e.InFlight(HandOver{}):
-	case e.Lease.Doubt != 0 && e.Store.Read <= e.Lease.Doubt:
+	case step == lease.Read:
 		e.refresh()
-	case e.Keeper.latest() > next.Sent.Add(events.Belief(next.trust())) || e.Now >= next.Sent.Add(events.Belief(next.trust())/2):
-		// It is too late. A move that arrived just before the new lease ends would lose the key with it (S33).
-		if e.Lease.Doubt != 0 && e.Lease.From == l.Version {
-			e.retake(l.Version)
-		} else {
-			e.dropNext()
-		}
-	case e.Lease.Moving && e.Lease.From != e.keyVersion():
-		e.dropNext() // the move was cancelled by rewriting the key
+	case step == lease.Rewrite:
+		e.retake(l.Version)
+	case step == lease.Drop:
+		e.dropNext()
 	case e.mayActAsLeader() && (e.Phase == Leading || e.Phase == Relaying):
 		e.moveToNext(e.position())
 	case e.mayReplaceInherited():
@@ -73,9 +62,7 @@ func (e *effects) moveToNext(optime events.LSN) {
 // member doesn't hold the key.
 func (e *effects) adoptNext(rev events.Revision) {
 	old := e.Lease.ID
-	next := *e.Lease.Next
-	next.Void, next.Leads = e.Lease.Void, rev != 0
-	e.Lease = next
+	e.Lease.AdoptNext(rev != 0)
 	e.forgetRenewal() // its answer would bring the old lease back
 	if rev != 0 {
 		since := e.Holder.Since
@@ -91,8 +78,7 @@ func (e *effects) adoptNext(rev events.Revision) {
 // because the revocation may take effect at any time, whatever its outcome.
 func (e *effects) dropNext() {
 	e.order(RevokeLease{Lease: e.Lease.Next.ID})
-	e.Lease.Next, e.Lease.Moving, e.Lease.From, e.Lease.Doubt = nil, false, 0, 0
-	e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait)
+	e.Lease.DropNext(e.Now.Add(e.Settings.LoopWait))
 }
 
 // outcomeMove handles the outcome of moving the leader key to the new lease. After an unknown outcome the store is

@@ -16,7 +16,7 @@ func (s *State) migration() migration.Situation {
 		ChangesTTL: s.Lease.Next != nil, Copying: s.InFlight(CopyTarget{}), Acquiring: s.InFlight(AcquireTarget{}),
 	}
 	if s.Keeper.Armed {
-		at.KeeperUntil = s.Keeper.latest()
+		at.KeeperUntil = s.Keeper.Latest()
 	}
 	return at
 }

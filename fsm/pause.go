@@ -201,7 +201,7 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 // has answered a linearizable read (S11). Older settings are ignored: without a quorum, the first view of the embedded
 // store is this node's own stale copy.
 func (e *effects) waived(ev events.KeeperFound) {
-	at := max(e.Keeper.fromKeeper(ev.WaivedAt), 1)
+	at := max(e.Keeper.FromKeeper(ev.WaivedAt), 1)
 	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || !e.Settings.Pause && e.Settings.ConfigVersion >= at {
 		return
 	}
@@ -227,7 +227,7 @@ func (e *effects) keepPause() {
 	if why == events.WaivedFencingOff {
 		at = e.view().Config.Version
 	}
-	e.once(Disarm{Reason: why, Config: e.Keeper.toKeeper(at)})
+	e.once(Disarm{Reason: why, Config: e.Keeper.ToKeeper(at)})
 }
 
 // outcomeDisarm applies the outcome of a Disarm. If a deadline is needed again by now, the keeper is armed whatever the

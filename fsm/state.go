@@ -152,43 +152,6 @@ type StoreState struct {
 	Published events.Instant `json:"published,omitempty"`
 }
 
-// Lease is this member's own lease, which carries its member key and, when it
-// holds the leadership, the leader key.
-type Lease struct {
-	ID  events.LeaseID `json:"id,omitempty"`
-	TTL time.Duration  `json:"ttl,omitempty"` // as granted
-	// Trust is how much of TTL counts for the local deadline. It is at most the ttl in the current settings, so a shorter
-	// ttl takes effect before the lease is replaced.
-	Trust time.Duration `json:"trust,omitempty"`
-	// Asked is the ttl that was asked for; Next is a lease of another ttl that is to
-	// take this one's place.
-	Asked time.Duration `json:"asked,omitempty"`
-	Next  *Lease        `json:"next,omitempty"`
-	// Moving is set if the leader key may be on Next by now, or may still get there while it has the version From.
-	Moving bool            `json:"moving,omitempty"`
-	From   events.Revision `json:"from,omitempty"`
-	// Doubt is when an attempt to move the key last had an unknown outcome, or 0. A read sent after that shows the result.
-	Doubt events.Instant `json:"doubt,omitempty"`
-	Sent  events.Instant `json:"sent,omitempty"`
-	// Tried is when the last renewal was sent, answered or not.
-	Tried    events.Instant `json:"tried,omitempty"`
-	Failures int            `json:"failures,omitempty"` // renewals failed in a row
-	// Leads is set if the last renewal showed the leader key attached to the lease.
-	Leads bool `json:"leads,omitempty"`
-	// Void is a lease under this member's name that the store said is gone.
-	Void events.LeaseID `json:"void,omitempty"`
-	// Former are the leases of the previous run, if that was since the host booted. The leader key may still be attached
-	// to one of them (S10).
-	Former []events.LeaseID `json:"former,omitempty"`
-	// Revoked is a lease whose revocation was requested, and may take effect at any time. No later run adopts it (S33).
-	Revoked events.LeaseID `json:"revoked,omitempty"`
-	// Inherited is set for a previous run's lease, until this run holds the leader key with a running primary. The journal
-	// may lack that run's last requests, so it may have requested the revocation (S33).
-	Inherited bool `json:"inherited,omitempty"`
-	// GrantAfter holds back the next attempt to get a lease.
-	GrantAfter events.Instant `json:"grant_after,omitempty"`
-}
-
 // Holder says since which revision this member holds the leader key. Revision is 0 if it doesn't.
 type Holder struct {
 	Revision events.Revision `json:"revision,omitempty"`
@@ -250,26 +213,6 @@ type Postgres struct {
 	ReplayedAt events.Instant `json:"replayed_at,omitempty"`
 	// HeldAt is when replay was last seen to be held up while there was no stream.
 	HeldAt events.Instant `json:"held_at,omitempty"`
-}
-
-// Keeper is the keeper as the agent knows it.
-type Keeper struct {
-	Up      bool   `json:"up"`
-	Why     string `json:"why,omitempty"`
-	Armed   bool   `json:"armed,omitempty"`
-	Adopted bool   `json:"adopted,omitempty"`
-	Fencing bool   `json:"fencing,omitempty"`
-	// Base is added to this store's revisions, so that they come after those of earlier stores.
-	Base events.Revision `json:"base,omitempty"`
-	// Sent is the last deadline that was sent. Revision identifies its leadership, in the keeper's numbering.
-	Sent     events.Instant  `json:"sent,omitempty"`
-	Revision events.Revision `json:"revision,omitempty"`
-	// Earlier is a deadline that was sent before Sent, and lies after it. The keeper never moves a deadline back, so it
-	// may be in effect.
-	Earlier events.Instant `json:"earlier,omitempty"`
-	// DisarmAfter delays the next Disarm. Refuses is set if the last one was refused.
-	DisarmAfter events.Instant `json:"disarm_after,omitempty"`
-	Refuses     bool           `json:"refuses,omitempty"`
 }
 
 // BootstrapWork is how far the creation of a cluster is.

@@ -119,18 +119,6 @@ func (s *State) remembered() bool {
 	return (s.primaryUp() || s.standby() && s.standbyUp()) && (s.Settings.Pause || ok && m.Regent == "")
 }
 
-// all returns the leases to which the leader key may be attached.
-func (l Lease) all() []events.LeaseID {
-	ids := slices.Clone(l.Former)
-	if l.ID != "" {
-		ids = []events.LeaseID{l.ID}
-	}
-	if l.Next != nil {
-		ids = append(ids, l.Next.ID)
-	}
-	return slices.DeleteFunc(ids, func(id events.LeaseID) bool { return id == l.Revoked })
-}
-
 // keepLease gets a lease, adopts that of a former run, and renews it in time.
 func (e *effects) keepLease() {
 	switch {
@@ -152,7 +140,7 @@ func (e *effects) keepLease() {
 			e.once(GrantLease{TTL: e.Settings.TTL})
 		}
 	case e.renewDue() && !e.InFlight(RenewLease{}):
-		e.renew(e.Lease.ID, e.Lease.trust())
+		e.renew(e.Lease.ID, e.Lease.Trusted())
 	}
 	if e.Lease.ID != "" {
 		e.changeTTL()
