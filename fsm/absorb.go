@@ -179,7 +179,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	}
 	e.reconcileLeadership()
 	e.noteGone()
-	e.noteDivergedWAL(v.Members)
+	e.publishLoss(e.Permanent.NoteDivergedWAL(e.slotSituation()))
 }
 
 // noteOusted detects a leader whose lease was ended early. A leader that died has written nothing for about a ttl when

@@ -193,10 +193,7 @@ type WriteStatus struct {
 }
 
 // SlotPosition is a slot's position as published in the status key.
-type SlotPosition struct {
-	Name string     `json:"name"`
-	LSN  events.LSN `json:"lsn"`
-}
+type SlotPosition = events.SlotAt
 
 // WriteHistory brings the history key up to the current timeline.
 type WriteHistory struct {

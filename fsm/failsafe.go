@@ -85,7 +85,7 @@ func (e *effects) keepFailsafe() {
 	default:
 		ask := AskFailsafe{
 			TTL: e.Settings.TTL, Timeout: min(max(events.Belief(e.Settings.TTL)/8, probeTimeout), 2*time.Second),
-			ConnURL: e.connURL(), APIURL: e.Settings.APIURL, Slots: e.slotPositions(),
+			ConnURL: e.connURL(), APIURL: e.Settings.APIURL, Slots: e.slotSituation().Positions(),
 		}
 		for _, m := range members {
 			ask.Members = append(ask.Members, PeerAddr{Name: m.Name, APIURL: m.APIURL})

@@ -3,11 +3,21 @@ package fsm
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/slots"
 )
+
+// The state of the work on slots.
+type (
+	PermanentWork = slots.Progress
+	SlotJob       = slots.Job
+	FailsafeSlots = slots.Relayed
+	GaveUp        = slots.GaveUp
+)
+
+// SyncSlots is work on the local server's slots.
+type SyncSlots slots.Work
 
 // SlotName is the replication slot that a member of that name streams through.
 func SlotName(n events.NodeName) string { return events.SlotName(n) }
@@ -20,11 +30,9 @@ func (s *State) slotSituation() *slots.Situation {
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, Shared: s.Settings.ConfigVersion != 0 && s.Configuration.Unusable == "",
 		View: &s.Store.View, Holds: s.holds(), OtherLeads: s.otherLeads(), LeaderSince: s.Store.LeaderSince,
 		Postgres: &s.Postgres.State, Position: s.position(), PrimaryUp: s.primaryUp(), Stale: creating || w.Unseen != 0,
-		Voted: s.abstains(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched,
-		Memory: slots.Memory{
-			Seen: s.Slots, Stuck: s.Stuck, Copies: w.Copies, Under: w.Under, Through: w.Through, Checked: w.Checked,
-			Restarts: w.Restarts, RestartAfter: w.RestartAfter,
-		},
+		Voted: s.abstains(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched, Memory: w.Memory(s.Slots, s.Stuck),
+		Wall: s.Wall, MayAct: s.mayActAsLeader(), Promoted: s.Postgres.Promoted, Following: s.Phase == Following,
+		StoreDown: s.Store.DownSince != 0,
 	}
 	if s.SiteUpstream != "" || s.Detour.Around != "" {
 		routed := s.Settings
@@ -39,16 +47,16 @@ func (s *State) slotSituation() *slots.Situation {
 
 // keepSlots orders the work that package slots has planned for the local server.
 func (e *effects) keepSlots() {
-	w, plan := &e.Permanent, e.slotSituation().Plan()
-	m := plan.Memory
-	e.Slots, e.Stuck, w.Notes = m.Seen, m.Stuck, plan.Notes
-	w.Copies, w.Under, w.Through, w.Checked = m.Copies, m.Under, m.Through, m.Checked
-	w.Restarts, w.RestartAfter = m.Restarts, m.RestartAfter
-	e.noteCopyTurn()
-	e.noteAhead()
+	w, local := &e.Permanent, e.slotSituation()
+	plan := local.Plan()
+	e.Slots, e.Stuck = plan.Memory.Seen, plan.Memory.Stuck
+	e.publishLoss(w.Apply(local, plan))
 	keep, logical := SyncSlots(plan.Keep), SyncSlots(plan.Logical)
-	if e.recordLosses() {
+	if len(w.Unrecorded) > 0 {
 		logical.Create = nil // a re-created slot would hide the loss
+		if e.primaryUp() {
+			e.keepStatus()
+		}
 	}
 	e.slotJob(&w.Keep, keep, plan.Missing || len(keep.Drop)+len(keep.Stuck)+len(keep.Discard)+len(keep.Remove) > 0)
 	e.wakeSlots(plan.TouchAt)
@@ -58,7 +66,7 @@ func (e *effects) keepSlots() {
 	if e.slotJob(&w.Logical, logical, len(logical.Create)+len(logical.Enlist)+len(logical.Fetch) > 0 || logical.Check != "") {
 		w.Checked = logical.Check
 	}
-	e.wakeSlots(e.copyTurn())
+	e.wakeSlots(w.Turn(local))
 }
 
 // slotJob orders the work if it is needed and due, and reports whether it did.
@@ -68,7 +76,7 @@ func (e *effects) slotJob(j *SlotJob, a SyncSlots, needed bool) bool {
 		return false
 	}
 	if j.Failed != "" {
-		e.noteSlot(slots.Failed, "", j.Failed)
+		e.Permanent.Note(slots.Failed, "", j.Failed)
 	}
 	e.wakeSlots(j.Again)
 	if e.Now < j.Again || slices.ContainsFunc(e.Flight, func(f Flight) bool { return f.ID == j.ID }) {
@@ -85,49 +93,93 @@ func (s *State) wakeSlots(at events.Instant) {
 	}
 }
 
-func (s *State) noteSlot(kind slots.News, slot, why string) {
-	s.Permanent.Notes = append(slices.Clone(s.Permanent.Notes), slots.Note{Kind: kind, Slot: slot, Why: why})
+// publishLoss has the status key written at once if there is a new loss.
+func (s *State) publishLoss(lost bool) {
+	if lost {
+		s.Publish.hurryStatus()
+	}
 }
 
-// inheritSlots makes a new leader keep slots for the same members as the previous leader did. That one is among them,
-// and needs the WAL since the failover when it returns.
 func (s *State) inheritSlots() {
-	if !s.Settings.UseSlots {
+	local := s.slotSituation()
+	s.publishLoss(s.Permanent.Inherit(local))
+	s.Slots = local.Seen
+}
+
+// outcomeSlots has PostgreSQL observed before more slot work is done, whatever the outcome.
+func (e *effects) outcomeSlots(ev events.ActionFinished) {
+	e.Permanent.Finish(ev, e.Now, e.Settings.LoopWait)
+	e.order(ObservePostgres{})
+}
+
+// keepStatus publishes the leader's position and those of its slots, once per loop_wait.
+func (e *effects) keepStatus() {
+	v, at := e.view(), e.position()
+	if e.Lease.ID == "" || e.Publish.Status || e.Now < e.Publish.Again || at == 0 || e.InFlight(WriteStatus{}) {
 		return
 	}
-	s.inheritCopies()
-	s.Permanent.Keep.Again, s.Permanent.Logical.Again = 0, 0
-	names := s.view().Status.RetainSlots
-	s.Slots = slices.DeleteFunc(slices.Clone(s.Slots), func(have slots.Seen) bool {
-		return !have.Permanent && slices.Contains(names, have.Name)
-	})
-	for _, name := range names {
-		if name != SlotName(s.Self) && !s.slotSituation().SeenSlot(name).Permanent {
-			s.Slots = append(s.Slots, slots.Seen{Name: name, At: s.Now})
+	local := e.slotSituation()
+	positions, data := local.Positions(), e.currentSyncData()
+	if local.Outdated(positions) || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime ||
+		e.Settings.Site != v.Status.CurrentSite {
+		e.Publish.wroteStatus()
+		write := WriteStatus{
+			Optime: at, Lease: e.Lease.ID, Slots: positions, RetainSlots: local.Retained(), SyncData: data, SlotLosses: e.SlotLosses(),
+			Site: e.Settings.Site,
 		}
+		if len(v.Status.SlotLosses) > 0 {
+			write.Version = v.Status.Version
+		}
+		e.order(write)
 	}
 }
 
-// outcomeSlots has PostgreSQL observed before more slot work is done, whatever the outcome. After a success the pause
-// is short, so that a member that joins now need not wait a loop_wait for its slot.
-func (e *effects) outcomeSlots(ev events.ActionFinished) {
-	w, again := &e.Permanent, e.Settings.LoopWait
-	job := &w.Keep
-	switch ev.ID {
-	case w.Advance.ID:
-		job = &w.Advance
-	case w.Logical.ID:
-		job = &w.Logical
-		e.copyChecked(ev.Result.Position)
+// notePrimarySlots records a primary's slot positions, but only if this member gives it a promise.
+func (s *State) notePrimarySlots(ev events.FailsafeAsked) {
+	if s.refusesPromise(ev.From) != "" {
+		return
 	}
-	if ev.Class == events.Done && (job != &w.Logical || ev.Result.Position != 0) {
-		again = min(again, time.Second)
+	s.Permanent.Failsafe = FailsafeSlots{}
+	if ev.Slots != nil {
+		s.Permanent.Failsafe = FailsafeSlots{From: ev.From, Told: *ev.Slots}
 	}
-	if job != &w.Advance {
-		w.Unseen = e.Now
+}
+
+func (s *State) noteStandbyPosition(ev events.FailsafeAnswered) {
+	if ev.ID == s.Failsafe.Round.ID && ev.Position != 0 {
+		s.Permanent.Failsafe.NoteReader(SlotName(ev.Member), ev.Position)
 	}
-	*job = SlotJob{Again: e.Now.Add(again), Failed: ev.Why}
-	e.order(ObservePostgres{})
+}
+
+// followFailsafeSlots advances a standby's slots to the primary's positions. The leader key may have expired by now, so
+// the history key decides whether both are on the same timeline. No slot is created or dropped.
+func (e *effects) followFailsafeSlots() {
+	f, promise := e.Permanent.Failsafe, e.Failsafe.Promise
+	switch {
+	case len(f.Told) == 0 || f.From != promise.To || e.Now >= promise.Until || e.otherLeads() && e.leader().Name != f.From:
+		return
+	case e.Phase != Following || !e.standbyUp() || !e.pg().Streaming || e.pg().Timeline != max(e.view().History.Timeline(), 1):
+		return
+	}
+	if advance := e.slotSituation().Follow(f.Told); len(advance) > 0 {
+		e.slotJob(&e.Permanent.Advance, SyncSlots{Advance: advance}, true)
+	}
+}
+
+// holdsConsumers reports whether Regent manages synchronized_standby_slots here.
+func (s *State) holdsConsumers() bool {
+	return s.Settings.HoldConsumers && events.CanHoldConsumers(s.pg().ServerVersion)
+}
+
+// SlotLosses are the losses that no operator has acknowledged yet.
+func (s *State) SlotLosses() []events.SlotLoss { return s.Permanent.Losses(s.view().Status) }
+
+// RestartDue reports whether this standby is about to be restarted for copies of logical slots, so that commands can wait for that.
+func (s *State) RestartDue() bool {
+	if s.Phase == Restarting {
+		return len(s.pg().SlotCopies) > 0
+	}
+	return (s.Phase == Following || s.Phase == Starting) && s.Permanent.RestartDue(s.slotSituation())
 }
 
 // SlotReports says for each permanent slot whether its consumer could go on here. Members' slots are left out.

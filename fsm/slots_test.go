@@ -71,10 +71,10 @@ func TestPublishedPositionsOfSlots(t *testing.T) {
 	e := played(t, "primary slots=(pg02,pg03:850) permanent=(backup,cdc:logical,gone:logical,new:logical) "+
 		"idle=(backup:300,cdc:logical:700) positions=gone:5000 losses=gone")
 	want := []SlotPosition{{"backup", 300}, {"cdc", 700}, {"gone", 900}, {"pg01", 900}, {"pg02", 900}, {"pg03", 850}}
-	if got := e.s.slotPositions(); !slices.Equal(got, want) {
+	if got := e.s.slotSituation().Positions(); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := e.s.retained(); !slices.Equal(got, []string{"pg01", "pg02", "pg03"}) {
+	if got := e.s.slotSituation().Retained(); !slices.Equal(got, []string{"pg01", "pg02", "pg03"}) {
 		t.Errorf("%v are retained, of which a Patroni makes physical slots", got)
 	}
 }
@@ -227,7 +227,8 @@ func TestWALThatAMemberGivesUpRaisesTheAlarm(t *testing.T) {
 	for _, sync := range []bool{false, true} {
 		s := played(t, leader+view+",pg03)").s
 		s.Settings.HoldConsumers, s.Settings.Sync, s.Postgres.State.ServerVersion = true, sync, 180001
-		s.noteDivergedWAL([]events.Member{{Name: "pg03", GivenUp: "100 bytes"}})
+		s.Store.View.Members = []events.Member{{Name: "pg03", GivenUp: "100 bytes"}}
+		s.Permanent.NoteDivergedWAL(s.slotSituation())
 		if alarm := len(s.SlotLosses()) > 0; alarm == sync {
 			t.Errorf("consumers are held back: %v; alarm: %v", sync, alarm)
 		}
@@ -251,7 +252,7 @@ func TestALossIsNoticedAlthoughTheConsumerRecreatesTheSlot(t *testing.T) {
 // If the primary died before the loss is recorded, a successor's copy would have skipped changes without an alarm.
 func TestCopiesAreNotAdvancedPastAnUnrecordedLoss(t *testing.T) {
 	s := played(t, "primary slots=(pg02,pg03) permanent=cdc:logical positions=cdc:500").s
-	if got := s.slotPositions()[0]; got != (SlotPosition{"cdc", 500}) {
+	if got := s.slotSituation().Positions()[0]; got != (SlotPosition{"cdc", 500}) {
 		t.Error(got)
 	}
 }

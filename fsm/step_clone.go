@@ -209,7 +209,7 @@ func (s *State) cloneSource() *events.Upstream {
 func (e *effects) beginClone() {
 	from := e.cloneSource()
 	e.Rejoin.beginClone(e.leader().Name, from.Name)
-	e.forgetCopies()
+	e.Permanent.ForgetCopies()
 	// A directory that was seen empty may have data by now: its volume may have been mounted since.
 	e.operate(Clone{From: *from, Replace: e.Rejoin.Reinit || !empty(e.State)})
 }

@@ -25,7 +25,7 @@ func outgrownRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.countCopyRestart()
+			e.Permanent.CountRestart(e.slotSituation())
 			e.beginRestart()
 		},
 		status: func(*State) string { return "restart initiated" },
@@ -37,7 +37,7 @@ func (s *State) outgrown() (bool, string) {
 	case s.outlivedPin():
 		return true, "PostgreSQL was pinned to a timeline, and follows the leader's later one only after a restart"
 	case why == "" && s.standbyUp() && len(s.pg().SlotCopies) > 0:
-		return s.copyRestart()
+		return s.Permanent.Restart(s.slotSituation(), s.InFlight(SyncSlots{}))
 	case why == "" || !s.standbyUp():
 		return false, "replay isn't held up by parameters"
 	case s.Settings.Pause && !s.mayActAsLeader(): // unless it is to be promoted

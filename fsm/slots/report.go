@@ -2,6 +2,7 @@ package slots
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
@@ -76,4 +77,56 @@ func (s *Situation) original(name string) (events.SlotReport, bool) {
 	leader, _ := s.View.Member(s.View.Leader.Name)
 	r, known := leader.Slot(name)
 	return r, known && r.Lacks == "" && s.OtherLeads
+}
+
+// Positions returns the positions of the slots for the status key, including the leader's own. A permanent slot
+// that has to be re-created stays in the list, so that the member that creates it knows that it existed. Standbys
+// advance their copies to these positions, also in failsafe mode. So the position of a missing logical slot moves only
+// after the store has recorded its loss.
+func (s *Situation) Positions() []events.SlotAt {
+	out := []events.SlotAt{{Name: events.SlotName(s.Self), LSN: s.Position}}
+	for _, have := range s.Postgres.Slots {
+		if have.Position() != 0 && have.Name != events.SlotName(s.Self) {
+			out = append(out, events.SlotAt{Name: have.Name, LSN: have.Position()})
+		}
+	}
+	for _, p := range s.Permanent() {
+		switch have := s.Slot(p.Name); {
+		case have != nil && have.Position() != 0 || s.LastKnown(p.Name) == 0:
+		case p.Logical() && !covers(s.View.Status.SlotLosses, events.SlotLoss{Name: p.Name}):
+			out = append(out, events.SlotAt{Name: p.Name, LSN: s.LastKnown(p.Name)})
+		default:
+			out = append(out, events.SlotAt{Name: p.Name, LSN: s.Position})
+		}
+	}
+	slices.SortFunc(out, func(a, b events.SlotAt) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}
+
+// Retained returns the members' slots that the leader keeps, for the status key.
+func (s *Situation) Retained() []string {
+	out := []string{events.SlotName(s.Self)}
+	for _, seen := range s.Seen {
+		if !seen.Permanent {
+			out = append(out, seen.Name)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// Outdated reports whether the status key has to be written again for the slots, which are at those positions.
+func (s *Situation) Outdated(positions []events.SlotAt) bool {
+	status := s.View.Status
+	moved := slices.ContainsFunc(positions, func(p events.SlotAt) bool {
+		told := status.Slot(p.Name)
+		if s.SeenSlot(p.Name).Permanent {
+			return told != p.LSN || !s.StatusIsLeaders()
+		}
+		return told != 0 && LaterSegment(p.LSN, told)
+	})
+	gone := slices.ContainsFunc(status.Slots, func(told events.SlotAt) bool {
+		return !slices.ContainsFunc(positions, func(p events.SlotAt) bool { return p.Name == told.Name })
+	})
+	return moved || gone || !slices.Equal(s.Retained(), status.RetainSlots)
 }

@@ -4,6 +4,8 @@
 // There are three kinds of slots: those of the other members (members.go), the permanent slots of the dynamic configuration
 // (permanent.go), and a standby's copies of the logical ones among these (copies.go). No other slot is touched, except for one that
 // is stuck on a standby (stuck.go).
+//
+// [Progress] is the state between plans: the jobs, a standby's restart for its copies (restart.go), and lost changes (losses.go).
 package slots
 
 import (
@@ -16,6 +18,7 @@ import (
 type Situation struct {
 	Self     events.NodeName
 	Now      events.Instant
+	Wall     int64 // nanoseconds since the Unix epoch
 	Settings *events.Settings
 	// Shared is set if the settings are the cluster's dynamic configuration. The file's bootstrap.dcs may be years old, and no
 	// permanent slot is created or dropped because of it.
@@ -24,6 +27,10 @@ type Situation struct {
 	// Holds is set if this member has the leader lock, and OtherLeads if another has. LeaderSince is when that was first seen.
 	Holds, OtherLeads bool
 	LeaderSince       events.Instant
+	// MayAct is set if this member can rely on its leader lock now, and Promoted if its agent has made the server writable.
+	MayAct, Promoted bool
+	// Following is set if it is a standby with nothing else to do. StoreDown is set if the store doesn't answer.
+	Following, StoreDown bool
 	// Postgres is the local server, and Position how far its WAL goes. PrimaryUp is set if it accepts writes.
 	Postgres  *events.PostgresState
 	Position  events.LSN

@@ -1,0 +1,78 @@
+package slots
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+func withConsumer(s *Situation) *Situation {
+	s.Settings.LoopWait = 10 * time.Second
+	s.Settings.Slots = []events.PermanentSlot{{Name: "cdc", Database: "shop", Plugin: "pgoutput"}}
+	s.View.Status.Slots, s.Postgres.Running = []events.SlotAt{{Name: "cdc", LSN: 5 * mb}}, true
+	return s
+}
+
+// b has fetched its copy a second ago.
+func TestWhenAStandbyIsRestartedForItsCopies(t *testing.T) {
+	const restart = "(cdc)"
+	for name, c := range map[string]struct {
+		change func(*Progress, *Situation)
+		ends   string
+	}{
+		"after a quiet second":            {func(*Progress, *Situation) {}, restart},
+		"not before":                      {func(_ *Progress, s *Situation) { s.Now-- }, "waiting for its turn"},
+		"after one with an earlier name":  {func(_ *Progress, s *Situation) { s.Self, s.View.Members[1].PendingRestart = "c", true }, "its turn"},
+		"before one with a later name":    {func(_ *Progress, s *Situation) { s.View.Members[2].PendingRestart = true }, restart},
+		"not while another one starts":    {func(_ *Progress, s *Situation) { s.View.Members[2].State = "starting" }, "c is starting"},
+		"not in maintenance mode":         {func(_ *Progress, s *Situation) { s.Settings.Pause = true }, "maintenance mode is on"},
+		"not without the store":           {func(_ *Progress, s *Situation) { s.StoreDown = true }, "can't reach the DCS"},
+		"not twice within a minute":       {func(w *Progress, s *Situation) { w.CountRestart(s) }, "only recently"},
+		"at once, if it is to be primary": {func(_ *Progress, s *Situation) { s.MayAct, s.Following = true, false }, "after the promotion"},
+		"not once it is promoted":         {func(_ *Progress, s *Situation) { s.Promoted = true }, "waits for a restart"},
+	} {
+		w, s := &Progress{}, withConsumer(standby())
+		s.Following, s.Postgres.SlotCopies = true, []string{"cdc"}
+		w.noteTurn(s)
+		s.Now = now.Add(time.Second)
+		c.change(w, s)
+		due, why := w.Restart(s, false)
+		if !strings.HasSuffix(why, c.ends) || due != (c.ends == restart || s.MayAct) {
+			t.Errorf("%s: %v: %s", name, due, why)
+		}
+	}
+}
+
+func TestWhenAConsumerLosesChangesByAFailover(t *testing.T) {
+	for name, c := range map[string]struct {
+		change change
+		fork   events.LSN
+		why    string
+	}{
+		"the successor has a copy":    {slot("cdc", func(*events.SlotState) {}), 5 * mb, ""},
+		"it has none":                 {func(*Situation) {}, 5 * mb, "without a usable copy"},
+		"its copy was invalidated":    {slot("cdc", func(have *events.SlotState) { have.Lost = true }), 5 * mb, "without a usable copy"},
+		"the consumer has read ahead": {slot("cdc", func(*events.SlotState) {}), 5*mb - 1, "its consumer had confirmed"},
+	} {
+		w, s := &Progress{}, withConsumer(standby())
+		c.change(s)
+		lost := w.Inherit(s)
+		s.Holds, s.PrimaryUp, s.Postgres.Timeline = true, true, 2
+		s.View.History = events.History{Version: 3, Lines: []events.HistoryLine{{Timeline: 1, LSN: c.fork}}}
+		lost = w.Apply(s, Plan{}) || lost
+		if losses := w.Losses(s.View.Status); lost != (c.why != "") || lost && (len(losses) != 1 || !strings.Contains(losses[0].Why, c.why)) {
+			t.Errorf("%s: %+v", name, losses)
+		}
+	}
+}
+
+func TestANewLeaderKeepsSlotsForTheSameMembers(t *testing.T) {
+	s := standby()
+	s.View.Status.RetainSlots, s.Seen = []string{"a", "b", "c"}, []Seen{{Name: "c", At: 1}}
+	if new(Progress).Inherit(s); !slices.Equal(s.Seen, []Seen{{Name: "a", At: now}, {Name: "c", At: now}}) {
+		t.Errorf("it keeps %+v", s.Seen)
+	}
+}

@@ -1,0 +1,133 @@
+package slots
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A standby needs a restart to install the copies of logical slots that it has fetched (ADR 0028). This file decides
+// when.
+
+const (
+	// copyQuietTime is how long no other member must have been restarting before this one restarts. In that time the store
+	// shows a restart that has just begun.
+	copyQuietTime = time.Second
+	// copyTimeout is how long a member that never finishes its start holds the others up.
+	copyTimeout = 5 * time.Minute
+)
+
+// noteTurn records the times by which standbys take turns to restart.
+func (w *Progress) noteTurn(s *Situation) {
+	if len(s.Postgres.SlotCopies) == 0 {
+		w.Fetched, w.Calm = 0, 0
+		return
+	}
+	if w.Fetched == 0 || s.Settings.Pause {
+		w.Fetched = s.Now
+	}
+	if w.restartBlocked(s) != "" {
+		w.Calm = 0
+	} else if w.Calm == 0 {
+		w.Calm = s.Now
+	}
+}
+
+// restartBlocked returns why a standby should not be restarted now, or "" if it may be.
+func (w *Progress) restartBlocked(s *Situation) string {
+	switch f := s.View.Failover; {
+	case s.Settings.Pause:
+		return "maintenance mode is on"
+	case !s.Following || !s.OnLeadersTimeline() || !s.Postgres.Streaming || s.StoreDown:
+		return "this member is not streaming on the leader's timeline, or can't reach the DCS"
+	case f.Pending() && f.ScheduledAt == "":
+		return "the leader is about to change"
+	}
+	for _, m := range s.View.Members {
+		away := slices.Contains([]string{"stopping", "restarting", "starting"}, m.State)
+		if away && m.Name != s.Self && (m.Name == s.View.Leader.Name || s.Now.Sub(w.Fetched) < copyTimeout) {
+			return string(m.Name) + " is " + m.State
+		}
+	}
+	return ""
+}
+
+// Turn returns when this standby may restart, or 0 if it may not for now. Standbys with fetched copies publish a
+// pending restart, and go in the order of their names. Each earlier one gets just enough time to leave the sync key and
+// begin. It gets no more, because its pending restart may be one that waits for an operator.
+func (w *Progress) Turn(s *Situation) events.Instant {
+	if w.Calm == 0 {
+		return 0
+	}
+	wait := copyQuietTime
+	for _, m := range s.View.Members {
+		if m.PendingRestart && m.Name < s.Self && m.Name != s.View.Leader.Name {
+			wait += 2 * (s.Settings.LoopWait + copyQuietTime)
+		}
+	}
+	return max(w.Calm, w.RestartAfter).Add(wait)
+}
+
+// Restart says whether the standby is to be restarted now for the copies that it has fetched. working is set while
+// any job has no outcome.
+func (w *Progress) Restart(s *Situation, working bool) (bool, string) {
+	names := slices.DeleteFunc(slices.Clone(s.Postgres.SlotCopies), func(name string) bool {
+		return !Named(s.Copied(), name)
+	})
+	text := "PostgreSQL needs a restart to install its copies of logical slots (" + strings.Join(names, ", ") + ")"
+	switch turn := w.Turn(s); {
+	case len(names) == 0 || s.Promoted:
+		return false, "no copy of a logical slot waits for a restart"
+	case s.Now < w.RestartAfter:
+		return false, text + ", but was restarted for that only recently"
+	case s.MayAct:
+		return true, text + ", without which their consumers would miss changes after the promotion"
+	case w.restartBlocked(s) != "":
+		return false, text + ", but " + w.restartBlocked(s)
+	case turn == 0 || s.Now < turn || working && w.Logical.Notable:
+		return false, text + ", and is waiting for its turn"
+	default:
+		return true, text
+	}
+}
+
+// CountRestart backs off restarts that lead to no safe copy, from one a minute to about one an hour.
+func (w *Progress) CountRestart(s *Situation) {
+	if len(s.Postgres.SlotCopies) > 0 {
+		w.RestartAfter = s.Now.Add(time.Minute << min(w.Restarts, 6))
+		w.Restarts++
+		w.Fetched, w.Calm, w.Logical.Again = 0, 0, 0
+	}
+}
+
+// RestartDue reports whether a standby is about to be restarted. That ends within minutes: a copy that can't be fetched until
+// a consumer reads on is not waited for.
+func (w *Progress) RestartDue(s *Situation) bool {
+	if s.Settings.Pause || w.RestartAfter.Sub(s.Now) > CopyGrace {
+		return false
+	}
+	return slices.ContainsFunc(s.Copied(), func(p events.PermanentSlot) bool {
+		var missingFor time.Duration
+		if i := slices.IndexFunc(w.Copies, func(c Copy) bool { return c.Name == p.Name && !c.Safe }); i >= 0 {
+			missingFor = s.Now.Sub(w.Copies[i].Since)
+		}
+		have := s.Slot(p.Name)
+		switch {
+		case slices.Contains(s.Postgres.SlotCopies, p.Name):
+			return s.Postgres.Streaming || missingFor <= CopyGrace
+		case have != nil && !have.Lost:
+			return false
+		case w.Logical.Failed != "" && s.LeaderSlot(p.Name) < s.Postgres.Data.RedoLSN:
+			return missingFor <= min(2*s.Settings.LoopWait, CopyGrace) // time for the leader to publish that the consumer has advanced
+		default:
+			return missingFor <= CopyGrace
+		}
+	})
+}
+
+// ForgetCopies is for a data directory that is replaced: the new one starts without a history of failed copies.
+func (w *Progress) ForgetCopies() {
+	w.Copies, w.Restarts, w.RestartAfter, w.Logical.Failed = nil, 0, 0, ""
+}
