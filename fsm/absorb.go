@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/slots"
 )
 
@@ -85,7 +86,7 @@ func absorbJump(e *effects) {
 	e.order(RefreshView{})
 	e.NextTick = e.Now
 	e.staleRace()
-	e.resetHeartbeats()
+	e.hear((*takeover.Situation).AfterFreeze)
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
@@ -118,7 +119,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.begunAfter(&old)
 	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
-		s.Vote.assume(old.Vote.Sync)
+		s.Vote.Assume(old.Vote.Sync)
 	}
 	s.StandbyData = ev.Settings.StandbyData
 	s.carryFailsafe(&old)

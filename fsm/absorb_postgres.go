@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 func absorbPostgres(e *effects) {
@@ -55,7 +56,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Race.gainedWAL(s.Now)
 	}
 	s.noticeLingering()
-	s.noteFlow(was, seenAt)
+	s.hear(func(t *takeover.Situation) { t.NoteFlow(was, seenAt) })
 	s.noteImpostors()
 	switch { // any other failure of the probe proves neither
 	case !p.Running || p.Ready || p.Refused:
@@ -74,7 +75,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.HeldAt = s.Now
 	}
 	if p.Ready {
-		s.Yields, s.Takeover.Waits = "", waitsFromTheStart(p.ServerVersion)
+		s.Yields, s.Takeover.Waits = "", takeover.WaitsFromTheStart(p.ServerVersion)
 	}
 	if s.Phase == Init && p.Data.Restored && !s.Rejoin.Copied {
 		// An operator restored this backup on purpose, so what was remembered before no longer applies.
@@ -208,7 +209,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeBootstrap(ev)
 	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
 		e.outcomeRejoin(ev)
-		e.outcomeVote(ev)
+		e.Vote.Finish(ev, e.Now.Add(raceRetry))
 		if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {
 			e.callReloaded()
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 )
@@ -94,7 +95,7 @@ func (s *State) race() *succession.Race {
 		Situation: s.situation(), Peers: s.Race.Peers, AskedUnder: s.Race.Sync, Awaited: s.Race.Awaited,
 		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
-		Lasted: s.streamedToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == voteGiven, Failures: s.Unfit.Count,
+		Lasted: s.streamedToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
 		Last: succession.LastCluster{
 			Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed,
 		},

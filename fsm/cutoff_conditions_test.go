@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -41,44 +40,6 @@ func TestWhenAPrimaryMayHaveBeenReplaced(t *testing.T) {
 	}.check(t, cutOffPrimary, func(e *effects) bool { return e.CutOff(e.Now) })
 }
 
-func TestOnlySynchronousStandbysCountAsUnreachable(t *testing.T) {
-	e := cutOffPrimary()
-	e.Store.View.Sync.Standbys, e.Store.View.Sync.Quorum = []events.NodeName{"b"}, 0
-	if got := e.unreached(e.Now, 0); !slices.Equal(got, []events.NodeName{"b"}) {
-		t.Errorf("the sync key names b, and %v count", got)
-	}
-}
-
-// The primary is at position 100, and looks at pg_stat_replication twice.
-func TestWhatShowsThatAnUnreachableStandbyStillStreams(t *testing.T) {
-	at := func(flushed events.LSN) []events.StandbyState {
-		return []events.StandbyState{{Name: "b", State: "streaming", Flushed: flushed}}
-	}
-	unreachable, neverReached, answers := Heard{Since: leasedAt, Once: true}, Heard{Since: leasedAt}, Heard{Once: true}
-	for name, c := range map[string]struct {
-		heard         Heard
-		before, after []events.StandbyState
-		noted         bool
-	}{
-		"it has flushed more":                 {unreachable, at(80), at(90), true},
-		"it has everything, as before":        {unreachable, at(100), at(100), false},
-		"it has only just connected":          {unreachable, nil, at(90), false},
-		"it has disconnected":                 {unreachable, at(80), nil, false},
-		"never reached, with nothing to do":   {neverReached, at(100), at(100), true},
-		"never reached, and stuck behind":     {neverReached, at(99), at(99), false},
-		"one that answers needs no such sign": {answers, at(80), at(90), false},
-	} {
-		e := cutOffPrimary()
-		c.heard.Last.Member = "b"
-		e.Takeover.Heard = []Heard{c.heard}
-		e.Postgres.State.Position, e.Postgres.State.Standbys = 100, c.after
-		e.Postgres.State.Running, e.Postgres.State.Ready = true, true
-		if e.noteFlow(events.PostgresState{Standbys: c.before}, e.Now); (e.Hears("b").Confirmed == e.Now) != c.noted {
-			t.Errorf("%s: a confirmation is noted: %v", name, !c.noted)
-		}
-	}
-}
-
 func TestAPrimaryWithoutItsStandbysReadsTheStoreEveryThirdOfTakeoverAfter(t *testing.T) {
 	leasedCases[string]{
 		"just before a third":  {func(s *State) { s.Now = leasedAt.Add(2*time.Second - 1) }, ""},
@@ -88,76 +49,6 @@ func TestAPrimaryWithoutItsStandbysReadsTheStoreEveryThirdOfTakeoverAfter(t *tes
 		e.Store.Read = leasedAt.Add(time.Second)
 		e.keepContact()
 		return leasedOrders(e)
-	})
-}
-
-func TestAStandbyThatIsHeardAgainGetsTimeToStream(t *testing.T) {
-	returned := func() *effects {
-		e := cutOffPrimary()
-		e.checkOwnLink()
-		cutOffHearsC(e.State)
-		return e
-	}
-	stream := func(state string, flushed events.LSN) func(*State) {
-		return func(s *State) {
-			s.Postgres.State.Standbys = []events.StandbyState{{Name: "c", State: state, Flushed: flushed}}
-		}
-	}
-	leasedCases[bool]{
-		"it has just returned":  {func(*State) {}, true},
-		"almost 2 s ago":        {func(s *State) { s.Now = s.Now.Add(2*time.Second - 1) }, true},
-		"2 s ago":               {func(s *State) { s.Now = s.Now.Add(2 * time.Second) }, false},
-		"it streams":            {stream("streaming", 1), false},
-		"it catches up":         {stream("catchup", 1), true},
-		"it confirmed nothing":  {stream("streaming", 0), true},
-		"it was never silent":   {func(s *State) { s.Takeover.Heard[1].Sure = 0 }, false},
-		"it is not synchronous": {func(s *State) { s.Store.View.Sync.Standbys = []events.NodeName{"b"} }, false},
-	}.check(t, returned, (*effects).streamsMayReturn)
-}
-
-func TestASilentStandbyIsLostOnlyAfterTheStoreHasAnswered(t *testing.T) {
-	answered := func(ago time.Duration) func(*State) {
-		return func(s *State) {
-			e := effects{State: s}
-			e.checkOwnLink()
-			e.Store.Read = leasedAt.Add(events.PulseLate)
-			e.checkOwnLink()
-			s.Now = s.Now.Add(ago)
-		}
-	}
-	byDefault := func(ago time.Duration) func(*State) {
-		return func(s *State) {
-			s.Settings.TakeoverAfter, s.Now = 10*time.Second, leasedAt.Add(8*time.Second)
-			answered(ago)(s)
-		}
-	}
-	leasedCases[int]{
-		"the store is silent too":         {func(*State) {}, 0},
-		"it answered an earlier read":     {func(s *State) { s.Store.Read = leasedAt.Add(events.PulseLate - 1) }, 0},
-		"it has answered all along":       {func(s *State) { s.Store.Read = s.Now }, 2},
-		"b refuses connections":           {func(s *State) { s.Takeover.Heard[0].Last.Pulse = events.PulseGone }, 1},
-		"only a leader asks":              {func(s *State) { s.Phase = Following }, 2},
-		"it answered a moment ago":        {answered(500*time.Millisecond - 1), 0},
-		"it answered long enough ago":     {answered(500 * time.Millisecond), 2},
-		"heartbeats may be connecting":    {byDefault(reconnectWithin - 1), 0},
-		"heartbeats would have been back": {byDefault(reconnectWithin), 2},
-	}.check(t, cutOffPrimary, func(e *effects) int {
-		e.checkOwnLink()
-		return len(e.lostStandbys())
-	})
-}
-
-func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testing.T) {
-	leasedCases[events.Instant]{
-		"c confirmed WAL a second later":       {func(*State) {}, leasedAt.Add(4 * time.Second)},
-		"not while it demotes":                 {func(s *State) { s.Phase = Demoting }, 0},
-		"not when b alone could not take over": {cutOffHearsC, 0},
-	}.check(t, cutOffPrimary, func(e *effects) (last events.Instant) {
-		e.Takeover.Heard[1].Confirmed = leasedAt.Add(time.Second)
-		for _, d := range e.cutOffDeadlines() {
-			last = max(last, d.At)
-		}
-		return last
 	})
 }
 

@@ -28,7 +28,7 @@ func syncViolations(before, after *State, action Action) (out []string) {
 			bad("commits are not to wait for %s any more, which a write under way may name", waits)
 		}
 	case SeizeLeader:
-		if why := after.takeoverBars(); why != "" || !after.race().Elected() {
+		if why := after.takeover().Bars(); why != "" || !after.race().Elected() {
 			bad("the leader lock is to be taken before its lease ends, without the votes or although %s", why)
 		}
 	case Follow:

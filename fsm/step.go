@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 // MaxChain is how many Reconsider events may follow each other. A longer chain means that the state machine is looping,
@@ -43,7 +44,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	e.useLock()
 	e.reviewInherited()
 	e.reviewVote()
-	e.reviewHeartbeats()
+	e.hear((*takeover.Situation).Review)
 	e.noteKind()
 	e.endDetour()
 	e.reviewSiteUpstream()

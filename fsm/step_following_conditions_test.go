@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 // trioReplica is b in a healthy cluster of three: a has led on timeline 1 for a minute, and b and c stream from it.
@@ -99,7 +100,7 @@ func trioLeaderSilent(s *State) {
 
 func trioVoted(s *State) {
 	trioSynchronous(s)
-	s.Vote = Vote{Stage: voteGiven, Sync: 9}
+	s.Vote = Vote{Stage: takeover.Given, Sync: 9}
 }
 
 // trioChosen is an operator's failover to b.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -51,7 +52,7 @@ func racingRules() []rule {
 		{
 			id: "lost", trigger: RaceLost,
 			when: func(s *State) (bool, string) {
-				dead, _ := s.leaderDead()
+				dead, _ := s.takeover().LeaderDead()
 				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(string(s.leader().Name))
 			},
 			do:     func(e *effects) { e.endRace() },
@@ -200,12 +201,12 @@ func (e *effects) keepOrphan() {
 	up, ok := left.Upstream()
 	switch {
 	case !ok || e.Race.Former != up.Addr():
-	case e.abstains() && e.Vote.Stage != voteAssumed: // only another version of the sync key ends a vote (S31)
+	case e.abstains() && e.Vote.Stage != takeover.Assumed: // only another version of the sync key ends a vote (S31)
 	case e.Race.Kept:
 		e.Race.postpone(e.Now.Add(keptRetry))
 	default:
 		e.Race.keepFormer()
-		e.Vote.reset() // a standby that had an upstream had not voted
+		e.Vote.Reset() // a standby that had an upstream had not voted
 		e.operate(Follow{Upstream: &up})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -198,8 +199,8 @@ func TestOnlyItsOwnLivingPrimaryIsFollowedAgainAfterMaintenanceMode(t *testing.T
 		"no primary has answered":             {func(s *State, _ *events.Peer) { s.Race.Orphan = "" }, false},
 		"another primary has answered":        {func(s *State, _ *events.Peer) { s.Race.Orphan = "c" }, false},
 		"this standby had another upstream":   {func(s *State, _ *events.Peer) { s.Race.Former = "c:5432" }, false},
-		"this standby has voted":              {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteGiven, Sync: 9} }, false},
-		"a vote was assumed, and never given": {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteAssumed, Sync: 9} }, true},
+		"this standby has voted":              {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: takeover.Given, Sync: 9} }, false},
+		"a vote was assumed, and never given": {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: takeover.Assumed, Sync: 9} }, true},
 	}.check(t, base, "a is followed", func(s *State) bool { return len(raceOrders[Follow](s, (*effects).keepOrphan)) > 0 })
 }
 

@@ -29,7 +29,7 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the DCS doesn't answer"}
 	case s.Settings.Sync && s.awaitsArrival():
 		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this DCS"}
-	case s.Settings.Sync && s.streamsMayReturn():
+	case s.Settings.Sync && s.takeover().StreamsMayReturn():
 		return quorum.Step{Why: "the network has just returned, and the synchronous standbys are about to connect again"}
 	case s.Settings.Sync:
 		step := q.Next()
@@ -41,7 +41,7 @@ func (s *State) nextSyncStep() quorum.Step {
 			again.Why = "recording in the sync key which data directories its members have"
 		case s.syncOutdated():
 			again.Why = "the DCS was emptied or restored: writing the sync key back"
-		case s.endsVotes():
+		case s.takeover().EndsVotes(s.Sync.TriedAt):
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
 		default:
 			return step
@@ -67,7 +67,7 @@ func (s *State) awaitsArrival() bool {
 	named := s.syncKey().Standbys
 	absent := func(n events.NodeName) bool { return !s.registered(n) }
 	gone := func(n events.NodeName) bool {
-		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.lostStandbys(), n)
+		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.takeover().LostStandbys(), n)
 	}
 	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }

@@ -178,7 +178,7 @@ func (s *State) quorum() *quorum.Situation {
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
 		// A Patroni's vote is no promise (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
-		Silent: s.lostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
+		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

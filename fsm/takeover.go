@@ -1,19 +1,15 @@
 package fsm
 
 import (
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/fsm/succession"
 )
 
-// In synchronous mode a standby need not wait for a dead leader's lease to expire (S32). The leader's commits wait for
-// its standbys. It can stop waiting for one only after a write of the sync key, which is guarded by the leader key. So
-// once those standbys have detached and another member has the leader key, the old leader can acknowledge nothing, even
-// if it is alive.
+// Heard is the state of another member's heartbeats.
+type Heard = takeover.Heard
 
 // SeizeLeader takes the leader key from the current leader and rewrites the sync key, in one transaction. Both keys and
 // the config key must be unchanged, and the failsafe key absent.
@@ -52,12 +48,49 @@ type TakeoverWork struct {
 	Again events.Instant `json:"again,omitempty"`
 }
 
-// waitsFromTheStart reports whether a version of PostgreSQL waits for synchronous standbys right after its start. Older
-// versions don't until the checkpointer has read the setting. A deposed primary that is restarted in place would
-// acknowledge commits in that window.
-func waitsFromTheStart(version int) bool {
-	since := map[int]int{13: 21, 14: 18, 15: 13, 16: 9, 17: 5}
-	return version >= 130000 && version%10000 >= since[version/10000]
+// takeover returns what package takeover needs to know. The result is invalid once the state changes.
+func (s *State) takeover() *takeover.Situation {
+	return &takeover.Situation{
+		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Heard: s.Takeover.Heard,
+		Sync: s.syncKey(), Behind: s.behind(), StoreDown: s.Store.DownSince != 0, Contact: s.storeContact(),
+		Holds: s.Holder.Revision, Leading: s.Phase == Leading, PrimaryUp: s.primaryUp(), SiteUpstream: s.SiteUpstream,
+	}
+}
+
+func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease.Sent) }
+
+// hear applies a change to the state of the heartbeats.
+func (s *State) hear(change func(*takeover.Situation)) {
+	at := s.takeover()
+	change(at)
+	s.Takeover.Heard = at.Heard
+}
+
+func (s *State) absorbHeartbeat(ev events.PulseChanged) {
+	s.hear(func(at *takeover.Situation) { at.Absorb(ev) })
+}
+
+// Listens returns the members whose heartbeats this one needs.
+func (s *State) Listens() (out []PeerAddr) {
+	for _, m := range s.takeover().Listens() {
+		up, _ := m.Upstream()
+		out = append(out, PeerAddr{Name: m.Name, APIURL: m.APIURL, Postgres: &up})
+	}
+	return out
+}
+
+// Hears returns the state of a member's heartbeats, or the zero value if nothing is known.
+func (s *State) Hears(n events.NodeName) Heard { return takeover.Hears(s.Takeover.Heard, n) }
+
+// Misses returns the leader if it is unreachable and its WAL has stopped too, and "" otherwise.
+func (s *State) Misses() events.NodeName { return s.takeover().Misses() }
+
+// CutOff reports whether this leader may have been replaced at that time, so that clients should connect elsewhere (S37).
+func (s *State) CutOff(now events.Instant) bool {
+	at := s.takeover()
+	at.Now = now
+	cutOff, _ := at.CutOff()
+	return cutOff
 }
 
 // takesPart reports whether this member supports early takeovers. It publishes that in its key.
@@ -65,89 +98,9 @@ func (s *State) takesPart() bool {
 	return s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff && (s.Takeover.Waits || s.Role() != "primary")
 }
 
-// takeoverBars returns why no early takeover is possible, whatever happens to the leader, or "" if one is.
-func (s *State) takeoverBars() string {
-	v := s.view()
-	leader, _ := v.Member(v.Leader.Name)
-	switch {
-	case !s.syncActive():
-		return "synchronous mode is off"
-	case s.Settings.TakeoverAfter == 0:
-		return "regent.takeover is lease"
-	case s.Settings.Pause:
-		return "maintenance mode is on"
-	case s.Settings.Failsafe || v.Failsafe.Version != 0:
-		return "failsafe mode is on"
-	case succession.MoveBars(s.view().Move) != "":
-		return succession.MoveBars(s.view().Move)
-	case s.behind():
-		return "the DCS was emptied or restored from a backup"
-	case !leader.IsPrimary() || !quorum.Same(v.Sync.Leader, leader.Name):
-		return "no primary has written the sync key"
-	}
-	for _, m := range v.Members {
-		if !m.Takeover {
-			return string(m.Name) + " does not support early takeovers: its agent or its PostgreSQL is too old, or its fencing is off"
-		}
-	}
-	return ""
-}
-
-// aloneAfter returns takeover_after for when no other member can confirm that the leader is unreachable.
-func (s *State) aloneAfter() time.Duration { return s.Settings.TakeoverAfter * 5 / 3 }
-
 // TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms
 // that, and if none can. Both are 0 if it would wait for the end of the lease.
-func (s *State) TakeoverWaits() (confirmed, alone time.Duration) {
-	if s.takeoverBars() != "" || !quorum.Has(s.view().Sync.Standbys, s.Self) || s.couldNotCommit() {
-		return 0, 0
-	}
-	return s.Settings.TakeoverAfter, s.aloneAfter()
-}
-
-// couldNotCommit reports whether commits would block on this member as a successor, because they must wait for another site
-// and it reaches nobody there. Then a takeover gains nothing. The leader may well be alive behind a broken link, because
-// strict mode keeps it from giving up its standbys.
-func (s *State) couldNotCommit() bool {
-	remote := func(m events.Member) bool {
-		return m.Name != s.leader().Name && m.Site.Apart(s.Settings.Site) && s.Hears(m.Name).Since == 0
-	}
-	return s.Settings.SyncStrict && s.Settings.CrossSite == events.CrossSiteRemoteOnly && s.Settings.Site != "" &&
-		!slices.ContainsFunc(s.view().Members, remote)
-}
-
-// leaderDead reports whether this standby considers the leader dead.
-func (s *State) leaderDead() (bool, string) {
-	leader := s.Misses()
-	switch {
-	case leader == "":
-		return false, "the leader is not known to be unreachable"
-	case s.takeoverBars() != "":
-		return false, "waiting for the leader's lease to expire: " + s.takeoverBars()
-	case !quorum.Has(s.view().Sync.Standbys, s.Self):
-		return false, "commits don't wait for this member"
-	case s.Store.DownSince != 0:
-		return false, "the DCS does not answer"
-	}
-	waitLimit := s.aloneAfter()
-	for _, p := range s.Listens() {
-		switch h := s.Hears(p.Name).Last; {
-		case h.Pulse == "", h.Pulse == events.PulseBeats && h.Misses != leader:
-			return false, fmt.Sprintf("%s may still reach %s", p.Name, leader)
-		case h.Pulse == events.PulseBeats:
-			waitLimit = s.Settings.TakeoverAfter
-		}
-	}
-	h := s.Hears(leader)
-	if h.Last.Pulse == events.PulseGone {
-		return true, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
-	}
-	if s.couldNotCommit() {
-		return false, "waiting for the leader's lease to expire: no member of another site is reachable, so commits would block here too"
-	}
-	return reasonFor(s.Now.Sub(h.lastSign()) >= waitLimit, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit),
-		fmt.Sprintf("%s has been unreachable for less than %s", leader, waitLimit))
-}
+func (s *State) TakeoverWaits() (confirmed, alone time.Duration) { return s.takeover().Waits() }
 
 // leaderDeadRule begins a race for a leader key that is still held. It first checks everything that could keep this
 // member from leading.
@@ -155,7 +108,7 @@ func leaderDeadRule() rule {
 	return rule{
 		id: "leader-dead", trigger: LeaderDead,
 		when: func(s *State) (bool, string) {
-			dead, why := s.leaderDead()
+			dead, why := s.takeover().LeaderDead()
 			if !dead {
 				return false, why
 			}
@@ -220,12 +173,46 @@ func (e *effects) outcomeRevokeDeposed(ev events.ActionFinished) {
 	}
 }
 
+// cutOffRule stops the primary. The member no longer acts as the leader, but does not release the leader key. If the
+// next renewal shows that no other member took over, it is promoted again.
+func cutOffRule() rule {
+	return rule{
+		id: "cut-off", trigger: PrimaryCutOff, only: func(s *State) bool { return s.takeover().AtRisk() },
+		when: func(s *State) (bool, string) { return s.takeover().CutOff() },
+		do: func(e *effects) {
+			e.lose(events.LossExpired)
+			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true,
+				CutOff: true})
+		},
+		status: func(*State) string { return "demoted self because DCS is not accessible and I was a leader" },
+	}
+}
+
+// keepContact reads the store and observes PostgreSQL more often while members are unreachable.
+func (e *effects) keepContact() {
+	at := e.takeover()
+	if due := at.ContactDue(); at.CheckOwnLink() || due != 0 && e.Now >= due {
+		e.refresh()
+	}
+	e.Takeover.Heard = at.Heard
+	if due := at.FlowCheckDue(e.Takeover.Checked); due != 0 && e.Now >= due {
+		e.Takeover.Checked = e.Now
+		e.order(ObservePostgres{})
+	}
+}
+
 // takeoverDeadlines are the ends of the waits before and after a takeover.
 func (s *State) takeoverDeadlines() []SetTimer {
-	d := []SetTimer{{"vote", s.Vote.Again}, {"revoke", s.Takeover.Again}, {"race_backoff", s.backoffEnd()}, {"flow", s.flowCheckDue()}}
-	if h := s.Hears(s.leader().Name); h.Since != 0 {
-		since := h.lastSign()
-		d = append(d, SetTimer{"takeover", since.Add(s.Settings.TakeoverAfter)}, SetTimer{"takeover", since.Add(s.aloneAfter())})
+	at := s.takeover()
+	d := []SetTimer{
+		{"vote", s.Vote.Again}, {"revoke", s.Takeover.Again}, {"race_backoff", s.backoffEnd()}, {"flow", at.FlowCheckDue(s.Takeover.Checked)},
 	}
-	return append(d, s.cutOffDeadlines()...)
+	for _, due := range at.Due() {
+		d = append(d, SetTimer{"takeover", due})
+	}
+	d = append(d, SetTimer{"contact", at.ContactDue()})
+	for _, due := range at.CutOffDue() {
+		d = append(d, SetTimer{"cut_off", due})
+	}
+	return d
 }

@@ -35,18 +35,6 @@ func takeoverDone() *State {
 	return e.State
 }
 
-// The minor releases of May 2025 were the first in which commits wait before the checkpointer has read synchronous_standby_names.
-func TestWhichServersWaitForStandbysFromTheirStart(t *testing.T) {
-	for _, first := range []int{130021, 140018, 150013, 160009, 170005} {
-		if waitsFromTheStart(first-1) || !waitsFromTheStart(first) {
-			t.Errorf("%d is not the first of its major version", first)
-		}
-	}
-	if waitsFromTheStart(120022) || !waitsFromTheStart(180000) {
-		t.Error("no release of 12 does, and every release of 18")
-	}
-}
-
 func TestWhoTakesPartInTakeovers(t *testing.T) {
 	raceCases{
 		"a standby of any version": {raceUnchanged, true},
@@ -66,7 +54,7 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 			s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
 		}, false},
 		"commits don't wait for b": {func(s *State, _ *events.Peer) {
-			s.Store.View.Sync.Standbys[0], s.Now = "d", s.Now.Add(s.aloneAfter())
+			s.Store.View.Sync.Standbys[0], s.Now = "d", s.Now.Add(5*time.Second)
 		}, false},
 		"the store does not answer": {func(s *State, _ *events.Peer) { s.Store.DownSince = s.Now }, false},
 		"c still hears it":          {func(s *State, _ *events.Peer) { s.Takeover.Heard[1].Last.Misses = "" }, false},
@@ -79,7 +67,7 @@ func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
 			false},
 		"it is not promoted yet":         {func(s *State, _ *events.Peer) { s.Store.View.Members[0].Role = "replica" }, false},
 		"the sync key is another's work": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Leader = "d" }, false},
-	}.check(t, takeoverDue, "the leader counts as dead", raceAnswer((*State).leaderDead))
+	}.check(t, takeoverDue, "the leader counts as dead", leaderIsDead)
 }
 
 // strictSites is takeoverDue in strict mode with remote_only. a is in the east, and b and c are in the west.
@@ -95,14 +83,14 @@ func TestNobodyTakesOverEarlyWhoseCommitsWouldBlockForWantOfAnotherSite(t *testi
 		"only its own site is reachable": {raceUnchanged, false},
 		"c is in another site":           {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Site = "east" }, true},
 		"c is there, and unreachable": {func(s *State, _ *events.Peer) {
-			s.Store.View.Members[1].Site, s.Now = "east", s.Now.Add(s.aloneAfter())
+			s.Store.View.Members[1].Site, s.Now = "east", s.Now.Add(5*time.Second)
 			s.absorbHeartbeat(events.PulseChanged{Member: "c", Pulse: events.PulseSilent})
 		}, false},
 		"strict mode is off":             {func(s *State, _ *events.Peer) { s.Settings.SyncStrict = false }, true},
 		"a local standby will do":        {func(s *State, _ *events.Peer) { s.Settings.CrossSite = events.CrossSitePreferRemote }, true},
 		"b has no site":                  {func(s *State, _ *events.Peer) { s.Settings.Site = "" }, true},
 		"the leader refuses connections": {func(s *State, _ *events.Peer) { s.Takeover.Heard[0].Last.Pulse = events.PulseGone }, true},
-	}.check(t, strictSites, "the leader counts as dead", raceAnswer((*State).leaderDead))
+	}.check(t, strictSites, "the leader counts as dead", leaderIsDead)
 
 	s := strictSites()
 	s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
@@ -119,20 +107,20 @@ func TestWhatBarsEveryTakeover(t *testing.T) {
 		"maintenance mode is on":  {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, true},
 		"the store is behind":     {func(s *State, _ *events.Peer) { s.Store.View.Term.Behind = true }, true},
 		"c does not support them": {func(s *State, _ *events.Peer) { s.Store.View.Members[1].Takeover = false }, true},
-	}.check(t, takeoverDue, "takeovers are barred", func(s *State) bool { return s.takeoverBars() != "" })
+	}.check(t, takeoverDue, "takeovers are barred", func(s *State) bool { return s.takeover().Bars() != "" })
 }
 
 func TestAStandbyThatHearsNobodyWaitsLonger(t *testing.T) {
 	alone := func() *State {
 		s := takeoverDue()
-		s.Takeover.Heard[1].Last.Pulse, s.Now = events.PulseSilent, s.Takeover.Heard[0].Since.Add(s.aloneAfter())
+		s.Takeover.Heard[1].Last.Pulse, s.Now = events.PulseSilent, s.Takeover.Heard[0].Since.Add(5*time.Second)
 		return s
 	}
 	raceCases{
 		"after 5/3 of takeover_after": {raceUnchanged, true},
 		"just before":                 {func(s *State, _ *events.Peer) { s.Now-- }, false},
 		"nothing is known of c yet":   {func(s *State, _ *events.Peer) { s.Takeover.Heard = s.Takeover.Heard[:1] }, false},
-	}.check(t, alone, "the leader counts as dead", raceAnswer((*State).leaderDead))
+	}.check(t, alone, "the leader counts as dead", leaderIsDead)
 }
 
 func TestWhoKeepsItsDataAsItIsForASuccessor(t *testing.T) {
@@ -229,4 +217,9 @@ func TestAStandbyWakesUpWhenATakeoverIsDue(t *testing.T) {
 	if s.Now = s.Now.Add(-time.Second); !slices.Contains(s.takeoverDeadlines(), due) {
 		t.Errorf("the deadlines %v lack %v", s.takeoverDeadlines(), due)
 	}
+}
+
+func leaderIsDead(s *State) bool {
+	dead, _ := s.takeover().LeaderDead()
+	return dead
 }

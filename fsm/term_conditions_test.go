@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -254,7 +255,7 @@ func TestWhenAStandbyFollowsThePrimaryThatHasItsPromise(t *testing.T) {
 		"the leader key has expired": {raceUnchanged, true},
 		"so has the promise":         {func(s *State, _ *events.Peer) { s.Now++ }, false},
 		"it may have WAL of its own": {func(s *State, _ *events.Peer) { s.Postgres.Wrote = true }, false},
-		"it has voted":               {func(s *State, _ *events.Peer) { s.Vote.Stage = voteGiven }, false},
+		"it has voted":               {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Given }, false},
 		"another member leads":       {func(s *State, _ *events.Peer) { s.Store.View.Leader.Name = "c" }, false},
 	}.check(t, base, "it follows a", func(s *State) bool { up := s.upstream(); return up != nil && up.Name == "a" })
 }

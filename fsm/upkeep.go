@@ -34,7 +34,6 @@ func upkeep(e *effects) {
 	e.keepTakeover()
 	e.keepPositionFresh()
 	e.keepContact()
-	e.keepFlowKnown()
 	e.keepCalls()
 	e.keepPreparing()
 	if e.Phase == Stopping && e.Demote.Stage == demoteDone {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -16,9 +17,9 @@ func voteNotGiven() *State {
 }
 
 func TestOnlyADetachedStandbyReportsAVote(t *testing.T) {
-	for _, stage := range []VoteStage{"", voteAssumed, voteLeaving, voteGiven} {
+	for _, stage := range []VoteStage{"", takeover.Assumed, takeover.Leaving, takeover.Given} {
 		s := election()
-		if s.Vote.Stage = stage; (s.Detached() != nil) != (stage == voteGiven) {
+		if s.Vote.Stage = stage; (s.Detached() != nil) != (stage == takeover.Given) {
 			t.Errorf("at the stage %q it reports a vote: %v", stage, s.Detached() != nil)
 		}
 	}
@@ -35,13 +36,13 @@ func TestOnlyAMemberOfAQuorumAssumesAVoteAfterAStart(t *testing.T) {
 func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
 	base := func() *State {
 		s := takeoverDue()
-		s.Vote.Stage, s.Postgres.State.ConfiguredUpstream = voteAssumed, "a:5432"
+		s.Vote.Stage, s.Postgres.State.ConfiguredUpstream = takeover.Assumed, "a:5432"
 		return s
 	}
 	raceCases{
 		"the files name the leader":     {raceUnchanged, false},
 		"they name nobody":              {func(s *State, _ *events.Peer) { s.Postgres.State.ConfiguredUpstream = "" }, true},
-		"the standby is just detaching": {func(s *State, _ *events.Peer) { s.Vote.Stage = voteLeaving }, true},
+		"the standby is just detaching": {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Leaving }, true},
 	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
 }
 
@@ -59,7 +60,7 @@ func TestWhenAStrictLeaderRewritesTheSyncKeyToEndVotes(t *testing.T) {
 		"c streams": {func(s *State, _ *events.Peer) { s.Postgres.State.Standbys = []events.StandbyState{{Name: "c"}} },
 			false},
 		"the mode is not strict": {func(s *State, _ *events.Peer) { s.Settings.SyncStrict = false }, false},
-	}.check(t, base, "the key is written again", (*State).endsVotes)
+	}.check(t, base, "the key is written again", func(s *State) bool { return s.takeover().EndsVotes(s.Sync.TriedAt) })
 }
 
 func TestNobodyVotesWhileAPrimaryMayServeWithoutTheLeaderKey(t *testing.T) {
@@ -99,13 +100,13 @@ func TestUnderALeaderOnlyATakeoverCallsForAVote(t *testing.T) {
 func TestWhenAStandbyIsDetachedForAVote(t *testing.T) {
 	raceCases{
 		"its vote is needed":          {raceUnchanged, true},
-		"it has voted":                {func(s *State, _ *events.Peer) { s.Vote.Stage = voteGiven }, false},
+		"it has voted":                {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Given }, false},
 		"its vote is not needed":      {func(s *State, _ *events.Peer) { s.Settings.Pause = true }, false},
-		"the same, once it has begun": {func(s *State, _ *events.Peer) { s.Settings.Pause, s.Vote.Stage = true, voteLeaving }, true},
+		"the same, once it has begun": {func(s *State, _ *events.Peer) { s.Settings.Pause, s.Vote.Stage = true, takeover.Leaving }, true},
 		"an operation is under way":   {func(s *State, _ *events.Peer) { raceUnderWay(s, Follow{}) }, false},
 		"PostgreSQL does not answer":  {func(s *State, _ *events.Peer) { s.Postgres.State.Ready = false }, false},
-		"an attempt has just failed":  {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now + 1} }, false},
-		"the next attempt is due":     {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: voteLeaving, Again: s.Now} }, true},
+		"an attempt has just failed":  {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: takeover.Leaving, Again: s.Now + 1} }, false},
+		"the next attempt is due":     {func(s *State, _ *events.Peer) { s.Vote = Vote{Stage: takeover.Leaving, Again: s.Now} }, true},
 	}.check(t, voteNotGiven, "b is detached", raceAnswer(voteRule().when))
 }
 
@@ -116,7 +117,7 @@ func TestAVoteBeginsWithACertainDetachment(t *testing.T) {
 	if got := raceOrders[Follow](s, voteRule().do); len(got) != 1 || !got[0].Certain || got[0].Upstream != nil {
 		t.Fatalf("it orders %+v", got)
 	}
-	if want := (Vote{Stage: voteLeaving, Sync: 9, By: s.Op.ID}); s.Vote != want {
+	if want := (Vote{Stage: takeover.Leaving, Sync: 9, By: s.Op.ID}); s.Vote != want {
 		t.Errorf("the vote is %+v, want %+v", s.Vote, want)
 	}
 	if r := voteRule(); r.id != "vote" || r.status(s) != raceStatus(s) {
@@ -126,7 +127,7 @@ func TestAVoteBeginsWithACertainDetachment(t *testing.T) {
 
 func TestOnlyTheOutcomeOfItsOwnDetachingGivesAVote(t *testing.T) {
 	own, other, now := events.ActionID{Seq: 7}, events.ActionID{Seq: 6}, raceQuorum().Now
-	leaving, given := Vote{Stage: voteLeaving, By: own}, Vote{Stage: voteGiven, By: own}
+	leaving, given := Vote{Stage: takeover.Leaving, By: own}, Vote{Stage: takeover.Given, By: own}
 	for name, c := range map[string]struct {
 		before  Vote
 		outcome events.ActionFinished
@@ -134,13 +135,13 @@ func TestOnlyTheOutcomeOfItsOwnDetachingGivesAVote(t *testing.T) {
 	}{
 		"it has succeeded": {leaving, events.ActionFinished{ID: own, Class: events.Done}, given},
 		"it may have failed": {leaving, events.ActionFinished{ID: own, Class: events.Unknown},
-			Vote{Stage: voteLeaving, By: own, Again: now.Add(raceRetry)}},
+			Vote{Stage: takeover.Leaving, By: own, Again: now.Add(raceRetry)}},
 		"another action has succeeded": {leaving, events.ActionFinished{ID: other, Class: events.Done}, leaving},
 		"a second outcome arrives":     {given, events.ActionFinished{ID: own, Class: events.Unknown}, given},
 	} {
 		e := &effects{State: raceQuorum()}
 		e.Vote = c.before
-		if e.outcomeVote(c.outcome); e.Vote != c.after {
+		if e.Vote.Finish(c.outcome, e.Now.Add(raceRetry)); e.Vote != c.after {
 			t.Errorf("%s: the vote is %+v, want %+v", name, e.Vote, c.after)
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 // election is b's race after a's death: commits waited for any one of b and c, both are detached, and c has answered.
 func election() *State {
-	s := &State{Self: "b", Phase: Racing, Settings: events.Settings{Sync: true}, Vote: Vote{Stage: voteGiven, Sync: 9}}
+	s := &State{Self: "b", Phase: Racing, Settings: events.Settings{Sync: true}, Vote: Vote{Stage: takeover.Given, Sync: 9}}
 	s.Store = StoreState{Known: true, View: events.ClusterView{
 		Members: []events.Member{{Name: "a", APIURL: "a", Regent: "test"}, {Name: "c", APIURL: "c", Regent: "test"}},
 		Sync: events.Sync{Version: 9, Leader: "a", Standbys: []events.NodeName{"b", "c"}, Quorum: 1, Data: []events.SyncData{
@@ -49,7 +50,7 @@ func TestWhatCountsAsAVote(t *testing.T) {
 		"the former leader as a standby":       {func(_ *State, c *events.Peer) { formerLeader(c) }, true},
 		"the same, asked under an older key":   {func(s *State, c *events.Peer) { formerLeader(c); s.Race.Sync = 8 }, false},
 		"the same, restored from a backup":     {func(_ *State, c *events.Peer) { formerLeader(c); c.DataID = "restored" }, false},
-		"the candidate is not detached yet":    {func(s *State, _ *events.Peer) { s.Vote.Stage = voteLeaving }, false},
+		"the candidate is not detached yet":    {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Leaving }, false},
 		"the candidate has other data":         {func(s *State, _ *events.Peer) { s.Postgres.State.Data.ID = "restored" }, false},
 		"the candidate is not in the sync key": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Standbys[0] = "d" }, false},
 		"the candidate was a primary before":   {func(s *State, _ *events.Peer) { s.Postgres.Wrote = true }, true},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 // node is one member of a world: its agent, and its server.
@@ -137,7 +138,7 @@ func (n *node) take(ev events.Event) {
 		entry := events.Entry{Seq: n.s.Seq + 1, At: n.w.now, Wall: int64(n.w.now), Event: ev}
 		next, d := n.m.Step(n.s, entry)
 		n.s = next
-		if n.w.without == rulePromise && n.s.Vote.Stage == voteAssumed {
+		if n.w.without == rulePromise && n.s.Vote.Stage == takeover.Assumed {
 			n.s.Vote = Vote{}
 		}
 		if n.w.stepped != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
 // orphan leaves the primary running in maintenance mode without its agent, until the leader key has expired.
@@ -30,7 +31,7 @@ func TestNothingAcknowledgedIsLostWhenMaintenanceEndsInAFault(t *testing.T) {
 			cutOff := w.nodes[(old.index+1+seed%2)%3]
 			w.refused[[2]int{cutOff.index, old.index}] = true
 			w.stepped = func(n *node, before, after State, _ events.Entry, _ Decision) {
-				if before.Vote.Stage == voteGiven && after.Vote.Stage == "" && after.view().Sync.Version == before.Vote.Sync {
+				if before.Vote.Stage == takeover.Given && after.Vote.Stage == "" && after.view().Sync.Version == before.Vote.Sync {
 					w.fail("%s takes its vote back", n.name)
 				}
 			}

@@ -27,7 +27,7 @@ type arrow struct {
 // pure lists the packages that do no I/O and read no clock.
 var pure = []string{
 	"events", "fsm", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
-	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease",
+	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover",
 	"internal/health", "internal/base/pyjson",
 }
 

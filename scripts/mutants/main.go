@@ -41,7 +41,7 @@ const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 // deciding are the packages whose files are mutated. A new file there needs no entry.
 var deciding = []string{
 	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover",
-	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm",
+	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover", "fsm",
 }
 
 // describing are the files of those packages that only describe decisions.

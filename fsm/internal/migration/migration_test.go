@@ -33,7 +33,7 @@ func TestTheLeadersNextStep(t *testing.T) {
 		"an earlier run began":              {func(_ *Work, s *Situation) { s.Run = "next" }, Claim},
 		"a sent switch waits for nothing":   {func(m *Work, s *Situation) { m.Switch, s.Settings.Pause = 5, true }, Switch},
 		"maintenance mode":                  {func(_ *Work, s *Situation) { s.Settings.Pause = true }, ""},
-		"a failover is requested":           {func(_ *Work, s *Situation) { s.View.Failover = events.FailoverRequest{Version: 7, Candidate: "b"} }, ""},
+		"a failover is requested":           {func(_ *Work, s *Situation) { s.View.Failover.Version, s.View.Failover.Candidate = 7, "b" }, ""},
 		"the ttl is being changed":          {func(_ *Work, s *Situation) { s.ChangesTTL = true }, ""},
 		"a member is missing":               {func(_ *Work, s *Situation) { s.View.Members = s.View.Members[:1] }, ""},
 		"a member is a Patroni":             {func(_ *Work, s *Situation) { s.View.Members[1].Regent = "" }, ""},

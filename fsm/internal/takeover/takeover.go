@@ -1,0 +1,209 @@
+// Package takeover decides when a standby takes over before a dead leader's lease has expired (S32), and when a leader that may have
+// been replaced stops serving (S37). Heartbeats decide when that is tried. Its safety rests on votes (S31), never on them.
+//
+// In synchronous mode the leader's commits wait for its standbys. It can stop waiting for one only after a write of the sync key,
+// which is guarded by the leader key. So once those standbys have detached and another member has the leader key, the old leader
+// can acknowledge nothing, even if it is alive.
+package takeover
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// Situation is what a member knows. What it points to is only read. Methods that change Heard replace the slice.
+type Situation struct {
+	Self     events.NodeName
+	Now      events.Instant
+	Settings *events.Settings
+	View     *events.ClusterView
+	Postgres *events.PostgresState
+	Heard    []Heard
+	// Sync is the sync key, with this member's own last write. Behind is set if the store's keys are known to be outdated (S29).
+	Sync              events.Sync
+	Behind, StoreDown bool
+	// Contact is when the last request was sent that the store is known to have answered.
+	Contact events.Instant
+	// Holds is the revision since which this member has the leader lock, or 0. Leading is set in that phase.
+	Holds              events.Revision
+	Leading, PrimaryUp bool
+	// SiteUpstream is the member of its own site from which this standby streams.
+	SiteUpstream events.NodeName
+}
+
+// WaitsFromTheStart reports whether a version of PostgreSQL waits for synchronous standbys right after its start. Older
+// versions don't until the checkpointer has read the setting. A deposed primary that is restarted in place would
+// acknowledge commits in that window.
+func WaitsFromTheStart(version int) bool {
+	since := map[int]int{13: 21, 14: 18, 15: 13, 16: 9, 17: 5}
+	return version >= 130000 && version%10000 >= since[version/10000]
+}
+
+// Bars returns why no early takeover is possible, whatever happens to the leader, or "" if one is.
+func (s *Situation) Bars() string {
+	v := s.View
+	leader, _ := v.Member(v.Leader.Name)
+	switch {
+	case !s.Settings.Sync || v.Sync.Leader == "":
+		return "synchronous mode is off"
+	case s.Settings.TakeoverAfter == 0:
+		return "regent.takeover is lease"
+	case s.Settings.Pause:
+		return "maintenance mode is on"
+	case s.Settings.Failsafe || v.Failsafe.Version != 0:
+		return "failsafe mode is on"
+	case succession.MoveBars(v.Move) != "":
+		return succession.MoveBars(v.Move)
+	case s.Behind:
+		return "the DCS was emptied or restored from a backup"
+	case !leader.IsPrimary() || !quorum.Same(v.Sync.Leader, leader.Name):
+		return "no primary has written the sync key"
+	}
+	for _, m := range v.Members {
+		if !m.Takeover {
+			return string(m.Name) + " does not support early takeovers: its agent or its PostgreSQL is too old, or its fencing is off"
+		}
+	}
+	return ""
+}
+
+// aloneAfter returns takeover_after for when no other member can confirm that the leader is unreachable.
+func (s *Situation) aloneAfter() time.Duration { return s.Settings.TakeoverAfter * 5 / 3 }
+
+// Waits returns how long the leader must be unreachable before this standby takes over: if another member confirms
+// that, and if none can. Both are 0 if it would wait for the end of the lease.
+func (s *Situation) Waits() (confirmed, alone time.Duration) {
+	if s.Bars() != "" || !quorum.Has(s.View.Sync.Standbys, s.Self) || s.couldNotCommit() {
+		return 0, 0
+	}
+	return s.Settings.TakeoverAfter, s.aloneAfter()
+}
+
+// couldNotCommit reports whether commits would block on this member as a successor, because they must wait for another site
+// and it reaches nobody there. Then a takeover gains nothing. The leader may well be alive behind a broken link, because
+// strict mode keeps it from giving up its standbys.
+func (s *Situation) couldNotCommit() bool {
+	remote := func(m events.Member) bool {
+		return m.Name != s.View.Leader.Name && m.Site.Apart(s.Settings.Site) && Hears(s.Heard, m.Name).Since == 0
+	}
+	return s.Settings.SyncStrict && s.Settings.CrossSite == events.CrossSiteRemoteOnly && s.Settings.Site != "" &&
+		!slices.ContainsFunc(s.View.Members, remote)
+}
+
+// LeaderDead reports whether this standby considers the leader dead.
+func (s *Situation) LeaderDead() (bool, string) {
+	leader := s.Misses()
+	switch {
+	case leader == "":
+		return false, "the leader is not known to be unreachable"
+	case s.Bars() != "":
+		return false, "waiting for the leader's lease to expire: " + s.Bars()
+	case !quorum.Has(s.View.Sync.Standbys, s.Self):
+		return false, "commits don't wait for this member"
+	case s.StoreDown:
+		return false, "the DCS does not answer"
+	}
+	waitLimit := s.aloneAfter()
+	for _, p := range s.Listens() {
+		switch h := Hears(s.Heard, p.Name).Last; {
+		case h.Pulse == "", h.Pulse == events.PulseBeats && h.Misses != leader:
+			return false, fmt.Sprintf("%s may still reach %s", p.Name, leader)
+		case h.Pulse == events.PulseBeats:
+			waitLimit = s.Settings.TakeoverAfter
+		}
+	}
+	h := Hears(s.Heard, leader)
+	if h.Last.Pulse == events.PulseGone {
+		return true, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
+	}
+	if s.couldNotCommit() {
+		return false, "waiting for the leader's lease to expire: no member of another site is reachable, so commits would block here too"
+	}
+	if s.Now.Sub(h.lastSign()) < waitLimit {
+		return false, fmt.Sprintf("%s has been unreachable for less than %s", leader, waitLimit)
+	}
+	return true, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit)
+}
+
+// Due returns the moments at which LeaderDead may begin to hold.
+func (s *Situation) Due() []events.Instant {
+	if h := Hears(s.Heard, s.View.Leader.Name); h.Since != 0 {
+		return []events.Instant{h.lastSign().Add(s.Settings.TakeoverAfter), h.lastSign().Add(s.aloneAfter())}
+	}
+	return nil
+}
+
+// unreached returns the standbys in the sync key that this leader has not reached for that long.
+func (s *Situation) unreached(d time.Duration) []events.NodeName {
+	return slices.DeleteFunc(s.unreachableFor(d), func(n events.NodeName) bool { return !quorum.Has(s.Sync.Standbys, n) })
+}
+
+// replaceable reports whether those standbys are enough to take over.
+func (s *Situation) replaceable(d time.Duration) bool {
+	silent := s.unreached(d)
+	return len(silent) > 0 && s.Holds != 0 && s.Bars() == "" && quorum.Elects(s.Sync, silent)
+}
+
+// wait returns how long the standbys wait before they take over. They wait longer if only one of them can miss
+// the leader.
+func (s *Situation) wait() time.Duration {
+	if len(s.unreachableFor(0)) < 2 {
+		return s.aloneAfter()
+	}
+	return s.Settings.TakeoverAfter
+}
+
+// successor returns a member whose heartbeats say that it took the leader key after this one, or "". Behind a
+// firewall that rejects incoming connections the primary hears the others, while they consider it dead.
+func (s *Situation) successor() events.NodeName {
+	for _, h := range s.Heard {
+		if h.Last.Leads > s.Holds && s.Holds != 0 && s.Bars() == "" {
+			return h.Last.Member
+		}
+	}
+	return ""
+}
+
+// AtRisk reports whether this leader has been replaced, or could be if nothing changes.
+func (s *Situation) AtRisk() bool { return s.replaceable(0) || s.successor() != "" }
+
+// CutOff reports whether this leader has heard of a successor, or may have been replaced without knowing. The latter is
+// so if, for as long as a takeover takes, it has reached neither the store nor the standbys that can take over. No
+// guarantee depends on when it stops then, but clients would connect to it until its lease ends.
+func (s *Situation) CutOff() (bool, string) {
+	if next := s.successor(); next != "" {
+		return true, "the heartbeats of " + string(next) + " say that it has taken over"
+	}
+	if wait := s.wait(); s.replaceable(wait) && s.Now.Sub(s.Contact) >= wait {
+		return true, fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
+			quorum.Join(s.unreached(0), " nor "), wait)
+	}
+	return false, "the DCS or the synchronous standbys answered a moment ago"
+}
+
+// CutOffDue returns the moments at which CutOff may begin to hold.
+func (s *Situation) CutOffDue() []events.Instant {
+	if !s.Leading || !s.replaceable(0) {
+		return nil
+	}
+	due := []events.Instant{s.Contact.Add(s.wait())}
+	for _, h := range s.Heard {
+		if h.Since != 0 {
+			due = append(due, h.lastSign().Add(s.wait()))
+		}
+	}
+	return due
+}
+
+// ContactDue returns when a leader without its standbys reads the store between renewals, or 0 if it need not.
+func (s *Situation) ContactDue() events.Instant {
+	if !s.Leading || !s.replaceable(s.Settings.TakeoverAfter/6) {
+		return 0
+	}
+	return s.Contact.Add(s.Settings.TakeoverAfter / 3)
+}

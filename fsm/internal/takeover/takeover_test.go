@@ -1,0 +1,201 @@
+package takeover
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+const then = events.Instant(time.Hour)
+
+// cutOffPrimary is a. It has heard nothing from the store, b or c for just takeover_after. Its commits wait for any one of b and c.
+func cutOffPrimary() *Situation {
+	k := events.Sync{Version: 8, Leader: "a", Standbys: []events.NodeName{"b", "c"}, Quorum: 1}
+	s := &Situation{
+		Self: "a", Now: then.Add(3 * time.Second), Sync: k, Contact: then, Holds: 7, Leading: true, Postgres: &events.PostgresState{},
+		Settings: &events.Settings{Sync: true, TakeoverAfter: 3 * time.Second},
+		View: &events.ClusterView{Leader: events.Leader{Name: "a"}, Sync: k, Members: []events.Member{
+			{Name: "a", Role: "primary", Takeover: true, ConnURL: "postgres://a:5432/postgres"},
+			{Name: "b", Takeover: true}, {Name: "c", Takeover: true, ConnURL: "postgres://c:5432/postgres"},
+		}},
+	}
+	for _, n := range k.Standbys {
+		s.Heard = append(s.Heard, Heard{Last: events.PulseChanged{Member: n, Pulse: events.PulseSilent}, Since: then, Once: true})
+	}
+	return s
+}
+
+// abandonedStandby is b in the same cluster. Neither it nor c has heard of a for just takeover_after.
+func abandonedStandby() *Situation {
+	s := cutOffPrimary()
+	s.Self, s.Holds, s.Leading, s.Heard[0].Last.Member = "b", 0, false, "a"
+	s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"})
+	return s
+}
+
+func hearsC(s *Situation) { s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseBeats}) }
+
+type cases[T comparable] map[string]struct {
+	change func(*Situation)
+	want   T
+}
+
+func (all cases[T]) check(t *testing.T, start func() *Situation, result func(*Situation) T) {
+	t.Helper()
+	for name, c := range all {
+		s := start()
+		c.change(s)
+		if got := result(s); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestWhyAStandbyTakesOverOrWaits(t *testing.T) {
+	cases[string]{
+		"c confirms it":        {func(*Situation) {}, "no member has heard of a for 3s"},
+		"c hears the leader":   {hearsC, "c may still reach a"},
+		"c is unreachable too": {func(s *Situation) { s.Heard[1].Last.Pulse = events.PulseSilent }, "a has been unreachable for less than 5s"},
+		"WAL still arrives":    {func(s *Situation) { s.Heard[0].Confirmed = s.Now }, "the leader is not known to be unreachable"},
+		"b itself was frozen":  {(*Situation).AfterFreeze, "the leader is not known to be unreachable"},
+		"the store is down":    {func(s *Situation) { s.StoreDown = true }, "the DCS does not answer"},
+	}.check(t, abandonedStandby, func(s *Situation) string {
+		_, why := s.LeaderDead()
+		return why
+	})
+}
+
+func TestWhatEndsAVote(t *testing.T) {
+	follows := func(s *Situation) { s.Postgres.ConfiguredUpstream = "a:5432" }
+	cases[[2]Stage]{
+		"time does not":                        {func(s *Situation) { s.Now = s.Now.Add(time.Hour) }, [2]Stage{Assumed, Given}},
+		"another version of the key ends both": {func(s *Situation) { s.View.Sync.Version++ }, [2]Stage{}},
+		"an upstream ends only an assumed one": {follows, [2]Stage{"", Given}},
+	}.check(t, abandonedStandby, func(s *Situation) [2]Stage {
+		assumed, given := Vote{Stage: Assumed, Sync: 8}, Vote{Stage: Given, Sync: 8}
+		assumed.Review(s)
+		given.Review(s)
+		return [2]Stage{assumed.Stage, given.Stage}
+	})
+}
+
+// The minor releases of May 2025 were the first in which commits wait before the checkpointer has read synchronous_standby_names.
+func TestWhichServersWaitForStandbysFromTheirStart(t *testing.T) {
+	for _, first := range []int{130021, 140018, 150013, 160009, 170005} {
+		if WaitsFromTheStart(first-1) || !WaitsFromTheStart(first) {
+			t.Errorf("%d is not the first of its major version", first)
+		}
+	}
+	if WaitsFromTheStart(120022) || !WaitsFromTheStart(180000) {
+		t.Error("no release of 12 does, and every release of 18")
+	}
+}
+
+func TestOnlySynchronousStandbysCountAsUnreachable(t *testing.T) {
+	s := cutOffPrimary()
+	s.Sync.Standbys, s.Sync.Quorum = []events.NodeName{"b"}, 0
+	if got := s.unreached(0); !slices.Equal(got, []events.NodeName{"b"}) {
+		t.Errorf("the sync key names b, and %v count", got)
+	}
+}
+
+// The primary is at position 100, and looks at pg_stat_replication twice.
+func TestWhatShowsThatAnUnreachableStandbyStillStreams(t *testing.T) {
+	at := func(flushed events.LSN) []events.StandbyState {
+		return []events.StandbyState{{Name: "b", State: "streaming", Flushed: flushed}}
+	}
+	unreachable, neverReached, answers := Heard{Since: then, Once: true}, Heard{Since: then}, Heard{Once: true}
+	for name, c := range map[string]struct {
+		heard         Heard
+		before, after []events.StandbyState
+		noted         bool
+	}{
+		"it has flushed more":                 {unreachable, at(80), at(90), true},
+		"it has everything, as before":        {unreachable, at(100), at(100), false},
+		"it has only just connected":          {unreachable, nil, at(90), false},
+		"it has disconnected":                 {unreachable, at(80), nil, false},
+		"never reached, with nothing to do":   {neverReached, at(100), at(100), true},
+		"never reached, and stuck behind":     {neverReached, at(99), at(99), false},
+		"one that answers needs no such sign": {answers, at(80), at(90), false},
+	} {
+		s := cutOffPrimary()
+		c.heard.Last.Member = "b"
+		s.Heard = []Heard{c.heard}
+		s.Postgres.Position, s.Postgres.Standbys = 100, c.after
+		s.PrimaryUp = true
+		if s.NoteFlow(events.PostgresState{Standbys: c.before}, s.Now); (s.Heard[0].Confirmed == s.Now) != c.noted {
+			t.Errorf("%s: a confirmation is noted: %v", name, !c.noted)
+		}
+	}
+}
+
+func TestAStandbyThatIsHeardAgainGetsTimeToStream(t *testing.T) {
+	returned := func() *Situation {
+		s := cutOffPrimary()
+		s.CheckOwnLink()
+		hearsC(s)
+		return s
+	}
+	stream := func(state string, flushed events.LSN) func(*Situation) {
+		return func(s *Situation) {
+			s.Postgres.Standbys = []events.StandbyState{{Name: "c", State: state, Flushed: flushed}}
+		}
+	}
+	cases[bool]{
+		"it has just returned":  {func(*Situation) {}, true},
+		"almost 2 s ago":        {func(s *Situation) { s.Now = s.Now.Add(2*time.Second - 1) }, true},
+		"2 s ago":               {func(s *Situation) { s.Now = s.Now.Add(2 * time.Second) }, false},
+		"it streams":            {stream("streaming", 1), false},
+		"it catches up":         {stream("catchup", 1), true},
+		"it confirmed nothing":  {stream("streaming", 0), true},
+		"it was never silent":   {func(s *Situation) { s.Heard[1].Sure = 0 }, false},
+		"it is not synchronous": {func(s *Situation) { s.Sync.Standbys = []events.NodeName{"b"} }, false},
+	}.check(t, returned, (*Situation).StreamsMayReturn)
+}
+
+func TestASilentStandbyIsLostOnlyAfterTheStoreHasAnswered(t *testing.T) {
+	answered := func(ago time.Duration) func(*Situation) {
+		return func(s *Situation) {
+			s.CheckOwnLink()
+			s.Contact = then.Add(events.PulseLate)
+			s.CheckOwnLink()
+			s.Now = s.Now.Add(ago)
+		}
+	}
+	byDefault := func(ago time.Duration) func(*Situation) {
+		return func(s *Situation) {
+			s.Settings.TakeoverAfter, s.Now = 10*time.Second, then.Add(8*time.Second)
+			answered(ago)(s)
+		}
+	}
+	cases[int]{
+		"the store is silent too":         {func(*Situation) {}, 0},
+		"it answered an earlier read":     {func(s *Situation) { s.Contact = then.Add(events.PulseLate - 1) }, 0},
+		"it has answered all along":       {func(s *Situation) { s.Contact = s.Now }, 2},
+		"b refuses connections":           {func(s *Situation) { s.Heard[0].Last.Pulse = events.PulseGone }, 1},
+		"only a leader asks":              {func(s *Situation) { s.Leading = false }, 2},
+		"it answered a moment ago":        {answered(500*time.Millisecond - 1), 0},
+		"it answered long enough ago":     {answered(500 * time.Millisecond), 2},
+		"heartbeats may be connecting":    {byDefault(reconnectWithin - 1), 0},
+		"heartbeats would have been back": {byDefault(reconnectWithin), 2},
+	}.check(t, cutOffPrimary, func(s *Situation) int {
+		s.CheckOwnLink()
+		return len(s.LostStandbys())
+	})
+}
+
+func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testing.T) {
+	cases[events.Instant]{
+		"c confirmed WAL a second later":       {func(*Situation) {}, then.Add(4 * time.Second)},
+		"not while it demotes":                 {func(s *Situation) { s.Leading = false }, 0},
+		"not when b alone could not take over": {hearsC, 0},
+	}.check(t, cutOffPrimary, func(s *Situation) (last events.Instant) {
+		s.Heard[1].Confirmed = then.Add(time.Second)
+		for _, d := range s.CutOffDue() {
+			last = max(last, d)
+		}
+		return last
+	})
+}

@@ -1,0 +1,74 @@
+package takeover
+
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// If commits wait for any of several standbys, no standby knows by itself that it has them all. It does know once it is
+// level with or ahead of more standbys than may lack a commit. A peer's position counts as such a vote only together
+// with a promise: the peer confirms nothing more to the leader, which may be alive, for as long as the sync key is
+// unchanged (S31).
+
+// Vote is this member's promise. It has no timeout, and ends only with a new version of the sync key. A successor
+// writes that before its promotion. A leader that is alive writes it because the standby has disconnected.
+type Vote struct {
+	Stage Stage           `json:"stage,omitempty"`
+	Sync  events.Revision `json:"sync,omitempty"`
+	// By is the action that detaches; Again holds back the next one after it failed.
+	By    events.ActionID `json:"by,omitzero"`
+	Again events.Instant  `json:"again,omitempty"`
+}
+
+// Stage is how far a promise is; empty: there is none.
+type Stage string
+
+// The stages.
+const (
+	Assumed Stage = "assumed" // a former run of the agent may have given one
+	Leaving Stage = "leaving" // the standby is being detached
+	Given   Stage = "given"   // it is detached, and says so
+)
+
+// Needed reports whether a successor may need the member's vote.
+func Needed(k events.Sync, n events.NodeName) bool { return k.Quorum > 0 && quorum.Has(k.Standbys, n) }
+
+// Assume records that a previous run may have voted under that version of the sync key.
+func (v *Vote) Assume(sync events.Revision) { *v = Vote{Stage: Assumed, Sync: sync} }
+
+// Reset ends the vote.
+func (v *Vote) Reset() { *v = Vote{} }
+
+// Finish completes the vote once the standby is detached, or schedules another attempt.
+func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
+	switch {
+	case v.Stage != Leaving || ev.ID != v.By:
+	case ev.Class == events.Done:
+		v.Stage = Given
+	default:
+		v.Again = again
+	}
+}
+
+// Review ends a promise that is over, or was never given. The store must have been read.
+func (v *Vote) Review(s *Situation) {
+	leader, _ := s.View.Member(s.View.Leader.Name)
+	up, known := leader.Upstream()
+	off := !s.Settings.Sync && s.View.Sync.Leader == "" // a key that the store has lost gets no new version then
+	if off || v.Sync != s.View.Sync.Version || v.Stage == Assumed && known && s.Postgres.ConfiguredUpstream == up.Addr() {
+		v.Reset()
+	}
+}
+
+// EndsVotes reports whether this leader should rewrite the sync key unchanged, which it last tried at that time. In strict
+// mode the key keeps naming standbys that have disconnected, so those that did so to vote would wait for ever. The leader
+// can't know which ones voted, so it repeats the write while any is disconnected.
+func (s *Situation) EndsVotes(tried events.Instant) bool {
+	due := s.Settings.SyncStrict && s.Now.Sub(tried) >= s.Settings.LoopWait
+	return due && slices.ContainsFunc(s.Sync.Standbys, func(n events.NodeName) bool {
+		_, registered := s.View.Member(n)
+		return registered && len(quorum.Streams(s.Postgres.Standbys, n)) == 0
+	})
+}
