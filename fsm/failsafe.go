@@ -130,9 +130,7 @@ func failsafeRule() rule {
 			}
 			return true, "the DCS doesn't confirm the lease, and failsafe mode is on: " + who
 		},
-		status: func(*State) string {
-			return "continue to run as a leader because failsafe mode is enabled and all members are accessible"
-		},
+		status: says("continue to run as a leader because failsafe mode is enabled and all members are accessible"),
 	}
 }
 

@@ -191,9 +191,7 @@ func mustHold(applies func(s *State) bool) []rule {
 				}
 				e.beginDemotion(DemoteWork{Why: "the DCS did not confirm the lease in time", Mode: mode, Offer: true})
 			},
-			status: func(*State) string {
-				return "demoted self because DCS is not accessible and I was a leader"
-			},
+			status: says("demoted self because DCS is not accessible and I was a leader"),
 		},
 		standByRule(applies),
 	}

@@ -69,7 +69,7 @@ func reinitRule() rule {
 				return true, "an operator asked for a reinitialization"
 			}
 		},
-		status: func(*State) string { return "reinitialize in progress" },
+		status: says("reinitialize in progress"),
 	}
 }
 
@@ -83,6 +83,6 @@ func reinitWaitingRule() rule {
 			_, text := s.cloneable()
 			return true, "an operator asked for a reinitialization: " + text
 		},
-		status: func(*State) string { return "reinitialize in progress" },
+		status: says("reinitialize in progress"),
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/pgregent/regent/events"
@@ -174,4 +175,23 @@ func unresponsiveStatus(words string) func(*State) string {
 // always is a when for the last rule of a list.
 func always(text string) func(*State) (bool, string) {
 	return func(*State) (bool, string) { return true, text }
+}
+
+// says is a status that is always the same.
+func says(text string) func(*State) string { return func(*State) string { return text } }
+
+func unresponsiveRule() rule {
+	status := unresponsiveStatus("Error communicating with PostgreSQL. Will try again later")
+	return rule{id: "unresponsive", when: (*State).unresponsive, status: status}
+}
+
+func (s *State) downText() string {
+	if d := s.Postgres.Down; d != nil {
+		return fmt.Sprintf("PostgreSQL is down (exit code %d, signal %d)", d.Code, d.Signal)
+	}
+	return "PostgreSQL is down"
+}
+
+func (s *State) pausesAfterFailure() (bool, string) {
+	return reasonFor(s.Now < s.Rejoin.NotBefore, "pausing after a failed attempt: "+s.Rejoin.Why, "no attempt has just failed")
 }

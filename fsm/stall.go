@@ -37,7 +37,7 @@ func stalledRule() rule {
 			}
 			e.beginDemotion(w)
 		},
-		status: func(*State) string { return "demoting self because PostgreSQL cannot work" },
+		status: says("demoting self because PostgreSQL cannot work"),
 	}
 }
 

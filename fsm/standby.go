@@ -200,7 +200,7 @@ func standByRule(applies func(*State) bool) rule {
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: e.readOnly(), Mode: "fast", HandOff: e.primaryUp(), Keep: true})
 		},
-		status: func(*State) string { return "demoting to a standby cluster" },
+		status: says("demoting to a standby cluster"),
 	}
 }
 
@@ -223,7 +223,7 @@ func relayRule() rule {
 			e.Unfit.reset()
 			e.Failsafe.EndPromise()
 		},
-		status: func(*State) string { return "promoted self to a standby leader by acquiring session lock" },
+		status: says("promoted self to a standby leader by acquiring session lock"),
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // stayRule comes before the rule that shuts a leader's agent down.
 func stayRule() rule {
 	return rule{
-		id: "staying", when: func(s *State) (bool, string) { return s.delaysShutdown() },
+		id: "staying", when: (*State).delaysShutdown,
 		do: func(e *effects) {
 			if missing, _ := e.keyMissing(); missing {
 				e.takeBack()
@@ -25,7 +25,7 @@ func stayRule() rule {
 			}
 		},
 		// The reason changes with each probe, and each change of the status is a line in the log.
-		status: func(*State) string { return "waiting for a replica that can take over before PostgreSQL is stopped" },
+		status: says("waiting for a replica that can take over before PostgreSQL is stopped"),
 	}
 }
 

@@ -58,14 +58,14 @@ func bootstrappingRules() []rule {
 					"the cluster is still being created, step: "+string(s.Boots.Stage))
 			},
 			do:     func(e *effects) { e.Boots = BootstrapWork{Stage: bootDone} },
-			status: func(*State) string { return "initialized a new cluster" },
+			status: says("initialized a new cluster"),
 		},
 		rule{
 			id: "working", when: func(s *State) (bool, string) {
 				return true, "creating the cluster, step: " + string(s.Boots.Stage)
 			},
 			do:     func(e *effects) { e.advanceBootstrap() },
-			status: func(*State) string { return "bootstrap in progress" },
+			status: says("bootstrap in progress"),
 		},
 	)
 }
@@ -96,7 +96,7 @@ func resumeRule() rule {
 				e.arm()
 			}
 		},
-		status: func(*State) string { return "trying to bootstrap a new cluster" },
+		status: says("trying to bootstrap a new cluster"),
 	}
 }
 

@@ -57,7 +57,7 @@ func cloningRules() []rule {
 				e.Rejoin.enter(rejoinStart)
 				e.operate(StartStandby{Upstream: e.firstUpstream()})
 			},
-			status: func(*State) string { return "replica has been created using basebackup" },
+			status: says("replica has been created using basebackup"),
 		},
 		{
 			id: "failed", trigger: CloneFailed,
@@ -111,13 +111,13 @@ func startingRules() []rule {
 				e.Rejoin.explain("it was started without an upstream")
 				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
 			},
-			status: func(*State) string { return "starting as a secondary" },
+			status: says("starting as a secondary"),
 		},
 		{
 			id: "coming-up", when: func(s *State) (bool, string) {
 				return reasonFor(s.unseen() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
 			},
-			status: func(*State) string { return "starting as a secondary" },
+			status: says("starting as a secondary"),
 		},
 		{
 			id: "failed", trigger: StartFailed,
@@ -126,7 +126,7 @@ func startingRules() []rule {
 				e.Rejoin.enter("")
 				e.Rejoin.holdUntil(e.Now.Add(backoff(e.Rejoin.Starts)))
 			},
-			status: func(*State) string { return "failed to start postgres" },
+			status: says("failed to start postgres"),
 		},
 	}
 }
@@ -150,9 +150,7 @@ func rogueRule() rule {
 			// divergence (S23). It must not delay the fence, so it is left to the fast shutdown.
 			e.beginDemotion(DemoteWork{Why: "PostgreSQL was promoted, but not by the agent", Mode: "fast"})
 		},
-		status: func(*State) string {
-			return "demoting self because I do not have the lock and I was a leader"
-		},
+		status: says("demoting self because I do not have the lock and I was a leader"),
 	}
 }
 

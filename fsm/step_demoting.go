@@ -172,7 +172,7 @@ func demotingRules() []rule {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
 			e.Sync.forgetBefore()
 		},
-		status: func(*State) string { return "demoted self" },
+		status: says("demoted self"),
 	})
 }
 

@@ -30,7 +30,7 @@ func followingRules() []rule {
 					e.answerRequest()
 				}
 			},
-			status: func(*State) string { return "promoted self to leader because I had the session lock" },
+			status: says("promoted self to leader because I had the session lock"),
 		}, {
 			id: "confirm", when: func(s *State) (bool, string) {
 				if s.leader().Name != s.Self {
@@ -41,12 +41,7 @@ func followingRules() []rule {
 			},
 			do:     func(e *effects) { e.rereadLock() },
 			status: secondaryStatus,
-		}, reinitRule(), dropScheduleRule(), {
-			id: "restart", trigger: RestartAccepted,
-			when:   func(s *State) (bool, string) { return s.restartAsked() },
-			do:     func(e *effects) { e.beginRestart() },
-			status: func(*State) string { return "restart initiated" },
-		}}
+		}, reinitRule(), dropScheduleRule(), restartRule()}
 	rules = append(append(rules, leaderDeadRule()), upstreamRules()...)
 	return append(rules,
 		rule{
@@ -61,13 +56,10 @@ func followingRules() []rule {
 				return true, "the leader lock is free"
 			},
 			do:     func(e *effects) { e.beginRace() },
-			status: func(*State) string { return "the leader lock is free, comparing with the other members" },
+			status: says("the leader lock is free, comparing with the other members"),
 		},
 		voteRule(),
-		rule{
-			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
-		},
+		unresponsiveRule(),
 		rule{
 			id: "following", when: func(s *State) (bool, string) {
 				if s.unlocked() {
@@ -112,12 +104,9 @@ func postgresLostRule() rule {
 			if s.pg().Running || s.busy() {
 				return false, "PostgreSQL runs"
 			}
-			if d := s.Postgres.Down; d != nil {
-				return true, fmt.Sprintf("PostgreSQL is down (exit code %d, signal %d)", d.Code, d.Signal)
-			}
-			return true, "PostgreSQL is down"
+			return true, s.downText()
 		},
-		status: func(*State) string { return "starting as a secondary" },
+		status: says("starting as a secondary"),
 	}
 }
 

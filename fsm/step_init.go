@@ -46,9 +46,7 @@ func initRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "the DCS has not confirmed that this primary leads", Mode: "fast"})
 			},
-			status: func(*State) string {
-				return "demoted self because DCS is not accessible and I was a leader"
-			},
+			status: says("demoted self because DCS is not accessible and I was a leader"),
 		},
 		{
 			id: "waiting", when: func(s *State) (bool, string) {
@@ -62,7 +60,7 @@ func initRules() []rule {
 					e.refresh() // no read is needed while only PostgreSQL or the keeper is missing
 				}
 			},
-			status: func(*State) string { return "waiting for the DCS" },
+			status: says("waiting for the DCS"),
 		},
 	}
 }

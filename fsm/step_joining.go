@@ -25,16 +25,9 @@ func joiningRules() []rule {
 				return true, "the data directory can't be used: " + d.Problem
 			}
 		},
-		status: func(*State) string {
-			return "data dir for the cluster is not empty, but system ID is invalid; consider doing reinitialize"
-		},
+		status: says("data dir for the cluster is not empty, but system ID is invalid; consider doing reinitialize"),
 	}, rule{
-		id: "pause-after-failure", when: func(s *State) (bool, string) {
-			if s.Now >= s.Rejoin.NotBefore {
-				return false, "no attempt has just failed"
-			}
-			return true, "pausing after a failed attempt: " + s.Rejoin.Why
-		},
+		id: "pause-after-failure", when: (*State).pausesAfterFailure,
 		status: func(s *State) string {
 			if s.Rejoin.Why == claimFailed {
 				return claimFailed
@@ -46,7 +39,7 @@ func joiningRules() []rule {
 	rules = append(rules, joiningStoppedRules()...)
 	return append(rules, rule{
 		id: "waiting", when: always("nothing to do with what is known so far"),
-		status: func(*State) string { return "waiting for leader to bootstrap" },
+		status: says("waiting for leader to bootstrap"),
 	})
 }
 
@@ -62,10 +55,8 @@ func joiningEmptyRules() []rule {
 				}
 				return true, "this member holds the leader lock, but its data directory is empty"
 			},
-			do: func(e *effects) { e.releaseKey(0, nil) },
-			status: func(*State) string {
-				return "released leader key voluntarily as data dir empty and currently leader"
-			},
+			do:     func(e *effects) { e.releaseKey(0, nil) },
+			status: says("released leader key voluntarily as data dir empty and currently leader"),
 		},
 		{
 			id: "clone", trigger: CloneNeeded,
@@ -94,7 +85,7 @@ func joiningEmptyRules() []rule {
 				e.Boots.beginInitdb()
 				e.operate(Bootstrap{})
 			},
-			status: func(*State) string { return "trying to bootstrap a new cluster" },
+			status: says("trying to bootstrap a new cluster"),
 		},
 		{
 			id: "claim", when: claimable,
@@ -102,7 +93,7 @@ func joiningEmptyRules() []rule {
 				e.Boots.beginClaim()
 				e.once(ClaimInitialize{})
 			},
-			status: func(*State) string { return "trying to bootstrap a new cluster" },
+			status: says("trying to bootstrap a new cluster"),
 		},
 		{
 			id: "clear-dead-claim", when: deadClaim,
@@ -112,7 +103,7 @@ func joiningEmptyRules() []rule {
 			id: "waiting-for-primary", when: func(s *State) (bool, string) {
 				return reasonFor(empty(s), "no data here, and no primary to copy from yet", "there is data here")
 			},
-			status: func(*State) string { return "waiting for leader to bootstrap" },
+			status: says("waiting for leader to bootstrap"),
 		},
 	}
 }
@@ -200,7 +191,7 @@ func adoptRule() rule {
 func joiningRunningRules() []rule {
 	return []rule{
 		{
-			id: "confirm", when: func(s *State) (bool, string) { return s.lockUnconfirmed() },
+			id: "confirm", when: (*State).lockUnconfirmed,
 			do: func(e *effects) { e.rereadLock() },
 		},
 		resumeRule(),
@@ -245,9 +236,7 @@ func joiningRunningRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "this primary does not hold the leader lock", Mode: "fast"})
 			},
-			status: func(*State) string {
-				return "demoting self because I do not have the lock and I was a leader"
-			},
+			status: says("demoting self because I do not have the lock and I was a leader"),
 		},
 		{
 			id: "adopt-replica", trigger: ReplicaFound,
@@ -276,7 +265,7 @@ func joiningRunningRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "the primary did not answer in time", Mode: "kill"})
 			},
-			status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
+			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		{
 			id: "still-starting", when: func(s *State) (bool, string) {
@@ -304,7 +293,7 @@ func joiningStoppedRules() []rule {
 			when: func(s *State) (bool, string) {
 				return s.otherLeads(), "leader is " + orNone(string(s.leader().Name))
 			},
-			status: func(*State) string { return "starting as a secondary" },
+			status: says("starting as a secondary"),
 		},
 		{
 			id: "start-standby", trigger: StandbyStartNeeded,
@@ -316,7 +305,7 @@ func joiningStoppedRules() []rule {
 				e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && !e.pg().Data.Standby
 				e.operate(StartStandby{})
 			},
-			status: func(*State) string { return "starting as a secondary" },
+			status: says("starting as a secondary"),
 		},
 	}
 }

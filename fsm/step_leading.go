@@ -39,7 +39,7 @@ func promotingRules() []rule {
 				}
 				return true, "PostgreSQL is leaving recovery"
 			},
-			status: func(*State) string { return "promoted self to leader by acquiring session lock" },
+			status: says("promoted self to leader by acquiring session lock"),
 		},
 		rule{
 			id: "failed", trigger: PromoteFailed,
@@ -48,7 +48,7 @@ func promotingRules() []rule {
 				e.promotionFailed()
 				e.beginDemotion(DemoteWork{Why: "the promotion failed", Mode: "fast"})
 			},
-			status: func(*State) string { return "not promoting because failed to promote" },
+			status: says("not promoting because failed to promote"),
 		},
 	)
 }
@@ -80,7 +80,7 @@ func stuckRule() rule {
 			e.Unfit.barUntil(e.Now.Add(2 * e.situation().ComebackWait())) // the other one may have to start its PostgreSQL
 			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
 		},
-		status: func(*State) string { return "not promoting because failed to promote" },
+		status: says("not promoting because failed to promote"),
 	}
 }
 
@@ -96,13 +96,10 @@ func leadingRules() []rule {
 				if s.pg().Running {
 					return false, "PostgreSQL runs"
 				}
-				if d := s.Postgres.Down; d != nil {
-					return true, fmt.Sprintf("PostgreSQL is down (exit code %d, signal %d)", d.Code, d.Signal)
-				}
-				return true, "PostgreSQL is down"
+				return true, s.downText()
 			},
 			do:     func(e *effects) { e.beginRevival() },
-			status: func(*State) string { return "starting primary after failure" },
+			status: says("starting primary after failure"),
 		},
 		claimRule(func(s *State) bool { return s.standbyUp() && !s.busy() }),
 		rule{
@@ -114,23 +111,15 @@ func leadingRules() []rule {
 				return true, "PostgreSQL is in recovery, and this member holds the leader lock"
 			},
 			do:     func(e *effects) { e.promote() },
-			status: func(*State) string { return "promoted self to leader because I had the session lock" },
+			status: says("promoted self to leader because I had the session lock"),
 		},
 		keyMissingRule(),
 		whenPrepared(switchoverRule()), checkRequestRule(), refuseSwitchoverRule(), dropScheduleRule(),
-		whenPrepared(rule{
-			id: "restart", trigger: RestartAccepted,
-			when:   func(s *State) (bool, string) { return s.restartAsked() },
-			do:     func(e *effects) { e.beginRestart() },
-			status: func(*State) string { return "restart initiated" },
-		}),
+		whenPrepared(restartRule()),
 	)
 	rules = append(append(rules, syncRules()...), failsafeRule())
 	return append(rules, lingeringRule(), hungRule(), preparingRule(), stallingRule(),
-		rule{
-			id: "unresponsive", when: func(s *State) (bool, string) { return s.unresponsive() },
-			status: unresponsiveStatus("Error communicating with PostgreSQL. Will try again later"),
-		},
+		unresponsiveRule(),
 		rule{
 			id: "leading", when: func(s *State) (bool, string) {
 				return true, fmt.Sprintf("this member holds the leader lock; the local lease deadline is in %s",
@@ -174,7 +163,7 @@ func hungRule() rule {
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: "the primary does not answer", Mode: "kill"})
 		},
-		status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
+		status: says("stopped PostgreSQL because of startup timeout"),
 	}
 }
 
@@ -223,7 +212,7 @@ func lingeringRule() rule {
 			}
 		},
 		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: 5 * time.Second}) },
-		status: func(*State) string { return "starting primary after failure" },
+		status: says("starting primary after failure"),
 	}
 }
 
@@ -240,9 +229,7 @@ func dataLostRule() rule {
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: "the data directory is empty", Mode: "kill"})
 		},
-		status: func(*State) string {
-			return "released leader key voluntarily as data dir empty and currently leader"
-		},
+		status: says("released leader key voluntarily as data dir empty and currently leader"),
 	}
 }
 
@@ -268,6 +255,6 @@ func crashFailoverRule() rule {
 		do: func(e *effects) {
 			e.beginDemotion(DemoteWork{Why: "the primary crashed, primary_start_timeout is 0", Mode: "kill"})
 		},
-		status: func(*State) string { return "stopped PostgreSQL to fail over after a crash" },
+		status: says("stopped PostgreSQL to fail over after a crash"),
 	}
 }

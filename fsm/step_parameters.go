@@ -28,7 +28,7 @@ func outgrownRule() rule {
 			e.Permanent.CountRestart(e.slotSituation())
 			e.beginRestart()
 		},
-		status: func(*State) string { return "restart initiated" },
+		status: says("restart initiated"),
 	}
 }
 

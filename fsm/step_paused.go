@@ -116,7 +116,7 @@ func pausedForeignRule() rule {
 			return true, "maintenance mode is on, and the data directory belongs to another cluster than the DCS's"
 		},
 		do:     func(e *effects) { e.letGo() },
-		status: func(*State) string { return "released leader lock because the system identifier has changed" },
+		status: says("released leader lock because the system identifier has changed"),
 	}
 }
 
@@ -326,7 +326,7 @@ func leavingRule() rule {
 				e.beginDemotion(DemoteWork{Why: "the agent is shutting down", Mode: "fast", Exit: e.Demote.Exit, ExitText: e.Demote.ExitText})
 			}
 		},
-		status: func(*State) string { return "stopping" },
+		status: says("stopping"),
 	}
 }
 

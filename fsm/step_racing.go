@@ -47,7 +47,7 @@ func racingRules() []rule {
 				e.promote() // first, because an operator's request may be what admits this member
 				e.answerRequest()
 			},
-			status: func(*State) string { return "promoted self to leader by acquiring session lock" },
+			status: says("promoted self to leader by acquiring session lock"),
 		},
 		{
 			id: "lost", trigger: RaceLost,
@@ -56,7 +56,7 @@ func racingRules() []rule {
 				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(string(s.leader().Name))
 			},
 			do:     func(e *effects) { e.endRace() },
-			status: func(*State) string { return "following new leader after trying and failing to obtain lock" },
+			status: says("following new leader after trying and failing to obtain lock"),
 		},
 		{
 			id: "abandoned", trigger: RaceAbandoned,

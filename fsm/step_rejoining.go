@@ -74,12 +74,7 @@ func rejoiningRules() []rule {
 			return "removed leader key after trying and failing to start postgres"
 		},
 	}, {
-		id: "pause-after-failure", when: func(s *State) (bool, string) {
-			if s.Now >= s.Rejoin.NotBefore {
-				return false, "no attempt has just failed"
-			}
-			return true, "pausing after a failed attempt: " + s.Rejoin.Why
-		},
+		id: "pause-after-failure", when: (*State).pausesAfterFailure,
 		status: func(s *State) string {
 			if s.Rejoin.Gone && !s.pg().Running {
 				return "failed to start postgres: " + walGone
@@ -124,9 +119,9 @@ func rejoiningRules() []rule {
 		},
 		status: secondaryStatus,
 	}, {
-		id: "confirm", when: func(s *State) (bool, string) { return s.lockUnconfirmed() },
+		id: "confirm", when: (*State).lockUnconfirmed,
 		do:     func(e *effects) { e.rereadLock() },
-		status: func(*State) string { return "starting as a secondary" },
+		status: says("starting as a secondary"),
 	}, resumeRule(), seedRule(), {
 		id: "start-alone", trigger: StandbyStartNeeded,
 		when: func(s *State) (bool, string) {
@@ -150,7 +145,7 @@ func rejoiningRules() []rule {
 			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary()
 			e.operate(StartStandby{})
 		},
-		status: func(*State) string { return "starting as a secondary" },
+		status: says("starting as a secondary"),
 	}, {
 		id: "still-starting", when: func(s *State) (bool, string) {
 			if s.Rejoin.Reinit {
@@ -170,7 +165,7 @@ func rejoiningRules() []rule {
 			}
 			return true, "waiting until " + string(s.leader().Name) + " is a primary"
 		},
-		status: func(*State) string { return "waiting for the leader to become a primary" },
+		status: says("waiting for the leader to become a primary"),
 	}}
 	rules = append(append(rules, pausedRunningRule()), rejoinStepRules()...)
 	return append(rules, rule{
@@ -178,7 +173,7 @@ func rejoiningRules() []rule {
 			_, text := s.needsClone()
 			return true, "this member can't rejoin without an operator: " + text
 		},
-		status: func(*State) string { return "unable to rejoin without losing local data; reinitialize this member" },
+		status: says("unable to rejoin without losing local data; reinitialize this member"),
 	})
 }
 
@@ -261,7 +256,7 @@ func rejoinStepRules() []rule {
 				e.Rejoin.beginStart(e.cascadedFrom())
 				e.operate(StartStandby{Upstream: e.upstream()})
 			},
-			status: func(*State) string { return "starting as a secondary" },
+			status: says("starting as a secondary"),
 		},
 		{
 			id: "stop-to-rewind", when: func(s *State) (bool, string) {

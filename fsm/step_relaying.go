@@ -55,18 +55,14 @@ func relayingRules() []rule {
 			_, why := e.cannotRelay()
 			e.beginDemotion(DemoteWork{Why: why, Mode: "kill"})
 		},
-		status: func(*State) string { return "removed leader lock because postgres is not running" },
+		status: says("removed leader lock because postgres is not running"),
 	}, keyMissingRule(), {
 		id: "busy", when: func(s *State) (bool, string) {
 			return reasonFor(s.unseen() && !s.doing(Judge{}), "an operation is under way, or its result has not been observed yet",
 				"no operation on PostgreSQL is under way")
 		},
 		status: relayStatus,
-	}, switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), {
-		id: "restart", trigger: RestartAccepted, when: (*State).restartAsked,
-		do:     func(e *effects) { e.beginRestart() },
-		status: func(*State) string { return "restart initiated" },
-	}}
+	}, switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), restartRule()}
 	return append(append(rules, remoteRules()...), rule{
 		id: "relaying", when: func(s *State) (bool, string) {
 			switch trouble := s.relayTrouble(); {

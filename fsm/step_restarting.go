@@ -7,6 +7,12 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
+func restartRule() rule {
+	return rule{
+		id: "restart", trigger: RestartAccepted, when: (*State).restartAsked, do: (*effects).beginRestart, status: says("restart initiated"),
+	}
+}
+
 // restartAsked reports whether an operator has requested a restart that can begin now.
 func (s *State) restartAsked() (bool, string) {
 	if s.busy() || !s.pg().Ready || !s.restartable() {
@@ -90,7 +96,7 @@ func restartingRules() []rule {
 					e.operate(StartStandby{})
 				}
 			},
-			status: func(*State) string { return "restart in progress" },
+			status: says("restart in progress"),
 		},
 		rule{
 			id: "timed-out", trigger: StartTimedOut,
@@ -110,7 +116,7 @@ func restartingRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "the restarted primary did not come up in time", Mode: "kill"})
 			},
-			status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
+			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		keyMissingRule(),
 		rule{
@@ -128,7 +134,7 @@ func restartingRules() []rule {
 			id: "failed", trigger: StartFailed,
 			when:   always("PostgreSQL did not come up again"),
 			do:     func(e *effects) { e.answerRestart(false, "restart failed") },
-			status: func(*State) string { return "restart failed" },
+			status: says("restart failed"),
 		},
 	)
 }

@@ -60,7 +60,7 @@ func revivingRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "the primary can't be started", Mode: "kill"})
 			},
-			status: func(*State) string { return "released leader key after trying and failing to start postgres" },
+			status: says("released leader key after trying and failing to start postgres"),
 		},
 		rule{
 			id: "timed-out", trigger: StartTimedOut,
@@ -83,7 +83,7 @@ func revivingRules() []rule {
 			do: func(e *effects) {
 				e.beginDemotion(DemoteWork{Why: "the primary did not start in time", Mode: "kill"})
 			},
-			status: func(*State) string { return "stopped PostgreSQL because of startup timeout" },
+			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		rule{
 			id: "again", when: func(s *State) (bool, string) {
@@ -96,7 +96,7 @@ func revivingRules() []rule {
 				e.Revive.retry()
 				e.startPrimary()
 			},
-			status: func(*State) string { return "starting primary after failure" },
+			status: says("starting primary after failure"),
 		},
 		keyMissingRule(),
 		rule{

@@ -59,7 +59,7 @@ func stoppingRules() []rule {
 
 // stoppedRules do nothing.
 func stoppedRules() []rule {
-	return []rule{{id: "ended", when: always("the agent has ended"), status: func(*State) string { return "stopped" }}}
+	return []rule{{id: "ended", when: always("the agent has ended"), status: says("stopped")}}
 }
 
 // leaveAfter limits how long an exiting agent tries to release the leader key in an unreachable store.

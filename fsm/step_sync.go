@@ -218,13 +218,13 @@ func (s *State) unpromoted() bool {
 // that commits don't block.
 func leavingSyncRule() rule {
 	return rule{
-		id: "leaving-sync", when: func(s *State) (bool, string) { return s.leavesSync() },
+		id: "leaving-sync", when: (*State).leavesSync,
 		do: func(e *effects) {
 			if e.Sync.LeaveUntil == 0 {
 				e.Sync.leaveBy(e.Now.Add(2 * e.Settings.LoopWait))
 			}
 		},
-		status: func(*State) string { return "Waiting for primary to release us from synchronous standby" },
+		status: says("Waiting for primary to release us from synchronous standby"),
 	}
 }
 

@@ -86,7 +86,7 @@ func refuseSwitchoverRule() rule {
 			e.Store.Refusal = Refusal{Version: e.view().Failover.Version, Why: why}
 			e.once(ClearFailover{Version: e.view().Failover.Version})
 		},
-		status: func(*State) string { return "Cleaning up failover key" },
+		status: says("Cleaning up failover key"),
 	}
 }
 

@@ -116,7 +116,7 @@ func leaderDeadRule() rule {
 			return reasonFor(may, why+", and it can acknowledge no commit without its synchronous standbys", whyNot)
 		},
 		do:     func(e *effects) { e.beginRace() },
-		status: func(*State) string { return "the leader is dead, taking over before its lease ends" },
+		status: says("the leader is dead, taking over before its lease ends"),
 	}
 }
 
@@ -184,7 +184,7 @@ func cutOffRule() rule {
 			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true,
 				CutOff: true})
 		},
-		status: func(*State) string { return "demoted self because DCS is not accessible and I was a leader" },
+		status: says("demoted self because DCS is not accessible and I was a leader"),
 	}
 }
 
