@@ -265,7 +265,6 @@ func (e *effects) acquired(rev events.Revision) {
 	e.once(RefreshView{})
 }
 
-// absorbLeaseGone handles the store's answer that the lease no longer exists.
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
 	e.forgetRenewal()
 	if gone == e.Lease.ID {

@@ -35,7 +35,6 @@ func absorbPostgres(e *effects) {
 	}
 }
 
-// observe applies a complete observation of PostgreSQL.
 func (s *State) observe(p events.PostgresState) {
 	was, seenAt := s.pg(), s.Postgres.At
 	s.Postgres.Known, s.Postgres.At, s.Postgres.State = true, s.Now, p
@@ -187,7 +186,6 @@ func (s *State) noteMadeWritable(class events.Class) {
 	}
 }
 
-// absorbOutcome applies the outcome of an action.
 func absorbOutcome(e *effects, ev events.ActionFinished) {
 	if !e.completed(ev.ID, ev.Action) {
 		return

@@ -55,7 +55,6 @@ func (m *Memory) heedRemoval(v events.ClusterView) {
 	m.Cache.Deleted = false
 }
 
-// noteCached remembers the file that the agent has written.
 func (m *Memory) noteCached(d events.DataDir) {
 	if d.CacheSum != "" {
 		m.Cache.File = events.CacheFile{System: d.SystemID, Data: d.ID, Sum: d.CacheSum}

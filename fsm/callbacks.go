@@ -35,7 +35,6 @@ type Call struct {
 	Patience time.Duration `json:"patience,omitempty"`
 }
 
-// Kind implements Action.
 func (Call) Kind() string   { return "call" }
 func (Call) traits() traits { return traits{laneFree, anyMember, noStore} }
 
@@ -51,7 +50,6 @@ type CallWork struct {
 	Leader PeerAddr `json:"leader,omitzero"`
 }
 
-// keepCalls runs a callback if something has changed since the last one.
 func (e *effects) keepCalls() {
 	w, p := &e.Calls, e.pg()
 	if l := e.leader().Name; e.otherLeads() && w.Leader.Name != l {
@@ -119,7 +117,6 @@ func (e *effects) callServing(role string) {
 	e.call(on, role)
 }
 
-// callReloaded reports that PostgreSQL has reloaded its configuration.
 func (e *effects) callReloaded() {
 	if e.Calls.PID != 0 && e.Calls.PID == e.pg().PID && e.Calls.Role == e.toldRole() {
 		e.call(OnReload, e.Calls.Role)
@@ -153,5 +150,4 @@ func callingRule() rule {
 	}
 }
 
-// callsEnd returns until when an exiting agent waits for its callbacks.
 func (s *State) callsEnd() events.Instant { return s.Demote.StageAt.Add(s.Settings.StopWait) }

@@ -47,7 +47,6 @@ func Quiet(before, after State, ev events.Event, d Decision) bool {
 		})
 }
 
-// routineFact reports whether an idle member gets this event regularly.
 func routineFact(ev events.Event) bool {
 	switch e := ev.(type) {
 	case events.Tick, events.TimerFired, events.LeaseRenewed, events.ClusterObserved, events.PostgresObserved:
@@ -59,7 +58,6 @@ func routineFact(ev events.Event) bool {
 	}
 }
 
-// routineAction reports whether an idle member orders this kind of action regularly.
 func routineAction(kind string) bool {
 	switch kind {
 	case SetTimer{}.Kind(), ObservePostgres{}.Kind(), RenewLease{}.Kind(), ExtendFence{}.Kind(), PublishMember{}.Kind(), WriteStatus{}.Kind(),

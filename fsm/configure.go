@@ -15,7 +15,6 @@ type Configure struct {
 	StandbyLeader bool `json:"standby_leader,omitempty"`
 }
 
-// Kind implements Action.
 func (Configure) Kind() string   { return "configure" }
 func (Configure) traits() traits { return traits{laneFree, anyMember, noStore} }
 

@@ -35,11 +35,8 @@ type WriteFailsafe struct {
 	Lease   events.LeaseID          `json:"lease"`
 }
 
-// Kind implements Action.
-func (AskFailsafe) Kind() string   { return "ask-failsafe" }
-func (AskFailsafe) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
+func (AskFailsafe) Kind() string     { return "ask-failsafe" }
+func (AskFailsafe) traits() traits   { return traits{laneFree, anyMember, noStore} }
 func (WriteFailsafe) Kind() string   { return "write-failsafe" }
 func (WriteFailsafe) traits() traits { return traits{laneFree, leaderOnly, maintainsKey} }
 
@@ -114,7 +111,6 @@ func (e *effects) keepFailsafeKey() {
 	}
 }
 
-// failsafeRule reports that the leadership rests on promises.
 func failsafeRule() rule {
 	return rule{
 		id: "failsafe", when: func(s *State) (bool, string) {
@@ -154,7 +150,6 @@ func (s *State) unconfirmed() string {
 
 // ---- the member that is asked ----
 
-// absorbAsked gives a promise, or refuses it.
 func (e *effects) absorbAsked(ev events.FailsafeAsked) {
 	if why := e.refusesPromise(ev.From); why != "" {
 		e.order(Respond{ID: ev.ID, Text: why})
@@ -205,7 +200,6 @@ func (s *State) FailsafeActive(now events.Instant) bool {
 	return f.Since != 0 && s.mayAsk() && now < f.Until || f.Binds(now)
 }
 
-// failsafeDeadlines are the instants at which failsafe mode could come to another result.
 func (s *State) failsafeDeadlines() []SetTimer {
 	f := &s.Failsafe
 	d := []SetTimer{{"failsafe", s.askAt()}, {"promise", f.Promise.Until}}

@@ -25,7 +25,6 @@ type WriteBack struct {
 	Leader events.Revision `json:"leader,omitempty"`
 }
 
-// Kind implements Action.
 func (WriteBack) Kind() string   { return "write-back" }
 func (WriteBack) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
@@ -35,7 +34,6 @@ type RestoreInitialize struct {
 	SystemID events.SystemID `json:"system_id"`
 }
 
-// Kind implements Action.
 func (RestoreInitialize) Kind() string   { return "restore-initialize" }
 func (RestoreInitialize) traits() traits { return traits{laneFree, anyMember, noStore} }
 
@@ -155,10 +153,8 @@ func (s *State) rememberOwnSync() {
 	}
 }
 
-// replacedUntil returns until when this run waits for the original store to come back.
 func (s *State) replacedUntil() events.Instant { return s.Store.ReplacedAt.Add(s.Settings.TTL) }
 
-// noticeReplacement handles the first answer of a different store.
 func (e *effects) noticeReplacement() {
 	e.Store.ReplacedAt = cmp.Or(e.Store.ReplacedAt, e.Now)
 	e.guardReplacement()

@@ -83,7 +83,6 @@ show the rules at work are the scripts in ` + "`fsm/testdata/scripts`" + `.
 	return b.String()
 }
 
-// writeEdges lists the edges out of a phase in the table's order.
 func writeEdges(b *strings.Builder, p Phase) {
 	var rows int
 	for _, e := range Table() {
@@ -103,7 +102,6 @@ func writeEdges(b *strings.Builder, p Phase) {
 	}
 }
 
-// writeRules lists a phase's rules in the order in which they are asked.
 func writeRules(b *strings.Builder, p Phase) {
 	b.WriteString("\nThe rules are checked in this order: ")
 	for i, r := range phaseRules(p) {

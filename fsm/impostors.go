@@ -17,7 +17,6 @@ func (s *State) impersonated() (out []events.NodeName) {
 	return out
 }
 
-// noteImpostors records since when there have been any.
 func (s *State) noteImpostors() {
 	switch {
 	case len(s.impersonated()) == 0:

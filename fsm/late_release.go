@@ -21,11 +21,9 @@ type RetakeLeader struct {
 	Version events.Revision `json:"version"`
 }
 
-// Kind implements Action.
 func (RetakeLeader) Kind() string   { return "retake-leader" }
 func (RetakeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
-// keyVersion returns the version of the leader key that this member holds.
 func (s *State) keyVersion() events.Revision {
 	if s.Store.View.Revision < s.Store.Floor {
 		return s.Holder.Revision

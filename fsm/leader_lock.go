@@ -49,7 +49,6 @@ func (s *State) lose(cause events.LossCause) {
 // reset records that this member has released the leader key itself.
 func (h *Holder) reset() { *h = Holder{} }
 
-// notBefore makes the leadership begin no earlier than at that time.
 func (h *Holder) notBefore(since events.Instant) { h.Since = max(since, h.Since) }
 
 func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
@@ -137,7 +136,6 @@ func (s *State) adoptable() bool {
 	return s.Phase == Joining && (s.claimed() || s.lockAtRisk()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
 }
 
-// rereadLock reads the store, if only a read can confirm the leader key.
 func (e *effects) rereadLock() {
 	if e.Store.View.Revision < e.Store.Floor || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
 		e.refresh()

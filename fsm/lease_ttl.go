@@ -18,7 +18,6 @@ func (e *effects) changeTTL() {
 	}
 }
 
-// outdated reports whether the lease has to be replaced.
 func (s *State) outdated() bool { return s.Lease.Asked != s.Settings.TTL || s.onInheritedLease() }
 
 // mayReplaceInherited reports whether an inherited lease can be replaced now. That is so as soon as it is known that no
@@ -27,7 +26,6 @@ func (s *State) mayReplaceInherited() bool {
 	return s.onInheritedLease() && s.Phase != Init && !empty(s)
 }
 
-// moveLease puts the new lease in the place of the old one.
 func (e *effects) moveLease() {
 	l := e.leader()
 	at := lease.Situation{Now: e.Now, Read: e.Store.Read, KeeperUntil: e.Keeper.Latest(), Seen: l.Version, Held: e.keyVersion()}

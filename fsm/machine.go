@@ -18,7 +18,6 @@ func newArbiter() *arbiter {
 	return &arbiter{m: looplab.NewFSM(string(Init), descriptors(), nil)}
 }
 
-// descriptors translates the table for looplab.
 func descriptors() looplab.Events {
 	var out looplab.Events
 	for _, e := range Table() {

@@ -71,7 +71,6 @@ func (s *State) remember(v events.ClusterView) {
 	}
 }
 
-// rememberLeadership updates Memory from a view that has a leader.
 func (s *State) rememberLeadership(v events.ClusterView) {
 	m := &s.Memory
 	if v.Leader.Name != m.Leader || v.Leader.Version != m.Version {

@@ -34,7 +34,6 @@ func (s *State) Newest() events.Revision {
 	return max(s.Store.View.Revision, s.Store.Floor, s.Settings.ConfigVersion, s.Pause.Armable, s.Holder.Revision)
 }
 
-// keepMove does this member's part of a DCS migration.
 func (e *effects) keepMove() {
 	t := e.view().Move
 	switch {
@@ -87,7 +86,6 @@ func (e *effects) keepBoth() {
 	}
 }
 
-// keepTarget renews the lease in the target.
 func (e *effects) keepTarget() {
 	m := &e.Move
 	if m.Lease == "" {

@@ -76,46 +76,25 @@ type ChangeStore struct {
 // BeginAnew ends this run of the agent; the next one works on the store that answers now. No outcome.
 type BeginAnew struct{}
 
-// Kind implements Action.
-func (OpenTarget) Kind() string   { return migration.Open }
-func (OpenTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
-func (ClaimMove) Kind() string   { return migration.Claim }
-func (ClaimMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
-
-// Kind implements Action.
-func (WithdrawMove) Kind() string   { return "withdraw-move" }
-func (WithdrawMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
-
-// Kind implements Action.
-func (GrantTarget) Kind() string   { return migration.Grant }
-func (GrantTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
-func (RenewTarget) Kind() string   { return migration.Renew }
-func (RenewTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
-func (CopyTarget) Kind() string   { return migration.Copy }
-func (CopyTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
+func (OpenTarget) Kind() string      { return migration.Open }
+func (OpenTarget) traits() traits    { return traits{laneFree, anyMember, noStore} }
+func (ClaimMove) Kind() string       { return migration.Claim }
+func (ClaimMove) traits() traits     { return traits{laneFree, anyMember, maintainsKey} }
+func (WithdrawMove) Kind() string    { return "withdraw-move" }
+func (WithdrawMove) traits() traits  { return traits{laneFree, anyMember, maintainsKey} }
+func (GrantTarget) Kind() string     { return migration.Grant }
+func (GrantTarget) traits() traits   { return traits{laneFree, anyMember, noStore} }
+func (RenewTarget) Kind() string     { return migration.Renew }
+func (RenewTarget) traits() traits   { return traits{laneFree, anyMember, noStore} }
+func (CopyTarget) Kind() string      { return migration.Copy }
+func (CopyTarget) traits() traits    { return traits{laneFree, anyMember, noStore} }
 func (AcquireTarget) Kind() string   { return migration.Acquire }
 func (AcquireTarget) traits() traits { return traits{laneFree, anyMember, noStore} }
-
-// Kind implements Action.
-func (SwitchStore) Kind() string   { return migration.Switch }
-func (SwitchStore) traits() traits { return traits{laneFree, anyMember, callsStore} }
-
-// Kind implements Action.
-func (SettleMove) Kind() string   { return "settle-move" }
-func (SettleMove) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
-
-// Kind implements Action.
-func (ChangeStore) Kind() string   { return "change-store" }
-func (ChangeStore) traits() traits { return traits{laneNoOutcome, anyMember, noStore} }
-
-// Kind implements Action.
-func (BeginAnew) Kind() string   { return "begin-anew" }
-func (BeginAnew) traits() traits { return traits{laneNoOutcome, anyMember, noStore} }
+func (SwitchStore) Kind() string     { return migration.Switch }
+func (SwitchStore) traits() traits   { return traits{laneFree, anyMember, callsStore} }
+func (SettleMove) Kind() string      { return "settle-move" }
+func (SettleMove) traits() traits    { return traits{laneFree, anyMember, maintainsKey} }
+func (ChangeStore) Kind() string     { return "change-store" }
+func (ChangeStore) traits() traits   { return traits{laneNoOutcome, anyMember, noStore} }
+func (BeginAnew) Kind() string       { return "begin-anew" }
+func (BeginAnew) traits() traits     { return traits{laneNoOutcome, anyMember, noStore} }

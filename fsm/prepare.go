@@ -19,14 +19,12 @@ type PrepareStop struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
-// Kind implements Action.
 func (PrepareStop) Kind() string   { return "prepare-stop" }
 func (PrepareStop) traits() traits { return traits{laneFree, anyMember, noStore} }
 
 // UnblockReplay terminates the sessions on this standby that replay waits for.
 type UnblockReplay struct{}
 
-// Kind implements Action.
 func (UnblockReplay) Kind() string   { return "unblock-replay" }
 func (UnblockReplay) traits() traits { return traits{laneFree, anyMember, noStore} }
 

@@ -9,7 +9,6 @@ import (
 // An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. The request
 // survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues.
 
-// absorbReinit accepts or refuses the request.
 func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if text := e.refuseReinit(ev.Force); text != "" {
 		e.order(Respond{ID: ev.ID, Text: text})
@@ -22,7 +21,6 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	e.order(Respond{ID: ev.ID, OK: true, Text: "reinitialize started"})
 }
 
-// refuseReinit returns why the member can't be reinitialized now, or "" if it can.
 func (s *State) refuseReinit(force bool) string {
 	switch {
 	case s.holds() || s.leader().Name == s.Self:

@@ -84,7 +84,6 @@ func (e *effects) drop(id events.ActionID) {
 	e.Flight = slices.DeleteFunc(slices.Clone(e.Flight), func(f Flight) bool { return f.ID == id })
 }
 
-// phaseRules returns the decision list of a phase.
 func phaseRules(p Phase) []rule {
 	switch p {
 	case Init:

@@ -97,7 +97,6 @@ func dropScheduleRule() rule {
 	}
 }
 
-// absorbSchedule schedules a restart, or withdraws one.
 func (e *effects) absorbSchedule() {
 	switch ev := e.entry.Event.(type) {
 	case events.RestartRequested:

@@ -20,7 +20,6 @@ type SiteStall struct {
 	Since events.Instant `json:"since,omitempty"`
 }
 
-// reviewSiteUpstream chooses that member, keeps it, or gives it up.
 func (s *State) reviewSiteUpstream() {
 	s.noteSiteStall()
 	current := s.SiteUpstream

@@ -45,7 +45,6 @@ func (s *State) slotSituation() *slots.Situation {
 	return at
 }
 
-// keepSlots orders the work that package slots has planned for the local server.
 func (e *effects) keepSlots() {
 	w, local := &e.Permanent, e.slotSituation()
 	plan := local.Plan()
@@ -86,7 +85,6 @@ func (e *effects) slotJob(j *SlotJob, a SyncSlots, needed bool) bool {
 	return true
 }
 
-// wakeSlots makes sure that the state machine is stepped no later than at that time.
 func (s *State) wakeSlots(at events.Instant) {
 	if next := &s.Postgres.SlotsAgain; at > s.Now && (*next <= s.Now || at < *next) {
 		*next = at
@@ -166,7 +164,6 @@ func (e *effects) followFailsafeSlots() {
 	}
 }
 
-// holdsConsumers reports whether Regent manages synchronized_standby_slots here.
 func (s *State) holdsConsumers() bool {
 	return s.Settings.HoldConsumers && events.CanHoldConsumers(s.pg().ServerVersion)
 }

@@ -41,7 +41,6 @@ func stalledRule() rule {
 	}
 }
 
-// stallingRule reports a stall that leads to no failover, or not yet.
 func stallingRule() rule {
 	return rule{
 		id: "stalling", only: func(s *State) bool { return s.cannotWork() != "" },

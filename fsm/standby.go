@@ -19,7 +19,6 @@ const (
 	kindStandby = "standby"
 )
 
-// rememberKind takes the kind of cluster from the config key.
 func (m *Memory) rememberKind(c events.DynamicConfig) {
 	switch {
 	case c.Version == 0:

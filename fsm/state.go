@@ -307,7 +307,6 @@ func (s *State) busy() bool { return s.Op != nil }
 // observed since the last one ended: what is known of it is from before.
 func (s *State) unseen() bool { return s.busy() || s.Postgres.At < s.Postgres.After }
 
-// doing reports whether the operation under way is of a's kind.
 func (s *State) doing(a Action) bool { return s.Op != nil && s.Op.Kind == a.Kind() }
 
 // view is the last cluster view.
@@ -316,7 +315,6 @@ func (s *State) view() events.ClusterView { return s.Store.View }
 // leader is the leader key as last read.
 func (s *State) leader() events.Leader { return s.Store.View.Leader }
 
-// otherLeads reports whether the leader key names another member.
 func (s *State) otherLeads() bool {
 	l := s.leader()
 	return s.Store.Known && l.Locked() && l.Name != s.Self
@@ -342,5 +340,4 @@ func (s *State) position() events.LSN {
 	return s.pg().Position
 }
 
-// phaseAge is how long the machine has been in its phase.
 func (s *State) phaseAge() time.Duration { return s.Now.Sub(s.Since) }

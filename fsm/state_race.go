@@ -45,7 +45,6 @@ func (r *RaceWork) begin(now events.Instant, upstream string) {
 	*r = RaceWork{Stage: raceDetach, Began: now, Former: upstream, Ahead: r.Ahead}
 }
 
-// beginRound forgets the answers so far.
 func (r *RaceWork) beginRound(now events.Instant, sync events.Revision) {
 	r.Stage, r.Peers, r.Began, r.Sync = raceCompare, nil, now, sync
 }
@@ -72,7 +71,6 @@ func (r *RaceWork) wait(why string, until events.Instant) {
 	r.Stage, r.Verdict, r.RetryAt = raceWait, why, until
 }
 
-// postpone puts the next round off.
 func (r *RaceWork) postpone(until events.Instant) { r.RetryAt = until }
 
 // giveHeadStart waits for a peer that goes first, which happens once in a race.

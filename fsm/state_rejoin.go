@@ -66,7 +66,6 @@ func (r *RejoinWork) endStage() { r.Stage, r.Verdict = "", nil }
 // holdUntil puts the next attempt off; 0: it may begin at once.
 func (r *RejoinWork) holdUntil(at events.Instant) { r.NotBefore = at }
 
-// explain records why the last attempt ended.
 func (r *RejoinWork) explain(why string) { r.Why = why }
 
 // follow notes the leader that the standby is pointed at.
@@ -97,7 +96,6 @@ func (r *RejoinWork) comparisonFailed(now events.Instant, loopWait time.Duration
 	r.JudgeAfter = now.Add(max(min(backoff(r.Unanswered), loopWait), time.Second/2))
 }
 
-// compareAfter puts the next comparison off.
 func (r *RejoinWork) compareAfter(at events.Instant) { r.JudgeAfter = at }
 
 func (r *RejoinWork) setVerdict(d *events.Divergence) { r.Verdict, r.Gone = d, d != nil && d.Gone }

@@ -29,7 +29,6 @@ func (r *ReviveWork) begin(now, deadline events.Instant) {
 // retry counts another start after one that failed.
 func (r *ReviveWork) retry() { r.Tries, r.Why = r.Tries+1, "" }
 
-// startFailed records the cause, and delays the next start.
 func (r *ReviveWork) startFailed(now events.Instant, ev events.ActionFinished) {
 	r.Why, r.Short = ev.Why, ev.Class == events.Refused && ev.Result.Position != 0
 	r.RetryAt = now.Add(backoff(r.Tries))

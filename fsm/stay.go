@@ -73,7 +73,6 @@ func (s *State) returning() bool {
 	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Answered && p.MayLead() && p.Yields == "" })
 }
 
-// stayEnd returns until when a leader that is shutting down waits for a replica.
 func (s *State) stayEnd() events.Instant { return s.ShutdownAt.Add(s.Settings.StopWait) }
 
 // successorStreams reports whether a member that could take over is streaming, and so will get all WAL during the

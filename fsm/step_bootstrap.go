@@ -9,7 +9,6 @@ const claimFailed = "failed to acquire initialize lock"
 
 func (b *BootstrapWork) reset() { *b = BootstrapWork{} }
 
-// beginClaim starts a new attempt to create the cluster.
 func (b *BootstrapWork) beginClaim() { *b = BootstrapWork{Stage: bootClaim} }
 
 func (b *BootstrapWork) beginInitdb() { b.Stage = bootInitdb }
@@ -100,7 +99,6 @@ func resumeRule() rule {
 	}
 }
 
-// advanceBootstrap starts the step at hand, unless it is under way.
 func (e *effects) advanceBootstrap() {
 	switch e.Boots.Stage {
 	case bootAcquire:
@@ -175,7 +173,6 @@ func (e *effects) startPrimary() {
 	e.operate(StartPrimary{Fence: e.fence(), Data: data.ID, Reach: data.LSN})
 }
 
-// outcomeBootstrap moves the bootstrap on when a step of it has ended.
 func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 	done := ev.Class == events.Done
 	if ev.Action == (ClaimInitialize{}).Kind() {

@@ -8,7 +8,6 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// cloningRules wait for the copy.
 func cloningRules() []rule {
 	return []rule{
 		shutdownRule(),
@@ -78,7 +77,6 @@ func cloneFailedStatus(s *State) string {
 // aloneGrace is how long a standby that was started without an upstream may take to answer, once there is a leader.
 const aloneGrace = 3 * time.Second
 
-// startingRules wait for a standby to come up.
 func startingRules() []rule {
 	return []rule{
 		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), reinitRule(),
@@ -154,7 +152,6 @@ func rogueRule() rule {
 	}
 }
 
-// cloneable reports whether there is a member to copy from.
 func (s *State) cloneable() (bool, string) {
 	if !s.otherLeads() {
 		return false, "there is no leader"

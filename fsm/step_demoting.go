@@ -62,7 +62,6 @@ func (e *effects) beginStop(code int, text string) {
 	}
 }
 
-// outcomeDemotion moves the demotion on when a step of it has ended.
 func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 	if e.Phase != Demoting && e.Phase != Stopping {
 		e.outcomeElsewhere(ev)

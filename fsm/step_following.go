@@ -12,7 +12,6 @@ import (
 // doubles with each comparison that finds nothing wrong.
 const waitLimit = 2 * time.Second
 
-// followingRules are those of a running standby.
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(),
 		rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(),
@@ -96,7 +95,6 @@ func followingRules() []rule {
 	)
 }
 
-// postgresLostRule applies when the standby's server is down.
 func postgresLostRule() rule {
 	return rule{
 		id: "postgres-lost", trigger: PostgresLost,

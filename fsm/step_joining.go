@@ -45,7 +45,6 @@ func joiningRules() []rule {
 
 func empty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
 
-// joiningEmptyRules handle an empty data directory.
 func joiningEmptyRules() []rule {
 	return []rule{
 		{
@@ -115,7 +114,6 @@ func orNone(s string) string {
 	return s
 }
 
-// claimable reports whether this member may try to create the cluster.
 func claimable(s *State) (bool, string) {
 	v := s.view()
 	switch {
@@ -276,7 +274,6 @@ func joiningRunningRules() []rule {
 	}
 }
 
-// joiningStoppedRules handle a data directory on which no server runs.
 func joiningStoppedRules() []rule {
 	return []rule{
 		relayRule(),

@@ -10,7 +10,6 @@ import (
 // needed is for mustHold in a phase that needs the lease from its first moment.
 func needed(*State) bool { return true }
 
-// promotingRules wait until PostgreSQL has left recovery.
 func promotingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
 	return append(rules,
@@ -84,7 +83,6 @@ func stuckRule() rule {
 	}
 }
 
-// leadingRules are those of a primary under its lease.
 func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)
@@ -216,7 +214,6 @@ func lingeringRule() rule {
 	}
 }
 
-// dataLostRule applies when the server is down and its data directory is empty.
 func dataLostRule() rule {
 	return rule{
 		id: "data-lost", trigger: DataLost,

@@ -56,7 +56,6 @@ func (s *State) mayOutgrow() bool {
 	return s.standbyUp() && s.Postgres.Absent != 0 && s.Now < s.Postgres.Absent.Add(outgrownWithin)
 }
 
-// noteAbsence notes when the leader's PostgreSQL was last seen not to run.
 func (s *State) noteAbsence() {
 	if m, ok := s.view().Member(s.leader().Name); ok && s.otherLeads() && m.State != "running" {
 		s.Postgres.Absent = s.Now

@@ -235,7 +235,6 @@ func (s *State) finishing() bool {
 	return d != nil && d.Ours && !d.Fenced
 }
 
-// pausedStoppedRule leaves a stopped server down in maintenance mode.
 func pausedStoppedRule() rule {
 	return rule{
 		id: "paused-down", when: func(s *State) (bool, string) {

@@ -321,7 +321,6 @@ func (e *effects) compareHistory() {
 	e.operate(Judge{Upstream: *up})
 }
 
-// outcomeRejoin applies the outcome of a step of rejoining.
 func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	if e.Phase == Relaying {
 		e.outcomeRelay(ev)
@@ -428,7 +427,6 @@ func rewindStatus(s *State) string {
 	return "running pg_rewind from " + string(s.Rejoin.Leader)
 }
 
-// dropFailed removes candidates that have been tried.
 func dropFailed(list []events.NodeName, failed []events.NodeName) []events.NodeName {
 	return slices.DeleteFunc(slices.Clone(list), func(n events.NodeName) bool { return slices.Contains(failed, n) })
 }

@@ -224,7 +224,6 @@ func relayStatus(s *State) string {
 	}
 }
 
-// outcomeRelay takes in the end of a standby leader's operation.
 func (e *effects) outcomeRelay(ev events.ActionFinished) {
 	w, done := &e.Relay, ev.Class == events.Done
 	switch ev.Action {
@@ -266,7 +265,6 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	}
 }
 
-// seeRelay updates Relay from an observation.
 func (s *State) seeRelay() {
 	if !s.pg().Streaming {
 		s.Relay.Sound = false

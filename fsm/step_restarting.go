@@ -166,7 +166,6 @@ func (e *effects) restarted() {
 	}
 }
 
-// answerRestart tells the operator.
 func (e *effects) answerRestart(ok bool, text string) {
 	id := e.Restart.ID
 	e.Restart = RestartWork{}

@@ -7,7 +7,6 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// beginRevival restarts a crashed primary in place.
 func (e *effects) beginRevival() {
 	limit := e.Settings.PrimaryStartTimeout
 	if limit <= 0 {
@@ -111,7 +110,6 @@ func revivingRules() []rule {
 	)
 }
 
-// outcomeStartPrimary records a failed start of the primary.
 func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
 	if ev.Action != (StartPrimary{}).Kind() || ev.Class == events.Done {
 		return

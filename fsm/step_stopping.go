@@ -57,7 +57,6 @@ func stoppingRules() []rule {
 	)
 }
 
-// stoppedRules do nothing.
 func stoppedRules() []rule {
 	return []rule{{id: "ended", when: always("the agent has ended"), status: says("stopped")}}
 }

@@ -67,7 +67,6 @@ func checkRequestRule() rule {
 	}
 }
 
-// refuseSwitchoverRule clears a request that can't be granted, and says why.
 func refuseSwitchoverRule() rule {
 	return rule{
 		id: "refuse-switchover", when: func(s *State) (bool, string) {

@@ -107,7 +107,6 @@ func (s *State) beforePromotion() *events.SyncNames {
 	return &events.SyncNames{Hold: s.Settings.SyncStrict}
 }
 
-// writeSync begins a write of the key.
 func (e *effects) writeSync(w WriteSync) {
 	if e.InFlight(WriteSync{}) || e.InFlight(WriteTerm{}) {
 		return
@@ -156,7 +155,6 @@ func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 	e.refresh()
 }
 
-// outcomeSyncNames applies the outcome of SetSyncNames.
 func (e *effects) outcomeSyncNames(ev events.ActionFinished) {
 	e.Sync.Since, e.Sync.Why, e.Sync.Again = 0, ev.Why, e.Now.Add(e.Settings.LoopWait/4)
 	if ev.Class == events.Done && e.pg().PID == e.Sync.PID {
@@ -164,7 +162,6 @@ func (e *effects) outcomeSyncNames(ev events.ActionFinished) {
 	}
 }
 
-// setSyncNames puts the setting in effect.
 func (e *effects) setSyncNames(n events.SyncNames) {
 	e.Sync.Asked, e.Sync.PID, e.Sync.Since = n, e.pg().PID, 0
 	e.operate(SetSyncNames{Sync: n})

@@ -21,7 +21,6 @@ type SeizeLeader struct {
 	Config events.Revision `json:"config"`
 }
 
-// Kind implements Action.
 func (SeizeLeader) Kind() string   { return "seize-leader" }
 func (SeizeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
@@ -31,7 +30,6 @@ type RevokeDeposed struct {
 	Lease events.LeaseID `json:"lease"`
 }
 
-// Kind implements Action.
 func (RevokeDeposed) Kind() string   { return "revoke-deposed" }
 func (RevokeDeposed) traits() traits { return traits{laneFree, leaderOnly, noStore} }
 
@@ -201,7 +199,6 @@ func (e *effects) keepContact() {
 	}
 }
 
-// takeoverDeadlines are the ends of the waits before and after a takeover.
 func (s *State) takeoverDeadlines() []SetTimer {
 	at := s.takeover()
 	d := []SetTimer{

@@ -14,7 +14,6 @@ type WriteTerm struct {
 	Version events.Revision `json:"version,omitempty"` // 0: the key must be absent
 }
 
-// Kind implements Action.
 func (WriteTerm) Kind() string   { return "write-term" }
 func (WriteTerm) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 

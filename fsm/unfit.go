@@ -29,10 +29,8 @@ func (e *effects) promotionFailed() {
 
 func (u *Unfit) reset() { *u = Unfit{} }
 
-// explain records why the promotion ended.
 func (u *Unfit) explain(why string) { u.Why = why }
 
-// barUntil keeps this member out of races until that time.
 func (u *Unfit) barUntil(at events.Instant) { u.Until = at }
 
 // published returns the cause for the member key, or "" if no promotion has failed.

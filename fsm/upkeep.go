@@ -185,7 +185,6 @@ func (e *effects) keepMember() {
 	e.order(PublishMember{Member: m})
 }
 
-// sameMember compares two member keys as they would be published.
 func sameMember(a, b events.Member) bool {
 	if reflect.DeepEqual(a, b) {
 		return true
@@ -195,7 +194,6 @@ func sameMember(a, b events.Member) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// keepCluster maintains the leader's keys.
 func (e *effects) keepCluster() {
 	v, p := e.view(), e.pg()
 	if e.ahead() {

@@ -80,7 +80,7 @@ func undocumentedSpec(d *ast.GenDecl, spec ast.Spec, add func(token.Pos, string)
 func wellKnown(method string) bool {
 	return slices.Contains([]string{
 		"String", "GoString", "Error", "Unwrap", "Is", "Len", "Less", "Swap", "Close", "Read", "Write",
-		"MarshalJSON", "UnmarshalJSON", "MarshalText", "UnmarshalText", "LogValue", "ServeHTTP",
+		"MarshalJSON", "UnmarshalJSON", "MarshalText", "UnmarshalText", "LogValue", "ServeHTTP", "Kind",
 	}, method)
 }
 
