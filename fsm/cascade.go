@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/topology"
 )
 
@@ -79,4 +80,79 @@ func (s *State) bypassed() string {
 		return ""
 	}
 	return "; ignoring replicatefrom: " + why
+}
+
+// With regent.site_cascade a standby outside the leader's site streams from a member of its own site. It publishes its choice
+// as its replicatefrom tag. So slots, switchovers and older members treat it like any other cascade (ADR 0038).
+
+// siteStallLimit is how long the chosen member may send nothing while the leader has more WAL.
+const siteStallLimit = 5 * time.Second
+
+// SiteStall is the position at which this standby stands while the leader is ahead, and since when.
+type SiteStall struct {
+	LSN   events.LSN     `json:"lsn,omitempty"`
+	Since events.Instant `json:"since,omitempty"`
+}
+
+func (s *State) reviewSiteUpstream() {
+	s.noteSiteStall()
+	current := s.SiteUpstream
+	s.SiteUpstream = ""
+	if !s.choosesUpstream() || !s.otherLeads() || s.neededAsSynchronous() {
+		return
+	}
+	stalled := s.SiteStall.Since != 0 && s.Postgres.At.Sub(s.SiteStall.Since) >= siteStallLimit
+	if current != "" && (s.Hears(current).Since != 0 || stalled) {
+		s.bypass(current) // its key lasts for a ttl, and a stream that has fallen silent for wal_receiver_timeout
+	}
+	me := events.Member{Name: s.Self, Site: s.Settings.Site, Tags: s.Settings.Tags}
+	if next := topology.SiteUpstream(s.view(), me, current, s.Detour.Around); next == current || s.levelWith(next) {
+		s.SiteUpstream = next
+	}
+}
+
+// noteSiteStall watches for an upstream that has stopped receiving, as on a hung disk. It goes on sending keepalives, and its key
+// says that it streams. In strict mode commits would wait for ever, because only this member can replace it.
+func (s *State) noteSiteStall() {
+	leader, _ := s.view().Member(s.leader().Name)
+	switch {
+	case s.SiteUpstream == "" || !s.pg().Streaming || leader.XLogLocation <= s.position():
+		s.SiteStall = SiteStall{}
+	case s.SiteStall.LSN != s.position():
+		s.SiteStall = SiteStall{LSN: s.position(), Since: s.Now}
+	}
+}
+
+// choosesUpstream reports whether the settings leave the choice to this member. PostgreSQL's own slot synchronization needs a
+// direct stream.
+func (s *State) choosesUpstream() bool {
+	return s.Settings.SiteCascade && s.Settings.Tags.ReplicateFrom == "" && !s.Settings.Tags.NoStream && !s.pg().SyncsSlots
+}
+
+// neededAsSynchronous reports whether commits wait for this member, or should. That takes a direct stream too.
+func (s *State) neededAsSynchronous() bool {
+	if !s.Settings.Sync {
+		return false
+	}
+	leader, _ := s.view().Member(s.leader().Name)
+	q := s.quorum()
+	q.Self, q.Site, q.Timeline, q.InForce = leader.Name, leader.Site, leader.Timeline, ""
+	return quorum.Has(q.Key.Standbys, s.Self) || q.WouldPick(s.Member())
+}
+
+// levelWith reports whether this standby can change to that member without a pause. The member must not lag behind this one,
+// nor be so far ahead that it may have removed the next WAL. Its key is up to a loop_wait old, and so is this member's own.
+//
+// Replay must be level too. PostgreSQL changes its upstream only while replay goes on, and then asks for the WAL from the replayed
+// position, which the other member's slot doesn't retain.
+func (s *State) levelWith(n events.NodeName) bool {
+	up := topology.Address(s.view(), n)
+	if up == nil || !s.pg().Streaming {
+		return false
+	}
+	mine, _ := s.view().Member(s.Self)
+	other, _ := s.view().Member(n)
+	replays := s.replayHeld() == "" && s.pg().ApplyDelay == 0
+	return s.pg().Upstream == up.Addr() || // the agent was restarted
+		!s.Settings.Pause && replays && mine.XLogLocation <= other.XLogLocation && other.XLogLocation <= s.pg().Replayed
 }

@@ -93,3 +93,43 @@ func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 	f := e.fence()
 	return m != nil && e.Store.Read != 0 && e.holds() && (m.Armed || e.unfenced() == "") && e.Keeper.Rebase(f.Revision, f.Config, *m)
 }
+
+// Serves reports whether clients should connect to this member at that time: it leads, its server is up in the leader's
+// role, and no stop has been ordered.
+func (s *State) Serves(now events.Instant) bool {
+	up := s.Phase == Leading && s.primaryUp() || s.Phase == Relaying && s.standbyUp()
+	return up && s.Leads(now) && !s.doing(Stop{})
+}
+
+// AtLeisure reports whether a stop of the leader's server may wait for its clients at that time. That is so while the
+// server works and does not have to be fenced (S2).
+func (s *State) AtLeisure(now events.Instant) bool {
+	return s.holds() && now.Before(s.fenceAt()) && !s.Keeper.Fencing && s.pg().Running && s.pg().Ready
+}
+
+// KeeperNeed says whether a keeper that doesn't answer can be waited for. Replacing it stops PostgreSQL (S4).
+type KeeperNeed int
+
+// The needs.
+const (
+	// KeeperNeededNow means that the server has to be stopped, started or promoted, or that its role is not settled.
+	KeeperNeededNow KeeperNeed = iota
+	// KeeperNeededToFence means that it is needed when the last deadline that it has confirmed is due.
+	KeeperNeededToFence
+	// KeeperNotNeeded means that nothing depends on it: the server is a standby, or has no deadline.
+	KeeperNotNeeded
+)
+
+// KeeperNeed returns what depends on the keeper of a running server.
+func (s *State) KeeperNeed() KeeperNeed {
+	switch {
+	case s.doing(Stop{}), s.doing(Promote{}), s.doing(StartPrimary{}), s.doing(StartStandby{}):
+		return KeeperNeededNow
+	case s.Keeper.Armed && s.Phase == Leading:
+		return KeeperNeededToFence
+	case !s.Keeper.Armed && (s.unfenced() != "" || s.Phase == Following || s.Phase == Relaying):
+		return KeeperNotNeeded
+	default:
+		return KeeperNeededNow
+	}
+}

@@ -14,7 +14,7 @@ import (
 // writers name the one file that may write a part of State. Other files call its methods.
 var writers = map[string]string{
 	"Race": "state_race.go", "Rejoin": "state_rejoin.go", "Revive": "state_revive.go", "Publish": "state_publish.go",
-	"Unfit": "unfit.go", "Holder": "leader_lock.go", "Vote": "vote.go", "Failsafe": "failsafe.go", "Sync": "sync.go",
+	"Unfit": "failed_promotion.go", "Holder": "leader_lock.go", "Vote": "vote.go", "Failsafe": "failsafe.go", "Sync": "sync.go",
 	"Boots": "step_bootstrap.go",
 }
 

@@ -6,7 +6,7 @@ import (
 
 // A store may lose its keys, or be restored from a backup. Its revision doesn't show that, because a restore may lower,
 // keep or raise it. So the cluster counts its own terms in a key, and members remember the latest (S29). This file
-// advances and compares terms. forgotten.go has what a member does about a store that is behind.
+// advances and compares terms. store_loss.go has what a member does about a store that is behind.
 
 // WriteTerm begins a new term, if the term key is still at Version. That also ends the mark of a store that was behind.
 type WriteTerm struct {

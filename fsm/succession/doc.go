@@ -11,7 +11,7 @@
 //	rolling.go   To whom does a rolling restart switch over?
 //
 // The longer conditions of the rows are in sync.go (the sync key and votes), unreachable.go (members whose position isn't known),
-// forgotten.go (a store that has lost its keys) and catchup.go (members that are ahead and don't lead). request.go checks a
+// store_loss.go (a store that has lost its keys) and catchup.go (members that are ahead and don't lead). request.go checks a
 // switchover or failover request, and remote.go the promotion of a standby cluster.
 //
 // None of this takes the lock. That is a guarded write to the store (S14), which only one member can win.
