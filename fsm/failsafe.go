@@ -47,8 +47,6 @@ func (s *State) failsafe() failsafe.Situation {
 // leaderAlready is Patroni's answer of a member that is a primary itself.
 const leaderAlready = "Running as a leader"
 
-// ---- the leader ----
-
 // onPromises reports whether the leadership rests on promises, and these last beyond the stop budget.
 func (s *State) onPromises() bool { return s.holds() && s.Failsafe.Carries(s.Now, s.Settings.TTL) }
 
@@ -147,8 +145,6 @@ func (s *State) unconfirmed() string {
 		return text + "; failsafe mode is on, but the members were not asked in time"
 	}
 }
-
-// ---- the member that is asked ----
 
 func (e *effects) absorbAsked(ev events.FailsafeAsked) {
 	if why := e.refusesPromise(ev.From); why != "" {

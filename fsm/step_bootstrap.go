@@ -1,8 +1,6 @@
 package fsm
 
-import (
-	"github.com/pgregent/regent/events"
-)
+import "github.com/pgregent/regent/events"
 
 // claimFailed is Patroni's line for a member that didn't get to create the cluster.
 const claimFailed = "failed to acquire initialize lock"

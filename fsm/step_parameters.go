@@ -1,8 +1,6 @@
 package fsm
 
-import (
-	"time"
-)
+import "time"
 
 // Some parameters must be at least as high on a standby as on the primary that wrote the WAL. If they are raised and
 // the primary is restarted first, a standby is "outgrown". PostgreSQL 14 and later then pause replay until a restart,

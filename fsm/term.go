@@ -1,8 +1,6 @@
 package fsm
 
-import (
-	"github.com/pgregent/regent/events"
-)
+import "github.com/pgregent/regent/events"
 
 // A store may lose its keys, or be restored from a backup. Its revision doesn't show that, because a restore may lower,
 // keep or raise it. So the cluster counts its own terms in a key, and members remember the latest (S29). This file
