@@ -79,7 +79,6 @@ func (Respond) traits() traits         { return traits{laneNoOutcome, anyMember,
 func (Exit) Kind() string              { return "exit" }
 func (Exit) traits() traits            { return traits{laneNoOutcome, anyMember, noStore} }
 
-// everyKind is one action of each kind.
 func everyKind() []Action {
 	return []Action{
 		RefreshView{},
@@ -147,7 +146,6 @@ func everyKind() []Action {
 	}
 }
 
-// kindTraits returns the traits of the action that has this name in the journal.
 func kindTraits(kind string) traits {
 	for _, a := range everyKind() {
 		if a.Kind() == kind {

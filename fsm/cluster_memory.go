@@ -112,7 +112,6 @@ func (m *Memory) keepUsable(usable bool) {
 	}
 }
 
-// departed returns the members that were known and have left, each once.
 func departed(known, there []events.Member) []events.Member {
 	var out []events.Member
 	for _, x := range known {

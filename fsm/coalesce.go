@@ -77,7 +77,6 @@ func routineActions(ordered []Ordered) bool {
 	})
 }
 
-// unusual returns the actions in flight that are not routine.
 func unusual(flight []Flight) []Flight {
 	return slices.DeleteFunc(slices.Clone(flight), func(f Flight) bool { return routineAction(f.Kind) })
 }

@@ -18,4 +18,5 @@
 //
 // Read phase.go, table.go and rule.go first, and then step_<phase>.go for the phase at hand. The scripts in
 // testdata/scripts specify the behaviour. The tables of package succession decide who may lead, and who goes first.
+// The packages below internal each keep one part of the state; the file of the same name here orders their actions.
 package fsm

@@ -22,7 +22,6 @@ type Cache struct {
 	Config json.RawMessage `json:"config,omitempty"`
 }
 
-// readCache applies the file as the agent found it at its start.
 func (m *Memory) readCache(found *events.ConfigCache) {
 	if found == nil {
 		return

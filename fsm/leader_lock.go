@@ -16,7 +16,6 @@ func (s *State) mayActAsLeader() bool {
 	return s.holds() && s.Now.Before(s.fenceAt()) && !s.lockAtRisk()
 }
 
-// gain records that the leader key is this member's at that revision.
 func (s *State) gain(rev events.Revision) {
 	if s.Holder.Revision == rev {
 		return
@@ -36,7 +35,6 @@ func (s *State) floor(rev events.Revision) {
 	}
 }
 
-// lose records that the leader key is not this member's any more.
 func (s *State) lose(cause events.LossCause) {
 	s.Lease.Leads = false
 	if s.holds() {

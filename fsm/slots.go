@@ -91,7 +91,6 @@ func (s *State) wakeSlots(at events.Instant) {
 	}
 }
 
-// publishLoss has the status key written at once if there is a new loss.
 func (s *State) publishLoss(lost bool) {
 	if lost {
 		s.Publish.hurryStatus()

@@ -309,10 +309,8 @@ func (s *State) unseen() bool { return s.busy() || s.Postgres.At < s.Postgres.Af
 
 func (s *State) doing(a Action) bool { return s.Op != nil && s.Op.Kind == a.Kind() }
 
-// view is the last cluster view.
 func (s *State) view() events.ClusterView { return s.Store.View }
 
-// leader is the leader key as last read.
 func (s *State) leader() events.Leader { return s.Store.View.Leader }
 
 func (s *State) otherLeads() bool {
@@ -323,7 +321,6 @@ func (s *State) otherLeads() bool {
 // unlocked reports whether the leader key is known to be free.
 func (s *State) unlocked() bool { return s.Store.Known && !s.leader().Locked() }
 
-// pg is the last observation of the server.
 func (s *State) pg() events.PostgresState { return s.Postgres.State }
 
 // primaryUp reports whether the local server accepts writes.

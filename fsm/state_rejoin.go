@@ -137,7 +137,6 @@ func (r *RejoinWork) beginStart(via events.NodeName) {
 // beginStartAlone counts a start as a standby without an upstream.
 func (r *RejoinWork) beginStartAlone() { r.Stage, r.Starts = rejoinStartAlone, r.Starts+1 }
 
-// started notes that the standby is up.
 func (r *RejoinWork) started() { r.Stage, r.Starts = "", 0 }
 
 // startPutOff takes back a start that had to wait for the archive's backlog.

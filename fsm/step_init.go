@@ -1,6 +1,5 @@
 package fsm
 
-// initRules wait until the agent has observed the store, the keeper and PostgreSQL.
 func initRules() []rule {
 	return []rule{
 		shutdownRule(),

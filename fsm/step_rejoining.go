@@ -186,7 +186,6 @@ func (s *State) verdict() events.Verdict {
 	return s.Rejoin.Verdict.Verdict
 }
 
-// rejoinStepRules choose the next step: compare, follow, rewind or clone.
 func rejoinStepRules() []rule {
 	return []rule{
 		{

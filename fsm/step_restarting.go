@@ -13,7 +13,6 @@ func restartRule() rule {
 	}
 }
 
-// restartAsked reports whether an operator has requested a restart that can begin now.
 func (s *State) restartAsked() (bool, string) {
 	if s.busy() || !s.pg().Ready || !s.restartable() {
 		return false, "PostgreSQL can't be restarted now"

@@ -74,7 +74,6 @@ func (s *State) syncKey() events.Sync {
 // syncActive reports whether only the members in the sync key may lead.
 func (s *State) syncActive() bool { return s.Settings.Sync && s.view().Sync.Leader != "" }
 
-// inSync reports whether the sync key names the member, as the leader or as a standby.
 func (s *State) inSync(n events.NodeName) bool { return quorum.Names(s.view().Sync, n) }
 
 // syncTaken reports whether another member wrote the sync key, which means that it has led since this one did.

@@ -57,7 +57,6 @@ func (s *State) takeover() *takeover.Situation {
 
 func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease.Sent) }
 
-// hear applies a change to the state of the heartbeats.
 func (s *State) hear(change func(*takeover.Situation)) {
 	at := s.takeover()
 	change(at)
