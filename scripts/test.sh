@@ -201,7 +201,11 @@ section_pure() { tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"; }
 alone() { tests "$(skips)" -p 1 -count=1 -timeout "$TIMEOUT" "$@"; }
 
 section_compatibility() { alone ./chaos/e2e/surface; }
-section_race() { CGO_ENABLED=1 alone -race "${RACED[@]}"; }
+# Both packages mostly wait, and only one runs PostgreSQL, so they run side by side once both are compiled.
+section_race() {
+	CGO_ENABLED=1 go test -vet=off -race -c -o /dev/null "${RACED[@]}"
+	CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}"
+}
 section_keeper() { alone ./pgmgr/keeper; }
 section_postgres() { alone ./pgmgr; }
 

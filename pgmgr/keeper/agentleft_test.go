@@ -32,6 +32,7 @@ func (w *world) keeperEnds(pid int) {
 // The keeper exits with its server, whether it started or adopted it. It does not touch a server that another tool
 // starts at the same moment.
 func TestKeeperThatWasLeftEndsWithItsServer(t *testing.T) {
+	t.Parallel()
 	for name, adopted := range map[string]bool{"own": false, "adopted": true} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -71,6 +72,7 @@ func TestKeeperThatWasLeftEndsWithItsServer(t *testing.T) {
 
 // Processes that outlive a killed postmaster are killed before the keeper exits (S1).
 func TestKeeperThatWasLeftStillClearsUpAfterACrash(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -88,6 +90,7 @@ func TestKeeperThatWasLeftStillClearsUpAfterACrash(t *testing.T) {
 
 // An armed primary is fenced even after its agent has shut down.
 func TestDeadlineOutlastsAFarewell(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -105,6 +108,7 @@ func TestDeadlineOutlastsAFarewell(t *testing.T) {
 
 // The next agent is told when the server stops, as usual.
 func TestNextAgentTakesTheKeeperBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.standby()
 	st := w.start(nil)

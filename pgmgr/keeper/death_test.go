@@ -17,6 +17,7 @@ import (
 
 // The kernel sends the postmaster SIGQUIT when the keeper dies, so no writable server stays unguarded (S4).
 func TestKilledKeepersPostgresGoesDown(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -53,6 +54,7 @@ func TestKilledKeepersPostgresGoesDown(t *testing.T) {
 
 // This checks S4.
 func TestKeeperDoesNotEndWhileItsPostgresLives(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -88,6 +90,7 @@ func TestKeeperDoesNotEndWhileItsPostgresLives(t *testing.T) {
 }
 
 func TestIdleKeeperEndsOnASignal(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	st, err := w.k.Status(w.ctx())
 	if err != nil {
@@ -127,6 +130,7 @@ func (w *world) foreign() (pid int, wait func() error) {
 
 // This checks S5 together with S2.
 func TestAdoptedPostmasterIsFenced(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	pid, _ := w.foreign()
 	_, err := w.k.Start(w.ctx(), w.startRequest(&keeper.Grant{Revision: 1, Deadline: mono.Now().Add(time.Hour), Budget: time.Second}))
@@ -166,6 +170,7 @@ func TestAdoptedPostmasterIsFenced(t *testing.T) {
 
 // The orphans of an adopted postmaster are not the keeper's children, so it finds them in /proc (S5, S1).
 func TestAdoptedServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	pid, _ := w.foreign()
 	if _, err := w.k.Adopt(w.ctx(), pid); err != nil {
@@ -192,6 +197,7 @@ func TestAdoptedServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 
 // Signals reach an adopted server through its pidfd.
 func TestStoppingAnAdoptedServer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	pid, wait := w.foreign()
 	if _, err := w.k.Adopt(w.ctx(), pid); err != nil {
@@ -210,6 +216,7 @@ func TestStoppingAnAdoptedServer(t *testing.T) {
 
 // A process is adopted only if it certainly is the postmaster of this data directory.
 func TestAdoptIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	_, err := w.k.Adopt(w.ctx(), 0)
 	refused(t, err, "postmaster.pid")
@@ -240,6 +247,7 @@ func TestAdoptIsRefused(t *testing.T) {
 // The keeper refuses a real postmaster of another data directory, and a process in this data directory with the wrong
 // start time.
 func TestAdoptJudgesThePostmaster(t *testing.T) {
+	t.Parallel()
 	w, other := newWorld(t), newWorld(t)
 	pid, _ := other.foreign()
 	writePIDFile(t, w.data, pid, w.data, time.Now().Unix())
@@ -274,6 +282,7 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 
 // A primary that could not be adopted would keep running after its lease ends (S5).
 func TestPostmasterIsAdoptedAfterTheClockWasSet(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	pid, _ := w.foreign()
 	writePIDFile(t, w.data, pid, w.data, time.Now().Unix()-3600)

@@ -139,6 +139,7 @@ func (w *world) during(deadline events.Instant) (down keeper.Event, steps []keep
 // This is the plain case of S2. The agent is connected but sends nothing. The fast stop at D−B ends all sessions, and
 // the server shuts down cleanly.
 func TestSilentAgentsPrimaryIsFencedBeforeTheDeadline(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -165,6 +166,7 @@ func TestSilentAgentsPrimaryIsFencedBeforeTheDeadline(t *testing.T) {
 
 // The grant of the start request applies at once, without a renewal (S3).
 func TestStartedPrimaryIsArmedFromTheBeginning(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := grant(1, 4*time.Second+calm, calm)
 	st, err := w.k.Start(w.ctx(), w.startRequest(&g))
@@ -181,6 +183,7 @@ func TestStartedPrimaryIsArmedFromTheBeginning(t *testing.T) {
 
 // A backend that reacts to nothing (SIGSTOP, with an open transaction) makes the fence go through all its stages.
 func TestStoppedBackendIsFencedByStages(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -211,6 +214,7 @@ func TestStoppedBackendIsFencedByStages(t *testing.T) {
 // A backend that reads from a command in another process group cannot be interrupted by SIGTERM, but exits at once on
 // SIGQUIT. It needs no kill-tree.
 func TestBackendDeafToTheFastStopIsFencedAtTheSecondStage(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -234,6 +238,7 @@ func TestBackendDeafToTheFastStopIsFencedAtTheSecondStage(t *testing.T) {
 
 // A frozen postmaster forwards no signal to its backends. Only the kill-tree ends them, before the deadline.
 func TestStoppedPostmasterIsFenced(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -252,6 +257,7 @@ func TestStoppedPostmasterIsFenced(t *testing.T) {
 
 // The deadline is enforced even when no agent is connected.
 func TestVanishedAgentsPrimaryIsFenced(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -278,6 +284,7 @@ func TestVanishedAgentsPrimaryIsFenced(t *testing.T) {
 // Once all clients are gone, the fence lets the server finish. A frozen checkpointer simulates a long checkpoint.
 // Connections that PostgreSQL rejects meanwhile do not count as clients.
 func TestShutdownCheckpointOutlivesTheDeadline(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -334,6 +341,7 @@ func (w *world) keepConnecting() func() int {
 // A promotion that hangs in the file system delays neither renewals nor the fence. Here its signal file is a pipe
 // without a reader.
 func TestFenceDoesNotWaitForAHungCommand(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.standby()
 	w.start(nil)
@@ -377,6 +385,7 @@ func TestFenceDoesNotWaitForAHungCommand(t *testing.T) {
 
 // A keeper that was frozen past the deadline skips the graceful stages (S24).
 func TestFrozenKeeperFencesAtOnceWhenItThaws(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)

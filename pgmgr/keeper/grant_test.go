@@ -26,6 +26,7 @@ func tryConnect(ctx context.Context, socketDir string) error {
 
 // This checks S3 before anything runs.
 func TestStartIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	other := newWorld(t)
 	tests := []struct {
@@ -75,6 +76,7 @@ func TestStartIsRefused(t *testing.T) {
 
 // Such a server becomes writable by itself when its recovery ends.
 func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	if err := os.WriteFile(filepath.Join(w.data, "recovery.signal"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -85,6 +87,7 @@ func TestRecoverySignalAloneIsNoStandby(t *testing.T) {
 
 // Within a revision the deadline only moves forward. Older revisions and expired grants are refused.
 func TestExtend(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	refused(t, w.k.Extend(w.ctx(), longGrant()), "no server is running")
 	first := grant(5, time.Hour, time.Second)
@@ -132,6 +135,7 @@ func TestExtend(t *testing.T) {
 
 // The server is armed before it becomes writable, and is not promoted if it cannot be armed (S3).
 func TestPromote(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	refused(t, w.k.Promote(w.ctx(), longGrant()), "isn't a standby")
 	w.standby()
@@ -165,6 +169,7 @@ func TestPromote(t *testing.T) {
 // SIGUSR1 would kill a postmaster that has no signal handlers yet. The promotion must work as soon as it is no longer
 // refused.
 func TestPromotionOfAStartingServer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.standby()
 	st, err := w.k.Start(w.ctx(), w.startRequest(nil))
@@ -197,6 +202,7 @@ func TestPromotionOfAStartingServer(t *testing.T) {
 
 // A requested stop wins over a promotion.
 func TestStoppingServerIsNotPromoted(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.standby()
 	w.start(nil)

@@ -50,6 +50,7 @@ func (w *world) killTogether(st keeper.Status) {
 // A busy backend that outlived both keeper and postmaster is unguarded. The next keeper reports the server as alive
 // until it has killed the last such backend, and starts nothing before (S1).
 func TestBackendsThatOutliveTheirKeeperAreNotCalledDown(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -83,6 +84,7 @@ func TestBackendsThatOutliveTheirKeeperAreNotCalledDown(t *testing.T) {
 
 // The data directory's disk hangs, while commits go to another disk. Killing must not wait for it.
 func TestOrphansAreKilledBesideADiskThatHangs(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -111,6 +113,7 @@ func TestOrphansAreKilledBesideADiskThatHangs(t *testing.T) {
 // TestStatusNeverDeniesALivingBackend asks again and again, from the first moment of a
 // keeper's life on.
 func TestStatusNeverDeniesALivingBackend(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -142,6 +145,7 @@ func TestStatusNeverDeniesALivingBackend(t *testing.T) {
 // A keeper that guards nothing leaves alone a server that was started without it, but kills the processes that outlive
 // that server's postmaster.
 func TestOrphansOfAForeignServer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	pid, _ := w.foreign()
 	busy := w.committing()
@@ -167,6 +171,7 @@ func TestOrphansOfAForeignServer(t *testing.T) {
 
 // For S4, orphans count as the keeper's PostgreSQL.
 func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -190,6 +195,7 @@ func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 
 // The agent runs single-user mode while the server is down, for crash recovery before a rewind. That is not a server.
 func TestSingleUserModeIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	cmd := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", w.data, "postgres")
 	cmd.Dir = "/"

@@ -18,6 +18,7 @@ const busySQL = `insert into busy select g from generate_series(1, 12000000) g`
 // After SIGKILL of the postmaster, a busy backend would go on to commit. The keeper kills it at once, and only then
 // reports "down" (S1).
 func TestServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -57,6 +58,7 @@ func TestServerIsDownOnlyWhenItsLastBackendIsGone(t *testing.T) {
 
 // Each mode ends the whole server, and the exit is reported as requested (Ours).
 func TestStopModes(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []keeper.StopMode{keeper.StopFast, keeper.StopImmediate, keeper.StopKill} {
 		t.Run(string(mode), func(t *testing.T) {
 			w := newWorld(t)
@@ -94,6 +96,7 @@ func TestStopModes(t *testing.T) {
 
 // Neither a frozen backend nor a frozen postmaster can hold up the kill-tree.
 func TestKillTreeEndsStoppedProcesses(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
@@ -113,6 +116,7 @@ func TestKillTreeEndsStoppedProcesses(t *testing.T) {
 
 // The stopped postmaster does not notice that its children die, so it starts no replacements.
 func TestKillTreeStopsThePostmasterFirst(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -136,6 +140,7 @@ func TestKillTreeStopsThePostmasterFirst(t *testing.T) {
 
 // COPY FROM PROGRAM starts a process that is not a PostgreSQL process, and that survives when its backend is killed.
 func TestProgramsOfBackendsEndWithTheServer(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)

@@ -45,6 +45,7 @@ func (w *world) status() keeper.Status {
 // A paused server outlives the old deadline (S11). A renewal that was in flight does not arm it again, and a restarted
 // agent learns why it is disarmed. After the resume a deadline applies again.
 func TestPausedServerIsNotFenced(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := longGrant()
 	w.start(&g)
@@ -87,6 +88,7 @@ func TestPausedServerIsNotFenced(t *testing.T) {
 
 // Disarming a server that is down has no effect on the next server.
 func TestDisarmingNothing(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	if err := w.k.Disarm(w.ctx(), pause(7)); err != nil {
 		t.Errorf("disarming a server that is down: %v", err)
@@ -103,6 +105,7 @@ func TestDisarmingNothing(t *testing.T) {
 // With fencing off, the primary has no deadline and outlives its agent. When fencing is turned on again, it is armed at
 // the same revision of /config, because the setting may be in a local file. From then on it is fenced.
 func TestPrimaryWithFencingOff(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	off := keeper.Waiver{Reason: keeper.WaivedFencingOff, Config: 7}
 	g := longGrant()
