@@ -244,6 +244,7 @@ func (o Options) trials(ctx context.Context, s *live.Session, l outageLine) (lin
 	}
 	if len(steps) > 0 {
 		line.Notes = append(line.Notes, steps.String())
+		reporting.Printf(o.Out, "%-52s %s\n", l.name, steps)
 	}
 	if l.floor == floorCrash {
 		line.Notes = append(line.Notes, fmt.Sprintf("crash recovery had at most %d kB of WAL to replay", redo/1024))

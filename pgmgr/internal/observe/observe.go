@@ -151,14 +151,19 @@ func (m *Manager) observeFailure(ctx context.Context, st *events.PostgresState, 
 	st.Blocked, st.Refused, st.Hung = true, true, false
 }
 
-// standbyTimeline finds the timeline of a standby. If it has replayed WAL without a walreceiver, this takes a second
-// request over a replication connection, because no SQL function returns the replayed timeline.
+// standbyTimeline finds the timeline of a standby. If it may have reached a later one without a walreceiver, this takes a
+// second request over a replication connection, because no SQL function returns the replayed timeline.
 func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monitor.Row) events.Timeline {
 	if r.Receiver != nil && r.Receiver.ReceivedTLI != 0 {
 		m.Monitor.Learn(r, r.Receiver.ReceivedTLI)
 	}
 	tl, current := m.Monitor.TimelineOf(r)
 	if current {
+		return tl
+	}
+	// Replay enters no timeline whose history file is not in pg_wal. This spares a switchover the login.
+	if newer, err := pgdata.NewerHistories(cfg.DataDir, tl); err == nil && len(newer) == 0 {
+		m.Monitor.Learn(r, tl)
 		return tl
 	}
 	id, err := m.IdentifyLocal(ctx, cfg)
