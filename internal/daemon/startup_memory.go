@@ -24,28 +24,44 @@ func releaseStartupMemory(log *slog.Logger) {
 	}
 }
 
-// releaseBinaryPages drops the read-only pages of the running binary from the process's memory.
+// releaseBinaryPages drops the pages of the running binary from the process's memory.
 func releaseBinaryPages() error {
 	self, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return err
 	}
-	maps, err := os.ReadFile("/proc/self/maps")
+	smaps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(string(maps)) {
-		var from, to uintptr
-		var rights string
-		if _, err := fmt.Sscanf(line, "%x-%x %s", &from, &to, &rights); err != nil {
-			return fmt.Errorf("/proc/self/maps: %q: %w", line, err)
-		}
-		if !strings.HasSuffix(line, " "+self+"\n") || strings.Contains(rights, "w") {
-			continue
-		}
-		if _, _, errno := unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED); errno != 0 {
+	for _, m := range unchangedMappings(string(smaps), self) {
+		if _, _, errno := unix.Syscall(unix.SYS_MADVISE, m.from, m.to-m.from, unix.MADV_DONTNEED); errno != 0 {
 			return fmt.Errorf("madvise: %w", errno)
 		}
 	}
 	return nil
+}
+
+type mapping struct{ from, to uintptr }
+
+// unchangedMappings returns the read-only mappings of a file that can be read from it again. Being read-only is not
+// enough: the loader writes addresses into a position-independent binary, and protects those pages afterwards.
+func unchangedMappings(smaps, file string) (found []mapping) {
+	var m mapping
+	unchanged := false
+	for line := range strings.Lines(smaps) {
+		var rights string
+		if strings.HasSuffix(line, " "+file+"\n") {
+			_, err := fmt.Sscanf(line, "%x-%x %s", &m.from, &m.to, &rights)
+			unchanged = err == nil && !strings.Contains(rights, "w")
+		}
+		name, size, _ := strings.Cut(line, ":")
+		if (name == "Anonymous" || name == "Swap") && strings.TrimSpace(size) != "0 kB" {
+			unchanged = false
+		}
+		if name == "VmFlags" && unchanged { // the last line of a mapping
+			found, unchanged = append(found, m), false
+		}
+	}
+	return found
 }
