@@ -31,9 +31,9 @@ type Marker struct {
 	Whole bool `json:"whole,omitempty"`
 
 	// Foreign is true if the directory holds something other than what the operation left.
-	Foreign bool
+	Foreign bool `json:"-"`
 	// Unread is why the marker does not apply to this directory. It is empty if the marker does apply.
-	Unread string
+	Unread string `json:"-"`
 	path   string
 }
 

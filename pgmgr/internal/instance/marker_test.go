@@ -2,6 +2,7 @@ package instance
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
@@ -81,5 +82,12 @@ func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 				t.Errorf("left by the interrupted %s: %t, want %t", c.verb, got, c.want)
 			}
 		})
+	}
+}
+
+func TestAMarkerStoresNothingThatIsFoundOutOnReading(t *testing.T) {
+	b, err := json.Marshal(Marker{Verb: VerbClone, DataDir: "/d", Foreign: true, Unread: "names /e"})
+	if want := `{"verb":"clone","data_dir":"/d","started":"0001-01-01T00:00:00Z"}`; err != nil || string(b) != want {
+		t.Errorf("stored %s (%v), want %s", b, err, want)
 	}
 }
