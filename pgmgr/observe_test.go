@@ -195,6 +195,28 @@ func TestClientsAreCountedWithoutOurOwnSessions(t *testing.T) {
 	}
 }
 
+func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	conn, err := a.session()
+	a.must("connect", err)
+	defer session.HangUp(conn)
+	r, err := session.Row(a.ctx(), conn,
+		"SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int")
+	a.must("read the limit", err)
+	if a.observe(); a.ProbeSession(a.ctx()).Full {
+		t.Error("an idle server is full")
+	}
+	for range spec.Atoi(r[0]) - 2 { // this session and the agent's are open
+		conn, err := a.session()
+		a.must("take a connection", err)
+		defer session.HangUp(conn)
+	}
+	if a.observe(); !a.ProbeSession(a.ctx()).Full {
+		t.Error("the server is not full")
+	}
+}
+
 // A changed address or socket directory takes effect only after a restart. Until then nothing answers there.
 func TestAServerIsReachedWhereItListens(t *testing.T) {
 	t.Parallel()

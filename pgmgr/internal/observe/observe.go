@@ -62,6 +62,8 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 
 // observeServer fills in what the server itself says.
 func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
+	var r monitor.Row
+	defer func() { m.usedUp.Store(r.UsedUp) }() // also without an answer, or it would outlast a restart
 	if still := StandstillOf(st.PID); m.Standstills.lasts(still) >= StandstillHangs {
 		st.Why, st.Hung = "the postmaster "+still.Why, true
 		return
@@ -75,7 +77,6 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 			"err", err)
 	}
 	r, err := m.Monitor.Ask(ctx, cfg)
-	m.usedUp.Store(r.UsedUp)
 	if err != nil {
 		m.observeFailure(ctx, st, err)
 		return
