@@ -66,7 +66,7 @@ func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
 	a.must("write", first(a.WriteConfig(a.ctx(), RolePrimary, nil)))
-	if !strings.Contains(a.file("pg_hba.conf"), "trust") || strings.HasPrefix(a.file("pg_hba.conf"), conffile.ConfHeader) {
+	if !strings.Contains(a.file("pg_hba.conf"), "trust") || strings.HasPrefix(a.file("pg_hba.conf"), conffile.Header) {
 		t.Error("initdb's pg_hba.conf was touched")
 	}
 	cfg := a.config()
@@ -74,13 +74,13 @@ func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
 	cfg.PgIdent = []string{"map1 root postgres"}
 	a.must("reconfigure", a.Reconfigure(Config(cfg)))
 	a.startPrimary()
-	if got := a.file("pg_hba.conf"); got != conffile.ConfHeader+"local all all trust\nhost all all all reject\n" {
+	if got := a.file("pg_hba.conf"); got != conffile.Header+"local all all trust\nhost all all all reject\n" {
 		t.Errorf("pg_hba.conf is\n%s", got)
 	}
 	if got := a.sql("SELECT count(*) FROM pg_hba_file_rules"); got != "2" {
 		t.Errorf("%s rules are in effect", got)
 	}
-	if got := a.file("pg_ident.conf"); got != conffile.ConfHeader+"map1 root postgres\n" {
+	if got := a.file("pg_ident.conf"); got != conffile.Header+"map1 root postgres\n" {
 		t.Errorf("pg_ident.conf is\n%s", got)
 	}
 }

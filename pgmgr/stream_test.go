@@ -67,7 +67,7 @@ func TestObserveOnAKeptConnectionTakesOneRoundTrip(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	a.observe()
 	a.eventually("the control file is old enough to be trusted", func() error {
-		id, err := instance.Identify(filepath.Join(a.config().DataDir, "global", "pg_control"))
+		id, err := instance.FileIDOf(filepath.Join(a.config().DataDir, "global", "pg_control"))
 		if err == nil && time.Since(id.Mtime) < 2*instance.Settled {
 			err = errors.New("just written")
 		}

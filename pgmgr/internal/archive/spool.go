@@ -245,7 +245,7 @@ func copyWALFile(ctx context.Context, c spec.Config, from, to string) error {
 	return atomicfile.SyncDir(filepath.Dir(to))
 }
 
-// HistoryOf is a timeline with its ancestors, and the size of its segments.
+// WALHistory is a timeline with its ancestors, and the size of its segments.
 type WALHistory struct {
 	Timeline events.Timeline
 	Lineage  pgdata.Lineage

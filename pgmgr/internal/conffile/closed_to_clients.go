@@ -132,7 +132,7 @@ func agentsRoles(c spec.Config) []string {
 // operator maintains is changed only to add or remove the rules of a hold.
 func RulesToWrite(c spec.Config, path string) (content string, write bool, err error) {
 	if len(c.PgHBA) > 0 && c.Parameters["hba_file"] == "" && path == HBAFile(c) {
-		content, write = ConfHeader+JoinLines(c.PgHBA), true
+		content, write = Header+JoinLines(c.PgHBA), true
 	} else {
 		b, err := os.ReadFile(path)
 		if err != nil && c.Held {

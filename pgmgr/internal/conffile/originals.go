@@ -149,7 +149,7 @@ func ForgetGenerated(c spec.Config) error {
 	if err != nil || !IsGenerated(b) {
 		return nil // there is none, or it is kept as the original
 	}
-	return disk.WritePrivate(c.ConfFile(), []byte(ConfHeader))
+	return disk.WritePrivate(c.ConfFile(), []byte(Header))
 }
 
 // ReadsOthers compares the configuration files that the running server reads with those that the agent writes. reads

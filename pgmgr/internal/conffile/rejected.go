@@ -98,7 +98,7 @@ func (m *Manager) CompleteRejections(ctx context.Context) {
 	if len(all) == 0 && !slices.ContainsFunc(configured, ofExtension) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, RulesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CheckTimeout)
 	defer cancel()
 	err := m.WithLocal(ctx, "check the parameters", func(conn *pgconn.PgConn) error {
 		// A valid value that waits for a restart has the same error. Reading this view sets pending_restart for it.
@@ -170,5 +170,5 @@ func (m *Manager) rejectedIn(ctx context.Context, cfg spec.Config, params map[st
 	return answer, nil
 }
 
-// RulesTimeout limits the check of whether PostgreSQL can parse pg_hba.conf.
-const RulesTimeout = time.Second
+// CheckTimeout limits asking the running server for errors in its configuration files.
+const CheckTimeout = time.Second

@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// HeldNames is what synchronous mode puts into the configuration. If on is false, it puts nothing there, and the user's
+// HeldNames is what synchronous mode puts into the configuration. If On is false, it puts nothing there, and the user's
 // own setting applies.
 type HeldNames struct {
 	On   bool

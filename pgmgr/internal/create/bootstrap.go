@@ -124,8 +124,7 @@ func (m *Manager) discard(ctx context.Context, op string, cause error) error {
 	return fail.OrUnavailable(op, cause)
 }
 
-// Initdb runs initdb with the password in a file that only this user reads and
-// that is gone afterwards.
+// Initdb runs initdb with the password in a file that only this user reads and that is gone afterwards.
 func (m *Manager) Initdb(ctx context.Context, cfg spec.Config) error {
 	args := []string{"--pgdata=" + cfg.DataDir, "--username=" + cfg.Superuser.Username}
 	version, err := m.ServerVersion(ctx)
@@ -212,8 +211,7 @@ func muteNewer() []string {
 	}
 }
 
-// EnsureRole creates or alters one role. The error names the role and the server's
-// message, never the statement.
+// EnsureRole creates or alters one role. The error names the role and the server's message, never the statement.
 func EnsureRole(ctx context.Context, conn *pgconn.PgConn, c spec.Credentials, options string) error {
 	if c.Username == "" {
 		return nil

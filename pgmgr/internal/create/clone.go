@@ -115,9 +115,8 @@ func (m *Manager) KeepBeforeClone(ctx context.Context, primary *events.Upstream)
 	}
 }
 
-// basebackup runs pg_basebackup. The checkpoint is fast unless an option says
-// otherwise: a spread one makes a new member wait for minutes, on an idle cluster
-// too.
+// basebackup runs pg_basebackup. The checkpoint is fast unless an option says otherwise: a spread one makes a new member
+// wait for minutes, on an idle cluster too.
 func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Upstream, wal string) error {
 	login, err := m.ToolLogin(ctx, instance.VerbClone, up, cfg.Replication)
 	if err != nil {
@@ -140,8 +139,7 @@ func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Ups
 		}
 		if o.Name == "compress" && (version < 150000 || !strings.HasPrefix(o.Value, "server")) {
 			m.Log.Warn("ignoring an option of pg_basebackup: only server-side compression can be used for a data directory, "+
-				"and it needs PostgreSQL 15",
-				"option", o.Arg())
+				"and it needs PostgreSQL 15", "option", o.Arg())
 			continue
 		}
 		if o.Name == "label" {
@@ -167,17 +165,12 @@ func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Ups
 func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
 	const op = "copy the remote"
 	cfg := m.Config()
-	if err := m.MustBeDown(ctx, op); err != nil {
-		return err
-	}
-	empty, err := m.IsDataDirEmpty()
-	switch k, marked := m.Marked(); {
-	case err != nil:
-		return err
-	case cfg.Standby == nil:
+	if cfg.Standby == nil {
 		return fail.Refused(op, errors.New("this is not a standby cluster"))
-	case !empty && !(marked && k.Disposable()):
-		return fail.Refused(op, fmt.Errorf("%s isn't empty", cfg.DataDir))
+	}
+	empty, err := m.mustBeFillable(ctx, op, false)
+	if err != nil {
+		return err
 	}
 	cfg.Copies = cfg.Standby.Copies
 	c, err := m.remoteCopying(ctx, cfg, remote)

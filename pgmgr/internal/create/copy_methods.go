@@ -96,7 +96,7 @@ func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) e
 			return err
 		}
 		if err := disk.Remove(m.Config().DataPath(instance.PostmasterOpts)); err != nil {
-			return fail.Unavailable(op, err) // without this file the data counts as the method's own; see made
+			return fail.Unavailable(op, err) // without this file the data counts as the method's own; see instance/leftover.go
 		}
 		return nil
 	}

@@ -237,5 +237,5 @@ func (m *Manager) tidyRestored(cfg spec.Config, control pgdata.Control) error {
 			return err
 		}
 	}
-	return disk.Remove(cfg.DataPath(instance.PostmasterOpts)) // without this file the data counts as never started; see made
+	return disk.Remove(cfg.DataPath(instance.PostmasterOpts)) // without this file the data counts as never started; see instance/leftover.go
 }

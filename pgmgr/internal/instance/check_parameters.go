@@ -34,8 +34,7 @@ func (in *Instance) AskPostgres(ctx context.Context, cfg spec.Config, params map
 		if err := os.WriteFile(file.Name(), []byte(pgconf.Format(left)), 0o600); err != nil {
 			return nil, fail.Unavailable(op, err)
 		}
-		out, err := in.Run(ctx,
-			Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + file.Name(), "-C", "config_file"}})
+		out, err := in.Run(ctx, Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + file.Name(), "-C", "config_file"}})
 		if err == nil {
 			return rejected, nil
 		}

@@ -39,7 +39,7 @@ func (in *Instance) Control(ctx context.Context) (pgdata.Control, error) {
 	path := filepath.Join(in.Config().DataDir, "global", "pg_control")
 	in.control.mu.Lock()
 	defer in.control.mu.Unlock()
-	id, err := Identify(path)
+	id, err := FileIDOf(path)
 	if err != nil {
 		return pgdata.Control{}, fail.Broken(op, err)
 	}
@@ -85,8 +85,8 @@ func (in *Instance) ReadControl(ctx context.Context) (pgdata.Control, error) {
 	}
 }
 
-// Identify reads a file's identity.
-func Identify(path string) (FileID, error) {
+// FileIDOf reads a file's present FileID.
+func FileIDOf(path string) (FileID, error) {
 	st, err := os.Stat(path)
 	if err != nil {
 		return FileID{}, err

@@ -93,6 +93,7 @@ func New(cfg spec.Config, pm Postmaster, log *slog.Logger) (*Instance, error) {
 }
 
 // Offline returns an Instance without a keeper, for data that no agent serves. It runs tools and reads files.
+// An operation that asks the keeper, such as MustBeDown or ServerStatus, must not be called on it.
 func Offline(cfg spec.Config, log *slog.Logger) *Instance { return &Instance{cfg: cfg, Log: log} }
 
 // Reconfigure replaces the configuration. It takes effect with the next operation, and Configure applies it to a

@@ -78,8 +78,7 @@ func (k Marker) Copied(dir string) bool {
 	return err == nil && (len(bytes.Trim(b, "\x00")) == 0 || bytes.Contains(b, []byte(k.Label()+"\n")))
 }
 
-// created recognizes what initdb left: nothing but its own files, and no cluster that is
-// older than the marker.
+// created recognizes what initdb left: nothing but its own files, and no cluster that is older than the marker.
 func (k Marker) created(dir string) bool {
 	if !holdsOnly(dir, initdbName) {
 		return false

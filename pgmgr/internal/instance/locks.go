@@ -23,7 +23,6 @@ import (
 // The agent runs archive_command and restore_command as PostgreSQL does: in the data directory, on a file in pg_wal, with
 // the server's environment and umask. Tools rely on each of these. The commands share a lock, by which an operation
 // ends them before it replaces the directory.
-
 const (
 	commandLock = "archive.lock"
 	// CommandMark is in the environment, for processes that a command leaves behind without the lock.

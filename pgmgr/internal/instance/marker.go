@@ -76,15 +76,15 @@ func (k Marker) Describe() string {
 	return "left unusable by an interrupted " + k.Verb
 }
 
+// MarkerName is the marker's file in the run directory.
+const MarkerName = "unfinished.json"
+
 // MarkerPath returns the marker's file.
 func (in *Instance) MarkerPath() string { return filepath.Join(in.Config().RunDir, MarkerName) }
 
 // Unfinished reports whether an operation was interrupted on the data directory that belongs to a run directory. If so,
 // the agent is responsible for the data directory's content.
 func Unfinished(runDir string) bool { return disk.Exists(filepath.Join(runDir, MarkerName)) }
-
-// MarkerName is that file's name.
-const MarkerName = "unfinished.json"
 
 // Marked reads the marker. ok is false if there is none. An unreadable marker counts as that of a rewind, so the
 // directory is neither started nor wiped without an explicit request.

@@ -164,8 +164,7 @@ func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up 
 	return locations, nil
 }
 
-// upstreamTablespaces are the places on this host where base backup will put the
-// upstream's tablespaces.
+// upstreamTablespaces are the places on this host where base backup will put the upstream's tablespaces.
 func upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
 	conn, err := session.UpstreamSession(cfg, up, cfg.RewindCredentials(), false).Connect(ctx)
 	if err != nil {
@@ -186,8 +185,7 @@ func upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstrea
 	return locations, nil
 }
 
-// MapTablespace applies base backup's options "tablespace-mapping", OLD=NEW with "\=" for
-// an equals sign in a path.
+// MapTablespace applies base backup's options "tablespace-mapping", OLD=NEW with "\=" for an equals sign in a path.
 func MapTablespace(c spec.Config, dir string) string {
 	const escaped = "\x00"
 	for _, o := range c.Basebackup {

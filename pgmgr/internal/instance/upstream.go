@@ -104,8 +104,7 @@ type UpstreamPosition struct {
 	Lineage    pgdata.Lineage
 }
 
-// UpstreamPosition reads the upstream's identity and history over a replication
-// connection, and whether it is in recovery.
+// UpstreamPosition reads the upstream's identity and history over a replication connection, and whether it is in recovery.
 func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstream) (UpstreamPosition, error) {
 	var up UpstreamPosition
 	cfg := in.Config()

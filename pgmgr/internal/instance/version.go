@@ -25,13 +25,12 @@ type versionCache struct {
 	version int
 }
 
-// ServerVersion is the version of the installed binary in the form of
-// server_version_num (150020 for 15.20). A running server may be older, until its
-// next restart.
+// ServerVersion is the version of the installed binary in the form of server_version_num (150020 for 15.20). A running
+// server may be older, until its next restart.
 func (in *Instance) ServerVersion(ctx context.Context) (int, error) {
 	const op = "find the server's version"
 	path := in.Config().BinaryPath("postgres")
-	id, err := Identify(path)
+	id, err := FileIDOf(path)
 	if err != nil {
 		return 0, fail.Broken(op, fmt.Errorf("no usable postgres binary: %w", err))
 	}

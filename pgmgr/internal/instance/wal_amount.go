@@ -30,12 +30,13 @@ type Held struct {
 // of binaries are used. After an error, Timeline and Sure are still valid if they are not zero, but there may be more
 // WAL.
 func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, error) {
-	m := Offline(spec.Config{BinDir: binaries.BinDir, BinName: binaries.BinName, DataDir: dataDir, RunDir: "/"}, slog.New(slog.DiscardHandler))
-	c, err := m.Control(ctx)
+	cfg := spec.Config{BinDir: binaries.BinDir, BinName: binaries.BinName, DataDir: dataDir, RunDir: "/"}
+	in := Offline(cfg, slog.New(slog.DiscardHandler))
+	c, err := in.Control(ctx)
 	if err != nil {
 		return Held{}, err
 	}
-	h := Held{Timeline: c.Timeline(), Sure: c.CheckpointLSN, Runs: m.ForeignPostmaster() != 0}
+	h := Held{Timeline: c.Timeline(), Sure: c.CheckpointLSN, Runs: in.ForeignPostmaster() != 0}
 	if c.WasStandby() {
 		h.Sure = max(h.Sure, c.MinRecoveryLSN)
 	}
@@ -43,7 +44,7 @@ func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, 
 	if c.WALSegmentSize <= 0 {
 		return h, fail.Broken("find the end of WAL", errors.New("the control file has no WAL segment size"))
 	}
-	names, err := WALFrom(m.Config(), c, h.Sure)
+	names, err := WALFrom(cfg, c, h.Sure)
 	if err != nil {
 		return h, fail.Broken("find the end of WAL", err)
 	}
@@ -55,7 +56,7 @@ func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, 
 			continue
 		}
 		// A segment that holds only the tail of a long record has no record start. Try the segment before it.
-		if end := m.LastRecord(ctx, c, name).End; end != 0 {
+		if end := in.LastRecord(ctx, c, name).End; end != 0 {
 			h.End = max(h.End, end)
 			return h, nil
 		}

@@ -64,11 +64,9 @@ type walRecord struct {
 // ErrNoRecord means that there is no valid record at or after the position on that timeline.
 var ErrNoRecord = errors.New("no valid WAL record")
 
-// WALRecordAt finds the first valid record at or after a position in this host's
-// WAL of one timeline, ErrNoRecord if there is none. Only the record's page and
-// what belongs to it is read, so it takes milliseconds however much WAL there is. A
-// recycled or half-written segment doesn't pass for WAL: page addresses and
-// checksums are verified.
+// WALRecordAt finds the first valid record at or after a position in this host's WAL of one timeline, ErrNoRecord if there
+// is none. Only the record's page and what belongs to it is read, so it takes milliseconds however much WAL there is. A
+// recycled or half-written segment doesn't pass for WAL: page addresses and checksums are verified.
 func (in *Instance) WALRecordAt(ctx context.Context, c pgdata.Control, tl events.Timeline, at events.LSN) (walRecord, error) {
 	wal := filepath.Join(in.Config().DataDir, "pg_wal")
 	segment := c.WALFile(tl, at)

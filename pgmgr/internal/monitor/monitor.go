@@ -183,6 +183,33 @@ func (r Row) WaitsForWAL() bool {
 	}
 }
 
+// ReplayPlace is how far a server has replayed since it was started.
+type ReplayPlace struct {
+	startedAt string
+	replayed  lsnText
+}
+
+// Place returns how far the server has replayed.
+func (r Row) Place() ReplayPlace { return ReplayPlace{r.StartedAt, r.Replayed} }
+
+// SlotStates returns the server's replication slots, as the monitor saw them.
+func (r Row) SlotStates() (out []events.SlotState) {
+	for _, s := range r.Slots {
+		slot := events.SlotState{
+			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: s.WALStatus == "lost",
+			Database: s.Database, Plugin: s.Plugin, Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
+			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
+		}
+		for _, sender := range r.Standbys {
+			if s.Active && sender.PID == s.ActivePID {
+				slot.Consumer = strings.TrimSpace(sender.Name + " " + sender.Addr)
+			}
+		}
+		out = append(out, slot)
+	}
+	return out
+}
+
 // lsnText is an LSN in PostgreSQL's form; null is zero.
 type lsnText events.LSN
 
@@ -323,6 +350,7 @@ func (mo *Monitor) PendingChanges() (pending spec.Changes, reads map[string]stri
 	return mo.pending, mo.reads
 }
 
+// Close ends the session.
 func (mo *Monitor) Close(context.Context) {
 	mo.mu.Lock()
 	defer mo.mu.Unlock()
@@ -415,31 +443,4 @@ func (mo *Monitor) ReplayBlocker(ctx context.Context) string {
 func limitsSQL() string {
 	return `(SELECT pg_catalog.json_object_agg(name, setting::pg_catalog.int4) FROM pg_catalog.pg_settings WHERE name IN (
     '` + strings.Join(pgdata.StandbyLimitNames(), "', '") + `'))`
-}
-
-// ReplayPlace is how far a server has replayed since it was started.
-type ReplayPlace struct {
-	startedAt string
-	replayed  lsnText
-}
-
-// Place returns how far the server has replayed.
-func (r Row) Place() ReplayPlace { return ReplayPlace{r.StartedAt, r.Replayed} }
-
-// SlotStates returns the server's replication slots, as the monitor saw them.
-func (r Row) SlotStates() (out []events.SlotState) {
-	for _, s := range r.Slots {
-		slot := events.SlotState{
-			Name: s.Name, Type: s.Type, Active: s.Active, RestartLSN: events.LSN(s.RestartLSN), Lost: s.WALStatus == "lost",
-			Database: s.Database, Plugin: s.Plugin, Synced: s.Synced, Failover: s.Failover, TwoPhase: s.TwoPhase,
-			Confirmed: events.LSN(s.Confirmed), HoldsRows: s.Xmin != nil || s.CatalogXmin != nil,
-		}
-		for _, sender := range r.Standbys {
-			if s.Active && sender.PID == s.ActivePID {
-				slot.Consumer = strings.TrimSpace(sender.Name + " " + sender.Addr)
-			}
-		}
-		out = append(out, slot)
-	}
-	return out
 }

@@ -21,7 +21,7 @@ type Manager struct {
 
 	Standstills standstills
 	recovery    recoveryWatch
+	replayEnd   replayEnd
 	// usedUp is whether max_connections was used up at the last observation.
-	usedUp    atomic.Bool
-	replayEnd replayEnd
+	usedUp atomic.Bool
 }

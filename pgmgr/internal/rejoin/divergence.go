@@ -269,9 +269,8 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	return p, fail.Broken(op, err)
 }
 
-// fromControl fills in what the control file says of a server that is down. A
-// base backup or a finished rewind is followed like a standby, whatever state was
-// copied with it.
+// fromControl fills in what the control file says of a server that is down. A base backup or a finished rewind is followed
+// like a standby, whatever state was copied with it.
 func (p *localPosition) fromControl(cfg spec.Config) {
 	switch {
 	case p.control.WasStandby() && p.control.MinRecoveryLSN > p.control.CheckpointLSN:

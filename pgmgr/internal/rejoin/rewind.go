@@ -318,7 +318,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	}
 	run, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// The process counts as hung if it has not written postmaster.pid in time, as in killHungStart.
+	// The process counts as hung if it has not written postmaster.pid in time, as at a start.
 	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
 	before := disk.Modified(lock)
 	defer time.AfterFunc(server.LockWithin, func() {

@@ -128,7 +128,7 @@ type backup struct {
 		Name, Destination string
 	}
 
-	Major  int
+	Major  int `json:"-"`
 	system events.SystemID
 	// archive is the directory of its WAL in the repository.
 	archive string

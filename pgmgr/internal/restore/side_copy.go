@@ -50,8 +50,8 @@ type SideServer struct {
 var unquotedPath = regexp.MustCompile(`^/[\pL\d_./+@:-]+$`)
 
 // RestoreInto restores with this member's method, and changes nothing outside of the directory. It needs no agent. An error
-// without a DataDir is a refusal, and nothing was restored.
-// After another error the directory stays, for its logs, and no server runs in it.
+// without a DataDir is a refusal, and nothing was restored. After another error the directory stays, for its logs, and no
+// server runs in it.
 func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.Gauge, log *slog.Logger) (SideServer, error) {
 	s, err := PlanSide(ctx, c, o, log)
 	if err == nil {
@@ -65,9 +65,8 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 		return server, err
 	}
 	g.SetStep("starting")
-	if _, err = s.Run(ctx,
-		instance.Tool{Name: "pg_ctl", Args: []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600"}}); err != nil {
-		// the server may not be running
+	start := []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600"}
+	if _, err = s.Run(ctx, instance.Tool{Name: "pg_ctl", Args: start}); err != nil { // the server may or may not be running
 		_, _ = s.Run(context.WithoutCancel(ctx), instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
 	}
 	return server, err

@@ -263,7 +263,7 @@ func (m *Manager) Vacated() (found []ExternalDir) {
 	used := func(dir string) int64 { return disk.Modified(filepath.Join(dir, spec.LiveControl)).Unix() }
 	slices.SortStableFunc(retainedDirs, func(a, b string) int { return cmp.Compare(used(a), used(b)) })
 	for _, dir := range retainedDirs {
-		for _, o := range ExternalDirs((spec.Config{DataDir: dir})) {
+		for _, o := range ExternalDirs(spec.Config{DataDir: dir}) {
 			place, moved := strings.CutSuffix(o.Place, dir[strings.LastIndex(dir, spec.RetainedInfix):])
 			if moved && o.Prefix != TablespacePrefix(0) {
 				found = append(found, ExternalDir{Link: o.Link, Place: place, Prefix: o.Prefix})

@@ -94,8 +94,7 @@ func (m *Manager) RestartFollowing(ctx context.Context, upstream *events.Upstrea
 	return m.Start(ctx, StartOptions{Standby: true, Upstream: upstream, Timeline: m.KnownControl().Timeline()})
 }
 
-// awaitUpstream returns when the setting is in effect and no walreceiver of another
-// upstream is left.
+// awaitUpstream returns when the setting is in effect and no walreceiver of another upstream is left.
 func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error {
 	target := spec.HostPort(want)
 	for {

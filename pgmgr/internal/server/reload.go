@@ -84,7 +84,7 @@ func (m *Manager) Recovers(ctx context.Context) (bool, error) {
 // checkHBARules logs errors in pg_hba.conf. With such errors a running server keeps its previous rules, and a stopped
 // server does not start.
 func (m *Manager) checkHBARules(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, conffile.RulesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, conffile.CheckTimeout)
 	defer cancel()
 	var errs string
 	err := m.WithLocal(ctx, "check pg_hba.conf", func(conn *pgconn.PgConn) error {

@@ -180,7 +180,7 @@ func (s *shutdown) await(ctx context.Context) error {
 			return err
 		case <-control.C:
 			// This misses a second write within one clock tick. Such a write is seen when the server is down.
-			if id, err := instance.Identify(s.dir + "/global/pg_control"); err == nil && id != seen {
+			if id, err := instance.FileIDOf(s.dir + "/global/pg_control"); err == nil && id != seen {
 				seen = id
 				s.reportShutDown(ctx)
 			}

@@ -85,7 +85,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 		if _, err := os.Lstat(path); err == nil {
 			continue
 		}
-		// walName accepts this temporary name in pg_wal.
+		// When a WAL directory is emptied, this temporary name is recognized (walName in package instance).
 		if err := atomicfile.WriteVia(path, ".tmp", []byte(b.String()), instance.ModeFor(cfg, path)); err != nil {
 			return fail.Unavailable(op, err)
 		}

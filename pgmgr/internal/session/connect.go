@@ -53,7 +53,7 @@ type Target struct {
 	Replication         bool
 	// local is true for this host's server.
 	local bool
-	// Version is the server's major version, or 0 if it is unknown. superuser is true if as is the configured superuser.
+	// Version is the server's major version, or 0 if it is unknown. Superuser is true if As is the configured superuser.
 	Version   int
 	Superuser bool
 	// Params are server parameters of the session.

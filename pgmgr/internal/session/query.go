@@ -16,11 +16,7 @@ import (
 
 // Row runs a statement and returns its first row as text; NULL is "".
 func Row(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string) ([]string, error) {
-	params := make([][]byte, len(args))
-	for i, a := range args {
-		params[i] = []byte(a)
-	}
-	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	res := execute(ctx, conn, sql, args)
 	if res.Err != nil {
 		return nil, res.Err
 	}
@@ -35,11 +31,7 @@ var ErrNoRow = errors.New("no row")
 
 // Column runs a statement and returns its first column.
 func Column(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string) ([]string, error) {
-	params := make([][]byte, len(args))
-	for i, a := range args {
-		params[i] = []byte(a)
-	}
-	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	res := execute(ctx, conn, sql, args)
 	if res.Err != nil {
 		return nil, res.Err
 	}
@@ -50,6 +42,14 @@ func Column(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string
 	return out, nil
 }
 
+func execute(ctx context.Context, conn *pgconn.PgConn, sql string, args []string) *pgconn.Result {
+	params := make([][]byte, len(args))
+	for i, a := range args {
+		params[i] = []byte(a)
+	}
+	return conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
+}
+
 func texts(row [][]byte) []string {
 	out := make([]string, len(row))
 	for i, v := range row {
@@ -58,8 +58,7 @@ func texts(row [][]byte) []string {
 	return out
 }
 
-// ReplicationCommand runs a command of the replication protocol and returns its
-// first row.
+// ReplicationCommand runs a command of the replication protocol and returns its first row.
 func ReplicationCommand(ctx context.Context, conn *pgconn.PgConn, command string) ([][]byte, error) {
 	results, err := conn.Exec(ctx, command).ReadAll()
 	if err != nil {

@@ -116,12 +116,10 @@ type Config struct {
 	StartTimeout time.Duration
 }
 
-// Option is a long option of one of PostgreSQL's tools, without dashes. An empty
-// value means a flag.
+// Option is a long option of one of PostgreSQL's tools, without dashes. An empty value means a flag.
 type Option struct{ Name, Value string }
 
-// Credentials of a role, with libpq's options for how it connects. Empty fields
-// are left to libpq's defaults.
+// Credentials of a role, with libpq's options for how it connects. Empty fields are left to libpq's defaults.
 type Credentials struct {
 	Username, Password                              string
 	SSLMode, SSLCert, SSLKey, SSLPassword           string
@@ -226,8 +224,7 @@ func (c Config) LocalAddress() string {
 	}
 }
 
-// defaultSocketDir is where servers built by Debian and the PGDG listen, or
-// PostgreSQL's own default.
+// defaultSocketDir is where servers built by Debian and the PGDG listen, or PostgreSQL's own default.
 func defaultSocketDir() string {
 	for _, dir := range []string{"/var/run/postgresql", "/tmp"} {
 		if st, err := os.Stat(dir); err == nil && st.IsDir() {

@@ -14,7 +14,7 @@ import (
 
 // retryInterval is the default for wal_retrieve_retry_interval. With PostgreSQL's five seconds a standby is slow to
 // notice that its upstream is back. Each retry also runs restore_command, so PostgreSQL's default stays if one is
-// configured. See RetryUpstream.
+// configured. See RetryUpstream in package server.
 const retryInterval = "100ms"
 
 // ServerParameters are the parameters with their defaults and corrections, as
@@ -69,15 +69,6 @@ func Atoi(s string) int {
 	return n
 }
 
-// Words describes the parameters that are too low.
-func (c Changes) Words() string {
-	var out []string
-	for _, name := range slices.Sorted(maps.Keys(c)) {
-		out = append(out, fmt.Sprintf("%s is %s, and must be %s", name, c[name].Old, c[name].New))
-	}
-	return strings.Join(out, "; ")
-}
-
 // Change is a parameter change that needs a restart, in Patroni's format. The new value is "?" if it is unknown.
 type Change struct {
 	Old string `json:"old_value"`
@@ -93,6 +84,15 @@ func (c Changes) And(raised Changes) Changes {
 	maps.Copy(out, raised)
 	maps.Copy(out, c)
 	return out
+}
+
+// Words describes the parameters that are too low.
+func (c Changes) Words() string {
+	var out []string
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		out = append(out, fmt.Sprintf("%s is %s, and must be %s", name, c[name].Old, c[name].New))
+	}
+	return strings.Join(out, "; ")
 }
 
 // Document returns the JSON that is published, or nil if no change is pending.

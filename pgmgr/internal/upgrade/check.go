@@ -135,6 +135,12 @@ func (e *schemaError) Error() string {
 	return fmt.Sprintf("%s (in: %.120s)", e.message, strings.TrimSpace(first))
 }
 
+// extensionMembersSQL selects the names of objects that belong to extensions.
+const extensionMembersSQL = `SELECT DISTINCT n FROM pg_catalog.pg_depend d, unnest((pg_catalog.pg_identify_object_as_address(classid, objid, 0)).object_names[2:]) n
+	WHERE deptype = 'e' AND classid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_operator'::regclass, 'pg_opclass'::regclass)
+	UNION SELECT typname FROM pg_catalog.pg_type t JOIN pg_catalog.pg_depend d ON (classid, objid, deptype) = ('pg_type'::regclass, t.oid, 'e')
+	UNION SELECT extname FROM pg_catalog.pg_extension WHERE extname <> 'plpgsql'`
+
 // failsForCertain reports whether the statement uses something that the new version lacks, and involves no extension.
 // The trial differs from pg_upgrade only for extensions: it installs their newest versions, whereas pg_upgrade copies
 // the old objects.
@@ -146,7 +152,7 @@ func (m *Manager) failsForCertain(ctx context.Context, e *schemaError) bool {
 	words := regexp.MustCompile(`[\pL\d_$]+|[-+*/<>=~!@#%^&|?]+`).FindAllString(e.statement+" "+e.message, -1)
 	databases, err := m.AskIn(ctx, m.Config().AgentDatabase(), openDatabases)
 	for _, database := range databases {
-		names, err := m.AskIn(ctx, database, instance.MembersSQL)
+		names, err := m.AskIn(ctx, database, extensionMembersSQL)
 		if err != nil || slices.ContainsFunc(names, func(name string) bool { return name != "=" && slices.Contains(words, name) }) {
 			return false
 		}
@@ -190,7 +196,7 @@ func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) 
 
 // bestTransfer returns the fastest transfer mode that leaves the old data usable. It does not clone if there are
 // tablespaces, which may be on other file systems.
-func bestTransfer(c spec.Config, draft spec.Config) string {
+func bestTransfer(c, draft spec.Config) string {
 	from, err := os.Open(c.DataPath("PG_VERSION"))
 	if err != nil {
 		return events.TransferCopy
@@ -331,8 +337,6 @@ func (m *Manager) DebianWarning() string {
 	return ""
 }
 
-// These checks let a standby find out, before the outage, how it is going to get its new data.
-
 // checkReuse warns if this standby is going to be copied, which takes hours where reusing its files takes seconds.
 func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
 	cfg := m.Config()
@@ -356,25 +360,4 @@ func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
 		f.Note("A FULL COPY IS NEEDED unless the standby can read files of the primary as %s: admit that user in pg_hba.conf, "+
 			"or configure postgresql.authentication.rewind (%v)", who.Username, err)
 	}
-}
-
-// checkOwnCertificates warns if a standby's TLS files are in the data directory. A new copy brings the primary's files,
-// and no symbolic links.
-func (t *trial) checkOwnCertificates(ctx context.Context, f *events.Findings) error {
-	on, err := t.ask(ctx, "ssl")
-	if err != nil || on != "on" {
-		return err
-	}
-	cert, err := t.ask(ctx, "ssl_cert_file")
-	key, unknown := t.ask(ctx, "ssl_key_file")
-	if err := errors.Join(err, unknown); err != nil {
-		return err
-	}
-	for _, path := range []string{cert, key} {
-		if !filepath.IsAbs(path) || t.moved(path) != path {
-			f.Note("%s is in the data directory, so a standby that is copied gets the primary's, or none if that is a symbolic "+
-				"link: if members have their own, keep them outside of the data directory", path)
-		}
-	}
-	return nil
 }

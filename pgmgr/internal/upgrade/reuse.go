@@ -55,7 +55,7 @@ func (o ReuseOptions) note() string {
 	return "shared files\n"
 }
 
-// Reuse is one attempt.
+// Reuse is one attempt to build a standby's new data from its old files.
 type Reuse struct {
 	*Manager
 	ReuseOptions

@@ -37,7 +37,7 @@ func FuzzDataDirectoryFiles(f *testing.F) {
 		if spec.Starting(dir, spec.PIDFile(dir)) && !bytes.Contains(content, []byte("starting")) {
 			t.Error("the server counts as starting")
 		}
-		if instance.RanOrCopiedHere((spec.Config{DataDir: dir})) && !bytes.Contains(content, []byte(`"-D"`)) {
+		if instance.RanOrCopiedHere(spec.Config{DataDir: dir}) && !bytes.Contains(content, []byte(`"-D"`)) {
 			t.Error("the server counts as having run here")
 		}
 		if (instance.Marker{DataDir: dir}).Copied(dir) && instance.HoldsBackup(dir) {

@@ -24,7 +24,7 @@ import (
 // would disturb the running server is overridden: it listens on a private socket, archives nothing, logs to its own file and
 // takes little memory.
 
-// trial is such a server, on the data of the embedded Manager.
+// trial is such a server, on the data of the embedded Instance.
 type trial struct {
 	*instance.Instance
 	// member is the real configuration, for one role.
@@ -75,7 +75,7 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 		if len(r.lines) > 0 && params[r.setting] == "" { // next to the real file, so that its includes are found
 			path = filepath.Join(filepath.Dir(path), "."+r.name+".trial")
 			t.rules[path] = t.member.ConfPath(r.name)
-			if err := disk.WritePrivate(path, []byte(conffile.ConfHeader+conffile.JoinLines(r.lines))); err != nil {
+			if err := disk.WritePrivate(path, []byte(conffile.Header+conffile.JoinLines(r.lines))); err != nil {
 				return t, err
 			}
 		}
@@ -251,4 +251,25 @@ func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 		f.Refuse("huge_pages is on, PostgreSQL %d needs %s huge pages, and the kernel has %d: raise vm.nr_hugepages",
 			t.Config().DataVersion(), needed, has)
 	}
+}
+
+// checkOwnCertificates warns if a standby's TLS files are in the data directory. A new copy brings the primary's files,
+// and no symbolic links.
+func (t *trial) checkOwnCertificates(ctx context.Context, f *events.Findings) error {
+	on, err := t.ask(ctx, "ssl")
+	if err != nil || on != "on" {
+		return err
+	}
+	cert, err := t.ask(ctx, "ssl_cert_file")
+	key, unknown := t.ask(ctx, "ssl_key_file")
+	if err := errors.Join(err, unknown); err != nil {
+		return err
+	}
+	for _, path := range []string{cert, key} {
+		if !filepath.IsAbs(path) || t.moved(path) != path {
+			f.Note("%s is in the data directory, so a standby that is copied gets the primary's, or none if that is a symbolic "+
+				"link: if members have their own, keep them outside of the data directory", path)
+		}
+	}
+	return nil
 }

@@ -238,7 +238,7 @@ func upgradeFailure(c spec.Config, out string) error {
 var serversOwn = regexp.MustCompile(`^(PG_VERSION|base|global|log|pg_[a-z_]+|pg_upgrade_output\.d|postmaster\..*|backup_.*|tablespace_map.*|.*\.signal|current_logfiles|\..*|lost\+found)$`)
 
 // carryFiles copies the operator's files to the new data directory: configuration, certificates and the like.
-func carryFiles(c spec.Config, to spec.Config) error {
+func carryFiles(c, to spec.Config) error {
 	return filepath.WalkDir(c.Home(), func(path string, e os.DirEntry, err error) error {
 		name, inside := strings.CutPrefix(path, c.Home()+"/")
 		switch {

@@ -32,7 +32,7 @@ func (s unmanaged) pids() []int {
 
 func (s unmanaged) any() bool { return s.postmaster != 0 || len(s.alone) > 0 || s.scanErr != nil }
 
-// findUnmanaged scans for unmanaged processes. It never blocks (see readProcesses).
+// findUnmanaged scans for unmanaged processes. It never blocks (see proc.List).
 //
 // Every process of a server is a session leader. A process that is not, and has neither parent nor child in the data
 // directory, is PostgreSQL in single-user mode. It is ignored: it serves no clients, and its own lock file keeps

@@ -1,0 +1,60 @@
+package spec
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// Listening is where a server listens: its port, its first socket directory and its first address, both
+// empty if there is none.
+type Listening struct {
+	Port               int
+	SocketDir, Address string
+}
+
+// ListensAt reads from postmaster.pid where the server listens, or listened when the host failed. That differs from the
+// configuration while a restart is pending.
+func ListensAt(dir string) Listening {
+	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	if err != nil {
+		return Listening{}
+	}
+	lines := strings.Split(string(b), "\n") // pid, directory, start time, port, socket directory, address (pidfile.h)
+	if len(lines) < 4 {
+		return Listening{}
+	}
+	port, err := strconv.Atoi(strings.TrimSpace(lines[3]))
+	if err != nil || port < 1 || port > 65535 {
+		return Listening{}
+	}
+	at := Listening{Port: port}
+	if len(lines) > 6 { // a line that is being written has no end yet
+		at.SocketDir, at.Address = strings.TrimSpace(lines[4]), strings.TrimSpace(lines[5])
+	}
+	return at
+}
+
+// PIDFile is the pid in postmaster.pid, 0 if there is none.
+func PIDFile(dir string) int {
+	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	if err != nil {
+		return 0
+	}
+	first, _, _ := strings.Cut(string(b), "\n")
+	pid, err := strconv.Atoi(strings.TrimSpace(first))
+	if err != nil {
+		return 0
+	}
+	return pid
+}
+
+// Starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
+// connect instead would put a FATAL line into its log each time.
+func Starting(dataDir string, pid int) bool {
+	const statusLine = 7 // pidfile.h
+	b, _ := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
+	lines := strings.Split(string(b), "\n")
+	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == "starting"
+}
