@@ -40,6 +40,9 @@ func (c *cluster) hasKey(key string) (there bool) {
 // put writes keys into the store, as another program or an earlier release might have.
 func (c *cluster) put(values map[string]string) {
 	c.t.Helper()
+	for _, n := range c.Nodes() { // these configurations drop the setting, and a killed server would then leak shared memory
+		c.exec(n, "ALTER SYSTEM SET dynamic_shared_memory_type = mmap")
+	}
 	for key, value := range values {
 		c.withStore(func(store dcs.Store) error {
 			_, err := store.Commit(c.ctx, dcs.Txn{Writes: []dcs.Write{dcs.Put(key, []byte(value))}})
