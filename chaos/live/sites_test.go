@@ -1,6 +1,7 @@
 package live
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +27,8 @@ func replaySitesOn(t *testing.T, k sandbox.StoreKind) {
 	}
 	o := testOptions(t)
 	o.Sites, o.Stores = true, []sandbox.StoreKind{k}
-	replayAll(t, o, len(inEachLayout(siteScripts(t))))
+	rows := slices.DeleteFunc(inEachLayout(siteScripts(t)), func(s *Script) bool { return !slices.Contains(s.Stores, k) })
+	replayAll(t, o, len(rows))
 }
 
 func siteScripts(t *testing.T) []*Script {
