@@ -82,8 +82,12 @@ func TestEveryTextThatAScriptWaitsForIsStillSaid(t *testing.T) {
 		": by_hand",                // the name of the script's slot
 		"bytes of WAL may be lost", // put together in fsm/step_demoting.go, like the next
 		"bytes of WAL are on this member alone",
+		"(outage): The store would lose its majority. Nobody would take over.", // put together in internal/health/site_loss.go
 	}, "\n")
-	for _, part := range []string{"%d bytes of WAL %s\n", "\nmay be lost\n", "\nare on this member alone"} {
+	for _, part := range []string{
+		"%d bytes of WAL %s\n", "\nmay be lost\n", "\nare on this member alone",
+		"\nThe store would lose its majority.\n", "\nNobody would take over.\n",
+	} {
 		if !strings.Contains(said, part) {
 			t.Errorf("Regent no longer says %q", part)
 		}
