@@ -468,6 +468,8 @@ type Result struct {
 	Reloaded bool `json:"reloaded,omitempty"`
 	// Keeper has the keeper's revisions, if it refused a deadline.
 	Keeper *KeeperMarks `json:"keeper,omitempty"`
+	// Choices are only for the journal. The state machine does not read them.
+	Choices *Choices `json:"choices,omitempty"`
 }
 
 // KeeperMarks are the latest revisions that a keeper has seen. It refuses older ones.

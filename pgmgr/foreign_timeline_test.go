@@ -39,5 +39,12 @@ func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 		if got := m.server.PinBeforeStart(t.Context(), StartOptions{Standby: true, Timeline: 1, Position: 0x200}); got != c.pin {
 			t.Errorf("%s: pinned to %d, want %d", name, got, c.pin)
 		}
+		if got := m.server.PinBeforeStart(WithRules(t.Context(), pinToSeven{}), StartOptions{Standby: true, Timeline: 1}); got != 7 {
+			t.Errorf("%s: pinned to %d, against the caller's rules", name, got)
+		}
 	}
 }
+
+type pinToSeven struct{ Rules }
+
+func (pinToSeven) Pin(events.PinFacts) events.Timeline { return 7 }

@@ -75,3 +75,9 @@ func (m *Manager) Close(ctx context.Context) {
 	m.monitor.Close(ctx)
 	m.slots.Close()
 }
+
+// Rules choose which timeline a standby is pinned to, and whether catalog rows are held for the copy of a logical slot.
+type Rules = instance.Rules
+
+// WithRules returns a context whose operations ask r instead of the built-in rules.
+func WithRules(ctx context.Context, r Rules) context.Context { return instance.WithRules(ctx, r) }

@@ -18,6 +18,8 @@ import (
 // syncSlots carries out all changes to the slots, and continues if one of them fails.
 func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots) {
 	pg := a.opt.Postgres
+	var result events.Result
+	ctx = pgmgr.WithRules(ctx, journaledRules{&result})
 	var errs []error
 	if len(act.Want)+len(act.Drop) > 0 {
 		_, dropped, err := pg.SyncSlots(ctx, act.Want, act.Drop)
@@ -52,7 +54,6 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 	for _, slot := range act.Fetch {
 		errs = append(errs, pg.FetchSlot(ctx, *act.From, slot, failoverSlots(act)))
 	}
-	var result events.Result
 	if act.Check != "" {
 		from, err := pg.CopyProtectedFrom(ctx, *act.From, act.Check, act.Through)
 		result.Position, errs = from, append(errs, err)

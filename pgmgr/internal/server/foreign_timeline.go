@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -15,10 +16,10 @@ import (
 // cluster's repository, or from a standby that was promoted by hand. A starting standby with a restore_command takes
 // that timeline for the latest. If its last restartpoint is before the fork, it replays it instead of the cluster's
 // WAL. Otherwise it refuses to start. The agent cannot clean the archive, so it pins such a standby to the cluster's
-// timeline. The next failover creates a higher timeline, which ends the problem.
+// timeline. The next failover creates a higher timeline, which ends the problem. This file gathers the facts, and the
+// caller's rules choose.
 
-// archiveProbeTimeout limits the request to the archive. Without an answer the standby is pinned, which at worst costs
-// a restart.
+// archiveProbeTimeout limits the request to the archive.
 const archiveProbeTimeout = 5 * time.Second
 
 var notAChild = regexp.MustCompile(
@@ -27,52 +28,59 @@ var notAChild = regexp.MustCompile(
 // pinnedSQL selects whether the running server was started pinned. It then needs a restart to follow another timeline.
 const pinnedSQL = `(SELECT source = 'command line' FROM pg_catalog.pg_settings WHERE name = 'recovery_target_timeline')`
 
-// PinBeforeStart returns the timeline to pin the standby to if the archive has a later one than the cluster, and 0
-// otherwise.
+// PinBeforeStart returns the timeline that the rules pin the standby to, or 0.
 func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Timeline {
-	cfg, pin := m.Config(), o.Timeline
-	command := cfg.StandbyRestoreCommand()
-	if !o.Standby || pin == 0 || command == "" || cfg.Standby != nil {
+	cfg := m.Config()
+	if !o.Standby || o.Timeline == 0 || cfg.StandbyRestoreCommand() == "" || cfg.Standby != nil {
 		return 0
 	}
+	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
 	files, _ := os.ReadDir(cfg.DataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
-	for _, f := range files {
-		if len(f.Name()) == 24 { // local WAL may hold acknowledged commits, whatever the DCS says
-			pin = max(pin, pgdata.ParseTimelineHex(f.Name()[:8]))
+	for _, file := range files {
+		if len(file.Name()) == 24 {
+			f.Local = max(f.Local, pgdata.ParseTimelineHex(file.Name()[:8]))
 		}
 	}
-	within, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
-	defer cancel()
-	path, there := m.Archive.FetchArchived(within, cfg, pgdata.HistoryFile(pin+1))
-	defer func() { _ = os.Remove(path) }()
-	if !there && within.Err() == nil {
-		return 0
-	}
-	if history, _ := os.ReadFile(path); o.Upstream == nil && continues(history, pin, o.Position) {
-		return 0
-	}
-	if o.Upstream != nil {
-		if up, err := m.IdentifyUpstream(ctx, cfg, *o.Upstream); err == nil && up.Timeline > pin {
-			o.Timeline = up.Timeline // it is the cluster's after all
-			return m.PinBeforeStart(ctx, o)
+	for last := max(f.Cluster, f.Local); ; last = f.Upstream {
+		if m.probeArchive(ctx, last, &f); f.Archived || f.TimedOut {
+			f.Upstream = max(f.Upstream, m.upstreamTimeline(ctx, o.Upstream))
+		}
+		if f.Upstream <= last {
+			break
 		}
 	}
-	if within.Err() != nil {
+	pin := instance.RulesOf(ctx).Pin(f)
+	if pin != 0 && f.TimedOut {
 		m.Log.Warn("restore_command does not say whether the archive has a later timeline than the cluster",
 			"starting_on_timeline", uint32(pin))
-	} else {
+	} else if pin != 0 {
 		m.warnForeignTimeline(pin+1, pin)
 	}
 	return pin
 }
 
-// continues reports whether a history leaves the timeline no earlier than that position. Such a history discards no
-// known WAL, and may be the cluster's after all: a DCS that was recovered from a member that had been down does not
-// know of later failovers.
-func continues(history []byte, tl events.Timeline, from events.LSN) bool {
-	l, _ := pgdata.ParseHistory(string(history)) // one that can't be read has no fork
-	fork, found := l.ForkOf(tl)
-	return found && fork >= from
+// probeArchive records what the archive says about the timeline after last.
+func (m *Manager) probeArchive(ctx context.Context, last events.Timeline, f *events.PinFacts) {
+	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
+	defer cancel()
+	path, there := m.Archive.FetchArchived(ctx, m.Config(), pgdata.HistoryFile(last+1))
+	defer func() { _ = os.Remove(path) }()
+	f.Archived, f.TimedOut, f.Fork = there, ctx.Err() != nil, nil
+	history, _ := os.ReadFile(path)
+	lineage, _ := pgdata.ParseHistory(string(history)) // one that can't be read has no fork
+	if fork, found := lineage.ForkOf(last); found {
+		f.Fork = &fork
+	}
+}
+
+// upstreamTimeline returns 0 if there is no upstream, or if it does not answer.
+func (m *Manager) upstreamTimeline(ctx context.Context, upstream *events.Upstream) events.Timeline {
+	if upstream != nil {
+		if up, err := m.IdentifyUpstream(ctx, m.Config(), *upstream); err == nil {
+			return up.Timeline
+		}
+	}
+	return 0
 }
 
 func (m *Manager) warnForeignTimeline(otherTimeline, pin events.Timeline) {
@@ -87,17 +95,13 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure err
 	if found == nil || !o.Standby || !m.PollsSlowly() {
 		return 0
 	}
-	otherTimeline, pin := events.Timeline(spec.Atoi(found[1])), m.KnownControl().Timeline()
-	if o.Upstream != nil {
-		up, err := m.IdentifyUpstream(ctx, m.Config(), *o.Upstream)
-		if err != nil {
-			return 0
-		}
-		pin = up.Timeline
+	f := events.PinFacts{
+		Refused: events.Timeline(spec.Atoi(found[1])), Local: m.KnownControl().Timeline(),
+		Follows: o.Upstream != nil, Upstream: m.upstreamTimeline(ctx, o.Upstream),
 	}
-	if pin >= otherTimeline {
-		return 0 // it is the cluster's, and this member has diverged from it
+	pin := instance.RulesOf(ctx).Pin(f)
+	if pin != 0 {
+		m.warnForeignTimeline(f.Refused, pin)
 	}
-	m.warnForeignTimeline(otherTimeline, pin)
 	return pin
 }

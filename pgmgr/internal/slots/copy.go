@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -85,7 +86,7 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 			return err
 		}
 		cfg := m.Config()
-		if o.failover && failover == SeedThem { // take no hold, because nothing would ever release it
+		if !instance.RulesOf(ctx).Hold(events.HoldFacts{Slot: slot.Name, Synced: o.failover && failover == SeedThem}) {
 			return stageSlot(cfg, slot.Name, o)
 		}
 		hold, err := holdCatalog(ctx, cfg, primary, there, slot.Name)
@@ -350,13 +351,12 @@ func installSlot(c spec.Config, name string, control pgdata.Control, params map[
 // that, only the primary's own slot retained rows, and only for changes that its consumer had not confirmed.
 func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream, slot, through string) (from events.LSN, err error) {
 	err = m.withPrimary(ctx, "check the copy of slot "+slot, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
-		const xmin = "SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL"
-		kept, err := session.Column(ctx, there, xmin, through)
-		if err != nil || len(kept) == 0 {
+		kept, err := catalogXmin(ctx, there, through)
+		if err != nil {
 			return err
 		}
-		needed, err := session.Column(ctx, here, xmin, slot)
-		if err != nil || len(needed) == 0 || xidBefore(needed[0], kept[0]) {
+		needed, err := catalogXmin(ctx, here, slot)
+		if err != nil || instance.RulesOf(ctx).Hold(events.HoldFacts{Slot: slot, Needed: needed, Kept: kept}) {
 			return err
 		}
 		m.holds.keep(slot, nil)
@@ -370,9 +370,12 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 	return from, err
 }
 
-// xidBefore compares transaction ids in PostgreSQL's text form, allowing for wraparound.
-func xidBefore(a, b string) bool {
-	x, _ := strconv.ParseUint(a, 10, 32)
-	y, _ := strconv.ParseUint(b, 10, 32)
-	return int32(uint32(x)-uint32(y)) < 0
+// catalogXmin returns 0 if the slot has none, or does not exist.
+func catalogXmin(ctx context.Context, conn *pgconn.PgConn, slot string) (uint32, error) {
+	r, err := session.Row(ctx, conn, "SELECT (SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = $1)", slot)
+	if err != nil {
+		return 0, err
+	}
+	xid, _ := strconv.ParseUint(r[0], 10, 32)
+	return uint32(xid), nil
 }
