@@ -113,6 +113,10 @@ const (
 	killNode   = "allow lost rows; kill node of primary; wait ttl+2s; start agent of primary"
 	stopAgent  = "stop agent of primary; " + writes + "; start agent of primary"
 	writes     = "wait for writes are acknowledged within 2ttl+120s"
+	// byHand is a switchover of the same servers under the same clients, while the agents use no CPU time.
+	byHand = "pause the cluster; freeze agent of primary; freeze agent of replica; freeze agent of other; " +
+		"switch from primary to replica by hand within 120s; " + writes +
+		"; thaw agent of primary; thaw agent of replica; thaw agent of other; wait 3s; resume the cluster"
 	// afterLease waits for what happens only when a lease ends.
 	afterLease = "; wait ttl+1s"
 )
@@ -121,6 +125,7 @@ func outageLines(ttl time.Duration) []outageLine {
 	const safe = "0 rows lost, never two writable"
 	return []outageLine{
 		{"switchover", "≤ 300 ms", 300 * time.Millisecond, floorSwitchover, switchover + "; wait 2s"},
+		{"switchover by hand, with frozen agents", "(the same servers)", 0, "", byHand},
 		{"postmaster SIGKILL, agent alive, idle database", "≤ 1 s", time.Second, floorCrash, crash + afterLease},
 		{"clean agent stop at the primary", "≤ 500 ms", 500 * time.Millisecond, floorStop,
 			"stop agent of primary; wait ttl+2s; start agent of primary"},

@@ -40,6 +40,8 @@ type SpeedResult struct {
 	Failovers int `json:"failovers"`
 	// Violations lists those of the judge and of the profile, and the reasons why trials could not run.
 	Violations []string `json:"violations,omitempty"`
+	// Steps says where the time of a planned change went.
+	Steps string `json:"steps,omitempty"`
 	// Load is the highest load average at the end of a trial.
 	Load float64 `json:"load_average"`
 }
@@ -82,6 +84,7 @@ func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox
 	}
 	s := newSession(o.Options)
 	defer func() { err = errors.Join(err, s.Close(false)) }()
+	var steps breakdown
 	for i := range o.Runs {
 		r, err := trial(ctx, s, row.name, row.steps, o.Store, program)
 		if err != nil {
@@ -97,6 +100,12 @@ func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox
 		result.Stopped, result.Load = append(result.Stopped, stopped), max(result.Load, reporting.LoadAverage())
 		if r.Recovery > 0 {
 			result.Recovery = append(result.Recovery, r.Recovery)
+		}
+		if row.planned && program == sandbox.Regent {
+			if err := steps.add(s.Cluster(), r); err != nil {
+				return result, err
+			}
+			result.Steps = steps.String()
 		}
 		if row.faultless {
 			result.Failovers = r.Failovers
@@ -131,6 +140,14 @@ func (r SpeedResult) cell() string {
 		text += fmt.Sprintf(", **%d violations**", len(r.Violations))
 	}
 	return text
+}
+
+// against compares the median with that of the floor, if that was measured.
+func (r SpeedResult) against(floor *SpeedResult) string {
+	if floor == nil || len(floor.Stopped) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.1f × the floor (goal: %d ×); ", float64(median(r.Stopped))/float64(median(floor.Stopped)), timesFloor)
 }
 
 // verdict compares Regent's result with the row's goal. patroni is nil if it wasn't run.
@@ -184,6 +201,9 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 			regent.Load)
 	}
 	for _, r := range results {
+		if r.Steps != "" {
+			reporting.Printf(w, "\n* `%s`: %s%s\n", r.Row, r.against(find(floorRow, sandbox.Regent)), r.Steps)
+		}
 		if len(r.Violations) > 0 {
 			reporting.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
 		}

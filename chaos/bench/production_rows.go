@@ -12,6 +12,8 @@ type speedRow struct {
 	// measured.
 	limit                  time.Duration
 	byMedian, beatsPatroni bool
+	// planned rows are compared with the floor, and broken down by step.
+	planned bool
 	// dirty means that all pages are dirty when the row begins.
 	dirty bool
 	// faultless means that the row counts failovers during one long trial. It runs only when it is named.
@@ -20,6 +22,8 @@ type speedRow struct {
 	notPatroni string
 	steps      string // see live.Compose
 }
+
+const floorRow = "floor"
 
 // These rows need something from the caller.
 const (
@@ -40,8 +44,12 @@ func speedRows(busy time.Duration) []speedRow {
 		stays    = "expect timeline is the one it was; expect server of primary is the one it was"
 	)
 	return []speedRow{
-		{name: "switchover", what: "switchover under load", goal: quick, limit: 600 * ms, byMedian: true, steps: handOver},
-		{name: "stop", what: "clean stop of the agent under load", goal: quick, limit: 600 * ms, byMedian: true, steps: stopAgent},
+		{name: floorRow, what: "the floor: switchover by hand under load, with frozen agents", goal: "no goal",
+			notPatroni: "does not apply", steps: byHand},
+		{name: "switchover", what: "switchover under load", goal: quick, limit: 600 * ms, byMedian: true, planned: true,
+			steps: handOver},
+		{name: "stop", what: "clean stop of the agent under load", goal: quick, limit: 600 * ms, byMedian: true, planned: true,
+			steps: stopAgent},
 		{name: "switchover-checkpoint", what: "switchover while a checkpoint is slow", goal: faster, limit: 1500 * ms,
 			beatsPatroni: true, dirty: true, steps: handOver},
 		{name: "stop-checkpoint", what: "clean stop of the agent while a checkpoint is slow", goal: faster, limit: 1500 * ms,

@@ -44,3 +44,17 @@ func TestSpeedIsComparedWithItsGoal(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlannedChangeIsComparedWithTheFloor(t *testing.T) {
+	planned := SpeedResult{Row: "stop", Program: sandbox.Regent, Stopped: []time.Duration{3 * time.Second}, Steps: "the steps"}
+	for want, floor := range map[string][]time.Duration{
+		"* `stop`: 1.5 × the floor (goal: 2 ×); the steps": {time.Second, 2 * time.Second, 9 * time.Second},
+		"* `stop`: the steps":                              nil,
+	} {
+		var table strings.Builder
+		SpeedTable(&table, []SpeedResult{{Row: floorRow, Program: sandbox.Regent, Stopped: floor}, planned})
+		if !strings.Contains(table.String(), want) {
+			t.Errorf("no %q in\n%s", want, table.String())
+		}
+	}
+}

@@ -42,6 +42,8 @@ func processVerbs() []Verb {
 		{Kinds: on, Form: "promote NODE behind the agent's back writing COUNT rows", do: promoteBehind,
 			Doc: "Calls `pg_promote()` and inserts rows as soon as the server accepts them. Ends when they are written, or when the server is " +
 				"stopped."},
+		{Kinds: on, Form: "switch from NODE to NODE by hand", do: switchByHand,
+			Doc: "Shuts the primary down, and promotes the standby as soon as it has all WAL, without the agents. Pause the cluster first."},
 		{Kinds: on, Form: "write COUNT rows at NODE", do: writeAt,
 			Doc: "Inserts rows into the script's own table, over a direct connection to that member."},
 		{Kinds: on, Form: "write rows at NODE until its disk is full", do: writeUntilFull,
