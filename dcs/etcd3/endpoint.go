@@ -59,6 +59,9 @@ const (
 	probeMax     = 3 * time.Second
 )
 
+// window is the size of HTTP/2's flow control windows. Unless it is fixed, gRPC follows each answer with a ping to estimate it.
+const window = 4 << 20
+
 func newEndpoint(raw string, secured *tls.Config) (*endpoint, error) {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{raw}, TLS: secured, Logger: zap.NewNop(),
@@ -70,6 +73,7 @@ func newEndpoint(raw string, secured *tls.Config) (*endpoint, error) {
 			grpc.WithDisableRetry(),
 			grpc.WithContextDialer(dial.TCP),
 			grpc.WithIdleTimeout(0),
+			grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff:           backoff.Config{BaseDelay: redialMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: redialMax},
 				MinConnectTimeout: handshakeMax,
