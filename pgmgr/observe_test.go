@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -214,6 +215,35 @@ func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
 	}
 	if a.observe(); !a.ProbeSession(a.ctx()).Full {
 		t.Error("the server is not full")
+	}
+}
+
+func TestTheLoginProbeCostsAServerWithoutTLSOneConnection(t *testing.T) {
+	t.Parallel()
+	a := nodeOn(t, "a", pgtest.DataDir(t), func(cfg *spec.Config) {
+		cfg.LocalHost, cfg.Superuser.SSLMode, cfg.Parameters["log_connections"] = "127.0.0.1", "", "on"
+	}).startPrimary()
+	a.observe()
+	from := disk.Size(a.config().LogFile())
+	a.ProbeSession(a.ctx())
+	log, err := os.ReadFile(a.config().LogFile())
+	a.must("read the log", err)
+	if said := string(log[from:]); strings.Count(said, "connection received") != 1 || !strings.Contains(said, "connection authorized") {
+		t.Errorf("the server logged:\n%s", said)
+	}
+}
+
+// The monitoring query calls functions that fail once recovery has ended.
+func TestAServerAnswersThroughoutItsPromotion(t *testing.T) {
+	t.Parallel()
+	b := replicaOf(t, "b", newNode(t, "a").startPrimary())
+	b.observe()
+	b.sql("SELECT pg_promote(false)")
+	for recovering := true; recovering; {
+		st := b.observe()
+		if recovering = st.InRecovery; !st.Ready {
+			t.Fatalf("no answer: %s", st.Why)
+		}
 	}
 }
 

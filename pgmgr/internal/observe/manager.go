@@ -22,6 +22,6 @@ type Manager struct {
 	Standstills standstills
 	recovery    recoveryWatch
 	replayEnd   replayEnd
-	// usedUp is whether max_connections was used up at the last observation.
-	usedUp atomic.Bool
+	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
+	usedUp, noTLS atomic.Bool
 }

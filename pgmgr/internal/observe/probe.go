@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -28,7 +29,7 @@ type Admission struct {
 	Writing bool
 	// Blocked is what holds up the login, if that is a lock or concerns only the agent's database. That is no fault.
 	Blocked string
-	// Full is true if max_connections is used up for ordinary roles.
+	// Full is true if max_connections was used up for ordinary roles at the last observation, or is for the agent now.
 	Full bool
 }
 
@@ -36,6 +37,9 @@ type Admission struct {
 // ends early if the server shows another sign of work.
 func (m *Manager) ProbeSession(ctx context.Context) Admission {
 	s := session.Local(m.Config(), session.AppMonitor)
+	if m.noTLS.Load() && cmp.Or(s.As.SSLMode, "prefer") == "prefer" {
+		s.As.SSLMode = "disable" // pgconn would ask for TLS on a connection of its own, which costs the server a second process
+	}
 	cfg, err := s.PgConfig()
 	if err != nil {
 		return Admission{}
