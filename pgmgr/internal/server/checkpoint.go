@@ -15,15 +15,14 @@ import (
 )
 
 // shortCheckpoint is the duration of a checkpoint that leaves almost nothing for the shutdown checkpoint to write.
-const shortCheckpoint = 300 * time.Millisecond
+const shortCheckpoint = 50 * time.Millisecond
+
+const checkpointSQL = "SET statement_timeout = 0; CHECKPOINT"
 
 // Checkpoint runs CHECKPOINT and returns when it is complete; on a standby it is a
 // restartpoint. It may take as long as the disk needs: bound it with ctx.
 func (m *Manager) Checkpoint(ctx context.Context) error {
-	return m.WithLocal(ctx, "checkpoint", func(conn *pgconn.PgConn) error {
-		_, err := conn.Exec(ctx, "SET statement_timeout = 0; CHECKPOINT").ReadAll()
-		return err
-	})
+	return m.WithLocal(ctx, "checkpoint", func(conn *pgconn.PgConn) error { return conn.Exec(ctx, checkpointSQL).Close() })
 }
 
 // PrepareStop writes out dirty buffers while the server still accepts clients. They dirty more buffers meanwhile, so it
@@ -37,13 +36,18 @@ func (m *Manager) PrepareStop(ctx context.Context, timeout time.Duration, advanc
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() { cancel(m.watchCheckpointer(ctx, timeout, advanced)) })
+	err := m.WithLocal(ctx, "checkpoint", func(conn *pgconn.PgConn) error { return m.repeatCheckpoint(ctx, conn) })
+	if err != nil && ctx.Err() != nil {
+		return fail.Unknown("checkpoint", context.Cause(ctx))
+	}
+	return err
+}
+
+func (m *Manager) repeatCheckpoint(ctx context.Context, conn *pgconn.PgConn) error {
 	// The first checkpoint may have waited for one that was already running, so its duration does not predict the next.
 	for round, before := 1, time.Duration(0); ; round++ {
 		began := time.Now()
-		if err := m.Checkpoint(ctx); err != nil {
-			if ctx.Err() != nil {
-				return fail.Unknown("checkpoint", context.Cause(ctx))
-			}
+		if err := conn.Exec(ctx, checkpointSQL).Close(); err != nil {
 			return err
 		}
 		took := time.Since(began)

@@ -108,7 +108,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 }
 
 // beforePlannedStop does what can be done while the server still accepts clients. No failure in it prevents the stop.
-// It returns the results of physicalSenders and sendersOf.
+// It returns the results of findSenders.
 func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys, resumable []int) {
 	if !o.Prepared {
 		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
@@ -123,7 +123,7 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standby
 			}
 		}
 	}
-	standbys, resumable = m.physicalSenders(ctx), m.sendersOf(ctx, o.Resumable)
+	standbys, resumable = m.findSenders(ctx, o.Resumable)
 	if o.LastCall != nil {
 		o.LastCall(ctx)
 	}

@@ -4,13 +4,8 @@ import (
 	"context"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -18,52 +13,31 @@ import (
 // their clients have confirmed everything. After the checkpoint the physical ones send the rest of the WAL, which a
 // successor needs.
 
-// sendersWithin limits the query for physical walsenders before a planned stop.
+// sendersWithin limits the query for the walsenders before a planned stop.
 const sendersWithin = time.Second
 
 // streamingTitle matches the title of a physical walsender that has sent something, unless update_process_title is off.
 var streamingTitle = regexp.MustCompile(` streaming [0-9A-F]+/[0-9A-F]+$`)
 
-// physicalSenders asks the server for the pids of its physical walsenders, if their titles don't tell.
-func (m *Manager) physicalSenders(ctx context.Context) (pids []int) {
+// findSenders asks the server for the pids of its physical walsenders, and of those that read the slots, unless the titles
+// show that all are physical. It uses the monitoring session: what clients change during a login would lengthen the shutdown.
+func (m *Manager) findSenders(ctx context.Context, slots []string) (physical, readers []int) {
 	senders := pgproc.OfKind(pgproc.OfServer(m.Config().DataDir), pgproc.KindWALSender)
 	if !slices.ContainsFunc(senders, func(p pgproc.Process) bool { return !streamingTitle.MatchString(p.Title) }) {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
 	defer cancel()
-	err := m.WithLocal(ctx, "list the walsenders", func(conn *pgconn.PgConn) error {
-		found, err := session.Column(ctx, conn, "SELECT pid FROM pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND datid IS NULL")
-		for _, pid := range found {
-			pids = append(pids, spec.Atoi(pid))
-		}
-		return err
-	})
+	r, err := m.Monitor.Ask(ctx, m.Config())
 	if err != nil {
-		m.Log.Debug("cannot query the walsenders; using their titles to tell physical from logical ones", "err", err)
+		m.Log.Debug("cannot query the walsenders; the stop goes by their titles, and waits for all consumers", "err", err)
 	}
-	return pids
-}
-
-// sendersOf asks the server for the pids of the processes that read these slots.
-func (m *Manager) sendersOf(ctx context.Context, slots []string) (pids []int) {
-	if len(slots) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
-	defer cancel()
-	err := m.WithLocal(ctx, "list the consumers", func(conn *pgconn.PgConn) error {
-		found, err := session.Column(ctx, conn, `SELECT active_pid FROM pg_catalog.pg_replication_slots
-			WHERE active AND slot_name::pg_catalog.text = ANY (pg_catalog.string_to_array($1, ','))`, strings.Join(slots, ","))
-		for _, pid := range found {
-			pids = append(pids, spec.Atoi(pid))
+	for _, s := range r.Slots {
+		if s.Active && slices.Contains(slots, s.Name) {
+			readers = append(readers, s.ActivePID)
 		}
-		return err
-	})
-	if err != nil {
-		m.Log.Debug("cannot query the consumers; the stop waits for all of them", "err", err)
 	}
-	return pids
+	return r.PhysicalSenders, readers
 }
 
 // physical reports whether a walsender is known to be physical.
