@@ -58,13 +58,21 @@ func (s *State) routed(tags events.Tags) events.Tags {
 		return tags
 	}
 	tags.ReplicateFrom = s.SiteUpstream
+	if s.SiteUpstream == "" {
+		return withTag(tags, "replicatefrom", nil)
+	}
+	return withTag(tags, "replicatefrom", s.SiteUpstream)
+}
+
+// withTag sets a published tag to a plain value, or removes it if that is nil.
+func withTag(tags events.Tags, name string, value any) events.Tags {
 	var all map[string]json.RawMessage
 	if json.Unmarshal(tags.Raw, &all) != nil || all == nil { // what isn't a mapping is not published
 		all = map[string]json.RawMessage{}
 	}
-	delete(all, "replicatefrom")
-	if s.SiteUpstream != "" {
-		all["replicatefrom"], _ = json.Marshal(s.SiteUpstream) // a string
+	delete(all, name)
+	if value != nil {
+		all[name], _ = json.Marshal(value)
 	}
 	tags.Raw, _ = json.Marshal(all) // its values have just been read
 	return tags

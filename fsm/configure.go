@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/json"
 
 	"github.com/pgregent/regent/events"
 )
@@ -81,15 +80,8 @@ func (s *State) resumesUnderInvalidConfig() bool {
 // the tag, and prefer other members as synchronous standbys. With nosync too, an invalid configuration would leave
 // commits without any synchronous standby.
 func ineligibleTags(tags events.Tags) events.Tags {
-	all := map[string]json.RawMessage{}
-	_ = json.Unmarshal(tags.Raw, &all) // invalid only if there are no tags
-	all["nofailover"] = json.RawMessage("true")
-	raw, err := json.Marshal(all)
-	if err != nil {
-		raw = json.RawMessage(`{"nofailover":true}`)
-	}
-	tags.NoFailover, tags.Raw = true, raw
-	return tags
+	tags.NoFailover = true
+	return withTag(tags, "nofailover", true)
 }
 
 // roleChanged reports whether the server has changed its role, and still runs with the configuration for the old one.

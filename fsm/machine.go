@@ -42,18 +42,3 @@ func (a *arbiter) fire(p Phase, t Trigger) (Phase, error) {
 	}
 	return Phase(a.m.Current()), nil
 }
-
-// why returns the table's sentence for the edge.
-func why(p Phase, t Trigger) string {
-	for _, e := range Table() {
-		if e.Trigger != t {
-			continue
-		}
-		for _, f := range e.From {
-			if f == p {
-				return e.Why
-			}
-		}
-	}
-	return ""
-}

@@ -289,13 +289,9 @@ func (s *State) replayHeld() string {
 // resumedEnd returns until when no member races after maintenance mode. A member that has not heard of the mode's end
 // keeps its primary running without a lease (S11).
 func (s *State) resumedEnd() events.Instant {
-	if s.Pause.Left != nil && s.Store.ResumedAt != 0 {
-		return s.Store.ResumedAt.Add(s.Settings.TTL) // its agent may be about to take charge again
-	}
-	for _, m := range s.view().Members {
-		if m.Pause && m.Name != s.Self && s.Store.ResumedAt != 0 {
-			return s.Store.ResumedAt.Add(s.Settings.TTL)
-		}
+	paused := slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Pause && m.Name != s.Self })
+	if s.Store.ResumedAt != 0 && (paused || s.Pause.Left != nil) { // the agent that left may be about to take charge again
+		return s.Store.ResumedAt.Add(s.Settings.TTL)
 	}
 	return 0
 }

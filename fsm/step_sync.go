@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -277,14 +276,6 @@ func (s *State) syncTags() events.Tags {
 	if s.Sync.LeaveUntil == 0 {
 		return tags
 	}
-	all := map[string]json.RawMessage{}
-	if len(tags.Raw) > 0 && json.Unmarshal(tags.Raw, &all) != nil {
-		return tags // what isn't a mapping is not published either
-	}
-	all["nosync"] = json.RawMessage("true")
-	all["sync_priority"] = json.RawMessage("0")
-	if raw, err := json.Marshal(all); err == nil {
-		tags.Raw, tags.NoSync = raw, true
-	}
-	return tags
+	tags.NoSync = true
+	return withTag(withTag(tags, "nosync", true), "sync_priority", 0)
 }

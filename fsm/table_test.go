@@ -60,11 +60,6 @@ func TestEveryEdgeSaysWhy(t *testing.T) {
 		if !strings.HasSuffix(e.Why, ".") || len(e.Why) < 20 {
 			t.Errorf("%s: %q is no sentence", e.Trigger, e.Why)
 		}
-		for _, p := range e.From {
-			if why(p, e.Trigger) == "" {
-				t.Errorf("no answer to why %s leads out of %s", e.Trigger, p)
-			}
-		}
 	}
 }
 
