@@ -2,10 +2,10 @@ package pgmgr
 
 import (
 	"context"
-	"os"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -67,8 +67,7 @@ func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) {
 //
 // Deprecated: It is not about PostgreSQL, and Regent doesn't use it.
 func WriteDurably(path string, content []byte) error {
-	_, err := atomicfile.Update(path, content, 0o600)
-	return err
+	return disk.WritePrivate(path, content)
 }
 
 // ServerPort returns the port in a data directory's pid file, or 0 if there is none.
@@ -80,6 +79,5 @@ func ServerPort(dir string) int { return spec.ListensAt(dir).Port }
 //
 // Deprecated: Regent keeps subscriptions from running whether there are any or not.
 func MayHaveSubscriptions(dataDir string) bool {
-	info, err := os.Stat(spec.Config{DataDir: dataDir}.DataPath("global/6100")) // after VACUUM FULL it has another name
-	return err != nil || info.Size() > 0
+	return instance.MayHaveSubscriptions(spec.Config{DataDir: dataDir})
 }

@@ -51,23 +51,15 @@ func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	return m, nil
 }
 
-// assemble gives each part the instance, and the parts below it that it calls.
+// assemble takes the parts that a restore needs too, and adds the others.
 func assemble(in *instance.Instance) *Manager {
-	m := &Manager{instance: in, monitor: new(monitor.Monitor)}
-	m.archive = &archive.Manager{Instance: in}
-	m.slots = &slots.Manager{Instance: in}
-	m.retained = &retained.Manager{Instance: in}
-	m.conffile = &conffile.Manager{Instance: in, Archive: m.archive, Monitor: m.monitor}
-	m.server = &server.Manager{Instance: in, Archive: m.archive, Conf: m.conffile, Monitor: m.monitor, Slots: m.slots}
-	m.rejoin = &rejoin.Manager{Instance: in, Archive: m.archive, Conf: m.conffile, Server: m.server}
-	m.create = &create.Manager{Instance: in, Archive: m.archive, Conf: m.conffile, Rejoin: m.rejoin, Server: m.server}
-	m.observe = &observe.Manager{Instance: in, Archive: m.archive, Conf: m.conffile, Monitor: m.monitor, Rejoin: m.rejoin}
-	m.readiness = &readiness.Manager{Instance: in, Conf: m.conffile}
-	m.upgrade = &upgrade.Manager{Instance: in, Retained: m.retained}
-	m.restore = &restore.Manager{
-		Instance: in, Archive: m.archive, Conf: m.conffile, Create: m.create, Retained: m.retained, Upgrade: m.upgrade,
+	r := restore.New(in)
+	return &Manager{
+		instance: in, monitor: r.Conf.Monitor, archive: r.Archive, conffile: r.Conf, slots: r.Create.Server.Slots, server: r.Create.Server,
+		rejoin: r.Create.Rejoin, create: r.Create, retained: r.Retained, upgrade: r.Upgrade, restore: r,
+		observe:   &observe.Manager{Instance: in, Archive: r.Archive, Conf: r.Conf, Monitor: r.Conf.Monitor, Rejoin: r.Create.Rejoin},
+		readiness: &readiness.Manager{Instance: in, Conf: r.Conf},
 	}
-	return m
 }
 
 // Close closes the Manager's connections. The server is left alone.

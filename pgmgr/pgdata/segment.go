@@ -52,9 +52,8 @@ func (c Control) SegmentStart(name string) (events.LSN, bool) {
 	if len(name) != 24 {
 		return 0, false
 	}
-	high, errHigh := strconv.ParseUint(name[8:16], 16, 32)
-	low, errLow := strconv.ParseUint(name[16:], 16, 32)
-	return events.LSN(high<<32 + low*uint64(c.WALSegmentSize)), errHigh == nil && errLow == nil
+	start, err := SegmentStart(name, uint64(c.WALSegmentSize))
+	return events.LSN(start), err == nil
 }
 
 // LastWritten estimates where the WAL ends by the segment that was written last. Those with higher names are recycled.

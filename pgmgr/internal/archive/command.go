@@ -106,10 +106,8 @@ func (m *Manager) archiveSetting(ctx context.Context, cfg spec.Config, name stri
 	if value, ok := pgconf.LastSetting(string(auto), name); ok {
 		return value, nil
 	}
-	for given, value := range cfg.OfRole(spec.RolePrimary).Parameters {
-		if strings.EqualFold(given, name) {
-			return value, nil
-		}
+	if value, ok := spec.ParameterIn(cfg.OfRole(spec.RolePrimary).Parameters, name); ok {
+		return value, nil
 	}
 	value, err := m.SettingInFiles(ctx, cfg, name)
 	return strings.TrimPrefix(value, "(disabled)"), err

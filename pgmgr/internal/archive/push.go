@@ -182,17 +182,13 @@ func (m *Manager) staged(ctx context.Context, cfg spec.Config, path string, arch
 		err = archive()
 	}
 	if temporary || !disk.Exists(cfg.WALPath(name)) {
-		return errors.Join(err, os.RemoveAll(statusPath(cfg, name, statusReady)), os.RemoveAll(statusPath(cfg, name, statusDone)),
-			removeIf(temporary, cfg.WALPath(name)))
+		err = errors.Join(err, os.RemoveAll(statusPath(cfg, name, statusReady)), os.RemoveAll(statusPath(cfg, name, statusDone)))
+		if temporary {
+			err = errors.Join(err, os.RemoveAll(cfg.WALPath(name)))
+		}
+		return err
 	}
 	return errors.Join(err, MarkDone(cfg, name))
-}
-
-func removeIf(wanted bool, path string) error {
-	if !wanted {
-		return nil
-	}
-	return os.RemoveAll(path)
 }
 
 // place makes sure that pg_wal has a queued file. temporary is true if the server has no use for it.
@@ -235,7 +231,7 @@ const archiverPoll = 500 * time.Millisecond
 func (m *Manager) awaitArchiver(ctx context.Context, cfg spec.Config, command, name string) error {
 	instance.SignalProcess(cfg, pgproc.KindArchiver, syscall.SIGUSR1)
 	began := time.Now()
-	for asked := began; m.hasArchiver() && routines.Wait(ctx, 20*time.Millisecond) == nil; {
+	for asked := began; m.hasArchiver() && routines.Pause(ctx, 20*time.Millisecond); {
 		if ready := disk.Exists(statusPath(cfg, name, statusReady)); !ready && disk.Exists(statusPath(cfg, name, statusDone)) {
 			return nil
 		} else if !ready {

@@ -287,8 +287,7 @@ func (h WALHistory) Start(name string) (at events.LSN, ok bool) {
 	if !pgdata.SegmentName.MatchString(name) {
 		return 0, false
 	}
-	begins, err := pgdata.SegmentStart(name, uint64(h.Size))
-	return events.LSN(begins), err == nil
+	return pgdata.Control{WALSegmentSize: int(h.Size)}.SegmentStart(name)
 }
 
 // within returns the part of an archived range that belongs to this history.

@@ -80,13 +80,9 @@ type archiveInput struct {
 
 // NoteObservation gives the next survey an observation in which the server answered.
 func (m *Manager) NoteObservation(st events.PostgresState, mode string) {
-	m.archive.seen.Store(archiveInputOf(st, mode))
-}
-
-func archiveInputOf(st events.PostgresState, mode string) *archiveInput {
-	return &archiveInput{
+	m.archive.seen.Store(&archiveInput{
 		mode: mode, pid: st.PID, recovering: st.InRecovery, streaming: st.Streaming, timeline: st.Timeline, flushed: instance.FlushedLSN(st),
-	}
+	})
 }
 
 // SurveyArchive keeps track of what is archived (S43). A standby keeps the segments that are not known to be archived,

@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/pgconf"
-	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -94,22 +93,9 @@ func (s *survey) archiverFailure(ctx context.Context, name string, err error) st
 		log = pgconf.RelativeTo(s.cfg.DataDir, found[0]) // logging_collector is on
 	}
 	if err == nil {
-		err = errors.New(cmp.Or(lastArchiveError(endOf(log)), errArchiverFails.Error()))
+		err = errors.New(cmp.Or(lastArchiveError(disk.ReadEnd(log, 0, 64<<10)), errArchiverFails.Error()))
 	}
 	return fmt.Sprintf("archive %s: %v; PostgreSQL's log is %s", name, err, log)
-}
-
-// endOf returns the last part of a file, or "" if it can't be read.
-func endOf(path string) string {
-	info, err := os.Stat(path)
-	if err != nil {
-		return ""
-	}
-	end := make([]byte, min(info.Size(), 64<<10))
-	if pgdata.ReadAt(path, end, info.Size()-int64(len(end))) != nil {
-		return ""
-	}
-	return string(end)
 }
 
 var archiveCommandFailed = regexp.MustCompile(`archive command (failed with exit code \d+|was terminated by signal \d+)`)

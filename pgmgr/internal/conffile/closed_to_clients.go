@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -72,8 +73,8 @@ func HoldAutoConf(c spec.Config) (changed bool, err error) {
 		}
 	}
 	path := c.DataPath(spec.AutoConf)
-	b, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	b, err := disk.ReadIfThere(path)
+	if err != nil {
 		return false, err
 	}
 	conf := pgconf.WithoutHold(string(b))

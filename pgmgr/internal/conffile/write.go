@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -180,10 +179,7 @@ func RenderConf(c spec.Config, params map[string]string, version int, role spec.
 	fmt.Fprintf(&b, "ident_file = %s\n", pgconf.Quote(cmp.Or(params["ident_file"], c.ConfPath(spec.IdentConf))))
 	b.WriteString(archive.IncludeSpool(c))
 	b.WriteString(recoverySection)
-	recovery := c.Recovery(version, role, up)
-	for _, name := range slices.Sorted(maps.Keys(recovery)) {
-		fmt.Fprintf(&b, "%s = %s\n", name, pgconf.Quote(recovery[name]))
-	}
+	b.WriteString(pgconf.Format(c.Recovery(version, role, up)))
 	return b.String()
 }
 
@@ -204,10 +200,7 @@ func writePassFile(c spec.Config, up events.Upstream) error {
 // agent manages that setting.
 func CleanAutoConf(c spec.Config, held HeldNames) (changed bool, err error) {
 	path := c.DataPath(spec.AutoConf)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return false, nil
-	}
+	b, err := disk.ReadIfThere(path)
 	if err != nil {
 		return false, err
 	}

@@ -178,10 +178,7 @@ func appendBootstrapHBA(c spec.Config) error {
 		return nil
 	}
 	path, added := c.ConfPath(spec.HBAConf), "\n"+conffile.JoinLines(c.BootstrapHBA)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		err = nil // a method may bring no configuration
-	}
+	b, err := disk.ReadIfThere(path)                       // a method may bring no configuration
 	if err != nil || strings.HasSuffix(string(b), added) { // a file outside the data directory keeps the lines of a failed bootstrap
 		return err
 	}

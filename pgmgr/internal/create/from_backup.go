@@ -66,8 +66,8 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 func leftRecovery(c spec.Config) (map[string]string, error) {
 	found := map[string]string{}
 	for _, file := range []string{c.BaseConf(), c.ConfFile(), c.DataPath(spec.AutoConf), c.DataPath(spec.RecoveryConf)} {
-		b, err := os.ReadFile(file)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		b, err := disk.ReadIfThere(file)
+		if err != nil {
 			return nil, fmt.Errorf("find the settings for recovery: %w", err)
 		}
 		for _, name := range pgconf.RecoveryGUCs() {
@@ -126,8 +126,8 @@ func askForRecovery(c spec.Config, version int, recovery map[string]string) erro
 	if RestoreCommand(c, version, recovery) == "" {
 		recovery["restore_command"] = "false" // PostgreSQL requires one; the backup's own WAL has to suffice
 	}
-	old, err := os.ReadFile(c.DataPath(spec.AutoConf))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	old, err := disk.ReadIfThere(c.DataPath(spec.AutoConf))
+	if err != nil {
 		return err
 	}
 	conf := strings.TrimRight(string(old), "\n") + "\n"

@@ -23,6 +23,26 @@ func WritePrivate(path string, content []byte) error {
 	return err
 }
 
+// ReadIfThere reads a file. A missing one counts as empty.
+func ReadIfThere(path string) ([]byte, error) {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	return b, err
+}
+
+// ReadEnd returns at most the last limit bytes of a file, and none before the offset. It is "" if they can't be read.
+func ReadEnd(path string, offset, limit int64) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }()
+	b, _ := io.ReadAll(io.NewSectionReader(f, max(offset, Size(path)-limit), limit))
+	return string(b)
+}
+
 // Exists reports whether path exists. Any error other than "not found" counts as true, which is the safe choice for
 // signal files and the like.
 func Exists(path string) bool {

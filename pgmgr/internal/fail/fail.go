@@ -88,8 +88,6 @@ func OrClassed(class error, op string, err error) error {
 // FromKeeper translates an error of the keeper's client.
 func FromKeeper(op string, err error) error {
 	switch {
-	case err == nil:
-		return nil
 	case errors.Is(err, keeper.ErrRefused):
 		return Refused(op, err)
 	case errors.Is(err, keeper.ErrUnavailable):

@@ -104,10 +104,7 @@ func (in *Instance) MustReach(ctx context.Context, want events.LSN) (events.LSN,
 
 // ReadIdentity returns "" if the file is missing, or belongs to another member.
 func ReadIdentity(c spec.Config) (events.DataID, error) {
-	text, err := os.ReadFile(IdentityPath(c))
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
+	text, err := disk.ReadIfThere(IdentityPath(c))
 	id, name, _ := strings.Cut(strings.TrimSuffix(string(text), "\n"), " ")
 	if name != c.Name {
 		return "", err

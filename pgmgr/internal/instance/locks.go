@@ -58,7 +58,7 @@ func (in *Instance) EnterDataDir(cfg spec.Config) (*os.File, error) {
 // WithoutCommands ends the commands that run in the data directory, and lets none start until do returns.
 func (in *Instance) WithoutCommands(ctx context.Context, do func() error) error {
 	in.Interruptions.Add(1)
-	for began := time.Now(); in.isPushing() && time.Since(began) < commandGrace && routines.Wait(ctx, lockRetry) == nil; {
+	for began := time.Now(); in.isPushing() && time.Since(began) < commandGrace && routines.Pause(ctx, lockRetry); {
 	}
 	lock, err := in.lockAgainstAll(ctx, commandLock)
 	if err != nil {

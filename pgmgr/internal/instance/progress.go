@@ -201,7 +201,7 @@ func (in *Instance) Weigh(ctx context.Context, total int64) (end func()) {
 	var work sync.WaitGroup
 	work.Go(func() {
 		dir, before := in.Config().DataDir, int64(-1)
-		for rest := time.Duration(0); routines.Wait(ctx, rest) == nil; {
+		for rest := time.Duration(0); routines.Pause(ctx, rest); {
 			began, size := time.Now(), int64(0)
 			for _, root := range append(TablespacesOf(dir), dir) {
 				size += disk.SizeOf(ctx, root)

@@ -60,9 +60,8 @@ func (in *Instance) socketDirs(ctx context.Context) []string {
 	if stale(ctx, cfg.DataPath("postmaster.pid"), cfg.DataDir) {
 		// The directories may be set in files that the agent does not write. Unreadable files will fail the start, which
 		// reports why.
-		args := []string{"-D", cfg.DataDir, "--config-file=" + cfg.ConfFile(), "-C", "unix_socket_directories"}
-		if out, err := in.Run(ctx, Tool{Name: "postgres", Args: args}); err == nil {
-			lists = append(lists, LastLines(out, 1))
+		if list, err := in.SettingInFiles(ctx, cfg, "unix_socket_directories"); err == nil {
+			lists = append(lists, list)
 		}
 	}
 	var dirs []string

@@ -64,11 +64,7 @@ func parseVersion(out string) (int, error) {
 	if match == nil {
 		return 0, fmt.Errorf("unexpected answer to postgres --version: %q", strings.TrimSpace(out))
 	}
-	major, err := strconv.Atoi(match[1])
-	if err != nil {
-		return 0, fmt.Errorf("parse version: %w", err)
-	}
-	return major*10000 + spec.Atoi(match[2]), nil
+	return spec.Atoi(match[1])*10000 + spec.Atoi(match[2]), nil
 }
 
 // CheckDataVersion refuses a data directory of another major version.

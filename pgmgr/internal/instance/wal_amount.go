@@ -41,9 +41,6 @@ func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, 
 		h.Sure = max(h.Sure, c.MinRecoveryLSN)
 	}
 	h.End = h.Sure
-	if c.WALSegmentSize <= 0 {
-		return h, fail.Broken("find the end of WAL", errors.New("the control file has no WAL segment size"))
-	}
 	names, err := WALFrom(cfg, c, h.Sure)
 	if err != nil {
 		return h, fail.Broken("find the end of WAL", err)

@@ -39,8 +39,8 @@ func (in *Instance) WALOutside(empty bool) (string, error) {
 	}
 	dir := LinkedWAL(cfg)
 	if k, marked := in.Marked(); dir == "" && (empty || marked && k.Disposable()) {
-		b, err := os.ReadFile(WALLinkPath(cfg))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		b, err := disk.ReadIfThere(WALLinkPath(cfg))
+		if err != nil {
 			return "", fail.Unavailable("find the WAL directory", err)
 		}
 		dir = string(b)

@@ -30,7 +30,7 @@ func (in *Instance) CrashedLSN(ctx context.Context) (end, idle events.LSN, err e
 	if c.State == pgdata.StateShutDown {
 		return in.ShutdownLSN(ctx) // its recovery had ended when it was told to stop
 	}
-	if c.WasStandby() || c.WALSegmentSize <= 0 {
+	if c.WasStandby() {
 		return 0, 0, fail.Refused(op, fmt.Errorf("the control file says %q", c.State))
 	}
 	names, err := WALFrom(in.Config(), c, c.CheckpointLSN)
@@ -42,11 +42,7 @@ func (in *Instance) CrashedLSN(ctx context.Context) (end, idle events.LSN, err e
 		if r.End == 0 {
 			continue // the segment is preallocated, or holds only the tail of an earlier record
 		}
-		tl, err := strconv.ParseUint(name[:8], 16, 32)
-		if err != nil {
-			return 0, 0, fail.OrClassed(fail.ErrBroken, op, err)
-		}
-		c.CheckpointTL = events.Timeline(tl)
+		c.CheckpointTL = pgdata.ParseTimelineHex(name[:8])
 		if h, ok := pgdata.ReadRecordHeader(in.Config().DataDir, c, r.Start); ok && h.Idle() {
 			return r.End, pgdata.IdleFrom(in.Config().DataDir, c, r.Start), nil
 		}
@@ -159,18 +155,15 @@ func WALFrom(c spec.Config, control pgdata.Control, from events.LSN) ([]string, 
 	if err != nil {
 		return nil, fmt.Errorf("list WAL: %w", err)
 	}
-	size := uint64(control.WALSegmentSize)
+	size := events.LSN(control.WALSegmentSize)
 	var names []string
 	for _, e := range entries {
-		if !pgdata.SegmentName.MatchString(e.Name()) {
-			continue
-		}
-		begins, err := pgdata.SegmentStart(e.Name(), size)
-		if err != nil || begins+size <= uint64(from) {
+		begins, _ := control.SegmentStart(e.Name())
+		if !pgdata.SegmentName.MatchString(e.Name()) || begins+size <= from {
 			continue
 		}
 		page := make([]byte, 16) // magic, flags, timeline, address
-		if pgdata.ReadAt(filepath.Join(dir, e.Name()), page, 0) == nil && binary.NativeEndian.Uint64(page[8:]) == begins {
+		if pgdata.ReadAt(filepath.Join(dir, e.Name()), page, 0) == nil && binary.NativeEndian.Uint64(page[8:]) == uint64(begins) {
 			names = append(names, e.Name())
 		}
 	}

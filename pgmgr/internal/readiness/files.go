@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -189,10 +190,7 @@ func AlterSystemWins(name string) bool {
 
 // AlteredValue is the value that ALTER SYSTEM has given a parameter in a data directory.
 func AlteredValue(dataDir, name string) (value string, set bool, err error) {
-	text, err := os.ReadFile(filepath.Join(dataDir, spec.AutoConf))
-	if errors.Is(err, os.ErrNotExist) {
-		return "", false, nil
-	}
+	text, err := disk.ReadIfThere(filepath.Join(dataDir, spec.AutoConf))
 	value, set = pgconf.LastSetting(string(text), name)
 	return value, set, err
 }

@@ -38,9 +38,6 @@ const (
 func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
 	g := events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
 	c, err := m.Control(ctx)
-	if err == nil && c.WALSegmentSize <= 0 {
-		err = errors.New("the control file has no WAL segment size")
-	}
 	var names []string
 	if err == nil {
 		names, err = instance.WALFrom(m.Config(), c, d.ForkLSN)

@@ -47,7 +47,7 @@ func watched(ctx context.Context, stalled func(context.Context) error, work func
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		for routines.Wait(ctx, stallPoll) == nil {
+		for routines.Pause(ctx, stallPoll) {
 			if why := stalled(ctx); why != nil && ctx.Err() == nil {
 				stall = why
 				cancel(why)

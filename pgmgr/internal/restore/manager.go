@@ -2,8 +2,6 @@
 package restore
 
 import (
-	"log/slog"
-
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/create"
@@ -13,7 +11,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/slots"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/internal/upgrade"
 )
 
@@ -27,9 +24,8 @@ type Manager struct {
 	Upgrade  *upgrade.Manager
 }
 
-// offline returns a Manager without a keeper, for data that no agent serves.
-func offline(cfg spec.Config, log *slog.Logger) *Manager {
-	in := instance.Offline(cfg, log)
+// New returns a Manager with all the parts below it. Each gets the instance, and the parts that it calls.
+func New(in *instance.Instance) *Manager {
 	m := &Manager{Instance: in, Archive: &archive.Manager{Instance: in}, Retained: &retained.Manager{Instance: in}}
 	m.Conf = &conffile.Manager{Instance: in, Archive: m.Archive, Monitor: new(monitor.Monitor)}
 	srv := &server.Manager{Instance: in, Archive: m.Archive, Conf: m.Conf, Monitor: m.Conf.Monitor, Slots: &slots.Manager{Instance: in}}

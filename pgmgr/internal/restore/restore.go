@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -206,7 +205,7 @@ func (m *Manager) recordRestore(ctx context.Context, cfg spec.Config, left event
 
 // replayed returns a function that reports how much WAL a recovery has replayed, from the startup process's title.
 func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() instance.Headway {
-	title := regexp.MustCompile(`(?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})`)
+	title := regexp.MustCompile(`(?:recovering|waiting for) ([0-9A-F]{24})`)
 	control, _ := m.Control(ctx) // without it no progress is reported
 	if target, err := events.ParseLSN(o.Target); err == nil && o.By == "lsn" {
 		o.End = target
@@ -214,10 +213,9 @@ func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() 
 	h := instance.Headway{Step: "replaying WAL", Of: max(int64(o.End)-int64(control.CheckpointLSN), 0)}
 	return func() instance.Headway {
 		for _, pid := range pgproc.WorkingIn(m.Config().DataDir) {
-			line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have ended
-			if at := title.FindStringSubmatch(string(line)); at != nil && control.WALSegmentSize > 0 {
-				lsn := int64(pgdata.ParseTimelineHex(at[1]))<<32 + int64(pgdata.ParseTimelineHex(at[2]))*int64(control.WALSegmentSize)
-				h.Bytes = max(h.Bytes, lsn-int64(control.CheckpointLSN))
+			if at := title.FindStringSubmatch(pgproc.TitleOf(pid)); at != nil && control.WALSegmentSize > 0 {
+				lsn, _ := control.SegmentStart(at[1])
+				h.Bytes = max(h.Bytes, int64(lsn)-int64(control.CheckpointLSN))
 			}
 		}
 		return h

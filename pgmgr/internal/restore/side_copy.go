@@ -96,7 +96,7 @@ func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logge
 	}
 	production := c
 	production.RunDir = "/" // the working directory of its tools
-	asker := offline(production, log)
+	asker := New(instance.Offline(production, log))
 	plan, err := asker.PlanRestore(ctx, o.RestoreOptions, nil)
 	if err == nil {
 		side.Bootstrap, err = sideMethod(c, plan.method, o.Dir)
@@ -108,7 +108,7 @@ func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logge
 			err = errors.New(f.Problems[0])
 		}
 	}
-	return &sideCopy{Manager: offline(side, log), production: asker, options: o, plan: plan}, err
+	return &sideCopy{Manager: New(instance.Offline(side, log)), production: asker, options: o, plan: plan}, err
 }
 
 // Claim creates the copy's directories. Of two restores into the same directory, only one succeeds.

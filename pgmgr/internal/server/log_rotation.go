@@ -22,7 +22,7 @@ const (
 
 // KeepLogShort rotates the server's output until ctx ends, so that it cannot fill the disk.
 func (m *Manager) KeepLogShort(ctx context.Context) {
-	for routines.Wait(ctx, serverLogPoll) == nil {
+	for routines.Pause(ctx, serverLogPoll) {
 		if err := RotateLog(m.Config().LogFile(), serverLogMax); err != nil {
 			m.Log.Warn("the older part of PostgreSQL's log is lost", "err", err)
 		}

@@ -1,10 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -233,7 +233,7 @@ func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
 		return fail.Refused(op, errors.New("it comes from a base backup or a rewind, so it has to be promoted"))
 	}
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
-		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.Remove(filepath.Join(dir, name)); err != nil {
 			return fail.Unavailable(op, err)
 		}
 	}
@@ -352,19 +352,7 @@ func (m *Manager) notReady(ctx context.Context, op string, last error) error {
 
 // LogSince is the end of what was logged after the file had the given size.
 func LogSince(path string, size int64) string {
-	f, err := os.Open(path)
-	if err != nil {
-		return "it left no log"
-	}
-	defer func() { _ = f.Close() }()
-	if now := disk.Size(path); now-size > logKept {
-		size = now - logKept
-	}
-	b, err := io.ReadAll(io.NewSectionReader(f, size, logKept))
-	if err != nil || len(b) == 0 {
-		return "it left no log"
-	}
-	return instance.LastLines(string(b), 6)
+	return cmp.Or(instance.LastLines(disk.ReadEnd(path, size, logKept), 6), "it left no log")
 }
 
 // PollsSlowly reports whether a standby waits PostgreSQL's default wal_retrieve_retry_interval before it retries its

@@ -252,7 +252,7 @@ func awaitReceived(ctx context.Context, conn *pgconn.PgConn, to events.LSN, tl e
 			return errors.New("this member doesn't stream the primary's timeline")
 		case err == nil && r[0] == "t":
 			return nil
-		case routines.Wait(ctx, 20*time.Millisecond) != nil:
+		case !routines.Pause(ctx, 20*time.Millisecond):
 			return errors.New("its consumer is ahead of this member")
 		case err != nil:
 			return err

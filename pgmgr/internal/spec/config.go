@@ -236,10 +236,7 @@ func defaultSocketDir() string {
 
 // PassFile returns the password file of primary_conninfo.
 func (c Config) PassFile() string {
-	if c.PgPassFile == "" {
-		return filepath.Join(c.RunDir, "pgpass")
-	}
-	return c.PgPassFile
+	return cmp.Or(c.PgPassFile, filepath.Join(c.RunDir, "pgpass"))
 }
 
 // StartLimit is StartTimeout or its default.

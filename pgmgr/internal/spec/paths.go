@@ -2,7 +2,6 @@ package spec
 
 import (
 	"cmp"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,8 +48,8 @@ func (c Config) ConfApart() bool { return filepath.Clean(c.ConfPath("")) != file
 // are not read: Regent and Patroni both write the settings in question after the include.
 func (c Config) WrittenSetting(name string) (string, error) {
 	for _, file := range []string{c.DataPath(AutoConf), c.ConfFile()} {
-		b, err := os.ReadFile(file)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		b, err := disk.ReadIfThere(file)
+		if err != nil {
 			return "", err
 		}
 		if value, ok := pgconf.LastSetting(string(b), name); ok {

@@ -3,7 +3,6 @@ package spec
 import (
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 )
 
@@ -17,16 +16,12 @@ type Listening struct {
 // ListensAt reads from postmaster.pid where the server listens, or listened when the host failed. That differs from the
 // configuration while a restart is pending.
 func ListensAt(dir string) Listening {
-	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
-	if err != nil {
-		return Listening{}
-	}
-	lines := strings.Split(string(b), "\n") // pid, directory, start time, port, socket directory, address (pidfile.h)
+	lines := pidLines(dir)
 	if len(lines) < 4 {
 		return Listening{}
 	}
-	port, err := strconv.Atoi(strings.TrimSpace(lines[3]))
-	if err != nil || port < 1 || port > 65535 {
+	port := Atoi(strings.TrimSpace(lines[3]))
+	if port < 1 || port > 65535 {
 		return Listening{}
 	}
 	at := Listening{Port: port}
@@ -37,24 +32,18 @@ func ListensAt(dir string) Listening {
 }
 
 // PIDFile is the pid in postmaster.pid, 0 if there is none.
-func PIDFile(dir string) int {
-	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
-	if err != nil {
-		return 0
-	}
-	first, _, _ := strings.Cut(string(b), "\n")
-	pid, err := strconv.Atoi(strings.TrimSpace(first))
-	if err != nil {
-		return 0
-	}
-	return pid
+func PIDFile(dir string) int { return Atoi(strings.TrimSpace(pidLines(dir)[0])) }
+
+// pidLines returns the lines of postmaster.pid: pid, directory, start time, port, socket directory, address (pidfile.h).
+func pidLines(dir string) []string {
+	b, _ := os.ReadFile(filepath.Join(dir, "postmaster.pid")) // a missing file has one empty line
+	return strings.Split(string(b), "\n")
 }
 
 // Starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
 // connect instead would put a FATAL line into its log each time.
 func Starting(dataDir string, pid int) bool {
 	const statusLine = 7 // pidfile.h
-	b, _ := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
-	lines := strings.Split(string(b), "\n")
+	lines := pidLines(dataDir)
 	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == "starting"
 }

@@ -97,8 +97,8 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 
 // set overrides settings, in the file that is read last.
 func (t *trial) set(settings map[string]string) error {
-	old, err := os.ReadFile(t.Config().DataPath(spec.AutoConf))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	old, err := disk.ReadIfThere(t.Config().DataPath(spec.AutoConf))
+	if err != nil {
 		return err
 	}
 	return disk.WritePrivate(t.Config().DataPath(spec.AutoConf), []byte(string(old)+"\n"+pgconf.Format(settings)))
