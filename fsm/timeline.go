@@ -25,29 +25,6 @@ func (s *State) LastTimeline() events.Timeline {
 	return last
 }
 
-// TimelineToPin returns the timeline to pin a starting standby to, or 0 if it may follow the latest one. It is asked
-// before the start, and again if PostgreSQL refuses to start because of a timeline.
-func TimelineToPin(f events.PinFacts) events.Timeline {
-	switch {
-	case f.Refused != 0:
-		pin := f.Local
-		if f.Follows {
-			pin = f.Upstream
-		}
-		if pin >= f.Refused {
-			return 0 // it is the cluster's, and this member has diverged from it
-		}
-		return pin
-	case !f.Archived && !f.TimedOut: // without an answer the standby is pinned, which at worst costs a restart
-		return 0
-	case !f.Follows && f.Fork != nil && *f.Fork >= f.Position:
-		// Such a history discards no known WAL, and may be the cluster's after all: a DCS that was recovered from a member
-		// that had been down does not know of later failovers.
-		return 0
-	}
-	return max(f.Cluster, f.Local, f.Upstream) // local WAL may hold acknowledged commits, whatever the DCS says
-}
-
 // outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
 func (s *State) outlivedPin() bool {
 	leader, _ := s.view().Member(s.leader().Name)

@@ -28,8 +28,7 @@
 // The package takes no decisions. The agent decides which member may be primary, which upstream to follow, and when to
 // fall back from following to a rewind, or from a rewind to a clone. Two choices depend on facts that an operation
 // finds only while it runs: the timeline that a standby is pinned to, and whether the primary holds catalog rows for the
-// copy of a logical slot. The operation puts those facts to the caller's [Rules]. Built-in rules answer for a caller that
-// does not use [WithRules].
+// copy of a logical slot. The operation puts those facts to the pure package fsm/choice; see [RecordChoices].
 //
 // The package keeps no goroutine between calls. The caller runs at most one mutating operation at a time. Observe may
 // run concurrently with it.

@@ -39,31 +39,5 @@ func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 		if got := m.server.PinBeforeStart(t.Context(), StartOptions{Standby: true, Timeline: 1, Position: 0x200}); got != c.pin {
 			t.Errorf("%s: pinned to %d, want %d", name, got, c.pin)
 		}
-		if got := m.server.PinBeforeStart(WithRules(t.Context(), pinToSeven{}), StartOptions{Standby: true, Timeline: 1}); got != 7 {
-			t.Errorf("%s: pinned to %d, against the caller's rules", name, got)
-		}
-	}
-}
-
-type pinToSeven struct{ Rules }
-
-func (pinToSeven) Pin(events.PinFacts) events.Timeline { return 7 }
-
-// The DCS still says timeline 1.
-func TestTheArchiveIsAskedForTheTimelineAfterTheUpstreams(t *testing.T) {
-	t.Parallel()
-	a, b := decodingPair(t)
-	b.promote()
-	cfg, archived := a.config(), t.TempDir()
-	cfg.RecoveryConf = map[string]string{"restore_command": "cp '" + archived + "/%f' %p"}
-	o := StartOptions{Standby: true, Timeline: 1, Upstream: new(b.upstream())}
-	for _, c := range []struct {
-		file string
-		pin  events.Timeline
-	}{{"00000002.history", 0}, {"00000003.history", 2}} {
-		a.must("archive", os.WriteFile(filepath.Join(archived, c.file), []byte("1\t0/100\n"), 0o600))
-		if got := withoutKeeper(cfg).server.PinBeforeStart(a.ctx(), o); got != c.pin {
-			t.Errorf("with %s: pinned to %d, want %d", c.file, got, c.pin)
-		}
 	}
 }

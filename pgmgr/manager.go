@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/create"
@@ -68,8 +69,8 @@ func (m *Manager) Close(ctx context.Context) {
 	m.slots.Close()
 }
 
-// Rules choose which timeline a standby is pinned to, and whether catalog rows are held for the copy of a logical slot.
-type Rules = instance.Rules
-
-// WithRules returns a context whose operations ask r instead of the built-in rules.
-func WithRules(ctx context.Context, r Rules) context.Context { return instance.WithRules(ctx, r) }
+// RecordChoices returns a context whose operations add to r.Choices what package choice has told them. They must not run
+// concurrently.
+func RecordChoices(ctx context.Context, r *events.Result) context.Context {
+	return instance.RecordChoices(ctx, r)
+}

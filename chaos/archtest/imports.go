@@ -26,7 +26,7 @@ type arrow struct {
 
 // pure lists the packages that do no I/O and read no clock.
 var pure = []string{
-	"events", "fsm", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
+	"events", "fsm", "fsm/choice", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover",
 	"internal/health", "internal/base/pyjson",
 }
@@ -52,7 +52,8 @@ func arrows() []arrow {
 			reason: "events is the vocabulary that everything shares, so it depends on nothing",
 		},
 		{
-			who: []string{"fsm/cutover", "fsm/quorum", "fsm/succession", "fsm/topology"}, may: []string{"std", "events", "fsm/quorum"},
+			who:    []string{"fsm/choice", "fsm/cutover", "fsm/quorum", "fsm/succession", "fsm/topology"},
+			may:    []string{"std", "events", "fsm/quorum"},
 			reason: "a calculation gets what it needs as arguments, so that all small cases can be tried without a machine",
 		},
 		{
@@ -97,7 +98,7 @@ func arrows() []arrow {
 			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest", "pgmgr/programs"},
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
-				"internal/base/routines", "pgmgr/...",
+				"internal/base/routines", "fsm/choice", "pgmgr/...",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},

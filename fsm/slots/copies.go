@@ -22,15 +22,6 @@ func (s *Situation) Copied() []events.PermanentSlot {
 	return slices.DeleteFunc(s.Permanent(), func(p events.PermanentSlot) bool { return !p.Logical() })
 }
 
-// HoldsCatalog reports whether a temporary slot on the primary must retain the catalog rows that a copy needs. That is so
-// from the fetch until the standby's own feedback retains them.
-func HoldsCatalog(f events.HoldFacts) bool {
-	if f.Synced {
-		return false // such a copy is never checked, so nothing would release the hold
-	}
-	return f.Needed == 0 || f.Kept == 0 || int32(f.Needed-f.Kept) < 0 // transaction ids wrap around
-}
-
 // syncsSlots reports whether PostgreSQL itself synchronizes the slots with the failover property. It does so only on a
 // standby that streams directly from the primary.
 func (s *Situation) syncsSlots() bool {

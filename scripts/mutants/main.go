@@ -40,7 +40,7 @@ const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 
 // deciding are the packages whose files are mutated. A new file there needs no entry.
 var deciding = []string{
-	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover",
+	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover", "fsm/choice",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover", "fsm",
 }
 

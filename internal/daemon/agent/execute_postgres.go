@@ -26,7 +26,7 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	before := a.Snapshot().Postgres.State.Data.GivenUp
 	err := a.protectBacklog(ctx, o.Action)
 	if err == nil {
-		err = a.perform(pgmgr.WithRules(ctx, journaledRules{&r}), o, &r)
+		err = a.perform(pgmgr.RecordChoices(ctx, &r), o, &r)
 	}
 	r.Backlog, r.Stalled, r.Gone = errors.Is(err, pgmgr.ErrBacklog), errors.Is(err, pgmgr.ErrNoWAL), errors.Is(err, pgmgr.ErrWALGone)
 	if ctx.Err() == nil || err == nil {

@@ -19,7 +19,7 @@ import (
 func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots) {
 	pg := a.opt.Postgres
 	var result events.Result
-	ctx = pgmgr.WithRules(ctx, journaledRules{&result})
+	ctx = pgmgr.RecordChoices(ctx, &result)
 	var errs []error
 	if len(act.Want)+len(act.Drop) > 0 {
 		_, dropped, err := pg.SyncSlots(ctx, act.Want, act.Drop)

@@ -16,8 +16,8 @@ import (
 // cluster's repository, or from a standby that was promoted by hand. A starting standby with a restore_command takes
 // that timeline for the latest. If its last restartpoint is before the fork, it replays it instead of the cluster's
 // WAL. Otherwise it refuses to start. The agent cannot clean the archive, so it pins such a standby to the cluster's
-// timeline. The next failover creates a higher timeline, which ends the problem. This file gathers the facts, and the
-// caller's rules choose.
+// timeline. The next failover creates a higher timeline, which ends the problem. This file gathers the facts, and
+// package choice decides.
 
 // archiveProbeTimeout limits the request to the archive.
 const archiveProbeTimeout = 5 * time.Second
@@ -49,7 +49,7 @@ func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 			break
 		}
 	}
-	pin := instance.RulesOf(ctx).Pin(f)
+	pin := instance.ChoosePin(ctx, f)
 	if pin != 0 && f.TimedOut {
 		m.Log.Warn("restore_command does not say whether the archive has a later timeline than the cluster",
 			"starting_on_timeline", uint32(pin))
@@ -99,7 +99,7 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure err
 		Refused: events.Timeline(spec.Atoi(found[1])), Local: m.KnownControl().Timeline(),
 		Follows: o.Upstream != nil, Upstream: m.upstreamTimeline(ctx, o.Upstream),
 	}
-	pin := instance.RulesOf(ctx).Pin(f)
+	pin := instance.ChoosePin(ctx, f)
 	if pin != 0 {
 		m.warnForeignTimeline(f.Refused, pin)
 	}

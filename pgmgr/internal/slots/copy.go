@@ -86,7 +86,7 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 			return err
 		}
 		cfg := m.Config()
-		if !instance.RulesOf(ctx).Hold(events.HoldFacts{Slot: slot.Name, Synced: o.failover && failover == SeedThem}) {
+		if !instance.ChooseHold(ctx, events.HoldFacts{Slot: slot.Name, Synced: o.failover && failover == SeedThem}) {
 			return stageSlot(cfg, slot.Name, o)
 		}
 		hold, err := holdCatalog(ctx, cfg, primary, there, slot.Name)
@@ -356,7 +356,7 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 			return err
 		}
 		needed, err := catalogXmin(ctx, here, slot)
-		if err != nil || instance.RulesOf(ctx).Hold(events.HoldFacts{Slot: slot, Needed: needed, Kept: kept}) {
+		if err != nil || instance.ChooseHold(ctx, events.HoldFacts{Slot: slot, Needed: needed, Kept: kept}) {
 			return err
 		}
 		m.holds.keep(slot, nil)

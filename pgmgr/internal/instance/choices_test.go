@@ -1,4 +1,4 @@
-package agent
+package instance
 
 import (
 	"encoding/json"
@@ -9,13 +9,13 @@ import (
 
 func TestAResultHasEachChoiceWithItsFacts(t *testing.T) {
 	var r events.Result
+	ctx := RecordChoices(t.Context(), &r)
 	if got, _ := json.Marshal(r); string(got) != "{}" {
 		t.Errorf("without a choice: %s", got)
 	}
-	rules := journaledRules{&r}
-	if rules.Pin(events.PinFacts{Cluster: 1}) != 0 || rules.Pin(events.PinFacts{Local: 1, Refused: 3}) != 1 ||
-		!rules.Hold(events.HoldFacts{Slot: "cdc"}) {
-		t.Error("pgmgr does not get the rules' answers")
+	if ChoosePin(ctx, events.PinFacts{Cluster: 1}) != 0 || ChoosePin(ctx, events.PinFacts{Local: 1, Refused: 3}) != 1 ||
+		!ChooseHold(ctx, events.HoldFacts{Slot: "cdc"}) || !ChooseHold(t.Context(), events.HoldFacts{Slot: "unrecorded"}) {
+		t.Error("an operation does not get the rules' answers")
 	}
 	const want = `{"choices":{"pins":[{"cluster":1,"pin":0},{"local":1,"refused":3,"pin":1}],"holds":[{"slot":"cdc","hold":true}]}}`
 	if got, _ := json.Marshal(r); string(got) != want {
