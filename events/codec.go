@@ -56,53 +56,65 @@ const (
 	KindActionFinished       Kind = "ActionFinished"
 )
 
+// codecs has a row for every type of event.
+var codecs = []codec{
+	{KindAgentStarted, decode[AgentStarted]},
+	{KindTick, decode[Tick]},
+	{KindTimerFired, decode[TimerFired]},
+	{KindReconsider, decode[Reconsider]},
+	{KindTimeJumped, decode[TimeJumped]},
+	{KindJournalDegraded, decode[JournalDegraded]},
+	{KindShutdownRequested, decode[ShutdownRequested]},
+	{KindClusterObserved, decode[ClusterObserved]},
+	{KindDCSUnavailable, decode[DCSUnavailable]},
+	{KindDCSRestored, decode[DCSRestored]},
+	{KindDCSReplaced, decode[DCSReplaced]},
+	{KindLeaseAcquired, decode[LeaseAcquired]},
+	{KindLeaseRenewed, decode[LeaseRenewed]},
+	{KindRenewalFailed, decode[RenewalFailed]},
+	{KindLeaseLost, decode[LeaseLost]},
+	{KindPostgresObserved, decode[PostgresObserved]},
+	{KindPostgresUp, decode[PostgresUp]},
+	{KindPostgresDown, decode[PostgresDown]},
+	{KindPrimaryStartTimeout, decode[PrimaryStartTimeout]},
+	{KindFenceBegun, decode[FenceBegun]},
+	{KindKeeperLost, decode[KeeperLost]},
+	{KindKeeperFound, decode[KeeperFound]},
+	{KindUnexpectedPrimary, decode[UnexpectedPrimary]},
+	{KindCleanShutdown, decode[CleanShutdown]},
+	{KindStopAdvanced, decode[StopAdvanced]},
+	{KindStallChanged, decode[StallChanged]},
+	{KindWalReceiverEnded, decode[WalReceiverEnded]},
+	{KindSyncLost, decode[SyncLost]},
+	{KindPulseChanged, decode[PulseChanged]},
+	{KindPeerObserved, decode[PeerObserved]},
+	{KindFailsafeAsked, decode[FailsafeAsked]},
+	{KindFailsafeAnswered, decode[FailsafeAnswered]},
+	{KindSwitchoverRequested, decode[SwitchoverRequested]},
+	{KindFailoverRequested, decode[FailoverRequested]},
+	{KindRestartRequested, decode[RestartRequested]},
+	{KindRestartWithdrawn, decode[RestartWithdrawn]},
+	{KindRemovalRequested, decode[RemovalRequested]},
+	{KindLeaderRequestRefused, decode[LeaderRequestRefused]},
+	{KindOutageMeasured, decode[OutageMeasured]},
+	{KindReinitRequested, decode[ReinitRequested]},
+	{KindPauseChanged, decode[PauseChanged]},
+	{KindConfigChanged, decode[ConfigChanged]},
+	{KindActionFinished, decode[ActionFinished]},
+}
+
+type codec struct {
+	kind   Kind
+	decode func([]byte) (Event, error)
+}
+
 // Kinds lists every kind of event in the order of their declaration.
 func Kinds() []Kind {
-	return []Kind{
-		KindAgentStarted,
-		KindTick,
-		KindTimerFired,
-		KindReconsider,
-		KindTimeJumped,
-		KindJournalDegraded,
-		KindShutdownRequested,
-		KindClusterObserved,
-		KindDCSUnavailable,
-		KindDCSRestored,
-		KindDCSReplaced,
-		KindLeaseAcquired,
-		KindLeaseRenewed,
-		KindRenewalFailed,
-		KindLeaseLost,
-		KindPostgresObserved,
-		KindPostgresUp,
-		KindPostgresDown,
-		KindPrimaryStartTimeout,
-		KindFenceBegun,
-		KindKeeperLost,
-		KindKeeperFound,
-		KindUnexpectedPrimary,
-		KindCleanShutdown,
-		KindStopAdvanced,
-		KindStallChanged,
-		KindWalReceiverEnded,
-		KindSyncLost,
-		KindPulseChanged,
-		KindPeerObserved,
-		KindFailsafeAsked,
-		KindFailsafeAnswered,
-		KindSwitchoverRequested,
-		KindFailoverRequested,
-		KindRestartRequested,
-		KindRestartWithdrawn,
-		KindRemovalRequested,
-		KindLeaderRequestRefused,
-		KindOutageMeasured,
-		KindReinitRequested,
-		KindPauseChanged,
-		KindConfigChanged,
-		KindActionFinished,
+	kinds := make([]Kind, len(codecs))
+	for i, c := range codecs {
+		kinds[i] = c.kind
 	}
+	return kinds
 }
 
 // Kind implements Event.
@@ -290,112 +302,12 @@ func Marshal(e Event) ([]byte, error) {
 // Unmarshal decodes an event of the given kind. Fields it doesn't know are
 // ignored, so that an older binary can read a newer journal's known events.
 func Unmarshal(k Kind, b []byte) (Event, error) {
-	switch k {
-	case KindAgentStarted:
-		return decode[AgentStarted](b)
-	case KindTick:
-		return decode[Tick](b)
-	case KindTimerFired:
-		return decode[TimerFired](b)
-	case KindReconsider:
-		return decode[Reconsider](b)
-	case KindTimeJumped:
-		return decode[TimeJumped](b)
-	case KindJournalDegraded:
-		return decode[JournalDegraded](b)
-	case KindShutdownRequested:
-		return decode[ShutdownRequested](b)
-	case KindClusterObserved:
-		return decode[ClusterObserved](b)
-	case KindDCSUnavailable:
-		return decode[DCSUnavailable](b)
-	case KindDCSRestored:
-		return decode[DCSRestored](b)
-	case KindDCSReplaced:
-		return decode[DCSReplaced](b)
-	case KindLeaseAcquired:
-		return decode[LeaseAcquired](b)
-	case KindLeaseRenewed:
-		return decode[LeaseRenewed](b)
-	case KindRenewalFailed:
-		return decode[RenewalFailed](b)
-	case KindLeaseLost:
-		return decode[LeaseLost](b)
-	case KindPostgresObserved:
-		return decode[PostgresObserved](b)
-	case KindPostgresUp:
-		return decode[PostgresUp](b)
-	case KindPostgresDown:
-		return decode[PostgresDown](b)
-	case KindPrimaryStartTimeout:
-		return decode[PrimaryStartTimeout](b)
-	case KindFenceBegun:
-		return decode[FenceBegun](b)
-	case KindKeeperLost:
-		return decode[KeeperLost](b)
-	case KindKeeperFound:
-		return decode[KeeperFound](b)
-	case KindUnexpectedPrimary:
-		return decode[UnexpectedPrimary](b)
-	case KindCleanShutdown:
-		return decode[CleanShutdown](b)
-	case KindWalReceiverEnded:
-		return decode[WalReceiverEnded](b)
-	case KindPulseChanged:
-		return decode[PulseChanged](b)
-	case KindSyncLost:
-		return decode[SyncLost](b)
-	case KindPeerObserved:
-		return decode[PeerObserved](b)
-	case KindPauseChanged:
-		return decode[PauseChanged](b)
-	case KindConfigChanged:
-		return decode[ConfigChanged](b)
-	case KindActionFinished:
-		return decode[ActionFinished](b)
-	default:
-		return unmarshalProgress(k, b)
+	for _, c := range codecs {
+		if c.kind == k {
+			return c.decode(b)
+		}
 	}
-}
-
-// unmarshalProgress decodes the events about PostgreSQL's progress and stalls.
-func unmarshalProgress(k Kind, b []byte) (Event, error) {
-	switch k {
-	case KindStopAdvanced:
-		return decode[StopAdvanced](b)
-	case KindStallChanged:
-		return decode[StallChanged](b)
-	default:
-		return unmarshalRequest(k, b)
-	}
-}
-
-// unmarshalRequest decodes the requests of operators and other members, and the answers to them.
-func unmarshalRequest(k Kind, b []byte) (Event, error) {
-	switch k {
-	case KindFailsafeAsked:
-		return decode[FailsafeAsked](b)
-	case KindFailsafeAnswered:
-		return decode[FailsafeAnswered](b)
-	case KindSwitchoverRequested:
-		return decode[SwitchoverRequested](b)
-	case KindFailoverRequested:
-		return decode[FailoverRequested](b)
-	case KindRestartRequested:
-		return decode[RestartRequested](b)
-	case KindRemovalRequested:
-		return decode[RemovalRequested](b)
-	case KindRestartWithdrawn:
-		return decode[RestartWithdrawn](b)
-	case KindLeaderRequestRefused:
-		return decode[LeaderRequestRefused](b)
-	case KindOutageMeasured:
-		return decode[OutageMeasured](b)
-	case KindReinitRequested:
-		return decode[ReinitRequested](b)
-	default:
-		return nil, fmt.Errorf("decode event: unknown kind %q", k)
-	}
+	return nil, fmt.Errorf("decode event: unknown kind %q", k)
 }
 
 func decode[E Event](b []byte) (Event, error) {

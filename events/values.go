@@ -21,12 +21,7 @@ func (s SystemID) Valid() bool {
 	if len(s) < 10 {
 		return false
 	}
-	for _, r := range s {
-		if r < '0' || r > '9' {
-			return false
-		}
-	}
-	return true
+	return strings.Trim(string(s), "0123456789") == ""
 }
 
 // LSN is a byte position in the write-ahead log. In JSON it is the decimal

@@ -130,11 +130,10 @@ func Open(dir string, opt Options) (*Journal, Recovered, error) {
 	if errors.Is(err, ErrRefused) {
 		return nil, Recovered{}, err
 	}
-	if err != nil {
-		j.startBlind(err)
-		return j, Recovered{Problems: []string{err.Error()}}, nil
+	var r recovery
+	if err == nil {
+		r, err = recoverDir(dir)
 	}
-	r, err := recoverDir(dir)
 	if err != nil {
 		j.startBlind(err)
 		return j, Recovered{Problems: []string{err.Error()}}, nil

@@ -53,10 +53,7 @@ type Gap struct {
 }
 
 func (g Gap) payload() json.RawMessage {
-	b, err := json.Marshal(g)
-	if err != nil {
-		return nil // a struct of numbers and a string always marshals
-	}
+	b, _ := json.Marshal(g) // a struct of numbers and a string always marshals
 	return b
 }
 
@@ -119,10 +116,7 @@ func appendFrame(dst []byte, r Record) []byte {
 
 // appendText writes a JSON string. Marshalling a string can't fail.
 func appendText(dst []byte, s string) []byte {
-	b, err := json.Marshal(s)
-	if err != nil {
-		return append(dst, `""`...)
-	}
+	b, _ := json.Marshal(s) // a string always marshals
 	return append(dst, b...)
 }
 

@@ -36,7 +36,6 @@ const maxAside = 4
 
 // recovery repairs a directory.
 type recovery struct {
-	dir     string
 	out     Recovered
 	damaged bool // records are missing behind the newest snapshot: a new epoch is due
 	next    uint64
@@ -49,7 +48,7 @@ func (r *recovery) problem(format string, args ...any) {
 // recoverDir repairs the segments and collects what follows the newest snapshot. It
 // fails only when the directory can't be listed.
 func recoverDir(dir string) (recovery, error) {
-	r := recovery{dir: dir, next: 1}
+	r := recovery{next: 1}
 	files, err := listSegments(dir)
 	if err != nil {
 		return r, err

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,12 +59,10 @@ func (j *Journal) Run(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 	}
-	timer := time.NewTimer(j.opt.CloseTimeout)
-	defer timer.Stop()
 	select {
 	case err := <-done:
 		return err
-	case <-timer.C:
+	case <-time.After(j.opt.CloseTimeout):
 		return fmt.Errorf("close journal: the disk doesn't answer: %w", ErrUnknown)
 	}
 }
@@ -284,12 +283,8 @@ func (w *writer) sync() error {
 		return fmt.Errorf("sync journal: %w", err)
 	}
 	d, err := os.Open(w.j.dir)
-	if err != nil {
-		return fmt.Errorf("sync journal directory: %w", err)
-	}
-	err = d.Sync()
-	if closeErr := d.Close(); err == nil {
-		err = closeErr
+	if err == nil {
+		err = cmp.Or(d.Sync(), d.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("sync journal directory: %w", err)
