@@ -34,11 +34,7 @@ func component(r slog.Record) string {
 }
 
 func parent(name string) string {
-	cut := strings.LastIndexByte(name, '.')
-	if cut < 0 {
-		return ""
-	}
-	return name[:cut]
+	return name[:max(strings.LastIndexByte(name, '.'), 0)]
 }
 
 // Components returns the names that Options.Levels may use. A name also covers the components below it.

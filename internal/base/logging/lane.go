@@ -47,11 +47,9 @@ func (l *lane) end() { close(l.lines) }
 
 // wait waits for the goroutine to exit, at most for endWithin.
 func (l *lane) wait() {
-	end := time.NewTimer(endWithin)
-	defer end.Stop()
 	select {
 	case <-l.done:
-	case <-end.C:
+	case <-time.After(endWithin):
 	}
 }
 

@@ -16,35 +16,13 @@ func Decimal(text string) pyjson.Value {
 }
 
 // Printed is the value as Python's print shows it: None, True, ['a', 1].
-func Printed(v pyjson.Value) string {
-	var parts []string
-	for i, item := range v.Items() {
-		text := Printed(item)
-		if item.IsString() {
-			text = literal(text)
-		}
-		if v.IsObject() {
-			text = literal(v.Keys()[i]) + ": " + text
-		}
-		parts = append(parts, text)
-	}
-	switch {
-	case v.IsNull():
-		return "None"
-	case v.Kind() == pyjson.KindBool && v.Truthy():
-		return "True"
-	case v.Kind() == pyjson.KindBool:
-		return "False"
-	case v.Kind() == pyjson.KindList:
-		return "[" + strings.Join(parts, ", ") + "]"
-	case v.IsObject():
-		return "{" + strings.Join(parts, ", ") + "}"
-	}
-	return v.Text()
-}
+func Printed(v pyjson.Value) string { return v.Python(literal) }
 
-func literal(s string) string {
-	quote := "'"
+func literal(v pyjson.Value) string {
+	s, quote := v.Text(), "'"
+	if !v.IsString() {
+		return s
+	}
 	if strings.Contains(s, "'") && !strings.Contains(s, `"`) {
 		quote = `"`
 	}

@@ -52,6 +52,15 @@ func String(s string) Value { return Value{kind: KindString, text: s} }
 // List is a list that owns these items.
 func List(items ...Value) Value { return Value{kind: KindList, items: items} }
 
+// Strings returns a list of strings.
+func Strings[S ~string](texts []S) Value {
+	list := List()
+	for _, text := range texts {
+		list.Append(String(string(text)))
+	}
+	return list
+}
+
 // Object is an object without keys.
 func Object() Value { return Value{kind: KindObject} }
 
@@ -65,6 +74,20 @@ func (v *Value) Set(key string, item Value) {
 		return
 	}
 	v.Add(key, item)
+}
+
+// SetText sets a key to a string, unless that is empty.
+func (v *Value) SetText(key, text string) {
+	if text != "" {
+		v.Set(key, String(text))
+	}
+}
+
+// SetFlag sets a key to true, if the flag is on.
+func (v *Value) SetFlag(key string, on bool) {
+	if on {
+		v.Set(key, Bool(true))
+	}
 }
 
 // Add is Set for a key that the object is known to lack. It does not search the keys.
@@ -179,4 +202,9 @@ func (v Value) Truthy() bool {
 	default:
 		return len(v.items) > 0
 	}
+}
+
+// IsOn reads a flag as configurations spell it. Anything unknown is off.
+func (v Value) IsOn() bool {
+	return slices.Contains([]string{"on", "true", "yes", "1"}, strings.ToLower(v.Text()))
 }

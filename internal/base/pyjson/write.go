@@ -19,6 +19,36 @@ func (v Value) JSON() string {
 	return string(style{comma: ", ", colon: ": ", rawDEL: true}.append(nil, v))
 }
 
+// Python returns the value as Python's str() shows it: None, True, ['a', 1]. The function spells the numbers, and the
+// strings inside lists and objects.
+func (v Value) Python(scalar func(Value) string) string {
+	parts := make([]string, len(v.items))
+	for i, item := range v.items {
+		if parts[i] = item.Python(scalar); item.IsString() {
+			parts[i] = scalar(item)
+		}
+		if v.IsObject() {
+			parts[i] = scalar(String(v.keys[i])) + ": " + parts[i]
+		}
+	}
+	switch v.kind {
+	case KindNull:
+		return "None"
+	case KindBool:
+		if v.truth {
+			return "True"
+		}
+		return "False"
+	case KindNumber:
+		return scalar(v)
+	case KindList:
+		return "[" + strings.Join(parts, ", ") + "]"
+	case KindObject:
+		return "{" + strings.Join(parts, ", ") + "}"
+	}
+	return v.text
+}
+
 // AppendString quotes s as Python does, which differs from Go: everything outside printable ASCII is escaped, and < > & are not.
 func AppendString(buf []byte, s string) []byte { return style{}.quote(buf, s) }
 
