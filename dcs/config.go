@@ -1,7 +1,9 @@
 package dcs
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -26,22 +28,17 @@ func CompactJSON(raw []byte) (json.RawMessage, error) {
 func PatchConfig(config, patch []byte) (merged json.RawMessage, changed bool, err error) {
 	base, err := parse(config)
 	if err != nil || !base.IsObject() {
-		return nil, false, fmt.Errorf("configuration is no JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("configuration is no JSON mapping: %w", cmp.Or(err, errOtherKind))
 	}
 	delta, err := parse(patch)
 	if err != nil || !delta.IsObject() {
-		return nil, false, fmt.Errorf("patch is no JSON mapping: %w", orMismatch(err))
+		return nil, false, fmt.Errorf("patch is no JSON mapping: %w", cmp.Or(err, errOtherKind))
 	}
 	changed = merge(&base, delta)
 	return base.Compact(), changed, nil
 }
 
-func orMismatch(err error) error {
-	if err != nil {
-		return err
-	}
-	return fmt.Errorf("a value of another kind")
-}
+var errOtherKind = errors.New("a value of another kind")
 
 func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {
 	for i, key := range patch.Keys() {
@@ -69,41 +66,17 @@ func merge(into *pyjson.Value, patch pyjson.Value) (changed bool) {
 
 // pythonText is the text by which Patroni compares configuration values.
 func pythonText(v pyjson.Value) string {
-	if v.IsString() {
-		return v.Text()
-	}
-	return pythonRepr(v)
+	return v.Python(pythonScalar)
 }
 
-func pythonRepr(v pyjson.Value) string {
-	switch v.Kind() {
-	case pyjson.KindBool:
-		if v.Truthy() {
-			return "True"
-		}
-		return "False"
-	case pyjson.KindNumber:
+func pythonScalar(v pyjson.Value) string {
+	if !v.IsString() {
 		return pythonNumber(v.Text())
-	case pyjson.KindString:
-		if strings.Contains(v.Text(), "'") && !strings.Contains(v.Text(), `"`) {
-			return `"` + v.Text() + `"`
-		}
-		return "'" + strings.ReplaceAll(strings.ReplaceAll(v.Text(), `\`, `\\`), "'", `\'`) + "'"
-	case pyjson.KindList:
-		parts := make([]string, len(v.Items()))
-		for i, item := range v.Items() {
-			parts[i] = pythonRepr(item)
-		}
-		return "[" + strings.Join(parts, ", ") + "]"
-	case pyjson.KindObject:
-		parts := make([]string, len(v.Items()))
-		for i, item := range v.Items() {
-			parts[i] = pythonRepr(pyjson.String(v.Keys()[i])) + ": " + pythonRepr(item)
-		}
-		return "{" + strings.Join(parts, ", ") + "}"
-	default:
-		return "None"
 	}
+	if strings.Contains(v.Text(), "'") && !strings.Contains(v.Text(), `"`) {
+		return `"` + v.Text() + `"`
+	}
+	return "'" + strings.ReplaceAll(strings.ReplaceAll(v.Text(), `\`, `\\`), "'", `\'`) + "'"
 }
 
 // pythonNumber spells floats one way, so that 1.50 and 1.5 compare equal.

@@ -68,11 +68,10 @@ func decodeConfig(kv KV) events.DynamicConfig {
 	return events.DynamicConfig{Version: kv.Version, Raw: json.RawMessage(kv.Value)}
 }
 
-func toLSN(n int64) events.LSN {
-	if n < 0 {
-		return 0
-	}
-	return events.LSN(n)
+// lsnOf returns 0 for anything but a positive whole number.
+func lsnOf(v pyjson.Value) events.LSN {
+	n, _ := v.Integer()
+	return events.LSN(max(n, 0))
 }
 
 func decodeFailover(kv KV) events.FailoverRequest {
@@ -102,9 +101,6 @@ func decodeFailover(kv KV) events.FailoverRequest {
 func decodeFailsafe(kv KV) events.Failsafe {
 	out := events.Failsafe{Version: kv.Version}
 	doc := ofRaw(kv.Value)
-	if !doc.IsObject() {
-		return out
-	}
 	for i, name := range doc.Keys() {
 		out.Members = append(out.Members, events.FailsafeMember{Name: events.NodeName(name), APIURL: doc.Items()[i].Str()})
 	}
@@ -141,7 +137,7 @@ func decodeHistoryLine(row pyjson.Value) (events.HistoryLine, bool) {
 		return events.HistoryLine{}, false
 	}
 	line := events.HistoryLine{
-		Timeline: events.Timeline(timeline), LSN: toLSN(lsn), Reason: row.Items()[2].Str(),
+		Timeline: events.Timeline(timeline), LSN: events.LSN(lsn), Reason: row.Items()[2].Str(),
 	}
 	if len(row.Items()) > 3 {
 		line.Timestamp = row.Items()[3].Str()

@@ -43,15 +43,9 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.StandbyCluster = doc.Get(fieldCluster).Str() == "standby"
 		m.Unfit, m.Unfenced = doc.Get(fieldUnfit).Str(), doc.Get(fieldUnfenced).Str()
 	}
-	if lsn, ok := doc.Get("xlog_location").Integer(); ok {
-		m.XLogLocation = toLSN(lsn)
-	}
-	if lsn, ok := doc.Get("receive_lsn").Integer(); ok {
-		m.ReceiveLSN = toLSN(lsn)
-	}
-	if lsn, ok := doc.Get("replay_lsn").Integer(); ok {
-		m.ReplayLSN = toLSN(lsn)
-	}
+	m.XLogLocation = lsnOf(doc.Get("xlog_location"))
+	m.ReceiveLSN = lsnOf(doc.Get("receive_lsn"))
+	m.ReplayLSN = lsnOf(doc.Get("replay_lsn"))
 	m.ReplicationState = doc.Get("replication_state").Str()
 	if tl, ok := doc.Get("timeline").Integer(); ok && tl > 0 && tl < 1<<32 {
 		m.Timeline = events.Timeline(tl)
@@ -93,16 +87,16 @@ func DecodeTags(raw json.RawMessage) events.Tags {
 }
 
 // Flag reads a flag as Regent and Patroni members write it: true, "on", 1.
-func Flag(raw json.RawMessage) bool { return isOn(ofRaw(raw)) }
+func Flag(raw json.RawMessage) bool { return ofRaw(raw).IsOn() }
 
 // decodeTags applies the rules by which nofailover and failover_priority, and the
 // like for synchronous replication, override each other: the flag wins when present.
 func decodeTags(tags pyjson.Value) events.Tags {
 	t := events.Tags{
 		FailoverPriority: 1,
-		NoLoadBalance:    isOn(tags.Get("noloadbalance")),
-		CloneFrom:        isOn(tags.Get("clonefrom")),
-		NoStream:         isOn(tags.Get("nostream")),
+		NoLoadBalance:    tags.Get("noloadbalance").IsOn(),
+		CloneFrom:        tags.Get("clonefrom").IsOn(),
+		NoStream:         tags.Get("nostream").IsOn(),
 		ReplicateFrom:    events.NodeName(tags.Get("replicatefrom").Str()),
 		Raw:              tags.Sorted().Compact(),
 	}
@@ -111,29 +105,13 @@ func decodeTags(tags pyjson.Value) events.Tags {
 	}
 	t.NoFailover = t.FailoverPriority <= 0
 	if tags.Has("nofailover") {
-		t.NoFailover = isOn(tags.Get("nofailover"))
+		t.NoFailover = tags.Get("nofailover").IsOn()
 	}
 	if n, ok := tags.Get("sync_priority").Integer(); ok {
 		t.NoSync, t.SyncPriority = n <= 0, int(max(min(n, 1<<30), 0))
 	}
 	if tags.Has("nosync") {
-		t.NoSync = isOn(tags.Get("nosync"))
+		t.NoSync = tags.Get("nosync").IsOn()
 	}
 	return t
-}
-
-// isOn reads a flag as configuration files spell it; anything unknown is off.
-func isOn(v pyjson.Value) bool {
-	switch v.Kind() {
-	case pyjson.KindBool:
-		return v.Truthy()
-	case pyjson.KindString:
-		switch strings.ToLower(v.Text()) {
-		case "on", "true", "yes", "1":
-			return true
-		}
-	case pyjson.KindNumber:
-		return v.Text() == "1"
-	}
-	return false
 }

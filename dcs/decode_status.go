@@ -12,18 +12,15 @@ func decodeStatus(v View) events.Status {
 	if !ok {
 		// Before Patroni 2.1 the position had a key of its own.
 		old, _ := v.Get(KeyOptime)
-		lsn, _ := ofRaw(old.Value).Integer()
-		return events.Status{Optime: toLSN(lsn)}
+		return events.Status{Optime: lsnOf(ofRaw(old.Value))}
 	}
 	out := events.Status{Version: kv.Version}
 	doc := ofRaw(kv.Value)
 	if doc.Kind() == pyjson.KindNumber {
-		lsn, _ := doc.Integer()
-		out.Optime = toLSN(lsn)
+		out.Optime = lsnOf(doc)
 		return out
 	}
-	lsn, _ := doc.Get("optime").Integer()
-	out.Optime = toLSN(lsn)
+	out.Optime = lsnOf(doc.Get("optime"))
 	retain := doc.Get("retain_slots")
 	if retain.IsString() { // a JSON text inside JSON is accepted as well
 		retain = ofRaw([]byte(retain.Text()))
@@ -50,8 +47,8 @@ func decodeSlots(v pyjson.Value) (out []events.SlotAt) {
 		v = ofRaw([]byte(v.Text()))
 	}
 	for i, name := range v.Keys() {
-		if lsn, _ := v.Items()[i].Integer(); toLSN(lsn) != 0 {
-			out = append(out, events.SlotAt{Name: name, LSN: toLSN(lsn)})
+		if lsn := lsnOf(v.Items()[i]); lsn != 0 {
+			out = append(out, events.SlotAt{Name: name, LSN: lsn})
 		}
 	}
 	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
@@ -62,12 +59,11 @@ func decodeSlots(v pyjson.Value) (out []events.SlotAt) {
 // result is nil.
 func decodeFinal(v pyjson.Value, optime events.LSN) *events.FinalPosition {
 	lsn, _ := v.Get("lsn").Integer()
-	end, _ := v.Get("end").Integer()
 	timeline, _ := v.Get("timeline").Integer()
-	if lsn == 0 || timeline <= 0 || toLSN(end) != optime {
+	if lsn == 0 || timeline <= 0 || lsnOf(v.Get("end")) != optime {
 		return nil
 	}
-	f := &events.FinalPosition{LSN: toLSN(lsn), End: optime, Timeline: events.Timeline(timeline)}
+	f := &events.FinalPosition{LSN: lsnOf(v.Get("lsn")), End: optime, Timeline: events.Timeline(timeline)}
 	f.Planned, f.Open = v.Has("planned"), v.Has("open")
 	for _, item := range v.Get("holders").Items() {
 		f.Holders = append(f.Holders, events.NodeName(item.Str()))

@@ -2,7 +2,8 @@ package dcs
 
 import (
 	"encoding/json"
-	"sort"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -91,54 +92,54 @@ func EncodeMember(m MemberData) []byte {
 		With("state", pyjson.String(m.State)).
 		With("role", pyjson.String(m.Role)).
 		With("version", pyjson.String(m.Version))
-	withText(v, "proxy_url", m.ProxyURL)
+	v.SetText("proxy_url", m.ProxyURL)
 	if m.CheckpointPending {
 		v.Set("checkpoint_after_promote", pyjson.Bool(false))
 	}
 	if tags := ofRaw(m.Tags); tags.IsObject() && len(tags.Keys()) > 0 {
 		v.Set("tags", tags)
 	}
-	withFlag(v, "pending_restart", m.PendingRestart)
+	v.SetFlag("pending_restart", m.PendingRestart)
 	withRaw(v, "pending_restart_reason", m.PendingRestartReason)
 	withLSN(v, "xlog_location", m.XLogLocation)
 	withLSN(v, "replay_lsn", m.ReplayLSN)
 	withLSN(v, "receive_lsn", m.ReceiveLSN)
-	withText(v, "replication_state", m.ReplicationState)
+	v.SetText("replication_state", m.ReplicationState)
 	if m.Timeline != 0 {
 		v.Set("timeline", pyjson.Uint(uint64(m.Timeline)))
 	}
 	withRaw(v, "scheduled_restart", m.ScheduledRestart)
-	withFlag(v, "pause", m.Pause)
-	withText(v, "site", string(m.Site))
-	withText(v, fieldRegent, m.Regent)
-	withText(v, fieldHandOff, string(m.HandOff))
-	withFlag(v, fieldTakeover, m.Takeover)
-	withText(v, fieldDataID, string(m.DataID))
-	withText(v, fieldImpostors, m.Impostors)
-	withText(v, fieldUnfit, m.Unfit)
-	withText(v, fieldUnfenced, m.Unfenced)
-	withText(v, fieldBarred, m.Barred)
-	withText(v, fieldOrphan, string(m.Orphan))
-	withText(v, fieldGivenUp, m.GivenUp)
-	withText(v, fieldStuckSlots, m.StuckSlots)
+	v.SetFlag("pause", m.Pause)
+	v.SetText("site", string(m.Site))
+	v.SetText(fieldRegent, m.Regent)
+	v.SetText(fieldHandOff, string(m.HandOff))
+	v.SetFlag(fieldTakeover, m.Takeover)
+	v.SetText(fieldDataID, string(m.DataID))
+	v.SetText(fieldImpostors, m.Impostors)
+	v.SetText(fieldUnfit, m.Unfit)
+	v.SetText(fieldUnfenced, m.Unfenced)
+	v.SetText(fieldBarred, m.Barred)
+	v.SetText(fieldOrphan, string(m.Orphan))
+	v.SetText(fieldGivenUp, m.GivenUp)
+	v.SetText(fieldStuckSlots, m.StuckSlots)
 	withList(v, fieldSlots, m.Slots)
 	if m.ApplyDelay > 0 {
-		withText(v, fieldApplyDelay, m.ApplyDelay.String())
+		v.SetText(fieldApplyDelay, m.ApplyDelay.String())
 	}
-	withFlag(v, fieldRestartDue, m.RestartDue)
-	withFlag(v, fieldAwaits, m.AwaitsDelay)
+	v.SetFlag(fieldRestartDue, m.RestartDue)
+	v.SetFlag(fieldAwaits, m.AwaitsDelay)
 	if m.Outage > 0 {
-		withText(v, fieldOutage, m.Outage.String())
+		v.SetText(fieldOutage, m.Outage.String())
 	}
 	if m.Archive != (events.Archiving{}) {
 		raw, _ := json.Marshal(m.Archive) // strings and numbers always encode
 		withRaw(v, fieldArchive, raw)
 	}
-	withText(v, fieldStranded, m.Stranded)
+	v.SetText(fieldStranded, m.Stranded)
 	if m.StandbyCluster {
-		withText(v, fieldCluster, "standby")
+		v.SetText(fieldCluster, "standby")
 	}
-	withText(v, fieldMemberMove, m.Move)
+	v.SetText(fieldMemberMove, m.Move)
 	for _, f := range m.Extra {
 		withRaw(v, f.Name, f.Value)
 	}
@@ -168,12 +169,6 @@ const (
 	fieldCluster    = "regent_cluster"
 )
 
-func withText(v *pyjson.Value, key, s string) {
-	if s != "" {
-		v.Set(key, pyjson.String(s))
-	}
-}
-
 // withList writes a list of records that hold only strings and numbers, unless it is empty.
 func withList[T any](v *pyjson.Value, key string, items []T) {
 	if len(items) > 0 {
@@ -188,12 +183,6 @@ func listOf[T any](doc pyjson.Value, key string) (items []T) {
 		return nil
 	}
 	return items
-}
-
-func withFlag(v *pyjson.Value, key string, on bool) {
-	if on {
-		v.Set(key, pyjson.Bool(true))
-	}
 }
 
 func withLSN(v *pyjson.Value, key string, lsn events.LSN) {
@@ -212,9 +201,6 @@ func withRaw(v *pyjson.Value, key string, raw json.RawMessage) {
 // hidden, unless they override a priority tag. The result is nil if nothing is left.
 func PublishedTags(configured json.RawMessage) json.RawMessage {
 	tags := ofRaw(configured)
-	if !tags.IsObject() {
-		return nil
-	}
 	out := object()
 	for i, key := range tags.Keys() {
 		switch key {
@@ -272,12 +258,7 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 	old := ofRaw(prev)
 	if s.Slots != nil {
 		slots := object()
-		names := make([]string, 0, len(s.Slots))
-		for name := range s.Slots {
-			names = append(names, name)
-		}
-		sort.Strings(names)
-		for _, name := range names {
+		for _, name := range slices.Sorted(maps.Keys(s.Slots)) {
 			slots.Set(name, pyjson.Uint(uint64(s.Slots[name])))
 		}
 		v.Set("slots", *slots)
@@ -285,18 +266,12 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 		v.Set("slots", old.Get("slots"))
 	}
 	if s.RetainSlots != nil {
-		retain := pyjson.List()
-		names := append([]string(nil), s.RetainSlots...)
-		sort.Strings(names)
-		for _, name := range names {
-			retain.Append(pyjson.String(name))
-		}
-		v.Set("retain_slots", retain)
+		v.Set("retain_slots", pyjson.Strings(slices.Sorted(slices.Values(s.RetainSlots))))
 	} else if old.Has("retain_slots") {
 		v.Set("retain_slots", old.Get("retain_slots"))
 	}
 	if s.CurrentSite != nil {
-		withText(v, "current_site", string(*s.CurrentSite))
+		v.SetText("current_site", string(*s.CurrentSite))
 	}
 	for i, key := range old.Keys() {
 		if !v.Has(key) && key != fieldFinal && (key != fieldSyncData || s.SyncData == nil) &&
@@ -307,18 +282,10 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 	withSyncData(v, s.SyncData)
 	withList(v, fieldSlotLosses, s.SlotLosses)
 	if f := s.Final; f != nil {
-		holders := pyjson.List()
-		for _, name := range f.Holders {
-			holders.Append(pyjson.String(string(name)))
-		}
 		final := object().With("lsn", pyjson.Uint(uint64(f.LSN))).With("end", pyjson.Uint(uint64(f.End))).
-			With("timeline", pyjson.Uint(uint64(f.Timeline))).With("holders", holders)
-		if f.Planned {
-			final.Set("planned", pyjson.Bool(true))
-		}
-		if f.Open {
-			final.Set("open", pyjson.Bool(true))
-		}
+			With("timeline", pyjson.Uint(uint64(f.Timeline))).With("holders", pyjson.Strings(f.Holders))
+		final.SetFlag("planned", f.Planned)
+		final.SetFlag("open", f.Open)
 		v.Set(fieldFinal, *final)
 	}
 	return v.Compact()
@@ -333,11 +300,11 @@ func EncodeOptime(lsn events.LSN) []byte {
 // is how a request is cleared: the key is kept.
 func EncodeFailover(f events.FailoverRequest) []byte {
 	v := object()
-	withText(v, "leader", string(f.Leader))
-	withText(v, "member", string(f.Candidate))
-	withText(v, "scheduled_at", f.ScheduledAt)
-	withText(v, "site", string(f.Site))
-	withFlag(v, fieldDropSlots, f.DropSlots)
+	v.SetText("leader", string(f.Leader))
+	v.SetText("member", string(f.Candidate))
+	v.SetText("scheduled_at", f.ScheduledAt)
+	v.SetText("site", string(f.Site))
+	v.SetFlag(fieldDropSlots, f.DropSlots)
 	return v.Compact()
 }
 
@@ -363,14 +330,9 @@ func EncodeInitialize(id events.SystemID) []byte { return []byte(id) }
 
 // EncodeFailsafe writes the failsafe key's value: API addresses by member, sorted.
 func EncodeFailsafe(apiURLs map[events.NodeName]string) []byte {
-	names := make([]string, 0, len(apiURLs))
-	for name := range apiURLs {
-		names = append(names, string(name))
-	}
-	sort.Strings(names)
 	v := object()
-	for _, name := range names {
-		v.Set(name, pyjson.String(apiURLs[events.NodeName(name)]))
+	for _, name := range slices.Sorted(maps.Keys(apiURLs)) {
+		v.Set(string(name), pyjson.String(apiURLs[name]))
 	}
 	return v.Compact()
 }

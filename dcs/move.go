@@ -51,16 +51,12 @@ func EncodeMove(config []byte, m *events.StoreMove) []byte {
 	ours.Remove(fieldMove)
 	if m != nil {
 		v := object().With("epoch", pyjson.String(m.Epoch)).With("phase", pyjson.String(string(m.Phase)))
-		withText(v, "to", m.To)
+		v.SetText("to", m.To)
 		if len(m.Members) > 0 {
-			list := pyjson.List()
-			for _, n := range m.Members {
-				list.Append(pyjson.String(string(n)))
-			}
-			v.Set("members", list)
+			v.Set("members", pyjson.Strings(m.Members))
 		}
-		withText(v, "by", string(m.By))
-		withText(v, "run", m.Run)
+		v.SetText("by", string(m.By))
+		v.SetText("run", m.Run)
 		ours.Set(fieldMove, *v)
 	}
 	if len(ours.Keys()) == 0 {

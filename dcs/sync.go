@@ -71,9 +71,8 @@ func decodeSync(kv KV) events.Sync {
 // decodeSyncData leaves out what has no identity.
 func decodeSyncData(v pyjson.Value) (out []events.SyncData) {
 	for i, name := range v.Keys() {
-		lsn, _ := v.Items()[i].Get("lsn").Integer()
 		if id := v.Items()[i].Get("id").Str(); id != "" {
-			out = append(out, events.SyncData{Member: events.NodeName(name), ID: events.DataID(id), LSN: toLSN(lsn)})
+			out = append(out, events.SyncData{Member: events.NodeName(name), ID: events.DataID(id), LSN: lsnOf(v.Items()[i].Get("lsn"))})
 		}
 	}
 	slices.SortFunc(out, func(a, b events.SyncData) int { return strings.Compare(string(a.Member), string(b.Member)) })

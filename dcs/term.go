@@ -8,7 +8,7 @@ import (
 // EncodeTerm writes the term key's value (safety rule S29).
 func EncodeTerm(t events.Term) []byte {
 	v := object().With("term", pyjson.Uint(t.Number))
-	withFlag(v, "behind", t.Behind)
+	v.SetFlag("behind", t.Behind)
 	return v.Compact()
 }
 

@@ -53,7 +53,7 @@ func (s *Store) keepMembers() {
 func (s *Store) refreshMembers() (whole bool) {
 	ctx, cancel := context.WithTimeout(s.life, membersMax)
 	defer cancel()
-	r, err := s.memberList(ctx)
+	r, _, err := round(ctx, s, listMembers)
 	if err != nil {
 		return false
 	}
@@ -73,11 +73,6 @@ func (s *Store) refreshMembers() (whole bool) {
 		s.log.Warn("a server of etcd's member list can't be used", "err", err)
 	}
 	return whole
-}
-
-func (s *Store) memberList(ctx context.Context) (*pb.MemberListResponse, error) {
-	r, _, err := round(ctx, s, listMembers)
-	return r, err
 }
 
 // listMembers is answered by the server alone, without asking etcd's leader.

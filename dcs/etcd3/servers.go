@@ -20,7 +20,7 @@ func (s *Store) Servers(ctx context.Context) ([]dcs.Server, error) {
 		return nil, err
 	}
 	defer cancel()
-	list, err := s.memberList(ctx)
+	list, _, err := round(ctx, s, listMembers)
 	if err != nil {
 		return nil, fmt.Errorf("list etcd's servers: %w", err)
 	}

@@ -40,6 +40,19 @@ func (cl *Client) call(ctx context.Context, op Op, keys []string, effect func() 
 	}
 }
 
+// resultOf is call for an effect with a result. A call that fails has none, even if it took effect.
+func resultOf[T any](ctx context.Context, cl *Client, op Op, keys []string, effect func() (T, error)) (T, error) {
+	var result, none T
+	err := cl.call(ctx, op, keys, func() (err error) {
+		result, err = effect()
+		return err
+	})
+	if err != nil {
+		return none, err
+	}
+	return result, nil
+}
+
 // View implements dcs.Store. A Local view is the newest that this client has got
 // by any means, and so ages while the client is cut off.
 func (cl *Client) View(ctx context.Context, consistency dcs.Consistency) (dcs.View, error) {
@@ -78,12 +91,10 @@ func (cl *Client) Watch(ctx context.Context) (<-chan dcs.View, error) {
 		return nil, fmt.Errorf("watch: %w: the client is closed", dcs.ErrUnavailable)
 	}
 	out := make(chan dcs.View)
-	cl.watches.Add(1)
-	go func() {
-		defer cl.watches.Done()
+	cl.watches.Go(func() {
 		defer close(out)
 		cl.feed(ctx, out)
-	}()
+	})
 	return out, nil
 }
 
@@ -125,41 +136,17 @@ func (cl *Client) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error
 	for i, w := range t.Writes {
 		keys[i] = w.Key
 	}
-	var rev events.Revision
-	err := cl.call(ctx, OpCommit, keys, func() (err error) {
-		rev, err = cl.cluster.commitLocked(t)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	return rev, nil
+	return resultOf(ctx, cl, OpCommit, keys, func() (events.Revision, error) { return cl.cluster.commitLocked(t) })
 }
 
 // Grant implements dcs.Store.
 func (cl *Client) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
-	var l dcs.Lease
-	err := cl.call(ctx, OpGrant, nil, func() (err error) {
-		l, err = cl.cluster.grantLocked(id, ttl)
-		return err
-	})
-	if err != nil {
-		return dcs.Lease{}, err
-	}
-	return l, nil
+	return resultOf(ctx, cl, OpGrant, nil, func() (dcs.Lease, error) { return cl.cluster.grantLocked(id, ttl) })
 }
 
 // Renew implements dcs.Store.
 func (cl *Client) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
-	var l dcs.Lease
-	err := cl.call(ctx, OpRenew, nil, func() (err error) {
-		l, err = cl.cluster.renewLocked(id)
-		return err
-	})
-	if err != nil {
-		return dcs.Lease{}, err
-	}
-	return l, nil
+	return resultOf(ctx, cl, OpRenew, nil, func() (dcs.Lease, error) { return cl.cluster.renewLocked(id) })
 }
 
 // Revoke implements dcs.Store.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sort"
 	"strconv"
 	"sync"
@@ -102,14 +103,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 		if at, ok := c.NextDeadline(); ok {
 			wait = max(0, at.Sub(c.now()))
 		}
-		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
 		case <-changed:
-			timer.Stop()
-		case <-timer.C:
+		case <-time.After(wait):
 			c.Expire()
 		}
 	}
@@ -198,11 +196,7 @@ func (c *Cluster) Revision() events.Revision {
 }
 
 func (c *Cluster) viewLocked() dcs.View {
-	now := c.now()
-	v := dcs.View{Revision: c.revision, At: now}
-	for _, kv := range c.keys {
-		v.KVs = append(v.KVs, kv)
-	}
+	v := dcs.View{Revision: c.revision, At: c.now(), KVs: slices.Collect(maps.Values(c.keys))}
 	sort.Slice(v.KVs, func(i, j int) bool { return v.KVs[i].Key < v.KVs[j].Key })
 	return v
 }

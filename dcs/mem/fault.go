@@ -99,7 +99,7 @@ func (c *Cluster) Deliver() int {
 
 func (c *Cluster) faultLocked(client string, op Op, keys []string) *Fault {
 	for i, f := range c.faults {
-		if (f.Client != "" && f.Client != client) || (f.Op != "" && f.Op != op) || !f.hitsKey(keys) {
+		if (f.Client != "" && f.Client != client) || (f.Op != "" && f.Op != op) || (f.Key != "" && !slices.Contains(keys, f.Key)) {
 			continue
 		}
 		if f.Times > 0 {
@@ -110,18 +110,6 @@ func (c *Cluster) faultLocked(client string, op Op, keys []string) *Fault {
 		return f
 	}
 	return nil
-}
-
-func (f *Fault) hitsKey(keys []string) bool {
-	if f.Key == "" {
-		return true
-	}
-	for _, key := range keys {
-		if key == f.Key {
-			return true
-		}
-	}
-	return false
 }
 
 // call carries out effect for a client, under whatever fault hits it. The effect
