@@ -3,8 +3,8 @@ package consul
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -239,15 +239,6 @@ func committedAt(results api.TxnResults, ops api.TxnOps) (events.Revision, error
 
 // isSession reports whether an id has the format of a Consul session. No lease has another format, and servers answer a
 // malformed id as they do an internal failure.
-func isSession(id events.LeaseID) bool {
-	parts := strings.Split(string(id), "-")
-	if len(parts) != 5 {
-		return false
-	}
-	for i, n := range []int{8, 4, 4, 4, 12} {
-		if len(parts[i]) != n || strings.Trim(parts[i], "0123456789abcdefABCDEF") != "" {
-			return false
-		}
-	}
-	return true
-}
+func isSession(id events.LeaseID) bool { return sessionForm.MatchString(string(id)) }
+
+var sessionForm = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)

@@ -96,8 +96,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Now == nil {
 		c.Now = mono.Now
 	}
-	if err := c.Register.validate(); err != nil {
-		return c, err
+	if c.Register.CheckInterval < 0 {
+		return c, unusable("service_check_interval %v", c.Register.CheckInterval)
 	}
 	return c, nil
 }

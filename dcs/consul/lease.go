@@ -181,15 +181,10 @@ func unknown(err error) error {
 		return err
 	}
 	if errors.Is(err, dcs.ErrReplaced) {
-		return fmt.Errorf("%w: %w: not confirmed: %w", dcs.ErrUnknown, dcs.ErrReplaced, untyped{err})
+		return fmt.Errorf("%w: %w: not confirmed: %v", dcs.ErrUnknown, dcs.ErrReplaced, err)
 	}
-	return fmt.Errorf("%w: a later step failed: %w", dcs.ErrUnknown, untyped{err})
+	return fmt.Errorf("%w: a later step failed: %v", dcs.ErrUnknown, err) // %v hides the class of err
 }
-
-// untyped hides the class of an error.
-type untyped struct{ err error }
-
-func (u untyped) Error() string { return u.err.Error() }
 
 // Revoke implements dcs.Store. A server that wrongly believes that it leads, and does not know the session, reports
 // success. So a barrier and a consistent read confirm that the session is gone.

@@ -31,13 +31,6 @@ type Service struct {
 
 const defaultCheckInterval = 5 * time.Second
 
-func (s Service) validate() error {
-	if s.CheckInterval < 0 {
-		return unusable("service_check_interval %v", s.CheckInterval)
-	}
-	return nil
-}
-
 // registrar keeps the member's service in Consul in line with the member's key. It runs in the background, so an
 // unresponsive Consul agent delays only the registration.
 type registrar struct {
@@ -47,8 +40,6 @@ type registrar struct {
 	mu        sync.Mutex // guards published
 	published []byte
 }
-
-func newRegistrar(s *Store) *registrar { return &registrar{store: s, wake: make(chan struct{}, 1)} }
 
 // publish records the newest value of the member's key.
 func (r *registrar) publish(value []byte) {

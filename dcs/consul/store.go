@@ -67,7 +67,7 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	if cfg.Register.Enabled {
-		s.service = newRegistrar(s)
+		s.service = &registrar{store: s, wake: make(chan struct{}, 1)}
 		s.run.Start(func() { s.service.run(s.life) })
 	}
 	return s, nil

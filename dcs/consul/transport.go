@@ -104,8 +104,7 @@ func classify(op string, does effect, err error) error {
 }
 
 func classOf(does effect, err error) error {
-	var answer *answerError
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*answerError](err); ok {
 		return classOfAnswer(does, answer)
 	}
 	if isPermanent(err) {

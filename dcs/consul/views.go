@@ -57,22 +57,36 @@ func (s *Store) read(ctx context.Context, op string) (dcs.View, error) {
 	}
 	ctx, cancel := s.call(ctx)
 	defer cancel()
+	v, _, err := s.list(ctx, op, s.consistent(ctx))
+	return v, err
+}
+
+// list reads the whole prefix, and also returns its index.
+func (s *Store) list(ctx context.Context, op string, q *api.QueryOptions) (dcs.View, uint64, error) {
 	sent, floor := s.cfg.Now(), s.seen.floor()
-	pairs, meta, err := s.client.KV().List(s.base, s.consistent(ctx))
+	pairs, meta, err := s.client.KV().List(s.base, q)
 	if err != nil {
-		return dcs.View{}, classify(op, reads, err)
+		return dcs.View{}, 0, classify(op, reads, err)
 	}
 	if err := s.whole(ctx, op, pairs, meta); err != nil {
-		return dcs.View{}, err
+		return dcs.View{}, 0, err
+	}
+	if q.AllowStale {
+		v := s.viewOf(pairs, events.Revision(meta.LastIndex))
+		v.At, v.Age = s.cfg.Now(), -1
+		return v, meta.LastIndex, nil
 	}
 	if err := s.sameStore(ctx, op, meta, floor); err != nil {
-		return dcs.View{}, err
+		return dcs.View{}, 0, err
 	}
 	v := s.viewOf(pairs, max(events.Revision(meta.LastIndex), floor))
-	v.At = s.cfg.Now()
-	v.Age = v.At.Sub(sent)
+	// A change wakes a server that waits, which confirms its leadership before it answers. So that answer was current when
+	// it was sent. An answer that came without a change may be as old as the request.
+	if v.At = s.cfg.Now(); q.WaitIndex == 0 || meta.LastIndex <= q.WaitIndex {
+		v.Age = v.At.Sub(sent)
+	}
 	s.seen.note(v.Revision)
-	return v, nil
+	return v, meta.LastIndex, nil
 }
 
 // sameStore rejects a consistent read from servers that have lost their data. A prefix's index also falls when Consul
@@ -116,16 +130,8 @@ func (s *Store) localView(ctx context.Context) (dcs.View, error) {
 	defer cancel()
 	q := s.query(ctx)
 	q.AllowStale = true
-	pairs, meta, err := s.client.KV().List(s.base, q)
-	if err != nil {
-		return dcs.View{}, classify("local view", reads, err)
-	}
-	if err := s.whole(ctx, "local view", pairs, meta); err != nil {
-		return dcs.View{}, err
-	}
-	v := s.viewOf(pairs, events.Revision(meta.LastIndex))
-	v.At, v.Age = s.cfg.Now(), -1
-	return v, nil
+	v, _, err := s.list(ctx, "local view", q)
+	return v, err
 }
 
 // whole rejects an answer from which ACLs have filtered keys. A cluster that seems not to exist yet may be one that
@@ -264,33 +270,9 @@ func (w *watch) once(ctx context.Context, index uint64) (dcs.View, uint64, error
 	stale := s.cfg.Consistency == "stale"
 	q := s.query(ctx)
 	q.RequireConsistent, q.AllowStale, q.WaitIndex, q.WaitTime = !stale, stale, index, watchFor
-	sent, floor := s.cfg.Now(), s.seen.floor()
-	pairs, meta, err := s.client.KV().List(s.base, q)
-	if err != nil {
-		return dcs.View{}, 0, classify("watch", reads, err)
-	}
-	if err := s.whole(ctx, "watch", pairs, meta); err != nil {
-		return dcs.View{}, 0, err
-	}
-	v := dcs.View{}
-	switch {
-	case stale:
-		v = s.viewOf(pairs, events.Revision(meta.LastIndex))
-		v.At, v.Age = s.cfg.Now(), -1
-	default:
-		if err := s.sameStore(ctx, "watch", meta, floor); err != nil {
-			return dcs.View{}, 0, err
-		}
-		v = s.viewOf(pairs, max(events.Revision(meta.LastIndex), floor))
-		// A change wakes the server, which confirms its leadership before it answers. So that answer was current when it was
-		// sent. An answer that came without a change may be as old as the request.
-		if v.At = s.cfg.Now(); index == 0 || meta.LastIndex <= index {
-			v.Age = v.At.Sub(sent)
-		}
-		s.seen.note(v.Revision)
-	}
+	v, last, err := s.list(ctx, "watch", q)
 	// Never zero, which would mean a query that doesn't wait.
-	return v, max(meta.LastIndex, 1), nil
+	return v, max(last, 1), err
 }
 
 // offer leaves v for the caller, replacing a view that it has not read. Only one goroutine calls it.
