@@ -53,13 +53,11 @@ func (s *Store) findCluster(ctx context.Context) {
 		default:
 			s.bootstrap(found.servers)
 		}
-		timer := time.NewTimer(every)
 		select {
 		case <-ctx.Done():
 		case <-leaderChanged:
-		case <-timer.C:
+		case <-time.After(every):
 		}
-		timer.Stop()
 		every = min(every*5/4, helloSlow)
 	}
 	for _, server := range s.servers() {
@@ -139,10 +137,7 @@ func (s *Store) objection(h hello, failure error, addr string, known []raft.Serv
 func (s *Store) ask(ctx context.Context, addr string) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloMax)
 	defer cancel()
-	answer, _, err := s.peers.call(ctx, addr, request{Verb: verbHello})
-	if err == nil {
-		err = answer.err()
-	}
+	answer, err := s.peers.ask(ctx, addr, request{Verb: verbHello})
 	if err == nil && answer.Hello == nil {
 		err = fmt.Errorf("%w: an empty answer", dcs.ErrUnavailable)
 	}

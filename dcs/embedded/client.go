@@ -42,6 +42,7 @@ func (c ClientConfig) LogValue() slog.Value {
 
 // Client uses the store through any of its nodes. It implements dcs.Store.
 type Client struct {
+	proposer
 	addrs []string
 	peers *peers
 	now   func() events.Instant
@@ -90,6 +91,7 @@ func newClient(cfg ClientConfig) *Client {
 		cfg.tlsHolder = newTLSHolder(cfg.TLS)
 	}
 	c := &Client{addrs: cfg.Addrs, now: cfg.now, share: max(shareMin, cfg.share), news: newSignal()}
+	c.proposer = c.propose
 	c.life, c.end = context.WithCancel(context.Background())
 	c.peers = newPeers(c.life, cfg.network, cfg.tlsHolder, cfg.Cluster)
 	return c
@@ -135,10 +137,7 @@ func ask(ctx context.Context, c *Client, req request) (response, error) {
 	broken := 0
 	err := c.each(ctx, func(ctx context.Context, addr string) (bool, error) {
 		var err error
-		answer, _, err = c.peers.call(ctx, addr, req)
-		if err == nil {
-			err = answer.err()
-		}
+		answer, err = c.peers.ask(ctx, addr, req)
 		if err == nil {
 			return true, nil
 		}
@@ -239,19 +238,15 @@ func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan 
 	var next dcs.View
 	var send chan<- dcs.View
 	for {
-		timeout := time.NewTimer(watchSilence)
 		select {
 		case <-ctx.Done():
-			timeout.Stop()
 			return
 		case <-gone:
-			timeout.Stop()
 			return
-		case <-timeout.C:
+		case <-time.After(watchSilence):
 			return
 		case answer := <-answers:
 			if answer.err() != nil || answer.View == nil {
-				timeout.Stop()
 				return
 			}
 			if sent.news(answer.View) {
@@ -261,7 +256,6 @@ func (c *Client) pass(ctx context.Context, answers <-chan response, gone <-chan 
 			sent.revision, sent.any, send = next.Revision, true, nil
 			sent.known = sent.known || next.Age >= 0
 		}
-		timeout.Stop()
 	}
 }
 
@@ -274,26 +268,6 @@ type progress struct {
 
 func (p *progress) news(v *wireView) bool {
 	return (!p.any && v.Revision >= p.revision) || v.Revision > p.revision || (v.Revision == p.revision && !p.known && v.Age >= 0)
-}
-
-// Commit implements dcs.Store.
-func (c *Client) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
-	return commit(ctx, t, c.propose)
-}
-
-// Grant implements dcs.Store.
-func (c *Client) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
-	return grant(ctx, id, ttl, c.propose)
-}
-
-// Renew implements dcs.Store.
-func (c *Client) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
-	return renew(ctx, id, c.propose)
-}
-
-// Revoke implements dcs.Store.
-func (c *Client) Revoke(ctx context.Context, id events.LeaseID) error {
-	return revoke(ctx, id, c.propose)
 }
 
 // Close implements dcs.Store.

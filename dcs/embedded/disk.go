@@ -26,13 +26,13 @@ import (
 // afterwards. One is the term, because raft panics if it cannot store that. The other is the entries that follow a
 // truncation, because raft would continue from the log's old end, which is gone.
 type disk struct {
-	store  logAndTerms
-	speed  *speed
-	queued *queued
-	dir    string
-	log    *throttle
-	ctx    context.Context // ends when the store is closed
-	cut    atomic.Bool     // the log was truncated, and nothing was stored since
+	logAndTerms // reads go straight to it
+	speed       *speed
+	queued      *queued
+	dir         string
+	log         *throttle
+	ctx         context.Context // ends when the store is closed
+	cut         atomic.Bool     // the log was truncated, and nothing was stored since
 
 	mu      sync.Mutex // guards what follows
 	trouble error
@@ -126,15 +126,6 @@ func probe(path string) error {
 	return errors.Join(err, f.Sync(), f.Close(), os.Remove(path))
 }
 
-// FirstIndex implements raft.LogStore.
-func (d *disk) FirstIndex() (uint64, error) { return d.store.FirstIndex() }
-
-// LastIndex implements raft.LogStore.
-func (d *disk) LastIndex() (uint64, error) { return d.store.LastIndex() }
-
-// GetLog implements raft.LogStore.
-func (d *disk) GetLog(index uint64, entry *raft.Log) error { return d.store.GetLog(index, entry) }
-
 // StoreLog implements raft.LogStore.
 func (d *disk) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raft.Log{entry}) }
 
@@ -154,7 +145,7 @@ func (d *disk) StoreLogs(entries []*raft.Log) error {
 
 func (d *disk) append(entries []*raft.Log) error {
 	d.speed.begin()
-	err := d.store.StoreLogs(entries)
+	err := d.logAndTerms.StoreLogs(entries)
 	if took := d.speed.end(); took >= d.speed.stall {
 		d.log.info("the disk of the raft directory responds again", d.dir, "dir", d.dir, "stood_still", took.Round(time.Millisecond))
 	}
@@ -168,29 +159,23 @@ func (d *disk) append(entries []*raft.Log) error {
 // DeleteRange implements raft.LogStore. It removes old entries that a snapshot covers, or truncates the log's end
 // before raft stores a new leader's entries.
 func (d *disk) DeleteRange(low, high uint64) error {
-	if err := d.note(d.store.DeleteRange(low, high), false); err != nil {
+	if err := d.note(d.logAndTerms.DeleteRange(low, high), false); err != nil {
 		return err
 	}
 	d.queued.deleted(low, high)
-	if last, err := d.store.LastIndex(); err != nil || last < high {
+	if last, err := d.logAndTerms.LastIndex(); err != nil || last < high {
 		d.cut.Store(true)
 	}
 	return nil
 }
 
-// Get implements raft.StableStore. Its "not found" error is not wrapped, because raft compares the text.
-func (d *disk) Get(key []byte) ([]byte, error) { return d.store.Get(key) }
-
-// GetUint64 implements raft.StableStore, like Get.
-func (d *disk) GetUint64(key []byte) (uint64, error) { return d.store.GetUint64(key) }
-
 // Set implements raft.StableStore.
-func (d *disk) Set(key, value []byte) error { return d.note(d.store.Set(key, value), false) }
+func (d *disk) Set(key, value []byte) error { return d.note(d.logAndTerms.Set(key, value), false) }
 
 // SetUint64 implements raft.StableStore. For the term it returns only when that is stored.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	for {
-		err := d.note(d.store.SetUint64(key, value), false)
+		err := d.note(d.logAndTerms.SetUint64(key, value), false)
 		if err == nil || string(key) != termKey {
 			return err
 		}

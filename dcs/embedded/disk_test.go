@@ -109,7 +109,7 @@ func TestANodeWithoutRoomStandsForNoElection(t *testing.T) {
 	dir := t.TempDir()
 	smallDisk(t, dir)
 	inner := &failingDisk{InmemStore: raft.NewInmemStore()}
-	d := &disk{store: inner, speed: newSpeed(Timings{}, mono.Now), queued: &queued{}, dir: dir, log: c.nodes[0].store.quiet,
+	d := &disk{logAndTerms: inner, speed: newSpeed(Timings{}, mono.Now), queued: &queued{}, dir: dir, log: c.nodes[0].store.quiet,
 		ctx: c.nodes[0].store.life}
 	free := fill(t, dir)
 	if err := d.fit(); err != nil {
@@ -167,7 +167,7 @@ func TestATermWaitsUntilItIsStored(t *testing.T) {
 	c := newCluster(t, 1).startAll()
 	inner := &failingDisk{InmemStore: raft.NewInmemStore()}
 	inner.failing.Store(true)
-	d := &disk{store: inner, speed: newSpeed(Timings{}, c.nodes[0].cfg.now), queued: &queued{}, dir: "x", log: c.nodes[0].store.quiet,
+	d := &disk{logAndTerms: inner, speed: newSpeed(Timings{}, c.nodes[0].cfg.now), queued: &queued{}, dir: "x", log: c.nodes[0].store.quiet,
 		ctx: c.nodes[0].store.life}
 	if err := d.SetUint64([]byte("LastVoteTerm"), 1); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a vote that can't be stored: %v", err)

@@ -2,12 +2,14 @@ package embedded
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,15 +55,10 @@ var (
 
 // settingsError reports whether err will stay until an operator changes settings.
 func settingsError(err error) bool {
-	for _, target := range []error{
+	return slices.ContainsFunc([]error{
 		tlsconf.ErrSecretDiffers, tlsconf.ErrPlain, tlsconf.ErrUntrusted, tlsconf.ErrRefused,
 		errNeedsTLS, errOtherCluster, errNotRegent,
-	} {
-		if errors.Is(err, target) {
-			return true
-		}
-	}
-	return false
+	}, func(target error) bool { return errors.Is(err, target) })
 }
 
 // bufferedConn reads through the buffer that the greeting was read with.
@@ -112,16 +109,12 @@ func greetAsClient(ctx context.Context, conn net.Conn, cfg *tls.Config, kind, ta
 		return bufferedConn{conn, r}, nil
 	}
 	reason, _ := strings.CutPrefix(line, greetingNo)
-	switch reason {
-	case reasonTLS:
-		return nil, errNeedsTLS
-	case reasonServer:
-		return nil, errOtherServer
-	case reasonCluster:
-		return nil, errOtherCluster
-	default:
-		return nil, errNotRegent
-	}
+	return nil, refusalError(reason)
+}
+
+func refusalError(reason string) error {
+	known := map[string]error{reasonTLS: errNeedsTLS, reasonServer: errOtherServer, reasonCluster: errOtherCluster}
+	return cmp.Or(known[reason], errNotRegent)
 }
 
 func readLine(r *bufio.Reader) (string, error) {
@@ -176,13 +169,7 @@ func greetAsServer(ctx context.Context, conn net.Conn, cfg *tls.Config, check fu
 	}
 	if reason := check(kind, target); reason != "" {
 		refuse(conn, reason)
-		switch reason {
-		case reasonServer:
-			return nil, "", errOtherServer
-		case reasonCluster:
-			return nil, "", errOtherCluster
-		}
-		return nil, "", errNotRegent
+		return nil, "", refusalError(reason)
 	}
 	if _, err := io.WriteString(conn, greetingOK+"\n"); err != nil {
 		return nil, "", fmt.Errorf("greeting: %w", err)

@@ -23,9 +23,7 @@ type listener struct {
 	raft  *streamLayer
 
 	wg    sync.WaitGroup
-	mu    sync.Mutex // guards conns and done
-	conns map[net.Conn]struct{}
-	done  bool
+	conns connSet
 }
 
 // run accepts until close. It returns after every connection's handler has ended,
@@ -47,8 +45,7 @@ func (l *listener) run(ctx context.Context) {
 }
 
 func (l *listener) handle(ctx context.Context, conn net.Conn) {
-	if !l.track(conn) {
-		_ = conn.Close()
+	if !l.conns.add(conn) {
 		return
 	}
 	greetCtx, cancel := context.WithTimeout(ctx, greetingTime)
@@ -57,7 +54,7 @@ func (l *listener) handle(ctx context.Context, conn net.Conn) {
 	cancelled := !stop()
 	cancel()
 	if err != nil || cancelled {
-		l.untrack(conn)
+		l.conns.remove(conn)
 		_ = conn.Close()
 		if ctx.Err() == nil && err != nil && !errors.Is(err, io.EOF) {
 			l.log.warn("refused a connection to the raft port", hostOf(conn.RemoteAddr()),
@@ -66,12 +63,12 @@ func (l *listener) handle(ctx context.Context, conn net.Conn) {
 		return
 	}
 	if kind == greetingRaft {
-		l.untrack(conn) // raft's layer tracks its own
+		l.conns.remove(conn) // raft's layer tracks its own
 		l.raft.offer(ctx, greeted)
 		return
 	}
 	l.serve(ctx, greeted)
-	l.untrack(conn)
+	l.conns.remove(conn)
 	_ = conn.Close()
 }
 
@@ -83,28 +80,43 @@ func hostOf(addr net.Addr) string {
 	return host
 }
 
-func (l *listener) track(conn net.Conn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.done {
-		l.conns[conn] = struct{}{}
-	}
-	return !l.done
-}
-
-func (l *listener) untrack(conn net.Conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.conns, conn)
-}
-
 // close ends the listener and its connections; run then returns.
 func (l *listener) close() {
 	_ = l.inner.Close()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.done = true
-	for conn := range l.conns {
+	l.conns.close()
+}
+
+// connSet holds open connections, so that all can be closed at the end.
+type connSet struct {
+	mu   sync.Mutex // guards the rest
+	open map[net.Conn]struct{}
+	done bool
+}
+
+// add closes the connection and returns false if the set is closed.
+func (s *connSet) add(conn net.Conn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.done {
+		_ = conn.Close()
+		return false
+	}
+	s.open[conn] = struct{}{}
+	return true
+}
+
+func (s *connSet) remove(conn net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, conn)
+}
+
+func (s *connSet) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.done = true
+	for conn := range s.open {
 		_ = conn.Close()
 	}
+	clear(s.open)
 }

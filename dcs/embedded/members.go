@@ -53,10 +53,7 @@ func (p *peers) statuses(ctx context.Context, servers []Server) []Member {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, helloMax)
 			defer cancel()
-			answer, _, err := p.call(ctx, server.Addr, request{Verb: verbStatus})
-			if err == nil {
-				err = answer.err()
-			}
+			answer, err := p.ask(ctx, server.Addr, request{Verb: verbStatus})
 			switch {
 			case err != nil:
 				out[i].Error = err
@@ -77,10 +74,7 @@ func (p *peers) statuses(ctx context.Context, servers []Server) []Member {
 func (c *Client) servers(ctx context.Context) ([]Server, error) {
 	var servers []Server
 	err := c.each(ctx, func(ctx context.Context, addr string) (bool, error) {
-		answer, _, err := c.peers.call(ctx, addr, request{Verb: verbStatus})
-		if err == nil {
-			err = answer.err()
-		}
+		answer, err := c.peers.ask(ctx, addr, request{Verb: verbStatus})
 		if err != nil {
 			return false, err
 		}
@@ -128,10 +122,7 @@ func (c *Client) RemoveMember(ctx context.Context, which string, force bool) (Se
 func (c *Client) change(ctx context.Context, ch change) (Server, error) {
 	var out Server
 	err := c.each(ctx, func(ctx context.Context, addr string) (bool, error) {
-		answer, _, err := c.peers.call(ctx, addr, request{Verb: verbChange, Change: &ch, Relay: true})
-		if err == nil {
-			err = answer.err()
-		}
+		answer, err := c.peers.ask(ctx, addr, request{Verb: verbChange, Change: &ch, Relay: true})
 		if err == nil && answer.Server != nil {
 			out = *answer.Server
 			return true, nil

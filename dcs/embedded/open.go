@@ -46,7 +46,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		s.log.Warn("the raft port is plain text: anyone who reaches it can take over the cluster; set raft.password",
 			"addr", cfg.BindAddr)
 	}
-	s.start(inner)
+	s.start()
 	return s, nil
 }
 
@@ -67,10 +67,10 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 	})
 	layer := &streamLayer{
 		network: cfg.network, tlsHolder: s.tlsHolder, addr: raft.ServerAddress(cfg.SelfAddr), log: quiet, ctx: s.life,
-		ready: make(chan net.Conn), conns: map[net.Conn]struct{}{},
+		ready: make(chan net.Conn), conns: connSet{open: map[net.Conn]struct{}{}},
 	}
 	s.listener = &listener{
-		inner: inner, tlsHolder: s.tlsHolder, log: quiet, raft: layer, conns: map[net.Conn]struct{}{},
+		inner: inner, tlsHolder: s.tlsHolder, log: quiet, raft: layer, conns: connSet{open: map[net.Conn]struct{}{}},
 		check: s.checkGreeting, serve: s.serveRPC,
 	}
 	// Raft asks for the configuration only while it runs, that is, after it was created.
@@ -102,8 +102,8 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 		s.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w: %w", dcs.ErrBroken, err), s.transport.Close(), s.outside.Close())
 	}
-	s.disk = &disk{store: cfg.diskOf(raftDir.logs), speed: newSpeed(cfg.Timings, cfg.now), queued: &s.replica.queued, dir: cfg.DataDir,
-		log: quiet, ctx: s.life}
+	s.disk = &disk{logAndTerms: cfg.diskOf(raftDir.logs), speed: newSpeed(cfg.Timings, cfg.now), queued: &s.replica.queued,
+		dir: cfg.DataDir, log: quiet, ctx: s.life}
 	s.transport.muted, s.transport.fit = s.disk.muted, s.disk.fit
 	recent, err := raft.NewLogCache(recentEntries, s.disk)
 	if err != nil {
@@ -117,7 +117,7 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 	}
 	running.Store(r)
 	s.replica.running.Store(true)
-	s.raft = r
+	s.raft, s.proposer = r, s.propose
 	s.leadershipTracker = &leadershipTracker{store: s, notices: notices, news: make(chan struct{}, 1)}
 	return s, nil
 }
@@ -148,7 +148,7 @@ func raftConfig(cfg Config, id raft.ServerID, quiet *throttle, notices chan bool
 }
 
 // start runs the store's goroutines; Close waits for them.
-func (s *Store) start(inner net.Listener) {
+func (s *Store) start() {
 	observed := make(chan raft.Observation, 64)
 	observer := raft.NewObserver(observed, false, wanted)
 	s.raft.RegisterObserver(observer)

@@ -77,6 +77,15 @@ func (p *peers) call(ctx context.Context, addr string, req request) (answer resp
 	}
 }
 
+// ask is call for a request that may be repeated. A failure that the answer reports is returned as the error.
+func (p *peers) ask(ctx context.Context, addr string, req request) (response, error) {
+	answer, _, err := p.call(ctx, addr, req)
+	if err == nil {
+		err = answer.err()
+	}
+	return answer, err
+}
+
 // stream sends req and returns the channel of its answers, which holds the newest
 // only. It ends when ctx does or when gone is closed.
 func (p *peers) stream(ctx context.Context, addr string, req request) (answers <-chan response, gone <-chan struct{}, end func(),
@@ -152,11 +161,7 @@ func (p *peers) adopt(addr string, conn net.Conn) (*line, error) {
 	p.lines[addr] = l
 	p.wg.Go(func() {
 		l.receive()
-		p.mu.Lock()
-		if p.lines[addr] == l {
-			delete(p.lines, addr)
-		}
-		p.mu.Unlock()
+		p.drop(addr, l)
 	})
 	return l, nil
 }

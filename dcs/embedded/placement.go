@@ -75,8 +75,8 @@ type moves struct {
 	silent []string
 }
 
-// review begins anew if there is a new reason to move. Tries for a mere improvement, or for a server that turned out to be
-// dead, must not delay a move that matters.
+// review resets the backoff if there is a new reason to move. Tries for a mere improvement, or for a server that turned
+// out to be dead, must not delay a move that matters.
 func (m *moves) review(from string, silent []string, pause time.Duration) {
 	more := slices.ContainsFunc(silent, func(name string) bool { return !slices.Contains(m.silent, name) })
 	if more || from != m.from && (m.from == standbysSite || m.from == cutOffNode) {

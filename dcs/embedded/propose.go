@@ -164,13 +164,11 @@ func retry(ctx, life context.Context, c kv.Command, news *signal,
 		if (known == perhaps && !c.Repeatable()) || (known == never && errors.Is(err, dcs.ErrBroken)) {
 			break
 		}
-		timer := time.NewTimer(backoff)
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(backoff):
 		}
-		timer.Stop()
 	}
 	if last == nil {
 		last = context.Canceled // life ended before the first try

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -103,23 +102,18 @@ func identity(path string, name events.NodeName, fresh bool) (raft.ServerID, err
 	case !fresh:
 		return "", fmt.Errorf("server id: %s is missing, but there is a raft log: the directory is damaged", idFile)
 	}
-	id, err := newID(name)
-	if err != nil {
-		return "", err
-	}
+	id := newID(name)
 	return id, writeDurably(path, string(id)+"\n")
 }
 
 // idTail is the length of what follows the name in a server id: a dash and a uuid.
 const idTail = 37
 
-func newID(name events.NodeName) (raft.ServerID, error) {
+func newID(name events.NodeName) raft.ServerID {
 	var b [16]byte
-	if _, err := io.ReadFull(rand.Reader, b[:]); err != nil {
-		return "", fmt.Errorf("server id: %w", err)
-	}
+	_, _ = rand.Read(b[:])                      // it never fails
 	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80 // version 4, variant 1
-	return raft.ServerID(fmt.Sprintf("%s-%x-%x-%x-%x-%x", name, b[:4], b[4:6], b[6:8], b[8:10], b[10:])), nil
+	return raft.ServerID(fmt.Sprintf("%s-%x-%x-%x-%x-%x", name, b[:4], b[4:6], b[6:8], b[8:10], b[10:]))
 }
 
 // nameOf is the node name in a server id.
@@ -136,11 +130,6 @@ func writeDurably(path, content string) error {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }
 
 func (f *raftDir) close() error {

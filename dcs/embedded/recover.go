@@ -3,6 +3,7 @@ package embedded
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/go-hclog"
@@ -58,7 +59,7 @@ func Recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
 }
 
 func openCopy(dir string, name events.NodeName) (*raftDir, error) {
-	if !exists(filepath.Join(dir, logFile)) {
+	if _, err := os.Stat(filepath.Join(dir, logFile)); err != nil {
 		return nil, fmt.Errorf("raft directory %s: %w: there is no copy of the store in it", dir, dcs.ErrRefused)
 	}
 	f, err := openRaftDir(dir, name, hclog.NewNullLogger())
@@ -72,10 +73,7 @@ func openCopy(dir string, name events.NodeName) (*raftDir, error) {
 }
 
 func (f *raftDir) recover(dir string, name events.NodeName, selfAddr string) (Copy, error) {
-	id, err := newID(name)
-	if err != nil {
-		return Copy{}, err
-	}
+	id := newID(name)
 	held, err := f.read()
 	if err == nil {
 		err = replace(dir, held.Servers)

@@ -189,15 +189,13 @@ func (se *session) watch(ctx context.Context, id uint64) {
 	})
 	ok := true
 	for {
-		repeat := time.NewTimer(watchRepeat)
 		var v dcs.View
 		more := true
 		select {
 		case v, more = <-views:
-		case <-repeat.C:
+		case <-time.After(watchRepeat):
 			v = se.store.localView()
 		}
-		repeat.Stop()
 		if !more {
 			if ok && !se.store.participating() {
 				se.send(response{ID: id, Class: wireUnavailable, Error: errOutside().Error()})

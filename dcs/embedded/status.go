@@ -120,10 +120,7 @@ func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	var out []Status
 	var failed error
 	for _, addr := range c.addrs {
-		answer, _, err := c.peers.call(ctx, addr, request{Verb: verbStatus})
-		if err == nil {
-			err = answer.err()
-		}
+		answer, err := c.peers.ask(ctx, addr, request{Verb: verbStatus})
 		if err != nil || answer.Status == nil {
 			failed = errors.Join(failed, fmt.Errorf("status of %s: %w: %w", addr, dcs.ErrUnavailable, err))
 			continue

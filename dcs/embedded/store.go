@@ -21,6 +21,7 @@ import (
 // Store is a node of the embedded store. It implements dcs.Store and is safe for concurrent use. Close releases the
 // port and the directory.
 type Store struct {
+	proposer
 	cfg       Config
 	log       *slog.Logger
 	quiet     *throttle
@@ -83,33 +84,12 @@ func (s *Store) alive(ctx context.Context) error {
 	return nil
 }
 
-// Commit implements dcs.Store.
-func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
-	return commit(ctx, t, s.propose)
-}
-
-// Grant implements dcs.Store. Ids are the caller's choice.
-func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
-	return grant(ctx, id, ttl, s.propose)
-}
-
-// Renew implements dcs.Store. The keys are read at the renewal's own position in the log, so the read is linearizable
-// (safety rule S8).
-func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
-	return renew(ctx, id, s.propose)
-}
-
-// Revoke implements dcs.Store.
-func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
-	return revoke(ctx, id, s.propose)
-}
-
-// proposer proposes a command. The functions below express the Store contract as commands, and Store and Client differ
+// proposer proposes a command. Its methods express the Store contract as commands, and Store and Client differ
 // only in their proposer.
-
 type proposer func(context.Context, kv.Command) (kv.Result, error)
 
-func commit(ctx context.Context, t dcs.Txn, propose proposer) (events.Revision, error) {
+// Commit implements dcs.Store.
+func (propose proposer) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
 	if err := t.Validate(); err != nil {
 		return 0, err
 	}
@@ -120,7 +100,8 @@ func commit(ctx context.Context, t dcs.Txn, propose proposer) (events.Revision, 
 	return r.Revision, nil
 }
 
-func grant(ctx context.Context, id events.LeaseID, ttl time.Duration, propose proposer) (dcs.Lease, error) {
+// Grant implements dcs.Store. Ids are the caller's choice.
+func (propose proposer) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
 	if ttl <= 0 {
 		return dcs.Lease{}, fmt.Errorf("grant: %w: a lease of %v", dcs.ErrBroken, ttl)
 	}
@@ -135,7 +116,9 @@ func grant(ctx context.Context, id events.LeaseID, ttl time.Duration, propose pr
 	return dcs.Lease{ID: id, TTL: r.TTL}, nil
 }
 
-func renew(ctx context.Context, id events.LeaseID, propose proposer) (dcs.Lease, error) {
+// Renew implements dcs.Store. The keys are read at the renewal's own position in the log, so the read is linearizable
+// (safety rule S8).
+func (propose proposer) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	r, err := propose(ctx, kv.Command{V: kv.Version, Op: kv.OpRenew, Lease: id})
 	if err != nil {
 		return dcs.Lease{}, err
@@ -143,7 +126,8 @@ func renew(ctx context.Context, id events.LeaseID, propose proposer) (dcs.Lease,
 	return dcs.Lease{ID: id, TTL: r.TTL, Keys: r.Keys}, nil
 }
 
-func revoke(ctx context.Context, id events.LeaseID, propose proposer) error {
+// Revoke implements dcs.Store.
+func (propose proposer) Revoke(ctx context.Context, id events.LeaseID) error {
 	_, err := propose(ctx, kv.Command{V: kv.Version, Op: kv.OpRevoke, Lease: id})
 	return err
 }
@@ -172,12 +156,10 @@ func (s *Store) shutDown() error {
 	// lease, so wait that long for them.
 	idle := make(chan struct{})
 	go func() { s.futures.Wait(); close(idle) }()
-	timer := time.NewTimer(closeTimeout)
 	select {
 	case <-idle:
-	case <-timer.C:
+	case <-time.After(closeTimeout):
 	}
-	timer.Stop()
 	s.listener.close()
 	s.peers.close()
 	errRaft := s.raft.Shutdown().Error()

@@ -25,9 +25,7 @@ type streamLayer struct {
 	ctx       context.Context // ends when the store is closed, and cancels dials
 	ready     chan net.Conn
 
-	mu    sync.Mutex // guards conns and done
-	conns map[net.Conn]struct{}
-	done  bool
+	conns connSet
 }
 
 // idSeparator joins address and server id in what raft's transport takes for an
@@ -92,13 +90,7 @@ func (a advertised) String() string  { return string(a) }
 
 // Close implements net.Listener; it ends every connection of raft.
 func (l *streamLayer) Close() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.done = true
-	for conn := range l.conns {
-		_ = conn.Close()
-	}
-	clear(l.conns)
+	l.conns.close()
 	return nil
 }
 
@@ -108,21 +100,12 @@ type trackedConn struct {
 }
 
 func (c *trackedConn) Close() error {
-	c.layer.mu.Lock()
-	delete(c.layer.conns, c.Conn)
-	c.layer.mu.Unlock()
+	c.layer.conns.remove(c.Conn)
 	return c.Conn.Close()
 }
 
 func (l *streamLayer) track(conn net.Conn) (net.Conn, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.done {
-		_ = conn.Close()
-		return nil, false
-	}
-	l.conns[conn] = struct{}{}
-	return &trackedConn{Conn: conn, layer: l}, true
+	return &trackedConn{Conn: conn, layer: l}, l.conns.add(conn)
 }
 
 // idAddresses makes raft's transport dial a particular server, not just an address. It appends the id of the server
@@ -181,10 +164,6 @@ func requestLimit(t Timings) time.Duration { return max(time.Second, 4*t.Electio
 func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuration func() raft.Configuration) *transport {
 	return &transport{
 		layer:   layer,
-		leads:   func(raft.ServerID, uint64) bool { return false },
-		deposed: func(uint64) bool { return false },
-		muted:   func() bool { return false },
-		fit:     func() error { return nil },
 		recheck: cfg.Timings.Election,
 		pacing:  pacing{every: min(cfg.Timings.Heartbeat, cfg.Timings.LeaderLease) * 2 / 5},
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{

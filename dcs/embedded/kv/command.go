@@ -75,8 +75,7 @@ func TxnCommand(t dcs.Txn) Command {
 	for _, g := range t.Guards {
 		guard := Guard{Key: g.Key, Absent: g.Absent, Version: g.Version, Lease: g.Lease}
 		if g.Value != nil {
-			want := []byte(*g.Value)
-			guard.Value = &want
+			guard.Value = new([]byte(*g.Value))
 		}
 		c.Guards = append(c.Guards, guard)
 	}
@@ -91,8 +90,7 @@ func (c Command) txn() dcs.Txn {
 	for _, g := range c.Guards {
 		guard := dcs.Guard{Key: g.Key, Absent: g.Absent, Version: g.Version, Lease: g.Lease}
 		if g.Value != nil {
-			want := string(*g.Value)
-			guard.Value = &want
+			guard.Value = new(string(*g.Value))
 		}
 		t.Guards = append(t.Guards, guard)
 	}

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -206,14 +207,7 @@ func (m *Machine) refuse(format string, args ...any) Result {
 // Content returns every key, sorted. The values are shared and must not be modified. The state machine never modifies
 // one in place either.
 func (m *Machine) Content() []dcs.KV {
-	out := slices.Collect(maps.Values(m.keys))
-	slices.SortFunc(out, func(a, b dcs.KV) int {
-		if a.Key < b.Key {
-			return -1
-		}
-		return 1
-	})
-	return out
+	return slices.SortedFunc(maps.Values(m.keys), func(a, b dcs.KV) int { return cmp.Compare(a.Key, b.Key) })
 }
 
 // Revision returns the revision of the content.

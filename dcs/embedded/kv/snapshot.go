@@ -3,6 +3,7 @@ package kv
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/pgregent/regent/dcs"
@@ -52,9 +53,7 @@ func (m *Machine) Restore(data []byte) error {
 	}
 	next := New()
 	next.term, next.clock, next.revision = s.Term, s.Clock, s.Revision
-	for id, l := range s.Leases {
-		next.leases[id] = l
-	}
+	maps.Copy(next.leases, s.Leases)
 	for _, e := range s.Keys {
 		next.keys[e.Key] = dcs.KV(e)
 	}
@@ -66,9 +65,7 @@ func (m *Machine) Restore(data []byte) error {
 func (m *Machine) Clone() *Machine {
 	next := New()
 	next.term, next.clock, next.revision = m.term, m.clock, m.revision
-	for id, l := range m.leases {
-		next.leases[id] = l
-	}
+	maps.Copy(next.leases, m.leases)
 	for key, kv := range m.keys {
 		kv.Value = slices.Clone(kv.Value)
 		next.keys[key] = kv
