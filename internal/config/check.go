@@ -182,7 +182,9 @@ func conform(row key, t *yamltree.Node) (message, hint string) {
 			return "is not a list of strings", "write each item on a line of its own, beginning with `- `"
 		}
 	case tOptions:
-		return conformOptions(t)
+		if _, ok = readOptions(t); !ok {
+			return "is not a list of options", "write each option on a line of its own: `- flag`, or `- name: value`"
+		}
 	case tSettings, tSection:
 		if t.Kind == yamltree.List {
 			return "is a list, not a mapping", "write `key: value` lines below it, without dashes"

@@ -21,10 +21,7 @@ func (r reader) row(path string) key {
 }
 
 func (r reader) text(path string) string {
-	if s, ok := readText(r.tree.At(path)); ok {
-		return s
-	}
-	return r.row(path).def
+	return str(r.tree.At(path), r.row(path).def)
 }
 
 func (r reader) seconds(path string) time.Duration {
@@ -53,10 +50,8 @@ func (r reader) boolean(path string) bool {
 // word reads a value of an enumeration.
 func (r reader) word(path string) string {
 	row := r.row(path)
-	if v := r.tree.At(path); v != nil {
-		if w, ok := readEnum(row, v); ok {
-			return w
-		}
+	if w, ok := readEnum(row, r.tree.At(path)); ok {
+		return w
 	}
 	return row.def
 }

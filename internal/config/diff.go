@@ -2,6 +2,7 @@ package config
 
 import (
 	"sort"
+	"strings"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
@@ -33,10 +34,7 @@ func diffTrees(path string, a, b *yamltree.Node, changes *[]Change) {
 	}
 	seen := map[string]bool{}
 	for _, side := range []*yamltree.Node{a, b} {
-		if side == nil || side.Kind != yamltree.Map {
-			continue
-		}
-		for _, e := range side.Keys {
+		for _, e := range side.Entries() {
 			if !seen[e.Key] {
 				seen[e.Key] = true
 				diffTrees(yamltree.JoinPath(path, e.Key), a.Get(e.Key), b.Get(e.Key), changes)
@@ -51,11 +49,7 @@ func needsRestart(path string) bool {
 		if row, ok := localIndex.row(path); ok {
 			return row.restart
 		}
-		cut := len(path) - 1
-		for cut > 0 && path[cut] != '.' {
-			cut--
-		}
-		path = path[:cut]
+		path = path[:max(strings.LastIndexByte(path, '.'), 0)]
 	}
 	return false
 }

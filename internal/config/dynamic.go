@@ -119,9 +119,7 @@ func checkDynamic(t *yamltree.Node, prefix string) []Problem {
 	problems = append(problems, checkFailsafe(t, prefix)...)
 	problems = append(problems, checkSlots(t, prefix)...)
 	problems = append(problems, checkStandby(t, prefix)...)
-	if pg := t.Get("postgresql"); pg != nil && pg.Kind == yamltree.Map {
-		problems = append(problems, checkSharedPostgresql(pg, prefix+"postgresql")...)
-	}
+	problems = append(problems, checkSharedPostgresql(t.Get("postgresql"), prefix+"postgresql")...)
 	for i := range problems {
 		problems[i].Path = prefix + t.AsWritten(strings.TrimPrefix(problems[i].Path, prefix))
 	}

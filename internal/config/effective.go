@@ -37,20 +37,14 @@ const localOnly = " connect_address proxy_address listen data_dir config_dir con
 // were dropped or moved.
 func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem) {
 	shared := d.root.Get("postgresql")
-	if shared == nil || shared.Kind != yamltree.Map {
-		shared = yamltree.NewMap(yamltree.Pos{})
-	}
 	own := local.root.Get("postgresql")
-	if own == nil || own.Kind != yamltree.Map {
-		own = yamltree.NewMap(yamltree.Pos{})
-	}
-	merged := yamltree.NewMap(own.Pos)
-	for _, e := range shared.Keys {
+	merged := yamltree.NewMap(own.Position())
+	for _, e := range shared.Entries() {
 		if !strings.Contains(localOnly, " "+e.Key+" ") && e.Key != "parameters" {
 			merged.Set(e.Key, e.Pos, e.Value)
 		}
 	}
-	for _, e := range own.Keys {
+	for _, e := range own.Entries() {
 		if e.Key != "use_slots" && e.Key != "parameters" {
 			merged.Set(e.Key, e.Pos, e.Value)
 		}
@@ -77,7 +71,7 @@ func Effective(local *Config, d Dynamic, serverVersion int) (Settings, []Problem
 // checkSharedPostgresql reports the keys of a shared postgresql section that have no effect there.
 func checkSharedPostgresql(pg *yamltree.Node, prefix string) []Problem {
 	var problems []Problem
-	for _, e := range pg.Keys {
+	for _, e := range pg.Entries() {
 		if strings.Contains(localOnly, " "+e.Key+" ") {
 			problems = append(problems, problemAt(e.Pos, Notice, prefix+"."+e.Key,
 				"has no effect here, it applies only in the local file", "remove it"))

@@ -1,7 +1,8 @@
 package config
 
 import (
-	"sort"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,13 +49,7 @@ func environmentTree(vars map[string]string) (*yamltree.Node, []Problem) {
 			byVariable[row.env] = row
 		}
 	}
-	names := make([]string, 0, len(vars))
-	for name := range vars {
-		if _, ok := byVariable[name]; ok {
-			names = append(names, name)
-		}
-	}
-	sort.Strings(names)
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(vars)), func(name string) bool { return byVariable[name].env == "" })
 	root := yamltree.NewMap(yamltree.Pos{Source: "environment"})
 	var problems []Problem
 	for _, name := range names {

@@ -175,11 +175,8 @@ func (s setting) in(t *yamltree.Node) *yamltree.Node {
 		return t.At(s.path)
 	}
 	parameters := t.At("postgresql.parameters")
-	if parameters == nil {
-		return nil
-	}
 	var found *yamltree.Node
-	for _, e := range parameters.Keys {
+	for _, e := range parameters.Entries() {
 		if strings.EqualFold(e.Key, s.parameter) {
 			found = e.Value
 		}

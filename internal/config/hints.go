@@ -43,19 +43,13 @@ func (c *checker) sectionFor(parent string, above *yamltree.Entry, name string) 
 	}
 	for t := above.Value; ; {
 		if c.knows(section, name) {
-			return section, false
+			return section, t.IsNull()
 		}
-		if t.Kind != yamltree.Map || len(t.Keys) == 0 {
+		if len(t.Entries()) == 0 {
 			return "", false
 		}
 		last := t.Keys[len(t.Keys)-1]
 		section, t = yamltree.JoinPath(section, last.Key), last.Value
-		if t.IsNull() {
-			if c.knows(section, name) {
-				return section, true
-			}
-			return "", false
-		}
 	}
 }
 
@@ -147,11 +141,9 @@ func (c *checker) suggest(path string, e *yamltree.Entry) string {
 // section.
 func (c *checker) fit(path, found string, val *yamltree.Node) int {
 	fits := 0
-	if val != nil {
-		for _, e := range val.Keys {
-			if c.knows(path, e.Key) {
-				fits += 2
-			}
+	for _, e := range val.Entries() {
+		if c.knows(path, e.Key) {
+			fits += 2
 		}
 	}
 	section, _, _ := strings.Cut(path, ".")

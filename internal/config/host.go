@@ -97,8 +97,7 @@ func absolute(path string) string {
 
 // reason returns the system's error text without the path, which the message already has.
 func reason(err error) string {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err.Error()
 	}
 	return err.Error()
@@ -215,6 +214,11 @@ func (v *validator) writable(key, dir string) {
 	}
 }
 
+type addressAt struct {
+	path string
+	addr Address
+}
+
 // resolveWithin bounds all look-ups of names together.
 const resolveWithin = 3 * time.Second
 
@@ -222,19 +226,13 @@ const resolveWithin = 3 * time.Second
 func (v *validator) resolvable() {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveWithin)
 	defer cancel()
-	names := []struct {
-		path string
-		addr Address
-	}{
+	names := []addressAt{
 		{"restapi.connect_address", v.c.REST.ConnectAddress},
 		{"postgresql.connect_address", v.c.Postgres.ConnectAddress},
 		{"raft.self_addr", v.c.Raft.SelfAddr},
 	}
 	for _, a := range v.c.Raft.PartnerAddrs {
-		names = append(names, struct {
-			path string
-			addr Address
-		}{"raft.partner_addrs", a})
+		names = append(names, addressAt{"raft.partner_addrs", a})
 	}
 	for _, n := range names {
 		if host := n.addr.Host; host == "" || host == "*" || net.ParseIP(host) != nil {
@@ -248,8 +246,7 @@ func (v *validator) resolvable() {
 }
 
 func lookupReason(err error) string {
-	var d *net.DNSError
-	if errors.As(err, &d) {
+	if d, ok := errors.AsType[*net.DNSError](err); ok {
 		return d.Err
 	}
 	return err.Error()
@@ -260,10 +257,7 @@ func (v *validator) ports() {
 	if v.root.At(raftKey) == nil {
 		raftKey = "raft.self_addr"
 	}
-	for _, p := range []struct {
-		path string
-		addr Address
-	}{
+	for _, p := range []addressAt{
 		{"restapi.listen", v.c.REST.Listen},
 		{"postgresql.listen", Address{firstHost(v.c.Postgres.ListenAddresses), v.c.Postgres.Port}},
 		{raftKey, v.raftListen()},
@@ -302,8 +296,7 @@ func firstHost(hosts string) string {
 }
 
 func opReason(err error) string {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err.Error()
 	}
 	return err.Error()

@@ -156,10 +156,7 @@ func (x *keyIndex) find(parent, name string) (key, bool) {
 			return x.rows[i], true
 		}
 	}
-	if i, ok := x.byPath[yamltree.JoinPath(parent, "*")]; ok {
-		return x.rows[i], true
-	}
-	return key{}, false
+	return x.row(yamltree.JoinPath(parent, "*"))
 }
 
 // row returns the row of an exact path.

@@ -49,10 +49,7 @@ func decodeLog(t *yamltree.Node) logging.Options {
 
 // entries are a mapping's pairs whose value is a scalar.
 func entries(t *yamltree.Node) []yamltree.Entry {
-	if t == nil || t.Kind != yamltree.Map {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(t.Keys), func(e yamltree.Entry) bool { return !e.Value.IsScalar() })
+	return slices.DeleteFunc(slices.Clone(t.Entries()), func(e yamltree.Entry) bool { return !e.Value.IsScalar() })
 }
 
 // goValue is a scalar as a value of Go.

@@ -105,14 +105,8 @@ func arguments(section *yamltree.Node, reserved string) []string {
 		if strings.Contains(reserved, " "+e.Key+" ") || !e.Value.IsNull() && !e.Value.IsScalar() {
 			continue
 		}
-		value := "None"
-		switch {
-		case e.Value.IsNull():
-		case e.Value.Kind == yamltree.Bool && e.Value.Bool:
-			value = "True"
-		case e.Value.Kind == yamltree.Bool:
-			value = "False"
-		default:
+		value := e.Value.PyString()
+		if e.Value.IsScalar() && e.Value.Kind != yamltree.Bool {
 			value = settingText(e.Value)
 		}
 		args = append(args, "--"+e.Key+"="+value)
@@ -125,11 +119,8 @@ var roleAttribute = regexp.MustCompile(
 	`(?i)^((NO)?(SUPERUSER|CREATEDB|CREATEROLE|INHERIT|LOGIN|REPLICATION|BYPASSRLS)|CONNECTION LIMIT -?\d+|VALID UNTIL '[^'\\]*')$`)
 
 func decodeUsers(t *yamltree.Node) []NewUser {
-	if t == nil || t.Kind != yamltree.Map {
-		return nil
-	}
 	var out []NewUser
-	for _, e := range t.Keys {
+	for _, e := range t.Entries() {
 		u := NewUser{Name: e.Key, Password: secret(e.Value.Get("password"))}
 		for _, o := range stringsOf(e.Value.Get("options")) {
 			if roleAttribute.MatchString(o) {

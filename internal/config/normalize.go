@@ -44,14 +44,10 @@ func normalizeLocal(t *yamltree.Node) *yamltree.Node {
 	for _, section := range []string{"restapi", "ctl"} {
 		splitAuth(t.Get(section))
 	}
-	if b := t.Get("bootstrap"); b != nil && b.Kind == yamltree.Map {
-		rename(b, "post_init", "post_bootstrap", true)
-	}
+	rename(t.Get("bootstrap"), "post_init", "post_bootstrap", true)
 	for _, section := range []string{"etcd", "etcd3"} {
-		if s := t.Get(section); s != nil && s.Kind == yamltree.Map {
-			rename(s, "discovery_srv", "srv", true)
-			rename(s, "srv_domain", "srv", true)
-		}
+		rename(t.Get(section), "discovery_srv", "srv", true)
+		rename(t.Get(section), "srv_domain", "srv", true)
 	}
 	if zk := t.Get("zookeeper"); zk != nil && zk.Kind == yamltree.Map && zk.Get("exhibitor") != nil && t.Get("exhibitor") == nil {
 		t.Set("exhibitor", zk.KeyPos("exhibitor"), zk.Get("exhibitor"))
@@ -121,8 +117,6 @@ func normalizeDynamic(t *yamltree.Node) *yamltree.Node {
 	// With several spellings of slots the longest name wins.
 	rename(t, "permanent_slots", "slots", false)
 	rename(t, "permanent_replication_slots", "slots", false)
-	if pg := t.Get("postgresql"); pg != nil && pg.Kind == yamltree.Map {
-		normalizePostgresql(pg)
-	}
+	normalizePostgresql(t.Get("postgresql"))
 	return t
 }

@@ -14,14 +14,6 @@ type Option struct {
 	HasValue bool
 }
 
-// Arg returns the option as a long argument, --name or --name=value.
-func (o Option) Arg() string {
-	if o.HasValue {
-		return "--" + o.Name + "=" + o.Value
-	}
-	return "--" + o.Name
-}
-
 // readOptions accepts two forms: a list of flags and one-key mappings, or one mapping, whose empty and false values are
 // left out. It accepts numbers, which Patroni requires to be quoted. It removes one pair of quotes inside a value.
 func readOptions(t *yamltree.Node) (options []Option, ok bool) {
@@ -59,13 +51,6 @@ func readOptions(t *yamltree.Node) (options []Option, ok bool) {
 		return options, true
 	}
 	return nil, false
-}
-
-func conformOptions(t *yamltree.Node) (message, hint string) {
-	if _, ok := readOptions(t); !ok {
-		return "is not a list of options", "write each option on a line of its own: `- flag`, or `- name: value`"
-	}
-	return "", ""
 }
 
 // These options are refused, because the agent must control where a tool reads and writes.

@@ -92,10 +92,7 @@ func (m *parameterMerge) note(at yamltree.Pos, sev Severity, name, value, messag
 
 // add takes one mapping of parameters, the shared one first.
 func (m *parameterMerge) add(t *yamltree.Node, shared bool) {
-	if t == nil || t.Kind != yamltree.Map {
-		return
-	}
-	for _, e := range t.Keys {
+	for _, e := range t.Entries() {
 		name := strings.ToLower(e.Key)
 		if e.Value.Kind >= yamltree.List {
 			continue

@@ -81,10 +81,7 @@ func Network(entry string) (netip.Prefix, bool) {
 
 // readHeaders returns the usable headers, and the names of those that would corrupt a response.
 func readHeaders(t *yamltree.Node) (headers []Header, bad []string) {
-	if t == nil || t.Kind != yamltree.Map {
-		return nil, nil
-	}
-	for _, e := range t.Keys {
+	for _, e := range t.Entries() {
 		value, ok := readText(e.Value)
 		switch {
 		case !ok: // the checker reports that it is not a scalar

@@ -130,11 +130,9 @@ func malformed(t *yamltree.Node) (wrong [][]string) {
 			}
 		}
 	}
-	if parameters := t.At("postgresql.parameters"); parameters != nil {
-		for _, e := range parameters.Keys {
-			if e.Value.Kind >= yamltree.List {
-				wrong = append(wrong, []string{"postgresql", "parameters", e.Key})
-			}
+	for _, e := range t.At("postgresql.parameters").Entries() {
+		if e.Value.Kind >= yamltree.List {
+			wrong = append(wrong, []string{"postgresql", "parameters", e.Key})
 		}
 	}
 	return wrong

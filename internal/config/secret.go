@@ -1,7 +1,6 @@
 package config
 
 import (
-	"crypto/subtle"
 	"encoding/json"
 	"log/slog"
 	"regexp"
@@ -30,11 +29,6 @@ func (s Secret) Reveal() string {
 		return ""
 	}
 	return *s.content
-}
-
-// Equal compares contents in constant time.
-func (s Secret) Equal(o Secret) bool {
-	return s.IsSet() == o.IsSet() && subtle.ConstantTimeCompare([]byte(s.Reveal()), []byte(o.Reveal())) == 1
 }
 
 const hidden = "***"

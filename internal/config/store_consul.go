@@ -43,9 +43,7 @@ func decodeConsul(t *yamltree.Node) Consul {
 		ServiceCheckInterval:      r.seconds("service_check_interval"),
 		ServiceCheckTLSServerName: str(t.Get("service_check_tls_server_name"), ""),
 	}
-	if s := str(t.Get("port"), ""); s != "" {
-		c.Port, _ = strconv.Atoi(s) // the validator reports an invalid port
-	}
+	c.Port, _ = strconv.Atoi(str(t.Get("port"), "")) // the validator reports an invalid port
 	return c
 }
 

@@ -137,10 +137,7 @@ func (v *validator) etcd3() {
 
 // redactURL removes the credentials before an @.
 func redactURL(s string) string {
-	if i := strings.LastIndexByte(s, '@'); i >= 0 {
-		return s[i+1:]
-	}
-	return s
+	return s[strings.LastIndexByte(s, '@')+1:]
 }
 
 // Etcd2 returns the section for etcd's v2 API, which has the same keys as etcd3.

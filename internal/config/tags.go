@@ -41,11 +41,8 @@ func decodeTags(t *yamltree.Node) events.Tags {
 // publishedTags filters as Patroni does: known tags at a false value are hidden, unless
 // the priority that they contradict is there too. Values keep their type.
 func publishedTags(t *yamltree.Node) []byte {
-	if t == nil || t.Kind != yamltree.Map {
-		return nil
-	}
-	out := yamltree.NewMap(t.Pos)
-	for _, e := range t.Keys {
+	out := yamltree.NewMap(t.Position())
+	for _, e := range t.Entries() {
 		switch e.Key {
 		case "clonefrom", "noloadbalance", "nostream", "nofailover", "nosync":
 			partner := map[string]string{"nofailover": "failover_priority", "nosync": "sync_priority"}[e.Key]
@@ -70,11 +67,8 @@ func truthy(t *yamltree.Node) bool {
 	if b, ok := readBool(t); ok {
 		return b
 	}
-	if t.Kind == yamltree.List || t.Kind == yamltree.Map {
-		return len(t.List)+len(t.Keys) > 0
-	}
 	n, isNumber := readNumber(t)
-	return t.Text != "" && !(isNumber && n == 0)
+	return hasContent(t) && !(isNumber && n == 0)
 }
 
 // checkTags warns of tags that contradict each other.

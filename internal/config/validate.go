@@ -40,9 +40,7 @@ func Validate(c *Config, s Support) []Problem {
 	} else if !dcs.IsNull() {
 		v.add(Warning, "bootstrap.dcs", "is "+dcs.Kind.String()+", not a mapping; it is ignored", "write `key: value` lines below it")
 	}
-	if pg := c.root.Get("postgresql"); pg != nil && pg.Kind == yamltree.Map {
-		v.append(checkLocalParameters(pg)...)
-	}
+	v.append(checkLocalParameters(c.root.Get("postgresql"))...)
 	v.append(checkTags(c.root.Get("tags"))...)
 	v.logins()
 	v.names()

@@ -22,8 +22,6 @@ type Former struct {
 	SystemID events.SystemID
 	// Config is a JSON mapping, History a JSON list or empty.
 	Config, History json.RawMessage
-	// Leader holds the leader lock there. It may be empty.
-	Leader events.NodeName
 }
 
 // ErrNoEtcd2 is wrapped by the error about a server that doesn't speak etcd's v2 API.
@@ -111,8 +109,6 @@ func formerOf(cluster etcd2Node) Former {
 			f.Config = json.RawMessage(n.Value)
 		case dcs.KeyHistory:
 			f.History = json.RawMessage(n.Value)
-		case dcs.KeyLeader:
-			f.Leader = events.NodeName(n.Value)
 		}
 	}
 	return f

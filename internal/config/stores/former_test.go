@@ -47,7 +47,7 @@ func TestEtcdsOldAPIIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(f.Config) != `{"ttl":20}` || f.SystemID != "7711118317991320207" || f.Leader != "pg01" ||
+	if string(f.Config) != `{"ttl":20}` || f.SystemID != "7711118317991320207" ||
 		!strings.HasPrefix(string(f.History), "[[1,") {
 		t.Errorf("read %+v", f)
 	}

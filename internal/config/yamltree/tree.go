@@ -1,6 +1,7 @@
 package yamltree
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -120,6 +121,14 @@ func (t *Node) Get(key string) *Node {
 		return t.Keys[i].Value
 	}
 	return nil
+}
+
+// Entries returns the pairs of a mapping, and nil for any other value or an absent one.
+func (t *Node) Entries() []Entry {
+	if t == nil || t.Kind != Map {
+		return nil
+	}
+	return t.Keys
 }
 
 // At follows a dotted path. Keys that contain dots can't be reached this way.
@@ -277,26 +286,17 @@ func (t *Node) pyRepr() string {
 	case String:
 		return strconv.Quote(t.Text)
 	}
-	var b strings.Builder
-	open, end := "[", "]"
+	var parts []string
+	for _, v := range t.List {
+		parts = append(parts, v.pyRepr())
+	}
+	for _, e := range t.Keys {
+		parts = append(parts, strconv.Quote(e.Key)+": "+e.Value.pyRepr())
+	}
 	if t.Kind == Map {
-		open, end = "{", "}"
+		return "{" + strings.Join(parts, ", ") + "}"
 	}
-	b.WriteString(open)
-	for i, v := range t.List {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		b.WriteString(v.pyRepr())
-	}
-	for i, e := range t.Keys {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		b.WriteString(strconv.Quote(e.Key) + ": " + e.Value.pyRepr())
-	}
-	b.WriteString(end)
-	return b.String()
+	return "[" + strings.Join(parts, ", ") + "]"
 }
 
 // Display shortens a value for a message.
@@ -315,10 +315,7 @@ func (t *Node) Display() string {
 	if r := []rune(s); len(r) > 60 {
 		s = string(r[:57]) + "..."
 	}
-	if s == "" {
-		s = `""`
-	}
-	return s
+	return cmp.Or(s, `""`)
 }
 
 // Position of a value that may be absent.
