@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
+	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // Cluster is all that an assessment is made from.
@@ -183,10 +183,4 @@ func (a *assessor) headline() string {
 	}
 }
 
-func join(names []events.NodeName) string {
-	words := make([]string, len(names))
-	for i, name := range names {
-		words[i] = string(name)
-	}
-	return strings.Join(words, ", ")
-}
+func join(names []events.NodeName) string { return quorum.Join(names, ", ") }

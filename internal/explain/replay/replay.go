@@ -193,8 +193,7 @@ func CheckEach(dir, program string, each func(before, after fsm.State, d fsm.Dec
 	c := checker{machine: fsm.New(), table: fsm.TableHash(), program: program, each: each}
 	for e, err := range journal.Read(dir) {
 		if err != nil {
-			var damage *journal.Damage
-			if errors.As(err, &damage) {
+			if _, ok := errors.AsType[*journal.Damage](err); ok {
 				c.usable = false
 				continue
 			}

@@ -3,6 +3,7 @@ package story
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -141,28 +142,12 @@ func kindsText(kinds map[events.Kind]int) string {
 		events.KindClusterObserved: "view of the store", events.KindTimerFired: "timer", events.KindActionFinished: "outcome",
 	}
 	plurals := map[string]string{"probe of PostgreSQL": "probes of PostgreSQL", "view of the store": "views of the store"}
-	var sorted []events.Kind
-	for kind := range kinds {
-		sorted = append(sorted, kind)
-	}
-	slices.SortFunc(sorted, func(a, b events.Kind) int {
-		if d := kinds[b] - kinds[a]; d != 0 {
-			return d
-		}
-		return strings.Compare(string(a), string(b))
-	})
+	sorted := slices.SortedFunc(maps.Keys(kinds), func(a, b events.Kind) int { return cmp.Or(kinds[b]-kinds[a], cmp.Compare(a, b)) })
 	var parts []string
 	for _, kind := range sorted {
-		n, name := kinds[kind], names[kind]
-		if name == "" {
-			name = string(kind)
-		}
+		n, name := kinds[kind], cmp.Or(names[kind], string(kind))
 		if n != 1 {
-			if many, ok := plurals[name]; ok {
-				name = many
-			} else {
-				name += "s"
-			}
+			name = cmp.Or(plurals[name], name+"s")
 		}
 		parts = append(parts, fmt.Sprintf("%d %s", n, name))
 	}

@@ -104,22 +104,14 @@ func clusterSentence(v events.ClusterView) string {
 	if v.Leader.Locked() {
 		leader = string(v.Leader.Name) + " leads"
 	}
-	s := fmt.Sprintf("store at revision %d: %s, %d member", v.Revision, leader, len(v.Members))
-	if len(v.Members) != 1 {
-		s += "s"
-	}
+	s := fmt.Sprintf("store at revision %d: %s, %d member%s", v.Revision, leader, len(v.Members), plural(len(v.Members)))
 	if f := v.Failover; f.Pending() {
 		s += fmt.Sprintf(", requested: %s to %s", orAnyone(f.Leader), target(f.Candidate, f.Site))
 	}
 	return s
 }
 
-func orAnyone(n events.NodeName) string {
-	if n == "" {
-		return "anyone"
-	}
-	return string(n)
-}
+func orAnyone(n events.NodeName) string { return cmp.Or(string(n), "anyone") }
 
 // target says whom a switchover request asks for.
 func target(candidate events.NodeName, site events.Site) string {

@@ -351,8 +351,7 @@ func (s *search) conclude() {
 		a.Fact = &m
 	}
 	if c.Quiet == nil && s.first.Seq != c.Seq {
-		m := moment(c)
-		a.Again = &m
+		a.Again = new(moment(c))
 	}
 	for _, q := range s.confirmed {
 		a.confirm(*q.Quiet, q.Wall)

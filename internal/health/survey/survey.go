@@ -22,7 +22,7 @@ import (
 const (
 	// timeout is generous: a report needs neither the store nor the journal, and waits only briefly for PostgreSQL.
 	timeout   = 2 * time.Second
-	maxReport = 1 << 20 // bytes
+	maxAnswer = 1 << 20 // bytes
 )
 
 // AskWithAbsent is Ask for a caller that knows only the store's keys. It also asks the members that the others report
@@ -95,18 +95,23 @@ func Refused(raw []byte) (all []health.Rejection) {
 }
 
 func ask(ctx context.Context, client *http.Client, m events.Member) (health.Report, error) {
-	u, err := url.Parse(m.APIURL)
-	if err != nil || u.Host == "" {
-		return health.Report{}, errors.New("it publishes no address")
-	}
-	answer, err := client.Do((&http.Request{URL: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/report"}}).WithContext(ctx))
-	if err != nil {
-		return health.Report{}, err
-	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxReport))
+	body, err := Get(ctx, client, m.APIURL, "/report", "")
 	if err != nil {
 		return health.Report{}, err
 	}
 	return health.ReadReport(m, body)
+}
+
+// Get returns what a member's REST API answers on a path, whatever the status.
+func Get(ctx context.Context, client *http.Client, apiURL, path, query string) ([]byte, error) {
+	u, err := url.Parse(apiURL)
+	if err != nil || u.Host == "" {
+		return nil, errors.New("it publishes no address")
+	}
+	answer, err := client.Do((&http.Request{URL: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: path, RawQuery: query}}).WithContext(ctx))
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	return io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
 }
