@@ -221,10 +221,8 @@ func (a *access) allowed(ctx context.Context, from net.Addr, members []events.Me
 		return false
 	}
 	addr := peer.Addr().Unmap().WithZone("")
-	for _, n := range a.networks {
-		if n.Contains(addr) {
-			return true
-		}
+	if slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(addr) }) {
+		return true
 	}
 	hosts := a.unresolved
 	if a.members {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -116,8 +117,8 @@ func FuzzParameters(f *testing.F) {
 		if n, ok := pgconf.ParseVersion(text); ok && (n < 0 || n > 999999) {
 			t.Errorf("%q is version %d", text, n)
 		}
-		if at, zoned, ok := parseTime(text); ok && zoned && at.UTC().Year() > 0 && at.UTC().Year() < 10000 {
-			if again, _, ok := parseTime(at.UTC().Format(time.RFC3339Nano)); !ok || !again.Equal(at) {
+		if at, zoned, ok := pyfmt.ParseTime(text, time.UTC); ok && zoned && at.UTC().Year() > 0 && at.UTC().Year() < 10000 {
+			if again, _, ok := pyfmt.ParseTime(at.UTC().Format(time.RFC3339Nano), time.UTC); !ok || !again.Equal(at) {
 				t.Errorf("%q is %v, which is read as %v", text, at, again)
 			}
 		}

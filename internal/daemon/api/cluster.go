@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -68,17 +69,13 @@ func (s *Server) cluster(ctx context.Context, _ *request) *reply {
 	if f := v.Failover; f.Pending() && f.ScheduledAt != "" {
 		var at object
 		at.text("at", f.ScheduledAt)
-		if f.Leader != "" {
-			at.text("from", string(f.Leader))
-		}
+		at.textIfAny("from", string(f.Leader))
 		if f.Candidate != "" {
 			at.text("to", string(f.Candidate))
 		} else if f.Site != "" {
 			at.text("to", "site "+string(f.Site))
 		}
-		if f.Site != "" {
-			at.text("site", string(f.Site))
-		}
+		at.textIfAny("site", string(f.Site))
 		o.mapping("scheduled_switchover", &at)
 	}
 	if !s.old() {
@@ -116,9 +113,9 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 		role = "standby_leader"
 	case leads:
 		role = "leader"
-	case m.sync && matchesSync(v.Sync, member.Name):
+	case m.sync && quorum.Has(v.Sync.Standbys, member.Name):
 		role = "sync_standby"
-	case m.quorum && matchesSync(v.Sync, member.Name):
+	case m.quorum && quorum.Has(v.Sync.Standbys, member.Name):
 		role = "quorum_standby"
 	}
 	state := member.State
@@ -134,9 +131,7 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 		o.text("host", at.Host)
 		o.integer("port", int64(at.Port))
 	}
-	if member.Site != "" {
-		o.text("site", string(member.Site))
-	}
+	o.textIfAny("site", string(member.Site))
 	var published map[string]json.RawMessage
 	_ = json.Unmarshal(stored, &published) // if the key is unreadable, the row has only the name
 	for _, key := range []string{"timeline", "pending_restart", "pending_restart_reason", "scheduled_restart", "tags"} {
@@ -170,17 +165,15 @@ func (s *Server) describeLag(o *object, published map[string]json.RawMessage, op
 		}
 	}
 	at, ok := position("xlog_location")
-	switch {
-	case !ok && s.old():
-		o.text("lag", "unknown")
-	case !ok:
-		o.text("lag", "unknown")
-		o.text("lsn", "unknown")
-	case s.old():
+	lsn := "unknown"
+	if ok {
 		o.integer("lag", behind(at))
-	default:
-		o.integer("lag", behind(at))
-		o.text("lsn", at.String())
+		lsn = at.String()
+	} else {
+		o.text("lag", "unknown")
+	}
+	if !s.old() {
+		o.text("lsn", lsn)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
 // condition is the member's state as one request sees it.
@@ -59,6 +62,8 @@ func modeOf(raw json.RawMessage) mode {
 	return m
 }
 
+func isOn(decoded any) bool { return pyjson.String(fmt.Sprint(decoded)).IsOn() }
+
 // modes remembers the last configuration that was read.
 type modes struct{ last atomic.Pointer[modeRead] }
 
@@ -74,21 +79,6 @@ func (m *modes) of(raw json.RawMessage) mode {
 		m.last.Store(last)
 	}
 	return last.mode
-}
-
-func isOn(v any) bool {
-	switch x := v.(type) {
-	case bool:
-		return x
-	case string:
-		switch strings.ToLower(x) {
-		case "on", "true", "yes", "1":
-			return true
-		}
-	case float64:
-		return x == 1
-	}
-	return false
 }
 
 // fromSnapshot returns the member's condition as the state machine knows it, without asking PostgreSQL.
@@ -209,17 +199,7 @@ func (c *condition) unlocked() bool { return !c.known || !c.view.Leader.Locked()
 
 // inSync reports whether the sync key lists this member as a synchronous standby.
 func (c *condition) inSync() bool {
-	return c.known && matchesSync(c.view.Sync, c.state.Self)
-}
-
-// matchesSync compares without case, as PostgreSQL does with these names.
-func matchesSync(sync events.Sync, name events.NodeName) bool {
-	for _, n := range sync.Standbys {
-		if strings.EqualFold(string(n), string(name)) {
-			return true
-		}
-	}
-	return false
+	return c.known && quorum.Has(c.view.Sync.Standbys, c.state.Self)
 }
 
 // tags are the member's tags as published.

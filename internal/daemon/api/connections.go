@@ -62,12 +62,10 @@ func (cs *connections) take(ctx context.Context) bool {
 		return true
 	default:
 	}
-	t := time.NewTimer(cs.evict())
-	defer t.Stop()
 	select {
 	case cs.places <- struct{}{}:
 		return true
-	case <-t.C:
+	case <-time.After(cs.evict()):
 	case <-ctx.Done():
 	}
 	return false

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -18,6 +19,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/internal/base/pyfmt"
 )
 
 // failoverRequest is an operator's switchover or failover request.
@@ -110,11 +112,7 @@ func (s *Server) refused(w failoverRequest, why string) {
 
 // schedule writes a scheduled request to the failover key. The leader at the scheduled time checks it.
 func (s *Server) schedule(ctx context.Context, w failoverRequest) *reply {
-	id, err := requestID(w.action)
-	if err != nil {
-		s.log.Error("no id for a request", "err", err)
-		return s.notWritten(w)
-	}
+	id := requestID(w.action)
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout()+2*time.Second)
 	defer cancel()
 	if ok, text, err := s.opt.Ask(ctx, id, w.asSwitchover(id)); !ok || err != nil {
@@ -177,7 +175,7 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 		if refusal != nil {
 			return refusal
 		}
-		w.scheduled = isoTime(at)
+		w.scheduled = pyfmt.ISOTime(at)
 	}
 	if m.paused && w.candidate == "" {
 		return refuse(w.title() + " is possible only to a specific candidate in a paused state")
@@ -230,11 +228,7 @@ func wrongLeader(v events.ClusterView) (text, why string) {
 
 // carryOut submits the request and waits for its outcome.
 func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.ClusterView) *reply {
-	id, err := requestID(w.action)
-	if err != nil {
-		s.log.Error("no id for a request", "err", err)
-		return s.notWritten(w)
-	}
+	id := requestID(w.action)
 	var ev events.Event = events.FailoverRequested{ID: id, To: w.candidate, By: w.by}
 	if w.leader != "" {
 		ev = w.asSwitchover(id)
@@ -268,12 +262,10 @@ func (s *Server) carryOut(ctx context.Context, w failoverRequest, before events.
 	return s.notWritten(w)
 }
 
-func requestID(action string) (string, error) {
+func requestID(action string) string {
 	var unique [8]byte
-	if _, err := rand.Read(unique[:]); err != nil {
-		return "", fmt.Errorf("generate an id: %w", err)
-	}
-	return action + "-" + hex.EncodeToString(unique[:]), nil
+	_, _ = rand.Read(unique[:]) // it never fails
+	return action + "-" + hex.EncodeToString(unique[:])
 }
 
 func (s *Server) notWritten(w failoverRequest) *reply {
@@ -378,14 +370,7 @@ func (w failoverRequest) succeeded(leader events.NodeName, site events.Site) *re
 	if w.site != "" && !site.Same(w.site) {
 		return inText(http.StatusOK, fmt.Sprintf(`%s over to "%s" instead of a member of site %q`, done, leader, w.site))
 	}
-	return inText(http.StatusOK, fmt.Sprintf(`Successfully %s over to "%s"`, lower(done), leader))
-}
-
-func lower(done string) string {
-	if done == "Failed" {
-		return "failed"
-	}
-	return "switched"
+	return inText(http.StatusOK, fmt.Sprintf(`Successfully %s over to "%s"`, strings.ToLower(done), leader))
 }
 
 // unschedule answers DELETE /switchover. It clears a scheduled request, no matter who wrote it.

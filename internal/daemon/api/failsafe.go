@@ -54,11 +54,7 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 	if !s.agent.Snapshot().Vouches() {
 		return page(http.StatusBadGateway)
 	}
-	id, err := requestID("failsafe")
-	if err != nil {
-		s.log.Error("no id for a request", "err", err)
-		return page(http.StatusInternalServerError)
-	}
+	id := requestID("failsafe")
 	ev := events.FailsafeAsked{ID: id, From: asked.Name, Slots: slotPositions(asked.Slots)}
 	if d := asked.Regent; d != nil {
 		if d.Scope != s.opt.Scope || !strings.EqualFold(string(d.Member), string(s.opt.Name)) {

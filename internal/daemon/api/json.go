@@ -31,6 +31,13 @@ func (o *object) text(key, value string) {
 	o.b = pyjson.AppendString(o.b, value)
 }
 
+// textIfAny leaves the key out if the value is empty.
+func (o *object) textIfAny(key, value string) {
+	if value != "" {
+		o.text(key, value)
+	}
+}
+
 // textOrNull adds null for an empty value.
 func (o *object) textOrNull(key, value string) {
 	if value == "" {
@@ -44,7 +51,9 @@ func (o *object) integer(key string, value int64)   { o.raw(key, strconv.AppendI
 func (o *object) unsigned(key string, value uint64) { o.raw(key, strconv.AppendUint(nil, value, 10)) }
 func (o *object) boolean(key string, value bool)    { o.raw(key, strconv.AppendBool(nil, value)) }
 func (o *object) mapping(key string, value *object) { o.raw(key, value.bytes()) }
-func (o *object) list(key string, values [][]byte)  { o.raw(key, listOf(values)) }
+func (o *object) list(key string, values [][]byte) {
+	o.raw(key, fmt.Appendf(nil, "[%s]", bytes.Join(values, []byte(", "))))
+}
 func (o *object) stored(key string, value json.RawMessage) {
 	if spaced, err := respace(value); err == nil {
 		o.raw(key, spaced)
@@ -64,10 +73,6 @@ func (o *object) bytes() []byte {
 		return []byte("{}")
 	}
 	return append(o.b[:len(o.b):len(o.b)], '}')
-}
-
-func listOf(values [][]byte) []byte {
-	return append(append([]byte{'['}, bytes.Join(values, []byte(", "))...), ']')
 }
 
 // quote encodes a string.
@@ -133,14 +138,8 @@ func readFields(body []byte) (fields, error) {
 func (f fields) text(key string) (value string, ok bool) {
 	for _, x := range f {
 		if x.key == key {
-			var p *string
-			if json.Unmarshal(x.value, &p) != nil {
-				return "", false
-			}
-			if p == nil {
-				return "", true
-			}
-			return *p, true
+			err := json.Unmarshal(x.value, &value) // null leaves it empty
+			return value, err == nil
 		}
 	}
 	return "", true

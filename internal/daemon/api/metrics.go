@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -48,10 +49,7 @@ func (s *Server) measureServer(p *metrics.Page, c *condition) {
 	}
 	switch {
 	case recovering:
-		received, replayed, replayedAt = uint64(pg.Received), uint64(pg.Replayed), epoch(pg.ReplayedAt)
-		if received == 0 {
-			received = replayed
-		}
+		received, replayed, replayedAt = uint64(cmp.Or(pg.Received, pg.Replayed)), uint64(pg.Replayed), epoch(pg.ReplayedAt)
 	case c.live:
 		location = uint64(pg.Position)
 	}

@@ -117,13 +117,11 @@ func (l *prober) hangs(ctx context.Context, seen *fsm.Postgres) bool {
 	if age < answerMaxAge || hung {
 		return hung
 	}
-	waitLimit := time.NewTimer(hangsAfter)
-	defer waitLimit.Stop()
 	select {
 	case <-answer:
 		return false
 	case <-ctx.Done():
-	case <-waitLimit.C:
+	case <-time.After(hangsAfter):
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/pyfmt"
 )
 
 // One probe serves the requests that arrived before it began. A request that arrives during it gets the next one (S16).
@@ -251,12 +252,12 @@ func TestTimesAndUnits(t *testing.T) {
 		"2030-01-01T10:00:00.123456Z": "2030-01-01T10:00:00.123456Z", "2030-01-01t10:00z": "2030-01-01T10:00:00Z",
 		"2030-01-01 10:00:00 UTC": "2030-01-01T10:00:00Z", "2030-01-01T10-05": "2030-01-01T15:00:00Z",
 	} {
-		at, zoned, ok := parseTime(in)
+		at, zoned, ok := pyfmt.ParseTime(in, time.UTC)
 		if got := at.UTC().Format(time.RFC3339Nano); !ok || !zoned || got != want {
 			t.Errorf("%q: %s %v %v, want %s", in, got, zoned, ok, want)
 		}
 	}
-	if _, _, ok := parseTime("tomorrow"); ok {
+	if _, _, ok := pyfmt.ParseTime("tomorrow", time.UTC); ok {
 		t.Error("tomorrow is no time")
 	}
 }

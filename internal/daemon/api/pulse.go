@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 )
 
 // maxListeners limits the clients of GET /pulse, whose connections stay open.
@@ -41,13 +42,5 @@ func (s *Server) pulse(context.Context, *request) *reply {
 // awaitBeat returns when the next heartbeat is due. It returns earlier if the member that this one reports as
 // unreachable changes, because a takeover waits for that.
 func (s *Server) awaitBeat(ctx context.Context, said events.NodeName) {
-	ctx, cancel := context.WithTimeout(ctx, events.PulseEvery)
-	defer cancel()
-	for changed := s.agent.Changed(); s.agent.Snapshot().Misses() == said; changed = s.agent.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	s.waitForState(ctx, events.PulseEvery, func(st *fsm.State) bool { return st.Misses() != said })
 }

@@ -29,10 +29,7 @@ func (s *Server) removeMember(ctx context.Context, r *request) *reply {
 	case asked.Check:
 		return inText(http.StatusOK, string(name)+" is known")
 	}
-	id, err := requestID("remove-member")
-	if err != nil {
-		return page(http.StatusInternalServerError)
-	}
+	id := requestID("remove-member")
 	s.log.Info("received a request to remove a member", "member", string(name), "client", r.conn.RemoteAddr().String())
 	// The deletion of its key may not have reached this member yet. If the key stays, the state machine refuses.
 	s.waitForState(ctx, s.storeTimeout(), func(st *fsm.State) bool { _, listed := st.Store.View.Member(name); return !listed })

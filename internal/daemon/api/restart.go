@@ -12,6 +12,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -42,10 +44,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	id, err := requestID("restart")
-	if err != nil {
-		return inText(http.StatusBadRequest, "restart failed")
-	}
+	id := requestID("restart")
 	s.log.Info("received a restart request", "client", r.conn.RemoteAddr().String())
 	if w.schedule != nil {
 		w.schedule.Timeout, w.schedule.StartedAt = w.timeout, c.state.Postgres.State.StartedAt
@@ -132,17 +131,7 @@ func (s *Server) probeWhenCalm(ctx, calm context.Context) condition {
 // awaitCalm waits until no short operation is running, or ctx ends. For example, after a restart of the leader its
 // replicas compare their timeline history with it.
 func (s *Server) awaitCalm(ctx context.Context) {
-	for {
-		changed := s.agent.Changed()
-		if !brieflyBusy(s.agent.Snapshot()) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	s.waitForState(ctx, calmWithin, func(st *fsm.State) bool { return !brieflyBusy(st) })
 }
 
 // brieflyBusy reports whether the member is busy with something that takes only moments, and is no reason to refuse a
@@ -177,10 +166,7 @@ func (s *Server) scheduleRestart(ctx context.Context, id string, at events.Resta
 
 // unscheduleRestart answers DELETE /restart.
 func (s *Server) unscheduleRestart(ctx context.Context, _ *request) *reply {
-	id, err := requestID("unschedule")
-	if err != nil {
-		return page(http.StatusInternalServerError)
-	}
+	id := requestID("unschedule")
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartWithdrawn{ID: id})
@@ -201,10 +187,7 @@ func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 	if refusal != nil {
 		return refusal
 	}
-	id, err := requestID("reinitialize")
-	if err != nil {
-		return inText(http.StatusServiceUnavailable, "reinitialize failed")
-	}
+	id := requestID("reinitialize")
 	ev := events.ReinitRequested{ID: id}
 	for _, f := range body {
 		switch f.key {
@@ -293,7 +276,7 @@ func (s *Server) readRestart(filters fields, c *condition) (w restartRequest, re
 			}
 			var when time.Time
 			if when, refusal = s.readSchedule(text, "restart"); refusal == nil {
-				at.At, at.Wall = isoTime(when), when.UnixNano()
+				at.At, at.Wall = pyfmt.ISOTime(when), when.UnixNano()
 				w.schedule = &at
 			}
 		case "restart_pending":
@@ -364,24 +347,9 @@ func plainText(value json.RawMessage) string {
 
 // truthy applies Python's truth test, which clients rely on.
 func truthy(value json.RawMessage) bool {
-	var v any
-	if json.Unmarshal(value, &v) != nil {
+	if json.Unmarshal(value, new(any)) != nil { // also for a number that is out of range
 		return false
 	}
-	switch x := v.(type) {
-	case nil:
-		return false
-	case bool:
-		return x
-	case float64:
-		return x != 0
-	case string:
-		return x != ""
-	case []any:
-		return len(x) > 0
-	case map[string]any:
-		return len(x) > 0
-	default:
-		return false
-	}
+	v, _ := pyjson.Parse(value, pyjson.Limits{})
+	return v.Truthy()
 }

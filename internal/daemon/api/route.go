@@ -59,15 +59,9 @@ var readOnly = map[string]handler{
 
 // Routes lists all requests that have their own handler, in the form "GET patroni". Any other GET is a health check.
 func Routes() []string {
-	return slices.Sorted(func(yield func(string) bool) {
-		for _, of := range []map[string]handler{readOnly, changing} {
-			for name := range maps.Keys(of) {
-				if !yield(name) {
-					return
-				}
-			}
-		}
-	})
+	all := maps.Clone(readOnly)
+	maps.Copy(all, changing)
+	return slices.Sorted(maps.Keys(all))
 }
 
 // answer handles a request that has been read, by its method and the first segment of its path; the rest doesn't matter. Any

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 
 	"github.com/pgregent/regent/internal/health/slots"
@@ -14,10 +13,5 @@ func (s *Server) slots(ctx context.Context, _ *request) *reply {
 	if !c.live {
 		return inText(http.StatusServiceUnavailable, "PostgreSQL does not answer")
 	}
-	body, err := json.Marshal(slots.Of(&c.state))
-	if err != nil {
-		s.log.Error("an answer could not be encoded", "err", err)
-		return page(http.StatusInternalServerError)
-	}
-	return inJSON(http.StatusOK, body)
+	return s.encoded(slots.Of(&c.state))
 }

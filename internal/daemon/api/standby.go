@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // Only the section standby_cluster of the dynamic configuration makes a standby cluster, and the members do the rest.
@@ -165,9 +166,7 @@ func (s *Server) askRemote(ctx context.Context, remote events.Upstream) (objecti
 		if missing == "" {
 			return "", unreachable
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !routines.Pause(ctx, 100*time.Millisecond) {
 			return missing, nil
 		}
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -25,7 +26,7 @@ func (s *Server) describe(c *condition) []byte {
 	if c.live {
 		o.textOrNull("postmaster_start_time", events.PythonTime(p.StartedAt))
 	}
-	o.text("role", s.spell(c.role))
+	o.text("role", config.Spell(c.role, s.opt.Compat))
 	if c.live {
 		s.describeServer(&o, c)
 	}
@@ -36,12 +37,8 @@ func (s *Server) describe(c *condition) []byte {
 	if tags := c.tags(); tags != nil {
 		o.stored("tags", tags)
 	}
-	if site := c.state.Settings.Site; site != "" {
-		o.text("site", string(site))
-	}
-	if id := p.Data.SystemID; id != "" {
-		o.text("database_system_identifier", string(id))
-	}
+	o.textIfAny("site", string(c.state.Settings.Site))
+	o.textIfAny("database_system_identifier", string(p.Data.SystemID))
 	o.flag("pending_restart", p.PendingRestart)
 	if p.PendingRestart && p.PendingReason != nil && !s.old() {
 		o.stored("pending_restart_reason", p.PendingReason)
@@ -60,9 +57,6 @@ func (s *Server) describe(c *condition) []byte {
 	return o.bytes()
 }
 
-// spell returns the role's name in the emulated version of Patroni.
-func (s *Server) spell(role string) string { return config.Spell(role, s.opt.Compat) }
-
 // old reports whether Patroni 3.0.4 is emulated.
 func (s *Server) old() bool { return config.OldWords(s.opt.Compat) }
 
@@ -74,11 +68,7 @@ func (s *Server) describeServer(o *object, c *condition) {
 	if p.InRecovery {
 		// Report the flushed position, because a switchover waits for it (safety rule S15). If nothing has been streamed yet,
 		// report the replayed position.
-		received := p.Received
-		if received == 0 {
-			received = p.Replayed
-		}
-		xlog.unsigned("received_location", uint64(received))
+		xlog.unsigned("received_location", uint64(cmp.Or(p.Received, p.Replayed)))
 		xlog.unsigned("replayed_location", uint64(p.Replayed))
 		xlog.textOrNull("replayed_timestamp", events.PythonTime(p.ReplayedAt))
 		xlog.boolean("paused", p.ReplayPaused)
@@ -91,9 +81,7 @@ func (s *Server) describeServer(o *object, c *condition) {
 		o.flag("quorum_standby", c.mode.quorum)
 	}
 	o.unsigned("timeline", uint64(p.Timeline))
-	if word := c.state.ReplicationState(); word != "" {
-		o.text("replication_state", word)
-	}
+	o.textIfAny("replication_state", c.state.ReplicationState())
 	if len(p.Standbys) > 0 {
 		rows := make([][]byte, 0, len(p.Standbys))
 		for _, row := range p.Standbys {
@@ -123,10 +111,7 @@ func (s *Server) describeSelf(c *condition) object {
 	o.text("status", st.Last.Status)
 	o.text("rule", st.Last.Reason.Rule)
 	o.text("reason", st.Last.Reason.Text)
-	ttl := st.Lease.TTL
-	if ttl == 0 {
-		ttl = st.Settings.TTL
-	}
+	ttl := cmp.Or(st.Lease.TTL, st.Settings.TTL)
 	// This is B of safety rule S2: how long before the local lease deadline the server is stopped. The JSON name "belief"
 	// means that deadline.
 	o.integer("stop_budget_ms", events.StopBudget(ttl).Milliseconds())
@@ -140,29 +125,17 @@ func (s *Server) describeSelf(c *condition) object {
 		o.unsigned("down_at", uint64(lsn))
 		o.unsigned("down_timeline", uint64(timeline))
 		o.flag("down_exact", !p.Running && p.Data.ControlState == "shut down")
-		if st.Yields != "" {
-			o.text("yields", st.Yields)
-		}
+		o.textIfAny("yields", st.Yields)
 	}
-	if st.Postgres.State.Replaying {
-		o.flag("replaying", true)
-	}
-	if by := st.Postgres.State.ReplayBlockedBy; by != "" {
-		o.text("replay_blocked_by", by)
-	}
-	if why := st.Stall.Why; why != "" {
-		o.text("stalled", why)
-	}
+	o.flag("replaying", st.Postgres.State.Replaying)
+	o.textIfAny("replay_blocked_by", st.Postgres.State.ReplayBlockedBy)
+	o.textIfAny("stalled", st.Stall.Why)
 	if at := st.Detached(); at != nil && c.live {
 		o.unsigned("detached", uint64(*at))
 	}
 	describeTrust(&o, st)
-	if st.RestartDue() {
-		o.flag("restart_due", true)
-	}
-	if st.Calling() {
-		o.flag("calling", true)
-	}
+	o.flag("restart_due", st.RestartDue())
+	o.flag("calling", st.Calling())
 	if p := s.opt.Progress(); p != nil {
 		raw, _ := json.Marshal(p) // it has only strings and numbers
 		o.stored("progress", raw)
@@ -172,29 +145,21 @@ func (s *Server) describeSelf(c *condition) object {
 	if since := st.Store.DownSince; since != 0 {
 		o.integer("store_unreachable_since", s.wall().Add(since.Sub(c.now)).Unix())
 	}
-	if why := st.Postgres.State.Watchdog; why != "" {
-		o.text("watchdog", why)
-	}
-	if st.Journal != "" {
-		o.text("journal_degraded", st.Journal)
-	}
+	o.textIfAny("watchdog", st.Postgres.State.Watchdog)
+	o.textIfAny("journal_degraded", st.Journal)
 	return o
 }
 
 // describeTrust adds what other members need to check the sync key against this one.
 func describeTrust(o *object, st *fsm.State) {
-	if id := st.Postgres.State.Data.ID; id != "" {
-		o.text("data_id", string(id))
-	}
+	o.textIfAny("data_id", string(st.Postgres.State.Data.ID))
 	if term := st.Term(); term != 0 {
 		o.unsigned("term", term)
 	}
 	if seen := st.SyncSeen(); seen != 0 {
 		o.unsigned("sync_seen", uint64(seen))
 	}
-	if epoch := st.StoreEpoch(); epoch != "" {
-		o.text("arrived", epoch)
-	}
+	o.textIfAny("arrived", st.StoreEpoch())
 }
 
 // scheduledRestart describes the scheduled restart, or returns nil if there is none.
@@ -205,12 +170,8 @@ func scheduledRestart(st *fsm.State) *object {
 	}
 	var o object
 	o.text("schedule", r.At)
-	if r.Role != "" {
-		o.text("role", r.Role)
-	}
-	if r.Version != "" {
-		o.text("postgres_version", r.Version)
-	}
+	o.textIfAny("role", r.Role)
+	o.textIfAny("postgres_version", r.Version)
 	o.flag("restart_pending", r.Pending)
 	if r.Timeout > 0 {
 		o.integer("timeout", int64(r.Timeout/time.Second))

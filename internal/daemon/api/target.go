@@ -1,10 +1,6 @@
 package api
 
-import (
-	"context"
-	"encoding/json"
-	"net/http"
-)
+import "context"
 
 // TargetReport is a member's description of the target of a DCS migration. It reveals no secret, because Digest is
 // keyed with a random value that the client chose for this request.
@@ -36,9 +32,5 @@ func (s *Server) target(ctx context.Context, r *request) *reply {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
-	b, err := json.Marshal(s.opt.Target(ctx, asked.Key))
-	if err != nil {
-		return page(http.StatusInternalServerError)
-	}
-	return inJSON(http.StatusOK, b)
+	return s.encoded(s.opt.Target(ctx, asked.Key))
 }

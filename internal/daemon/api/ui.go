@@ -3,10 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/web"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/survey"
 )
 
 const (
@@ -134,18 +132,8 @@ func (s *Server) gather(ctx context.Context, since time.Time, before []chronicle
 }
 
 func (s *Server) accountOf(ctx context.Context, m events.Member, since time.Time) (chronicle.Account, error) {
-	u, err := url.Parse(m.APIURL)
-	if err != nil || u.Host == "" {
-		return chronicle.Account{}, errors.New("it publishes no address")
-	}
-	u.Path, u.RawQuery = "/chronicle", "since="+since.UTC().Format(time.RFC3339)
 	asked := s.wall()
-	answer, err := s.opt.Peers.Do((&http.Request{URL: u}).WithContext(ctx))
-	if err != nil {
-		return chronicle.Account{}, err
-	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxBody))
+	body, err := survey.Get(ctx, s.opt.Peers, m.APIURL, "/chronicle", "since="+since.UTC().Format(time.RFC3339))
 	if err != nil {
 		return chronicle.Account{}, err
 	}

@@ -66,12 +66,10 @@ func (s *Server) turnAtJournal(ctx context.Context) (done func(), refusal *reply
 	if s.opt.Journal == nil {
 		return nil, inText(http.StatusServiceUnavailable, "this member keeps no journal")
 	}
-	turn := time.NewTimer(readWithin)
-	defer turn.Stop()
 	select {
 	case s.reading <- struct{}{}:
 		return func() { <-s.reading }, nil
-	case <-turn.C:
+	case <-time.After(readWithin):
 		return nil, inText(http.StatusServiceUnavailable, "too many requests")
 	case <-ctx.Done():
 		return nil, page(http.StatusServiceUnavailable)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -201,11 +202,8 @@ type reply struct {
 	stream func(ctx context.Context, conn net.Conn)
 }
 
-// bare is the status line and nothing else.
-func bare(code int) *reply { return &reply{code: code} }
-
 // verdict is the bare answer to a yes-or-no question.
-func verdict(ok bool) *reply { return bare(statusOf(ok)) }
+func verdict(ok bool) *reply { return &reply{code: statusOf(ok)} }
 
 func statusOf(ok bool) int {
 	if ok {
@@ -290,10 +288,7 @@ func explanation(code int) string {
 
 // encode writes the reply's bytes as of the given time. A reply without headers gets no extra ones.
 func (r *reply) encode(server string, now time.Time, extra []config.Header) []byte {
-	reason := r.reason
-	if reason == "" {
-		reason = http.StatusText(r.code)
-	}
+	reason := cmp.Or(r.reason, http.StatusText(r.code))
 	b := fmt.Appendf(make([]byte, 0, 256+len(r.body)), "HTTP/1.0 %d %s\r\n", r.code, reason)
 	if r.kept {
 		b = fmt.Appendf(b, "Connection: keep-alive\r\nContent-Length: %d\r\n", len(r.body))

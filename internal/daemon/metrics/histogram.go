@@ -1,6 +1,9 @@
 package metrics
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // distribution is a histogram of durations. It is guarded by its owner.
 type distribution struct {
@@ -15,10 +18,7 @@ func newDistribution(bounds []time.Duration) *distribution {
 }
 
 func (d *distribution) add(v time.Duration) {
-	i := 0
-	for i < len(d.bounds) && v > d.bounds[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(d.bounds, v)
 	d.counts[i]++
 	d.sum += v
 	d.count++

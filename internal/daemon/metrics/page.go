@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -83,18 +82,7 @@ func Flag(b bool) string {
 }
 
 // Seconds prints a duration.
-func Seconds(d time.Duration) string { return Float(d.Seconds()) }
-
-// Float formats a number without losing digits, and without an exponent.
-func Float(f float64) string {
-	switch {
-	case math.IsInf(f, 1):
-		return "+Inf"
-	case math.IsInf(f, -1):
-		return "-Inf"
-	}
-	return strconv.FormatFloat(f, 'f', -1, 64)
-}
+func Seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) }
 
 // Whole prints an unsigned number.
 func Whole[N ~uint32 | ~uint64](n N) string { return strconv.FormatUint(uint64(n), 10) }

@@ -57,8 +57,7 @@ func readOwn(path string) (string, error) {
 // no secrets in it, and PgBouncer may run as another user.
 func replace(path, text string) error {
 	err := atomicfile.Write(path, []byte(text), 0o644)
-	var failed *fs.PathError
-	if errors.As(err, &failed) && failed.Op == "open" && failed.Path != filepath.Dir(path) { // the temporary file
+	if failed, ok := errors.AsType[*fs.PathError](err); ok && failed.Op == "open" && failed.Path != filepath.Dir(path) { // the temporary file
 		return fmt.Errorf("write %s: %w: this user must be able to write to its directory", path, failed.Err)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // reconnectAfter is short, because an agent that has just started may be asked for a switchover at once.
@@ -65,10 +66,8 @@ func (s *sidecar) link(ctx context.Context, at string) {
 			warned = time.Now()
 			s.Log.Warn("the pooler has no connection to a member", "member", at, "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !routines.Pause(ctx, again) {
 			return
-		case <-time.After(again):
 		}
 	}
 }
