@@ -25,8 +25,7 @@ func RunEditor(in io.Reader, out, errs io.Writer) func(ctx context.Context, prog
 			cmd := exec.CommandContext(ctx, path, words[1:]...)
 			cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, errs
 			err = cmd.Run()
-			var ended *exec.ExitError
-			if errors.As(err, &ended) {
+			if ended, ok := errors.AsType[*exec.ExitError](err); ok {
 				return ended.ExitCode(), nil
 			}
 			if err != nil {

@@ -92,15 +92,12 @@ func flagError(cmd *cobra.Command, err error) error {
 
 // isFlagError reports whether err is an error of pflag that flagError hasn't rewritten yet.
 func isFlagError(err error) bool {
-	var missing *pflag.ValueRequiredError
-	var unknown *pflag.NotExistError
-	var invalid *pflag.InvalidValueError
-	return errors.As(err, &missing) || errors.As(err, &unknown) || errors.As(err, &invalid)
+	return errors.As(err, new(*pflag.ValueRequiredError)) || errors.As(err, new(*pflag.NotExistError)) ||
+		errors.As(err, new(*pflag.InvalidValueError))
 }
 
 func invalidValue(f *pflag.Flag, err *pflag.InvalidValueError) string {
-	var c session.ChoiceError
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[session.ChoiceError](err); ok {
 		return c.Error()
 	}
 	return fmt.Sprintf("'%s' is not a valid %s.", err.GetValue(), f.Value.Type())

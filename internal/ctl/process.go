@@ -13,10 +13,7 @@ import (
 
 // ProcessEnv returns the Env of the running process, with the given streams.
 func ProcessEnv(version string, in, out, errs *os.File) session.Env {
-	home, err := os.UserHomeDir()
-	if err != nil {
-		home = "" // then there is no file in it either
-	}
+	home, _ := os.UserHomeDir() // without one there is no file in it either
 	return session.Env{
 		Program:    "regent",
 		Version:    version,

@@ -103,16 +103,9 @@ func orFillIn(s string) string {
 
 // sampleDraft describes a new cluster on this host.
 func sampleDraft() draft {
-	name, err := os.Hostname()
-	if err != nil {
-		name = ""
-	}
-	shared := pyjson.Object()
-	for _, p := range [][2]string{{"max_connections", "100"}, {"max_worker_processes", "8"}, {"wal_level", "replica"}} {
-		shared.Set(p[0], settingValue(p[1]))
-	}
-	own := pyjson.Object()
-	own.Set("password_encryption", pyjson.String("scram-sha-256"))
+	name, _ := os.Hostname() // without it the operator fills it in
+	shared := object("max_connections", pyjson.Int(100), "max_worker_processes", pyjson.Int(8), "wal_level", pyjson.String("replica"))
+	own := object("password_encryption", pyjson.String("scram-sha-256"))
 	return draft{
 		scope: "pgsql", name: name, host: outerAddress(), port: "5432", listen: "*",
 		dataDir: "/var/lib/postgresql/data", binDir: "", superuser: "postgres", replication: "replicator",
@@ -126,10 +119,7 @@ func sampleDraft() draft {
 
 // outerAddress returns the first address of this host that other hosts may reach, or else the loopback address.
 func outerAddress() string {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return "127.0.0.1"
-	}
+	addrs, _ := net.InterfaceAddrs() // with an error there are none
 	for _, a := range addrs {
 		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() && n.IP.To4() != nil {
 			return n.IP.String()
@@ -148,9 +138,7 @@ func (d draft) text() string {
 		if comment != "" {
 			b.WriteString("\n")
 		}
-		whole := pyjson.Object()
-		whole.Set(name, v)
-		b.WriteString(pyfmt.Ordered(whole) + "\n")
+		b.WriteString(pyfmt.Ordered(object(name, v)) + "\n")
 	}
 	at := func(port string) pyjson.Value { return pyjson.String(net.JoinHostPort(d.host, port)) }
 	rest := object("listen", pyjson.String("*:8008"), "connect_address", at("8008"), "authentication", login(d.restUser, d.restPassword))
@@ -162,7 +150,7 @@ func (d draft) text() string {
 		"others' addresses in partner_addrs; three make a cluster that survives the loss of one. Instead of this section\n"+
 		"there can be another store's, for example\n"+
 		"etcd3: {hosts: '10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379'}", "raft",
-		object("self_addr", at(d.raftPort), "partner_addrs", listOfTexts(d.partners), "password", pyjson.String(d.raftPassword)))
+		object("self_addr", at(d.raftPort), "partner_addrs", pyjson.Strings(d.partners), "password", pyjson.String(d.raftPassword)))
 	section("Counts once, on the first leader, when a cluster is created or adopted. What is below dcs is shared by all\n"+
 		"members, and is changed with `regent edit-config` afterwards.", "bootstrap", d.bootstrap())
 	section("The PostgreSQL of this member. Give all members the same users and passwords.", "postgresql", d.postgresql())
@@ -195,15 +183,9 @@ func login(user, password string) pyjson.Value {
 func (d draft) postgresql() pyjson.Value {
 	pg := object("listen", pyjson.String(d.listen+":"+d.port), "connect_address", pyjson.String(net.JoinHostPort(d.host, d.port)),
 		"data_dir", pyjson.String(d.dataDir))
-	if d.configDir != "" {
-		pg.Set("config_dir", pyjson.String(d.configDir))
-	}
-	if d.binDir != "" {
-		pg.Set("bin_dir", pyjson.String(d.binDir))
-	}
-	if d.bySocket {
-		pg.Set("use_unix_socket", pyjson.Bool(true))
-	}
+	pg.SetText("config_dir", d.configDir)
+	pg.SetText("bin_dir", d.binDir)
+	pg.SetFlag("use_unix_socket", d.bySocket)
 	pg.Set("authentication", object("superuser", login(d.superuser, d.superPassword), "replication", login(d.replication, d.replicaPassword)))
 	pg.Set("parameters", d.own)
 	if !d.running {
@@ -215,19 +197,11 @@ func (d draft) postgresql() pyjson.Value {
 // setRules adds the lines of pg_hba.conf and pg_ident.conf to a section postgresql.
 func (d draft) setRules(pg *pyjson.Value) {
 	if len(d.pgHBA) > 0 {
-		pg.Set("pg_hba", listOfTexts(d.pgHBA))
+		pg.Set("pg_hba", pyjson.Strings(d.pgHBA))
 	}
 	if len(d.pgIdent) > 0 {
-		pg.Set("pg_ident", listOfTexts(d.pgIdent))
+		pg.Set("pg_ident", pyjson.Strings(d.pgIdent))
 	}
-}
-
-func listOfTexts(texts []string) pyjson.Value {
-	var items []pyjson.Value
-	for _, text := range texts {
-		items = append(items, pyjson.String(text))
-	}
-	return pyjson.List(items...)
 }
 
 // settingValue converts a parameter's value, and keeps a number unquoted.

@@ -28,12 +28,7 @@ func Command(a *session.App) *cobra.Command {
 			"An error means that the agent would not start. A warning means that it would not do what the file asks for.\n" +
 			"Both make the command exit with 1. A notice names a setting that is ignored.\n\n" +
 			"If bootstrap.dcs has a problem, the command reads the DCS to find out whether the cluster exists already.",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return session.Usage(cmd, "Missing argument 'FILE'.")
-			}
-			return session.AtMostOneArg(cmd, args)
-		},
+		Args: session.ExactlyOneArg("FILE"),
 		RunE: a.Run(func(ctx context.Context, args []string) error { return validate(ctx, a, args[0]) }),
 	}
 	cmd.AddCommand(validate, explainSettingCommand(a), generateCommand(a))

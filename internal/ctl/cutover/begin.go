@@ -64,11 +64,7 @@ func (o *options) validate(cmd *cobra.Command, args []string, groups ...string) 
 	return session.AtMostOneArg(cmd, args)
 }
 
-func runChange(ctx context.Context, s *session.Session, o options) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func runChange(ctx context.Context, s *session.Session, c session.Cluster, o options) error {
 	now, kind := c.Record.Change, o.want.Kind
 	switch {
 	case now.Open() && now.Kind != kind:

@@ -56,7 +56,7 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 		}
 		return o.validate(cmd, args, "clone copy link", "to-bin", "jobs", "drop-slots")
 	}
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error { return runChange(ctx, s, o) })
+	cmd.RunE = a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })
 	changingFlags(a, cmd, &o)
 	return cmd
 }

@@ -165,5 +165,5 @@ func planCopies(s *session.Session, c session.Cluster, p *cutover.Change) {
 }
 
 func commitsNeedStandby(c session.Cluster) bool {
-	return c.Synchronous() && session.IsOn(c.Dynamic.Get("synchronous_mode_strict"))
+	return c.Synchronous() && c.Dynamic.Get("synchronous_mode_strict").IsOn()
 }

@@ -71,7 +71,7 @@ func restoreCommand(a *session.App) *cobra.Command {
 		if side.RestoreOptions = *r; side.Dir != "" {
 			return a.Run(func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
 		}
-		return a.On(func(ctx context.Context, s *session.Session) error { return runChange(ctx, s, o) })(cmd, args)
+		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })(cmd, args)
 	}
 	changingFlags(a, cmd, &o)
 	return cmd
@@ -144,7 +144,7 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) error
 // unguarded returns the slots of members that are down, unless check_timeline is on. Such a member may return with any
 // agent. Its data has the same system identifier as the restored data, and more WAL.
 func unguarded(c session.Cluster) []string {
-	if session.IsOn(c.Dynamic.Get("check_timeline")) {
+	if c.Dynamic.Get("check_timeline").IsOn() {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(c.Status.RetainSlots), func(slot string) bool {
@@ -159,7 +159,7 @@ func checkTimelines(t *dcs.Txn) error {
 			continue
 		}
 		config, err := pyfmt.Parse(w.Value)
-		if err == nil && config.IsObject() && !session.IsOn(config.Get("check_timeline")) {
+		if err == nil && config.IsObject() && !config.Get("check_timeline").IsOn() {
 			config.Set("check_timeline", pyjson.Bool(true))
 			t.Writes[i].Value, err = dcs.CompactJSON([]byte(config.JSON()))
 		}

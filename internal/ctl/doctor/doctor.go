@@ -17,24 +17,19 @@ import (
 )
 
 // Level is how bad a finding is.
-type Level int
+type Level = health.Severity
 
 // The levels.
 const (
 	// OK means that the check ran and found no problem.
-	OK Level = iota
+	OK = health.OK
 	// Note is for a choice whose cost the operator should know, or a check that doesn't apply from this host.
-	Note
+	Note = health.Note
 	// Warning is for a problem that will matter later or in a failure, or a check that could not run.
-	Warning
+	Warning = health.Warning
 	// Critical is for a problem that matters now, or puts data at risk.
-	Critical
+	Critical = health.Critical
 )
-
-func (l Level) String() string { return [...]string{"ok", "note", "warning", "critical"}[l] }
-
-// MarshalText gives the level's word.
-func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
 // Finding is one result of a check. It has advice unless its level is OK.
 type Finding struct {

@@ -3,9 +3,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
@@ -73,18 +71,9 @@ func (s serverReport) complete(r *health.Report) {
 
 // askVerdict returns the zero value if the agent gives no assessment. The members check reports that.
 func askVerdict(ctx context.Context, client *http.Client, api string) (verdict health.Assessment) {
-	u, err := url.Parse(api)
-	if err != nil {
-		return verdict
-	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answer, err := client.Do((&http.Request{URL: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/assessment"}}).WithContext(ctx))
-	if err != nil {
-		return verdict
-	}
-	defer answer.Body.Close()
-	if json.NewDecoder(io.LimitReader(answer.Body, 1<<20)).Decode(&verdict) != nil {
+	if body, err := survey.Get(ctx, client, api, "/assessment", ""); err != nil || json.Unmarshal(body, &verdict) != nil {
 		return health.Assessment{}
 	}
 	return verdict
@@ -118,7 +107,7 @@ func (e *exam) problem(p health.Problem) {
 			}
 		}
 	}
-	e.say(max(Level(p.Severity), graver[p.Code]), "[%s] %s", p.Code, p.Finding()).then("%s", p.Remedy)
+	e.say(max(p.Severity, graver[p.Code]), "[%s] %s", p.Code, p.Finding()).then("%s", p.Remedy)
 }
 
 // told reports whether the assessment has one of these problems for a member, or for the cluster if the name is empty.

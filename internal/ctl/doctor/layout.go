@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -85,9 +86,7 @@ func (f *facts) without(all []machine, lost ...int) (why, advice string) {
 		}
 	}
 	sync, key := f.synchronous(), f.view.Sync
-	named := func(m events.Member) bool {
-		return slices.ContainsFunc(key.Standbys, func(n events.NodeName) bool { return strings.EqualFold(string(n), string(m.Name)) })
-	}
+	named := func(m events.Member) bool { return quorum.Has(key.Standbys, m.Name) }
 	able := func(m events.Member) bool { return !m.Tags.NoFailover && m.Barred == "" }
 	stays := slices.ContainsFunc(left, func(m events.Member) bool { return m.Name == f.view.Leader.Name })
 	switch {

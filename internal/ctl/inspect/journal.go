@@ -67,8 +67,7 @@ func journalDirFlag(a *session.App, cmd *cobra.Command) func() (string, error) {
 
 // reasonOf returns the system's error without the path, which the message already has.
 func reasonOf(err error) error {
-	var path *os.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*os.PathError](err); ok {
 		return path.Err
 	}
 	return err
@@ -234,16 +233,10 @@ func chapterJSON(c story.Chapter) pyjson.Value {
 	}
 	v.Set("from", pyjson.String(string(j.From)))
 	v.Set("to", pyjson.String(string(j.To)))
-	if j.Trigger != "" {
-		v.Set("trigger", pyjson.String(string(j.Trigger)))
-	}
+	v.SetText("trigger", string(j.Trigger))
 	v.Set("rule", pyjson.String(j.Rule))
 	v.Set("reason", pyjson.String(j.Text))
-	var actions []pyjson.Value
-	for _, act := range j.Actions {
-		actions = append(actions, pyjson.String(act))
-	}
-	v.Set("actions", pyjson.List(actions...))
+	v.Set("actions", pyjson.Strings(j.Actions))
 	return v
 }
 
@@ -260,11 +253,7 @@ func journalVerifyCommand(a *session.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		report, err := journal.Verify(path)
-		if err != nil {
-			return fmt.Errorf("verify journal %s: %w", path, err)
-		}
-		if err := printVerification(a, path, report); err != nil {
+		if err := verifyJournal(a, path, ""); err != nil {
 			return err
 		}
 		return verifySteps(a, path)
@@ -272,7 +261,12 @@ func journalVerifyCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-func printVerification(a *session.App, dir string, r journal.Report) error {
+func verifyJournal(a *session.App, dir, heading string) error {
+	r, err := journal.Verify(dir)
+	if err != nil {
+		return fmt.Errorf("verify journal %s: %w", dir, err)
+	}
+	a.Printf("%s", heading)
 	t := session.Table{Header: []string{"Segment", "Epoch", "First", "Last", "Records", "Bytes", "Remark"}, Right: []bool{
 		false, true, true, true, true, true, false,
 	}}

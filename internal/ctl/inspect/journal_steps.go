@@ -7,7 +7,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/explain/replay"
@@ -44,12 +43,7 @@ func verifySteps(a *session.App, dir string) error {
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	report, err := journal.Verify(dir)
-	if err != nil {
-		return fmt.Errorf("verify journal %s: %w", dir, err)
-	}
-	a.Println("Steps of upgrades and restores:")
-	return printVerification(a, dir, report)
+	return verifyJournal(a, dir, "Steps of upgrades and restores:\n")
 }
 
 func replaySteps(a *session.App, dir, program string) error {

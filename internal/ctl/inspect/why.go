@@ -68,7 +68,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 		if o.given() {
 			return session.Fail("Give either --member or --dir, not both")
 		}
-		return explainMember(ctx, a, o, when)
+		return a.With(ctx, "", func(s *session.Session) error { return explainMember(ctx, s, o, when) })
 	}
 	if !o.given() {
 		if answer, ok := a.AskOwn(ctx, o.past(when)); ok {
@@ -109,12 +109,7 @@ func printAnswer(a *session.App, answer story.Answer, o whyOptions, when time.Ti
 	a.Printf("%s", answer.Text(when.Location()))
 }
 
-func explainMember(ctx context.Context, a *session.App, o whyOptions, when time.Time) error {
-	s, err := a.Open(ctx, "")
-	if err != nil {
-		return err
-	}
-	defer s.Close()
+func explainMember(ctx context.Context, s *session.Session, o whyOptions, when time.Time) error {
 	c, err := s.Look(ctx)
 	if err != nil {
 		return err
@@ -125,11 +120,11 @@ func explainMember(ctx context.Context, a *session.App, o whyOptions, when time.
 	}
 	ctx, cancel := context.WithTimeout(ctx, restclient.ConnectTimeout+5*time.Second)
 	defer cancel()
-	answer, err := a.AskMember(ctx, s.Config, m.APIURL, o.past(when))
+	answer, err := s.App.AskMember(ctx, s.Config, m.APIURL, o.past(when))
 	if err != nil {
 		return fmt.Errorf("ask member %s: %w", o.member, err)
 	}
-	printAnswer(a, answer, o, when)
+	printAnswer(s.App, answer, o, when)
 	return nil
 }
 

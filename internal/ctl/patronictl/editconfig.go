@@ -34,7 +34,9 @@ func editConfigCommand(a *session.App) *cobra.Command {
 			"them in $EDITOR. The command shows the difference before it applies it. It never overwrites a change that\n" +
 			"somebody else has made in the meantime.",
 		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error { return editConfig(ctx, s, o) }),
+		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			return editConfig(ctx, s, c, o)
+		}),
 	}
 	f := cmd.Flags()
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "don't show the difference")
@@ -48,11 +50,7 @@ func editConfigCommand(a *session.App) *cobra.Command {
 }
 
 // editConfig changes the configuration that was read, and writes it only if it is still that.
-func editConfig(ctx context.Context, s *session.Session, o editOptions) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o editOptions) error {
 	if err := o.fits(c); err != nil {
 		return err
 	}

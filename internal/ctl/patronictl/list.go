@@ -42,8 +42,8 @@ func listCommand(a *session.App) *cobra.Command {
 		if err := session.AtMostOneArg(cmd, args); err != nil {
 			return err
 		}
-		return a.On(func(ctx context.Context, s *session.Session) error {
-			return acknowledgeLostWAL(ctx, s, events.NodeName(acknowledged))
+		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			return acknowledgeLostWAL(ctx, s, c, events.NodeName(acknowledged))
 		})(cmd, args)
 	}
 	f := cmd.Flags()

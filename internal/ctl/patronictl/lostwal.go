@@ -9,11 +9,7 @@ import (
 )
 
 // acknowledgeLostWAL has a member stop reporting the WAL that it lost when it rejoined.
-func acknowledgeLostWAL(ctx context.Context, s *session.Session, name events.NodeName) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func acknowledgeLostWAL(ctx context.Context, s *session.Session, c session.Cluster, name events.NodeName) error {
 	m, ok := c.Find(name)
 	if !ok {
 		return session.Fail("%s is not a member of cluster %s", name, s.Name)

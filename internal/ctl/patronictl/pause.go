@@ -32,7 +32,9 @@ func resumeCommand(a *session.App) *cobra.Command {
 func maintenanceCommand(a *session.App, cmd *cobra.Command, on bool) *cobra.Command {
 	wait := false
 	cmd.Args = session.AtMostOneArg
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error { return setMaintenance(ctx, s, on, wait) })
+	cmd.RunE = a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		return setMaintenance(ctx, s, c, on, wait)
+	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members have seen the change")
 	a.TargetFlags(cmd)
 	return cmd
@@ -40,11 +42,7 @@ func maintenanceCommand(a *session.App, cmd *cobra.Command, on bool) *cobra.Comm
 
 // setMaintenance switches maintenance mode through the first member that answers. Asking a
 // second one for the same does no harm.
-func setMaintenance(ctx context.Context, s *session.Session, on, wait bool) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, on, wait bool) error {
 	word, done := "resume", "resumed"
 	if on {
 		word, done = "pause", "paused"

@@ -67,9 +67,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 		s.App.Failed = failed // only the last try counts
 		body := pyjson.Object()
 		body.Set("force", pyjson.Bool(again))
-		if fromLeader {
-			body.Set("from_leader", pyjson.Bool(true))
-		}
+		body.SetFlag("from_leader", fromLeader)
 		r := s.Call(ctx, caller, m, http.MethodPost, "reinitialize", []byte(body.JSON()), session.ReplyTimeout)
 		if ctx.Err() != nil {
 			return false, ctx.Err()

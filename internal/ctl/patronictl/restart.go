@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/ctl/rolling"
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -84,12 +85,7 @@ func onMembers(
 	a *session.App, work func(ctx context.Context, s *session.Session, names []string) error,
 ) func(*cobra.Command, []string) error {
 	return a.Run(func(ctx context.Context, args []string) error {
-		s, err := a.Open(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		defer s.Close()
-		return work(ctx, s, args[1:])
+		return a.With(ctx, args[0], func(s *session.Session) error { return work(ctx, s, args[1:]) })
 	})
 }
 
@@ -185,7 +181,7 @@ func restartTime(ctx context.Context, s *session.Session, o restartOptions) (str
 	if err != nil {
 		return "", err
 	}
-	return isoTime(t), nil
+	return pyfmt.ISOTime(t), nil
 }
 
 // completeRestart asks for what else the options leave open, and makes the request.
@@ -220,14 +216,10 @@ func completeRestart(
 // body is the request in the REST API's form.
 func (o *restartOptions) body(at string) []byte {
 	v := pyjson.Object()
-	if o.pending {
-		v.Set("restart_pending", pyjson.Bool(true))
-	}
-	for _, f := range []struct{ key, value string }{{"postgres_version", o.version}, {"schedule", at}, {"timeout", o.timeout}} {
-		if f.value != "" {
-			v.Set(f.key, pyjson.String(f.value))
-		}
-	}
+	v.SetFlag("restart_pending", o.pending)
+	v.SetText("postgres_version", o.version)
+	v.SetText("schedule", at)
+	v.SetText("timeout", o.timeout)
 	return []byte(v.JSON())
 }
 

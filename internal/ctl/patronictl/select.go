@@ -3,7 +3,6 @@ package patronictl
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -87,6 +86,3 @@ func confirmMembers(ctx context.Context, s *session.Session, ms []session.Member
 	}
 	return s.App.Insist(ctx, question, aborted)
 }
-
-// isoTime is a time as Python writes it.
-func isoTime(t time.Time) string { return t.Format("2006-01-02T15:04:05.999999-07:00") }

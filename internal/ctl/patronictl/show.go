@@ -39,8 +39,6 @@ func historyCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-func historyHead() []string { return []string{"TL", "LSN", "Reason", "Timestamp", "New Leader"} }
-
 func historyText(lines []events.HistoryLine, format string) string {
 	var rows [][]pyjson.Value
 	for _, l := range lines {
@@ -49,7 +47,8 @@ func historyText(lines []events.HistoryLine, format string) string {
 			pyjson.String(l.Timestamp), pyjson.String(string(l.NewLeader)),
 		})
 	}
-	return grid(session.Table{Header: historyHead(), Right: []bool{true, true, false, false, false}}, rows, format, "\t")
+	head := []string{"TL", "LSN", "Reason", "Timestamp", "New Leader"}
+	return grid(session.Table{Header: head, Right: []bool{true, true, false, false, false}}, rows, format, "\t")
 }
 
 // grid prints rows below the header of t, in one of the formats.
@@ -173,12 +172,7 @@ func versionCommand(a *session.App) *cobra.Command {
 			if len(args) == 0 {
 				return nil
 			}
-			s, err := a.Open(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			defer s.Close()
-			return showVersions(ctx, s, args[1:])
+			return a.With(ctx, args[0], func(s *session.Session) error { return showVersions(ctx, s, args[1:]) })
 		}),
 	}
 	a.TargetFlags(cmd)

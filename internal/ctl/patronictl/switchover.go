@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
@@ -37,17 +38,15 @@ func switchoverCommand(a *session.App) *cobra.Command {
 		Long: "Make a standby the primary while the present primary is running. No acknowledged commit is lost, but clients\n" +
 			"are disconnected. The command asks for any value that the options do not give, and for confirmation.",
 		Args: m.checkArgs,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			if m.dryRun {
-				return dryRun(ctx, s, m)
+				return dryRun(ctx, s, c, m)
 			}
-			return requestLeaderChange(ctx, s, m)
+			return requestLeaderChange(ctx, s, c, m)
 		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&m.leader, "leader", "", "the current leader's `NAME`")
-	f.StringVar(&m.leader, "primary", "", "the same as --leader")
-	f.StringVar(&m.leader, "master", "", "the same as --leader")
 	f.StringVar(&m.scheduled, "scheduled", "", "`TIME` of the switchover (default: now)")
 	f.StringVar(&m.site, "site", "", "promote any healthy member of the site with this `NAME`")
 	f.BoolVar(&m.dryRun, "dry-run", false, "say who would be chosen, why, and the outage to expect; change nothing")
@@ -65,12 +64,12 @@ func failoverCommand(a *session.App) *cobra.Command {
 		Long: "Force the promotion of a standby, whether or not there is a primary. Transactions that the candidate has not\n" +
 			"received are lost. If the primary is running, use switchover instead.",
 		Args: m.checkArgs,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error { return requestLeaderChange(ctx, s, m) }),
+		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			return requestLeaderChange(ctx, s, c, m)
+		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&m.leader, "leader", "", "the current leader's `NAME`; Patroni had it up to 3.x, and its scripts still give it")
-	f.StringVar(&m.leader, "primary", "", "the same as --leader")
-	f.StringVar(&m.leader, "master", "", "the same as --leader")
 	f.StringVar(&m.site, "site", "", "when asking for the candidate, list only the members of the site with this `NAME`")
 	leaderChangeFlags(cmd, &m)
 	a.TargetFlags(cmd)
@@ -83,15 +82,13 @@ func failoverCommand(a *session.App) *cobra.Command {
 func leaderChangeFlags(cmd *cobra.Command, m *leaderChange) {
 	cmd.Flags().StringVar(&m.candidate, "candidate", "", "the `NAME` of the member to promote")
 	cmd.Flags().BoolVar(&m.force, "force", false, "ask nothing")
-	_ = cmd.Flags().MarkHidden("master") // defined by the caller
+	cmd.Flags().StringVar(&m.leader, "primary", "", "the same as --leader")
+	cmd.Flags().StringVar(&m.leader, "master", "", "the same as --leader")
+	_ = cmd.Flags().MarkHidden("master") // defined above
 }
 
 // requestLeaderChange prompts, sends the request, and shows the cluster before and after.
-func requestLeaderChange(ctx context.Context, s *session.Session, m leaderChange) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func requestLeaderChange(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) error {
 	s.App.Println("Current cluster topology")
 	s.App.Printf("%s", memberTable(s, c, listOptions{}))
 	if err := completeLeaderChange(ctx, s, c, &m); err != nil {
@@ -233,7 +230,7 @@ func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m 
 	if c.Paused() {
 		return session.Fail("Can't schedule switchover in the paused state")
 	}
-	m.scheduled = isoTime(t)
+	m.scheduled = pyfmt.ISOTime(t)
 	return nil
 }
 
@@ -253,21 +250,11 @@ func pythonList(names []events.NodeName) string {
 // body is the request in the REST API's form.
 func (m leaderChange) body() []byte {
 	v := pyjson.Object()
-	if m.leader != "" {
-		v.Set("leader", pyjson.String(m.leader))
-	}
-	if m.candidate != "" {
-		v.Set("candidate", pyjson.String(m.candidate))
-	}
-	if site := m.toSite(); site != "" {
-		v.Set("site", pyjson.String(string(site)))
-	}
-	if m.scheduled != "" {
-		v.Set("scheduled_at", pyjson.String(m.scheduled))
-	}
-	if m.dropSlots {
-		v.Set("drop_slots", pyjson.Bool(true))
-	}
+	v.SetText("leader", m.leader)
+	v.SetText("candidate", m.candidate)
+	v.SetText("site", string(m.toSite()))
+	v.SetText("scheduled_at", m.scheduled)
+	v.SetFlag("drop_slots", m.dropSlots)
 	return []byte(v.JSON())
 }
 

@@ -9,11 +9,7 @@ import (
 )
 
 // dryRun says what a switchover would do, and changes nothing.
-func dryRun(ctx context.Context, s *session.Session, m leaderChange) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func dryRun(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) error {
 	m.force = true // it asks nothing
 	if err := completeLeader(ctx, s, c, &m); err != nil {
 		return err

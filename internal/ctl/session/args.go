@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/base/pyfmt"
 )
 
 // AtMostOneArg refuses a second argument in click's words.
@@ -83,22 +85,8 @@ func (c Choice) Type() string { return c.typ }
 
 // ParseTime reads a time as operators write it; without a zone it is in theirs.
 func (a *App) ParseTime(text string) (time.Time, error) {
-	zone := a.Env.Now().Location()
-	in := strings.TrimSpace(text)
-	if i := strings.IndexAny(in, "Tt"); i == len("2006-01-02") {
-		in = in[:i] + " " + in[i+1:]
-	}
-	for _, utc := range []string{" UTC", " GMT", " Z", "z"} {
-		if rest, found := strings.CutSuffix(in, utc); found {
-			in = rest + "Z"
-		}
-	}
-	for _, clock := range []string{"2006-01-02 15:04:05", "2006-01-02 15:04", "2006-01-02 15", "2006-01-02"} {
-		for _, offset := range []string{"Z07:00", "Z0700", "-07", " -07:00", " -0700", " -07", ""} {
-			if t, err := time.ParseInLocation(clock+offset, in, zone); err == nil {
-				return t, nil
-			}
-		}
+	if t, _, ok := pyfmt.ParseTime(text, a.Env.Now().Location()); ok {
+		return t, nil
 	}
 	return time.Time{}, Fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous format (e.g. ISO 8601)", text)
 }

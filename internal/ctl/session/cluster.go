@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	agents "github.com/pgregent/regent/internal/cutover"
@@ -74,7 +75,7 @@ func (c Cluster) StandbyCluster() bool {
 }
 
 // Paused reports whether maintenance mode is on.
-func (c Cluster) Paused() bool { return IsOn(c.Dynamic.Get("pause")) }
+func (c Cluster) Paused() bool { return c.Dynamic.Get("pause").IsOn() }
 
 // PauseRemembered reports whether the store has lost the configuration, and the members remember that maintenance mode
 // is on.
@@ -88,22 +89,11 @@ func (c Cluster) quorumMode() bool {
 
 // Synchronous reports whether synchronous or quorum mode applies. It never does in a standby cluster.
 func (c Cluster) Synchronous() bool {
-	return (c.quorumMode() || IsOn(c.Dynamic.Get("synchronous_mode"))) && !c.StandbyCluster()
-}
-
-// IsOn reads a flag as configurations spell it.
-func IsOn(v pyjson.Value) bool {
-	switch strings.ToLower(v.Text()) {
-	case "on", "true", "yes", "1":
-		return true
-	}
-	return false
+	return (c.quorumMode() || c.Dynamic.Get("synchronous_mode").IsOn()) && !c.StandbyCluster()
 }
 
 // InSync reports whether commits wait for the member. Names are compared case-insensitively.
-func (c Cluster) InSync(name events.NodeName) bool {
-	return slices.ContainsFunc(c.Sync.Standbys, func(s events.NodeName) bool { return strings.EqualFold(string(s), string(name)) })
-}
+func (c Cluster) InSync(name events.NodeName) bool { return quorum.Has(c.Sync.Standbys, name) }
 
 // Role returns the role for the table. It comes from the leader and sync keys, not from the member's own key.
 func (c Cluster) Role(m Member) string {
@@ -222,11 +212,7 @@ func MemberNames(ms []Member, keep func(Member) bool) []events.NodeName {
 
 // JoinNames lists the members' names, separated by commas.
 func JoinNames(ms []Member) string {
-	names := make([]string, len(ms))
-	for i, m := range ms {
-		names[i] = string(m.Name)
-	}
-	return strings.Join(names, ", ")
+	return quorum.Join(MemberNames(ms, func(Member) bool { return true }), ", ")
 }
 
 // Those returns the members that keep accepts.

@@ -54,6 +54,16 @@ func (a *App) Open(ctx context.Context, cluster string) (*Session, error) {
 	return &Session{App: a, Config: c, Name: cluster, Store: store, Legacy: config.OldWords(c.Regent.Compat)}, nil
 }
 
+// With opens a session for the time of some work.
+func (a *App) With(ctx context.Context, cluster string, work func(*Session) error) error {
+	s, err := a.Open(ctx, cluster)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return work(s)
+}
+
 // OpenConfig connects to the store that a configuration names.
 func (a *App) OpenConfig(ctx context.Context, c *config.Config, cluster string) (dcs.Store, error) {
 	at, err := a.AddressIn(c, cluster)
@@ -188,12 +198,18 @@ func (a *App) On(work func(ctx context.Context, s *Session) error) func(*cobra.C
 		if len(args) > 0 {
 			name = args[0]
 		}
-		s, err := a.Open(ctx, name)
+		return a.With(ctx, name, func(s *Session) error { return work(ctx, s) })
+	})
+}
+
+// OnCluster is On for work that begins with the cluster's current state.
+func (a *App) OnCluster(work func(ctx context.Context, s *Session, c Cluster) error) func(*cobra.Command, []string) error {
+	return a.On(func(ctx context.Context, s *Session) error {
+		c, err := s.View(ctx)
 		if err != nil {
 			return err
 		}
-		defer s.Close()
-		return work(ctx, s)
+		return work(ctx, s, c)
 	})
 }
 

@@ -69,7 +69,7 @@ func importCluster(ctx context.Context, a *session.App, name string, o importing
 	if err != nil || !shared.IsObject() {
 		return session.Fail("%s has no dynamic configuration of cluster %s", o.from, name)
 	}
-	if runs && !session.IsOn(shared.Get("pause")) && !o.force {
+	if runs && !shared.Get("pause").IsOn() && !o.force {
 		return session.Fail("The old cluster is not in maintenance mode: " +
 			"give it `patronictl pause --wait` first, so that nobody fails over while " +
 			"the members change their store. Nothing was written")

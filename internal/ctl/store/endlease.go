@@ -28,7 +28,9 @@ func endLeaseCommand(a *session.App) *cobra.Command {
 			"until its lease would have ended. There are then two primaries, and its writes are lost. The command is\n" +
 			"refused while the leader's agent or PostgreSQL can be reached.",
 		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error { return endLease(ctx, s, leader, force) }),
+		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			return endLease(ctx, s, c, leader, force)
+		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&leader, "leader", "", "the dead leader's `NAME`")
@@ -37,11 +39,7 @@ func endLeaseCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-func endLease(ctx context.Context, s *session.Session, name string, force bool) error {
-	c, err := s.View(ctx)
-	if err != nil {
-		return err
-	}
+func endLease(ctx context.Context, s *session.Session, c session.Cluster, name string, force bool) error {
 	holder := c.Leader
 	switch {
 	case !holder.Locked():
@@ -69,7 +67,8 @@ func endLease(ctx context.Context, s *session.Session, name string, force bool) 
 	within, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 	defer cancel()
 	revoked := s.Store.Revoke(within, holder.Lease)
-	if c, err = s.View(ctx); err != nil {
+	c, err := s.View(ctx)
+	if err != nil {
 		return errors.Join(revoked, err)
 	}
 	if c.Leader.Lease == holder.Lease {
