@@ -116,7 +116,8 @@ const (
 	// byHand is a switchover of the same servers under the same clients, while the agents use no CPU time.
 	byHand = "pause the cluster; freeze agent of primary; freeze agent of replica; freeze agent of other; " +
 		"switch from primary to replica by hand within 120s; " + writes +
-		"; thaw agent of primary; thaw agent of replica; thaw agent of other; wait 3s; resume the cluster"
+		"; thaw agent of primary; thaw agent of replica; thaw agent of other; " +
+		"wait for replica answers 200 at /leader within 120s; resume the cluster"
 	// afterLease waits for what happens only when a lease ends.
 	afterLease = "; wait ttl+1s"
 )
