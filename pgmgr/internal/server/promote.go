@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	// promotePoll is the interval between checks of whether recovery has ended.
-	promotePoll = 2 * time.Millisecond
+	// promotePoll is the interval between checks of whether recovery has ended. It grows to replayPoll while the signal
+	// file exists, because recovery ends only after that is removed.
+	promotePoll, replayPoll = 2 * time.Millisecond, 20 * time.Millisecond
 	// connectPause is the delay before retrying a server that accepted no connection.
 	connectPause = 10 * time.Millisecond
 	// firstWake is how long recovery may take before the startup process is woken. The interval then doubles, up to
@@ -188,7 +189,11 @@ func (m *Manager) AwaitPromotion(ctx context.Context, conn *pgconn.PgConn) (even
 			m.endPause(ctx, conn)
 			unblocked = time.Now()
 		}
-		if err := routines.Wait(ctx, promotePoll); err != nil {
+		pause := promotePoll
+		if m.IsStandbyDir() {
+			pause = min(waitLimit, replayPoll)
+		}
+		if err := routines.Wait(ctx, pause); err != nil {
 			return 0, err
 		}
 	}
