@@ -1,7 +1,9 @@
 package pgmgr
 
 import (
+	"context"
 	"errors"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,6 +14,12 @@ import (
 )
 
 func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
+	t.Parallel()
+	t.Run("the monitoring session answers", func(t *testing.T) { stopWithResumableConsumer(t, false) })
+	t.Run("the monitoring session is stuck", func(t *testing.T) { stopWithResumableConsumer(t, true) })
+}
+
+func stopWithResumableConsumer(t *testing.T, stuck bool) {
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("wal_level", "logical")
@@ -30,7 +38,16 @@ func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 		}
 		return nil
 	})
-	a.must("stop", a.Stop(a.ctx(), StopOptions{Checkpoint: true, Prepared: true, ImmediateAfter: time.Hour, Resumable: []string{"cdc"}}))
+	o := StopOptions{Checkpoint: true, Prepared: true, ImmediateAfter: time.Hour, Resumable: []string{"cdc"}}
+	if stuck {
+		a.observe()
+		pid := int(a.monitor.Conn.PID())
+		a.must("freeze the session", syscall.Kill(pid, syscall.SIGSTOP))
+		o.LastCall = func(context.Context) { a.must("thaw the session", syscall.Kill(pid, syscall.SIGCONT)) }
+	}
+	ctx, cancel := context.WithTimeout(a.ctx(), 30*time.Second) // shorter than wal_sender_timeout
+	defer cancel()
+	a.must("stop", a.Stop(ctx, o))
 	if state := a.observe().Data.ControlState; state != pgdata.StateShutDown {
 		t.Errorf("the shutdown was not clean: %s", state)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -13,7 +14,7 @@ import (
 // their clients have confirmed everything. After the checkpoint the physical ones send the rest of the WAL, which a
 // successor needs.
 
-// sendersWithin limits the query for the walsenders before a planned stop.
+// sendersWithin limits each query for the walsenders before a planned stop.
 const sendersWithin = time.Second
 
 // streamingTitle matches the title of a physical walsender that has sent something, unless update_process_title is off.
@@ -26,9 +27,17 @@ func (m *Manager) findSenders(ctx context.Context, slots []string) (physical, re
 	if !slices.ContainsFunc(senders, func(p pgproc.Process) bool { return !streamingTitle.MatchString(p.Title) }) {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
-	defer cancel()
-	r, err := m.Monitor.Ask(ctx, m.Config())
+	ask := func(mo *monitor.Monitor) (monitor.Row, error) {
+		ctx, cancel := context.WithTimeout(ctx, sendersWithin)
+		defer cancel()
+		return mo.Ask(ctx, m.Config())
+	}
+	r, err := ask(m.Monitor)
+	if err != nil { // the session may be stuck, or a slow observation may have used up the time
+		var own monitor.Monitor
+		defer own.Close(ctx)
+		r, err = ask(&own)
+	}
 	if err != nil {
 		m.Log.Debug("cannot query the walsenders; the stop goes by their titles, and waits for all consumers", "err", err)
 	}
