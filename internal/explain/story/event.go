@@ -67,6 +67,18 @@ func finished(e events.ActionFinished) string {
 	if g := e.Result.GivenUp; g != nil {
 		s += "; " + g.String()
 	}
+	if c := e.Result.Choices; c != nil {
+		for _, p := range c.Pins {
+			if p.Pin != 0 {
+				s += fmt.Sprintf("; pinned to timeline %d", p.Pin)
+			}
+		}
+		for _, h := range c.Holds {
+			if h.Hold {
+				s += "; the copy of slot " + h.Slot + " needs the primary to hold catalog rows"
+			}
+		}
+	}
 	return s
 }
 
