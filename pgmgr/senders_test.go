@@ -13,13 +13,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
+// The monitoring session is frozen, because the stop must not depend on it.
 func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
-	t.Parallel()
-	t.Run("the monitoring session answers", func(t *testing.T) { stopWithResumableConsumer(t, false) })
-	t.Run("the monitoring session is stuck", func(t *testing.T) { stopWithResumableConsumer(t, true) })
-}
-
-func stopWithResumableConsumer(t *testing.T, stuck bool) {
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("wal_level", "logical")
@@ -39,12 +34,10 @@ func stopWithResumableConsumer(t *testing.T, stuck bool) {
 		return nil
 	})
 	o := StopOptions{Checkpoint: true, Prepared: true, ImmediateAfter: time.Hour, Resumable: []string{"cdc"}}
-	if stuck {
-		a.observe()
-		pid := int(a.monitor.Conn.PID())
-		a.must("freeze the session", syscall.Kill(pid, syscall.SIGSTOP))
-		o.LastCall = func(context.Context) { a.must("thaw the session", syscall.Kill(pid, syscall.SIGCONT)) }
-	}
+	a.observe()
+	pid := int(a.monitor.Conn.PID())
+	a.must("freeze the session", syscall.Kill(pid, syscall.SIGSTOP))
+	o.LastCall = func(context.Context) { a.must("thaw the session", syscall.Kill(pid, syscall.SIGCONT)) }
 	ctx, cancel := context.WithTimeout(a.ctx(), 30*time.Second) // shorter than wal_sender_timeout
 	defer cancel()
 	a.must("stop", a.Stop(ctx, o))

@@ -4,9 +4,13 @@ import (
 	"context"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/pgregent/regent/pgmgr/internal/monitor"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -14,39 +18,46 @@ import (
 // their clients have confirmed everything. After the checkpoint the physical ones send the rest of the WAL, which a
 // successor needs.
 
-// sendersWithin limits each query for the walsenders before a planned stop.
-const sendersWithin = time.Second
+// sendersWithin limits the login and the query for the walsenders before a planned stop.
+const sendersWithin = 2 * time.Second
+
+// sendersSQL yields two lists of pids: the physical walsenders, and the readers of the slots that $1 names.
+const sendersSQL = `SELECT
+  (SELECT pg_catalog.string_agg(pid::pg_catalog.text, ' ') FROM pg_catalog.pg_stat_activity
+     WHERE backend_type = 'walsender' AND datid IS NULL),
+  (SELECT pg_catalog.string_agg(active_pid::pg_catalog.text, ' ') FROM pg_catalog.pg_replication_slots
+     WHERE slot_name::pg_catalog.text = ANY (pg_catalog.string_to_array($1, ',')))`
 
 // streamingTitle matches the title of a physical walsender that has sent something, unless update_process_title is off.
 var streamingTitle = regexp.MustCompile(` streaming [0-9A-F]+/[0-9A-F]+$`)
 
 // findSenders asks the server for the pids of its physical walsenders, and of those that read the slots, unless the titles
-// show that all are physical. It uses the monitoring session: what clients change during a login would lengthen the shutdown.
+// show that all are physical. It logs in for that, because the monitoring session may be stuck or busy with a slow observation.
 func (m *Manager) findSenders(ctx context.Context, slots []string) (physical, readers []int) {
 	senders := pgproc.OfKind(pgproc.OfServer(m.Config().DataDir), pgproc.KindWALSender)
 	if !slices.ContainsFunc(senders, func(p pgproc.Process) bool { return !streamingTitle.MatchString(p.Title) }) {
 		return nil, nil
 	}
-	ask := func(mo *monitor.Monitor) (monitor.Row, error) {
-		ctx, cancel := context.WithTimeout(ctx, sendersWithin)
-		defer cancel()
-		return mo.Ask(ctx, m.Config())
-	}
-	r, err := ask(m.Monitor)
-	if err != nil { // the session may be stuck, or a slow observation may have used up the time
-		var own monitor.Monitor
-		defer own.Close(ctx)
-		r, err = ask(&own)
-	}
+	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
+	defer cancel()
+	err := m.WithLocal(ctx, "list the walsenders", func(conn *pgconn.PgConn) error {
+		r, err := session.Row(ctx, conn, sendersSQL, strings.Join(slots, ","))
+		if err == nil {
+			physical, readers = parsePIDs(r[0]), parsePIDs(r[1])
+		}
+		return err
+	})
 	if err != nil {
 		m.Log.Debug("cannot query the walsenders; the stop goes by their titles, and waits for all consumers", "err", err)
 	}
-	for _, s := range r.Slots {
-		if s.Active && slices.Contains(slots, s.Name) {
-			readers = append(readers, s.ActivePID)
-		}
+	return physical, readers
+}
+
+func parsePIDs(list string) (pids []int) {
+	for pid := range strings.FieldsSeq(list) {
+		pids = append(pids, spec.Atoi(pid))
 	}
-	return r.PhysicalSenders, readers
+	return pids
 }
 
 // physical reports whether a walsender is known to be physical.
