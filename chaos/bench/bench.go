@@ -48,8 +48,8 @@ type Line struct {
 	// FloorLine names the line that measures the same operation on PostgreSQL without an agent. Floor is its median.
 	FloorLine string  `json:"floor_line,omitempty"`
 	Floor     float64 `json:"floor_p50,omitempty"`
-	// Further describes a stricter goal, and FurtherLimit is its value in the line's unit. With a FloorLine, it is twice
-	// the floor.
+	// Further describes a stricter goal, and FurtherLimit is its value in the line's unit. With a FloorLine, it is a
+	// multiple of the floor.
 	Further      string  `json:"further_goal,omitempty"`
 	FurtherLimit float64 `json:"further_limit,omitempty"`
 	// Load is the host's one-minute load average, at the start or at the end of the line, whichever is higher. If it
@@ -68,8 +68,8 @@ func (l Line) MetFurther() bool {
 	return len(l.Broken) == 0 && len(l.Values) > 0 && (l.FurtherLimit == 0 || l.P50 <= l.FurtherLimit)
 }
 
-// timesFloor is the multiple of the floor that the further goals allow.
-const timesFloor = 2
+// timesFloor is the multiple of the floor that the further goals allow. A switchover on the empty database has a stricter one.
+const timesFloor, switchoverTimesFloor = 2, 1.5
 
 // compare fills in each line's floor.
 func compare(lines []Line) {
@@ -80,8 +80,12 @@ func compare(lines []Line) {
 		}
 		at := slices.IndexFunc(lines, func(f Line) bool { return f.Name == l.FloorLine && len(f.Values) > 0 })
 		if at >= 0 {
+			times := float64(timesFloor)
+			if l.FloorLine == floorSwitchover {
+				times = switchoverTimesFloor
+			}
 			l.Floor = lines[at].P50
-			l.Further, l.FurtherLimit = fmt.Sprintf("≤ %d× floor", timesFloor), timesFloor*l.Floor
+			l.Further, l.FurtherLimit = fmt.Sprintf("≤ %g× floor", times), times*l.Floor
 		}
 	}
 }

@@ -152,6 +152,9 @@ func (r SpeedResult) against(floor *SpeedResult) string {
 
 // verdict compares Regent's result with the row's goal. patroni is nil if it wasn't run.
 func (row speedRow) verdict(regent SpeedResult, patroni *SpeedResult) string {
+	if row.name == floorRow {
+		return "" // it has no goal
+	}
 	if len(regent.Stopped) == 0 || len(regent.Violations) > 0 || regent.Failovers > 0 {
 		return "**no**"
 	}

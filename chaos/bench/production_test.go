@@ -49,6 +49,8 @@ func TestAPlannedChangeIsComparedWithTheFloor(t *testing.T) {
 	planned := SpeedResult{Row: "stop", Program: sandbox.Regent, Stopped: []time.Duration{3 * time.Second}, Steps: "the steps"}
 	for want, floor := range map[string][]time.Duration{
 		"* `stop`: 1.5 × the floor (goal: 2 ×); the steps": {time.Second, 2 * time.Second, 9 * time.Second},
+		"| no goal | not measured |  |":                    nil,
+		") |  | does not apply |":                          {time.Second},
 		"* `stop`: the steps":                              nil,
 	} {
 		var table strings.Builder
