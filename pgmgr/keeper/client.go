@@ -105,9 +105,8 @@ func dial(ctx context.Context, runDir string) (*Client, error) {
 		waiting: map[uint64]pendingRequest{},
 		down:    make(chan struct{}),
 	}
-	c.wg.Add(2)
-	go func() { defer c.wg.Done(); c.read() }()
-	go func() { defer c.wg.Done(); c.events.run() }()
+	c.wg.Go(c.read)
+	c.wg.Go(c.events.run)
 	return c, nil
 }
 

@@ -26,14 +26,6 @@ func checkGrant(gr keeper.Grant, now events.Instant) error {
 // fenceBegin returns when fencing begins: the deadline minus the budget (D−B).
 func fenceBegin(gr keeper.Grant) events.Instant { return gr.Deadline.Add(-gr.Budget) }
 
-// checkWaiver refuses a waiver without a reason.
-func checkWaiver(w keeper.Waiver) error {
-	if w.Reason == "" {
-		return refuse("a waiver needs a reason")
-	}
-	return nil
-}
-
 // arm puts a checked grant in effect. Called with mu held.
 func (g *guard) arm(gr keeper.Grant) {
 	if g.waived != nil {
@@ -122,9 +114,8 @@ func (g *guard) disarm(w *keeper.Waiver) error {
 		return refuse("fencing has begun")
 	case w.Config < g.config:
 		return refuse("revision %d of /config is older than %d", w.Config, g.config)
-	}
-	if err := checkWaiver(*w); err != nil {
-		return err
+	case w.Reason == "":
+		return refuse("a waiver needs a reason")
 	}
 	g.waive(*w)
 	return nil

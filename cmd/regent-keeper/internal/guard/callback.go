@@ -142,8 +142,5 @@ func (g *guard) childEnded(pid int, ws unix.WaitStatus) {
 		return
 	}
 	g.stopCallback.ends[pid] = ws
-	select {
-	case g.stopCallback.ended <- struct{}{}:
-	default:
-	}
+	notify(g.stopCallback.ended)
 }

@@ -46,11 +46,7 @@ func (c clients) String() string {
 // that case the result is that clients remain.
 func (g *guard) clientsRemain(begun events.Instant, settling, limit time.Duration) clients {
 	answer := make(chan clients, 1)
-	g.scans.Add(1)
-	go func() {
-		defer g.scans.Done()
-		answer <- g.settledClients(begun, settling)
-	}()
+	g.scans.Go(func() { answer <- g.settledClients(begun, settling) })
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	select {
@@ -76,11 +72,7 @@ func (g *guard) settledClients(begun events.Instant, settling time.Duration) cli
 		if err != nil {
 			return clients{unknown: err.Error()}
 		}
-		for pid, started := range seen {
-			if now[pid] != started {
-				delete(seen, pid)
-			}
-		}
+		maps.DeleteFunc(seen, func(pid int, started events.Instant) bool { return now[pid] != started })
 	}
 	return clients{seen: seen}
 }

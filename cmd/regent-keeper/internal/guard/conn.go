@@ -42,7 +42,7 @@ func (c *conn) push(m keeper.Message) {
 		c.queue = append(c.queue, line)
 	}
 	c.mu.Unlock()
-	c.notify()
+	notify(c.wake)
 }
 
 // finish closes the connection once the queued messages are written.
@@ -51,14 +51,7 @@ func (c *conn) finish() {
 	c.finished = true
 	c.mu.Unlock()
 	_ = c.nc.SetWriteDeadline(time.Now().Add(flushTimeout)) // fails only when closed already
-	c.notify()
-}
-
-func (c *conn) notify() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	notify(c.wake)
 }
 
 // write is the connection's only writer. When it returns, it closes the connection, which also stops the reader.

@@ -139,9 +139,8 @@ func (f *frontend) admit(nc *net.UnixConn) {
 		_ = nc.Close()
 		return
 	}
-	f.wg.Add(2)
-	go func() { defer f.wg.Done(); c.write() }()
-	go func() { defer f.wg.Done(); f.serve(c) }()
+	f.wg.Go(c.write)
+	f.wg.Go(func() { f.serve(c) })
 }
 
 func peerUID(nc *net.UnixConn) (uint32, error) {
@@ -151,13 +150,11 @@ func peerUID(nc *net.UnixConn) (uint32, error) {
 	}
 	var cred *unix.Ucred
 	var credErr error
-	if err := raw.Control(func(fd uintptr) {
+	err = raw.Control(func(fd uintptr) {
 		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	}); err != nil {
+	})
+	if err := errors.Join(err, credErr); err != nil {
 		return 0, fmt.Errorf("peer of a connection: %w", err)
-	}
-	if credErr != nil {
-		return 0, fmt.Errorf("peer of a connection: %w", credErr)
 	}
 	return cred.Uid, nil
 }
@@ -181,10 +178,7 @@ func (f *frontend) serve(c *conn) {
 	delete(f.conns, c)
 	if f.current == c {
 		f.current = nil // PostgreSQL and its deadline are not affected
-		select {
-		case f.left <- struct{}{}:
-		default:
-		}
+		notify(f.left)
 	}
 	f.mu.Unlock()
 	c.finish()
@@ -254,15 +248,13 @@ func (f *frontend) command(c *conn, r keeper.Request) {
 			return
 		}
 		f.slow = true
-		f.wg.Add(1)
-		go func() {
-			defer f.wg.Done()
+		f.wg.Go(func() {
 			err := work()
 			f.commanding.Lock()
 			f.slow = false
 			f.commanding.Unlock()
 			f.answer(c, r, err)
-		}()
+		})
 		return
 	}
 	err := f.quickCommand(r)

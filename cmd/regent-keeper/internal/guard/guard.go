@@ -121,12 +121,10 @@ func (g *guard) statusLocked() keeper.Status {
 	}
 	st.Watchdog = g.watchdog.State()
 	if g.armed != nil {
-		grant := *g.armed
-		st.Armed = &grant
+		st.Armed = new(*g.armed)
 	}
 	if g.waived != nil {
-		waiver := *g.waived
-		st.Waived = &waiver
+		st.Waived = new(*g.waived)
 	}
 	return st
 }
@@ -144,8 +142,7 @@ func (g *guard) present(f func(keeper.Status, []keeper.Event)) {
 	}
 	switch {
 	case g.phase == ending:
-		exit := g.exit
-		past = append(past, keeper.Event{Kind: keeper.PostmasterExited, At: exit.At, Exit: &exit, Repeated: true})
+		past = append(past, keeper.Event{Kind: keeper.PostmasterExited, At: g.exit.At, Exit: new(g.exit), Repeated: true})
 	case g.phase == down && g.lastExit != nil:
 		past = append(past, keeper.Event{Kind: keeper.ServerDown, At: g.lastExit.At, Exit: g.lastExit, Repeated: true})
 	}
@@ -203,8 +200,7 @@ func (g *guard) postmasterEnded(code, sig int) {
 	g.phase = ending
 	g.log.Info("postmaster exited", "pid", g.pid, "code", code, "signal", sig, "ours", g.exit.Ours)
 	g.pid = 0
-	exit := g.exit
-	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: exit.At, Exit: &exit})
+	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: g.exit.At, Exit: new(g.exit)})
 	if g.agentLeft && g.armed == nil && (g.pidfd >= 0 || code == 0) {
 		g.exitAfterServer()
 		return
@@ -255,8 +251,13 @@ func (g *guard) setTimer(at events.Instant) {
 }
 
 func (g *guard) wakeKiller() {
+	notify(g.kick)
+}
+
+// notify leaves a request in a channel with a buffer of one, unless one is already waiting. It never blocks.
+func notify(requests chan<- struct{}) {
 	select {
-	case g.kick <- struct{}{}:
+	case requests <- struct{}{}:
 	default:
 	}
 }
@@ -282,10 +283,7 @@ func (g *guard) reap() {
 			g.early[pid] = ws
 		}
 	}
-	select {
-	case g.reaped <- struct{}{}:
-	default:
-	}
+	notify(g.reaped)
 }
 
 // exitOf splits a wait status into exit code (-1 if a signal ended it) and signal.

@@ -70,10 +70,7 @@ func findUnmanaged(dir string) unmanaged {
 // scanUnmanaged finds unmanaged processes if the keeper guards no server, and wakes the killer to check them. Called
 // without mu.
 func (g *guard) scanUnmanaged() unmanaged {
-	g.mu.Lock()
-	guarding := g.phase != down
-	g.mu.Unlock()
-	if guarding {
+	if g.guards() {
 		return unmanaged{}
 	}
 	s := findUnmanaged(g.dataDir)
@@ -124,8 +121,7 @@ func (g *guard) clearOrphans(ctx context.Context) bool {
 	g.log.Warn("killing PostgreSQL processes that have no postmaster", "pids", pids, "postmaster", postmaster)
 	g.phase, g.orphaned = ending, true
 	g.exit = keeper.Exit{PID: postmaster, At: mono.Now(), Code: -1}
-	exit := g.exit
-	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: exit.At, Exit: &exit, Note: "found without a postmaster"})
+	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: g.exit.At, Exit: new(g.exit), Note: "found without a postmaster"})
 	return true
 }
 
