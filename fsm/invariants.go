@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
@@ -123,12 +124,7 @@ func unprotectedPrimary(s *State) bool {
 }
 
 func (s *State) inFlightID(f Flight) bool {
-	for _, x := range s.Flight {
-		if x.ID == f.ID {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Flight, func(x Flight) bool { return x.ID == f.ID })
 }
 
 // syncViolations finds an action that must never be ordered in synchronous mode, because it would let a member lead

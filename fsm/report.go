@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -40,11 +41,7 @@ func Survey(states []State, samples func(*State) []events.Event) (cells []Handle
 			cells = append(cells, *c)
 		}
 	}
-	for f := range v.faults {
-		faults = append(faults, f)
-	}
-	slices.Sort(faults)
-	return cells, faults
+	return cells, slices.Sorted(maps.Keys(v.faults))
 }
 
 type survey struct {

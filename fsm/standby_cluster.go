@@ -94,8 +94,7 @@ func (s *State) remote() *events.Upstream {
 	if !s.standby() || s.Settings.Standby.Remote.Host == "" {
 		return nil
 	}
-	up := s.Settings.Standby.Remote
-	return &up
+	return new(s.Settings.Standby.Remote)
 }
 
 // standbyLeader reports whether this member is the standby leader. It stays one until its promotion has ended.

@@ -336,7 +336,7 @@ func (s *State) candidateLeft() events.NodeName {
 	switch {
 	case s.Now >= d.Until:
 		return ""
-	case d.To != "" && contains(left, d.To):
+	case d.To != "" && slices.Contains(left, d.To):
 		return d.To
 	case d.Asked == "" && len(left) > 0:
 		return left[0]
@@ -417,15 +417,6 @@ func (e *effects) release() {
 	if !e.doing(Stop{}) {
 		e.releaseKey(e.Demote.End, e.final())
 	}
-}
-
-func contains(list []events.NodeName, n events.NodeName) bool {
-	for _, x := range list {
-		if x == n {
-			return true
-		}
-	}
-	return false
 }
 
 // moveKey hands the leader key to the candidate's lease. A Patroni can't take it that way, so for a Patroni the key is
