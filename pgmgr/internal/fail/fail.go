@@ -114,8 +114,7 @@ const (
 
 // SQLCode is the SQLSTATE of a server's answer, "" if it isn't one.
 func SQLCode(err error) string {
-	var pe *pgconn.PgError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pe.Code
 	}
 	return ""
@@ -165,8 +164,7 @@ func IsConnRefused(err error) bool {
 
 // IsConnLost reports whether the connection ended during a statement, with or without a FATAL message from the server.
 func IsConnLost(err error) bool {
-	var pe *pgconn.PgError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pe.Severity == "FATAL" || pe.SeverityUnlocalized == "FATAL"
 	}
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,9 +39,7 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	}
 	c, err := in.Control(ctx)
 	if err != nil {
-		if d.Problem == "" {
-			d.Problem = err.Error()
-		}
+		d.Problem = cmp.Or(d.Problem, err.Error())
 		d.Content = events.DataBroken
 		return d
 	}

@@ -7,9 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +22,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/dial"
 	"github.com/pgregent/regent/internal/base/tlsconf"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -166,9 +167,7 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	if s.Replication {
 		cfg.RuntimeParams["replication"] = "true"
 	}
-	for name, value := range s.Params {
-		cfg.RuntimeParams[name] = value
-	}
+	maps.Copy(cfg.RuntimeParams, s.Params)
 	return cfg, nil
 }
 
@@ -199,11 +198,7 @@ func ConnectLocal(ctx context.Context, c spec.Config, s Target) (*pgconn.PgConn,
 	if err != nil {
 		return conn, nil // another user's process cannot be inspected, so assume it is the right one
 	}
-	dir := c.DataDir
-	if real, err := filepath.EvalSymlinks(dir); err == nil {
-		dir = real
-	}
-	if cwd != dir {
+	if dir := disk.RealPath(c.DataDir); cwd != dir {
 		HangUp(conn)
 		return nil, fail.Broken("connect to the local server",
 			fmt.Errorf("%s port %d is served from %s, not from %s", s.Host, s.Port, cwd, dir))

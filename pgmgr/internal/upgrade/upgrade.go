@@ -189,9 +189,7 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 // pgUpgrade runs pg_upgrade, with the additional settings in t.
 func (m *Manager) pgUpgrade(ctx context.Context, next *instance.Instance, o events.UpgradeOptions, t instance.Tool) error {
 	cfg := m.Config()
-	if o.Jobs == 0 {
-		o.Jobs = min(runtime.NumCPU(), 16) // each takes a connection
-	}
+	o.Jobs = cmp.Or(o.Jobs, min(runtime.NumCPU(), 16)) // each takes a connection
 	t.Name, t.Commands = "pg_upgrade", true
 	t.Args = append(t.Args, "--old-bindir="+cfg.BinariesDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
 		"--new-datadir="+next.Config().DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),
