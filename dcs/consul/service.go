@@ -46,10 +46,7 @@ func (r *registrar) publish(value []byte) {
 	r.mu.Lock()
 	r.published = slices.Clone(value)
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	routines.Notify(r.wake)
 }
 
 // run updates the registration until ctx ends. It does not deregister the service then.

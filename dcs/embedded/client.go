@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -62,9 +63,7 @@ var _ dcs.Store = (*Client)(nil)
 // Dial connects to the first node that answers. ErrBroken means that none will until the settings change: the secrets
 // differ, or only one side has one.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
-	if cfg.Name == "" {
-		cfg.Name = "client"
-	}
+	cfg.Name = cmp.Or(cfg.Name, "client")
 	secured, err := tlsOf(cfg.TLS, cfg.Secret, string(cfg.Name))
 	if err != nil {
 		return nil, err

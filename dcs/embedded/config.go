@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -96,20 +97,13 @@ func (c Config) LogValue() slog.Value {
 }
 
 func (c Config) withDefaults() Config {
-	set := func(d *time.Duration, value time.Duration) {
-		if *d == 0 {
-			*d = value
-		}
-	}
-	set(&c.Timings.Heartbeat, 300*time.Millisecond)
-	set(&c.Timings.Election, c.Timings.Heartbeat)
-	set(&c.Timings.LeaderLease, c.Timings.Heartbeat)
-	set(&c.Timings.Commit, 300*time.Millisecond)
-	set(&c.Timings.TransferPause, 5*time.Second)
-	if c.BindAddr == "" {
-		c.BindAddr = c.SelfAddr
-	}
-	set(&c.snapshotEvery, 30*time.Second)
+	c.Timings.Heartbeat = cmp.Or(c.Timings.Heartbeat, 300*time.Millisecond)
+	c.Timings.Election = cmp.Or(c.Timings.Election, c.Timings.Heartbeat)
+	c.Timings.LeaderLease = cmp.Or(c.Timings.LeaderLease, c.Timings.Heartbeat)
+	c.Timings.Commit = cmp.Or(c.Timings.Commit, 300*time.Millisecond)
+	c.Timings.TransferPause = cmp.Or(c.Timings.TransferPause, 5*time.Second)
+	c.BindAddr = cmp.Or(c.BindAddr, c.SelfAddr)
+	c.snapshotEvery = cmp.Or(c.snapshotEvery, 30*time.Second)
 	if c.network == nil {
 		c.network = tcp{}
 	}

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -58,10 +59,7 @@ func (o *leadershipTracker) follow(ctx context.Context) {
 				o.store.leadership.Store(nil)
 			}
 			o.store.pace(leader)
-			select {
-			case o.news <- struct{}{}:
-			default:
-			}
+			routines.Notify(o.news)
 			o.store.leaderChanged.notify()
 		}
 	}
@@ -122,9 +120,7 @@ func (o *leadershipTracker) take(ctx context.Context) bool {
 	}
 	s.noteQuorum(asked)
 	applied, origin := s.replica.lastApplied(), s.cfg.now()
-	if applied == 0 {
-		applied = origin // no entry was ever applied
-	}
+	applied = cmp.Or(applied, origin) // it is 0 if no entry was ever applied
 	s.leadership.Store(&leadership{term: term, origin: origin, between: origin.Sub(applied), tenure: tenure})
 	s.log.Info("this node leads the embedded store", "term", term)
 	s.leaderChanged.notify()

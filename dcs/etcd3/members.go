@@ -20,15 +20,7 @@ const (
 )
 
 // noticeTrouble requests a refresh of the member list.
-func (s *Store) noticeTrouble() { signal(s.trouble) }
-
-// signal leaves a request in a channel with a buffer of one, unless one is already waiting.
-func signal(requests chan<- struct{}) {
-	select {
-	case requests <- struct{}{}:
-	default:
-	}
-}
+func (s *Store) noticeTrouble() { routines.Notify(s.trouble) }
 
 // keepMembers adds the servers in etcd's member list to the configured ones. It does so at the start, periodically, and
 // whenever no server answered.

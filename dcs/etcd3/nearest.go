@@ -32,7 +32,7 @@ func (s *Store) SetSite(site events.Site) { s.hasSite.Store(site != "") }
 // noticeLatency requests a search for a nearer server if an answer was slow.
 func (s *Store) noticeLatency(took time.Duration) {
 	if took >= distant && s.hasSite.Load() {
-		signal(s.slow)
+		routines.Notify(s.slow)
 	}
 }
 

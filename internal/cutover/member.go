@@ -106,10 +106,7 @@ func (m *Member) Passes(v dcs.View) bool {
 		return true
 	}
 	m.see(v)
-	select {
-	case m.news <- struct{}{}:
-	default:
-	}
+	routines.Notify(m.news)
 	r, _ := Read(v) // the steps report this error
 	s := cutover.Situation{Self: m.Name, Record: r, Cluster: cutover.ClusterOf(dcs.Decode(v)), Note: n}
 	return !s.Barred()
