@@ -1,6 +1,7 @@
 package configfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,9 +105,7 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 	if err != nil {
 		return fmt.Errorf("read --dsn: %w", err)
 	}
-	if cfg.Database == "" {
-		cfg.Database = "postgres" // libpq's default is the user's name, which is seldom a database
-	}
+	cfg.Database = cmp.Or(cfg.Database, "postgres") // libpq's default is the user's name, which is seldom a database
 	conn, err := connect(ctx, cfg)
 	var refused *pgconn.PgError
 	if cfg.Password == "" && errors.As(err, &refused) && strings.HasPrefix(refused.Code, "28") { // the SQLSTATE class of failed authorization

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/explain/story"
 )
 
 // Command returns the command config, with validate, explain and generate below it.
@@ -52,7 +53,7 @@ func validate(ctx context.Context, a *session.App, path string) error {
 		a.Println(p.Severity.String() + ": " + p.String())
 	}
 	if n, m := counts[config.Error], counts[config.Warning]; n+m > 0 {
-		return session.Fail("%s has %d error%s and %d warning%s", path, n, session.Plural(n), m, session.Plural(m))
+		return session.Fail("%s has %d error%s and %d warning%s", path, n, story.Plural(n), m, story.Plural(m))
 	}
 	a.Println(path + " is valid.")
 	return nil

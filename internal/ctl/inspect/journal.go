@@ -285,10 +285,10 @@ func verifyJournal(a *session.App, dir, heading string) error {
 		a.Println("problem: " + p)
 	}
 	if !r.OK() {
-		return session.Fail("The journal in %s is damaged: %d problem%s", dir, len(r.Problems), session.Plural(len(r.Problems)))
+		return session.Fail("The journal in %s is damaged: %d problem%s", dir, len(r.Problems), story.Plural(len(r.Problems)))
 	}
-	a.Printf("The journal is sound: %d segment%s, %d marked gap%s.\n", len(r.Segments), session.Plural(len(r.Segments)), len(r.Gaps),
-		session.Plural(len(r.Gaps)))
+	a.Printf("The journal is sound: %d segment%s, %d marked gap%s.\n", len(r.Segments), story.Plural(len(r.Segments)), len(r.Gaps),
+		story.Plural(len(r.Gaps)))
 	return nil
 }
 
@@ -337,7 +337,7 @@ func journalReplayCommand(a *session.App) *cobra.Command {
 				r.Uncounted, fsm.TableHash()))
 		}
 		if r.Gaps > 0 {
-			also = append(also, fmt.Sprintf("%d gap%s", r.Gaps, session.Plural(r.Gaps)))
+			also = append(also, fmt.Sprintf("%d gap%s", r.Gaps, story.Plural(r.Gaps)))
 		}
 		a.Println(strings.Join(append([]string{""}, also...), "; ") + ".")
 		return replaySteps(a, path, program)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/explain/story"
 )
 
 // AtMostOneArg refuses a second argument in click's words.
@@ -19,7 +20,7 @@ func AtMostOneArg(cmd *cobra.Command, args []string) error {
 // NoArgs refuses every argument.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return Usage(cmd, "Got unexpected extra argument%s (%s)", Plural(len(args)), strings.Join(args, " "))
+		return Usage(cmd, "Got unexpected extra argument%s (%s)", story.Plural(len(args)), strings.Join(args, " "))
 	}
 	return nil
 }

@@ -142,11 +142,3 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
-
-// Plural is the ending of a noun that is counted n times.
-func Plural(n int) string {
-	if n == 1 {
-		return ""
-	}
-	return "s"
-}

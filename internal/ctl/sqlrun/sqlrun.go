@@ -3,6 +3,7 @@
 package sqlrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,12 +13,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
-	"github.com/pgregent/regent/internal/base/tlsconf"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
 // timeout limits logging in, cancelling and closing. Statements have no timeout.
@@ -42,12 +42,8 @@ func Open(ctx context.Context, params map[string]string, notice func(text string
 		return nil, err
 	}
 	tlsconf.MatchNamesLikeLibpq(cfg.TLSConfig)
-	if params["password"] != "" {
-		cfg.Password = params["password"]
-	}
-	if cfg.RuntimeParams["application_name"] == "" {
-		cfg.RuntimeParams["application_name"] = "Patroni ctl"
-	}
+	cfg.Password = cmp.Or(params["password"], cfg.Password)
+	cfg.RuntimeParams["application_name"] = cmp.Or(cfg.RuntimeParams["application_name"], "Patroni ctl")
 	cfg.RuntimeParams["client_encoding"] = "UTF8"
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notice(n.Severity + ": " + n.Message) }
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -112,7 +112,7 @@ func (w *answerWriter) confirmed(c *Confirmed) string {
 		return ""
 	}
 	return fmt.Sprintf("the same since %s, last confirmed %s, by %d fact%s (%s)",
-		w.time(c.Since), w.time(c.Last), c.Count, plural(int(min(c.Count, 2))), kindsText(c.Kinds))
+		w.time(c.Since), w.time(c.Last), c.Count, Plural(int(min(c.Count, 2))), kindsText(c.Kinds))
 }
 
 func (w *answerWriter) field(name, text string) {
@@ -154,7 +154,8 @@ func kindsText(kinds map[events.Kind]int) string {
 	return strings.Join(parts, ", ")
 }
 
-func plural(n int) string {
+// Plural is the ending of a noun that is counted n times.
+func Plural(n int) string {
 	if n == 1 {
 		return ""
 	}

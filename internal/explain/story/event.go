@@ -116,7 +116,7 @@ func clusterSentence(v events.ClusterView) string {
 	if v.Leader.Locked() {
 		leader = string(v.Leader.Name) + " leads"
 	}
-	s := fmt.Sprintf("store at revision %d: %s, %d member%s", v.Revision, leader, len(v.Members), plural(len(v.Members)))
+	s := fmt.Sprintf("store at revision %d: %s, %d member%s", v.Revision, leader, len(v.Members), Plural(len(v.Members)))
 	if f := v.Failover; f.Pending() {
 		s += fmt.Sprintf(", requested: %s to %s", orAnyone(f.Leader), target(f.Candidate, f.Site))
 	}

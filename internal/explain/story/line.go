@@ -99,14 +99,14 @@ type Idle struct {
 func (i Idle) Line() string {
 	if i.To.Before(i.From) {
 		return fmt.Sprintf("%s  ...  quiet until %s, by a clock that was set back, %d routine event%s, still %s",
-			i.From.Format(TimeLayout), i.To.Format(TimeLayout), i.Count, plural(int(min(i.Count, 2))), i.Phase)
+			i.From.Format(TimeLayout), i.To.Format(TimeLayout), i.Count, Plural(int(min(i.Count, 2))), i.Phase)
 	}
 	if i.Failed > 0 {
 		return fmt.Sprintf("%s  ...  no change for %s, %d event%s, %d of them failures like those before, still %s",
-			i.From.Format(TimeLayout), short(i.To.Sub(i.From)), i.Count, plural(int(min(i.Count, 2))), i.Failed, i.Phase)
+			i.From.Format(TimeLayout), short(i.To.Sub(i.From)), i.Count, Plural(int(min(i.Count, 2))), i.Failed, i.Phase)
 	}
 	return fmt.Sprintf("%s  ...  quiet for %s, %d routine event%s, still %s",
-		i.From.Format(TimeLayout), short(i.To.Sub(i.From)), i.Count, plural(int(min(i.Count, 2))), i.Phase)
+		i.From.Format(TimeLayout), short(i.To.Sub(i.From)), i.Count, Plural(int(min(i.Count, 2))), i.Phase)
 }
 
 // minIdle is how long an idle stretch must be to get a line. There are routine events between the steps of a failover
